@@ -28,6 +28,7 @@ FIGURES = [
     Figure("produce_mb_s", "… acknowledged from memory", "MB/s", True, 1.5, variant=MEMORY),
     Figure("produce_cpu_s_gb", "… acknowledged from memory, broker CPU", "s/GB", variant=MEMORY),
     Figure("produce_written", "… acknowledged from memory, bytes written to the disk for each byte", "", variant=MEMORY),
+    Figure("client_limit_mb_s", "… limit of the client: to a server that discards the records, just afterwards", "MB/s", True),
     Figure("consume_mb_s", "catch-up read of the same", "MB/s", True, 1.2),
     Figure("consume_cpu_s_gb", "… broker CPU", "s/GB", reach=0.5),
     Figure("loaded_resident_mb", "resident memory after that", "MB"),
@@ -35,7 +36,11 @@ FIGURES = [
     Figure("produce-long_synced_mb_s", "… until all of it is on the disk", "MB/s", True),
     Figure("produce-long_cpu_s_gb", "… broker CPU", "s/GB", reach=1 / 3),
     Figure("produce-long_written", "… bytes written to the disk for each byte", "", reach=1.15, absolute=True),
-    Figure("produce-long_mb_s", "… acknowledged from memory", "MB/s", True, variant=MEMORY),
+    Figure("produce-long_mb_s", "… acknowledged from memory", "MB/s", True, 1.5, variant=MEMORY),
+    Figure("produce-prepared_mb_s", "produce 12 GB in prepared batches: flushed", "MB/s", True),
+    Figure("produce-prepared_synced_mb_s", "… until all of it is on the disk", "MB/s", True),
+    Figure("produce-prepared_cpu_s_gb", "… broker CPU", "s/GB"),
+    Figure("produce-prepared_mb_s", "… acknowledged from memory", "MB/s", True, variant=MEMORY),
 ]
 for load, load_title in {
     "produce-small": "produce 1 GB in records of 100 bytes",

@@ -271,6 +271,7 @@ def load(name, gigabytes, reserved_gb=1, from_memory=False):
 ROWS = {
     "produce": Row(throughput.produce, 5, from_memory=True),
     "produce-long": load("produce-long", 15, from_memory=True),
+    "produce-prepared": load("produce-prepared", 15, from_memory=True),
     "produce-small": load("produce-small", 3),
     "produce-lz4": load("produce-lz4", 4),
     "produce-1": load("produce-1", 5),

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 import measure
 import tools
+from broker import free_ports
 
 GB = 1_000_000_000
 
@@ -17,12 +18,16 @@ def whole(number):
 
 @dataclass(frozen=True)
 class Load:
-    """Records of one size, sent round-robin to all partitions."""
+    """Records of one size, sent round-robin to all partitions. `command` selects the client of the load driver."""
 
     gigabytes: float = 2
     value_bytes: int = 1024
     partitions: int = 16
     codec: str = "none"
+    command: str = "produce"
+
+    def options(self):
+        return {"partitions": self.partitions, "bytes": self.value_bytes, "codec": self.codec}
 
     def records(self, scale):
         return whole(self.gigabytes * GB / self.value_bytes * scale)
@@ -32,6 +37,7 @@ WARM_UP_GB_MAX = 2
 LOADS = {
     "produce": Load(),
     "produce-long": Load(gigabytes=12),
+    "produce-prepared": Load(gigabytes=12, command="prepared"),
     "produce-small": Load(gigabytes=1, value_bytes=100),
     "produce-lz4": Load(codec="lz4"),
     "produce-1": Load(partitions=1),
@@ -63,13 +69,22 @@ def rates_with_disk(name, result):
 def written(broker, name, scale):
     """Sends a load to the topic `load`, after a warm-up of the same size, but at most 2 GB, to the topic `warm`."""
     load = LOADS[name]
-    options = {"partitions": load.partitions, "bytes": load.value_bytes, "codec": load.codec}
+    options = load.options()
     for topic in ("warm", "load"):
         measure.drive("create", broker.bootstrap, topic=topic, partitions=load.partitions)
     warm_up = whole(load.records(scale) * min(1, WARM_UP_GB_MAX / load.gigabytes))
-    measure.drive("produce", broker.bootstrap, topic="warm", records=warm_up, **options)
-    result = measure.driven_with_use(broker, "produce", topic="load", records=load.records(scale), **options)
+    measure.drive(load.command, broker.bootstrap, topic="warm", records=warm_up, **options)
+    result = measure.driven_with_use(broker, load.command, topic="load", records=load.records(scale), **options)
     return rates_with_disk(name, result)
+
+
+def client_limit_mb_s(scale):
+    """Returns the rate of the first load to a server that discards all records."""
+    load, bootstrap = LOADS["produce"], f"127.0.0.1:{free_ports(1)[0]}"
+    server = measure.begin("discard", bootstrap, topic="load", partitions=load.partitions)
+    result = measure.drive("produce", bootstrap, topic="load", records=load.records(scale), **load.options())
+    measure.finish(server)
+    return result["bytes"] / 1e6 / result["seconds"]
 
 
 def produce(make, scale):
@@ -82,7 +97,7 @@ def produce(make, scale):
         results |= rates("consume", measure.driven_with_use(broker, "consume", topic="load", **options))
         resident = measure.resident_bytes(broker.pid())
         broker.stop()
-    return {**results, "loaded_resident_mb": resident / 1e6}
+    return {**results, "loaded_resident_mb": resident / 1e6, "client_limit_mb_s": client_limit_mb_s(scale)}
 
 
 def only_produce(name, make, scale):

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use crate::Failure;
 use crate::arguments::Arguments;
-use crate::wire::{Fields, METADATA, ask, batch_of_one, connect, produce, produce_error, request};
+use crate::wire::{Fields, METADATA, ask, batch_of, connect, produce, produce_error, request};
 
 const PAUSE: Duration = Duration::from_millis(1);
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -28,7 +28,7 @@ pub fn first(arguments: &Arguments) -> Result<String, Failure> {
 fn acknowledged(bootstrap: &str, topic: &str) -> Result<bool, Failure> {
     let mut stream = connect(bootstrap)?;
     let wanted = Fields::default().i32(1).string(topic).i8(1).done();
-    let record = produce(topic, 0, 1, &batch_of_one(b"first", now_ms()));
+    let record = produce(topic, 0, 1, &batch_of(&[b"first"], now_ms()));
     for _ in 0..200 {
         ask(&mut stream, &request(METADATA, 4, &wanted))?;
         if produce_error(&ask(&mut stream, &record)?)? == 0 {

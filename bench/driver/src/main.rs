@@ -1,12 +1,14 @@
 //! Load generator of `bench/run`. Each command prints its result as one line of JSON.
 
 mod arguments;
+mod discard;
 mod first;
 mod idle;
 mod join;
 mod keyed;
 mod latency;
 mod paced;
+mod prepared;
 mod single;
 mod stream;
 mod topics;
@@ -21,6 +23,8 @@ const USAGE: &str = "bench-driver COMMAND --bootstrap HOST:PORT [--NAME VALUE ..
   create   --topic T --partitions N      create a topic; measures the time until the response and until all partitions are available
   first    --topic T                     wait for a broker to start, until the first record is acknowledged
   produce  --topic T --partitions N --records N --bytes N [--codec lz4]    librdkafka, acks=all, idempotent
+  prepared --topic T --partitions N --records N --bytes N     repeat a prepared batch of 1 MB, acks=all
+  discard  --topic T --partitions N      listen on HOST:PORT and discard the records of librdkafka, until the end of the input
   keyed    --topic T --records N --bytes N --keys N           like produce, with this number of keys, to one partition
   consume  --topic T --partitions N --records N               librdkafka, from the beginning
   single   --topic T --partitions N --connections N --seconds N --bytes N --acks A    one record per request
@@ -46,6 +50,8 @@ fn run(command: &str, arguments: &Arguments) -> Result<String, Failure> {
         "create" => topics::create(arguments),
         "first" => first::first(arguments),
         "produce" => stream::produce(arguments),
+        "prepared" => prepared::prepared(arguments),
+        "discard" => discard::discard(arguments),
         "keyed" => keyed::keyed(arguments),
         "consume" => stream::consume(arguments),
         "single" => single::single(arguments),

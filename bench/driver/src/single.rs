@@ -11,7 +11,7 @@ use crate::arguments::Arguments;
 use crate::first::now_ms;
 use crate::latency::Latencies;
 use crate::values::noise;
-use crate::wire::{batch_of_one, connect, produce, produce_error};
+use crate::wire::{batch_of, connect, produce, produce_error};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -48,7 +48,7 @@ pub fn single(arguments: &Arguments) -> Result<String, Failure> {
 
 fn connect_all(arguments: &Arguments, poll: &Poll) -> Result<Vec<Connection>, Failure> {
     let (topic, partitions): (&str, usize) = (arguments.text("topic")?, arguments.number("partitions")?);
-    let batch = batch_of_one(&noise(arguments.number("bytes")?), now_ms());
+    let batch = batch_of(&[&noise(arguments.number("bytes")?)], now_ms());
     let acks = arguments.number("acks")?;
     let mut connections = Vec::new();
     for index in 0..arguments.number("connections")? {

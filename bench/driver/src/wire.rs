@@ -8,6 +8,8 @@ use crate::Failure;
 
 /// API keys.
 pub const PRODUCE: i16 = 0;
+/// Fetch.
+pub const FETCH: i16 = 1;
 /// Metadata.
 pub const METADATA: i16 = 3;
 /// ListOffsets.
@@ -24,6 +26,8 @@ pub const SYNC_GROUP: i16 = 14;
 pub const API_VERSIONS: i16 = 18;
 /// CreateTopics.
 pub const CREATE_TOPICS: i16 = 19;
+/// InitProducerId.
+pub const INIT_PRODUCER_ID: i16 = 22;
 
 const CLIENT_ID: &str = "bench";
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(120);
@@ -98,20 +102,25 @@ fn varint(out: &mut Vec<u8>, value: i64) {
     out.push(rest as u8);
 }
 
-/// Creates a batch with one record without a key. The producer is not idempotent.
-pub fn batch_of_one(value: &[u8], now_ms: i64) -> Vec<u8> {
+/// Writes a record without a key.
+fn push_record(records: &mut Vec<u8>, offset_delta: i64, value: &[u8]) {
     let mut record = vec![0]; // attributes
     varint(&mut record, 0); // timestamp delta
-    varint(&mut record, 0); // offset delta
+    varint(&mut record, offset_delta);
     varint(&mut record, -1); // null key
     varint(&mut record, value.len() as i64);
     record.extend(value);
     varint(&mut record, 0); // headers
-    let mut records = Vec::new();
-    varint(&mut records, record.len() as i64);
+    varint(records, record.len() as i64);
     records.extend(record);
-    let after_crc = Fields::default().i16(0).i32(0).i64(now_ms).i64(now_ms).i64(-1).i16(-1).i32(-1).i32(1);
-    let after_crc = after_crc.raw(&records).done();
+}
+
+/// Creates a batch with a record for each value. The producer is not idempotent.
+pub fn batch_of(values: &[&[u8]], now_ms: i64) -> Vec<u8> {
+    let (mut records, count) = (Vec::new(), values.len() as i32);
+    (0..).zip(values).for_each(|(offset_delta, value)| push_record(&mut records, offset_delta, value));
+    let after_crc = Fields::default().i16(0).i32(count - 1).i64(now_ms).i64(now_ms).i64(-1).i16(-1).i32(-1);
+    let after_crc = after_crc.i32(count).raw(&records).done();
     let head = Fields::default().i64(0).i32((after_crc.len() + 9) as i32).i32(-1).i8(2);
     head.i32(crc32c::crc32c(&after_crc) as i32).raw(&after_crc).done()
 }
@@ -201,7 +210,7 @@ mod tests {
 
     #[test]
     fn a_batch_has_the_correct_length_field() {
-        let batch = batch_of_one(b"hello", 7);
+        let batch = batch_of(&[b"hello"], 7);
         let length = i32::from_be_bytes(*batch[8..].first_chunk().unwrap());
         assert_eq!(length as usize, batch.len() - 12);
         assert_eq!(&batch[batch.len() - 6..batch.len() - 1], b"hello");
