@@ -2,46 +2,39 @@
 
 use std::panic::catch_unwind;
 
+use host::sim::SeededRandom;
+
 use crate::faults::Fault;
 use crate::world::{Event, World};
 
 const EVENTS: usize = 120;
 
-/// SplitMix64.
-struct Random(u64);
+fn below(random: &SeededRandom, bound: usize) -> usize {
+    random.below(bound as u64) as usize
+}
 
-impl Random {
-    fn below(&mut self, bound: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        ((z ^ (z >> 31)) % bound as u64) as usize
-    }
-
-    fn chance(&mut self, percent: usize) -> bool {
-        self.below(100) < percent
-    }
+fn chance(random: &SeededRandom, percent: u64) -> bool {
+    random.below(100) < percent
 }
 
 /// Draws an event with random arguments.
-type Draw = fn(&mut Random, broker: usize, message: usize) -> Event;
+type Draw = fn(&SeededRandom, broker: usize, message: usize) -> Event;
 
 /// The kinds of events, with how often they happen on average.
 const KINDS: [(usize, Draw); 16] = [
     (400, |_, _, message| Event::Deliver(message)),
     (200, |_, broker, _| Event::Flush(broker)),
-    (150, |random, broker, _| Event::ApplyMetadata { broker, at: random.below(3) }),
+    (150, |random, broker, _| Event::ApplyMetadata { broker, at: below(random, 3) }),
     (100, |_, broker, _| Event::Produce(broker)),
     (30, |_, broker, _| Event::Unfence(broker)),
     (30, |_, broker, _| Event::Start(broker)),
     (20, |_, broker, _| Event::Tick(broker)),
     (10, |_, broker, _| Event::Fence(broker)),
     (10, |_, broker, _| Event::Elect(broker)),
-    (10, |random, broker, _| Event::Crash { broker, disk_lost: false, forget_high_watermark: random.chance(50) }),
+    (10, |random, broker, _| Event::Crash { broker, disk_lost: false, forget_high_watermark: chance(random, 50) }),
     (4, |_, broker, _| Event::Crash { broker, disk_lost: true, forget_high_watermark: true }),
     (10, |_, broker, _| Event::TimeOut(broker)),
-    (10, |random, _, _| Event::Wait { ms: 1 + random.below(12_000) as i64 }),
+    (10, |random, _, _| Event::Wait { ms: 1 + below(random, 12_000) as i64 }),
     (10, |_, _, message| Event::Drop(message)),
     (5, |_, _, message| Event::Duplicate(message)),
     (5, |_, broker, _| Event::DeleteRecords(broker)),
@@ -57,17 +50,17 @@ struct Mix {
 }
 
 impl Mix {
-    fn new(random: &mut Random) -> Mix {
-        let weights = KINDS.map(|(weight, _)| weight * [0, 1, 2, 4, 10][random.below(5)] + usize::from(weight >= 30));
-        Mix { weights, slow_broker: random.below(6), unclean_elections: random.chance(10) }
+    fn new(random: &SeededRandom) -> Mix {
+        let weights = KINDS.map(|(weight, _)| weight * [0, 1, 2, 4, 10][below(random, 5)] + usize::from(weight >= 30));
+        Mix { weights, slow_broker: below(random, 6), unclean_elections: chance(random, 10) }
     }
 }
 
 /// Returns an event that can change something. An idle fetch request is answered rarely, as a real leader holds it back.
-fn event(random: &mut Random, world: &World, mix: &Mix) -> Event {
+fn event(random: &SeededRandom, world: &World, mix: &Mix) -> Event {
     for _ in 0..20 {
         let event = any_event(random, world, mix);
-        let repeats = matches!(event, Event::Deliver(at) if world.is_repetition(at)) && !random.chance(5);
+        let repeats = matches!(event, Event::Deliver(at) if world.is_repetition(at)) && !chance(random, 5);
         if !world.is_idle(event) && !repeats {
             return event;
         }
@@ -75,33 +68,33 @@ fn event(random: &mut Random, world: &World, mix: &Mix) -> Event {
     Event::Wait { ms: 1 }
 }
 
-fn any_event(random: &mut Random, world: &World, mix: &Mix) -> Event {
-    let mut point = random.below(mix.weights.iter().sum());
+fn any_event(random: &SeededRandom, world: &World, mix: &Mix) -> Event {
+    let mut point = below(random, mix.weights.iter().sum());
     let chosen = mix.weights.iter().position(|weight| {
         let hit = point < *weight;
         point = point.saturating_sub(*weight);
         hit
     });
     let (_, draw) = KINDS[chosen.expect("the point is below the sum")];
-    let mut broker = random.below(world.nodes.len());
-    if broker == mix.slow_broker && random.chance(80) {
+    let mut broker = below(random, world.nodes.len());
+    if broker == mix.slow_broker && chance(random, 80) {
         broker = (broker + 1) % world.nodes.len();
     }
-    let message = random.below(world.messages.len().max(1));
+    let message = below(random, world.messages.len().max(1));
     draw(random, broker, message)
 }
 
 /// Runs the schedule of a seed. `print` shows its events.
 pub fn run(seed: u64, fault: Option<Fault>, print: bool) {
-    let mut random = Random(seed);
-    let replicas = [3, 3, 3, 2, 4][random.below(5)];
-    let min_insync_replicas = 1 + random.below(replicas as usize - 1);
-    let mix = Mix::new(&mut random);
+    let random = &SeededRandom::new(seed);
+    let replicas = [3, 3, 3, 2, 4][below(random, 5)];
+    let min_insync_replicas = 1 + below(random, replicas as usize - 1);
+    let mix = Mix::new(random);
     let mut world = World::new(replicas, min_insync_replicas, fault);
     for _ in 0..EVENTS {
-        let mut event = event(&mut random, &world, &mix);
-        if mix.unclean_elections && world.controller.partition.leader.is_none() && random.chance(10) {
-            event = Event::ElectUncleanly(random.below(world.nodes.len()));
+        let mut event = event(random, &world, &mix);
+        if mix.unclean_elections && world.controller.partition.leader.is_none() && chance(random, 10) {
+            event = Event::ElectUncleanly(below(random, world.nodes.len()));
         }
         if print {
             println!("{event:?}");
