@@ -1,5 +1,7 @@
 //! The rules of the protocol, one node at a time.
 
+mod reports;
+
 use kraft::messages::*;
 use kraft::*;
 use protocol::{ErrorCode, Uuid};
@@ -23,6 +25,11 @@ fn voters(ids: &[i32]) -> VoterSet {
     ids.iter().map(|id| voter(*id)).collect()
 }
 
+/// An empty log with the voters from formatting.
+fn formatted(ids: &[i32]) -> Loaded {
+    Loaded { voters: vec![(-1, voters(ids))], ..Loaded::default() }
+}
+
 /// The end of a log.
 fn end(epoch: i32, offset: i64) -> OffsetAndEpoch {
     OffsetAndEpoch { epoch, offset }
@@ -31,11 +38,15 @@ fn end(epoch: i32, offset: i64) -> OffsetAndEpoch {
 impl Node {
     /// Starts a node whose voters come from formatting.
     fn formatted(id: i32, ids: &[i32]) -> Node {
-        Node::start(id, Loaded { voters: vec![(-1, voters(ids))], ..Loaded::default() })
+        Node::start(id, formatted(ids))
     }
 
     fn start(id: i32, loaded: Loaded) -> Node {
-        let machine = Machine::new(Settings::new(voter(id), VoterSet::default(), 0), loaded, 1_000, 1);
+        Node::with_settings(Settings::new(voter(id), VoterSet::default(), 0), loaded)
+    }
+
+    fn with_settings(settings: Settings, loaded: Loaded) -> Node {
+        let machine = Machine::new(settings, loaded, 1_000, 1);
         let mut node = Node { machine, now_ms: 1_000, effects: Vec::new() };
         node.execute();
         node
@@ -62,6 +73,29 @@ impl Node {
     fn tick(&mut self) {
         self.now_ms = self.machine.next_tick_ms().expect("the node has a deadline");
         self.handle(Input::Tick);
+    }
+
+    /// Runs all ticks of the next milliseconds.
+    fn wait(&mut self, duration_ms: u64) {
+        let end_ms = self.now_ms + duration_ms;
+        while self.machine.next_tick_ms().is_some_and(|at_ms| at_ms <= end_ms) {
+            self.tick();
+        }
+        self.now_ms = end_ms;
+    }
+
+    fn asks_for_votes(&mut self) -> bool {
+        self.sent().iter().any(|(_, _, request)| matches!(request, Request::Vote(_)))
+    }
+
+    fn grants(&mut self, vote: Request) -> bool {
+        self.request(vote).is_some_and(|response| response.body == ResponseBody::Vote { granted: true })
+    }
+
+    /// Answers the FetchSnapshot request of the node with the whole snapshot.
+    fn snapshot_fetched(&mut self, snapshot: OffsetAndEpoch) {
+        let (id, ..) = self.sent().pop().expect("the node fetches the snapshot");
+        self.respond_to(id, None, whole(snapshot));
     }
 
     fn take(&mut self) -> Vec<Effect> {
@@ -128,6 +162,10 @@ impl Node {
 fn fetch(id: i32, epoch: i32, end: OffsetAndEpoch) -> Request {
     let replica = voter(id).key;
     Request::Fetch(FetchRequest { epoch, replica, end, high_watermark: 0, max_wait_ms: 0 })
+}
+
+fn whole(snapshot: OffsetAndEpoch) -> ResponseBody {
+    ResponseBody::FetchSnapshot(SnapshotPart { snapshot, size: 9, position: 0, len: 9 })
 }
 
 fn vote(id: i32, epoch: i32, last: OffsetAndEpoch, pre_vote: bool) -> Request {
@@ -355,8 +393,7 @@ fn successors_start_their_elections_one_after_the_other() {
         node.follow(0, 1);
         let preferred_successors = [1, 2, 3].map(|id| voter(id).key).to_vec();
         node.request(Request::EndQuorumEpoch(EndQuorumEpochRequest { epoch: 1, leader_id: 0, preferred_successors }));
-        let asks = |node: &mut Node| node.sent().iter().any(|(_, _, request)| matches!(request, Request::Vote(_)));
-        while !asks(&mut node) {
+        while !node.asks_for_votes() {
             node.tick();
         }
         node.now_ms - 1_000
