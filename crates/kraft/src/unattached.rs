@@ -32,8 +32,10 @@ impl Machine {
     }
 
     pub(crate) fn advance_unattached(&mut self) {
-        let Role::Unattached(unattached) = &self.role else { return };
-        if self.now_ms >= unattached.election_ms {
+        // A vote starts the timeout even on an observer, and a snapshot can add or remove this voter.
+        let election_ms = self.remaining_election_timeout();
+        self.role = Role::Unattached(Unattached { election_ms });
+        if self.now_ms >= election_ms {
             self.become_prospective();
         } else if self.log.is_flushed() {
             self.fetch_from_any_server();

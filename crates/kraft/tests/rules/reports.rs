@@ -114,3 +114,32 @@ fn a_snapshot_can_turn_a_voter_into_an_observer() {
     node.snapshot_fetched(end(5, 9));
     assert_eq!((node.machine.is_voter(), node.machine.log_end()), (false, end(5, 9)));
 }
+
+/// KAFKA-17067, redpanda-data/redpanda#8495: observers became candidates.
+#[test]
+fn an_observer_that_has_voted_starts_no_election() {
+    let mut node = Node::formatted(3, &[0, 1, 2]);
+    assert!(node.grants(vote(1, 5, end(4, 9), false)));
+    node.wait(10_000);
+    assert!(!node.asks_for_votes());
+}
+
+/// etcd-io/etcd#12163: an election started before the snapshot was installed.
+#[test]
+fn an_election_waits_for_the_snapshot_and_uses_its_voters() {
+    for (before, after) in [([1, 2, 3], [0, 1, 2]), ([0, 1, 2], [1, 2, 3])] {
+        let (mut node, snapshot) = (Node::formatted(0, &before), end(5, 9));
+        node.follow(1, 5);
+        node.fetched(9, FetchedContent::Snapshot(snapshot));
+        let (id, ..) = node.sent().pop().expect("the node fetches the snapshot");
+        let response = Response { error: ErrorCode::None, epoch: 5, leader_id: Some(1), body: whole(snapshot) };
+        node.machine.handle(node.now_ms, Input::Answered(id, Some(response)));
+        assert_eq!(std::iter::from_fn(|| node.machine.next_effect()).last(), Some(Effect::InstallSnapshot(snapshot)));
+        node.request(vote(2, 6, end(0, 0), true));
+        node.wait(10_000);
+        assert!(!node.asks_for_votes());
+        node.handle(Input::SnapshotInstalled(snapshot, Some(voters(&after))));
+        node.wait(10_000);
+        assert_eq!(node.asks_for_votes(), after.contains(&0));
+    }
+}
