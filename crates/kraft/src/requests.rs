@@ -74,7 +74,7 @@ impl Machine {
         let is_newer = epoch > self.election.epoch;
         match (self.other_leader(leader_id), self.election.leader_id) {
             _ if epoch < self.election.epoch => false,
-            (Some(leader_id), known) if is_newer || known.is_none() => {
+            (Some(leader_id), known) if is_newer || self.is_looking_for(leader_id, known) => {
                 self.become_follower(epoch, leader_id);
                 true
             }

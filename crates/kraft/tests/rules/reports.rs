@@ -143,3 +143,18 @@ fn an_election_waits_for_the_snapshot_and_uses_its_voters() {
         assert_eq!(node.asks_for_votes(), after.contains(&0));
     }
 }
+
+/// KAFKA-19354, KAFKA-20514: after a fetch timeout, an observer fetched only from the bootstrap servers.
+#[test]
+fn an_observer_returns_to_the_leader_that_a_bootstrap_server_names() {
+    let mut node = Node::with_settings(Settings::new(voter(3), VoterSet::default(), 1), Loaded::default());
+    node.follow(1, 5);
+    node.wait(2_000);
+    let (id, to, _) = node.sent().pop().expect("the node fetches");
+    assert_eq!(to, Destination::BootstrapServer(0));
+    let body = ResponseBody::Fetch(Fetched { high_watermark: None, content: FetchedContent::Batches(Vec::new()) });
+    let response = Response { error: ErrorCode::NotLeaderOrFollower, epoch: 5, leader_id: Some(1), body };
+    node.handle(Input::Answered(id, Some(response)));
+    node.wait(100);
+    assert_eq!(node.sent().pop().map(|(_, to, _)| to), Some(Destination::Node(1)));
+}
