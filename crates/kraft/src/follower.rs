@@ -12,6 +12,8 @@ pub(crate) struct Follower {
     pub(crate) fetch_ms: u64,
     /// Whether the leader has answered a fetch in this epoch.
     pub(crate) has_fetched: bool,
+    /// Whether the leader has announced the end of its epoch.
+    pub(crate) has_leader_resigned: bool,
     /// The leader's high watermark. This node may not have all records below it.
     leader_high_watermark: i64,
     /// The snapshot that replaces the log, if the leader no longer has the next record.
@@ -23,8 +25,13 @@ pub(crate) struct Follower {
 }
 
 impl Follower {
-    pub(crate) fn next_deadline_ms(&self) -> u64 {
-        self.fetch_ms.min(self.update_voter_ms)
+    pub(crate) fn next_deadline_ms(&self, now_ms: u64) -> u64 {
+        // An update that is due waits for a response, but the fetch timeout does not.
+        if self.update_voter_ms > now_ms { self.fetch_ms.min(self.update_voter_ms) } else { self.fetch_ms }
+    }
+
+    pub(crate) fn has_working_leader(&self) -> bool {
+        self.has_fetched && !self.has_leader_resigned
     }
 }
 
@@ -38,6 +45,7 @@ impl Machine {
         self.enter(Role::Follower(Follower {
             fetch_ms,
             has_fetched: false,
+            has_leader_resigned: false,
             leader_high_watermark: 0,
             snapshot: None,
             update_voter_ms: fetch_ms,
@@ -109,9 +117,11 @@ impl Machine {
         has_advanced
     }
 
-    /// Restarts the fetch timeout.
+    /// Restarts the fetch timeout, unless the leader's resignation arrived before its response.
     pub(crate) fn hear_from_leader(&mut self) {
-        if let Role::Follower(follower) = &mut self.role {
+        if let Role::Follower(follower) = &mut self.role
+            && !follower.has_leader_resigned
+        {
             follower.fetch_ms = self.now_ms + self.settings.fetch_timeout_ms;
             follower.has_fetched = true;
         }

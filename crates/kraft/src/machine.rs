@@ -166,7 +166,7 @@ impl Machine {
             Role::Unattached(unattached) => [Some(unattached.election_ms), retry_ms()],
             Role::Prospective(ballot) | Role::Candidate(ballot) => [Some(ballot.election_ms), retry_ms()],
             Role::Leader(leader) => [leader.next_deadline_ms(self.is_only_voter()), None],
-            Role::Follower(follower) => [Some(follower.next_deadline_ms()), retry_ms()],
+            Role::Follower(follower) => [Some(follower.next_deadline_ms(self.now_ms)), retry_ms()],
             Role::Resigned(resigned) => [Some(resigned.election_ms), retry_ms()],
         };
         // A deadline in the past waits for a response.

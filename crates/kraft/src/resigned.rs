@@ -59,6 +59,7 @@ impl Machine {
                 (&mut self.role, self.election.leader_id == Some(request.leader_id))
             {
                 follower.fetch_ms = election_ms;
+                follower.has_leader_resigned = true;
             }
         }
         self.respond(token, checked.err().unwrap_or(ErrorCode::None), ResponseBody::EndQuorumEpoch);

@@ -40,7 +40,7 @@ impl Machine {
         match &self.role {
             Role::Leader(_) => false,
             // A follower with a working leader does not want another one.
-            Role::Follower(follower) => request.pre_vote && has_new_log && !follower.has_fetched,
+            Role::Follower(follower) => request.pre_vote && has_new_log && !follower.has_working_leader(),
             _ if request.pre_vote => has_new_log,
             Role::Candidate(_) | Role::Resigned(_) => false,
             Role::Unattached(_) | Role::Prospective(_) => self.has_free_vote(&request.candidate, has_new_log),

@@ -158,3 +158,31 @@ fn an_observer_returns_to_the_leader_that_a_bootstrap_server_names() {
     node.wait(100);
     assert_eq!(node.sent().pop().map(|(_, to, _)| to), Some(Destination::Node(1)));
 }
+
+/// KAFKA-20895: with five voters, the first successor lost its pre-vote after each clean shutdown.
+#[test]
+fn a_follower_grants_pre_votes_after_its_leader_has_resigned() {
+    let mut node = Node::formatted(2, &[0, 1, 2, 3, 4]);
+    node.follow(0, 5);
+    node.fetched(0, FetchedContent::Batches(Vec::new()));
+    let preferred_successors = [1, 2, 3, 4].map(|id| voter(id).key).to_vec();
+    node.request(Request::EndQuorumEpoch(EndQuorumEpochRequest { epoch: 5, leader_id: 0, preferred_successors }));
+    assert!(node.grants(vote(1, 5, end(0, 0), true)));
+    // The leader sent this response before it resigned.
+    node.fetched(0, FetchedContent::Batches(Vec::new()));
+    assert!(node.grants(vote(1, 5, end(0, 0), true)));
+    node.wait(125);
+    assert!(node.asks_for_votes());
+}
+
+/// KAFKA-17751: the expired timer of UpdateRaftVoter gave a follower the wrong time to wait.
+#[test]
+fn a_voter_update_that_is_due_does_not_hide_the_fetch_timeout() {
+    let settings = Settings { request_timeout_ms: 30_000, ..Settings::new(voter(0), VoterSet::default(), 0) };
+    let mut node = Node::with_settings(settings, formatted(&[0, 1, 2]));
+    node.follow(1, 5);
+    node.wait(500);
+    node.fetched(0, FetchedContent::Batches(Vec::new()));
+    node.wait(2_000);
+    assert!(node.asks_for_votes());
+}
