@@ -33,10 +33,14 @@ impl Machine {
         self.respond_with(token, checked.err().unwrap_or(ErrorCode::None), ResponseBody::FetchSnapshot(part), read);
     }
 
-    /// Begins to fetch a snapshot. It must be newer than the log, and contain all committed records.
+    /// Begins to fetch a snapshot. It must be newer or longer than the log, and contain all committed records.
     pub(crate) fn begin_snapshot(&mut self, id: OffsetAndEpoch) -> bool {
-        let is_possible = id.epoch <= self.election.epoch && id.offset <= OFFSET_MAX;
-        if !is_possible || id <= self.log.last() || self.is_committed_beyond(id.offset) {
+        let epochs = self.log.epoch_before(self.high_watermark)..=self.election.epoch;
+        let is_possible = epochs.contains(&id.epoch) && (1..=OFFSET_MAX).contains(&id.offset);
+        // The log can end with uncommitted records whose epoch is newer than the snapshot's.
+        let last = self.log.last();
+        let replaces_log = id > last || id.epoch < last.epoch && id.offset >= last.offset;
+        if !is_possible || !replaces_log || self.is_committed_beyond(id.offset) {
             return false;
         }
         if let Role::Follower(follower) = &mut self.role {

@@ -546,3 +546,16 @@ fn a_leader_that_removes_itself_resigns_when_the_others_have_the_record() {
     node.request(fetch(2, 1, end(1, 4)));
     assert!(!node.machine.is_leader());
 }
+
+#[test]
+fn a_snapshot_replaces_uncommitted_records_of_a_newer_epoch() {
+    // This node led epoch 4 without a commit. Then the leader of epoch 5 committed more records of epoch 3.
+    for end_offset in [8, 15] {
+        let epochs = vec![EpochStart { epoch: 3, start_offset: 0 }, EpochStart { epoch: 4, start_offset: 5 }];
+        let mut node = Node::start(0, Loaded { end_offset, epochs, ..formatted(&[0, 1, 2]) });
+        node.follow(1, 5);
+        node.fetched(16, FetchedContent::Snapshot(end(3, 15)));
+        node.snapshot_fetched(end(3, 15));
+        assert_eq!(node.machine.log_end(), end(3, 15));
+    }
+}
