@@ -45,6 +45,11 @@ impl Connections {
         self.busy.clear();
     }
 
+    /// Forgets the requests that have timed out, so that the machine ignores their responses.
+    pub(crate) fn forget_expired(&mut self, now_ms: u64) {
+        self.busy.retain(|_, connection| connection.until_ms() > now_ms);
+    }
+
     pub(crate) fn is_ready(&self, to: Destination, now_ms: u64) -> bool {
         self.busy.get(&to).is_none_or(|connection| connection.until_ms() <= now_ms)
     }

@@ -268,6 +268,8 @@ impl Machine {
     }
 
     pub(crate) fn send(&mut self, to: Destination, request: Request) {
+        // A late response to an earlier fetch could truncate the records that this request confirms.
+        self.connections.forget_expired(self.now_ms);
         let id = self.connections.sent(to, self.now_ms + self.settings.request_timeout_ms);
         self.effect(Effect::Send(id, to, request));
     }

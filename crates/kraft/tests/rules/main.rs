@@ -559,3 +559,22 @@ fn a_snapshot_replaces_uncommitted_records_of_a_newer_epoch() {
         assert_eq!(node.machine.log_end(), end(3, 15));
     }
 }
+
+#[test]
+fn a_late_response_does_not_truncate_records_that_the_follower_has_confirmed() {
+    let settings = Settings { fetch_timeout_ms: 10_000, ..Settings::new(voter(0), VoterSet::default(), 1) };
+    let epochs = vec![EpochStart { epoch: 3, start_offset: 0 }];
+    let mut node = Node::with_settings(settings, Loaded { end_offset: 9, epochs, ..formatted(&[0, 1, 2]) });
+    node.follow(1, 5);
+    node.wait(2_000);
+    // The bootstrap server is the leader too.
+    let (late, to, _) = node.sent().pop().expect("the node fetches");
+    assert_eq!(to, Destination::BootstrapServer(0));
+    node.wait(2_000);
+    let content = FetchedContent::Diverging(end(3, 7));
+    node.fetched(0, content.clone());
+    node.fetched(0, FetchedContent::Batches(vec![batch(7, 5)]));
+    assert!(matches!(node.sent().pop(), Some((_, _, Request::Fetch(fetch))) if fetch.end == end(5, 8)));
+    node.respond_to(late, Some(1), ResponseBody::Fetch(Fetched { high_watermark: None, content }));
+    assert_eq!(node.machine.log_end(), end(5, 8));
+}
