@@ -3,6 +3,7 @@
 use protocol::ErrorCode;
 
 use crate::fault::Fault;
+use crate::leader::REPLICAS_MAX;
 use crate::log::Position;
 use crate::machine::{Machine, Role};
 use crate::messages::{FetchRequest, Fetched, FetchedContent, ResponseBody};
@@ -39,13 +40,14 @@ impl Machine {
     /// Holds a fetch. A replica has only one: it no longer waits for the previous one.
     fn hold_fetch(&mut self, fetch: WaitingFetch) {
         let Role::Leader(leader) = &mut self.role else { return };
-        let held = leader.waiting.iter_mut().find(|held| held.request.replica == fetch.request.replica);
-        match held {
-            Some(held) => {
-                let previous = std::mem::replace(held, fetch);
-                self.answer_fetch(&previous);
-            }
-            None => leader.waiting.push(fetch),
+        // Observers without a node id can share a key.
+        let replica = Some(fetch.request.replica).filter(|replica| replica.id >= 0);
+        let previous = leader.waiting.iter().position(|held| Some(held.request.replica) == replica);
+        let oldest = (leader.waiting.len() >= REPLICAS_MAX).then_some(0);
+        leader.waiting.push(fetch);
+        if let Some(index) = previous.or(oldest) {
+            let replaced = leader.waiting.remove(index);
+            self.answer_fetch(&replaced);
         }
     }
 

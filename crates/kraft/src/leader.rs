@@ -9,10 +9,12 @@ use crate::fetches::{WaitingFetch, no_batches};
 use crate::machine::{Machine, Role};
 use crate::messages::{BeginQuorumEpochRequest, Request};
 use crate::voter_changes::VoterChange;
-use crate::{Content, Destination, Effect, ReplicaKey, Voter};
+use crate::{Content, Destination, Effect, ReplicaKey, Voter, VoterSet};
 
 /// Time after which the leader forgets an observer that no longer fetches.
 const OBSERVER_SESSION_MS: u64 = 300_000;
+/// Limits the replicas and the waiting fetches of a leader, because requests can invent any number of observers.
+pub(crate) const REPLICAS_MAX: usize = 4_096;
 
 /// What the leader knows of another replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -65,6 +67,17 @@ impl Leader {
         use std::hash::Hash;
         let ends: Vec<_> = self.replicas.iter().map(|(key, replica)| (key.id, replica.end_offset)).collect();
         (self.epoch_start, self.high_watermark, ends).hash(hasher);
+    }
+
+    /// Forgets observers that no longer fetch. Above the limit, it also forgets the observer with the oldest fetch.
+    fn forget_observers(&mut self, voters: &VoterSet, now_ms: u64) {
+        self.replicas.retain(|key, known| now_ms - known.last_fetch_ms < OBSERVER_SESSION_MS || voters.contains(key));
+        if self.replicas.len() > REPLICAS_MAX {
+            let observers = self.replicas.iter().filter(|(key, _)| !voters.contains(key));
+            if let Some((&oldest, _)) = observers.min_by_key(|(_, known)| known.last_fetch_ms) {
+                self.replicas.remove(&oldest);
+            }
+        }
     }
 
     pub(crate) fn next_deadline_ms(&self, is_only_voter: bool) -> Option<u64> {
@@ -166,9 +179,8 @@ impl Machine {
         let replica = self.voter_key(replica);
         let (now_ms, leader_end_offset) = (self.now_ms, self.log.end());
         let Role::Leader(leader) = &mut self.role else { return };
-        let voters = self.voters.latest();
-        leader.replicas.retain(|key, known| now_ms - known.last_fetch_ms < OBSERVER_SESSION_MS || voters.contains(key));
         leader.replicas.entry(replica).or_default().record(end_offset, leader_end_offset, now_ms);
+        leader.forget_observers(self.voters.latest(), now_ms);
         self.record_voter(replica);
         self.commit();
     }

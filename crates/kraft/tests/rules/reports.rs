@@ -186,3 +186,11 @@ fn a_voter_update_that_is_due_does_not_hide_the_fetch_timeout() {
     node.wait(2_000);
     assert!(node.asks_for_votes());
 }
+
+/// KAFKA-12161: observers need no node id. Two of them must not end each other's fetches in a busy loop.
+#[test]
+fn several_observers_without_a_node_id_can_wait_for_records() {
+    let mut node = leader();
+    assert_eq!(node.request(waiting_fetch(-1)), None);
+    assert_eq!(node.request(waiting_fetch(-1)), None);
+}
