@@ -102,6 +102,8 @@ impl Machine {
     /// Returns false if the response is of no use.
     pub(crate) fn fetched(&mut self, fetched: Fetched) -> bool {
         let Role::Follower(follower) = &mut self.role else { return true };
+        // This response can change the log, so an unfinished snapshot may no longer be ahead of it.
+        follower.snapshot = None;
         let has_advanced = match fetched.content {
             FetchedContent::Batches(batches) => {
                 // Only now the log is known to be a prefix of the leader's.
@@ -131,7 +133,8 @@ impl Machine {
     fn append_fetched(&mut self, batches: &[Batch]) -> bool {
         let end = self.log.end();
         for batch in batches {
-            if !self.log.is_continued_by(batch) || batch.epoch > self.election.epoch {
+            let removes_all_voters = batch.voters.as_ref().is_some_and(|voters| voters.is_empty());
+            if !self.log.is_continued_by(batch) || batch.epoch > self.election.epoch || removes_all_voters {
                 break;
             }
             self.log.append(batch.end_offset, batch.epoch);

@@ -3,6 +3,9 @@
 use crate::OffsetAndEpoch;
 use crate::messages::Batch;
 
+/// The largest end offset that this node accepts from a leader. Appends add to it, and must never overflow.
+pub(crate) const OFFSET_MAX: i64 = i64::MAX / 2;
+
 /// Where an epoch begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct EpochStart {
@@ -113,7 +116,8 @@ impl Log {
 
     /// Whether a fetched batch continues the log.
     pub(crate) fn is_continued_by(&self, batch: &Batch) -> bool {
-        batch.base_offset == self.end && batch.end_offset > self.end && batch.epoch >= self.last().epoch
+        let has_valid_end = batch.end_offset > self.end && batch.end_offset <= OFFSET_MAX;
+        batch.base_offset == self.end && has_valid_end && batch.epoch >= self.last().epoch
     }
 
     pub(crate) fn append(&mut self, end_offset: i64, epoch: i32) {

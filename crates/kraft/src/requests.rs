@@ -7,7 +7,9 @@ use crate::messages::{BeginQuorumEpochRequest, Request, Response, ResponseBody};
 use crate::{Destination, Effect, ReplicaKey, RequestId, Token, Violation};
 
 /// The newest epoch that this node accepts from others. An election adds 1, and must never overflow.
-const EPOCH_MAX: i32 = i32::MAX / 2;
+const EPOCH_MAX: i32 = i32::MAX / 4 * 3;
+/// Above this epoch, a request can raise the epoch only by 1. Otherwise a single request could leave no epoch for the next election.
+const EPOCH_JUMP_MAX: i32 = i32::MAX / 2;
 
 /// What the common part of a response means.
 enum Verdict {
@@ -39,9 +41,10 @@ impl Machine {
 
     /// Checks a request that only voters send.
     pub(crate) fn check_voters_request(&self, sender: i32, epoch: i32) -> Result<(), ErrorCode> {
+        let epoch_max = self.election.epoch.saturating_add(1).clamp(EPOCH_JUMP_MAX, EPOCH_MAX);
         match epoch {
             epoch if epoch < self.election.epoch => Err(ErrorCode::FencedLeaderEpoch),
-            _ if epoch > EPOCH_MAX || sender < 0 || sender == self.key().id => Err(ErrorCode::InvalidRequest),
+            _ if epoch > epoch_max || sender < 0 || sender == self.key().id => Err(ErrorCode::InvalidRequest),
             _ => Ok(()),
         }
     }

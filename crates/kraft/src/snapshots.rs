@@ -2,12 +2,10 @@
 
 use protocol::ErrorCode;
 
+use crate::log::OFFSET_MAX;
 use crate::machine::{Machine, Role};
 use crate::messages::{FetchSnapshotRequest, ResponseBody, SnapshotPart};
 use crate::{Effect, OffsetAndEpoch, Read, Token, VoterSet};
-
-/// The largest end offset of a snapshot that this node accepts. Appends add to it, and must never overflow.
-const OFFSET_MAX: i64 = i64::MAX / 2;
 
 /// A snapshot that a follower is fetching.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -58,8 +56,9 @@ impl Machine {
             self.hear_from_leader();
             return true;
         }
-        let is_next = part.snapshot == fetch.id && part.position == fetch.position && part.len > 0;
-        if error.is_error() || !is_next {
+        let is_next = part.snapshot == fetch.id && part.position == fetch.position;
+        let fits = (1..=part.size.saturating_sub(part.position)).contains(&part.len);
+        if error.is_error() || !is_next || !fits {
             return false;
         }
         fetch.position = fetch.position.saturating_add(part.len);

@@ -131,13 +131,15 @@ impl Machine {
 
     pub(crate) fn update_voter_requested(&mut self, token: Token, request: UpdateVoterRequest) {
         let UpdateVoterRequest { epoch, voter } = request;
-        let checked = self.check_leader_request(epoch);
+        let checked = self.check_leader_request(epoch).and(match voter.key.directory_id.is_zero() {
+            true => Err(ErrorCode::InvalidRequest),
+            false => Ok(()),
+        });
         if checked.is_ok() && self.voters.latest_offset().is_none() {
             self.describe_voter(voter);
             return self.respond(token, ErrorCode::None, ResponseBody::UpdateVoter);
         }
         let voters = checked.and_then(|()| match self.changeable_voters()? {
-            _ if voter.key.directory_id.is_zero() => Err(ErrorCode::InvalidRequest),
             _ if !voter.kraft_versions.contain(VOTERS_IN_LOG) => Err(ErrorCode::InvalidRequest),
             voters => voters.updated(&voter).ok_or(ErrorCode::VoterNotFound),
         });
