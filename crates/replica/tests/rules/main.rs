@@ -1,5 +1,7 @@
 //! Single rules, each with a leader or follower of a partition with three replicas.
 
+mod reports;
+
 use protocol::ErrorCode;
 use replica::{
     AlteredIsr, Broker, Effect, EpochEnd, FetchAnswer, FetchPosition, FollowerFetch, LogOffsets, Now, PartitionState,
