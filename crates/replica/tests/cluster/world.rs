@@ -50,7 +50,9 @@ impl World {
     pub fn new(replicas: i32, min_insync_replicas: usize, fault: Option<Fault>) -> World {
         let controller = Controller::new(replicas, min_insync_replicas);
         let min_insync_replicas = if fault == Some(Fault::IgnoredMinIsr) { 1 } else { min_insync_replicas };
-        let settings = Settings { min_insync_replicas, replica_lag_time_max_ms: LAG_TIME_MAX_MS };
+        // The high watermark also waits for followers that caught up within the lag time. This would hide the fault in most schedules.
+        let replica_lag_time_max_ms = if fault == Some(Fault::ProposalNotCounted) { -1 } else { LAG_TIME_MAX_MS };
+        let settings = Settings { min_insync_replicas, replica_lag_time_max_ms };
         let mut nodes: Vec<Node> = (0..replicas).map(Node::new).collect();
         for node in &mut nodes {
             node.start(i64::from(node.id), settings, controller.partition.clone());
