@@ -47,6 +47,15 @@ impl Leader {
         self.followers = replicas.iter().filter(|broker| broker.id != self.broker_id).map(follower).collect();
     }
 
+    /// Applies the ISR of newer metadata. A removed follower must fetch again before it can return, because its disk may have failed.
+    pub(crate) fn set_isr(&mut self, isr: &[i32]) {
+        let is_removed = |id| self.isr.may_contain(id) && !isr.contains(&id);
+        for follower in self.followers.iter_mut().filter(|follower| is_removed(follower.broker.id)) {
+            *follower = RemoteReplica::new(follower.broker, None);
+        }
+        self.isr = Isr::new(isr.to_vec());
+    }
+
     pub(crate) fn broker_changed(&mut self, broker: Broker) {
         if let Some(follower) = self.followers.iter_mut().find(|follower| follower.broker.id == broker.id) {
             follower.broker_changed(broker);

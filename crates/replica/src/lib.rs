@@ -31,6 +31,7 @@
 //! # What the shell and the log must guarantee
 //! - The leader handles the fetch requests of a follower in the order in which the follower sent them, and none twice. Fetch sessions ensure
 //!   this. A late request could name records that the follower has truncated since, and the leader would count them.
+//! - The shell reports each fetch request of a follower outside the ISR, even if its position is unchanged. Otherwise it cannot join.
 //! - The log knows its leader epoch. Before the shell calls [`Replica::role_changed`], it changes the epoch of the log. From then on, the log
 //!   rejects appends and truncations of older epochs. The offsets in the input therefore include all earlier appends.
 //! - After a restart, the first metadata must include the new registration of the broker. The controller has then ended the leaderships

@@ -109,7 +109,8 @@ impl RemoteReplica {
 
     /// The registration of the broker changed. A new process may have lost records that the previous one had.
     pub(crate) fn broker_changed(&mut self, broker: Broker) {
-        self.last_fetch.take_if(|fetch| fetch.broker_epoch != -1 && fetch.broker_epoch < broker.epoch);
+        let has_restarted = broker.epoch != self.broker.epoch;
+        self.last_fetch.take_if(|fetch| has_restarted && fetch.broker_epoch < broker.epoch);
         self.broker = broker;
     }
 }

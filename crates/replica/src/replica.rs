@@ -85,7 +85,7 @@ impl Replica {
                 leader.set_replicas(&partition.replicas);
                 // An answer of the controller has already brought this ISR. Another proposal may be on its way.
                 if partition.partition_epoch > self.partition_epoch {
-                    leader.isr = Isr::new(partition.isr.clone());
+                    leader.set_isr(&partition.isr);
                 }
                 leader
             }

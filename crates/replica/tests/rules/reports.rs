@@ -77,3 +77,27 @@ fn a_follower_that_only_reaches_a_stopped_high_watermark_does_not_join_the_isr()
     fetched(&mut leader, now(2, 99), fetch(2, 99)).expect("valid");
     assert_eq!(proposal(&mut leader).1, [1, 2]);
 }
+
+/// KAFKA-15021: the controller shrinks the ISR within a leader epoch. If only a log directory failed, the broker is not fenced.
+#[test]
+fn a_follower_that_the_controller_removed_must_fetch_before_it_joins_the_isr() {
+    let mut leader = leader(&[1, 2, 3]);
+    fetched(&mut leader, now(1, 10), fetch(3, 10)).expect("valid");
+    leader.role_changed(now(2, 10), &PartitionState { partition_epoch: 8, ..partition(&[1, 2]) });
+    fetched(&mut leader, now(3, 12), fetch(2, 12)).expect("valid");
+    assert_eq!(effects(&mut leader), [Effect::RaiseHighWatermark { offset: 12 }]);
+    fetched(&mut leader, now(4, 12), fetch(3, 12)).expect("valid");
+    assert_eq!(proposal(&mut leader).1, [1, 2, 3]);
+}
+
+/// KAFKA-15221: a restarted broker joined the ISR with the fetch offset of its previous process.
+#[test]
+fn a_restarted_follower_must_fetch_before_it_joins_the_isr() {
+    for broker_epoch in [103, -1] {
+        let mut leader = leader(&[1, 2]);
+        leader.broker_changed(now(0, 10), Broker { fenced: true, ..broker(3) });
+        fetched(&mut leader, now(1, 10), FollowerFetch { broker_epoch, ..fetch(3, 10) }).expect("valid");
+        leader.broker_changed(now(2, 10), Broker { epoch: 200, ..broker(3) });
+        assert_eq!(effects(&mut leader), [], "broker epoch {broker_epoch}");
+    }
+}
