@@ -122,7 +122,11 @@ impl Isr {
         self.rejected = true;
         if let Some(proposal) = self.proposal.take().filter(|proposal| proposal.lost_request) {
             let until_ms = now_ms + REQUEST_LIFETIME_MS;
-            self.lost_request = Some(LostRequest { members: proposal.members, until_ms });
+            // The requests of earlier proposals can still arrive too.
+            let mut members = self.lost_request.take().map_or_else(Vec::new, |lost| lost.members);
+            members.retain(|member| !proposal.members.contains(member));
+            members.extend(proposal.members);
+            self.lost_request = Some(LostRequest { members, until_ms });
         }
     }
 

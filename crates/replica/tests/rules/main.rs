@@ -412,3 +412,19 @@ fn old_metadata_does_not_change_the_role() {
 fn a_falling_leader_epoch_stops_the_broker() {
     leader(&[1]).role_changed(now(1, 10), &PartitionState { leader_epoch: 4, partition_epoch: 8, ..partition(&[1]) });
 }
+
+#[test]
+fn the_followers_of_all_unanswered_requests_count() {
+    let mut leader = leader(&[1]);
+    for (id, end) in [(3, 10), (2, 12)] {
+        leader.tick(now(1, end));
+        fetched(&mut leader, now(1, end), fetch(id, end)).expect("valid");
+        let (lost, _) = proposal(&mut leader);
+        leader.isr_answered(now(1, end), lost, Err(ErrorCode::RequestTimedOut));
+        let (rejected, _) = proposal(&mut leader);
+        leader.broker_changed(now(1, end), Broker { fenced: true, ..broker(id) });
+        leader.isr_answered(now(1, end), rejected, Err(ErrorCode::IneligibleReplica));
+    }
+    leader.configure(now(2, 12), Settings { min_insync_replicas: 1, ..SETTINGS });
+    assert_eq!(effects(&mut leader), [Effect::RaiseHighWatermark { offset: 10 }]);
+}
