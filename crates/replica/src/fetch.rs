@@ -4,6 +4,9 @@ use protocol::ErrorCode;
 
 use crate::EpochEnd;
 
+/// The largest offset at which a follower starts again. Appends add to it, and must never overflow.
+const OFFSET_MAX: i64 = i64::MAX / 2;
+
 /// From where a follower fetches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct FetchPosition {
@@ -56,4 +59,15 @@ pub enum FetchAnswer {
     },
     /// Another error, or no answer in time.
     Error(ErrorCode),
+}
+
+impl FetchAnswer {
+    /// Whether a log can have these offsets. Kafka sends -1 for an unknown value, which must not delete the follower's log.
+    pub(crate) fn is_possible(&self) -> bool {
+        match *self {
+            FetchAnswer::DivergingEpoch { leader, .. } => leader.epoch >= 0 && leader.end_offset >= 0,
+            FetchAnswer::OutOfRange { log_start, log_end } => (0..=log_end.min(OFFSET_MAX)).contains(&log_start),
+            FetchAnswer::Records { .. } | FetchAnswer::Error(_) => true,
+        }
+    }
 }

@@ -57,6 +57,7 @@ impl Follower {
 
     pub(crate) fn answered(&mut self, log: &LogOffsets, answer: FetchAnswer) -> Option<Effect> {
         match answer {
+            _ if !answer.is_possible() => self.continue_fetching(log, true),
             FetchAnswer::Records { empty, high_watermark, log_start } => {
                 self.leader_high_watermark = high_watermark;
                 self.leader_log_start = log_start;

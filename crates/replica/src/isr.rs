@@ -2,8 +2,8 @@
 
 use protocol::ErrorCode;
 
-/// How long an AlterPartition request without an answer may still reach the controller.
-const REQUEST_LIFETIME_MS: i64 = 30_000;
+/// How long a request without an answer may still reach its receiver.
+pub(crate) const REQUEST_LIFETIME_MS: i64 = 30_000;
 
 /// The controller's answer to a successful AlterPartition request.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -136,7 +136,8 @@ impl Leader {
 
     /// Whether the ISR has fewer members than `min.insync.replicas` requires.
     pub(crate) fn is_under_min_isr(&self, settings: &Settings) -> bool {
-        self.isr.committed().len() < settings.min_isr(self.followers.len() + 1)
+        let followers = self.followers.iter().filter(|follower| self.isr.committed().contains(&follower.broker.id));
+        followers.count() + 1 < settings.min_isr(self.followers.len() + 1)
     }
 
     /// Whether the ISR stays smaller than `min.insync.replicas` even if the controller accepts the proposal.

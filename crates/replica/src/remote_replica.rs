@@ -2,6 +2,7 @@
 
 use protocol::ErrorCode;
 
+use crate::isr::REQUEST_LIFETIME_MS;
 use crate::{Broker, FollowerFetch, IsrMember, Now};
 
 /// The last fetch request of a follower in this leader epoch.
@@ -50,7 +51,9 @@ impl RemoteReplica {
     /// # Errors
     /// `NOT_LEADER_OR_FOLLOWER` if an earlier process of the broker sent the request. The broker may have lost records since (KIP-903).
     pub(crate) fn fetched(&mut self, now: Now, fetch: &FollowerFetch) -> Result<(), ErrorCode> {
-        let newest_epoch = self.last_fetch.map_or(self.broker.epoch, |last| last.broker_epoch.max(self.broker.epoch));
+        // A broker epoch that the metadata never confirms must not exclude the registered process for ever.
+        let recent = self.last_fetch.filter(|last| now.uptime_ms - last.at_ms < REQUEST_LIFETIME_MS);
+        let newest_epoch = recent.map_or(self.broker.epoch, |last| last.broker_epoch.max(self.broker.epoch));
         if fetch.broker_epoch != -1 && fetch.broker_epoch < newest_epoch {
             return Err(ErrorCode::NotLeaderOrFollower);
         }

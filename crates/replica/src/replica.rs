@@ -63,10 +63,11 @@ impl Replica {
     /// # Panics
     /// If the leader epoch falls while the partition epoch grows.
     pub fn role_changed(&mut self, now: Now, partition: &PartitionState) {
-        if matches!(self.role, Role::Offline) || partition.partition_epoch < self.partition_epoch {
+        let (new, old) = (partition.leader_epoch, self.leader_epoch);
+        let is_outdated = partition.partition_epoch < self.partition_epoch && new <= old;
+        if matches!(self.role, Role::Offline) || is_outdated {
             return;
         }
-        let (new, old) = (partition.leader_epoch, self.leader_epoch);
         assert!(new >= old, "the metadata lowers the leader epoch from {old} to {new}");
         self.set_high_watermark_within(&now.log);
         self.role = match std::mem::replace(&mut self.role, Role::Idle) {

@@ -1,5 +1,6 @@
 //! Single rules, each with a leader or follower of a partition with three replicas.
 
+mod hostile;
 mod reports;
 
 use protocol::ErrorCode;

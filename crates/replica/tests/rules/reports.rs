@@ -101,3 +101,12 @@ fn a_restarted_follower_must_fetch_before_it_joins_the_isr() {
         assert_eq!(effects(&mut leader), [], "broker epoch {broker_epoch}");
     }
 }
+
+/// KAFKA-9672: the ISR contained a broker without a replica.
+#[test]
+fn only_replicas_count_for_min_insync_replicas() {
+    for isr in [[1, 9], [1, 1]] {
+        let leader = leader(&isr);
+        assert_eq!((leader.check_produce(), leader.high_watermark()), (Err(ErrorCode::NotEnoughReplicas), 4));
+    }
+}
