@@ -36,7 +36,10 @@ impl PendingSnapshot {
         let path = snapshot_path(partition_dir, self.offset);
         let write = || {
             let file = partition_dir.disk.open(&path, host::OpenMode::ReadWrite)?;
-            file.set_len(0)?;
+            // After a truncation, ext4 writes the file to the disk at once. Most snapshots are removed before the kernel would write them.
+            if !file.is_empty()? {
+                file.set_len(0)?;
+            }
             file.write_all_at(&producer_snapshot::encode(self.entries.clone()), 0)
         };
         write().map_err(|source| StorageError::io(&path, source))
