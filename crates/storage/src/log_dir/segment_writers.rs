@@ -23,7 +23,10 @@ pub(super) const MEMORY_THREADS: usize = 2;
 #[derive(Default)]
 pub(crate) struct SegmentWriters {
     queue: Mutex<Queue>,
+    /// Wakes the writers.
     changed: Condvar,
+    /// Wakes the caller of `stop`.
+    drained: Condvar,
     /// Bytes written since the last checkpoint.
     written_bytes: AtomicU64,
     stalls: Mutex<StallDetector>,
@@ -92,8 +95,7 @@ impl SegmentWriters {
             let is_idle = queue.busy == 0 && queue.logs.is_empty();
             drop(queue);
             if is_idle {
-                // `stop` may be waiting.
-                self.changed.notify_all();
+                self.drained.notify_all();
             }
         }
     }
@@ -117,7 +119,7 @@ impl SegmentWriters {
     pub(super) fn stop(&self, drain: bool) {
         let mut queue = self.queue.lock();
         while drain && !(queue.busy == 0 && queue.logs.is_empty()) {
-            self.changed.wait(&mut queue);
+            self.drained.wait(&mut queue);
         }
         queue.is_closing = true;
         let left = std::mem::take(&mut queue.logs);
