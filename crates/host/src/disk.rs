@@ -1,6 +1,7 @@
 //! Disks and files.
 
 use std::io;
+use std::ops::Range;
 use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -97,12 +98,12 @@ pub trait File: Send + Sync {
     }
     /// Writes the whole buffer at a position, and extends the file if necessary. After an error, any part may have been written.
     fn write_all_at(&self, buf: &[u8], at: u64) -> io::Result<()>;
-    /// Like [`write_all_at`](File::write_all_at), for several buffers one after the other. Unless `stays_cached` is set, the pages leave the
-    /// page cache as soon as they are on disk, if the kernel supports that.
-    fn write_buffers_at(&self, buffers: &[&[u8]], at: u64, stays_cached: bool) -> io::Result<()> {
-        let _ = stays_cached;
+    /// Like [`write_all_at`](File::write_all_at), for several buffers one after the other.
+    fn write_buffers_at(&self, buffers: &[&[u8]], at: u64) -> io::Result<()> {
         self.write_all_at(&buffers.concat(), at)
     }
+    /// Asks the kernel to evict a range of the file from the page cache. The kernel keeps pages that are not on disk yet.
+    fn evict_pages(&self, _range: Range<u64>) {}
     /// Extends the file with zeroes, and reserves disk space for them if the file system supports that. A flush of later writes below the
     /// new end does not have to store another size.
     fn extend(&self, len: u64) -> io::Result<()> {

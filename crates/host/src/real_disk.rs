@@ -3,22 +3,21 @@
 use std::fs::{self, OpenOptions};
 use std::io::{self, IoSlice};
 use std::mem;
+use std::num::NonZero;
+use std::ops::Range;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::UNIX_EPOCH;
 
-use rustix::fs::{FallocateFlags, FlockOperation, OFlags, fallocate, fcntl_lock, flock, statvfs};
-use rustix::io::{Errno, ReadWriteFlags, pwritev2};
+use rustix::fs::{Advice, FallocateFlags, FlockOperation, OFlags, fadvise, fallocate, fcntl_lock, flock, statvfs};
+use rustix::io::{Errno, pwritev};
 
 use crate::aligned::{AlignedBuffer, BLOCK_BYTES};
 use crate::disk::{DirEntry, Disk, File, FileLock, OpenMode, Space};
 use crate::residency;
 
-/// `RWF_DONTCACHE` of Linux 6.14: written pages leave the page cache as soon as they are on disk.
-const DONT_CACHE: ReadWriteFlags = ReadWriteFlags::from_bits_retain(0x80);
 /// `O_DSYNC`. The constant of rustix is `O_SYNC`, with which each write also flushes the timestamps of the file. That takes a second flush of
 /// the disk.
 const DSYNC: OFlags = OFlags::from_bits_retain(0o10000);
@@ -37,14 +36,11 @@ struct RealFile {
     sync_each: bool,
     /// The same file opened with direct I/O, after the first use.
     past_the_cache: OnceLock<Option<Arc<RealFile>>>,
-    /// The kernel or the file system does not support [`DONT_CACHE`].
-    always_caches: AtomicBool,
 }
 
 impl RealFile {
     fn new(file: fs::File, direct: bool, sync_each: bool) -> RealFile {
-        let (past_the_cache, always_caches) = (OnceLock::new(), AtomicBool::new(false));
-        RealFile { file, direct, sync_each, past_the_cache, always_caches }
+        RealFile { file, direct, sync_each, past_the_cache: OnceLock::new() }
     }
 
     /// Reserves disk space. Returns whether the file system supports that.
@@ -59,20 +55,6 @@ impl RealFile {
             }
             Ok(()) => Ok(true),
         }
-    }
-
-    /// Writes a part of the buffers, and returns its size.
-    fn write_some(&self, buffers: &[IoSlice<'_>], at: u64, stays_cached: bool) -> io::Result<usize> {
-        let buffers = &buffers[..buffers.len().min(BUFFERS_MAX)];
-        if !stays_cached && !self.always_caches.load(Ordering::Relaxed) {
-            match pwritev2(&self.file, buffers, at, DONT_CACHE) {
-                Err(Errno::OPNOTSUPP | Errno::INVAL | Errno::NOSYS) => {
-                    self.always_caches.store(true, Ordering::Relaxed)
-                }
-                written => return Ok(written?),
-            }
-        }
-        Ok(pwritev2(&self.file, buffers, at, ReadWriteFlags::empty())?)
     }
 
     /// Opens the file again through its descriptor, because it may have been renamed or removed.
@@ -136,22 +118,29 @@ impl File for RealFile {
         if self.sync_each { self.file.sync_data() } else { Ok(()) }
     }
 
-    fn write_buffers_at(&self, buffers: &[&[u8]], mut at: u64, stays_cached: bool) -> io::Result<()> {
+    fn write_buffers_at(&self, buffers: &[&[u8]], mut at: u64) -> io::Result<()> {
         let mut slices: Vec<IoSlice<'_>> = buffers.iter().map(|buffer| IoSlice::new(buffer)).collect();
         let mut rest = &mut slices[..];
         IoSlice::advance_slices(&mut rest, 0);
         while !rest.is_empty() {
-            match self.write_some(rest, at, stays_cached) {
+            match pwritev(&self.file, &rest[..rest.len().min(BUFFERS_MAX)], at) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                 Ok(written) => {
                     at += written as u64;
                     IoSlice::advance_slices(&mut rest, written);
                 }
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(error),
+                Err(Errno::INTR) => {}
+                Err(error) => return Err(error.into()),
             }
         }
         if self.sync_each { self.file.sync_data() } else { Ok(()) }
+    }
+
+    fn evict_pages(&self, range: Range<u64>) {
+        // Without a length, the kernel would evict the rest of the file.
+        if let Some(len) = NonZero::new(range.end.saturating_sub(range.start)) {
+            let _ = fadvise(&self.file, range.start, Some(len), Advice::DontNeed);
+        }
     }
 
     fn extend(&self, len: u64) -> io::Result<()> {
@@ -308,14 +297,12 @@ mod tests {
         let file = RealDisk.open(&dir.path().join("file"), OpenMode::ReadWrite).unwrap();
         let buffers: Vec<Vec<u8>> = (0..2 * BUFFERS_MAX).map(|at| vec![at as u8; at % 7]).collect();
         let slices: Vec<&[u8]> = buffers.iter().map(Vec::as_slice).collect();
-        for stays_cached in [false, true] {
-            file.extend(1 << 20).unwrap();
-            file.write_buffers_at(&slices, 3, stays_cached).unwrap();
-            file.sync_data().unwrap();
-            let mut read = vec![0; buffers.concat().len()];
-            file.read_exact_at(&mut read, 3).unwrap();
-            assert_eq!((file.len().unwrap(), read), (1 << 20, buffers.concat()));
-        }
+        file.extend(1 << 20).unwrap();
+        file.write_buffers_at(&slices, 3).unwrap();
+        file.sync_data().unwrap();
+        let mut read = vec![0; buffers.concat().len()];
+        file.read_exact_at(&mut read, 3).unwrap();
+        assert_eq!((file.len().unwrap(), read), (1 << 20, buffers.concat()));
     }
 
     #[test]

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use host::sim::{SeededRandom, SimDisk};
+use host::{Disk, Host, RealDisk};
 use protocol::compression::Compression;
 use protocol::records::BatchBuilder;
 use sim::Schedule;
@@ -71,6 +72,22 @@ fn a_large_append_is_on_disk_without_the_journal() {
     let (dir, report) = open(&disk, 2);
     assert_eq!((report.replayed_batches, report.lost_records.count()), (0, 0));
     assert_eq!(contents(&create(&dir)), expected(&[(1, 5_000), (2, 5_000)]));
+}
+
+#[test]
+fn a_checkpoint_evicts_the_flushed_records_from_the_page_cache() {
+    for ack_from_memory in [false, true] {
+        // The usual temporary directory can be a tmpfs, which evicts nothing.
+        let folder = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
+        let options = LogDirOptions { large_write_bytes: Some(LARGE_BYTES), ..LogDirOptions::default() };
+        let (dir, _) = LogDir::open(Host::real(), folder.path(), options).unwrap();
+        let log = dir.lead_log(&id("t", 0), LogConfig { ack_from_memory, ..LogConfig::default() }).unwrap();
+        append_all(&log, &numbered(0..16, 500_000));
+        dir.checkpoint().unwrap();
+        let cached_bytes = RealDisk.resident_bytes(&[log.dir().join("00000000000000000000.log")])[0].unwrap();
+        assert!(cached_bytes <= 2 << 20, "{cached_bytes} bytes are cached, ack_from_memory={ack_from_memory}");
+        dir.close().unwrap();
+    }
 }
 
 #[test]

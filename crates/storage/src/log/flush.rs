@@ -37,9 +37,14 @@ impl Log {
         let mut state = self.destage.lock();
         while !self.is_deleted() {
             let truncation_count = state.truncation_count;
+            let sizes: Vec<_> = state.unsynced.iter().map(|segment| (segment.clone(), segment.size())).collect();
             let recovery_point = self.flush_segments(&mut state)?;
             if state.truncation_count == truncation_count {
-                return self.advance_recovery_point(&mut state, recovery_point);
+                self.advance_recovery_point(&mut state, recovery_point)?;
+                // Segment writers must not wait for the eviction.
+                drop(state);
+                sizes.iter().for_each(|(segment, size)| segment.evict_pages(*size));
+                break;
             }
         }
         Ok(())

@@ -14,8 +14,6 @@ use crate::tail::TailBatch;
 
 /// Largest size of a write, unless a single batch is larger.
 const WRITE_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// After a smaller write, the next one probably changes the same page, so the page must stay in the cache.
-const UNCACHED_BYTES_MIN: usize = 64 * 1024;
 
 impl Log {
     /// Writes the next batches of the tail to their segment, including those that are only in the journal. Returns whether a segment writer
@@ -58,7 +56,7 @@ impl Log {
             self.flush_earlier_segments(state, &segment)?;
         }
         let begun = self.context.host.clock.monotonic();
-        let size = self.write_batches(state, &segment, run, !flushes)?;
+        let size = self.write_batches(state, &segment, run)?;
         if flushes {
             sync_segment(state, &segment)?;
         }
@@ -82,14 +80,13 @@ impl Log {
         state: &mut DestageState,
         segment: &Segment,
         run: &[TailBatch],
-        stays_cached: bool,
     ) -> Result<usize, StorageError> {
         let buffers: Vec<&[u8]> = run.iter().map(|batch| &batch.bytes[..]).collect();
         let size: usize = buffers.iter().map(|buffer| buffer.len()).sum();
         let mut write = || {
             let file = segment.log_file().map_err(io::Error::other)?;
             extend(self, segment, &*file, size, state)?;
-            file.write_buffers_at(&buffers, segment.size(), stays_cached || size < UNCACHED_BYTES_MIN)
+            file.write_buffers_at(&buffers, segment.size())
         };
         write().map_err(|source| StorageError::io(&segment.path(names::LOG), source))?;
         Ok(size)

@@ -10,6 +10,7 @@
 mod file_state;
 mod index;
 mod open;
+mod page_cache;
 mod read;
 mod recover;
 mod repair;
@@ -118,6 +119,8 @@ struct State {
     /// `None` if not checked yet.
     has_transaction_index: Option<bool>,
     log_file: Option<Arc<dyn File>>,
+    /// End of the last eviction from the page cache.
+    evicted_bytes: u64,
 }
 
 impl State {
@@ -133,6 +136,7 @@ impl State {
             aborted: Vec::new(),
             has_transaction_index: None,
             log_file: None,
+            evicted_bytes: 0,
         }
     }
 
