@@ -241,7 +241,13 @@ impl Topics {
         let changed: Vec<_> = topic.partitions().filter(|(_, partition)| has_elr(partition)).collect();
         let mut cleared = topic.as_ref().clone();
         for (number, partition) in &changed {
-            let partition = Partition { elr: Vec::new(), last_known_elr: Vec::new(), ..partition.as_ref().clone() };
+            let partition_epoch = partition.partition_epoch.saturating_add(1);
+            let partition = Partition {
+                elr: Vec::new(),
+                last_known_elr: Vec::new(),
+                partition_epoch,
+                ..partition.as_ref().clone()
+            };
             cleared.partitions.insert_mut(*number, Arc::new(partition));
         }
         let changed = changed.into_iter().map(|(number, _)| (topic.id, number)).collect();

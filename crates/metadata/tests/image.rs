@@ -191,11 +191,13 @@ fn eligible_leader_replicas_are_cleared() {
     let mut record = PartitionRecord { topic_id: TOPIC, partition_id: 0, ..Default::default() };
     record.eligible_leader_replicas = Some(vec![2]);
     record.leader_recovery_state = 1;
+    let record_epoch = record.partition_epoch;
     let mut loader = loaded(&[topic(), record.into(), partition(1)]);
     loader.take_delta();
     loader.apply(&ClearElrRecord { topic_name: String::new() }.into()).unwrap();
     assert_eq!(loader.take_delta().changed_partitions[&TOPIC].len(), 1);
     let partition = loader.image().topics.by_id(TOPIC).unwrap().partition(0).unwrap().clone();
     assert!(partition.elr.is_empty());
+    assert_eq!(partition.partition_epoch, record_epoch + 1, "Apache Kafka counts this change too");
     assert_eq!(partition.leader_recovery, LeaderRecovery::Recovering);
 }
