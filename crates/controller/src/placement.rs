@@ -3,58 +3,69 @@
 use std::collections::BTreeMap;
 
 use metadata::{DirectoryId, Image, LeaderRecovery, Partition};
+use protocol::messages::RegisterBrokerRecord;
 use protocol::{ErrorCode, Uuid};
 
 use crate::{Context, Refusal};
 
 /// Returns the replicas of new partitions, distributed over brokers and racks. The first replica of each partition becomes the leader.
 ///
-/// The brokers are in a cyclic order that alternates between racks, with inactive brokers at the end. The first partition starts at a
-/// random broker, and each further partition one broker later. This distributes leaders and followers evenly.
+/// The active brokers lead in turn, from a random start. As in Apache Kafka, another rack matters more than an active broker: a fence
+/// is temporary, but the placement stays. Brokers that are shutting down or fully cordoned get no replicas.
 pub(crate) fn place_replicas(
     context: &mut Context<'_>,
     partitions: usize,
     replication_factor: i16,
 ) -> Result<Vec<Vec<i32>>, Refusal> {
-    let (active, inactive) = brokers_by_rack(context.image);
+    let (active, fenced) = (usable_brokers(context.image, false), usable_brokers(context.image, true));
     let refused = |why: &str| {
         let message = format!("Unable to replicate the partition {replication_factor} time(s): {why}");
         Err(Refusal::new(ErrorCode::InvalidReplicationFactor, message))
     };
-    let (registered, wanted) = (active.len() + inactive.len(), usize::from(replication_factor.unsigned_abs()));
+    if active.is_empty() {
+        return refused("All brokers are currently fenced, or have all their log directories cordoned.");
+    }
+    let (registered, wanted) = (active.len() + fenced.len(), usize::from(replication_factor.unsigned_abs()));
     if wanted > registered {
         return refused(&format!(
             "The target replication factor of {replication_factor} cannot be reached because only {registered} \
              broker(s) are registered or some brokers have all their log directories cordoned."
         ));
     }
-    if active.is_empty() {
-        return refused("All brokers are currently fenced, or have all their log directories cordoned.");
-    }
     let start = ((context.random)() % active.len() as u64) as usize;
     let replicas = |partition: usize| {
-        let turned = active.iter().cycle().skip((start + partition) % active.len()).take(active.len());
-        turned.chain(&inactive).copied().take(wanted).collect()
+        let mut brokers = rotated(&active, start + partition);
+        // Each round gives a leader other followers, so that its partitions move to different brokers when it fails.
+        let followers = rotated(&brokers.split_off(1), partition / active.len());
+        let candidates = brokers.into_iter().chain(followers).chain(rotated(&fenced, start + partition));
+        alternate_racks(candidates).iter().take(wanted).map(|broker| broker.broker_id).collect()
     };
     Ok((0..partitions).map(replicas).collect())
 }
 
-fn accepts_partitions(image: &Image, id: i32) -> bool {
-    image.cluster.is_active(id) && image.cluster.accepts_replicas(id)
+/// Returns the fenced or the active brokers that accept replicas, in an order that alternates between racks.
+fn usable_brokers(image: &Image, fenced: bool) -> Vec<&RegisterBrokerRecord> {
+    let cluster = &image.cluster;
+    let has_state =
+        |broker: &RegisterBrokerRecord| if fenced { broker.fenced } else { cluster.is_active(broker.broker_id) };
+    let usable = cluster.brokers().filter(|broker| has_state(broker) && cluster.accepts_replicas(broker.broker_id));
+    let mut brokers: Vec<&RegisterBrokerRecord> = usable.map(AsRef::as_ref).collect();
+    brokers.sort_by_key(|broker| &broker.rack);
+    alternate_racks(brokers.into_iter())
 }
 
-/// Returns the brokers that accept partitions, and the other brokers. Both lists alternate between racks.
-fn brokers_by_rack(image: &Image) -> (Vec<i32>, Vec<i32>) {
-    let circle = |active: bool| {
-        let mut racks: BTreeMap<Option<&str>, Vec<i32>> = BTreeMap::new();
-        let brokers = image.cluster.brokers().filter(|broker| accepts_partitions(image, broker.broker_id) == active);
-        for broker in brokers {
-            racks.entry(broker.rack.as_deref()).or_default().push(broker.broker_id);
-        }
-        let longest = racks.values().map(Vec::len).max().unwrap_or(0);
-        (0..longest).flat_map(|index| racks.values().filter_map(move |rack| rack.get(index).copied())).collect()
-    };
-    (circle(true), circle(false))
+/// Returns the first broker of each rack, then the second broker of each rack, and so on.
+fn alternate_racks<'a>(brokers: impl Iterator<Item = &'a RegisterBrokerRecord>) -> Vec<&'a RegisterBrokerRecord> {
+    let mut counts: BTreeMap<Option<&str>, usize> = BTreeMap::new();
+    let mut rank = |rack| *counts.entry(rack).and_modify(|count| *count += 1).or_default();
+    let mut ranked: Vec<_> = brokers.map(|broker| (rank(broker.rack.as_deref()), broker)).collect();
+    ranked.sort_by_key(|(rank, _)| *rank);
+    ranked.into_iter().map(|(_, broker)| broker).collect()
+}
+
+fn rotated<T: Copy>(items: &[T], steps: usize) -> Vec<T> {
+    let (front, back) = items.split_at(steps % items.len().max(1));
+    [back, front].concat()
 }
 
 /// Checks replicas from the request. Their number must equal that of the previous partition.

@@ -256,3 +256,39 @@ fn a_fenced_broker_gets_replicas_only_if_needed_and_no_leadership() {
     assert_eq!(create(&mut fenced, vec![sized(1, 1)])[0].error_code, 38);
     assert_eq!(create(&mut fenced, vec![assigned(&[(0, &[1])])])[0].error_code, 39);
 }
+
+/// Returns the replicas of 12 partitions.
+fn placed(cluster: &mut TestCluster, replication_factor: i16) -> Vec<Vec<i32>> {
+    create(cluster, vec![sized(12, replication_factor)]);
+    let topic = cluster.image().topics.by_name("r").expect("the topic exists");
+    topic.partitions().map(|(_, partition)| partition.replicas.clone()).collect()
+}
+
+#[test]
+fn each_partition_uses_a_small_rack_even_if_its_broker_is_fenced() {
+    for fenced in [false, true] {
+        let mut cluster = TestCluster::new(0, &[]);
+        cluster.apply(&[broker(1, Some("a"), false), broker(2, Some("a"), false), broker(3, Some("b"), fenced)]);
+        for replicas in placed(&mut cluster, 2) {
+            assert!(replicas[usize::from(fenced)..].contains(&3), "{replicas:?}");
+        }
+    }
+}
+
+#[test]
+fn the_partitions_of_a_leader_have_all_other_brokers_as_successors() {
+    let pairs: std::collections::BTreeSet<_> = placed(&mut TestCluster::new(4, &[]), 2).into_iter().collect();
+    assert_eq!(pairs.len(), 12);
+}
+
+#[test]
+fn a_broker_that_is_shutting_down_or_fully_cordoned_gets_no_replicas() {
+    use protocol::messages::BrokerRegistrationChangeRecord as Change;
+    for (in_controlled_shutdown, cordoned_log_dirs) in [(1, None), (0, Some(vec![support::DIRECTORY]))] {
+        let mut cluster = TestCluster::new(2, &[]);
+        let change =
+            Change { broker_id: 2, broker_epoch: 10, in_controlled_shutdown, cordoned_log_dirs, ..Default::default() };
+        cluster.apply(&[change.into()]);
+        assert_eq!(create(&mut cluster, vec![sized(1, 2)])[0].error_code, 38);
+    }
+}
