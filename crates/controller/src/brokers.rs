@@ -1,21 +1,24 @@
-//! Registration and fencing of brokers, and registration of controllers (KIP-500, KIP-631, KIP-919).
+//! Registration and fencing of brokers (KIP-500, KIP-631).
+//!
+//! The public functions serve a single node, which needs no sessions and has no followers that could take its partitions.
 
-use metadata::{DirectoryId, Image};
+use std::collections::BTreeSet;
+
+use metadata::{DirectoryId, Image, KRAFT_VERSION, METADATA_VERSION};
+use protocol::ErrorCode;
 use protocol::messages::register_broker_record::{BrokerEndpoint, BrokerFeature};
-use protocol::messages::register_controller_record::{ControllerEndpoint, ControllerFeature};
 use protocol::messages::{
     BrokerRegistrationChangeRecord, BrokerRegistrationRequest, MetadataRecord, RegisterBrokerRecord,
-    RegisterControllerRecord,
 };
-use protocol::{ErrorCode, Uuid};
 
+use crate::directories::LOG_DIRS_MAX;
 use crate::elections::elections_after_unfence;
-use crate::{Decision, Refusal};
+use crate::{Context, Decision, Refusal};
 
 /// The result of a registration: the broker epoch, or an error.
 pub type Registration = Result<i64, Refusal>;
 
-/// Registers a broker. A new incarnation is fenced until it has caught up.
+/// Registers the broker of a single node. A new incarnation is fenced until it has caught up.
 ///
 /// `next_offset` is the offset of the first record, and becomes the epoch of a new incarnation.
 pub fn register_broker(
@@ -24,51 +27,99 @@ pub fn register_broker(
     request: &BrokerRegistrationRequest,
     next_offset: i64,
 ) -> Decision<Registration> {
-    match check_registration(image, cluster_id, request) {
-        Err(refusal) => Decision::unchanged(Err(refusal)),
-        Ok(()) => {
-            let known = image.cluster.broker(request.broker_id);
-            let same = known.filter(|known| known.incarnation_id == request.incarnation_id);
-            let broker_epoch = same.map_or(next_offset, |known| known.broker_epoch);
-            let fenced = same.is_none_or(|known| known.fenced);
-            let record = registration(image, request, broker_epoch, fenced);
-            Decision { records: vec![record.into()], reply: Ok(broker_epoch) }
-        }
+    let is_alive = image.cluster.broker(request.broker_id).is_some_and(|known| !known.fenced);
+    if let Err(refusal) = check_registration(image, cluster_id, request, is_alive) {
+        return Decision::unchanged(Err(refusal));
     }
+    // In a cluster, the first heartbeat reports the cordoned directories.
+    let cordoned_log_dirs = image.features.metadata_version().has_cordoned_directories().then(Vec::new);
+    let record = RegisterBrokerRecord { cordoned_log_dirs, ..registration(image, request, next_offset) };
+    Decision { reply: Ok(record.broker_epoch), records: vec![record.into()] }
 }
 
-fn check_registration(image: &Image, cluster_id: &str, request: &BrokerRegistrationRequest) -> Result<(), Refusal> {
+/// Checks a registration. `is_alive` says whether the registered incarnation of the broker may still run.
+pub(crate) fn check_registration(
+    image: &Image,
+    cluster_id: &str,
+    request: &BrokerRegistrationRequest,
+    is_alive: bool,
+) -> Result<(), Refusal> {
     if request.cluster_id != cluster_id {
         let message = format!("Expected cluster ID {cluster_id}, but got cluster ID {}", request.cluster_id);
         return Err(Refusal::new(ErrorCode::InconsistentClusterId, message));
     }
-    let other = |known: &RegisterBrokerRecord| !known.fenced && known.incarnation_id != request.incarnation_id;
+    let other = |known: &RegisterBrokerRecord| is_alive && known.incarnation_id != request.incarnation_id;
     if image.cluster.broker(request.broker_id).is_some_and(|known| other(known)) {
         let message = "Another broker is registered with that broker id. If the broker was recently restarted this \
                        should self-resolve once the heartbeat manager expires the broker's session.";
         return Err(Refusal::new(ErrorCode::DuplicateBrokerRegistration, message));
     }
-    check_directories(request)?;
-    image.features.iter().try_for_each(|(name, level)| check_feature(request, name, level))
+    if request.is_migrating_zk_broker {
+        return Err(Refusal::new(ErrorCode::BrokerIdNotRegistered, "Brokers that use ZooKeeper cannot register."));
+    }
+    if request.broker_id < 0 {
+        return invalid("The broker id must not be negative.");
+    }
+    check_directories(image, request)?;
+    request.listeners.iter().try_for_each(|listener| check_security_protocol(listener.security_protocol))?;
+    check_features(image, request)
 }
 
-fn check_directories(request: &BrokerRegistrationRequest) -> Result<(), Refusal> {
-    let reserved = |id: &Uuid| DirectoryId::is_reserved(*id);
-    let refused = |message: &str| Err(Refusal::new(ErrorCode::InvalidRequest, message));
-    let mut sorted = request.log_dirs.clone();
-    sorted.sort_unstable();
-    if sorted.iter().any(reserved) {
-        return refused("Reserved directory ID in request");
+/// Checks that a broker fits to the other brokers and to the quorum.
+pub(crate) fn check_cluster_member(
+    image: &Image,
+    request: &BrokerRegistrationRequest,
+    kraft_version: i16,
+) -> Result<(), Refusal> {
+    for other in image.cluster.brokers().filter(|other| other.broker_id != request.broker_id) {
+        if let Some(directory) = other.log_dirs.iter().find(|id| request.log_dirs.contains(id)) {
+            return invalid(format!("The log directory {directory} belongs to broker {}.", other.broker_id));
+        }
     }
-    if sorted.windows(2).any(|pair| pair[0] == pair[1]) {
-        return refused("Duplicate directory ID in request");
+    check_feature(request, KRAFT_VERSION, kraft_version)
+}
+
+/// Apache Kafka cannot apply a registration with an unknown security protocol.
+pub(crate) fn check_security_protocol(id: i16) -> Result<(), Refusal> {
+    if (0..=3).contains(&id) { Ok(()) } else { invalid(format!("The security protocol {id} is unknown.")) }
+}
+
+fn check_directories(image: &Image, request: &BrokerRegistrationRequest) -> Result<(), Refusal> {
+    let ids = &request.log_dirs;
+    if ids.len() > LOG_DIRS_MAX || (ids.is_empty() && image.features.metadata_version().has_directories()) {
+        return invalid(format!("A broker must have 1 to {LOG_DIRS_MAX} log directories."));
+    }
+    if ids.iter().copied().any(DirectoryId::is_reserved) {
+        return invalid("Reserved directory ID in request");
+    }
+    if ids.iter().collect::<BTreeSet<_>>().len() < ids.len() {
+        return invalid("Duplicate directory ID in request");
     }
     Ok(())
 }
 
+fn invalid(message: impl Into<String>) -> Result<(), Refusal> {
+    Err(Refusal::new(ErrorCode::InvalidRegistration, message))
+}
+
+/// The broker must support all enabled features, and must not need a disabled feature.
+fn check_features(image: &Image, request: &BrokerRegistrationRequest) -> Result<(), Refusal> {
+    if !request.features.iter().any(|feature| feature.name == METADATA_VERSION) {
+        return invalid("The broker does not name its levels of metadata.version.");
+    }
+    for feature in request.features.iter().filter(|feature| feature.name != KRAFT_VERSION) {
+        let level = image.features.level(&feature.name);
+        check_level(&feature.name, level, (feature.min_supported_version, feature.max_supported_version))?;
+    }
+    image.features.iter().try_for_each(|(name, level)| check_feature(request, name, level))
+}
+
 fn check_feature(request: &BrokerRegistrationRequest, name: &str, level: i16) -> Result<(), Refusal> {
     let range = request.features.iter().find(|feature| feature.name == name);
-    let (min, max) = range.map_or((0, 0), |f| (f.min_supported_version, f.max_supported_version));
+    check_level(name, level, range.map_or((0, 0), |f| (f.min_supported_version, f.max_supported_version)))
+}
+
+fn check_level(name: &str, level: i16, (min, max): (i16, i16)) -> Result<(), Refusal> {
     if (min..=max).contains(&level) {
         return Ok(());
     }
@@ -79,12 +130,13 @@ fn check_feature(request: &BrokerRegistrationRequest, name: &str, level: i16) ->
     Err(Refusal::new(ErrorCode::UnsupportedVersion, message))
 }
 
-fn registration(
+/// The record of a registration. An incarnation that repeats its request keeps its epoch and its state.
+pub(crate) fn registration(
     image: &Image,
     request: &BrokerRegistrationRequest,
-    broker_epoch: i64,
-    fenced: bool,
+    next_offset: i64,
 ) -> RegisterBrokerRecord {
+    let same = image.cluster.broker(request.broker_id).filter(|known| known.incarnation_id == request.incarnation_id);
     let version = image.features.metadata_version();
     let endpoint = |listener: &protocol::messages::broker_registration_request::Listener| BrokerEndpoint {
         name: listener.name.clone(),
@@ -100,44 +152,61 @@ fn registration(
     RegisterBrokerRecord {
         broker_id: request.broker_id,
         incarnation_id: request.incarnation_id,
-        broker_epoch,
+        broker_epoch: same.map_or(next_offset, |known| known.broker_epoch),
         end_points: request.listeners.iter().map(endpoint).collect(),
         features: request.features.iter().map(feature).collect(),
         rack: request.rack.clone(),
-        fenced,
+        fenced: same.is_none_or(|known| known.fenced),
+        in_controlled_shutdown: same.is_some_and(|known| known.in_controlled_shutdown),
         log_dirs: if version.has_directories() { request.log_dirs.clone() } else { Vec::new() },
-        cordoned_log_dirs: version.has_cordoned_directories().then(Vec::new),
         ..Default::default()
     }
 }
 
 /// Unfences a broker that has caught up, and elects it as the leader of partitions that have none.
-pub fn unfence_broker(image: &Image, broker_id: i32, broker_epoch: i64) -> Decision<Result<(), Refusal>> {
-    change_fencing(image, broker_id, broker_epoch, false)
+pub fn unfence_broker(context: &Context<'_>, broker_id: i32, broker_epoch: i64) -> Decision<Result<(), Refusal>> {
+    if_registered(context.image, broker_id, broker_epoch, |broker| Decision::of(unfence(context, broker)))
 }
 
-/// Fences a broker. Its partitions keep their leader, because another leader requires a second broker.
+/// Fences the broker of a single node. Its partitions keep their leader, because another leader requires a second broker.
 pub fn fence_broker(image: &Image, broker_id: i32, broker_epoch: i64) -> Decision<Result<(), Refusal>> {
-    change_fencing(image, broker_id, broker_epoch, true)
+    if_registered(image, broker_id, broker_epoch, |broker| Decision::of(fencing(broker, true)))
 }
 
-fn change_fencing(image: &Image, broker_id: i32, broker_epoch: i64, fenced: bool) -> Decision<Result<(), Refusal>> {
-    if let Err(refusal) = check_epoch(image, broker_id, broker_epoch) {
-        return Decision::unchanged(Err(refusal));
-    }
-    let mut records: Vec<MetadataRecord> = Vec::new();
-    if image.cluster.broker(broker_id).is_some_and(|broker| broker.fenced != fenced) {
-        let fenced = if fenced { 1 } else { -1 };
-        records.push(BrokerRegistrationChangeRecord { broker_id, broker_epoch, fenced, ..Default::default() }.into());
-    }
-    if !fenced {
-        records.extend(elections_after_unfence(image, broker_id));
-    }
-    Decision { records, reply: Ok(()) }
+pub(crate) fn unfence(context: &Context<'_>, broker: &RegisterBrokerRecord) -> Vec<MetadataRecord> {
+    fencing(broker, false).into_iter().chain(elections_after_unfence(context, broker.broker_id)).collect()
 }
 
-/// Checks that the broker is registered with this epoch.
-pub(crate) fn check_epoch(image: &Image, broker_id: i32, broker_epoch: i64) -> Result<(), Refusal> {
+/// The record that fences or unfences a broker, unless the broker is in that state.
+pub(crate) fn fencing(broker: &RegisterBrokerRecord, fenced: bool) -> Option<MetadataRecord> {
+    let record = BrokerRegistrationChangeRecord { fenced: if fenced { 1 } else { -1 }, ..change_of(broker) };
+    (broker.fenced != fenced).then(|| record.into())
+}
+
+/// A record for this registration without any changed field.
+pub(crate) fn change_of(broker: &RegisterBrokerRecord) -> BrokerRegistrationChangeRecord {
+    BrokerRegistrationChangeRecord {
+        broker_id: broker.broker_id,
+        broker_epoch: broker.broker_epoch,
+        ..Default::default()
+    }
+}
+
+/// Makes a decision if the broker is registered with this epoch.
+pub(crate) fn if_registered<R>(
+    image: &Image,
+    broker_id: i32,
+    broker_epoch: i64,
+    decide: impl FnOnce(&RegisterBrokerRecord) -> Decision<R>,
+) -> Decision<Result<R, Refusal>> {
+    match check_epoch(image, broker_id, broker_epoch).map(decide) {
+        Ok(Decision { records, reply }) => Decision { records, reply: Ok(reply) },
+        Err(refusal) => Decision::unchanged(Err(refusal)),
+    }
+}
+
+/// Returns the registration of a broker if it has this epoch.
+pub(crate) fn check_epoch(image: &Image, broker_id: i32, broker_epoch: i64) -> Result<&RegisterBrokerRecord, Refusal> {
     let Some(broker) = image.cluster.broker(broker_id) else {
         let message = format!("No broker registration found for broker id {broker_id}");
         return Err(Refusal::new(ErrorCode::StaleBrokerEpoch, message));
@@ -147,26 +216,5 @@ pub(crate) fn check_epoch(image: &Image, broker_id: i32, broker_epoch: i64) -> R
         let message = format!("Expected broker epoch {known}, but got broker epoch {broker_epoch}");
         return Err(Refusal::new(ErrorCode::StaleBrokerEpoch, message));
     }
-    Ok(())
-}
-
-/// Registers a controller. Returns no record if the registration is unchanged.
-pub fn register_controller(
-    image: &Image,
-    controller_id: i32,
-    incarnation_id: Uuid,
-    end_points: Vec<ControllerEndpoint>,
-) -> Decision<()> {
-    let feature = |(name, min, max): (&str, i16, i16)| ControllerFeature {
-        name: name.to_owned(),
-        min_supported_version: min,
-        max_supported_version: max,
-    };
-    let features = metadata::readable_features().map(feature).collect();
-    let record = RegisterControllerRecord { controller_id, incarnation_id, end_points, features, ..Default::default() };
-    let known = image.cluster.controller(controller_id);
-    match known.is_some_and(|known| **known == record) {
-        true => Decision::unchanged(()),
-        false => Decision { records: vec![record.into()], reply: () },
-    }
+    Ok(broker)
 }

@@ -1,11 +1,22 @@
 //! The log directories of replicas (KIP-858), failed log directories, and cordoned log directories (KIP-1066).
 
-use metadata::{DirectoryId, Image, Partition};
-use protocol::Uuid;
-use protocol::messages::{BrokerRegistrationChangeRecord, MetadataRecord, PartitionChangeRecord};
+use std::collections::BTreeSet;
 
-use crate::brokers::check_epoch;
-use crate::{Decision, Refusal};
+use metadata::{DirectoryId, Image, Partition};
+use protocol::messages::assign_replicas_to_dirs_response::{DirectoryData, PartitionData, TopicData};
+use protocol::messages::{
+    AssignReplicasToDirsRequest, AssignReplicasToDirsResponse, BrokerRegistrationChangeRecord, MetadataRecord,
+    RegisterBrokerRecord, assign_replicas_to_dirs_request as requested,
+};
+use protocol::{ErrorCode, Uuid};
+
+use crate::brokers::{change_of, check_epoch, if_registered};
+use crate::draft::Draft;
+use crate::partition_change::{Cause, TopicRules, change_partitions, is_replicated};
+use crate::{Context, Decision, Refusal};
+
+/// Maximum number of log directories of a broker. It limits the time for comparing two lists of them.
+pub(crate) const LOG_DIRS_MAX: usize = 1024;
 
 /// The log directory of a replica, as reported by its broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,103 +29,115 @@ pub struct Assignment {
     pub directory: Uuid,
 }
 
-/// Records the log directories of replicas. Ignores unknown topics, partitions without a replica on this broker, and directories that the
-/// broker has not registered.
+/// Decides AssignReplicasToDirs. Each partition has its own result. A replica in an offline directory leaves the in-sync replicas.
+pub fn assign_replicas_to_dirs(
+    context: &Context<'_>,
+    request: &AssignReplicasToDirsRequest,
+) -> Decision<AssignReplicasToDirsResponse> {
+    let refused = |error: ErrorCode| {
+        Decision::unchanged(AssignReplicasToDirsResponse { error_code: error.code(), ..Default::default() })
+    };
+    if !context.image.features.metadata_version().has_directories() {
+        return refused(ErrorCode::UnsupportedVersion);
+    }
+    if let Err(refusal) = check_epoch(context.image, request.broker_id, request.broker_epoch) {
+        return refused(refusal.error);
+    }
+    let mut draft = Draft::new(context);
+    let of_directory = |directory: &requested::DirectoryData| {
+        let topics =
+            directory.topics.iter().map(|topic| assign_topic(&mut draft, request.broker_id, directory.id, topic));
+        DirectoryData { id: directory.id, topics: topics.collect() }
+    };
+    let directories = request.directories.iter().map(of_directory).collect();
+    draft.finish(AssignReplicasToDirsResponse { directories, ..Default::default() })
+}
+
+fn assign_topic(draft: &mut Draft<'_>, broker_id: i32, directory: Uuid, topic: &requested::TopicData) -> TopicData {
+    let of_partition = |&requested::PartitionData { partition_index }| {
+        let assignment = Assignment { topic_id: topic.topic_id, partition: partition_index, directory };
+        let error = draft.step(|context| match assign(context, broker_id, &assignment) {
+            Ok(records) => Decision { records, reply: ErrorCode::None },
+            Err(error) => Decision::unchanged(error),
+        });
+        PartitionData { partition_index, error_code: error.code() }
+    };
+    TopicData { topic_id: topic.topic_id, partitions: topic.partitions.iter().map(of_partition).collect() }
+}
+
+/// Records the log directories of a single node's replicas. Ignores unknown topics, partitions without a replica on this broker, and
+/// directories that the broker has not registered.
 pub fn assign_directories(
-    image: &Image,
+    context: &Context<'_>,
     broker_id: i32,
     broker_epoch: i64,
     assignments: &[Assignment],
 ) -> Decision<Result<(), Refusal>> {
-    if let Err(refusal) = check_epoch(image, broker_id, broker_epoch) {
-        return Decision::unchanged(Err(refusal));
-    }
-    let records = assignments.iter().filter_map(|assignment| assign(image, broker_id, assignment));
-    Decision { records: records.collect(), reply: Ok(()) }
+    if_registered(context.image, broker_id, broker_epoch, |broker| {
+        let online = assignments.iter().filter(|assignment| broker.log_dirs.contains(&assignment.directory));
+        Decision::of(online.flat_map(|assignment| assign(context, broker_id, assignment).unwrap_or_default()))
+    })
 }
 
-fn assign(image: &Image, broker_id: i32, assignment: &Assignment) -> Option<MetadataRecord> {
-    let Assignment { topic_id, partition: partition_id, directory } = *assignment;
-    let registered = image.cluster.broker(broker_id)?;
-    let partition = image.topics.by_id(topic_id)?.partition(partition_id)?;
-    let index = partition.replicas.iter().position(|id| *id == broker_id)?;
-    if !registered.log_dirs.contains(&directory) || partition.directory_of(broker_id) == directory {
-        return None;
+fn assign(context: &Context<'_>, broker_id: i32, assignment: &Assignment) -> Result<Vec<MetadataRecord>, ErrorCode> {
+    let Assignment { topic_id, partition: number, directory } = *assignment;
+    let topic = context.image.topics.by_id(topic_id).ok_or(ErrorCode::UnknownTopicId)?;
+    let partition = topic.partition(number).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    if !partition.replicas.contains(&broker_id) {
+        return Err(ErrorCode::NotLeaderOrFollower);
     }
-    let mut directories = partition.directories.clone();
-    // Partitions of older versions have no directories.
-    directories.resize(partition.replicas.len(), DirectoryId::MIGRATING);
-    directories[index] = directory;
-    let directories = Some(directories);
-    Some(PartitionChangeRecord { topic_id, partition_id, directories, ..Default::default() }.into())
+    let causes = [Cause::Directory(broker_id, directory)].into_iter().chain(loss(
+        context.image,
+        partition,
+        broker_id,
+        directory,
+    ));
+    let rules = TopicRules::new(context, topic);
+    Ok(causes.filter_map(|cause| rules.change(number, partition, cause)).map(Into::into).collect())
+}
+
+/// Whether an assignment shows that a replica is offline or has lost records.
+fn loss(image: &Image, partition: &Partition, broker_id: i32, directory: Uuid) -> Option<Cause<'static>> {
+    let is_online = |directory| image.cluster.is_directory_online(broker_id, directory);
+    if !is_online(directory) {
+        return Some(Cause::Offline(broker_id));
+    }
+    // A broker cannot copy a replica from an offline directory, so the new replica may be empty.
+    let is_new = !is_online(partition.directory_of(broker_id));
+    (is_new && is_replicated(partition) && partition.elr.contains(&broker_id))
+        .then_some(Cause::UncleanShutdown(broker_id))
 }
 
 /// Sets the online log directories of a broker. Its replicas in other directories lose their leadership and leave the in-sync replicas. If
 /// a partition has no other in-sync replica, this one stays eligible, because it has all acknowledged records. Returns the number of
 /// changed partitions.
 pub fn set_online_directories(
-    image: &Image,
+    context: &Context<'_>,
     broker_id: i32,
     broker_epoch: i64,
     online: &[Uuid],
 ) -> Decision<Result<usize, Refusal>> {
-    if let Err(refusal) = check_epoch(image, broker_id, broker_epoch) {
-        return Decision::unchanged(Err(refusal));
-    }
-    let is_offline = |partition: &Partition| {
-        let directory = partition.directory_of(broker_id);
-        let is_named = !DirectoryId::is_reserved(directory) || directory == DirectoryId::LOST;
-        is_named && !online.contains(&directory)
-    };
-    let mut records = Vec::new();
-    for topic in image.topics.iter() {
-        let offline = topic.partitions().filter(|(_, partition)| is_offline(partition));
-        records.extend(offline.filter_map(|(number, known)| remove_replica(image, topic.id, number, known, broker_id)));
-    }
-    let count = records.len();
-    let registered = image.cluster.broker(broker_id).map(|broker| broker.log_dirs.as_slice()).unwrap_or_default();
-    // An empty list means no change. A broker without online directories stops.
-    if registered.iter().any(|id| !online.contains(id)) && !online.is_empty() {
-        let log_dirs = online.to_vec();
-        let change = BrokerRegistrationChangeRecord { broker_id, broker_epoch, log_dirs, ..Default::default() };
-        records.push(change.into());
-    }
-    Decision { records, reply: Ok(count) }
+    if_registered(context.image, broker_id, broker_epoch, |broker| take_offline(context, broker, online))
 }
 
-/// Removes a broker from the leader and the in-sync replicas of a partition.
-fn remove_replica(
-    image: &Image,
-    topic_id: Uuid,
-    partition_id: i32,
-    partition: &Partition,
-    broker_id: i32,
-) -> Option<MetadataRecord> {
-    if partition.leader != broker_id && !partition.isr.contains(&broker_id) {
-        return None;
+/// Takes all directories except `online` offline. Replies with the number of changed partitions.
+pub(crate) fn take_offline(context: &Context<'_>, broker: &RegisterBrokerRecord, online: &[Uuid]) -> Decision<usize> {
+    let id = broker.broker_id;
+    let changes = change_partitions(context, |_, partition| {
+        (is_offline(partition.directory_of(id), online) && partition.isr.contains(&id)).then_some(Cause::Offline(id))
+    });
+    let mut records: Vec<_> = changes.collect();
+    let count = records.len();
+    // An empty list means no change. A broker without online directories stops.
+    if broker.log_dirs.iter().any(|id| !online.contains(id)) && !online.is_empty() {
+        records.push(BrokerRegistrationChangeRecord { log_dirs: online.to_vec(), ..change_of(broker) }.into());
     }
-    let change = PartitionChangeRecord { topic_id, partition_id, ..Default::default() };
-    let isr: Vec<i32> = partition.isr.iter().copied().filter(|id| *id != broker_id).collect();
-    let change = if !isr.is_empty() {
-        let next = partition.replicas.iter().copied().find(|id| isr.contains(id) && image.cluster.is_active(*id));
-        let leader = if partition.leader == broker_id { next.unwrap_or(-1) } else { change.leader };
-        PartitionChangeRecord { leader, isr: Some(isr), ..change }
-    } else if image.features.elr_enabled() {
-        let mut elr = partition.elr.clone();
-        elr.push(broker_id);
-        let (elr, last) = (Some(elr), Some(vec![broker_id]));
-        PartitionChangeRecord {
-            leader: -1,
-            isr: Some(isr),
-            eligible_leader_replicas: elr,
-            last_known_elr: last,
-            ..change
-        }
-    } else {
-        // The last in-sync replica stays in the list, so that only it can become the leader again.
-        PartitionChangeRecord { leader: -1, ..change }
-    };
-    Some(change.into())
+    Decision { records, reply: count }
+}
+
+pub(crate) fn is_offline(directory: Uuid, online: &[Uuid]) -> bool {
+    let is_named = !DirectoryId::is_reserved(directory) || directory == DirectoryId::LOST;
+    is_named && !online.contains(&directory)
 }
 
 /// Sets the log directories of a broker that receive no new replicas.
@@ -124,15 +147,12 @@ pub fn cordon_directories(
     broker_epoch: i64,
     cordoned: &[Uuid],
 ) -> Decision<Result<(), Refusal>> {
-    if let Err(refusal) = check_epoch(image, broker_id, broker_epoch) {
-        return Decision::unchanged(Err(refusal));
-    }
-    let known = image.cluster.broker(broker_id).and_then(|broker| broker.cordoned_log_dirs.clone());
+    if_registered(image, broker_id, broker_epoch, |broker| Decision::of(cordon(image, broker, cordoned)))
+}
+
+pub(crate) fn cordon(image: &Image, broker: &RegisterBrokerRecord, cordoned: &[Uuid]) -> Option<MetadataRecord> {
     let is_supported = image.features.metadata_version().has_cordoned_directories();
-    if !is_supported || known.unwrap_or_default() == cordoned {
-        return Decision::unchanged(Ok(()));
-    }
-    let cordoned_log_dirs = Some(cordoned.to_vec());
-    let record = BrokerRegistrationChangeRecord { broker_id, broker_epoch, cordoned_log_dirs, ..Default::default() };
-    Decision { records: vec![record.into()], reply: Ok(()) }
+    let is_known = broker.cordoned_log_dirs.as_ref().map(BTreeSet::from_iter) == Some(BTreeSet::from_iter(cordoned));
+    let record = || BrokerRegistrationChangeRecord { cordoned_log_dirs: Some(cordoned.to_vec()), ..change_of(broker) };
+    (is_supported && !is_known).then(|| record().into())
 }

@@ -1,33 +1,91 @@
 //! The rules of the active controller, as pure functions.
 //!
-//! A decision reads the [`Image`] and a request. It returns the records to append, and the response to send once they are committed. Time,
-//! settings and randomness come from the [`Context`].
+//! A decision reads the [`Image`] and a request. It returns the records to append, and the response to send once they are committed. Settings
+//! and randomness come from the [`Context`].
+//!
+//! # The shell of the active controller
+//! The shell has the metadata log, the clock and the connections. It creates an [`ActiveController`] when this node leads the quorum and
+//! has applied all earlier records. It drops the controller when the leadership ends, and then answers NOT_CONTROLLER.
+//!
+//! | input | when the shell calls it |
+//! |---|---|
+//! | [`ActiveController::register_broker`] | BrokerRegistration |
+//! | [`ActiveController::heartbeat`] | BrokerHeartbeat |
+//! | [`ActiveController::connection_closed`] | a peer closed or reset a connection of the controller listener |
+//! | [`ActiveController::broker_died`] | at the start, for a Yeoul quorum leader that died and for this node's previous process |
+//! | [`ActiveController::tick`] | at [`ActiveController::next_tick_ms`], which each input can change |
+//! | [`alter_partition()`], [`assign_replicas_to_dirs`], [`allocate_producer_ids`] | these requests of brokers |
+//! | [`controller_registration`], [`unregister_broker`], [`elect_leaders`], [`create_topics()`] and so on | the request of that name |
+//!
+//! The shell must guarantee:
+//! - It makes one decision at a time, on an image with the records of all earlier decisions.
+//! - The records of a decision are one batch or one transaction. If the log rejects them, the shell answers with an error and pauses
+//!   before the next tick.
+//! - It sends a reply only after all earlier records are committed, even if the decision has no records.
+//! - It passes all received heartbeats before a tick. Otherwise a slow controller fences live brokers.
+//! - It reports a closed connection after the last heartbeat on that connection.
+//!
+//! A change of a broker's state and a periodic election read all partitions once. Other heartbeats and ticks read no partition.
+//!
+//! # The shell of a broker
+//! The shell calls [`Lifecycle::next_request`] at [`Lifecycle::next_request_ms`], and acts on the [`BrokerState`] after each input.
+//! - It watches the idle heartbeat connection, and calls [`Lifecycle::disconnected`] at once. The controller waits only 500 ms.
+//! - It stores [`Lifecycle::broker_epoch`] in all log directories before it calls [`Lifecycle::recovered`].
+//! - The next process sends that epoch as `previous_broker_epoch` only if no log directory can have lost an acknowledged record.
+//!   After a crash, this requires complete journals and no topic that acknowledges from memory. Otherwise it sends -1.
+//! - It tells clients that a partition has no leader if the leader is fenced. A partition with one replica keeps its fenced leader.
+//! - A leader in the state `Recovering` ends its recovery with AlterPartition.
+//!
+//! # A single node
+//! A single node has no sessions and no followers. It calls the steps of a registration directly, so that they share one flush:
+//! [`register_controller`], [`fence_broker`], [`register_broker`], [`set_online_directories`], [`cordon_directories`], [`unfence_broker`].
+//! A cluster must not call them, because they do not end the leader epochs of the previous process.
+//!
+//! # Tests
+//! `tests/apache_kafka` replays a recording of Apache Kafka's controller, and lists the intended differences. `tests/brokers` has scenarios
+//! and random schedules with the invariants of KIP-966.
 
+mod active;
 mod alter_configs;
+mod alter_partition;
 mod bootstrap;
 mod brokers;
+mod controllers;
 mod coordinator_topics;
 mod create_partitions;
 mod create_topics;
 mod delete_topics;
+mod departures;
 mod directories;
+mod draft;
 mod elections;
+mod lifecycle;
+mod partition_change;
 mod placement;
 mod producer_ids;
 mod reassignments;
+mod sessions;
 mod topic_name;
 mod update_features;
 
+pub use active::{ActiveController, Arrival};
 pub use alter_configs::{alter_configs, incremental_alter_configs};
+pub use alter_partition::alter_partition;
 pub use bootstrap::bootstrap;
-pub use brokers::{Registration, fence_broker, register_broker, register_controller, unfence_broker};
+pub use brokers::{Registration, fence_broker, register_broker, unfence_broker};
+pub use controllers::{controller_registration, register_controller};
 pub use create_partitions::create_partitions;
 pub use create_topics::create_topics;
 pub use delete_topics::delete_topics;
-pub use directories::{Assignment, assign_directories, cordon_directories, set_online_directories};
+pub use departures::unregister_broker;
+pub use directories::{
+    Assignment, assign_directories, assign_replicas_to_dirs, cordon_directories, set_online_directories,
+};
 pub use elections::elect_leaders;
+pub use lifecycle::{BrokerState, Lifecycle, LifecycleRequest};
 pub use producer_ids::{PRODUCER_ID_BLOCK_SIZE, allocate_producer_ids};
 pub use reassignments::{alter_partition_reassignments, list_partition_reassignments};
+pub use sessions::HeartbeatConnection;
 pub use topic_name::validate_topic_name;
 pub use update_features::{raises_kraft_version, update_features};
 
@@ -71,6 +129,12 @@ impl<R> Decision<R> {
     /// A decision without records.
     pub fn unchanged(reply: R) -> Decision<R> {
         Decision { records: Vec::new(), reply }
+    }
+}
+
+impl Decision<()> {
+    fn of(records: impl IntoIterator<Item = MetadataRecord>) -> Decision<()> {
+        Decision { records: records.into_iter().collect(), reply: () }
     }
 }
 

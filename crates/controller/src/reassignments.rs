@@ -2,6 +2,7 @@
 //! reassignment either completes immediately or is rejected.
 
 use metadata::{Image, Partition, Topic};
+use protocol::ErrorCode;
 use protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use protocol::messages::alter_partition_reassignments_response::{
     ReassignablePartitionResponse, ReassignableTopicResponse,
@@ -11,22 +12,22 @@ use protocol::messages::list_partition_reassignments_response::{
 };
 use protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ListPartitionReassignmentsRequest,
-    ListPartitionReassignmentsResponse, MetadataRecord, PartitionChangeRecord,
+    ListPartitionReassignmentsResponse, MetadataRecord,
 };
-use protocol::{ErrorCode, Uuid};
 
+use crate::partition_change::{Cause, TopicRules};
 use crate::placement::check_manual;
-use crate::{Decision, Refusal};
+use crate::{Context, Decision, Refusal};
 
 /// Decides a request for reassignments. Each partition has its own result.
 pub fn alter_partition_reassignments(
-    image: &Image,
+    context: &Context<'_>,
     request: &AlterPartitionReassignmentsRequest,
 ) -> Decision<AlterPartitionReassignmentsResponse> {
     let mut records = Vec::new();
     let may_change_factor = request.allow_replication_factor_change;
     let mut partition = |topic: &str, requested: &ReassignablePartition| {
-        let decided = reassign(image, topic, requested, may_change_factor);
+        let decided = reassign(context, topic, requested, may_change_factor);
         let refusal = decided.map(|record| records.extend(record)).err();
         ReassignablePartitionResponse {
             partition_index: requested.partition_index,
@@ -49,12 +50,12 @@ pub fn alter_partition_reassignments(
 }
 
 fn reassign(
-    image: &Image,
+    context: &Context<'_>,
     topic: &str,
     requested: &ReassignablePartition,
     may_change_factor: bool,
 ) -> Result<Option<MetadataRecord>, Refusal> {
-    let number = requested.partition_index;
+    let (image, number) = (context.image, requested.partition_index);
     let unknown = |message: String| Refusal::new(ErrorCode::UnknownTopicOrPartition, message);
     let known = image.topics.by_name(topic).ok_or_else(|| unknown(format!("Unable to find a topic named {topic}.")))?;
     let partition =
@@ -74,12 +75,12 @@ fn reassign(
         );
         return Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, message));
     }
-    shrink(known.id, number, partition, target)
+    shrink(&TopicRules::new(context, known), number, partition, target)
 }
 
 /// Removes replicas from a partition and changes their order. Returns no record if nothing changes.
 fn shrink(
-    topic_id: Uuid,
+    rules: &TopicRules<'_>,
     partition_id: i32,
     partition: &Partition,
     target: &[i32],
@@ -87,24 +88,11 @@ fn shrink(
     if partition.replicas == target {
         return Ok(None);
     }
-    let isr: Vec<i32> = partition.isr.iter().copied().filter(|id| target.contains(id)).collect();
-    let Some(first) = target.iter().copied().find(|id| isr.contains(id)) else {
+    if !target.iter().any(|id| partition.isr.contains(id)) {
         let message = "None of the remaining replicas is in sync.";
         return Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, message));
-    };
-    let keeps_leader = isr.contains(&partition.leader);
-    let change = PartitionChangeRecord { topic_id, partition_id, ..Default::default() };
-    let directories = target.iter().map(|id| partition.directory_of(*id)).collect();
-    Ok(Some(
-        PartitionChangeRecord {
-            leader: if keeps_leader { change.leader } else { first },
-            isr: Some(isr),
-            replicas: Some(target.to_vec()),
-            directories: (!partition.directories.is_empty()).then_some(directories),
-            ..change
-        }
-        .into(),
-    ))
+    }
+    Ok(rules.change(partition_id, partition, Cause::Replicas(target)).map(Into::into))
 }
 
 /// Lists the reassignments in progress. They can exist only in a metadata log from a cluster with several nodes.

@@ -127,8 +127,8 @@ fn a_broker_is_fenced_when_it_registers_and_active_when_it_is_unfenced() {
     assert_eq!(register(&mut cluster, &registration(1), 40), Ok(40));
     assert!(!cluster.image().cluster.is_active(1));
     assert_eq!(register(&mut cluster, &registration(2), 50), Ok(50), "a new incarnation of a fenced broker");
-    assert!(cluster.run(|context| unfence_broker(context.image, 1, 40)).is_err());
-    assert_eq!(cluster.run(|context| unfence_broker(context.image, 1, 50)), Ok(()));
+    assert!(cluster.run(|context| unfence_broker(context, 1, 40)).is_err());
+    assert_eq!(cluster.run(|context| unfence_broker(context, 1, 50)), Ok(()));
     assert!(cluster.image().cluster.is_active(1));
     assert_eq!(register(&mut cluster, &registration(2), 60), Ok(50), "the same incarnation again");
     assert!(cluster.image().cluster.is_active(1));
@@ -145,9 +145,11 @@ fn an_incompatible_broker_is_rejected() {
         register(cluster, &request, 1).unwrap_err().error
     };
     assert_eq!(refused(&mut cluster, |r| r.cluster_id = "other".into()), ErrorCode::InconsistentClusterId);
-    assert_eq!(refused(&mut cluster, |r| r.features.clear()), ErrorCode::UnsupportedVersion);
-    assert_eq!(refused(&mut cluster, |r| r.log_dirs = vec![Uuid::ZERO]), ErrorCode::InvalidRequest);
-    assert_eq!(refused(&mut cluster, |r| r.log_dirs.push(DIRECTORY)), ErrorCode::InvalidRequest);
+    assert_eq!(refused(&mut cluster, |r| r.features.truncate(2)), ErrorCode::UnsupportedVersion);
+    assert_eq!(refused(&mut cluster, |r| r.broker_id = -1), ErrorCode::InvalidRegistration);
+    assert_eq!(refused(&mut cluster, |r| r.listeners[0].security_protocol = 9), ErrorCode::InvalidRegistration);
+    assert_eq!(refused(&mut cluster, |r| r.log_dirs = vec![Uuid::ZERO]), ErrorCode::InvalidRegistration);
+    assert_eq!(refused(&mut cluster, |r| r.log_dirs.push(DIRECTORY)), ErrorCode::InvalidRegistration);
 }
 
 #[test]
@@ -165,7 +167,7 @@ fn partitions_that_a_stopped_kafka_left_without_a_leader_get_one() {
         ..Default::default()
     };
     cluster.apply(&[stopped.into(), FenceBrokerRecord { id: 1, epoch: 10 }.into()]);
-    cluster.run(|context| unfence_broker(context.image, 1, 10)).unwrap();
+    cluster.run(|context| unfence_broker(context, 1, 10)).unwrap();
     let partition = cluster.image().topics.by_name("a").unwrap().partition(0).unwrap();
     assert_eq!((partition.leader, partition.leader_epoch, &*partition.isr), (1, 2, &[1][..]));
     assert!(partition.elr.is_empty() && partition.last_known_elr.is_empty());

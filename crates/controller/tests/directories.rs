@@ -22,7 +22,7 @@ fn two_directories() -> TestCluster {
     assert_eq!(partition(&cluster, 0).directories, [DirectoryId::UNASSIGNED]);
     let topic_id = cluster.image().topics.by_name("t").expect("the topic exists").id;
     let assignments = [(0, A), (1, B)].map(|(partition, directory)| Assignment { topic_id, partition, directory });
-    cluster.run(|context| assign_directories(context.image, 1, EPOCH, &assignments)).expect("the broker is registered");
+    cluster.run(|context| assign_directories(context, 1, EPOCH, &assignments)).expect("the broker is registered");
     cluster
 }
 
@@ -49,7 +49,7 @@ fn partition(cluster: &TestCluster, number: i32) -> Partition {
 }
 
 fn keep(cluster: &mut TestCluster, online: &[Uuid]) -> usize {
-    cluster.run(|context| set_online_directories(context.image, 1, EPOCH, online)).expect("the broker is registered")
+    cluster.run(|context| set_online_directories(context, 1, EPOCH, online)).expect("the broker is registered")
 }
 
 #[test]
@@ -65,10 +65,10 @@ fn partitions_in_a_failed_directory_have_no_leader_until_it_is_online_again() {
     assert_eq!(partition(&cluster, 0).leader, 1);
     assert_eq!(cluster.image().cluster.broker(1).expect("the broker is registered").log_dirs, [A]);
     assert_eq!(keep(&mut cluster, &[A]), 0, "nothing is left to do");
-    cluster.run(|context| unfence_broker(context.image, 1, EPOCH)).expect("the broker is registered");
+    cluster.run(|context| unfence_broker(context, 1, EPOCH)).expect("the broker is registered");
     assert_eq!(partition(&cluster, 1).leader, -1, "its directory is not there");
     register(&mut cluster, 1, &[A, B]);
-    cluster.run(|context| unfence_broker(context.image, 1, EPOCH)).expect("the broker is registered");
+    cluster.run(|context| unfence_broker(context, 1, EPOCH)).expect("the broker is registered");
     let back = partition(&cluster, 1);
     assert_eq!((back.leader, &back.isr[..], &back.elr[..]), (1, &[1][..], &[][..]));
 }
@@ -103,12 +103,12 @@ fn assignments_with_an_unknown_broker_directory_or_partition_are_ignored() {
         Assignment { directory: Uuid([9; 16]), ..known },
         Assignment { directory: A, ..known },
     ] {
-        cluster.run(|context| assign_directories(context.image, 1, EPOCH, &[wrong])).expect("the broker is registered");
+        cluster.run(|context| assign_directories(context, 1, EPOCH, &[wrong])).expect("the broker is registered");
         assert_eq!(partition(&cluster, 0), before, "{wrong:?}");
     }
-    let stale = cluster.run(|context| assign_directories(context.image, 1, EPOCH - 1, &[known]));
+    let stale = cluster.run(|context| assign_directories(context, 1, EPOCH - 1, &[known]));
     assert_eq!(stale.expect_err("the epoch is old").error, ErrorCode::StaleBrokerEpoch);
-    cluster.run(|context| assign_directories(context.image, 1, EPOCH, &[known])).expect("the broker is registered");
+    cluster.run(|context| assign_directories(context, 1, EPOCH, &[known])).expect("the broker is registered");
     assert_eq!(partition(&cluster, 0).directories, [B]);
 }
 
@@ -134,7 +134,7 @@ fn reassign(cluster: &mut TestCluster, topic: &str, targets: &[(i32, Option<Vec<
     };
     let topics = vec![ReassignableTopic { name: topic.into(), partitions: targets.iter().map(partition).collect() }];
     let request = AlterPartitionReassignmentsRequest { topics, ..Default::default() };
-    let reply = cluster.run(|context| alter_partition_reassignments(context.image, &request));
+    let reply = cluster.run(|context| alter_partition_reassignments(context, &request));
     let answers = reply.responses.into_iter().flat_map(|topic| topic.partitions);
     answers.map(|answer| (answer.error_code, answer.error_message)).collect()
 }

@@ -39,7 +39,7 @@ fn ask(cluster: &mut TestCluster, election_type: i8, topics: Option<Vec<(&str, V
     let named = |(topic, partitions): (&str, Vec<i32>)| TopicPartitions { topic: topic.into(), partitions };
     let topic_partitions = topics.map(|topics| topics.into_iter().map(named).collect());
     let request = ElectLeadersRequest { election_type, topic_partitions, ..Default::default() };
-    cluster.run(|context| elect_leaders(context.image, &request).expect("the kind of election is known"))
+    cluster.run(|context| elect_leaders(context, &request).expect("the kind of election is known"))
 }
 
 /// Returns the error code, and then the leader and the in-sync replicas.
@@ -90,8 +90,9 @@ fn without_partitions_the_response_contains_only_those_that_need_an_election() {
 
 #[test]
 fn unknown_election_types_are_rejected() {
-    let cluster = kafka(&[1], 1);
+    let mut cluster = kafka(&[1], 1);
     let request = ElectLeadersRequest { election_type: 2, ..Default::default() };
-    let refusal = elect_leaders(cluster.image(), &request).expect_err("the election type is unknown");
+    let decided = cluster.run(|context| controller::Decision::unchanged(elect_leaders(context, &request)));
+    let refusal = decided.expect_err("the election type is unknown");
     assert_eq!((refusal.error.code(), &*refusal.message), (42, "Unknown election type 2"));
 }

@@ -19,6 +19,8 @@ impl MetadataVersion {
     pub const LATEST: MetadataVersion = MetadataVersion(33);
 
     const V3_4_IV0: MetadataVersion = MetadataVersion(8);
+    const V3_6_IV0: MetadataVersion = MetadataVersion(12);
+    const V3_7_IV0: MetadataVersion = MetadataVersion(15);
     const V3_7_IV2: MetadataVersion = MetadataVersion(17);
     const V4_3_IV0: MetadataVersion = MetadataVersion(30);
     pub(crate) const V4_0_IV1: MetadataVersion = MetadataVersion(23);
@@ -34,6 +36,16 @@ impl MetadataVersion {
         let of_release = |known: &str| known.strip_prefix(name).is_some_and(|rest| rest.starts_with("-IV"));
         let index = NAMES.iter().rposition(|known| *known == name || of_release(known))?;
         Some(MetadataVersion(MetadataVersion::MINIMUM.0 + i16::try_from(index).ok()?))
+    }
+
+    /// Whether brokers expect a new leader epoch when a replica leaves the in-sync replicas (KAFKA-15021).
+    pub fn needs_leader_epoch_for_smaller_isr(self) -> bool {
+        self < MetadataVersion::V3_6_IV0
+    }
+
+    /// Whether controllers register (KIP-919).
+    pub fn has_controller_registrations(self) -> bool {
+        self >= MetadataVersion::V3_7_IV0
     }
 
     /// Whether partition records contain the log directories of the replicas (KIP-858).

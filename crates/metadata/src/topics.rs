@@ -21,6 +21,18 @@ pub enum LeaderRecovery {
     Recovering,
 }
 
+impl LeaderRecovery {
+    /// Returns the state for its number in records and requests.
+    pub fn from_code(code: i8) -> Option<LeaderRecovery> {
+        [LeaderRecovery::Recovered, LeaderRecovery::Recovering].into_iter().find(|state| state.code() == code)
+    }
+
+    /// Returns the number of the state in records and requests.
+    pub fn code(self) -> i8 {
+        i8::from(self == LeaderRecovery::Recovering)
+    }
+}
+
 /// The metadata of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Partition {
@@ -66,7 +78,7 @@ impl Partition {
     }
 
     /// Applies a change record. Fields that are not in the record keep their values.
-    fn merge(&self, change: &PartitionChangeRecord) -> Result<Partition, ApplyError> {
+    pub fn merge(&self, change: &PartitionChangeRecord) -> Result<Partition, ApplyError> {
         let mut merged = self.clone();
         let set = |field: &mut Vec<i32>, value: &Option<Vec<i32>>| {
             if let Some(value) = value {
@@ -93,6 +105,11 @@ impl Partition {
         Ok(merged)
     }
 
+    /// Whether a broker's replica is known to have all committed records: it is in sync or eligible.
+    pub fn has_committed_records(&self, broker_id: i32) -> bool {
+        self.isr.contains(&broker_id) || self.elr.contains(&broker_id)
+    }
+
     /// Returns the log directory of a broker's replica, or [`DirectoryId::MIGRATING`] if it is unknown.
     pub fn directory_of(&self, broker_id: i32) -> Uuid {
         let index = self.replicas.iter().position(|id| *id == broker_id);
@@ -110,7 +127,7 @@ impl Partition {
             removing_replicas: self.removing_replicas.clone(),
             adding_replicas: self.adding_replicas.clone(),
             leader: self.leader,
-            leader_recovery_state: i8::from(self.leader_recovery == LeaderRecovery::Recovering),
+            leader_recovery_state: self.leader_recovery.code(),
             leader_epoch: self.leader_epoch,
             partition_epoch: self.partition_epoch,
             directories: self.directories.clone(),
@@ -121,11 +138,8 @@ impl Partition {
 }
 
 fn leader_recovery(record: &'static str, state: i8) -> Result<LeaderRecovery, ApplyError> {
-    match state {
-        0 => Ok(LeaderRecovery::Recovered),
-        1 => Ok(LeaderRecovery::Recovering),
-        other => Err(ApplyError::InvalidValue { record, field: "leaderRecoveryState", value: i64::from(other) }),
-    }
+    let invalid = || ApplyError::InvalidValue { record, field: "leaderRecoveryState", value: i64::from(state) };
+    LeaderRecovery::from_code(state).ok_or_else(invalid)
 }
 
 /// A topic.

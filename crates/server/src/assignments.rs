@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use controller::{Assignment, Decision};
+use controller::{Assignment, Context, Decision};
 use tokio::sync::{mpsc, watch};
 
 use crate::Broker;
@@ -89,16 +89,16 @@ async fn try_report(broker: &Broker, changes: &Changes) -> Result<(), String> {
     let (id, epoch) = (broker.node_id, broker.epoch());
     if changes.offline {
         let online = broker.directories.online_ids();
-        let decide = |image: &metadata::Image| controller::set_online_directories(image, id, epoch, &online);
+        let decide = |context: &Context<'_>| controller::set_online_directories(context, id, epoch, &online);
         let count = change(broker, decide).await?;
         tracing::warn!(partitions = count, "partitions in offline log directories have no leader");
     }
     if !changes.assignments.is_empty() {
-        change(broker, |image| controller::assign_directories(image, id, epoch, &changes.assignments)).await?;
+        change(broker, |context| controller::assign_directories(context, id, epoch, &changes.assignments)).await?;
     }
     if changes.cordoned {
         let cordoned = broker.directories.ids_of(&broker.config().logs.cordoned_dirs);
-        change(broker, |image| controller::cordon_directories(image, id, epoch, &cordoned)).await?;
+        change(broker, |context| controller::cordon_directories(context.image, id, epoch, &cordoned)).await?;
     }
     Ok(())
 }
@@ -106,9 +106,9 @@ async fn try_report(broker: &Broker, changes: &Changes) -> Result<(), String> {
 /// Lets the controller decide a change. A rejected change is logged and not retried.
 async fn change<R: Send + Default>(
     broker: &Broker,
-    decide: impl FnOnce(&metadata::Image) -> Decision<Result<R, controller::Refusal>> + Send,
+    decide: impl FnOnce(&Context<'_>) -> Decision<Result<R, controller::Refusal>> + Send,
 ) -> Result<R, String> {
-    match broker.change(|context, _| decide(context.image)).await {
+    match broker.change(|context, _| decide(context)).await {
         Ok(Ok(reply)) => Ok(reply),
         Ok(Err(refusal)) => {
             tracing::error!(reason = refusal.message, "the controller rejected the report about the log directories");

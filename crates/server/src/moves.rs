@@ -315,8 +315,7 @@ impl Mover {
             Assignment { topic_id: original.id().topic_id, partition: original.id().partition, directory: to.id };
         let (broker, (sender, decided)) = (Arc::clone(&self.broker), channel());
         self.runtime.spawn(async move {
-            let decided =
-                broker.change(|context, _| controller::assign_directories(context.image, id, epoch, &[assignment]));
+            let decided = broker.change(|context, _| controller::assign_directories(context, id, epoch, &[assignment]));
             let _ = sender.send(decided.await);
         });
         let decided = decided.recv().map_err(|_| ChangeError::Stopping)??;

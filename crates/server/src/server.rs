@@ -557,7 +557,7 @@ async fn register(
     let registered = broker
         .change(|context, next_offset| controller::register_broker(context.image, cluster_id, &request, next_offset));
     let reassigned = broker.change(|context, _| match context.image.cluster.broker(id) {
-        Some(known) => controller::set_online_directories(context.image, id, known.broker_epoch, &online),
+        Some(known) => controller::set_online_directories(context, id, known.broker_epoch, &online),
         None => Decision::unchanged(Ok(0)),
     });
     let cordoned = broker.change(|context, _| match context.image.cluster.broker(id) {
@@ -565,7 +565,7 @@ async fn register(
         None => Decision::unchanged(Ok(())),
     });
     let unfenced = broker.change(|context, _| match context.image.cluster.broker(id) {
-        Some(known) => controller::unfence_broker(context.image, id, known.broker_epoch),
+        Some(known) => controller::unfence_broker(context, id, known.broker_epoch),
         None => Decision::unchanged(Ok(())),
     });
     // `join5` polls the futures in this order, and the controller decides the changes in the same order.

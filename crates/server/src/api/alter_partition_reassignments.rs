@@ -29,7 +29,7 @@ async fn reassign(broker: &Broker, request: AlterPartitionReassignmentsRequest) 
         return refused(&request, ErrorCode::RequestTimedOut, None);
     }
     let decide =
-        |context: &mut controller::Context<'_>, _| controller::alter_partition_reassignments(context.image, &request);
+        |context: &mut controller::Context<'_>, _| controller::alter_partition_reassignments(context, &request);
     let decided = broker.change(decide).await;
     decided.unwrap_or_else(|error| refused(&request, error.code(), Some(error.to_string())))
 }

@@ -33,7 +33,7 @@ async fn elect(broker: &Broker, request: ElectLeadersRequest) -> ElectLeadersRes
         let error = ErrorCode::RequestTimedOut;
         return refused(&request, error, error.message());
     }
-    let decided = broker.change(|context, _| match controller::elect_leaders(context.image, &request) {
+    let decided = broker.change(|context, _| match controller::elect_leaders(context, &request) {
         Ok(Decision { records, reply }) => Decision { records, reply: Ok(reply) },
         Err(refusal) => Decision::unchanged(Err(refusal)),
     });

@@ -1,0 +1,245 @@
+//! The decisions that depend on time: registrations, heartbeats, ended sessions and periodic elections (KIP-631).
+
+use metadata::Image;
+use protocol::ErrorCode;
+use protocol::messages::{
+    BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest, BrokerRegistrationResponse,
+    MetadataRecord, RegisterBrokerRecord,
+};
+
+use crate::brokers::{check_cluster_member, check_epoch, check_registration, registration, unfence};
+use crate::directories::{LOG_DIRS_MAX, cordon, take_offline};
+use crate::draft::Draft;
+use crate::elections::{preferred_elections, unclean_elections};
+use crate::sessions::{HeartbeatConnection, Sessions};
+use crate::{Context, Decision, Refusal, departures};
+
+/// Maximum number of periodic elections in one decision, as in Kafka.
+const ELECTIONS_MAX: usize = 1000;
+/// The pause before the remaining elections, in which the controller serves requests.
+const ELECTIONS_PAUSE_MS: i64 = 100;
+
+/// The time and the metadata log when a request arrives.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Arrival {
+    /// Uptime in milliseconds.
+    pub now_ms: i64,
+    /// The offset that the first record of the decision gets.
+    pub next_offset: i64,
+}
+
+impl Arrival {
+    fn last_offset(self, record_count: usize) -> i64 {
+        self.next_offset + record_count as i64 - 1
+    }
+}
+
+/// The memory of the active controller. It lives as long as this node leads the quorum in one epoch.
+#[derive(Clone, Debug)]
+pub struct ActiveController {
+    cluster_id: String,
+    sessions: Sessions,
+    preferred: ElectionTimer,
+    unclean: ElectionTimer,
+}
+
+/// The effect of a heartbeat on its broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Transition {
+    Stay,
+    Unfence,
+    Fence,
+    StartShutdown,
+    ShutDown,
+}
+
+impl ActiveController {
+    /// Starts the sessions of all unfenced brokers. The image must contain all records of earlier leaders.
+    pub fn new(context: &Context<'_>, cluster_id: &str, now_ms: i64) -> ActiveController {
+        let settings = context.config.values();
+        let preferred_ms = match settings.boolean("auto.leader.rebalance.enable") {
+            true => settings.long("leader.imbalance.check.interval.seconds").saturating_mul(1000),
+            false => i64::MAX,
+        };
+        ActiveController {
+            cluster_id: cluster_id.to_owned(),
+            sessions: Sessions::new(context.image, settings.long("broker.session.timeout.ms"), now_ms),
+            preferred: ElectionTimer::new(preferred_ms, now_ms),
+            unclean: ElectionTimer::new(settings.long("unclean.leader.election.interval.ms"), now_ms),
+        }
+    }
+
+    /// Decides a registration. `kraft_version` is the level of the quorum protocol. The response has no error message, so the reply also
+    /// contains the refusal for the log.
+    pub fn register_broker(
+        &mut self,
+        context: &Context<'_>,
+        request: &BrokerRegistrationRequest,
+        kraft_version: i16,
+        arrival: Arrival,
+    ) -> Decision<(BrokerRegistrationResponse, Option<Refusal>)> {
+        let (image, known) = (context.image, context.image.cluster.broker(request.broker_id));
+        let is_alive = known.is_some_and(|known| self.sessions.end_ms(known) > arrival.now_ms);
+        let checked = check_registration(image, &self.cluster_id, request, is_alive);
+        if let Err(refusal) = checked.and_then(|()| check_cluster_member(image, request, kraft_version)) {
+            let response = BrokerRegistrationResponse { error_code: refusal.error.code(), ..Default::default() };
+            return Decision::unchanged((response, Some(refusal)));
+        }
+        let is_repeated = known.is_some_and(|known| known.incarnation_id == request.incarnation_id);
+        let mut records = if is_repeated { Vec::new() } else { departures::end_incarnation(context, request) };
+        let record = registration(image, request, arrival.next_offset);
+        let broker_epoch = record.broker_epoch;
+        records.push(record.into());
+        self.sessions.forget_unregistered(image);
+        self.sessions.of(request.broker_id, broker_epoch).registration_offset = arrival.last_offset(records.len());
+        Decision { records, reply: (BrokerRegistrationResponse { broker_epoch, ..Default::default() }, None) }
+    }
+
+    /// Decides a heartbeat. It reads partitions only if it also changes the broker's registration.
+    pub fn heartbeat(
+        &mut self,
+        context: &Context<'_>,
+        request: &BrokerHeartbeatRequest,
+        connection: HeartbeatConnection,
+        arrival: Arrival,
+    ) -> Decision<BrokerHeartbeatResponse> {
+        let broker = match check_heartbeat(context.image, request) {
+            Ok(broker) => broker,
+            Err(error) => {
+                return Decision::unchanged(BrokerHeartbeatResponse { error_code: error.code(), ..Default::default() });
+            }
+        };
+        self.sessions.renew(broker, request.current_metadata_offset, connection, arrival.now_ms);
+        let is_caught_up = request.current_metadata_offset
+            >= self.sessions.of(broker.broker_id, broker.broker_epoch).registration_offset;
+        let transition = self.transition(context.image, broker, request, is_caught_up);
+        let mut draft = Draft::new(context);
+        // The directories come first, so that an unfenced broker does not become the leader in a failed directory.
+        draft.add(|context| directory_changes(context, broker, request));
+        draft.add(|context| transition.records(context, broker));
+        let is_fenced = transition.is_fenced(broker);
+        if transition == Transition::StartShutdown {
+            self.sessions.of(broker.broker_id, broker.broker_epoch).shutdown_offset =
+                Some(arrival.last_offset(draft.record_count()));
+        }
+        let should_shut_down = transition == Transition::ShutDown;
+        if should_shut_down {
+            self.sessions.end(broker.broker_id);
+        }
+        draft.finish(BrokerHeartbeatResponse { is_caught_up, is_fenced, should_shut_down, ..Default::default() })
+    }
+
+    fn transition(
+        &mut self,
+        image: &Image,
+        broker: &RegisterBrokerRecord,
+        request: &BrokerHeartbeatRequest,
+        is_caught_up: bool,
+    ) -> Transition {
+        if broker.in_controlled_shutdown {
+            // Clients must be able to learn the new leaders from any other broker before this broker stops.
+            let offset = self.sessions.of(broker.broker_id, broker.broker_epoch).shutdown_offset;
+            let waits = !broker.fenced && offset.is_some_and(|offset| !self.sessions.all_applied(image, offset));
+            return if waits { Transition::Stay } else { Transition::ShutDown };
+        }
+        // No record can express that all directories are offline.
+        let has_failed =
+            !broker.log_dirs.is_empty() && broker.log_dirs.iter().all(|id| request.offline_log_dirs.contains(id));
+        match (broker.fenced, request.want_fence || has_failed, request.want_shut_down) {
+            (false, false, true) if departures::leads_followers(image, broker.broker_id) => Transition::StartShutdown,
+            (_, _, true) => Transition::ShutDown,
+            (false, true, _) => Transition::Fence,
+            (true, false, _) if is_caught_up => Transition::Unfence,
+            _ => Transition::Stay,
+        }
+    }
+
+    /// Notes that the peer closed or reset a connection. If it carried the heartbeats of a Yeoul broker, the session ends in 500 ms.
+    ///
+    /// A new heartbeat continues the session. If several brokers disconnect within a second, their sessions keep the full timeout.
+    pub fn connection_closed(&mut self, connection_id: u64, now_ms: i64) {
+        self.sessions.connection_closed(connection_id, now_ms);
+    }
+
+    /// Ends the session of a broker whose process is known to be dead. The next tick fences the broker.
+    pub fn broker_died(&mut self, broker_id: i32) {
+        self.sessions.end(broker_id);
+    }
+
+    /// The uptime of the next [`tick`](Self::tick). Zero or another past time means at once.
+    pub fn next_tick_ms(&self, image: &Image) -> i64 {
+        let session_ms = self.sessions.first_to_end(image).map_or(i64::MAX, |broker| self.sessions.end_ms(broker));
+        session_ms.min(self.preferred.due_ms).min(self.unclean.due_ms).max(0)
+    }
+
+    /// Fences one broker whose session has ended, and replies with its id. Otherwise runs the periodic elections that are due.
+    pub fn tick(&mut self, context: &Context<'_>, now_ms: i64) -> Decision<Option<i32>> {
+        let dead = self.sessions.first_to_end(context.image).filter(|broker| self.sessions.end_ms(broker) <= now_ms);
+        let records = match dead {
+            Some(broker) => departures::fence(context, broker),
+            None if self.preferred.due_ms <= now_ms => self.preferred.run(preferred_elections(context), now_ms),
+            None if self.unclean.due_ms <= now_ms => self.unclean.run(unclean_elections(context), now_ms),
+            None => Vec::new(),
+        };
+        Decision { records, reply: dead.map(|broker| broker.broker_id) }
+    }
+}
+
+impl Transition {
+    fn records(self, context: &Context<'_>, broker: &RegisterBrokerRecord) -> Vec<MetadataRecord> {
+        match self {
+            Transition::Stay => Vec::new(),
+            Transition::Unfence => unfence(context, broker),
+            Transition::Fence | Transition::ShutDown => departures::fence(context, broker),
+            Transition::StartShutdown => departures::start_shutdown(context, broker),
+        }
+    }
+
+    fn is_fenced(self, broker: &RegisterBrokerRecord) -> bool {
+        match self {
+            Transition::Stay => broker.fenced,
+            Transition::Unfence | Transition::StartShutdown => false,
+            Transition::Fence | Transition::ShutDown => true,
+        }
+    }
+}
+
+fn check_heartbeat<'a>(
+    image: &'a Image,
+    request: &BrokerHeartbeatRequest,
+) -> Result<&'a RegisterBrokerRecord, ErrorCode> {
+    let broker = check_epoch(image, request.broker_id, request.broker_epoch).map_err(|refusal| refusal.error)?;
+    let longest = request.cordoned_log_dirs.as_ref().map_or(0, Vec::len).max(request.offline_log_dirs.len());
+    if longest > LOG_DIRS_MAX { Err(ErrorCode::InvalidRequest) } else { Ok(broker) }
+}
+
+fn directory_changes(
+    context: &Context<'_>,
+    broker: &RegisterBrokerRecord,
+    request: &BrokerHeartbeatRequest,
+) -> Vec<MetadataRecord> {
+    let online: Vec<_> = broker.log_dirs.iter().copied().filter(|id| !request.offline_log_dirs.contains(id)).collect();
+    let has_new_failure = !online.is_empty() && online.len() < broker.log_dirs.len();
+    let mut records = if has_new_failure { take_offline(context, broker, &online).records } else { Vec::new() };
+    records.extend(request.cordoned_log_dirs.as_ref().and_then(|cordoned| cordon(context.image, broker, cordoned)));
+    records
+}
+
+#[derive(Clone, Copy, Debug)]
+struct ElectionTimer {
+    interval_ms: i64,
+    due_ms: i64,
+}
+
+impl ElectionTimer {
+    fn new(interval_ms: i64, now_ms: i64) -> ElectionTimer {
+        ElectionTimer { interval_ms, due_ms: now_ms.saturating_add(interval_ms) }
+    }
+
+    fn run(&mut self, elections: impl Iterator<Item = MetadataRecord>, now_ms: i64) -> Vec<MetadataRecord> {
+        let records: Vec<_> = elections.take(ELECTIONS_MAX).collect();
+        let pause_ms = if records.len() == ELECTIONS_MAX { ELECTIONS_PAUSE_MS } else { self.interval_ms };
+        self.due_ms = now_ms.saturating_add(pause_ms);
+        records
+    }
+}

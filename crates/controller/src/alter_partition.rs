@@ -1,0 +1,115 @@
+//! AlterPartition: a leader changes its in-sync replicas (KIP-497, KIP-841, KIP-903) or ends its recovery (KIP-704).
+
+use metadata::{Image, LeaderRecovery, Partition};
+use protocol::messages::alter_partition_request::{PartitionData as Proposal, TopicData as TopicProposals};
+use protocol::messages::alter_partition_response::{PartitionData, TopicData};
+use protocol::messages::{AlterPartitionRequest, AlterPartitionResponse};
+use protocol::{ErrorCode, Uuid};
+
+use crate::brokers::check_epoch;
+use crate::draft::Draft;
+use crate::partition_change::{Cause, TopicRules};
+use crate::{Context, Decision};
+
+/// The broker epoch of a follower whose fetch requests do not contain it.
+const UNKNOWN_EPOCH: i64 = -1;
+
+/// Decides the proposals of a leader. Each partition has its own result, unless the broker epoch of the leader is stale.
+pub fn alter_partition(context: &Context<'_>, request: &AlterPartitionRequest) -> Decision<AlterPartitionResponse> {
+    if let Err(refusal) = check_epoch(context.image, request.broker_id, request.broker_epoch) {
+        return Decision::unchanged(AlterPartitionResponse { error_code: refusal.error.code(), ..Default::default() });
+    }
+    // A request can contain a partition twice. The second proposal must see the new partition epoch.
+    let mut draft = Draft::new(context);
+    let of_topic = |topic: &TopicProposals| {
+        let of_partition = |proposal: &Proposal| {
+            draft.step(|context| {
+                let decided = decide(context, request.broker_id, topic.topic_id, proposal);
+                decided.unwrap_or_else(|error| Decision::unchanged(refused(proposal, error)))
+            })
+        };
+        TopicData { topic_id: topic.topic_id, partitions: topic.partitions.iter().map(of_partition).collect() }
+    };
+    let topics = request.topics.iter().map(of_topic).collect();
+    draft.finish(AlterPartitionResponse { topics, ..Default::default() })
+}
+
+fn decide(
+    context: &Context<'_>,
+    sender: i32,
+    topic_id: Uuid,
+    proposal: &Proposal,
+) -> Result<Decision<PartitionData>, ErrorCode> {
+    let topic = context.image.topics.by_id(topic_id).ok_or(ErrorCode::UnknownTopicId)?;
+    let old = topic.partition(proposal.partition_index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    check_leader(old, sender, proposal)?;
+    let isr: Vec<i32> = members(proposal).map(|(id, _)| id).collect();
+    let recovery = LeaderRecovery::from_code(proposal.leader_recovery_state).ok_or(ErrorCode::InvalidRequest)?;
+    check_isr(old, &isr, recovery)?;
+    check_members(context.image, old, proposal)?;
+    let cause = Cause::Proposal(&isr, recovery);
+    let Some(change) = TopicRules::new(context, topic).change(proposal.partition_index, old, cause) else {
+        return Ok(Decision::unchanged(accepted(proposal, old)));
+    };
+    let new = old.merge(&change).map_err(|_| ErrorCode::UnknownServerError)?;
+    // The proposal can complete a reassignment that removes the leader.
+    let reply =
+        if new.leader == sender { accepted(proposal, &new) } else { refused(proposal, ErrorCode::NewLeaderElected) };
+    Ok(Decision { records: vec![change.into()], reply })
+}
+
+/// The proposed brokers and their epochs. Each version of the request has only one of the two lists.
+fn members(proposal: &Proposal) -> impl Iterator<Item = (i32, i64)> {
+    let with_epochs = proposal.new_isr_with_epochs.iter().map(|member| (member.broker_id, member.broker_epoch));
+    with_epochs.chain(proposal.new_isr.iter().map(|id| (*id, UNKNOWN_EPOCH)))
+}
+
+fn check_leader(partition: &Partition, sender: i32, proposal: &Proposal) -> Result<(), ErrorCode> {
+    if proposal.leader_epoch > partition.leader_epoch || proposal.partition_epoch > partition.partition_epoch {
+        // Only a newer controller can have written these epochs.
+        Err(ErrorCode::NotController)
+    } else if proposal.leader_epoch < partition.leader_epoch {
+        Err(ErrorCode::FencedLeaderEpoch)
+    } else if sender != partition.leader {
+        Err(ErrorCode::InvalidRequest)
+    } else if proposal.partition_epoch < partition.partition_epoch {
+        Err(ErrorCode::InvalidUpdateVersion)
+    } else {
+        Ok(())
+    }
+}
+
+fn check_isr(partition: &Partition, isr: &[i32], recovery: LeaderRecovery) -> Result<(), ErrorCode> {
+    let has_distinct_replicas = partition.replicas.iter().filter(|id| isr.contains(id)).count() == isr.len();
+    let may_recover = partition.leader_recovery == LeaderRecovery::Recovering && isr.len() == 1;
+    let is_valid = has_distinct_replicas
+        && isr.contains(&partition.leader)
+        && (recovery == LeaderRecovery::Recovered || may_recover);
+    if is_valid { Ok(()) } else { Err(ErrorCode::InvalidRequest) }
+}
+
+/// A follower with another epoch has restarted since its last fetch request, and may have lost records.
+///
+/// A member in an offline directory could not lead, but would keep the eligible replicas from leading.
+fn check_members(image: &Image, partition: &Partition, proposal: &Proposal) -> Result<(), ErrorCode> {
+    let is_current = |id, epoch| epoch == UNKNOWN_EPOCH || check_epoch(image, id, epoch).is_ok();
+    let are_eligible =
+        members(proposal).all(|(id, epoch)| image.cluster.is_replica_online(partition, id) && is_current(id, epoch));
+    if are_eligible { Ok(()) } else { Err(ErrorCode::IneligibleReplica) }
+}
+
+fn accepted(proposal: &Proposal, partition: &Partition) -> PartitionData {
+    PartitionData {
+        partition_index: proposal.partition_index,
+        error_code: ErrorCode::None.code(),
+        leader_id: partition.leader,
+        leader_epoch: partition.leader_epoch,
+        isr: partition.isr.clone(),
+        leader_recovery_state: partition.leader_recovery.code(),
+        partition_epoch: partition.partition_epoch,
+    }
+}
+
+fn refused(proposal: &Proposal, error: ErrorCode) -> PartitionData {
+    PartitionData { partition_index: proposal.partition_index, error_code: error.code(), ..Default::default() }
+}

@@ -1,0 +1,66 @@
+//! Registration of controllers (KIP-919).
+
+use metadata::Image;
+use protocol::messages::controller_registration_request::{Feature, Listener};
+use protocol::messages::register_controller_record::{ControllerEndpoint, ControllerFeature};
+use protocol::messages::{
+    ControllerRegistrationRequest, ControllerRegistrationResponse, MetadataRecord, RegisterControllerRecord,
+};
+use protocol::{ErrorCode, Uuid};
+
+use crate::brokers::check_security_protocol;
+use crate::{Decision, Refusal};
+
+/// Decides the registration of a controller. Returns no record if the registration is unchanged.
+pub fn controller_registration(
+    image: &Image,
+    request: &ControllerRegistrationRequest,
+) -> Decision<ControllerRegistrationResponse> {
+    if let Err(Refusal { error, message }) = check(image, request) {
+        let (error_code, error_message) = (error.code(), Some(message));
+        return Decision::unchanged(ControllerRegistrationResponse { error_code, error_message, ..Default::default() });
+    }
+    let range = |known: &Feature| feature((&known.name, known.min_supported_version, known.max_supported_version));
+    let record = RegisterControllerRecord {
+        controller_id: request.controller_id,
+        incarnation_id: request.incarnation_id,
+        end_points: request.listeners.iter().cloned().map(endpoint).collect(),
+        features: request.features.iter().map(range).collect(),
+        ..Default::default()
+    };
+    let reply = ControllerRegistrationResponse { error_message: Some(String::new()), ..Default::default() };
+    Decision { records: unless_known(image, record), reply }
+}
+
+/// Registers the controller of a single node. Returns no record if the registration is unchanged.
+pub fn register_controller(
+    image: &Image,
+    controller_id: i32,
+    incarnation_id: Uuid,
+    end_points: Vec<ControllerEndpoint>,
+) -> Decision<()> {
+    let features = metadata::readable_features().map(feature).collect();
+    let record = RegisterControllerRecord { controller_id, incarnation_id, end_points, features, ..Default::default() };
+    Decision { records: unless_known(image, record), reply: () }
+}
+
+fn check(image: &Image, request: &ControllerRegistrationRequest) -> Result<(), Refusal> {
+    if !image.features.metadata_version().has_controller_registrations() {
+        let message = "Controllers can register only with metadata.version 3.7-IV0 or later.";
+        return Err(Refusal::new(ErrorCode::UnsupportedVersion, message));
+    }
+    request.listeners.iter().try_for_each(|listener| check_security_protocol(listener.security_protocol))
+}
+
+fn unless_known(image: &Image, record: RegisterControllerRecord) -> Vec<MetadataRecord> {
+    let is_known = image.cluster.controller(record.controller_id).is_some_and(|known| **known == record);
+    if is_known { Vec::new() } else { vec![record.into()] }
+}
+
+fn endpoint(Listener { name, host, port, security_protocol }: Listener) -> ControllerEndpoint {
+    ControllerEndpoint { name, host, port, security_protocol }
+}
+
+fn feature((name, min_supported_version, max_supported_version): (&str, i16, i16)) -> ControllerFeature {
+    ControllerFeature { name: name.to_owned(), min_supported_version, max_supported_version }
+}

@@ -1,0 +1,72 @@
+//! The records for a broker that leaves its partitions: it is fenced, shuts down, is replaced by a new incarnation, or is unregistered.
+//!
+//! Each departure ends the leaderships of the broker, so that two processes never lead in the same leader epoch. A partition with one
+//! replica has no follower that could diverge. It keeps its leader and epoch while its broker is away.
+
+use metadata::Image;
+use protocol::ErrorCode;
+use protocol::messages::{
+    BrokerRegistrationChangeRecord, BrokerRegistrationRequest, MetadataRecord, RegisterBrokerRecord,
+    UnregisterBrokerRecord, UnregisterBrokerRequest, UnregisterBrokerResponse,
+};
+
+use crate::brokers::{change_of, fencing};
+use crate::directories::is_offline;
+use crate::partition_change::{Cause, change_partitions, is_replicated};
+use crate::{Context, Decision};
+
+pub(crate) fn fence(context: &Context<'_>, broker: &RegisterBrokerRecord) -> Vec<MetadataRecord> {
+    let Some(record) = fencing(broker, true) else { return Vec::new() };
+    leave_isrs(context, broker.broker_id).chain([record]).collect()
+}
+
+pub(crate) fn start_shutdown(context: &Context<'_>, broker: &RegisterBrokerRecord) -> Vec<MetadataRecord> {
+    let record = BrokerRegistrationChangeRecord { in_controlled_shutdown: 1, ..change_of(broker) };
+    std::iter::once(record.into()).chain(leave_isrs(context, broker.broker_id)).collect()
+}
+
+/// Whether a controlled shutdown would change the leader of a partition.
+pub(crate) fn leads_followers(image: &Image, broker_id: i32) -> bool {
+    let mut partitions = image.topics.iter().flat_map(|topic| topic.partitions());
+    partitions.any(|(_, partition)| partition.leader == broker_id && is_replicated(partition))
+}
+
+/// Removes the previous incarnation from its partitions. Its replicas stay eligible only if the request names its epoch.
+pub(crate) fn end_incarnation(context: &Context<'_>, request: &BrokerRegistrationRequest) -> Vec<MetadataRecord> {
+    let id = request.broker_id;
+    let is_clean =
+        context.image.cluster.broker(id).is_some_and(|known| known.broker_epoch == request.previous_broker_epoch);
+    let changes = change_partitions(context, |_, partition| {
+        if is_replicated(partition) && !is_clean {
+            return partition.has_committed_records(id).then_some(Cause::UncleanShutdown(id));
+        }
+        let leaves = is_replicated(partition) || is_offline(partition.directory_of(id), &request.log_dirs);
+        (leaves && partition.isr.contains(&id)).then_some(Cause::Offline(id))
+    });
+    changes.collect()
+}
+
+/// Removes the registration of a broker. Its replicas stay assigned to it. Its next registration counts as an unclean shutdown.
+pub fn unregister_broker(
+    context: &Context<'_>,
+    request: &UnregisterBrokerRequest,
+) -> Decision<UnregisterBrokerResponse> {
+    let broker_id = request.broker_id;
+    let Some(broker) = context.image.cluster.broker(broker_id) else {
+        let error_code = ErrorCode::BrokerIdNotRegistered.code();
+        let error_message = Some(format!("Broker ID {broker_id} is not currently registered"));
+        return Decision::unchanged(UnregisterBrokerResponse { error_code, error_message, ..Default::default() });
+    };
+    let cause = Cause::Offline(broker_id);
+    let changes =
+        change_partitions(context, |_, partition| partition.has_committed_records(broker_id).then_some(cause));
+    let record = UnregisterBrokerRecord { broker_id, broker_epoch: broker.broker_epoch };
+    let reply = UnregisterBrokerResponse { error_message: Some(String::new()), ..Default::default() };
+    Decision { records: changes.chain([record.into()]).collect(), reply }
+}
+
+fn leave_isrs(context: &Context<'_>, broker_id: i32) -> impl Iterator<Item = MetadataRecord> {
+    change_partitions(context, move |_, partition| {
+        (is_replicated(partition) && partition.isr.contains(&broker_id)).then_some(Cause::Offline(broker_id))
+    })
+}

@@ -1,0 +1,240 @@
+//! Computes every change of a partition: its leader, in-sync replicas (ISR) and eligible leader replicas (ELR, KIP-966).
+//!
+//! The high watermark rises only while the ISR has `min.insync.replicas` members. A replica that leaves a smaller ISR therefore has all
+//! committed records. It stays eligible until the ISR is large enough again, or until its broker reports an unclean shutdown.
+
+use std::cell::OnceCell;
+
+use metadata::{ConfigResource, Image, LeaderRecovery, Partition, Topic};
+use protocol::Uuid;
+use protocol::messages::{MetadataRecord, PartitionChangeRecord};
+
+use crate::Context;
+
+pub(crate) const NO_LEADER: i32 = -1;
+
+/// The cause of a partition's change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cause<'a> {
+    /// The replica on this broker is no longer available, but keeps its records.
+    Offline(i32),
+    /// The replica on this broker may have lost records.
+    UncleanShutdown(i32),
+    /// This broker is unfenced in the same decision.
+    Unfenced(i32),
+    /// The leader proposes an ISR.
+    Proposal(&'a [i32], LeaderRecovery),
+    /// The first replica should lead.
+    PreferredElection,
+    /// Any available replica should lead, even if records are lost.
+    UncleanElection,
+    /// The replica on this broker is in this log directory.
+    Directory(i32, Uuid),
+    /// Only these replicas remain, in this order.
+    Replicas(&'a [i32]),
+}
+
+/// Changes all partitions for which `cause_of` returns a cause. The time grows with the number of partitions in the cluster.
+pub(crate) fn change_partitions<'a>(
+    context: &'a Context<'_>,
+    cause_of: impl Fn(&TopicRules<'_>, &Partition) -> Option<Cause<'static>> + Copy + 'a,
+) -> impl Iterator<Item = MetadataRecord> {
+    context.image.topics.iter().flat_map(move |topic| {
+        let rules = TopicRules::new(context, topic);
+        let partitions = topic.partitions();
+        partitions.filter_map(move |(number, old)| rules.change(number, old, cause_of(&rules, old)?).map(Into::into))
+    })
+}
+
+/// The rules for the partitions of a topic. They read a setting only when a change needs it.
+pub(crate) struct TopicRules<'a> {
+    image: &'a Image,
+    config: &'a config::BrokerConfig,
+    topic: &'a Topic,
+    min_insync_replicas: OnceCell<usize>,
+    allows_unclean_election: OnceCell<bool>,
+}
+
+impl<'a> TopicRules<'a> {
+    pub(crate) fn new(context: &Context<'a>, topic: &'a Topic) -> TopicRules<'a> {
+        let (image, config) = (context.image, context.config);
+        TopicRules {
+            image,
+            config,
+            topic,
+            min_insync_replicas: OnceCell::new(),
+            allows_unclean_election: OnceCell::new(),
+        }
+    }
+
+    /// Returns the record that changes a partition, or `None` if the partition stays as it is.
+    pub(crate) fn change(&self, number: i32, old: &Partition, cause: Cause<'_>) -> Option<PartitionChangeRecord> {
+        let mut new = requested(old, cause);
+        if !matches!(cause, Cause::Directory(..)) {
+            complete_reassignment(&mut new);
+            new.elr = self.eligible_replicas(old, &new, cause);
+            self.elect(&mut new, cause);
+            self.remember_last_leader(old, &mut new);
+            debug_assert!(new.leader == NO_LEADER || new.isr.contains(&new.leader), "the leader is in sync");
+        }
+        (new != *old).then(|| self.record(number, old, new))
+    }
+
+    fn eligible_replicas(&self, old: &Partition, new: &Partition, cause: Cause<'_>) -> Vec<i32> {
+        // A partition that lost its ISR before the feature was disabled needs its ELR for the next election.
+        let has_elr = self.image.features.elr_enabled() || old.isr.is_empty();
+        if !has_elr || new.isr.len() >= self.min_insync_replicas().min(new.replicas.len()) {
+            return Vec::new();
+        }
+        let is_complete = |id: &i32| old.has_committed_records(*id) && cause != Cause::UncleanShutdown(*id);
+        let mut elr: Vec<i32> =
+            new.replicas.iter().copied().filter(|id| is_complete(id) && !new.isr.contains(id)).collect();
+        elr.sort_unstable();
+        if elr.len() == old.elr.len() && contains_all(&old.elr, &elr) { old.elr.clone() } else { elr }
+    }
+
+    fn elect(&self, new: &mut Partition, cause: Cause<'_>) {
+        if let Some(leader) = self.clean_leader(new, cause) {
+            new.leader = leader;
+            new.elr.retain(|id| *id != leader);
+            if new.isr.is_empty() {
+                new.isr.push(leader);
+            }
+        } else if let Some(leader) = self.unclean_leader(new, cause) {
+            (new.leader, new.isr, new.elr) = (leader, vec![leader], Vec::new());
+            new.leader_recovery = LeaderRecovery::Recovering;
+        } else {
+            new.leader = NO_LEADER;
+        }
+    }
+
+    /// Finds a leader with all committed records.
+    fn clean_leader(&self, new: &Partition, cause: Cause<'_>) -> Option<i32> {
+        let complete = if new.isr.is_empty() { &new.elr } else { &new.isr };
+        let preferred = new.replicas.first().filter(|_| cause == Cause::PreferredElection);
+        let mut candidates = preferred.into_iter().chain([&new.leader]).chain(&new.replicas).copied();
+        candidates.find(|id| complete.contains(id) && self.is_available(new, *id, cause))
+    }
+
+    /// Finds a leader that may lack committed records. If no replica is known to have them all, the last leader is the best guess.
+    fn unclean_leader(&self, new: &Partition, cause: Cause<'_>) -> Option<i32> {
+        let mut available = new.replicas.iter().copied().filter(|id| self.is_available(new, *id, cause));
+        let is_last_leader = |id: &i32| new.isr.is_empty() && new.elr.is_empty() && new.last_known_elr == [*id];
+        let is_allowed = match cause {
+            Cause::UncleanElection => true,
+            Cause::PreferredElection | Cause::Replicas(_) => false,
+            _ => self.allows_unclean_election(),
+        };
+        available.clone().find(is_last_leader).or_else(|| available.next().filter(|_| is_allowed))
+    }
+
+    fn is_available(&self, partition: &Partition, broker_id: i32, cause: Cause<'_>) -> bool {
+        let cluster = &self.image.cluster;
+        match cause {
+            Cause::Offline(id) | Cause::UncleanShutdown(id) if id == broker_id => false,
+            Cause::Unfenced(id) if id == broker_id => cluster.is_directory_online(id, partition.directory_of(id)),
+            _ => cluster.is_replica_online(partition, broker_id),
+        }
+    }
+
+    /// As in Apache Kafka, the last known ELR holds only the last leader. Without the feature, the last member stays in the ISR instead.
+    fn remember_last_leader(&self, old: &Partition, new: &mut Partition) {
+        if new.leader != NO_LEADER {
+            new.last_known_elr.clear();
+        } else if new.isr.is_empty() && !self.image.features.elr_enabled() {
+            new.isr.clone_from(&old.isr);
+        } else if let ([], [last, ..]) = (&new.isr[..], &old.isr[..]) {
+            new.last_known_elr = vec![if old.leader == NO_LEADER { *last } else { old.leader }];
+        }
+    }
+
+    fn record(&self, partition_id: i32, old: &Partition, new: Partition) -> PartitionChangeRecord {
+        let unchanged = PartitionChangeRecord::default();
+        let version = self.image.features.metadata_version();
+        let has_new_epoch = new.leader != old.leader
+            || !contains_all(&new.replicas, &old.replicas)
+            || (version.needs_leader_epoch_for_smaller_isr() && !contains_all(&new.isr, &old.isr));
+        let recovery = changed(&old.leader_recovery, new.leader_recovery);
+        PartitionChangeRecord {
+            topic_id: self.topic.id,
+            partition_id,
+            leader: if has_new_epoch { new.leader } else { unchanged.leader },
+            leader_recovery_state: recovery.map_or(unchanged.leader_recovery_state, LeaderRecovery::code),
+            isr: changed(&old.isr, new.isr),
+            replicas: changed(&old.replicas, new.replicas),
+            removing_replicas: changed(&old.removing_replicas, new.removing_replicas),
+            adding_replicas: changed(&old.adding_replicas, new.adding_replicas),
+            directories: changed(&old.directories, new.directories),
+            eligible_leader_replicas: changed(&old.elr, new.elr),
+            last_known_elr: changed(&old.last_known_elr, new.last_known_elr),
+        }
+    }
+
+    fn min_insync_replicas(&self) -> usize {
+        let read = || self.setting("min.insync.replicas").and_then(|text| text.parse().ok()).unwrap_or(1).max(1);
+        *self.min_insync_replicas.get_or_init(read)
+    }
+
+    pub(crate) fn allows_unclean_election(&self) -> bool {
+        let read =
+            || self.setting("unclean.leader.election.enable").is_some_and(|text| text.eq_ignore_ascii_case("true"));
+        *self.allows_unclean_election.get_or_init(read)
+    }
+
+    /// Reads dynamic settings from the image, because the settings of the node lack uncommitted changes.
+    fn setting(&self, name: &str) -> Option<&str> {
+        let node = ConfigResource::broker(self.config.node.id);
+        let resources = [ConfigResource::topic(&*self.topic.name), node, ConfigResource::all_brokers()];
+        let dynamic = resources.iter().find_map(|resource| self.image.configs.get(resource, name));
+        dynamic.or_else(|| self.config.values().file.get(name)).map(str::trim)
+    }
+}
+
+/// Returns the partition with the direct effect of the cause, before any election.
+fn requested(old: &Partition, cause: Cause<'_>) -> Partition {
+    let mut new = old.clone();
+    match cause {
+        Cause::Offline(broker_id) | Cause::UncleanShutdown(broker_id) => new.isr.retain(|id| *id != broker_id),
+        Cause::Proposal(isr, recovery) => (new.isr, new.leader_recovery) = (isr.to_vec(), recovery),
+        Cause::Directory(broker_id, directory) => {
+            let of_replica = |id: &i32| if *id == broker_id { directory } else { old.directory_of(*id) };
+            new.directories = old.replicas.iter().map(of_replica).collect();
+        }
+        Cause::Replicas(replicas) => keep_replicas(&mut new, replicas.to_vec()),
+        Cause::Unfenced(_) | Cause::PreferredElection | Cause::UncleanElection => {}
+    }
+    new
+}
+
+/// Ends a reassignment when its new replicas are in sync (KIP-455).
+fn complete_reassignment(new: &mut Partition) {
+    if new.adding_replicas.is_empty() && new.removing_replicas.is_empty() {
+        return;
+    }
+    let remaining: Vec<i32> = new.replicas.iter().copied().filter(|id| !new.removing_replicas.contains(id)).collect();
+    let awaited =
+        if new.removing_replicas.len() > new.adding_replicas.len() { &remaining } else { &new.adding_replicas };
+    if !remaining.is_empty() && contains_all(&new.isr, awaited) {
+        keep_replicas(new, remaining);
+    }
+}
+
+fn keep_replicas(new: &mut Partition, replicas: Vec<i32>) {
+    if !new.directories.is_empty() {
+        new.directories = replicas.iter().map(|id| new.directory_of(*id)).collect();
+    }
+    new.isr.retain(|id| replicas.contains(id));
+    (new.replicas, new.adding_replicas, new.removing_replicas) = (replicas, Vec::new(), Vec::new());
+}
+
+pub(crate) fn is_replicated(partition: &Partition) -> bool {
+    partition.replicas.len() > 1
+}
+
+fn contains_all(ids: &[i32], wanted: &[i32]) -> bool {
+    wanted.iter().all(|id| ids.contains(id))
+}
+
+fn changed<T: PartialEq>(old: &T, new: T) -> Option<T> {
+    (*old != new).then_some(new)
+}
