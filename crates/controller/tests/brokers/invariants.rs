@@ -1,0 +1,77 @@
+//! The guarantees of KIP-966 for one partition.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use metadata::{Image, LeaderRecovery, Partition};
+
+pub type Checked = Result<(), &'static str>;
+
+pub const LOST_RECORDS: &str = "an in-sync or eligible replica lacks committed records";
+pub const SHARED_EPOCH: &str = "two incarnations lead in one leader epoch";
+pub const FEW_CANDIDATES: &str = "a replica with all committed records is no longer a candidate";
+pub const WRONG_ELR: &str = "the ELR overlaps the ISR, or exists although the ISR is large enough";
+pub const OFFLINE_MEMBER: &str = "an offline replica is in sync";
+
+/// The truth about a partition, which the controller cannot see.
+pub struct Truth {
+    /// The brokers with all committed records. A loss counts from the next registration, which is the first chance to report it.
+    pub complete: BTreeSet<i32>,
+    /// The least size of ISR and ELR together: `min.insync.replicas`, minus the unclean shutdowns since the ISR had that size.
+    pub candidates_min: usize,
+    pub min_isr: usize,
+    pub allows_unclean: bool,
+    broker_epochs: BTreeMap<i32, i64>,
+    previous: Partition,
+    last_leader: i32,
+}
+
+impl Truth {
+    pub fn new(partition: &Partition) -> Truth {
+        Truth {
+            complete: partition.replicas.iter().copied().collect(),
+            candidates_min: 2,
+            min_isr: 2,
+            allows_unclean: false,
+            broker_epochs: BTreeMap::new(),
+            previous: partition.clone(),
+            last_leader: partition.leader,
+        }
+    }
+
+    /// Checks the partition after a decision.
+    pub fn check(&mut self, image: &Image, partition: &Partition) -> Checked {
+        let Partition { isr, elr, leader, .. } = partition;
+        self.check_election(image, partition)?;
+        if isr.len() >= self.min_isr {
+            self.candidates_min = self.min_isr;
+        }
+        require(isr.iter().chain(elr).all(|id| self.complete.contains(id)), LOST_RECORDS)?;
+        require(isr.len() + elr.len() >= self.candidates_min, FEW_CANDIDATES)?;
+        require(elr.iter().all(|id| !isr.contains(id) && isr.len() < self.min_isr), WRONG_ELR)?;
+        require(isr.iter().all(|id| image.cluster.is_replica_online(partition, *id)), OFFLINE_MEMBER)?;
+        let has_candidate = isr.iter().chain(elr).any(|id| image.cluster.is_replica_online(partition, *id));
+        let has_leader = isr.contains(leader) && image.cluster.is_replica_online(partition, *leader);
+        self.previous = partition.clone();
+        require(has_leader || (*leader == -1 && !has_candidate), "the leader is not an available candidate")
+    }
+
+    fn check_election(&mut self, image: &Image, partition: &Partition) -> Checked {
+        let Some(leader) = image.cluster.broker(partition.leader) else { return Ok(()) };
+        let is_new = partition.leader_epoch != self.previous.leader_epoch;
+        if is_new && !self.previous.has_committed_records(partition.leader) {
+            let is_last_resort = self.candidates_min == 0 && partition.leader == self.last_leader;
+            require(self.allows_unclean || is_last_resort, "an unclean election was not allowed")?;
+            require(partition.leader_recovery == LeaderRecovery::Recovering, "an unclean leader does not recover")?;
+            (self.complete, self.candidates_min) = ([partition.leader].into(), 1);
+        }
+        self.last_leader = partition.leader;
+        require(
+            *self.broker_epochs.entry(partition.leader_epoch).or_insert(leader.broker_epoch) == leader.broker_epoch,
+            SHARED_EPOCH,
+        )
+    }
+}
+
+pub fn require(holds: bool, violation: &'static str) -> Checked {
+    if holds { Ok(()) } else { Err(violation) }
+}

@@ -1,0 +1,158 @@
+//! The shell of an active controller, with a log that commits at once and a clock that the test moves.
+
+use controller::*;
+use metadata::{Image, Partition, ResourceType};
+use protocol::messages::alter_partition_request::{BrokerState as Member, PartitionData, TopicData};
+use protocol::messages::broker_registration_request::Feature;
+use protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
+use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use protocol::messages::*;
+use protocol::{Listener, Uuid};
+
+use crate::support::TestCluster;
+
+pub struct Shell {
+    pub cluster: TestCluster,
+    pub active: ActiveController,
+    pub now_ms: i64,
+    pub next_offset: i64,
+    /// The log loses the records for which this function returns true.
+    pub loses: fn(&MetadataRecord) -> bool,
+}
+
+impl Shell {
+    pub fn new(settings: &[(&str, &str)]) -> Shell {
+        let mut cluster = TestCluster::new(0, settings);
+        let active = cluster.run(|context| Decision::unchanged(ActiveController::new(context, "ours", 0)));
+        Shell { cluster, active, now_ms: 0, next_offset: 10, loses: |_| false }
+    }
+
+    pub fn image(&self) -> &Image {
+        self.cluster.image()
+    }
+
+    pub fn run<R>(
+        &mut self,
+        decide: impl FnOnce(&mut ActiveController, &mut Context<'_>, Arrival) -> Decision<R>,
+    ) -> R {
+        self.cluster.run(|context| {
+            let mut decision =
+                decide(&mut self.active, context, Arrival { now_ms: self.now_ms, next_offset: self.next_offset });
+            self.next_offset += decision.records.len() as i64;
+            decision.records.retain(|record| !(self.loses)(record));
+            decision
+        })
+    }
+
+    pub fn change_controller(&mut self) {
+        self.active =
+            self.run(|_, context, arrival| Decision::unchanged(ActiveController::new(context, "ours", arrival.now_ms)));
+    }
+
+    pub fn is_tick_due(&self) -> bool {
+        self.active.next_tick_ms(self.image()) <= self.now_ms
+    }
+
+    pub fn tick(&mut self) -> Option<i32> {
+        self.run(|active, context, arrival| active.tick(context, arrival.now_ms))
+    }
+
+    pub fn register(&mut self, request: &BrokerRegistrationRequest) -> BrokerRegistrationResponse {
+        self.run(|active, context, arrival| active.register_broker(context, request, 0, arrival)).0
+    }
+
+    /// Sends a heartbeat on the connection that has the id of its broker.
+    pub fn heartbeat(&mut self, request: &BrokerHeartbeatRequest) -> BrokerHeartbeatResponse {
+        self.heartbeat_on(request, HeartbeatConnection { id: request.broker_id as u64, is_yeoul: true })
+    }
+
+    pub fn heartbeat_on(
+        &mut self,
+        request: &BrokerHeartbeatRequest,
+        connection: HeartbeatConnection,
+    ) -> BrokerHeartbeatResponse {
+        self.run(|active, context, arrival| active.heartbeat(context, request, connection, arrival))
+    }
+
+    pub fn epoch(&self, broker_id: i32) -> i64 {
+        self.image().cluster.broker(broker_id).map_or(-1, |broker| broker.broker_epoch)
+    }
+
+    /// Creates the topic `t`.
+    pub fn create(&mut self, replicas: &[&[i32]]) {
+        let assignment = |(partition_index, ids): (i32, &&[i32])| CreatableReplicaAssignment {
+            partition_index,
+            broker_ids: ids.to_vec(),
+        };
+        let assignments = (0..).zip(replicas).map(assignment).collect();
+        let topic = CreatableTopic {
+            name: "t".into(),
+            num_partitions: -1,
+            replication_factor: -1,
+            assignments,
+            configs: Vec::new(),
+        };
+        let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
+        assert_eq!(self.run(|_, context, _| create_topics(context, &request)).topics[0].error_code, 0);
+    }
+
+    pub fn configure(&mut self, name: &str, value: impl ToString) {
+        let configs = vec![AlterableConfig { name: name.into(), config_operation: 0, value: Some(value.to_string()) }];
+        let resources =
+            vec![AlterConfigsResource { resource_type: ResourceType::TOPIC.0, resource_name: "t".into(), configs }];
+        let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
+        let response = self.run(|_, context, _| incremental_alter_configs(context, &request, Listener::Controller));
+        assert_eq!(response.responses[0].error_code, 0);
+    }
+
+    pub fn topic(&self) -> &metadata::Topic {
+        self.image().topics.by_name("t").expect("the topic exists")
+    }
+
+    pub fn partition(&self, number: i32) -> &Partition {
+        self.topic().partition(number).expect("the partition exists")
+    }
+
+    /// The request of the current leader for this ISR.
+    pub fn proposal(&self, partition_index: i32, isr: &[i32]) -> AlterPartitionRequest {
+        let Partition { leader, leader_epoch, partition_epoch, .. } = *self.partition(partition_index);
+        let new_isr_with_epochs =
+            isr.iter().map(|id| Member { broker_id: *id, broker_epoch: self.epoch(*id) }).collect();
+        let partition =
+            PartitionData { partition_index, leader_epoch, partition_epoch, new_isr_with_epochs, ..Default::default() };
+        let topics = vec![TopicData { topic_id: self.topic().id, partitions: vec![partition] }];
+        AlterPartitionRequest { broker_id: leader, broker_epoch: self.epoch(leader), topics }
+    }
+
+    pub fn alter(&mut self, request: &AlterPartitionRequest) {
+        self.run(|_, context, _| alter_partition(context, request));
+    }
+
+    /// Reports that a broker has partition 0 in its first directory.
+    pub fn assign(&mut self, broker_id: i32) {
+        let assignment = Assignment { topic_id: self.topic().id, partition: 0, directory: directory(broker_id, 0) };
+        let epoch = self.epoch(broker_id);
+        assert_eq!(self.run(|_, context, _| assign_directories(context, broker_id, epoch, &[assignment])), Ok(()));
+    }
+}
+
+pub fn directory(broker_id: i32, index: u8) -> Uuid {
+    Uuid([broker_id as u8 * 2 + index; 16])
+}
+
+pub fn registration(broker_id: i32, incarnation: u64, previous_broker_epoch: i64) -> BrokerRegistrationRequest {
+    let feature = |(name, min_supported_version, max_supported_version): (&str, i16, i16)| Feature {
+        name: name.to_owned(),
+        min_supported_version,
+        max_supported_version,
+    };
+    BrokerRegistrationRequest {
+        broker_id,
+        cluster_id: "ours".into(),
+        incarnation_id: Uuid(u128::from(incarnation).to_be_bytes()),
+        features: metadata::readable_features().map(feature).collect(),
+        log_dirs: vec![directory(broker_id, 0), directory(broker_id, 1)],
+        previous_broker_epoch,
+        ..Default::default()
+    }
+}
