@@ -1,0 +1,28 @@
+//! The intended differences from Apache Kafka.
+//!
+//! The history omits two differences:
+//! - Apache Kafka's controller resigns after a registration with an unknown security protocol. Yeoul answers INVALID_REGISTRATION.
+//! - Apache Kafka forgets the offset of a heartbeat that unfences its broker. A controlled shutdown then waits for one more heartbeat.
+
+/// The titles of the steps in which Yeoul decides differently, in the order of the history.
+pub const DIFFERENCES: &[&str] = &[
+    // A granted shutdown ends the session. With Apache Kafka, the next process waits for the session timeout.
+    "a new incarnation directly after a shutdown",
+    // An unchanged registration needs no record.
+    "a controller registers again",
+    // The second proposal is stale. Apache Kafka writes both, and answers with a wrong partition epoch.
+    "a partition twice in a request",
+    // The broker stays fenced, because its process is ending. Apache Kafka unfences it.
+    "a late heartbeat after a controlled shutdown",
+    // The replica is ineligible. As the last member of the ISR, it would block the election of an eligible replica.
+    "a replica in an offline directory joins",
+    // The replica leaves the ELR, because it may be empty.
+    "an eligible replica of a failed directory is created again",
+    // Yeoul fences the broker. Apache Kafka writes an empty list of directories, which means no change.
+    "the last directory fails",
+    // Apache Kafka adds the removed replica to the ELR, although its broker deletes the log.
+    "the ISR [1, 4] on the way to [2, 3, 4]",
+    // A partition with one replica keeps its leader and its epoch.
+    "the only replica stops",
+    "the only replica had an unclean shutdown",
+];
