@@ -7,6 +7,7 @@ use bytes::Bytes;
 /// A batch in memory.
 #[derive(Clone, Debug)]
 pub(crate) struct TailBatch {
+    /// Includes a gap before the batch, so the header can contain a higher offset.
     pub(crate) base_offset: i64,
     pub(crate) last_offset: i64,
     pub(crate) max_timestamp: i64,

@@ -198,3 +198,113 @@ fn fetched_records_with_acknowledgement_from_memory_need_no_flush() {
     log.append_fetched(fetched(0, 0, 1), 5).unwrap().wait().unwrap();
     assert_eq!(log.durable_end_offset(), 0);
 }
+
+/// Appends a batch at each offset, and waits for it.
+fn append_at(log: &Arc<Log>, offsets: &[i64]) -> Vec<Bytes> {
+    let append = |offset: &i64| {
+        let batch = fetched(0, *offset, 1);
+        log.append_fetched(batch.clone(), 5).expect("the batch is valid").wait().expect("the disk works");
+        batch
+    };
+    offsets.iter().map(append).collect()
+}
+
+#[test]
+fn recovery_keeps_a_segment_that_starts_after_a_gap() {
+    for (ack_from_memory, gap) in [(false, 10), (true, 10), (false, 1 << 32), (true, 1 << 32)] {
+        let disk = SimDisk::new();
+        let (dir, _) = open_with_large_writes(&disk, 1, 1).unwrap();
+        let log = follower(&dir, 5);
+        log.update_config(LogConfig { ack_from_memory, segment_bytes: 150, ..small_segments() });
+        let batches = append_at(&log, &[gap, 2 * gap, 3 * gap]);
+        disk.kill();
+        drop((dir, log));
+        let (dir, _) = open(&disk, 2).unwrap();
+        let log = follower(&dir, 5);
+        assert_eq!((log.log_start_offset(), stored(&log)), (0, batches), "{ack_from_memory}, {gap}");
+    }
+}
+
+#[test]
+fn a_read_crosses_a_gap_between_the_segments_and_the_tail() {
+    let (dir, _) = open(&SimDisk::new(), 1).unwrap();
+    let log = follower(&dir, 5);
+    let batches = append_at(&log, &[10]);
+    assert_eq!(stored(&log), batches);
+}
+
+#[test]
+fn a_truncation_into_a_gap_is_not_mistaken_for_lost_records() {
+    let disk = SimDisk::new();
+    let (dir, _) = open(&disk, 1).unwrap();
+    let log = follower(&dir, 5);
+    let batches = append_at(&log, &[0, 10]);
+    dir.checkpoint().unwrap();
+    log.truncate(10, 5).unwrap();
+    append_at(&log, &[10]);
+    disk.kill();
+    drop((dir, log));
+    let (dir, _) = open(&disk, 2).unwrap();
+    assert_eq!(stored(&follower(&dir, 5)), batches);
+}
+
+#[test]
+fn a_fetched_batch_cannot_overlap_deleted_records() {
+    let (dir, _) = open(&SimDisk::new(), 1).unwrap();
+    let log = follower(&dir, 5);
+    append_at(&log, &[0, 2]);
+    log.raise_high_watermark(4);
+    log.advance_log_start(4).unwrap();
+    log.append_fetched(fetched(0, 3, 1), 5).unwrap_err();
+}
+
+#[test]
+fn impossible_offsets_of_the_leader_change_nothing() {
+    let (dir, _) = open(&SimDisk::new(), 1).unwrap();
+    let log = follower(&dir, 5);
+    let batches = append_at(&log, &[0]);
+    log.truncate(-1, 5).unwrap_err();
+    log.restart_at(-1, 5).unwrap_err();
+    log.restart_at(i64::MAX, 5).unwrap_err();
+    log.append_fetched(fetched(0, i64::MAX - 2, 1), 5).unwrap_err();
+    assert_eq!(stored(&log), batches);
+}
+
+#[test]
+fn a_log_cannot_lead_until_its_truncation_is_complete() {
+    let disk = SimDisk::new();
+    let (dir, _) = open(&disk, 1).unwrap();
+    let log = follower(&dir, 5);
+    append_at(&log, &[0, 2]);
+    disk.fail_writes("recovery-point", std::io::ErrorKind::StorageFull);
+    log.truncate(2, 5).unwrap_err();
+    disk.heal();
+    log.become_leader(6).unwrap_err();
+    log.truncate(2, 5).unwrap();
+    log.become_leader(6).unwrap();
+    log.append(batch(1, 1, 10), AppendInfo { leader_epoch: 6, ..info() }).unwrap();
+}
+
+#[test]
+fn the_epoch_of_a_leader_remains_if_its_first_append_is_lost() {
+    let disk = SimDisk::new();
+    let (dir, _) = open(&disk, 1).unwrap();
+    let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
+    disk.fail_writes("yeoul.journal", std::io::ErrorKind::StorageFull);
+    log.append(batch(1, 1, 10), info()).unwrap().position.wait().unwrap_err();
+    disk.heal();
+    dir.checkpoint().unwrap();
+    assert_eq!(log.end_offset_for_epoch(3), Some((3, 0)));
+}
+
+#[test]
+fn a_missing_leader_epoch_file_is_restored_from_the_log() {
+    let disk = SimDisk::new();
+    let (dir, _) = open(&disk, 1).unwrap();
+    let log = follower(&dir, 5);
+    append_at(&log, &[0]);
+    dir.close().unwrap();
+    host::Disk::remove_file(&disk, &log.dir().join("leader-epoch-checkpoint")).unwrap();
+    let (dir, _) = open(&disk, 2).unwrap();
+    assert_eq!(follower(&dir, 5).latest_epoch(), Some(1));
+}

@@ -108,8 +108,8 @@ impl Log {
         now_ms: i64,
     ) -> Result<Position, StorageError> {
         let Some((first, last)) = batches.first().zip(batches.last()) else { return Ok(self.end_position()) };
-        let offset = first.header.base_offset;
-        let route = self.choose_route(writer, self.log_end_offset(), records.len())?;
+        let (offset, log_end_offset) = (first.header.base_offset, self.log_end_offset());
+        let route = self.choose_route(writer, log_end_offset, records.len())?;
         // Push to the tail before submitting, so that a reader woken by the flush finds the batch.
         self.add_batches(writer, records.clone(), batches, config, now_ms);
         let append = Entry {
@@ -120,7 +120,7 @@ impl Log {
             leader_epoch: last.header.partition_leader_epoch,
             records,
         };
-        self.submit(writer, route, append).inspect_err(|_| self.remove_rejected(offset))?;
+        self.submit(writer, route, append).inspect_err(|_| self.remove_rejected(log_end_offset))?;
         Ok(self.end_position())
     }
 
@@ -134,9 +134,11 @@ impl Log {
         config: &LogConfig,
         now_ms: i64,
     ) {
+        let mut end_offset = self.log_end_offset();
         let add = |CheckedBatch { header, marker }: &CheckedBatch| {
             let bytes = records.split_to(header.size_in_bytes());
-            let batch = writer.tail_batch(header, bytes, config, now_ms);
+            let batch = writer.tail_batch(end_offset, header, bytes, config, now_ms);
+            end_offset = header.next_offset();
             self.aborted.add(writer.producers.record(header, *marker));
             self.note_epoch(header);
             batch
@@ -191,24 +193,27 @@ impl Writer {
     /// Creates a batch for the tail, at the end of the active segment or the start of the next.
     pub(super) fn tail_batch(
         &mut self,
+        log_end_offset: i64,
         header: &BatchHeader,
         bytes: Bytes,
         config: &LogConfig,
         now_ms: i64,
     ) -> TailBatch {
         let rolls = std::mem::take(&mut self.rolls_next) || self.active.must_roll(header, config, now_ms);
-        if rolls {
-            self.snapshots.push(PendingSnapshot::at_roll(header.base_offset, &self.producers));
-            self.active = self.active.successor(header.base_offset, now_ms);
-        }
-        self.active.note(header, config);
-        TailBatch {
-            base_offset: header.base_offset,
+        let batch = TailBatch {
+            base_offset: header.base_offset.min(log_end_offset),
             last_offset: header.last_offset(),
             max_timestamp: header.max_timestamp,
             rolls,
             bytes,
+        };
+        if rolls {
+            let base_offset = batch.segment_base_offset();
+            self.snapshots.push(PendingSnapshot::at_roll(base_offset, &self.producers));
+            self.active = self.active.successor(base_offset, now_ms);
         }
+        self.active.note(header, config);
+        batch
     }
 }
 

@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use host::{AlignedBuffer, BLOCK_BYTES, File, OpenMode};
 use protocol::records::BatchHeader;
 
+use super::gaps::crosses_boundary;
 use super::{DESTAGE_BYTES, Log};
 use crate::StorageError;
 use crate::files::leader_epochs::EpochStart;
@@ -235,19 +236,29 @@ impl Log {
 
     /// Returns the segment for a batch: the last one, or a new one.
     fn segment_for(&self, state: &mut DestageState, first: &TailBatch) -> Result<Arc<Segment>, StorageError> {
-        let active = self.segments.read().last().cloned();
+        let (active, base_offset) = (self.segments.read().last().cloned(), first.segment_base_offset());
+        let previous_base_offset = active.as_ref().map_or(first.base_offset, |active| active.base_offset());
         match active {
-            Some(active) if first.base_offset < active.base_offset() => {
+            Some(active) if base_offset < active.base_offset() => {
                 // The log is empty, and its first batch starts before the log start offset.
                 assert_eq!(active.size(), 0, "batches are written in the order of their offsets");
-                self.remove_segments_above(first.base_offset)?;
+                self.remove_segments_above(base_offset - 1)?;
             }
-            Some(active) if !first.rolls || active.base_offset() == first.base_offset => return Ok(active),
+            Some(active) if !first.rolls || active.base_offset() == base_offset => return Ok(active),
             Some(active) => self.end_segment(state, &active)?,
+            // The name of the first segment shows where the log starts.
+            None if first.base_offset < base_offset => self.add_segment(state, first.base_offset)?.empty_indexes()?,
             None => {}
         }
+        if crosses_boundary(previous_base_offset, base_offset) {
+            self.flush_records(state)?;
+        }
+        self.add_segment(state, base_offset)
+    }
+
+    fn add_segment(&self, state: &mut DestageState, base_offset: i64) -> Result<Arc<Segment>, StorageError> {
         let created_ms = self.context.host.clock.now_ms();
-        let segment = Arc::new(Segment::create(self.partition_dir.clone(), first.base_offset, created_ms)?);
+        let segment = Arc::new(Segment::create(self.partition_dir.clone(), base_offset, created_ms)?);
         state.dir_unsynced = true;
         state.allocated_end = 0;
         self.segments.write().push(segment.clone());

@@ -5,10 +5,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use protocol::records::{BatchError, BatchHeader, Batches, verify};
 
+use super::gaps::BOUNDARY_OFFSETS;
 use super::leadership::Role;
 use super::validate::CheckedBatch;
 use super::{Log, Position};
 use crate::AppendError;
+
+/// The largest offset that a follower accepts. If it becomes the leader, its offsets cannot overflow.
+const OFFSET_MAX: i64 = i64::MAX / 2;
 
 impl Log {
     /// Appends the records of a fetch response with the leader's offsets and leader epochs. `leader_epoch` is the one of the fetch request.
@@ -24,7 +28,7 @@ impl Log {
         self.check_usable()?;
         self.check_disk_space()?;
         let fetched = Fetched {
-            log_start_offset: self.log_start_offset(),
+            is_empty: self.is_empty(),
             log_end_offset: self.log_end_offset(),
             leader_epoch,
             bytes_max: self.context.journal.records_bytes_max(),
@@ -34,11 +38,16 @@ impl Log {
         let now_ms = self.context.host.clock.now_ms();
         Ok(self.append_final(&mut writer, records.slice(..size), &batches, &self.config.load(), now_ms)?)
     }
+
+    /// Returns whether the log has no batches, not even below the log start offset.
+    pub(super) fn is_empty(&self) -> bool {
+        self.log_start_offset() == self.log_end_offset() && self.size_bytes() == 0
+    }
 }
 
 /// The facts that determine which fetched batches can be appended.
 struct Fetched {
-    log_start_offset: i64,
+    is_empty: bool,
     log_end_offset: i64,
     leader_epoch: i32,
     /// Largest size of all batches together, unless there is only one.
@@ -61,22 +70,28 @@ impl Fetched {
             if header.partition_leader_epoch > self.leader_epoch {
                 break;
             }
-            self.check_offsets(&header, next_offset)?;
+            check_follows(&header, next_offset, self.is_empty && checked.is_empty())?;
             checked.push(CheckedBatch::of(header, bytes)?);
             next_offset = header.next_offset();
             size += bytes.len();
         }
         Ok((size, checked))
     }
+}
 
-    /// Checks that a batch follows the previous one. Compaction can leave gaps between them. The first batch of an empty log can start before
-    /// the log start offset, which can be within a batch.
-    fn check_offsets(&self, header: &BatchHeader, next_offset: i64) -> Result<(), BatchError> {
-        let is_first = next_offset == self.log_start_offset;
-        let follows = header.base_offset >= next_offset || (is_first && header.last_offset() >= next_offset);
-        if follows && header.base_offset >= 0 && header.last_offset() < i64::MAX {
-            return Ok(());
-        }
-        Err(BatchError::InvalidRecord("the batch does not follow the end of the log"))
+/// Checks that a batch follows the previous batch. Compaction can leave gaps between them. The first batch of an empty log can start before
+/// the log start offset, which can be within a batch.
+pub(super) fn check_follows(header: &BatchHeader, next_offset: i64, is_first: bool) -> Result<(), BatchError> {
+    check_offset(header.base_offset)?;
+    if !header.is_legacy() && i64::from(header.last_offset_delta) >= BOUNDARY_OFFSETS {
+        return Err(BatchError::InvalidRecord("the batch has too many offsets"));
     }
+    let follows = header.base_offset >= next_offset || (is_first && header.last_offset() >= next_offset);
+    follows.then_some(()).ok_or(BatchError::InvalidRecord("the batch does not follow the end of the log"))
+}
+
+/// Checks an offset that the leader has sent.
+pub(super) fn check_offset(offset: i64) -> Result<(), BatchError> {
+    let is_valid = (0..=OFFSET_MAX).contains(&offset);
+    is_valid.then_some(()).ok_or(BatchError::InvalidRecord("the offset is negative or too large"))
 }

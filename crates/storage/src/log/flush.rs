@@ -92,6 +92,12 @@ impl Log {
         note_synced(state, segment, synced)
     }
 
+    /// Flushes the log files and their names, but not the indexes.
+    pub(super) fn flush_records(&self, state: &mut DestageState) -> Result<(), StorageError> {
+        state.unsynced.clone().iter().try_for_each(|segment| sync_segment(state, segment))?;
+        self.sync_partition_dir()
+    }
+
     /// Records that all batches below an offset are flushed in segments.
     pub(super) fn note_flushed(&self, end_offset: i64) {
         self.flushed_end.fetch_max(end_offset, Ordering::AcqRel);

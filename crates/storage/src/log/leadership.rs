@@ -21,6 +21,9 @@ pub enum LeadershipError {
         /// The leader epoch of the change.
         epoch: i32,
     },
+    /// A truncation is running or has failed. Only a follower can complete it.
+    #[error("the log cannot lead until its truncation is complete")]
+    Truncating,
     /// The log has a newer leader epoch.
     #[error("leader epoch {epoch} is older than the current one ({current})")]
     OldEpoch {
@@ -43,7 +46,7 @@ impl LeadershipError {
     /// Returns the error code for a request that contains the leader epoch (KIP-320).
     pub fn code(self) -> ErrorCode {
         match self {
-            LeadershipError::OtherRole { .. } => ErrorCode::NotLeaderOrFollower,
+            LeadershipError::OtherRole { .. } | LeadershipError::Truncating => ErrorCode::NotLeaderOrFollower,
             LeadershipError::OldEpoch { .. } => ErrorCode::FencedLeaderEpoch,
             LeadershipError::UnknownEpoch { .. } => ErrorCode::UnknownLeaderEpoch,
         }
@@ -61,6 +64,11 @@ impl Leadership {
     /// Returns whether the replica has had a role since the log was opened.
     pub(super) fn is_known(self) -> bool {
         self.current.is_some()
+    }
+
+    /// Returns the leader epoch if the replica is the leader.
+    pub(super) fn led_epoch(self) -> Option<i32> {
+        self.current.filter(|(role, _)| *role == Role::Leader).map(|(_, epoch)| epoch)
     }
 
     /// Checks that a change of this leader epoch is allowed in this role.

@@ -20,6 +20,7 @@ mod counts;
 mod destage;
 mod fetched;
 mod flush;
+mod gaps;
 mod leadership;
 mod lookup;
 mod open;

@@ -13,6 +13,7 @@ use super::aborted::RecentlyAborted;
 use super::counts::Counts;
 use super::destage::DestageState;
 use super::flush::sync_segment;
+use super::gaps::crosses_boundary;
 use super::leadership::Leadership;
 use super::producer_files::{newest_snapshot, remove_snapshots_above, snapshot_offsets};
 use super::replay::{Conflict, Replay};
@@ -77,6 +78,11 @@ impl LogFiles {
         segments
     }
 
+    /// Returns whether the leader epoch file is missing, although recovery does not read all batches.
+    fn lacks_epochs(&self) -> bool {
+        self.recovery_point > self.log_start && self.entries.iter().all(|entry| entry.name != leader_epochs::NAME)
+    }
+
     fn snapshots(&self) -> Vec<i64> {
         snapshot_offsets(self.entries.iter().map(|entry| entry.name.as_str()))
     }
@@ -95,6 +101,7 @@ fn load(
             tracing::warn!(%error, "the broker restores a damaged leader epoch file from the log");
             epochs_in(partition_dir, &bases)?
         }
+        Ok(_) if files.lacks_epochs() => epochs_in(partition_dir, &bases)?,
         loaded => loaded?,
     };
     if !files.clean {
@@ -133,6 +140,7 @@ fn load(
             break;
         }
     }
+    opener.remove_last_gap(&mut loaded)?;
     Ok(loaded)
 }
 
@@ -179,7 +187,7 @@ impl Opener<'_> {
         let (producers, epochs) = (&mut loaded.producers, &mut loaded.epochs);
         let mut aborted = Vec::new();
         let mut verified = |header: &protocol::records::BatchHeader, bytes: &[u8]| {
-            if header.base_offset >= snapshot_offset {
+            if header.last_offset() >= snapshot_offset {
                 aborted.extend(producers.record(header, read_end_txn(bytes).ok().flatten()));
             }
             epochs.assign(header.partition_leader_epoch, header.base_offset);
@@ -210,7 +218,19 @@ impl Opener<'_> {
         // Zeroes that were truncated after the last batch are no loss.
         let is_complete = loaded.segments.last().is_some_and(|segment| segment.next_offset() >= next_base);
         // If a segment was not flushed, its end can be missing although the next segment exists.
-        Ok(is_complete || (recovery.fault.is_none() && next_base <= self.recovery_point))
+        let was_flushed = next_base <= self.recovery_point || crosses_boundary(base, next_base);
+        Ok(is_complete || (recovery.fault.is_none() && was_flushed))
+    }
+
+    /// Removes the last segment if it follows a wide gap and has lost all records. Another leader can use the offsets of the gap.
+    fn remove_last_gap(&self, loaded: &mut Loaded) -> Result<(), StorageError> {
+        let [.., previous, last] = &loaded.unsynced[..] else { return Ok(()) };
+        if last.size() == 0 && last.base_offset() > previous.next_offset().max(self.recovery_point) {
+            self.remove_from(&[(last.base_offset(), 0)])?;
+            loaded.unsynced.pop();
+            loaded.segments.pop();
+        }
+        Ok(())
     }
 
     /// Removes the segments after a truncated one, from the last one on. Another power failure does not bring them back, which matters if new

@@ -100,16 +100,26 @@ impl Log {
         segments.get(after).cloned()
     }
 
-    /// Returns the start of the batch that contains an offset, or the offset itself if there is none.
-    pub(super) fn batch_start(&self, offset: i64) -> Result<i64, StorageError> {
+    /// Returns the end of the last whole batch below an offset, or the start of the first segment if there is no such batch.
+    pub(super) fn end_below(&self, offset: i64) -> Result<i64, StorageError> {
         {
             let tail = self.tail.read();
             if offset >= tail.start_offset() {
-                return Ok(tail.since(offset).next().map_or(offset, |batch| batch.base_offset.min(offset)));
+                return Ok(tail.since(offset).next().map_or(tail.end_offset(), |batch| batch.base_offset));
             }
         }
-        let stored = self.in_segments(|| self.stored_batch(offset))?;
-        Ok(stored.map_or(offset, |(header, _)| header.base_offset.min(offset)))
+        self.in_segments(|| self.stored_end_below(offset))
+    }
+
+    fn stored_end_below(&self, offset: i64) -> Result<i64, StorageError> {
+        let (segments, mut end_offset) = (self.segments.read().clone(), offset);
+        for segment in segments.iter().rev().filter(|segment| segment.base_offset() <= offset) {
+            end_offset = segment.end_below(offset)?;
+            if end_offset > segment.base_offset() || end_offset <= self.log_start_offset() {
+                break;
+            }
+        }
+        Ok(end_offset)
     }
 
     /// Returns whole batches from an offset on, copied if they are in a file. Returns `None` if there are none below `limit`.

@@ -194,7 +194,7 @@ impl Log {
     }
 
     /// Returns the first batch in the segments that ends at or after an offset, and whether its segment is inactive.
-    pub(super) fn stored_batch(&self, offset: i64) -> Result<Option<(BatchHeader, bool)>, StorageError> {
+    fn stored_batch(&self, offset: i64) -> Result<Option<(BatchHeader, bool)>, StorageError> {
         let mut segment = self.segment_holding(offset);
         while let Some(current) = segment {
             let next = self.segment_after(&current);
@@ -224,7 +224,7 @@ impl Log {
         let (config, now_ms) = (self.config.load(), self.context.host.clock.now_ms());
         let marker = read_end_txn(&bytes).ok().flatten();
         let size = bytes.len();
-        let batch = writer.tail_batch(header, bytes, &config, now_ms);
+        let batch = writer.tail_batch(self.log_end_offset(), header, bytes, &config, now_ms);
         self.push(vec![batch]);
         self.aborted.add(writer.producers.record(header, marker));
         self.epochs.write().assign(header.partition_leader_epoch, header.base_offset);

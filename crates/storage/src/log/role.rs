@@ -9,18 +9,26 @@ use super::{FOLLOWS_DISK, LeadershipError, Log};
 impl Log {
     /// Starts a leadership: from now on, the log accepts appends of this leader epoch only. The epoch starts at the log end offset. The high
     /// watermark follows the records of this replica, as if there was no other one. Changes nothing if the role is the same. Fails if the log
-    /// has a newer leader epoch.
+    /// has a newer leader epoch or an incomplete truncation.
     pub fn become_leader(self: &Arc<Self>, leader_epoch: i32) -> Result<(), LeadershipError> {
         let mut writer = self.writer.lock();
+        if self.is_truncating() {
+            return Err(LeadershipError::Truncating);
+        }
         writer.leadership.begin(Role::Leader, leader_epoch)?;
         let high_watermark = self.high_watermark();
-        if self.latest_epoch().is_none_or(|latest| latest < leader_epoch) {
-            self.epochs.write().assign(leader_epoch, self.log_end_offset());
-        }
+        self.begin_epoch(leader_epoch);
         self.replicated_end.store(FOLLOWS_DISK, Ordering::Release);
         drop(writer);
         self.announce_if_above(high_watermark);
         Ok(())
+    }
+
+    /// Starts a new leader epoch at the log end offset. The caller holds `writer`.
+    pub(super) fn begin_epoch(&self, leader_epoch: i32) {
+        if self.latest_epoch().is_none_or(|latest| latest < leader_epoch) {
+            self.epochs.write().assign(leader_epoch, self.log_end_offset());
+        }
     }
 
     /// Rejects appends of clients from now on. In this leader epoch, only [`append_fetched`](Log::append_fetched) and truncations change the

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use protocol::records::BatchHeader;
 
 use super::destage::DestageState;
+use super::fetched::check_offset;
 use super::flush::sync_segment;
 use super::leadership::Role;
 use super::roll::ActiveFacts;
@@ -45,7 +46,15 @@ impl Truncation {
         if self.restarts || !self.removes_records {
             return Ok(());
         }
-        self.offset = self.log.batch_start(self.offset)?.max(self.log.log_start_offset());
+        let (end_offset, log_start_offset) = (self.log.end_below(self.offset)?, self.log.log_start_offset());
+        if end_offset < log_start_offset {
+            // The segments must not end below the log start offset.
+            (self.offset, self.restarts) = (self.offset.min(log_start_offset), true);
+            self.log.truncating_to.store(-1, Ordering::Release);
+            return Ok(());
+        }
+        self.offset = end_offset;
+        self.log.truncating_to.store(end_offset, Ordering::Release);
         if self.log.durable_end_offset() < self.offset {
             self.log.flush()?;
         }
@@ -94,7 +103,9 @@ impl Truncation {
 
 impl Log {
     /// Removes all records of a follower from `offset` on, and leader epochs that start there or later. If the offset is within a batch,
-    /// removes the whole batch. If it is below the log start offset, [restarts](Log::restart_at) the log there. The truncation and all
+    /// removes the whole batch. Also removes a gap before the offset.
+    ///
+    /// If the offset is below the log start offset, [restarts](Log::restart_at) the log there. The truncation and all
     /// remaining records are on disk when this returns, because the next fetch offset tells the leader so. If it fails, the log can reject
     /// appends until another truncation succeeds. Blocks on disk I/O.
     ///
@@ -114,6 +125,7 @@ impl Log {
     /// leader has deleted the next records. The restart is on disk when this returns. Otherwise, the same applies as to
     /// [`truncate`](Log::truncate).
     pub fn restart_at(self: &Arc<Self>, offset: i64, leader_epoch: i32) -> Result<(), AppendError> {
+        check_offset(offset)?;
         let mut writer = self.writer.lock();
         writer.leadership.check(Role::Follower, leader_epoch)?;
         let begun = self.begin(&mut writer, offset, true)?;
@@ -127,6 +139,8 @@ impl Log {
         offset: i64,
         leader_epoch: Option<i32>,
     ) -> Result<Truncation, AppendError> {
+        // An offset above the end of the log removes nothing.
+        check_offset(offset.min(0))?;
         let mut writer = self.writer.lock();
         leader_epoch.map_or(Ok(()), |epoch| writer.leadership.check(Role::Follower, epoch))?;
         if offset < self.log_end_offset() || self.is_truncating() {
@@ -197,15 +211,19 @@ impl Log {
     pub(crate) fn reset(&self) -> Result<(), StorageError> {
         let mut writer = self.writer.lock();
         // A segment writer that does not know about the loss yet can still write some of the appends. Wait until it has finished.
-        drop(self.destage.lock());
+        self.truncate_segments(&mut self.destage.lock(), i64::MAX).or_else(|error| self.unless_deleted(error))?;
         self.end_positions();
-        let forgotten = self.truncate_memory(&mut writer, self.acknowledged_end());
-        // Deletion renames the directory, so the files are missing here. That is no disk failure.
-        if !self.is_deleted() {
-            forgotten?;
+        self.truncate_memory(&mut writer, self.acknowledged_end()).or_else(|error| self.unless_deleted(error))?;
+        if let Some(leader_epoch) = writer.leadership.led_epoch() {
+            self.begin_epoch(leader_epoch);
         }
         self.broken.store(false, Ordering::Release);
         Ok(())
+    }
+
+    /// Deletion renames the directory, so the files are missing. That is no disk failure.
+    fn unless_deleted(&self, error: StorageError) -> Result<(), StorageError> {
+        if self.is_deleted() { Ok(()) } else { Err(error) }
     }
 
     /// Truncates the state in memory.
@@ -233,7 +251,7 @@ impl Log {
         let destaged_end = self.destaged_end.load(Ordering::Acquire);
         for batch in self.tail.read().since(destaged_end) {
             if batch.rolls {
-                facts = ActiveFacts::starting_at(batch.base_offset, now_ms, self.jitter_seed);
+                facts = ActiveFacts::starting_at(batch.segment_base_offset(), now_ms, self.jitter_seed);
             }
             if let Ok(header) = BatchHeader::parse(&batch.bytes) {
                 facts.note(&header, &config);
@@ -244,7 +262,10 @@ impl Log {
 
     /// Truncates the segments. This is on disk when it returns.
     pub(super) fn truncate_segments(&self, state: &mut DestageState, offset: i64) -> Result<(), StorageError> {
-        if self.destaged_end.load(Ordering::Acquire) <= offset {
+        // A failed write after a wide gap can leave an empty segment above the written records.
+        let offset = offset.min(self.destaged_end.load(Ordering::Acquire));
+        if self.segments.read().last().is_none_or(|last| last.next_offset() <= offset) {
+            self.destaged_end.store(offset, Ordering::Release);
             return Ok(());
         }
         state.truncation_count += 1;

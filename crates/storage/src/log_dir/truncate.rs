@@ -11,7 +11,9 @@ use crate::{AppendError, StorageError};
 impl LogDir {
     /// Truncates the logs of followers, like [`Log::truncate`]. Each has its own new end offset and the leader epoch of the truncation. A change
     /// of leaders can truncate thousands of logs, so they share one write of the journal and one checkpoint file. Skips logs that are not
-    /// followers in this leader epoch. If this fails, the logs reject appends until another truncation succeeds.
+    /// followers in this leader epoch, and negative offsets.
+    ///
+    /// If this fails, the logs reject appends until another truncation succeeds.
     pub fn truncate_logs(&self, truncations: &[(Arc<Log>, i64, i32)]) -> Result<(), StorageError> {
         let mut begun = Vec::new();
         for (log, offset, leader_epoch) in truncations {

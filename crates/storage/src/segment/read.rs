@@ -79,6 +79,24 @@ impl Segment {
         if is_wrong && start > 0 { self.scan_for(0, end_position, offset) } else { located }
     }
 
+    /// Returns the end of the last whole batch below an offset, or the base offset if there is no such batch.
+    pub(crate) fn end_below(&self, offset: i64) -> Result<i64, SegmentError> {
+        let hint = self.offset_floor(|entry| self.offset_of(entry) < offset)?;
+        match self.scan_end_below(hint.map_or(0, |entry| u64::from(entry.position)), offset) {
+            Ok(end_offset) if end_offset > self.base_offset => Ok(end_offset),
+            // The index may be damaged although the log is not.
+            _ => self.scan_end_below(0, offset),
+        }
+    }
+
+    fn scan_end_below(&self, start: u64, offset: i64) -> Result<i64, SegmentError> {
+        let (mut headers, mut end_offset) = (Headers::new(self, start, self.size())?, self.base_offset);
+        while let Some((_, header)) = headers.next()?.filter(|(_, header)| header.last_offset() < offset) {
+            end_offset = header.next_offset();
+        }
+        Ok(end_offset)
+    }
+
     fn scan_for(&self, start: u64, end: u64, offset: i64) -> Result<Option<Located>, SegmentError> {
         let mut headers = Headers::new(self, start, end)?;
         while let Some((position, header)) = headers.next()? {
