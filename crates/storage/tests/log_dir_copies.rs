@@ -213,3 +213,48 @@ fn a_copy_survives_a_power_failure_once_its_directory_has_its_final_name() {
         changes += 1;
     }
 }
+
+#[test]
+fn a_restart_of_the_original_reaches_the_copy() {
+    let disk = SimDisk::new();
+    let (from_dir, to_dir) = (open_at(&disk, DIR, 1), open_at(&disk, OTHER, 2));
+    let original = from_dir.lead_log(&id("t", 0), small_segments()).unwrap();
+    let future = to_dir.create_future_log(&id("t", 0), small_segments(), 20).unwrap();
+    for (start, appends) in [(20, 2), (10, 10), (100, 0)] {
+        original.become_follower(3).unwrap();
+        original.restart_at(start, 3).unwrap();
+        original.become_leader(3).unwrap();
+        (0..appends).for_each(|number| append(&original, number));
+        copy(&original, &future);
+        assert_eq!(read_all(&future, start), read_all(&original, start), "start {start}");
+    }
+}
+
+#[test]
+fn a_copy_has_no_record_that_its_original_can_lose_in_a_power_failure() {
+    let disk = SimDisk::new();
+    {
+        let (from_dir, to_dir) = (open_at(&disk, DIR, 1), open_at(&disk, OTHER, 2));
+        let config = storage::LogConfig { ack_from_memory: true, ..small_segments() };
+        let original = from_dir.lead_log(&id("t", 0), config.clone()).unwrap();
+        (0..3).for_each(|number| append(&original, number));
+        copy(&original, &to_dir.create_future_log(&id("t", 0), config, 0).unwrap());
+        to_dir.checkpoint().unwrap();
+        disk.lose_power(&SeededRandom::new(1));
+    }
+    let (from_dir, to_dir) = (open_at(&disk, DIR, 3), open_at(&disk, OTHER, 4));
+    // A single replica keeps its leader epoch, so the epochs do not show that these records are new.
+    let original = from_dir.lead_log(&id("t", 0), small_segments()).unwrap();
+    (3..7).for_each(|number| append(&original, number));
+    let future = to_dir.future_log(&id("t", 0).topic_partition()).unwrap();
+    copy(&original, &future);
+    assert!(read_all(&future, 0) == read_all(&original, 0));
+}
+
+#[test]
+fn a_batch_with_a_damaged_offset_is_not_copied() {
+    let dir = open_at(&SimDisk::new(), DIR, 1);
+    let future = dir.create_future_log(&id("t", 0), small_segments(), 0).unwrap();
+    future.append_copy(&[batch(1, 1, 10), batch(2, 1, 10)].concat().into()).unwrap_err();
+    assert_eq!(future.log_end_offset(), 0);
+}

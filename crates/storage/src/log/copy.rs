@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use protocol::records::{Batches, read_end_txn, verify};
 
+use super::fetched::check_follows;
 use super::validate::CheckedBatch;
 use super::{Log, Position};
 use crate::{AppendError, StorageError};
@@ -39,10 +40,7 @@ impl Log {
     pub fn copy_to(&self, copy: &Arc<Log>) -> Result<usize, AppendError> {
         loop {
             let truncation_count = self.truncation_count();
-            let common_end = self.common_end(copy);
-            if common_end < copy.log_end_offset() {
-                copy.truncate_copy(common_end)?;
-            }
+            self.truncate_diverged(copy)?;
             let limit = if self.is_frozen() { self.log_end_offset() } else { self.high_watermark() };
             let read = self.read_run(copy.log_end_offset(), limit);
             let records = read.inspect_err(|error| self.handle_disk_error(error))?;
@@ -51,9 +49,29 @@ impl Log {
                 continue;
             }
             let Some(records) = records else { return Ok(0) };
+            self.flush_copied(&records).inspect_err(|error| self.handle_disk_error(error))?;
             copy.append_copy(&records)?.wait()?;
             return Ok(records.len());
         }
+    }
+
+    /// Repeats the truncations and restarts of this log in a copy.
+    fn truncate_diverged(&self, copy: &Arc<Log>) -> Result<(), AppendError> {
+        let (log_start_offset, common_end) = (self.log_start_offset(), self.common_end(copy));
+        if !(copy.log_start_offset()..=common_end).contains(&log_start_offset) {
+            copy.restart_copy(log_start_offset)
+        } else if common_end < copy.log_end_offset() || copy.is_truncating() {
+            copy.truncate_copy(common_end)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Flushes records that were acknowledged from memory. Otherwise a power failure could remove them only from this log. A single replica
+    /// keeps its leader epoch, so the copy would not notice that.
+    fn flush_copied(&self, records: &[u8]) -> Result<(), StorageError> {
+        let end_offset = Batches::new(records).flatten().last().map_or(0, |(header, _)| header.next_offset());
+        if end_offset > self.durable_end_offset() { self.flush() } else { Ok(()) }
     }
 
     /// Returns the end of the records that a copy has in common with this log.
@@ -72,7 +90,7 @@ impl Log {
     pub fn append_copy(self: &Arc<Self>, records: &Bytes) -> Result<Position, AppendError> {
         let mut writer = self.writer.lock();
         self.check_usable()?;
-        let (records, batches) = missing(records, self.log_end_offset())?;
+        let (records, batches) = missing(records, self.log_end_offset(), self.is_empty())?;
         self.check_fits_journal(records.len())?;
         let now_ms = self.context.host.clock.now_ms();
         Ok(self.append_final(&mut writer, records, &batches, &self.config.load(), now_ms)?)
@@ -80,16 +98,17 @@ impl Log {
 }
 
 /// Verifies the batches, and returns those that end at or after an offset.
-fn missing(records: &Bytes, offset: i64) -> Result<(Bytes, Vec<CheckedBatch>), AppendError> {
+fn missing(records: &Bytes, offset: i64, is_empty: bool) -> Result<(Bytes, Vec<CheckedBatch>), AppendError> {
     let (mut start, mut next_offset, mut batches) = (0, offset, Vec::new());
     for batch in Batches::new(records) {
         let (_, bytes) = batch?;
         let header = verify(bytes)?;
-        if header.last_offset() < offset {
+        if header.last_offset() < offset && batches.is_empty() {
             start += bytes.len();
             continue;
         }
         let header = header.following(next_offset);
+        check_follows(&header, next_offset, is_empty && batches.is_empty())?;
         next_offset = header.next_offset();
         let marker = if header.is_control() { read_end_txn(bytes)? } else { None };
         batches.push(CheckedBatch { header, marker });

@@ -121,6 +121,12 @@ impl Log {
         Ok(self.context.finish_truncations(vec![begun])?)
     }
 
+    /// Restarts the log in any role.
+    pub(super) fn restart_copy(self: &Arc<Self>, offset: i64) -> Result<(), AppendError> {
+        let begun = self.begin(&mut self.writer.lock(), offset, true)?;
+        Ok(self.context.finish_truncations(vec![begun])?)
+    }
+
     /// Removes all records of a follower. The log then starts and ends at `offset`, and so does the high watermark. A follower needs this if the
     /// leader has deleted the next records. The restart is on disk when this returns. Otherwise, the same applies as to
     /// [`truncate`](Log::truncate).
