@@ -136,3 +136,27 @@ fn tombstones_after_an_unreadable_batch_are_kept_so_that_deleted_keys_do_not_ret
     let (tombstone, _) = support::read_all(&running.log, 1).into_iter().next().expect("a batch");
     assert_eq!(tombstone, 1);
 }
+
+#[test]
+fn a_compacted_log_survives_the_loss_of_its_recovery_point() {
+    for (closes, is_missing) in [(false, false), (false, true), (true, false), (true, true)] {
+        let disk = SimDisk::new();
+        let running = RunningLog::open(&disk, 1, NOW_MS, settings(false));
+        fill(&running, 0..100);
+        running.clean_all();
+        let before = read_records(&running.log);
+        if closes {
+            running.dir.close().unwrap();
+        }
+        disk.kill();
+        drop(running);
+        let file = Path::new(DIR).join("recovery-point-offset-checkpoint");
+        if is_missing { disk.remove_file(&file) } else { disk.flip_bit(&file, 6) }.unwrap();
+        for seed in 2..4 {
+            let running = RunningLog::open(&disk, seed, NOW_MS, settings(false));
+            assert!(read_records(&running.log) == before, "closed: {closes}, missing: {is_missing}");
+            running.dir.checkpoint().unwrap();
+            disk.kill();
+        }
+    }
+}

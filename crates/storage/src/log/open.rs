@@ -35,6 +35,8 @@ pub(crate) struct LogFiles {
     pub(crate) dir: PathBuf,
     pub(crate) entries: Vec<DirEntry>,
     pub(crate) recovery_point: i64,
+    /// The file with the recovery points was damaged or removed.
+    pub(crate) has_lost_recovery_point: bool,
     pub(crate) log_start: i64,
     /// The broker shut down cleanly.
     pub(crate) clean: bool,
@@ -80,7 +82,8 @@ impl LogFiles {
 
     /// Returns whether the leader epoch file is missing, although recovery does not read all batches.
     fn lacks_epochs(&self) -> bool {
-        self.recovery_point > self.log_start && self.entries.iter().all(|entry| entry.name != leader_epochs::NAME)
+        let trusts_batches = self.recovery_point > self.log_start || self.has_lost_recovery_point;
+        trusts_batches && self.entries.iter().all(|entry| entry.name != leader_epochs::NAME)
     }
 
     fn snapshots(&self) -> Vec<i64> {
@@ -130,7 +133,9 @@ fn load(
     let recovery_point = files.recovery_point;
     let verify_from = snapshot_offset.min(recovery_point);
     let flushed_below = recovery_point.max(files.replay.flushed_end);
-    let opener = Opener { partition_dir, config, now_ms, recovery_point, verify_from, flushed_below };
+    // Without a recovery point, compaction can be the cause of any gap.
+    let complete_below = if files.has_lost_recovery_point { i64::MAX } else { recovery_point };
+    let opener = Opener { partition_dir, config, now_ms, complete_below, verify_from, flushed_below };
     for (index, (base, size)) in bases.iter().enumerate() {
         let next_base = bases.get(index + 1).map(|(base, _)| *base);
         if files.clean {
@@ -157,7 +162,8 @@ struct Opener<'a> {
     partition_dir: &'a Arc<PartitionDir>,
     config: &'a LogConfig,
     now_ms: i64,
-    recovery_point: i64,
+    /// Below this offset, a gap between two segments does not mean that records were lost.
+    complete_below: i64,
     verify_from: i64,
     /// The end of the records that are known to have been flushed.
     flushed_below: i64,
@@ -218,14 +224,14 @@ impl Opener<'_> {
         // Zeroes that were truncated after the last batch are no loss.
         let is_complete = loaded.segments.last().is_some_and(|segment| segment.next_offset() >= next_base);
         // If a segment was not flushed, its end can be missing although the next segment exists.
-        let was_flushed = next_base <= self.recovery_point || crosses_boundary(base, next_base);
+        let was_flushed = next_base <= self.complete_below || crosses_boundary(base, next_base);
         Ok(is_complete || (recovery.fault.is_none() && was_flushed))
     }
 
     /// Removes the last segment if it follows a wide gap and has lost all records. Another leader can use the offsets of the gap.
     fn remove_last_gap(&self, loaded: &mut Loaded) -> Result<(), StorageError> {
         let [.., previous, last] = &loaded.unsynced[..] else { return Ok(()) };
-        if last.size() == 0 && last.base_offset() > previous.next_offset().max(self.recovery_point) {
+        if last.size() == 0 && last.base_offset() > previous.next_offset().max(self.complete_below) {
             self.remove_from(&[(last.base_offset(), 0)])?;
             loaded.unsynced.pop();
             loaded.segments.pop();
@@ -365,7 +371,7 @@ impl Log {
             aborted_end: end,
             ..DestageState::default()
         };
-        let recovery_point = recovery_point.min(end);
+        let recovery_point = if loaded.finished { end } else { recovery_point.min(end) };
         Arc::new(Log {
             id,
             partition_dir,
@@ -387,7 +393,7 @@ impl Log {
             replicated_end: AtomicI64::new(FOLLOWS_DISK),
             announced_end: AtomicI64::new(end),
             destaged_end: AtomicI64::new(end),
-            flushed_end: AtomicI64::new(if loaded.finished { end } else { recovery_point }),
+            flushed_end: AtomicI64::new(recovery_point),
             recovery_point: AtomicI64::new(recovery_point),
             journal_until: AtomicU64::new(0),
             truncating_to: AtomicI64::new(NO_TRUNCATION),

@@ -108,7 +108,16 @@ impl LogDir {
         disk.sync_dir(&self.context.dir).map_err(|source| StorageError::io(&self.context.dir, source))?;
         let entries = disk.list(&dir).map_err(|source| StorageError::io(&dir, source))?;
         let (id, replay) = (future.id().clone(), Replay::default());
-        let files = LogFiles { id, dir, entries, recovery_point, log_start, clean: true, replay };
+        let files = LogFiles {
+            id,
+            dir,
+            entries,
+            recovery_point,
+            has_lost_recovery_point: false,
+            log_start,
+            clean: true,
+            replay,
+        };
         let config = (*future.config()).clone();
         Ok(Log::open(self.context.clone(), config, files)?.0)
     }

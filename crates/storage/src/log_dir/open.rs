@@ -57,6 +57,7 @@ struct Opening<'a> {
     /// Logs with changes that may be only in the journal.
     journaled: HashSet<TopicPartition>,
     recovery_points: Offsets,
+    has_lost_recovery_points: bool,
     log_starts: Offsets,
     report: &'a mut RecoveryReport,
 }
@@ -113,9 +114,18 @@ impl LogDir {
             entries.into_iter().for_each(|entry| replays.add(entry));
         }
         let recovery_points = self.load_offsets(offset_checkpoint::RECOVERY_POINT)?;
+        let has_lost_recovery_points = recovery_points.is_empty() && self.has_lost_recovery_points();
         let log_starts = self.load_offsets(offset_checkpoint::LOG_START)?;
         let journaled = replays.unfinished_logs();
-        let mut opening = Opening { clean: end.clean, journaled, replays, recovery_points, log_starts, report };
+        let mut opening = Opening {
+            clean: end.clean,
+            journaled,
+            replays,
+            recovery_points,
+            has_lost_recovery_points,
+            log_starts,
+            report,
+        };
         let mut progress = Progress::new(&self.context, entries.len());
         let (copies, others): (Vec<_>, Vec<_>) =
             entries.iter().filter(|entry| entry.is_dir).partition(|entry| copied_partition(&entry.name).is_some());
@@ -125,7 +135,24 @@ impl LogDir {
         }
         self.create_missing_logs(opening.replays, opening.report)?;
         check_lost_records(&self.context.dir, &self.context.options, &opening.report.lost_records)?;
+        let is_stored = |log: &Arc<Log>| {
+            log.recovery_point() <= opening.recovery_points.get(&log.id().topic_partition()).copied().unwrap_or(0)
+        };
+        if has_lost_recovery_points || (end.clean && !self.logs().iter().all(is_stored)) {
+            // The next start needs the recovery points to recognize the gaps of compacted logs.
+            self.context.work.checkpoint_is_due();
+        }
         self.remove_deleted_offsets(opening.recovery_points.keys().chain(opening.log_starts.keys()))
+    }
+
+    /// Returns whether the file with the recovery points is damaged or was removed. The cleaner stores that file before its own.
+    fn has_lost_recovery_points(&self) -> bool {
+        let (disk, dir) = (&*self.context.host.disk, &self.context.dir);
+        let path = dir.join(offset_checkpoint::RECOVERY_POINT);
+        if disk.exists(&path) {
+            return offset_checkpoint::load(disk, &path).is_err();
+        }
+        disk.exists(&dir.join(offset_checkpoint::CLEANER))
     }
 
     /// This version does not support transactions, so nothing ends transactions that Apache Kafka left open.
@@ -224,6 +251,7 @@ impl LogDir {
             dir,
             entries,
             recovery_point: opening.recovery_points.get(&partition).copied().unwrap_or(0),
+            has_lost_recovery_point: opening.has_lost_recovery_points,
             log_start: opening.log_starts.get(&partition).copied().unwrap_or(0),
             clean: opening.clean,
             replay,
@@ -255,7 +283,8 @@ impl LogDir {
             report.recreated_logs += 1;
             let entries = Vec::new();
             let (recovery_point, log_start, clean) = (0, 0, false);
-            let files = LogFiles { id, dir, entries, recovery_point, log_start, clean, replay };
+            let files =
+                LogFiles { id, dir, entries, recovery_point, has_lost_recovery_point: false, log_start, clean, replay };
             self.add_log(files, &self.context.logs, report)?;
         }
         Ok(())
