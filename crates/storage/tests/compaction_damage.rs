@@ -160,3 +160,33 @@ fn a_compacted_log_survives_the_loss_of_its_recovery_point() {
         }
     }
 }
+
+#[test]
+fn records_that_replace_truncated_records_are_dirty() {
+    let disk = SimDisk::new();
+    let running = RunningLog::open(&disk, 1, NOW_MS, settings(false));
+    fill(&running, 0..100);
+    running.clean_all();
+    support::truncate(&running.log, 0).unwrap();
+    fill(&running, 0..150);
+    disk.kill();
+    drop(running);
+    let running = RunningLog::open(&disk, 2, NOW_MS, settings(false));
+    assert_eq!(running.clean_all()[0].first_dirty_offset, 0);
+}
+
+#[test]
+fn a_truncation_cancels_a_running_cleaning() {
+    let disk = SimDisk::new();
+    let running = RunningLog::open(&disk, 1, NOW_MS, settings(false));
+    fill(&running, 0..100);
+    let before = read_records(&running.log);
+    std::thread::scope(|scope| {
+        let hold = disk.hold_writes(".cleaned");
+        scope.spawn(|| running.cleaner.clean_filthiest());
+        support::wait_until("the cleaner writes", || hold.is_reached());
+        support::truncate(&running.log, 30).unwrap();
+    });
+    assert!(running.dir.failure().is_none());
+    assert!(read_records(&running.log) == before[..30], "truncated records must not replace older values");
+}

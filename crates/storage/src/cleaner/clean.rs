@@ -70,6 +70,8 @@ impl UnreadableBatches {
 pub(super) struct Cleaning<'a> {
     pub(super) log: &'a Arc<Log>,
     pub(super) dirty_part: DirtyPart,
+    /// Number of truncations of the log before its dirty part was determined.
+    pub(super) truncation_count: u64,
     pub(super) settings: &'a CleanerSettings,
     /// The current time in milliseconds.
     pub(super) now_ms: i64,
@@ -316,7 +318,7 @@ impl Cleaning<'_> {
     fn replace(&self, group: &[Inactive], cleaned: &Segment) -> Result<(), CleanError> {
         let originals: Vec<Arc<Segment>> = group.iter().map(|(segment, _)| segment.clone()).collect();
         let end_offset = group.last().map_or(0, |(_, end_offset)| *end_offset);
-        let replaced = self.log.replace_segments(&originals, cleaned, end_offset);
+        let replaced = self.log.replace_segments(&originals, cleaned, end_offset, self.truncation_count);
         if let Err(error) = &replaced
             && !matches!(error, CleanError::Replace(_))
         {

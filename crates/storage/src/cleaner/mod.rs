@@ -6,7 +6,6 @@
 //! Appends and readers never wait for compaction. It only changes inactive segments below the recovery point, which the journal and the
 //! tail no longer need. Replaced files are removed after a delay, so that readers can finish.
 
-mod checkpoint;
 mod choice;
 mod clean;
 

@@ -7,7 +7,6 @@ use std::time::Duration;
 use host::threads::{self, Condvar, JoinHandle, Mutex};
 use host::{HashMap, HashSet, Host};
 
-use super::checkpoint::Checkpoints;
 use super::choice::{DirtyPart, filthiest};
 use super::clean::{Cleaned, Cleaning, UnreadableBatches};
 use super::{CleanError, CleanerSettings};
@@ -22,7 +21,7 @@ type Settings = Box<dyn Fn() -> CleanerSettings + Send + Sync>;
 pub struct Cleaner {
     host: Host,
     settings: Settings,
-    checkpoints: Vec<Checkpoints>,
+    dirs: Vec<Arc<LogDir>>,
     state: Mutex<State>,
     changed: Condvar,
     throttle: Mutex<Throttle>,
@@ -46,7 +45,8 @@ struct State {
 struct Chosen<'a> {
     log: Arc<Log>,
     dirty_part: DirtyPart,
-    checkpoints: &'a Checkpoints,
+    truncation_count: u64,
+    dir: &'a LogDir,
 }
 
 impl Cleaner {
@@ -56,11 +56,10 @@ impl Cleaner {
         dirs: Vec<Arc<LogDir>>,
         settings: impl Fn() -> CleanerSettings + Send + Sync + 'static,
     ) -> Arc<Cleaner> {
-        let checkpoints = dirs.into_iter().map(|dir| Checkpoints::load(&*host.disk, dir)).collect();
         Arc::new(Cleaner {
             host,
             settings: Box::new(settings),
-            checkpoints,
+            dirs,
             state: Mutex::default(),
             changed: Condvar::new(),
             throttle: Mutex::default(),
@@ -131,24 +130,26 @@ impl Cleaner {
         let now_ms = self.host.clock.now_ms();
         let mut state = self.state.lock();
         let is_free = |id: &TopicIdPartition| !state.in_progress.contains(id) && !state.uncleanable.contains(id);
-        let logs = self.checkpoints.iter().flat_map(|checkpoints| {
+        let logs = self.dirs.iter().flat_map(|dir| {
             let cleanable = |log: &Arc<Log>| log.is_cleanable() && is_free(log.id());
-            let is_online = checkpoints.dir().failure().is_none();
-            let logs = if is_online { checkpoints.dir().logs() } else { Vec::new() };
-            logs.into_iter().filter(cleanable).map(move |log| (checkpoints, log))
+            let is_online = dir.failure().is_none();
+            let logs = if is_online { dir.logs() } else { Vec::new() };
+            logs.into_iter().filter(cleanable).map(move |log| (dir, log))
         });
-        let dirty_part = logs.filter_map(|(checkpoints, log)| {
-            let facts = log.compaction_facts(checkpoints.get(log.id()));
+        let dirty_part = logs.filter_map(|(dir, log)| {
+            let truncation_count = log.truncation_count();
+            log.check_not_truncated(truncation_count).ok()?;
+            let facts = log.compaction_facts(dir.cleaned_offset(&log));
             let unreadable = |error: &StorageError| {
                 tracing::warn!(log = %log.id(), %error, "the cleaner cannot determine whether the log needs cleaning");
                 log.handle_disk_error(error);
             };
             let dirty_part = facts.inspect_err(unreadable).ok()?.dirty_part(now_ms);
-            Some(((checkpoints, log), dirty_part))
+            Some(((dir, log, truncation_count), dirty_part))
         });
-        let ((checkpoints, log), dirty_part) = filthiest(dirty_part)?;
+        let ((dir, log, truncation_count), dirty_part) = filthiest(dirty_part)?;
         state.in_progress.insert(log.id().clone());
-        Some(Chosen { log, dirty_part, checkpoints })
+        Some(Chosen { log, dirty_part, truncation_count, dir })
     }
 
     fn clean(&self, chosen: &Chosen<'_>) -> Result<Cleaned, CleanError> {
@@ -160,13 +161,14 @@ impl Cleaner {
         let cleaning = Cleaning {
             log: &chosen.log,
             dirty_part: chosen.dirty_part,
+            truncation_count: chosen.truncation_count,
             settings: &settings,
             now_ms: self.host.clock.now_ms(),
             secret,
             pace: &pace,
         };
         let mut cleaned = cleaning.run()?;
-        chosen.checkpoints.put(&*self.host.disk, chosen.log.id(), cleaned.end_offset)?;
+        chosen.dir.set_cleaned_offset(&chosen.log, cleaned.end_offset, chosen.truncation_count)?;
         cleaned.took = self.host.clock.monotonic().saturating_sub(started);
         Ok(cleaned)
     }

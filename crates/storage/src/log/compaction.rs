@@ -22,8 +22,15 @@ impl Log {
     pub(crate) fn is_cleanable(&self) -> bool {
         self.config.load().compacted
             && !self.is_deleted()
+            && !self.is_truncating()
             && !self.closed.load(Ordering::Acquire)
             && self.id.topic_id != Uuid::METADATA_TOPIC_ID
+    }
+
+    /// Cancels a cleaning if a truncation has begun since `truncation_count` was read. Truncated records must not replace older values.
+    pub(crate) fn check_not_truncated(&self, truncation_count: u64) -> Result<(), CleanError> {
+        let is_truncated = self.is_truncating() || self.truncation_count() != truncation_count;
+        if is_truncated { Err(CleanError::Canceled) } else { Ok(()) }
     }
 
     /// Returns the facts that determine whether to compact the log. Can block on disk I/O if the topic limits the compaction lag.
@@ -79,9 +86,11 @@ impl Log {
         originals: &[Arc<Segment>],
         cleaned: &Segment,
         end_offset: i64,
+        truncation_count: u64,
     ) -> Result<(), CleanError> {
         // Deletion of segments or of the log also needs this lock.
         let mut state = self.destage.lock();
+        self.check_not_truncated(truncation_count)?;
         let position = self.position_of(originals).filter(|_| self.is_cleanable()).ok_or(CleanError::Canceled)?;
         cleaned.seal()?;
         replace_files(&self.partition_dir, originals, cleaned).map_err(CleanError::Replace)?;

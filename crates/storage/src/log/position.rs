@@ -93,7 +93,7 @@ impl Log {
     }
 
     /// Returns the number of truncations since the log was opened.
-    pub(super) fn truncation_count(&self) -> u64 {
+    pub(crate) fn truncation_count(&self) -> u64 {
         self.truncations.lock().count
     }
 

@@ -15,7 +15,7 @@ use super::{FOLLOWS_DISK, Log, NO_TRUNCATION, Position, Writer};
 use crate::files::{names, remove_if_there};
 use crate::journal::{Entry, EntryKind, Lsn};
 use crate::segment::Segment;
-use crate::{AppendError, StorageError};
+use crate::{AppendError, StorageError, TopicIdPartition};
 
 /// The suffixes of a segment's files.
 pub(super) const SEGMENT_FILES: [&str; 4] =
@@ -35,6 +35,15 @@ pub(crate) struct Truncation {
 }
 
 impl Truncation {
+    pub(crate) fn log_id(&self) -> &TopicIdPartition {
+        &self.log.id
+    }
+
+    /// Returns the offset from which all records are removed.
+    pub(crate) fn kept_end(&self) -> i64 {
+        if self.restarts { 0 } else { self.offset }
+    }
+
     pub(crate) fn removes_records(&self) -> bool {
         self.removes_records
     }
@@ -75,9 +84,8 @@ impl Truncation {
             leader_epoch: -1,
             records: Bytes::new(),
         };
-        let end = if self.restarts { 0 } else { self.offset };
         let start = self.restarts.then(|| entry(EntryKind::Start, self.offset));
-        std::iter::once(entry(EntryKind::Truncate, end)).chain(start)
+        std::iter::once(entry(EntryKind::Truncate, self.kept_end())).chain(start)
     }
 
     /// Truncates the log after its journal entries are on disk. `lsn` is the number of the last one or a later one.

@@ -1,5 +1,6 @@
 //! Checkpoints: flush the segments, store the recovery points, and free the journal.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use super::context::Context;
@@ -114,8 +115,12 @@ impl Context {
         if entries.len() == 0 && !self.host.disk.exists(&path) {
             return Ok(());
         }
-        let entries: Vec<_> = entries.collect();
-        let store = || offset_checkpoint::store(&*self.host.disk, &path, entries.iter().copied());
+        self.store_offset_file(&path, &entries.collect::<Vec<_>>())
+    }
+
+    /// Replaces a checkpoint file. Uses the reserve if the disk is full.
+    pub(super) fn store_offset_file(&self, path: &Path, entries: &[(&str, i32, i64)]) -> Result<(), StorageError> {
+        let store = || offset_checkpoint::store(&*self.host.disk, path, entries.iter().copied());
         match store() {
             Err(error) if error.is_disk_full() && self.free_space_for_small_file() => Ok(store()?),
             stored => Ok(stored?),

@@ -10,6 +10,7 @@ use host::threads::{Mutex, RwLock};
 use host::{HashMap, Host};
 
 use super::announcer::Announcer;
+use super::cleaned_offsets::CleanedOffsets;
 use super::health::Health;
 use super::removals::Removals;
 use super::reserve::Reserve;
@@ -45,6 +46,8 @@ pub(crate) struct Context {
     pub(crate) futures: RwLock<HashMap<TopicPartition, Arc<Log>>>,
     /// Logs whose files could not be opened.
     pub(super) unopened: RwLock<HashMap<TopicPartition, UnopenedLog>>,
+    /// Held while the checkpoint file of the cleaner is written.
+    pub(super) cleaned_offsets: Mutex<CleanedOffsets>,
     /// Held while a checkpoint file is written.
     pub(super) checkpointing: Mutex<()>,
 }

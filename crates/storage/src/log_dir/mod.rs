@@ -9,6 +9,7 @@
 
 mod announcer;
 mod checkpoint;
+mod cleaned_offsets;
 mod close;
 mod cold_pace;
 mod cold_reads;

@@ -88,6 +88,7 @@ impl LogDir {
             lock: Mutex::new(Some(lock)),
         });
         log_dir.open_logs(&entries, end, &mut report)?;
+        log_dir.load_cleaned_offsets();
         log_dir.warn_of_open_transactions();
         context.reserve.refill(&*context.host.disk);
         context.journal.upgrade()?;
@@ -438,6 +439,7 @@ fn make_context(
         logs: RwLock::default(),
         futures: RwLock::default(),
         unopened: RwLock::default(),
+        cleaned_offsets: Mutex::default(),
         checkpointing: Mutex::new(()),
     }
 }

@@ -38,6 +38,7 @@ impl Context {
         if truncations.is_empty() {
             return Ok(());
         }
+        self.lower_cleaned_offsets(&truncations)?;
         let last = self.journal.submit_all(truncations.iter().flat_map(Truncation::entries))?;
         // Wait without a lock of the logs: the journal may be waiting for a checkpoint, which needs them.
         self.journal.wait_durable(last)?;

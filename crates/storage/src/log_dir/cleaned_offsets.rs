@@ -1,0 +1,66 @@
+//! The `cleaner-offset-checkpoint` file of a log directory, in Kafka's format. It contains the end of the cleaned part of each log.
+
+use host::HashMap;
+
+use super::{Context, LogDir};
+use crate::cleaner::CleanError;
+use crate::files::offset_checkpoint::{self, PartitionOffset};
+use crate::log::{Log, Truncation};
+use crate::{StorageError, TopicIdPartition, TopicPartition};
+
+/// The end of the cleaned part of each log, exclusive.
+pub(super) type CleanedOffsets = HashMap<TopicIdPartition, i64>;
+
+impl LogDir {
+    /// Loads the file. If it is damaged, all logs count as dirty.
+    pub(super) fn load_cleaned_offsets(&self) {
+        let path = self.path().join(offset_checkpoint::CLEANER);
+        let entries = offset_checkpoint::load(&*self.context.host.disk, &path).unwrap_or_else(|error| {
+            tracing::warn!(%error, "the cleaner ignores a damaged checkpoint file and cleans all logs from their start");
+            Vec::new()
+        });
+        let of_log = |PartitionOffset { topic, partition, offset }| {
+            let log = self.log(&TopicPartition::new(topic, partition))?;
+            Some((log.id().clone(), offset))
+        };
+        *self.context.cleaned_offsets.lock() = entries.into_iter().filter_map(of_log).collect();
+    }
+
+    /// Returns the end of the cleaned part of a log, exclusive.
+    pub(crate) fn cleaned_offset(&self, log: &Log) -> Option<i64> {
+        self.context.cleaned_offsets.lock().get(log.id()).copied()
+    }
+
+    /// Stores the end of the cleaned part of a log, unless the log was truncated during the cleaning.
+    pub(crate) fn set_cleaned_offset(&self, log: &Log, offset: i64, truncation_count: u64) -> Result<(), CleanError> {
+        let mut offsets = self.context.cleaned_offsets.lock();
+        log.check_not_truncated(truncation_count)?;
+        offsets.insert(log.id().clone(), offset);
+        offsets.retain(|id, _| self.log(&id.topic_partition()).is_some_and(|log| log.id() == id));
+        Ok(self.context.store_cleaned_offsets(&offsets)?)
+    }
+}
+
+impl Context {
+    /// Marks the offsets of truncated records as dirty. Otherwise the cleaner could remove a new tombstone, but keep older values of its key.
+    pub(super) fn lower_cleaned_offsets(&self, truncations: &[Truncation]) -> Result<(), StorageError> {
+        let mut offsets = self.cleaned_offsets.lock();
+        let mut lowered = offsets.clone();
+        for truncation in truncations {
+            if let Some(offset) = lowered.get_mut(truncation.log_id()) {
+                *offset = truncation.kept_end().min(*offset);
+            }
+        }
+        if lowered != *offsets {
+            self.store_cleaned_offsets(&lowered)?;
+            *offsets = lowered;
+        }
+        Ok(())
+    }
+
+    fn store_cleaned_offsets(&self, offsets: &CleanedOffsets) -> Result<(), StorageError> {
+        let mut entries: Vec<_> = offsets.iter().map(|(id, offset)| (&*id.topic, id.partition, *offset)).collect();
+        entries.sort_unstable();
+        self.store_offset_file(&self.dir.join(offset_checkpoint::CLEANER), &entries)
+    }
+}
