@@ -308,3 +308,19 @@ fn a_missing_leader_epoch_file_is_restored_from_the_log() {
     let (dir, _) = open(&disk, 2).unwrap();
     assert_eq!(follower(&dir, 5).latest_epoch(), Some(1));
 }
+
+#[test]
+fn a_deletion_during_a_truncation_keeps_the_log_start_offset_within_the_log() {
+    let run = |seed| {
+        let (dir, _) = LogDir::open(scheduled_host(&SimDisk::new(), seed), DIR.as_ref(), small_options()).unwrap();
+        let log = follower(&dir, 5);
+        append_at(&log, &[0, 2, 4]);
+        log.raise_high_watermark(6);
+        let same = log.clone();
+        let deletion = host::threads::spawn("deletion", move || drop(same.advance_log_start(4))).unwrap();
+        log.truncate(2, 5).unwrap();
+        deletion.join().unwrap();
+        assert!(log.log_start_offset() <= 2 && log.log_end_offset() == 2, "seed {seed}: {log:?}");
+    };
+    (0..60).for_each(|seed| sim::Schedule::run(seed, 2, || run(seed)));
+}

@@ -67,7 +67,7 @@ pub use watch::Watch;
 
 use crate::files::leader_epochs::{EpochStart, LeaderEpochs};
 use crate::files::producer_snapshot::ProducerEntry;
-use crate::journal::Owner;
+use crate::journal::{Lsn, Owner};
 use crate::log_dir::Context;
 use crate::producers::Producers;
 use crate::segment::{PartitionDir, Segment};
@@ -160,6 +160,8 @@ struct Writer {
     /// The next batch starts a new segment in any case.
     rolls_next: bool,
     routing: Routing,
+    /// The last journal entry that advances the log start offset.
+    last_start: Option<Lsn>,
     /// Producer snapshots at offsets that are not in segments yet.
     snapshots: Vec<PendingSnapshot>,
 }

@@ -357,6 +357,7 @@ impl Log {
             producers: loaded.producers,
             active,
             rolls_next: false,
+            last_start: None,
             routing: Routing::starting_at(end),
             snapshots: Vec::new(),
         };

@@ -25,15 +25,17 @@ impl Log {
     pub fn advance_log_start(self: &Arc<Self>, offset: i64) -> Result<(), StorageError> {
         let named = self.partition_dir.disk.sync_dir(&self.context.dir);
         named.map_err(|source| StorageError::io(&self.context.dir, source))?;
-        if let Some(lsn) = self.submit_start(offset.min(self.high_watermark()))? {
+        if let Some(lsn) = self.submit_start(offset)? {
             self.context.journal.wait_durable(lsn)?;
         }
         self.drop_segments_below_start().map(drop)
     }
 
-    /// Writes a new log start offset to the journal. It must not be above the high watermark.
+    /// Writes a new log start offset to the journal. Limits it to the high watermark, which a truncation can have lowered.
     pub(super) fn submit_start(self: &Arc<Self>, offset: i64) -> Result<Option<Lsn>, StorageError> {
-        let offset = self.check_start(offset)?;
+        // No truncation may begin until the entry is queued.
+        let mut writer = self.writer.lock();
+        let offset = self.check_start(offset.min(self.high_watermark()))?;
         if self.log_start_offset() >= offset {
             return Ok(None);
         }
@@ -45,14 +47,17 @@ impl Log {
             leader_epoch: -1,
             records: Bytes::new(),
         };
-        self.context.journal.submit(entry).map(Some)
+        writer.last_start = Some(self.context.journal.submit(entry)?);
+        Ok(writer.last_start)
     }
 
     /// Returns the log start offset that is possible now. A log that lost appends on a full disk must still be able to advance it, because
     /// that frees space.
     fn check_start(&self, offset: i64) -> Result<i64, StorageError> {
         match self.check_usable() {
-            Err(error) if error.is_closed() || self.context.journal.shortage().is_none() => Err(error),
+            Err(error) if error.is_closed() || self.is_truncating() || self.context.journal.shortage().is_none() => {
+                Err(error)
+            }
             Err(_) => Ok(offset.min(self.durable_end_offset())),
             Ok(()) => Ok(offset),
         }

@@ -55,6 +55,11 @@ impl Truncation {
         if self.restarts || !self.removes_records {
             return Ok(());
         }
+        let last_start = self.log.writer.lock().last_start;
+        if let Some(lsn) = last_start {
+            // The log start offset must be final. If this entry is lost, the old offset remains.
+            let _ = self.log.context.journal.wait_durable(lsn);
+        }
         let (end_offset, log_start_offset) = (self.log.end_below(self.offset)?, self.log.log_start_offset());
         if end_offset < log_start_offset {
             // The segments must not end below the log start offset.
