@@ -324,3 +324,20 @@ fn a_deletion_during_a_truncation_keeps_the_log_start_offset_within_the_log() {
     };
     (0..60).for_each(|seed| sim::Schedule::run(seed, 2, || run(seed)));
 }
+
+#[test]
+fn records_that_a_recovery_finds_survive_a_later_power_failure() {
+    for seed in 0..8 {
+        let disk = SimDisk::new();
+        let (dir, _) = open(&disk, 1).unwrap();
+        let log = follower(&dir, 5);
+        log.update_config(LogConfig { ack_from_memory: true, ..small_segments() });
+        let mut batches = append_at(&log, &[0]);
+        disk.kill();
+        let (dir, _) = open(&disk, 2).unwrap();
+        batches.extend(append_at(&follower(&dir, 5), &[2]));
+        disk.lose_power(&SeededRandom::new(seed));
+        let (dir, _) = open(&disk, 3).unwrap();
+        assert_eq!(stored(&follower(&dir, 5)), batches, "seed {seed}");
+    }
+}

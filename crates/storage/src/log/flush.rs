@@ -51,6 +51,10 @@ impl Log {
     }
 
     fn advance_recovery_point(&self, state: &mut DestageState, recovery_point: i64) -> Result<(), StorageError> {
+        // From now on, the journal omits these records, so it cannot restore their files.
+        if recovery_point > self.durable_end_offset() {
+            self.flush_dirs(state)?;
+        }
         self.note_flushed(recovery_point);
         state.unsynced.retain(|segment| segment.next_offset() > recovery_point);
         self.flush_names(state)?;
@@ -95,7 +99,7 @@ impl Log {
     /// Flushes the log files and their names, but not the indexes.
     pub(super) fn flush_records(&self, state: &mut DestageState) -> Result<(), StorageError> {
         state.unsynced.clone().iter().try_for_each(|segment| sync_segment(state, segment))?;
-        self.sync_partition_dir()
+        self.flush_dirs(state)
     }
 
     /// Records that all batches below an offset are flushed in segments.
@@ -145,6 +149,12 @@ impl Log {
     /// Flushes the names of new files and directories. The records of a large write are not in the journal, which could restore the files.
     pub(super) fn flush_new_names(&self, state: &mut DestageState) -> Result<(), StorageError> {
         self.flush_names(state)?;
+        self.flush_dirs(state)
+    }
+
+    /// Flushes the names of the segments and of their directory. Needs no disk space.
+    pub(super) fn flush_dirs(&self, state: &mut DestageState) -> Result<(), StorageError> {
+        self.flush_partition_dir(state)?;
         if state.root_unsynced {
             let dir = &self.context.dir;
             self.partition_dir.disk.sync_dir(dir).map_err(|source| StorageError::io(dir, source))?;
@@ -160,9 +170,12 @@ impl Log {
             state.metadata_unsynced = false;
             self.context.work.name_added();
         }
+        self.flush_partition_dir(state)
+    }
+
+    fn flush_partition_dir(&self, state: &mut DestageState) -> Result<(), StorageError> {
         if state.dir_unsynced {
-            let synced = self.partition_dir.disk.sync_dir(&self.partition_dir.path);
-            synced.map_err(|source| StorageError::io(&self.partition_dir.path, source))?;
+            self.sync_partition_dir()?;
             state.dir_unsynced = false;
         }
         Ok(())

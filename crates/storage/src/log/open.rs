@@ -12,7 +12,6 @@ use protocol::records::read_end_txn;
 use super::aborted::RecentlyAborted;
 use super::counts::Counts;
 use super::destage::DestageState;
-use super::flush::sync_segment;
 use super::gaps::crosses_boundary;
 use super::leadership::Leadership;
 use super::producer_files::{newest_snapshot, remove_snapshots_above, snapshot_offsets};
@@ -286,9 +285,7 @@ impl Log {
         if replay.covers(self.flushed_end.load(Ordering::Acquire)..self.destaged_end.load(Ordering::Acquire)) {
             return Ok(());
         }
-        for segment in state.unsynced.clone() {
-            sync_segment(&mut state, &segment)?;
-        }
+        self.flush_records(&mut state)?;
         self.note_flushed(self.destaged_end.load(Ordering::Acquire));
         Ok(())
     }

@@ -111,6 +111,7 @@ impl Log {
         trim(&active)?;
         self.flush_earlier_segments(state, &active)?;
         sync_segment(state, &active)?;
+        self.flush_dirs(state)?;
         self.note_flushed(self.destaged_end.load(Ordering::Acquire));
         Ok(())
     }
