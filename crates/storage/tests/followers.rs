@@ -341,3 +341,22 @@ fn records_that_a_recovery_finds_survive_a_later_power_failure() {
         assert_eq!(stored(&follower(&dir, 5)), batches, "seed {seed}");
     }
 }
+
+#[test]
+fn a_segment_that_rolls_after_a_checkpoint_has_no_zeros_at_its_end() {
+    for seed in 0..8 {
+        let disk = SimDisk::new();
+        let (dir, _) = open(&disk, 1).unwrap();
+        let config = LogConfig { ack_from_memory: true, segment_bytes: 100_000, ..small_segments() };
+        let log = dir.lead_log(&id("t", 0), config).unwrap();
+        for value_bytes in [40_000, 1_000, 90_000] {
+            log.append(batch(0, 1, value_bytes), info()).unwrap().position.wait().unwrap();
+            dir.checkpoint().unwrap();
+        }
+        dir.close().unwrap();
+        disk.lose_power(&SeededRandom::new(seed));
+        let (dir, _) = open(&disk, 2).unwrap();
+        let log = follower(&dir, 5);
+        assert_eq!(log.size_bytes(), stored(&log).concat().len() as u64, "seed {seed}");
+    }
+}

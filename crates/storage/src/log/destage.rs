@@ -35,6 +35,8 @@ pub(super) struct DestageState {
     /// Size of the active segment's file, including the preallocated space. 0 if it is unknown.
     pub(super) allocated_end: u64,
     pub(super) written_bytes: usize,
+    /// The end of the records in the last flush, which can still be running.
+    pub(super) flushing_end: i64,
     /// Aborted transactions below this offset are in the segments.
     pub(super) aborted_end: i64,
     /// The files are in the same state as after a clean shutdown of Kafka.

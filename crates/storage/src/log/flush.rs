@@ -68,6 +68,7 @@ impl Log {
     fn flush_segments(&self, state: &mut MutexGuard<'_, DestageState>) -> Result<i64, StorageError> {
         self.rewind_if_necessary(state)?;
         let end_offset = self.destaged_end.load(Ordering::Acquire);
+        state.flushing_end = end_offset;
         self.hand_over_aborted(state, end_offset);
         self.release_space_ahead(state)?;
         let active = self.segments.read().last().map(|segment| segment.base_offset());
@@ -112,7 +113,9 @@ impl Log {
     /// last batch and removes the next segment. If the topic acknowledges records from memory, the next checkpoint flushes the segment.
     pub(super) fn end_segment(&self, state: &mut DestageState, segment: &Segment) -> Result<(), StorageError> {
         trim(segment)?;
-        if self.config.load().ack_from_memory {
+        // The recovery point can reach the end of the segment without another flush. A start then trusts the length of the file.
+        let is_flushed_later = segment.next_offset() > state.flushing_end.max(self.flushed_end.load(Ordering::Acquire));
+        if self.config.load().ack_from_memory && is_flushed_later {
             segment.complete_indexes();
             return Ok(segment.flush_indexes(false).map(drop)?);
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::flush::trim;
+use super::flush::{sync_segment, trim};
 use super::producer_files::{PendingSnapshot, snapshot_path};
 use super::{Log, SEGMENT_FILES};
 use crate::StorageError;
@@ -151,6 +151,7 @@ impl Log {
         }
         trim(&active)?;
         active.seal()?;
+        sync_segment(&mut state, &active)?;
         let segment = Segment::create(self.partition_dir.clone(), end, self.context.host.clock.now_ms())?;
         segment.release_file();
         self.sync_partition_dir()?;
