@@ -189,7 +189,7 @@ impl Log {
     }
 
     /// Replaces the leader epoch file. It is on disk when this returns.
-    pub(super) fn store_epochs(&self, state: &mut DestageState) -> Result<(), StorageError> {
+    fn store_epochs(&self, state: &mut DestageState) -> Result<(), StorageError> {
         let epochs = self.epochs.read().clone();
         let path = self.partition_dir.path.join(leader_epochs::NAME);
         leader_epochs::store(&*self.partition_dir.disk, &path, &epochs)?;
@@ -200,6 +200,8 @@ impl Log {
     /// Leaves the segments in the same state as Kafka after a clean shutdown: no zeroes after the last batch, complete indexes, everything
     /// flushed. All batches must be in the segments.
     pub(crate) fn finish(&self) -> Result<(), StorageError> {
+        // The next start must recover a log whose truncation has failed.
+        self.check_not_truncating()?;
         if self.segments.read().is_empty() {
             return self.create_first_segment();
         }

@@ -306,6 +306,10 @@ impl Log {
 
     fn check_usable(&self) -> Result<(), StorageError> {
         self.check_intact()?;
+        self.check_not_truncating()
+    }
+
+    fn check_not_truncating(&self) -> Result<(), StorageError> {
         if self.is_truncating() {
             return Err(StorageError::Failing("the log is being truncated".into()));
         }

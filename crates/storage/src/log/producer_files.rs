@@ -62,8 +62,10 @@ impl Log {
         let destaged_end = self.destaged_end.load(Ordering::Acquire);
         let (due, truncation_count): (Vec<PendingSnapshot>, u64) = {
             let mut writer = self.writer.lock();
-            let end_offset = self.log_end_offset();
-            writer.take_snapshot(end_offset);
+            // After a failed truncation, the producer state still contains the truncated records.
+            if !self.is_truncating() {
+                writer.take_snapshot(self.log_end_offset());
+            }
             let count = writer.snapshots.partition_point(|snapshot| snapshot.offset <= destaged_end);
             (writer.snapshots.drain(..count).collect(), self.truncation_count())
         };

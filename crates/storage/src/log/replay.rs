@@ -212,7 +212,9 @@ impl Log {
         let end = self.log_end_offset().max(replay.start.unwrap_or_default());
         let first = replay.appends.iter().find(|(header, _)| header.last_offset() >= end);
         let next = first.map_or(replay.flushed_end, |(header, _)| header.following(end).base_offset);
-        let was_cut = end < stored_recovery_point.max(replay.flushed_end) && end < next;
+        // The replay has just removed the records after a truncation, and the first batch after it can follow a gap.
+        let flushed_end = replay.flushed_end.min(replay.truncated_to.unwrap_or(i64::MAX));
+        let was_cut = end < stored_recovery_point.max(flushed_end) && end < next;
         was_cut.then_some(end..next)
     }
 

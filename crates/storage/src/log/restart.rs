@@ -4,7 +4,8 @@ use std::sync::atomic::Ordering;
 
 use super::{Log, Writer};
 use crate::StorageError;
-use crate::files::leader_epochs::LeaderEpochs;
+use crate::files::leader_epochs::{self, LeaderEpochs};
+use crate::files::remove_if_there;
 use crate::journal::Lsn;
 use crate::producers::Producers;
 
@@ -20,12 +21,12 @@ impl Log {
             self.replacements.fetch_add(1, Ordering::AcqRel);
             self.truncate_snapshots(-1)?;
             self.remove_segments_above(-1)?;
+            // A start after a crash must not read the old epochs together with the new log start offset.
+            remove_if_there(&*self.partition_dir.disk, &self.dir().join(leader_epochs::NAME))?;
             self.sync_partition_dir()?;
             state.unsynced.clear();
             (state.aborted_end, state.allocated_end, state.stored_epochs) = (offset, 0, None);
-            // A start after a crash must not read the old epochs together with the new log start offset.
             *self.epochs.write() = LeaderEpochs::default();
-            self.store_epochs(&mut state)?;
             let cost = self.tail.write().restart_at(offset);
             self.context.budget.give_back(cost);
             self.move_all_offsets(offset);

@@ -197,10 +197,12 @@ impl Log {
             state.finished = false;
             self.journal_until.store(lsn.0, Ordering::Release);
             self.lower_ends(offset);
+            // Lower all ends before the disk can fail, so that checkpoints and another attempt find a consistent log.
+            self.destaged_end.fetch_min(offset, Ordering::AcqRel);
+            self.truncate_tail(offset);
+            state.truncation_count += 1;
             state.dir_unsynced |= self.truncate_snapshots(offset)?;
             self.truncate_segments(&mut state, offset)?;
-            // No thread may write the truncated batches to the segments again.
-            self.truncate_tail(offset);
         }
         self.truncate_memory(writer, offset)
     }
@@ -283,6 +285,7 @@ impl Log {
     pub(super) fn truncate_segments(&self, state: &mut DestageState, offset: i64) -> Result<(), StorageError> {
         // A failed write after a wide gap can leave an empty segment above the written records.
         let offset = offset.min(self.destaged_end.load(Ordering::Acquire));
+        state.aborted_end = state.aborted_end.min(offset);
         if self.segments.read().last().is_none_or(|last| last.next_offset() <= offset) {
             self.destaged_end.store(offset, Ordering::Release);
             return Ok(());
@@ -291,12 +294,12 @@ impl Log {
         // Readers can fail because of removed files, and must then try again.
         self.replacements.fetch_add(1, Ordering::AcqRel);
         let removed = self.remove_segments_above(offset)?;
+        state.unsynced.retain(|segment| segment.base_offset() <= offset);
         if removed > 0 {
             // Otherwise, a power failure could leave a hole between the last segment and a removed one.
             self.sync_partition_dir()?;
         }
         self.truncate_last_segment(state, offset, removed > 0)?;
-        state.aborted_end = state.aborted_end.min(offset);
         self.destaged_end.store(offset, Ordering::Release);
         Ok(())
     }
