@@ -52,7 +52,7 @@ fn appended_batches_can_be_read_from_memory_and_after_a_clean_shutdown() {
 fn a_directory_that_was_only_formatted_does_not_count_as_crashed() {
     let disk = SimDisk::new();
     // The state after formatting: a log without segments, and no clean shutdown file.
-    disk.create_dir_all(&Path::new(DIR).join("t-0")).unwrap();
+    disk.create_dir_all(&Path::new(DIR).join("__cluster_metadata-0")).unwrap();
     let (dir, report) = open(&disk, 1).unwrap();
     assert_eq!((report.logs, report.clean, report.follows_a_crash()), (1, false, false));
     disk.kill();

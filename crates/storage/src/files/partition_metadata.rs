@@ -29,6 +29,11 @@ pub fn decode(text: &str) -> Result<Uuid, Malformed> {
     }
 }
 
+/// Returns the number of bytes in which the files of two topic ids differ.
+pub(crate) fn differing_bytes(first: Uuid, second: Uuid) -> usize {
+    encode(first).bytes().zip(encode(second).bytes()).filter(|(first, second)| first != second).count()
+}
+
 /// Reads the file, if it exists.
 pub fn load(disk: &dyn Disk, path: &Path) -> Result<Option<Uuid>, FileError> {
     whole::load_text(disk, path, decode)

@@ -237,14 +237,18 @@ impl LogDir {
         if cleaner::finish_replacement(&self.context.host.disk, &dir, &entries)? {
             entries = list()?;
         }
-        // After a crash, a file that was not flushed can be empty.
-        let stored_id = partition_metadata::load(disk, &dir.join(partition_metadata::NAME)).ok().flatten();
-        // `yeoul storage format` creates this directory before it contains a log.
-        let reserved_id = (name == names::METADATA_DIR).then_some(Uuid::METADATA_TOPIC_ID);
-        let known_id = stored_id.or(reserved_id);
+        let known_id = self.load_topic_id(&dir, &partition, &opening.replays)?;
         let (topic_id, replay) = opening.replays.take(&partition, known_id);
         if replay.deleted {
             opening.report.deleted_logs += 1;
+            return self.rename_and_remove(&dir, Duration::ZERO);
+        }
+        if topic_id.is_zero()
+            && replay.is_empty()
+            && !opening.log_starts.contains_key(&partition)
+            && is_unused(&entries)
+        {
+            // The broker creates the partition again, with the topic id from the cluster metadata.
             return self.rename_and_remove(&dir, Duration::ZERO);
         }
         let files = LogFiles {
@@ -258,6 +262,25 @@ impl LogDir {
             replay,
         };
         self.add_log(files, logs, opening.report)
+    }
+
+    /// Returns the topic id of a partition directory. The file of a new partition is not flushed, so a power failure can damage it.
+    fn load_topic_id(
+        &self,
+        dir: &Path,
+        partition: &TopicPartition,
+        replays: &Replays,
+    ) -> Result<Option<Uuid>, StorageError> {
+        let (disk, path) = (&*self.context.host.disk, dir.join(partition_metadata::NAME));
+        // `yeoul storage format` creates this directory before it contains a log.
+        let reserved = dir.ends_with(names::METADATA_DIR).then_some(Uuid::METADATA_TOPIC_ID);
+        let Ok(Some(stored)) = partition_metadata::load(disk, &path) else { return Ok(reserved) };
+        let topic_id = reserved.unwrap_or_else(|| replays.correct_topic_id(partition, stored));
+        if topic_id != stored {
+            tracing::warn!(path = %path.display(), %stored, %topic_id, "the broker corrects a damaged topic id");
+            partition_metadata::store(disk, &path, topic_id)?;
+        }
+        Ok(Some(topic_id))
     }
 
     fn add_log(&self, files: LogFiles, logs: &Logs, report: &mut RecoveryReport) -> Result<(), StorageError> {
@@ -324,6 +347,14 @@ impl LogDir {
         threads.extend([destager, remover, journal]);
         Ok(())
     }
+}
+
+/// Returns whether the files of a partition directory show that it never had records.
+fn is_unused(entries: &[DirEntry]) -> bool {
+    let is_empty = |entry: &DirEntry| {
+        !entry.is_dir && entry.len == 0 && names::offset_in(&entry.name, names::LOG).unwrap_or(0) == 0
+    };
+    entries.iter().all(|entry| entry.name == partition_metadata::NAME || is_empty(entry))
 }
 
 /// Creates the log directory if necessary, and flushes its parent, so that a crash cannot lose the new directory.
@@ -448,11 +479,28 @@ fn make_context(
 #[derive(Default)]
 struct Replays {
     by_log: HashMap<TopicIdPartition, Replay>,
+    /// A partition has several topic ids if its topic was deleted and created again.
+    topic_ids: HashMap<TopicPartition, HashSet<Uuid>>,
 }
 
 impl Replays {
     fn add(&mut self, entry: ReadEntry) {
-        self.by_log.entry(entry.log.clone()).or_default().add(entry);
+        let replay = self.by_log.entry(entry.log.clone()).or_insert_with_key(|log| {
+            self.topic_ids.entry(log.topic_partition()).or_default().insert(log.topic_id);
+            Replay::default()
+        });
+        replay.add(entry);
+    }
+
+    /// Corrects a flipped bit of a stored topic id. Topic ids are random, so the ids of two topics differ in many bytes.
+    fn correct_topic_id(&self, partition: &TopicPartition, stored: Uuid) -> Uuid {
+        let others = self.topic_ids.get(partition).filter(|ids| !ids.contains(&stored));
+        others
+            .into_iter()
+            .flatten()
+            .copied()
+            .find(|id| partition_metadata::differing_bytes(*id, stored) == 1)
+            .unwrap_or(stored)
     }
 
     /// Returns the logs whose files lack changes that are in the journal.

@@ -1,0 +1,53 @@
+//! The broker does not flush the `partition.metadata` of a new partition, so a power failure can damage the topic id.
+
+#[path = "log_dir_support/mod.rs"]
+mod support;
+
+use std::path::{Path, PathBuf};
+
+use host::sim::SimDisk;
+use host::{Disk, OpenMode};
+use storage::files::partition_metadata;
+use support::*;
+
+fn path() -> PathBuf {
+    Path::new(DIR).join("t-0").join(partition_metadata::NAME)
+}
+
+/// Returns the disk of a killed broker with one new partition.
+fn crashed(batches: u64) -> SimDisk {
+    let disk = SimDisk::new();
+    let (dir, _) = open(&disk, 1).expect("a new directory");
+    let log = dir.lead_log(&id("t", 0), small_segments()).expect("the disk works");
+    for number in 0..batches {
+        log.append(batch(number, 1, 10), info()).expect("the append succeeds").position.wait().expect("the disk works");
+    }
+    disk.kill();
+    disk
+}
+
+fn check_recovery(disk: &SimDisk, batches: usize) {
+    let (dir, _) = open(disk, 2).expect("the directory opens");
+    let log = dir.lead_log(&id("t", 0), small_segments()).expect("the partition belongs to its topic");
+    assert_eq!((log.id(), read_all(&log, 0).len()), (&id("t", 0), batches));
+    dir.close().expect("the disk works");
+    assert_eq!(partition_metadata::load(disk, &path()).expect("the file is valid"), Some(log.id().topic_id));
+}
+
+#[test]
+fn the_journal_corrects_a_flipped_bit_of_a_topic_id() {
+    for bit in 30 * 8..32 * 8 {
+        let disk = crashed(2);
+        disk.flip_bit(&path(), bit).unwrap();
+        check_recovery(&disk, 2);
+    }
+}
+
+#[test]
+fn a_partition_gets_its_lost_topic_id_again_with_and_without_records() {
+    for batches in [2, 0] {
+        let disk = crashed(batches);
+        disk.open(&path(), OpenMode::ReadWrite).unwrap().set_len(0).unwrap();
+        check_recovery(&disk, batches as usize);
+    }
+}
