@@ -1,6 +1,7 @@
 //! A simulated disk in memory, which can lose power.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -44,6 +45,16 @@ impl Hash for NameChange {
     }
 }
 
+impl fmt::Display for NameChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            NameChange::Add(path, _) => write!(f, "create {}", path.display()),
+            NameChange::Remove(path) => write!(f, "remove {}", path.display()),
+            NameChange::Rename(from, to) => write!(f, "rename {} to {}", from.display(), to.display()),
+        }
+    }
+}
+
 impl NameChange {
     fn directory(&self) -> Option<&Path> {
         let (NameChange::Add(path, _) | NameChange::Remove(path) | NameChange::Rename(path, _)) = self;
@@ -59,6 +70,13 @@ impl NameChange {
             NameChange::Rename(from, to) => rename(names, from, to),
         }
     }
+}
+
+fn files(names: &Names) -> impl Iterator<Item = (&PathBuf, &Inode)> {
+    names.iter().filter_map(|(path, node)| match node {
+        Node::File(inode) => Some((path, &**inode)),
+        Node::Dir => None,
+    })
 }
 
 fn rename(names: &mut Names, from: &Path, to: &Path) {
@@ -87,12 +105,14 @@ struct DiskState {
     /// Changes of files whose path contains one of these strings wait. The flag says whether one is waiting.
     holds: Vec<(String, bool)>,
     device: Device,
+    flips_unflushed_bits: bool,
     /// Hash of all changes.
     trace: DefaultHasher,
 }
 
 impl DiskState {
     fn change_names(&mut self, change: NameChange) {
+        tracing::trace!("{change}");
         change.hash(&mut self.trace);
         change.apply(&mut self.names);
         self.changes.push(change);
@@ -127,11 +147,7 @@ impl DiskState {
 
     /// Returns the size of all files, including reserved space.
     fn used_bytes(&self) -> u64 {
-        let files = self.names.values().filter_map(|node| match node {
-            Node::File(inode) => Some(inode.taken_bytes()),
-            Node::Dir => None,
-        });
-        files.sum()
+        files(&self.names).map(|(_, inode)| inode.taken_bytes()).sum()
     }
 
     fn free_bytes(&self) -> u64 {
@@ -139,6 +155,7 @@ impl DiskState {
     }
 
     fn sync_dir(&mut self, dir: &Path) {
+        tracing::trace!(path = ?dir, "flush");
         let (flushed, left) = self.changes.drain(..).partition(|change| change.directory() == Some(dir));
         self.changes = left;
         let flushed: Vec<NameChange> = flushed;
@@ -150,13 +167,10 @@ impl DiskState {
         let survive = (random.next_u64() % (self.changes.len() as u64 + 1)) as usize;
         let changes: Vec<NameChange> = self.changes.drain(..).collect();
         changes[..survive].iter().for_each(|change| change.apply(&mut self.durable));
+        changes[survive..].iter().for_each(|change| tracing::debug!("the disk loses a change of names: {change}"));
         self.names = reachable(&self.durable);
         self.durable = self.names.clone();
-        for node in self.names.values() {
-            if let Node::File(inode) = node {
-                inode.lose_power(random);
-            }
-        }
+        files(&self.names).for_each(|(path, inode)| inode.lose_power(random, self.flips_unflushed_bits, path));
         self.locks.clear();
         self.cut_after = None;
         self.device.lose_power();
@@ -262,6 +276,10 @@ impl Machine {
         Ok(())
     }
 
+    pub(super) fn needs_time(&self) -> bool {
+        self.state.lock().device.speed != DiskSpeed::default()
+    }
+
     /// Adds a change of a file to the trace.
     pub(super) fn trace(&self, path: &Path, change: impl Hash) {
         (uptime(), path, change).hash(&mut self.state.lock().trace);
@@ -325,7 +343,8 @@ impl Machine {
 /// A simulated disk in memory. Clones refer to the same disk.
 ///
 /// After a [power failure](SimDisk::lose_power), all flushed data exists. For the rest, a random seed decides: for each write, all, none,
-/// or some of its sectors remain. Of the unflushed names, the ones that changed first remain.
+/// or some of its sectors remain. This includes direct writes that have not ended. Of the unflushed names,
+/// the ones that changed first remain.
 #[derive(Clone, Default)]
 pub struct SimDisk {
     machine: Arc<Machine>,
@@ -395,11 +414,17 @@ impl SimDisk {
     pub fn kill(&self) {
         let mut state = self.machine.state.lock();
         self.machine.boot.fetch_add(1, Ordering::SeqCst);
+        files(&state.names).for_each(|(_, inode)| inode.cancel_writes());
         state.locks.clear();
         state.cut_after = None;
         self.machine.off.store(false, Ordering::SeqCst);
         self.machine.holds_changed.notify_all();
         self.machine.killed.notify_all();
+    }
+
+    /// From now on, a power failure can also flip one bit in each unflushed write.
+    pub fn flip_unflushed_bits(&self) {
+        self.machine.state.lock().flips_unflushed_bits = true;
     }
 
     /// Flips one bit of a stored file. The index counts from the start of the file, with the lowest bit of each byte first.
@@ -792,6 +817,43 @@ mod tests {
         let file = open(&disk.process(), OpenMode::ReadWrite).unwrap();
         disk.set_speed(DiskSpeed { flush: Duration::from_secs(3_600), ..DiskSpeed::default() });
         assert!(flush(&disk, &file, || disk.kill()).is_err());
+    }
+
+    #[test]
+    fn a_power_failure_can_tear_a_direct_write_that_waits_for_the_disk() {
+        let remaining_bytes = |seed| {
+            let disk = disk();
+            let file = open(&disk, OpenMode::DirectSync).unwrap();
+            disk.set_speed(DiskSpeed { flush: Duration::from_secs(3_600), ..DiskSpeed::default() });
+            let mut buffer = AlignedBuffer::zeroed(4096);
+            buffer.as_mut_slice().fill(9);
+            let writer = std::thread::spawn(move || file.write_all_at(buffer.as_slice(), 0));
+            while disk.write_counts().flushed_bytes == 0 {
+                std::thread::yield_now();
+            }
+            disk.lose_power(&SeededRandom::new(seed));
+            assert!(writer.join().unwrap().is_err());
+            disk.set_speed(DiskSpeed::default());
+            content(&disk).iter().filter(|byte| **byte == 9).count()
+        };
+        let remaining: BTreeSet<usize> = (0..20).map(remaining_bytes).collect();
+        assert!(remaining.contains(&0) && remaining.contains(&4096) && remaining.len() > 2, "{remaining:?}");
+    }
+
+    #[test]
+    fn a_power_failure_flips_bits_of_unflushed_bytes_only() {
+        let is_flipped = |seed: &u64| {
+            let disk = disk();
+            disk.flip_unflushed_bits();
+            let file = open(&disk, OpenMode::ReadWrite).unwrap();
+            file.write_all_at(&[7; 10], 0).unwrap();
+            file.sync_data().unwrap();
+            file.write_all_at(&[7; 20], 0).unwrap();
+            disk.lose_power(&SeededRandom::new(*seed));
+            assert_eq!(content(&disk)[..10], [7; 10]);
+            content(&disk).iter().any(|byte| *byte != 7)
+        };
+        assert!((0..40).filter(is_flipped).count() > 0);
     }
 
     #[test]

@@ -1,13 +1,15 @@
 //! A simulated file in memory. Only flushed data is certain to survive a power failure.
 
+use std::collections::BTreeMap;
+use std::fmt;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
 use super::device::{DirtyBlocks, block_bytes};
-use super::disk::{Machine, NoPower, SECTOR_BYTES};
+use super::disk::{Machine, SECTOR_BYTES};
 use crate::{BLOCK_BYTES, File, OpenMode, Random};
 
 /// A change of a file since its last flush.
@@ -24,18 +26,39 @@ impl Change {
         }
     }
 
+    /// Flips a random bit of a write, unless the disk already has this byte: a direct write repeats flushed bytes of its first block.
+    fn flip_new_bit(&mut self, flushed: &[u8], random: &dyn Random, path: &Path) {
+        let Change::Write { at, bytes } = self else { return };
+        let index = (random.next_u64() % bytes.len() as u64) as usize;
+        let position = *at as usize + index;
+        if flushed.get(position) != Some(&bytes[index]) {
+            tracing::debug!(?path, "the disk flips a bit of the unflushed byte at {position}");
+            bytes[index] ^= 1 << (random.next_u64() % 8);
+        }
+    }
+
     /// Applies what remains of an unflushed change after a power failure: all, nothing, or some sectors.
-    fn survive(&self, content: &mut Vec<u8>, random: &dyn Random) {
+    fn survive(&self, content: &mut Vec<u8>, random: &dyn Random, path: &Path) {
         match (random.next_u64() % 3, self) {
-            (0, _) => {}
+            (0, _) => tracing::debug!(?path, "the disk loses {self}"),
             (1, _) | (_, Change::Len(_)) => self.apply(content),
             (_, Change::Write { at, bytes }) => {
+                tracing::debug!(?path, "the disk tears {self}");
                 for (start, sector) in sectors(*at, bytes) {
                     if random.next_u64() & 1 == 0 {
                         overwrite(content, sector, start);
                     }
                 }
             }
+        }
+    }
+}
+
+impl fmt::Display for Change {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Change::Write { at, bytes } => write!(f, "a write of {} bytes at {at}", bytes.len()),
+            Change::Len(len) => write!(f, "a change of the length to {len}"),
         }
     }
 }
@@ -69,6 +92,8 @@ struct Content {
     /// The flushed content.
     durable: Vec<u8>,
     changes: Vec<Change>,
+    /// Direct writes that wait for the disk, by position. Processes do not see them yet, but a power failure can leave parts of them.
+    unfinished_writes: BTreeMap<u64, Vec<u8>>,
     /// Number of changes that are no longer in `changes`.
     settled_changes: u64,
     dirty: DirtyBlocks,
@@ -143,11 +168,21 @@ impl Inode {
         Ok(())
     }
 
-    pub(super) fn lose_power(&self, random: &dyn Random) {
+    /// Drops the writes of a killed process that have not ended.
+    pub(super) fn cancel_writes(&self) {
+        self.0.lock().unfinished_writes.clear();
+    }
+
+    pub(super) fn lose_power(&self, random: &dyn Random, flips_bits: bool, path: &Path) {
         let mut content = self.0.lock();
+        let unfinished = std::mem::take(&mut content.unfinished_writes);
+        content.changes.extend(unfinished.into_iter().map(|(at, bytes)| Change::Write { at, bytes }));
         let Content { now, durable, changes, settled_changes, dirty, allocated_end, .. } = &mut *content;
         *settled_changes += changes.len() as u64;
-        changes.drain(..).for_each(|change| change.survive(durable, random));
+        if flips_bits {
+            changes.iter_mut().for_each(|change| change.flip_new_bit(durable, random, path));
+        }
+        changes.drain(..).for_each(|change| change.survive(durable, random, path));
         now.clone_from(durable);
         *dirty = DirtyBlocks::default();
         *allocated_end = 0;
@@ -179,6 +214,7 @@ impl SimFile {
         if bytes.is_empty() {
             return;
         }
+        self.inode.0.lock().unfinished_writes.remove(&at);
         self.inode.change(Change::Write { at, bytes: bytes.to_vec() }, self.machine.now_ms());
         if self.mode == OpenMode::DirectSync {
             self.inode.end_flush(u64::MAX);
@@ -188,11 +224,15 @@ impl SimFile {
     }
 
     /// Waits until the disk has written these bytes, unless they go to the page cache.
-    fn write_to_disk(&self, at: u64, bytes: usize) -> Result<(), NoPower> {
-        self.machine.count_written(bytes);
+    fn write_to_disk(&self, at: u64, bytes: &[u8]) -> io::Result<()> {
+        self.machine.count_written(bytes.len());
         let is_sync = self.mode == OpenMode::DirectSync;
         if is_sync || self.is_direct() {
-            self.machine.operate(self.boot, block_bytes(at, bytes), is_sync.into())?;
+            if self.machine.needs_time() && !bytes.is_empty() {
+                let begin = || drop(self.inode.0.lock().unfinished_writes.insert(at, bytes.to_vec()));
+                self.machine.while_running(self.boot, begin)?;
+            }
+            self.machine.operate(self.boot, block_bytes(at, bytes.len()), is_sync.into())?;
         }
         Ok(())
     }
@@ -210,6 +250,7 @@ impl File for SimFile {
         self.machine.start_change(self.boot)?;
         self.machine.check_write(&self.path, len.saturating_sub(self.inode.taken_bytes()))?;
         self.machine.trace(&self.path, len);
+        tracing::trace!(path = ?self.path, len, "set the length");
         let now_ms = self.machine.now_ms();
         self.machine.while_running(self.boot, || self.inode.change(Change::Len(len), now_ms))
     }
@@ -237,7 +278,8 @@ impl File for SimFile {
         }
         self.machine.check_write(&self.path, growth)?;
         self.machine.trace(&self.path, (at, buf));
-        self.write_to_disk(at, buf.len())?;
+        tracing::trace!(path = ?self.path, at, bytes = buf.len(), mode = ?self.mode, "write");
+        self.write_to_disk(at, buf)?;
         self.machine.while_running(self.boot, || self.write(buf, at))
     }
 
@@ -255,6 +297,7 @@ impl File for SimFile {
             return Err(kind.into());
         }
         self.machine.trace(&self.path, "flush");
+        tracing::trace!(path = ?self.path, "flush");
         let (dirty_bytes, changes) = self.inode.start_flush();
         self.machine.operate(self.boot, dirty_bytes, 1)?;
         self.machine.while_running(self.boot, || self.inode.end_flush(changes))
