@@ -6,19 +6,19 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use host::threads::uptime;
-use tokio::runtime::Builder;
+use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use crate::schedule::{advance, run_others};
+use crate::schedule::{advance, kill_other_threads, run_others};
 
 /// No simulation needs more simulated time.
 const DURATION_MAX: Duration = Duration::from_secs(30 * 24 * 3_600);
 
 const NEVER: u64 = u64::MAX;
 
-/// Runs a future and the tasks that it starts, in the main thread of a [`Schedule`](crate::Schedule). When this returns, all tasks are gone, as
-/// after a crash.
+/// Runs a future and the tasks that it starts, in the main thread of a [`Schedule`](crate::Schedule). Afterwards, it drops the remaining
+/// tasks.
 ///
 /// Tasks and threads share the simulated time. Its resolution is 1 ms here, because tokio's timers have this resolution.
 ///
@@ -26,6 +26,23 @@ const NEVER: u64 = u64::MAX;
 ///
 /// Outside a simulation, or if the future waits for something that never happens.
 pub fn block_on<T>(work: impl Future<Output = T>) -> T {
+    let result = paced_runtime().block_on(async { timeout(DURATION_MAX, work).await });
+    result.expect("the simulation ends within 30 simulated days")
+}
+
+/// Like [`block_on`], but kills all tasks and all other threads after this duration, or when the future ends.
+///
+/// No destructor runs, because destructors would let the threads complete their writes. So each call leaks the memory of the killed program,
+/// and its connections stay open.
+pub fn kill_after(duration: Duration, work: impl Future<Output = ()>) {
+    let (runtime, mut work) = (paced_runtime(), Box::pin(work));
+    let _ = runtime.block_on(async { timeout(duration, &mut work).await });
+    std::mem::forget((runtime, work));
+    kill_other_threads();
+}
+
+/// Creates a runtime that shares its time with the threads.
+fn paced_runtime() -> Runtime {
     let pacer = Arc::new(Pacer::default());
     let (parking, waking) = (pacer.clone(), pacer.clone());
     let runtime = Builder::new_current_thread()
@@ -38,8 +55,8 @@ pub fn block_on<T>(work: impl Future<Output = T>) -> T {
     runtime.block_on(async {
         pacer.start.get_or_init(|| (Instant::now(), uptime()));
         tokio::spawn(async move { pacer.run().await });
-        timeout(DURATION_MAX, work).await.expect("the simulation ends within 30 simulated days")
-    })
+    });
+    runtime
 }
 
 /// Keeps the time of the runtime and of the threads equal.
@@ -102,6 +119,26 @@ mod tests {
 
     use super::*;
     use crate::Schedule;
+
+    #[test]
+    #[should_panic(expected = "a thread or task of the simulation panicked")]
+    fn a_panic_of_any_task_fails_the_simulation() {
+        Schedule::run(1, 0, || block_on(async { drop(tokio::spawn(async { panic!("on purpose") }).await) }));
+    }
+
+    #[test]
+    fn a_killed_program_runs_no_destructors() {
+        let value = Arc::new(());
+        let hold = async |_value: Arc<()>| pending::<()>().await;
+        Schedule::run(1, 0, || {
+            kill_after(Duration::from_millis(5), async {
+                tokio::spawn(hold(value.clone()));
+                hold(value.clone()).await;
+            });
+            assert_eq!(uptime(), Duration::from_millis(5));
+        });
+        assert_eq!(Arc::strong_count(&value), 3);
+    }
 
     #[test]
     fn tasks_and_threads_share_the_time() {

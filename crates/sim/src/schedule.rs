@@ -6,12 +6,15 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::fmt;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::rc::Rc;
 use std::time::Duration;
 
 use generator::{Generator, Gn};
 use host::sim::SeededRandom;
 use host::threads::{Scheduler, simulate};
+
+use crate::panics;
 
 /// Size of the stack of a thread, in words. The operating system provides memory only for the used part.
 const STACK_WORDS: usize = 256 * 1024;
@@ -51,6 +54,8 @@ struct Threads {
     now: Duration,
     /// Counts how often a thread ran and may have changed something.
     steps: u64,
+    /// Hash of the threads that had a turn, in their order.
+    trace: DefaultHasher,
 }
 
 impl Threads {
@@ -132,8 +137,9 @@ impl Schedule {
     ///
     /// # Panics
     ///
-    /// If all threads wait for each other, or if a thread still runs at the end.
+    /// If any thread or task panics, if all threads wait for each other, or if a thread still runs at the end.
     pub fn run<T>(seed: u64, pauses_one_in: u64, work: impl FnOnce() -> T) -> T {
+        let earlier_panics = panics::count();
         let schedule = Rc::new(Schedule {
             threads: RefCell::default(),
             random: SeededRandom::new(seed),
@@ -149,6 +155,7 @@ impl Schedule {
             schedule.pause(|_| Pause::Idle);
             result
         });
+        assert!(panics::count() == earlier_panics, "a thread or task of the simulation panicked");
         let threads = schedule.threads.borrow();
         assert!(threads.all.len() == 1, "some threads of the simulation still run: {threads:?}");
         result
@@ -180,6 +187,7 @@ impl Schedule {
             self.running.set(next);
             let coroutine = {
                 let mut threads = self.threads.borrow_mut();
+                next.hash(&mut threads.trace);
                 let thread = threads.thread(next);
                 thread.pause = Pause::Ready;
                 thread.coroutine.take()
@@ -273,6 +281,25 @@ fn forget(threads: BTreeMap<u64, Thread>) {
     threads.into_values().for_each(std::mem::forget);
 }
 
+/// Returns the name of the simulated thread that calls this. Tasks run in the thread `main`.
+///
+/// # Panics
+///
+/// Outside a simulation.
+pub fn thread_name() -> String {
+    let schedule = current();
+    schedule.threads.borrow_mut().thread(schedule.running.get()).name.clone()
+}
+
+/// Returns a hash of the order in which the threads have run so far.
+///
+/// # Panics
+///
+/// Outside a simulation.
+pub fn thread_trace() -> u64 {
+    current().threads.borrow().trace.finish()
+}
+
 fn current() -> Rc<Schedule> {
     CURRENT.with_borrow(Clone::clone).expect("a simulation runs on this thread")
 }
@@ -359,7 +386,8 @@ mod tests {
     }
 
     #[test]
-    fn a_panic_ends_only_its_thread() {
+    #[should_panic(expected = "a thread or task of the simulation panicked")]
+    fn a_panic_of_any_thread_fails_the_simulation() {
         Schedule::run(1, 0, || {
             let panics = threads::spawn("panics", || panic!("on purpose")).expect("the thread starts");
             assert!(panics.join().is_err());
