@@ -4,19 +4,13 @@
 //! held for microseconds, and one small task that sleeps until a deadline, a flush or a load. An empty partition has neither before its
 //! first request.
 //!
-//! event
-//! handling
+//! | event | handling |
 //! |---|---|
-//! request
-//! decided at once; the response is sent when all records that it depends on are durable
-//! records
-//! appended in the order of the decisions, with one append for each decision, so that the log contains all or none of its records
-//! flushed
-//! the journal thread puts the outcome into the partition's mailbox and wakes its task
-//! append lost
-//! the same; all later decisions are discarded, and the partition loads again after a delay that grows with repeated failures
-//! loading
-//! by the task if the log is in memory, otherwise by a blocking thread
+//! | request | decided at once; the response is sent when all records that it depends on are durable |
+//! | records | appended in the order of the decisions, with one append for each decision, so that the log contains all or none of its records |
+//! | flushed | the journal thread puts the outcome into the partition's mailbox and wakes its task |
+//! | append lost | the same; all later decisions are discarded, and the partition loads again after a delay that grows with repeated failures |
+//! | loading | by the task if the log is in memory, otherwise by a blocking thread |
 //!
 //! Group members get the same errors for a failed append as from Kafka (see `coordinator`), and retry: `NOT_COORDINATOR` for
 //! `KAFKA_STORAGE_ERROR`, and `INVALID_COMMIT_OFFSET_SIZE` or `UNKNOWN_SERVER_ERROR` for records that are too large. The journal accepts a
