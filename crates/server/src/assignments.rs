@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use controller::{Assignment, Context, Decision};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 
-use crate::Broker;
+use crate::{Broker, watch};
 
 /// The delay before a failed report is retried.
 const RETRY: Duration = Duration::from_secs(1);

@@ -13,7 +13,6 @@ use protocol::messages::register_broker_record::BrokerEndpoint;
 use protocol::{ErrorCode, Listener, Uuid};
 use quorum::{CommittedImage, Quorum, QuorumError};
 use thiserror::Error;
-use tokio::sync::watch;
 
 use crate::client_metrics::ClientMetrics;
 use crate::directories::Directories;
@@ -25,6 +24,7 @@ use crate::moves::Moves;
 use crate::partitions::{Partition, Partitions};
 use crate::producer_ids::ProducerIds;
 use crate::traces::Tracer;
+use crate::watch;
 
 /// The error for a metadata change that failed.
 #[derive(Debug, Error)]
@@ -78,10 +78,8 @@ pub struct Broker {
 
 impl Broker {
     /// Returns the last metadata image that this broker has applied: its logs exist and its settings are in effect.
-    ///
-    /// Use this instead of borrowing from the channel. The publisher could not continue while the borrower waits for another lock.
     pub(crate) fn published(&self) -> Arc<CommittedImage> {
-        Arc::clone(&self.published.borrow())
+        self.published.get()
     }
 
     /// Returns the current configuration.

@@ -207,7 +207,7 @@ impl Session {
             let key = topic_key(version, &topic.topic, topic.topic_id);
             topic.partitions.iter().map(move |number| (key.clone(), *number))
         });
-        let forgotten: std::collections::HashSet<PartitionKey> = forgotten.collect();
+        let forgotten: host::HashSet<PartitionKey> = forgotten.collect();
         if !forgotten.is_empty() {
             self.partitions.retain(|key, _| !forgotten.contains(key));
         }

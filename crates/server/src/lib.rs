@@ -1,20 +1,13 @@
 //! The broker: network, API handlers, metadata publisher, group coordinators, metrics, startup and shutdown.
 //!
-//! topic
-//! module
+//! | topic | module |
 //! |---|---|
-//! framing, and the order of requests and responses
-//! [`net`]
-//! the supported APIs and their handlers
-//! `api`
-//! applying committed metadata to logs, settings and coordinators
-//! `publisher`
-//! running the group coordinators
-//! `groups`
-//! metrics, traces and the HTTP endpoints
-//! `meters`, `metrics`, `traces`, [`http`]
-//! startup and shutdown of a broker
-//! [`Server`]
+//! | framing, and the order of requests and responses | [`network`] |
+//! | the supported APIs and their handlers | `api` |
+//! | applying committed metadata to logs, settings and coordinators | `publisher` |
+//! | running the group coordinators | `groups` |
+//! | metrics, traces and the HTTP endpoints | `meters`, `metrics`, `traces`, [`http`] |
+//! | startup and shutdown of a broker | [`Server`] |
 
 pub mod groups;
 pub mod http;
@@ -52,6 +45,7 @@ mod slow;
 mod status;
 mod traces;
 mod unenforced;
+mod watch;
 
 pub use broker::{Broker, ChangeError};
 pub use listeners::BindError;

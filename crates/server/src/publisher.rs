@@ -18,15 +18,14 @@ use protocol::{ErrorCode, Uuid};
 use quorum::{CommittedImage, MetadataListener};
 use storage::{Log, LogDir, StorageError, TopicIdPartition, TopicPartition};
 use tokio::sync::mpsc::UnboundedSender;
-use tokio::sync::watch;
 
 use crate::assignments::Event;
 use crate::broker::overrides_in;
 use crate::directories::{Directories, LogLocation, OpenDirectory};
 use crate::groups::Groups;
 use crate::internal_topics::{CONSUMER_OFFSETS, METADATA};
-use crate::log_settings;
 use crate::partitions::{Partition, Partitions};
+use crate::{log_settings, watch};
 
 /// The delay before an unusable log is tried again.
 const RETRY: Duration = Duration::from_secs(1);
@@ -133,7 +132,7 @@ impl Publisher {
 
     /// Tries again to use the unusable logs.
     fn retry(&mut self) {
-        let committed = Arc::clone(&self.published.borrow());
+        let committed = self.published.get();
         let unusable: Vec<_> = self.unusable.iter().map(|(key, unusable)| (*key, unusable.is_new)).collect();
         for ((topic_id, number), is_new) in unusable {
             match committed.image.topics.by_id(topic_id) {

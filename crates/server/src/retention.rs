@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use config::Logs;
 use storage::LogDir;
-use tokio::sync::watch;
 use tokio::task::JoinHandle;
+
+use crate::watch;
 
 /// Checks these directories periodically until the broker stops.
 pub(crate) fn spawn(dirs: Vec<Arc<LogDir>>, settings: &Logs, mut stopping: watch::Receiver<bool>) -> JoinHandle<()> {

@@ -17,7 +17,6 @@ use quorum::{CommittedImage, LoadedDirectories, LoadedDirectory, Quorum, QuorumE
 use storage::{Cleaner, DestageMode, LogDir, StorageError};
 use thiserror::Error;
 use tokio::sync::mpsc::UnboundedReceiver;
-use tokio::sync::watch;
 use tokio::task::JoinHandle as JoinTask;
 
 use crate::assignments::{self, Event};
@@ -41,7 +40,7 @@ use crate::status::{BrokerStatus, Serving, Stage};
 use crate::traces::Tracer;
 use crate::{
     Broker, api, connection_limits, group_settings, http, journal_watch, log_settings, producer_expiry, registration,
-    retention, unenforced,
+    retention, unenforced, watch,
 };
 
 /// The time that connections have to receive their last responses when the broker stops.
@@ -205,7 +204,7 @@ impl Server {
     /// Waits until a failure requires the broker to stop, and returns the reason with advice. The caller must then stop the broker.
     pub async fn failed(&self) -> String {
         let mut failed = self.failed.clone();
-        let reason = failed.wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone());
+        let reason = failed.wait_for(Option::is_some).await.ok().flatten();
         match reason {
             Some(reason) => reason,
             // The sender was dropped, so no failure will be reported.

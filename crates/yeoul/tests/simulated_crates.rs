@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 /// The crates that start threads or take locks.
 const SIMULATED: [&str; 3] = ["storage", "quorum", "server"];
 /// Parts of the standard library whose behavior a seed cannot determine, and their replacements.
-const REPLACED: [(&str, &str); 9] = [
+const REPLACED: [(&str, &str); 11] = [
     ("std::thread::spawn", "host::threads::spawn"),
     ("std::thread::Builder", "host::threads::spawn"),
     ("std::thread::sleep", "host::threads::sleep"),
@@ -16,7 +16,14 @@ const REPLACED: [(&str, &str); 9] = [
     ("use std::sync::Mutex", "host::threads::Mutex"),
     ("std::time::Instant", "host::threads::uptime"),
     ("std::collections::HashMap", "host::HashMap"),
+    ("std::collections::HashSet", "host::HashSet"),
+    ("RandomState", "host::Random"),
 ];
+
+fn simulated_sources() -> Vec<PathBuf> {
+    let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    SIMULATED.iter().flat_map(|name| sources(&crates.join(name).join("src"))).collect()
+}
 
 fn sources(folder: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder).expect("a folder can be listed");
@@ -40,11 +47,27 @@ fn imports(line: &str) -> Vec<String> {
 
 #[test]
 fn a_simulation_controls_threads_time_and_hash_maps() {
-    let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    for source in SIMULATED.iter().flat_map(|name| sources(&crates.join(name).join("src"))) {
+    for source in simulated_sources() {
         for line in lines(&source) {
-            let replaced = REPLACED.iter().find(|(banned, _)| line.contains(banned) && !line.contains("tokio"));
+            let replaced = REPLACED.iter().find(|(banned, _)| line.contains(banned));
             assert_eq!(replaced, None, "{}: {line}", source.display());
         }
+    }
+}
+
+#[test]
+fn select_never_starts_at_a_random_branch() {
+    for source in simulated_sources() {
+        for pair in lines(&source).windows(2).filter(|pair| pair[0].ends_with("select! {")) {
+            assert_eq!(pair[1].trim(), "biased;", "{}", source.display());
+        }
+    }
+}
+
+#[test]
+fn the_server_never_wakes_tasks_in_a_random_order() {
+    for source in sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../server/src")) {
+        let is_random = lines(&source).iter().any(|line| line.contains("tokio::sync::watch"));
+        assert!(!is_random, "{}: use `crate::watch`", source.display());
     }
 }
