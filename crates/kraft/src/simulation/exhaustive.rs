@@ -5,7 +5,7 @@
 //! Time stands still. A timeout is a step, so every order of timeouts occurs.
 //!
 //! `KRAFT_EPOCHS`, `KRAFT_RECORDS`, `KRAFT_CRASHES` and `KRAFT_STATES` set other limits. One epoch with two records has 34,791 states, and
-//! 100,980 with a crash. By default, the search visits the first 60,000 states with two epochs, at about 10,000 per second.
+//! 100,980 with a crash. That search is complete. With two epochs, the search stops after 60,000 states, at about 10,000 per second.
 
 use std::collections::{HashSet, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -274,7 +274,13 @@ fn limit(name: &str, default: usize) -> usize {
 }
 
 #[test]
-fn three_voters_agree_in_every_state() {
+fn three_voters_agree_in_every_state_of_one_epoch() {
+    let limits = Limits { epochs: 1, records: 2, crashes: limit("KRAFT_CRASHES", 0), states: usize::MAX };
+    println!("all {} states with {limits:?}", search(limits, None));
+}
+
+#[test]
+fn three_voters_agree_in_the_first_states_of_several_epochs() {
     let limits = Limits {
         epochs: limit("KRAFT_EPOCHS", 2) as i32,
         records: limit("KRAFT_RECORDS", 2) as i64,

@@ -71,6 +71,12 @@ fn accepted(isr: &[i32]) -> Result<AlteredIsr, ErrorCode> {
 }
 
 #[test]
+#[should_panic(expected = "the log of the leader fell from 10 to 3")]
+fn a_log_that_falls_below_the_high_watermark_of_its_leader_stops_the_broker() {
+    leader(&[1, 2]).role_changed(now(1, 3), &partition(&[1, 2]));
+}
+
+#[test]
 fn the_high_watermark_is_the_smallest_end_on_disk_of_the_isr() {
     let mut leader = leader(&[1, 2, 3]);
     assert_eq!(fetched(&mut leader, now(1, 10), fetch(2, 10)), Ok(None));
