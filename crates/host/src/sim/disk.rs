@@ -61,6 +61,10 @@ impl NameChange {
         path.parent()
     }
 
+    fn removes(&self, dir: &Path) -> bool {
+        matches!(self, NameChange::Remove(path) | NameChange::Rename(path, _) if dir.starts_with(path))
+    }
+
     fn apply(&self, names: &mut Names) {
         match self {
             NameChange::Add(path, node) => {
@@ -156,6 +160,9 @@ impl DiskState {
 
     fn sync_dir(&mut self, dir: &Path) {
         tracing::trace!(path = ?dir, "flush");
+        // Changes refer to paths. The removal of an earlier directory with this path must come first, or it would remove the new files.
+        let earlier = self.changes.iter().rposition(|change| change.removes(dir)).map_or(0, |at| at + 1);
+        self.changes.drain(..earlier).for_each(|change| change.apply(&mut self.durable));
         let (flushed, left) = self.changes.drain(..).partition(|change| change.directory() == Some(dir));
         self.changes = left;
         let flushed: Vec<NameChange> = flushed;
@@ -867,6 +874,17 @@ mod tests {
         disk.lose_power(&SeededRandom::new(1));
         let flipped: Vec<_> = content(&disk).into_iter().enumerate().filter(|(_, byte)| *byte != 0).collect();
         assert_eq!(flipped, [(70, 8)]);
+    }
+
+    #[test]
+    fn the_removal_of_a_directory_does_not_affect_a_new_directory_of_the_same_name() {
+        let disk = disk();
+        disk.remove_dir_all(Path::new(DIR)).unwrap();
+        disk.create_dir_all(Path::new(DIR)).unwrap();
+        open(&disk, OpenMode::ReadWrite).unwrap();
+        disk.sync_dir(Path::new("/")).unwrap();
+        disk.lose_power(&SeededRandom::new(1));
+        assert!(disk.exists(&Path::new(DIR).join("file")));
     }
 
     #[test]
