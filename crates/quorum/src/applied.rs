@@ -4,10 +4,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use metadata::{ApplyError, Loader};
+use kraft::OffsetAndEpoch;
+use metadata::{ApplyError, Image, KRAFT_VERSION, Loader, check_readable};
 use protocol::messages::MetadataRecord;
 use protocol::records::{BatchError, BatchHeader, Batches, records};
 use protocol::{DecodeError, metadata_record};
+use storage::files::snapshot::Snapshot;
 use storage::{Log, ReadLimit, ReadRequest, SliceData, StorageError};
 use thiserror::Error;
 
@@ -47,6 +49,7 @@ impl Unusable {
 }
 
 /// The metadata with the records of the log up to an offset.
+#[derive(Clone, Default)]
 pub(crate) struct Applied {
     pub(crate) loader: Loader,
     /// The offset after the last applied record.
@@ -58,6 +61,24 @@ pub(crate) struct Applied {
 }
 
 impl Applied {
+    /// Returns the metadata in a snapshot. The records from formatting do not count, because they are not in the log yet.
+    pub(crate) fn of_snapshot(id: OffsetAndEpoch, content: &Snapshot) -> Result<Applied, Unusable> {
+        check_readable(KRAFT_VERSION, content.kraft_version)?;
+        let OffsetAndEpoch { offset, epoch } = id;
+        let mut applied = Applied { loader: Loader::default(), end_offset: offset, epoch, last_timestamp_ms: -1 };
+        if offset > 0 {
+            content.values.iter().try_for_each(|value| apply(&mut applied.loader, value).map(drop))?;
+            applied.loader.take_delta();
+            applied.last_timestamp_ms = content.last_contained_log_timestamp;
+        }
+        Ok(applied)
+    }
+
+    /// Whether the first records of the cluster are still missing.
+    pub(crate) fn is_empty(&self) -> bool {
+        *self.loader.image() == Image::default()
+    }
+
     pub(crate) fn image(&self) -> CommittedImage {
         CommittedImage { image: self.loader.image().clone(), offset: self.end_offset, epoch: self.epoch }
     }
@@ -68,12 +89,18 @@ impl Applied {
         &mut self,
         log: &Log,
         end_offset: i64,
-        mut check: impl FnMut(&BatchHeader, &Bytes) -> Result<(), Unusable>,
+        mut check: impl FnMut(&Bytes) -> Result<(), Unusable>,
     ) -> Result<u64, QuorumError> {
         let mut size = 0;
         while self.end_offset < end_offset {
             let from = self.end_offset;
-            let bytes = read_batches(log, from)?;
+            let bytes = read_batches(log, from, READ_BYTES)?;
+            // Another node can report a high watermark within a batch.
+            if BatchHeader::parse(&bytes).is_ok_and(|next| next.next_offset() > end_offset)
+                && end_offset < log.log_end_offset()
+            {
+                break;
+            }
             size += self.apply_batches(log.dir(), &bytes, end_offset, &mut check)?;
             if self.end_offset == from {
                 return Err(Unusable::Missing(end_offset).at(log.dir(), from));
@@ -87,7 +114,7 @@ impl Applied {
         dir: &Path,
         bytes: &Bytes,
         end_offset: i64,
-        check: &mut impl FnMut(&BatchHeader, &Bytes) -> Result<(), Unusable>,
+        check: &mut impl FnMut(&Bytes) -> Result<(), Unusable>,
     ) -> Result<u64, QuorumError> {
         let (from, mut size) = (self.end_offset, 0);
         for batch in Batches::new(bytes) {
@@ -97,7 +124,7 @@ impl Applied {
             }
             if header.base_offset >= from {
                 let batch = bytes.slice_ref(batch);
-                let applied = check(&header, &batch).and_then(|()| self.apply_batch(&header, &batch));
+                let applied = check(&batch).and_then(|()| self.apply_batch(&header, &batch));
                 applied.map_err(|reason| reason.at(dir, header.base_offset))?;
                 size += batch.len() as u64;
             }
@@ -126,13 +153,13 @@ pub(crate) fn apply(loader: &mut Loader, value: &Bytes) -> Result<MetadataRecord
     Ok(record)
 }
 
-/// Reads batches from the one that contains `offset` on. Returns nothing at the end of the log.
-fn read_batches(log: &Log, offset: i64) -> Result<Bytes, StorageError> {
-    let request = ReadRequest { offset, max_bytes: READ_BYTES, min_one_batch: true, up_to: ReadLimit::LogEnd };
-    let read = log.read(request).map_err(|error| match error {
-        storage::ReadError::Storage(error) => error,
-        storage::ReadError::OffsetOutOfRange { .. } => StorageError::Closed,
-    })?;
+/// Reads at least the batch that contains `offset`. Returns nothing if the log does not contain it yet, or no longer.
+pub(crate) fn read_batches(log: &Log, offset: i64, max_bytes: usize) -> Result<Bytes, StorageError> {
+    let read = match log.read(ReadRequest { offset, max_bytes, min_one_batch: true, up_to: ReadLimit::LogEnd }) {
+        Ok(read) => read,
+        Err(storage::ReadError::Storage(error)) => return Err(error),
+        Err(storage::ReadError::OffsetOutOfRange { .. }) => return Ok(Bytes::new()),
+    };
     match read.data {
         SliceData::Empty => Ok(Bytes::new()),
         SliceData::Memory(mut batches) if batches.len() == 1 => Ok(batches.pop().unwrap_or_default()),

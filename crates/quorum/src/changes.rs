@@ -8,7 +8,7 @@ use bytes::Bytes;
 use kraft::Voter;
 use metadata::{Image, Loader};
 use protocol::compression::Compression;
-use protocol::messages::{BeginTransactionRecord, EndTransactionRecord, MetadataRecord};
+use protocol::messages::{AbortTransactionRecord, BeginTransactionRecord, EndTransactionRecord, MetadataRecord};
 use protocol::metadata_record;
 use protocol::records::BatchBuilder;
 use storage::StorageError;
@@ -104,12 +104,15 @@ struct PendingBatch {
 }
 
 /// Changes that are decided but not committed yet.
+#[derive(Default)]
 pub(crate) struct PendingChanges {
+    /// Whether this node is the active controller.
+    is_active: bool,
     /// The metadata with all pending changes applied.
     metadata: Loader,
     next_offset: i64,
     batches: VecDeque<PendingBatch>,
-    /// The callers that wait for the batch that is being appended.
+    /// The callers that wait for the appended batches.
     in_flight: Option<Vec<Waiter>>,
     /// Whether the log contains the voters, or will contain them.
     has_voters: bool,
@@ -118,15 +121,45 @@ pub(crate) struct PendingChanges {
 }
 
 impl PendingChanges {
-    /// Starts with the committed metadata, while the first batch of the leader's epoch is in flight. `next_offset` follows this batch.
-    pub(crate) fn new(committed: Loader, next_offset: i64, has_voters: bool) -> PendingChanges {
-        PendingChanges {
-            metadata: committed,
-            next_offset,
-            batches: VecDeque::new(),
-            in_flight: Some(Vec::new()),
-            has_voters,
-            closed: None,
+    /// Accepts changes from now on. All records below `next_offset` are committed and applied.
+    pub(crate) fn activate(&mut self, committed: Loader, next_offset: i64, has_voters: bool) {
+        assert!(self.batches.is_empty() && self.in_flight.is_none(), "changes of a previous epoch are pending");
+        (self.is_active, self.metadata, self.next_offset, self.has_voters) = (true, committed, next_offset, has_voters);
+    }
+
+    /// Fails all pending changes, and rejects new changes until this node leads again.
+    pub(crate) fn deactivate(&mut self) {
+        self.fail_all(QuorumError::NotController);
+        (self.is_active, self.metadata) = (false, Loader::default());
+    }
+
+    fn check_active(&self) -> Result<(), QuorumError> {
+        self.closed().or((!self.is_active).then_some(QuorumError::NotController)).map_or(Ok(()), Err)
+    }
+
+    /// Aborts a transaction that a previous leader left open, and adds the first records of a new cluster. Returns the offset after them.
+    pub(crate) fn decide_first(
+        &mut self,
+        now_ms: i64,
+        disk_full: Option<DiskFull>,
+        bootstrap: impl FnOnce() -> Vec<MetadataRecord>,
+    ) -> Result<i64, QuorumError> {
+        if self.metadata.in_transaction() {
+            let reason = Some("the leader that began the transaction has stopped".to_owned());
+            self.decide(now_ms, disk_full.clone(), |_, _| (vec![AbortTransactionRecord { reason }.into()], ()))?;
+        }
+        if *self.metadata.image() == Image::default() {
+            self.decide(now_ms, disk_full, |_, _| (bootstrap(), ()))?;
+        }
+        Ok(self.next_offset)
+    }
+
+    /// Skips the offsets of records that the machine has appended itself.
+    pub(crate) fn continue_at(&mut self, next_offset: i64) {
+        assert!(self.batches.is_empty(), "decided changes cannot move to other offsets");
+        if self.is_active && next_offset > self.next_offset {
+            self.next_offset = next_offset;
+            self.in_flight.get_or_insert_default();
         }
     }
 
@@ -137,9 +170,7 @@ impl PendingChanges {
         disk_full: Option<DiskFull>,
         decide: impl FnOnce(&Image, i64) -> (Vec<MetadataRecord>, R),
     ) -> Result<Decided<R>, QuorumError> {
-        if let Some(error) = &self.closed {
-            return Err(error.clone());
-        }
+        self.check_active()?;
         let (records, reply) = decide(self.metadata.image(), self.next_offset);
         if !records.is_empty() {
             if let Some(DiskFull { error, has_reserve }) = disk_full
@@ -163,10 +194,9 @@ impl PendingChanges {
         disk_full: Option<DiskFull>,
         voter: Voter,
     ) -> Result<Option<Outcome>, QuorumError> {
-        match (&self.closed, disk_full) {
-            (Some(error), _) => return Err(error.clone()),
-            (None, Some(full)) => return Err(QuorumError::DiskFull(full.error)),
-            (None, None) => {}
+        self.check_active()?;
+        if let Some(full) = disk_full {
+            return Err(QuorumError::DiskFull(full.error));
         }
         if !std::mem::replace(&mut self.has_voters, true) {
             self.start_batch(now_ms, Some(voter));
@@ -217,7 +247,7 @@ impl PendingChanges {
     /// Removes the next batch, which the caller must append. Then call `committed` or `failed`.
     pub(crate) fn take(&mut self) -> Option<Next> {
         let PendingBatch { builder, voter, waiters, .. } = self.batches.pop_front()?;
-        self.in_flight = Some(waiters);
+        self.in_flight.get_or_insert_default().extend(waiters);
         let records = builder.records_count();
         let base_offset = builder.next_offset() - i64::from(records);
         let content = match voter {
@@ -227,21 +257,25 @@ impl PendingChanges {
         Some(Next { base_offset, content })
     }
 
-    /// Reports that the taken batch is committed.
+    /// Reports that all taken batches are committed.
     pub(crate) fn committed(&mut self) {
         notify(self.in_flight.take(), &Ok(()));
     }
 
     /// Reports that the taken batch cannot be committed. All pending changes fail, because they depend on it.
     pub(crate) fn failed(&mut self, error: QuorumError, committed: Loader, next_offset: i64) {
-        let outcome = Err(error.clone());
+        self.fail_all(error.clone());
+        self.metadata = committed;
+        self.next_offset = next_offset;
+        self.closed = Some(error);
+    }
+
+    fn fail_all(&mut self, error: QuorumError) {
+        let outcome = Err(error);
         notify(self.in_flight.take(), &outcome);
         for batch in self.batches.drain(..) {
             notify(Some(batch.waiters), &outcome);
         }
-        self.metadata = committed;
-        self.next_offset = next_offset;
-        self.closed = Some(error);
     }
 
     /// Rejects new changes. Pending changes are still appended.
@@ -254,9 +288,9 @@ impl PendingChanges {
         self.closed.is_some()
     }
 
-    /// Whether a leader that failed left a transaction open.
-    pub(crate) fn in_transaction(&self) -> bool {
-        self.metadata.in_transaction()
+    /// The error for all further changes, if the quorum has failed or stopped.
+    pub(crate) fn closed(&self) -> Option<QuorumError> {
+        self.closed.clone()
     }
 }
 
@@ -332,8 +366,8 @@ mod tests {
         let mut committed = Loader::default();
         let level = FeatureLevelRecord { name: metadata::METADATA_VERSION.to_owned(), feature_level: version };
         committed.apply(&level.into()).unwrap();
-        let mut changes = PendingChanges::new(committed, 50, false);
-        changes.committed();
+        let mut changes = PendingChanges::default();
+        changes.activate(committed, 50, false);
         changes
     }
 

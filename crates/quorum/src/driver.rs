@@ -1,124 +1,187 @@
-//! The task of the quorum: it passes events to the machine and executes the machine's effects. It decides nothing itself.
+//! The task of the quorum: it passes events to the machine and executes the machine's effects.
+//!
+//! Appends and requests run in the background. The task waits for all other work on the disk, before the machine receives the next input. So
+//! the log never changes between a decision and its execution.
 
-use std::future::pending;
+mod committing;
+mod following;
+mod leading;
+mod responding;
+
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kraft::messages::{Request, UpdateVoterRequest};
-use kraft::{Content, Effect, ElectionState, Input, Machine, Token, Voter};
+use kraft::{Destination, Effect, ElectionState, Input, Machine, Token};
 use metadata::Loader;
-use protocol::records::control_batch;
-use tokio::sync::mpsc::UnboundedReceiver;
+use protocol::messages::MetadataRecord;
+use tokio::sync::mpsc::{Receiver, UnboundedReceiver};
 use tokio::time::sleep;
 
 use crate::applied::Applied;
-use crate::blocking::spawn_blocking;
-use crate::changes::{Next, NextContent};
-use crate::events::{Event, Events};
+use crate::events::{Call, Caller, Event, Events};
 use crate::listener::Publisher;
+use crate::load::Loaded;
 use crate::log_writer::LogWriter;
-use crate::shared::Shared;
-use crate::snapshots::{self, NewSnapshot, SnapshotRules};
-use crate::voters::{control_records, voters_record};
-use crate::{CommittedImage, QuorumError, election};
+use crate::network::Addresses;
+use crate::peers::Peers;
+use crate::shared::{Phase, Shared};
+use crate::snapshots::SnapshotRules;
+use crate::wire::Reply;
+use crate::{Leadership, MetadataListener, QuorumError, election};
 
 /// The token of requests that this node sends to itself. Nobody waits for their responses.
 const OWN_REQUEST: Token = Token(0);
 
+/// Returns the first records of a new cluster.
+pub(crate) type Bootstrap = Box<dyn Fn() -> Vec<MetadataRecord> + Send>;
+
 /// The state that only the task of the quorum uses.
 pub(crate) struct Driver {
     shared: Arc<Shared>,
-    publisher: Arc<Publisher>,
     machine: Machine,
-    applied: Applied,
-    writer: LogWriter,
-    /// The batch that the machine appends next.
-    batch: Option<Bytes>,
-    snapshot_rules: SnapshotRules,
-    is_writing_snapshot: bool,
     events: Events,
     arrived: UnboundedReceiver<Event>,
+    writer: LogWriter,
+    /// Whether the only voter is writing `quorum-state` in the background.
+    is_persisting: bool,
+
+    applied: Applied,
+    publisher: Publisher,
+    snapshot_rules: SnapshotRules,
+    is_writing_snapshot: bool,
+
+    /// The epoch in which this node accepts changes.
+    active_epoch: Option<i32>,
+    bootstrap: Bootstrap,
+    /// The batches that the machine appends next.
+    batches: VecDeque<Bytes>,
+
+    peers: Peers,
+    addresses: Addresses,
+    /// The response that the machine received last.
+    last_reply: Option<Reply>,
+    /// The parts of the snapshot that this node is fetching.
+    fetched_snapshot: Vec<u8>,
+
+    calls: Receiver<Call>,
+    callers: BTreeMap<Token, Caller>,
+    last_token: Token,
 }
 
 impl Driver {
     pub(crate) fn new(
         shared: Arc<Shared>,
-        publisher: Arc<Publisher>,
-        machine: Machine,
-        applied: Applied,
-        snapshot_rules: SnapshotRules,
+        machine_settings: kraft::Settings,
+        loaded: Loaded,
+        bootstrap: Bootstrap,
+        listener: Arc<dyn MetadataListener>,
+        calls: Receiver<Call>,
     ) -> Driver {
+        let Shared { host, settings, network, .. } = &*shared;
         let (events, arrived) = Events::new();
-        let writer = LogWriter::new(shared.clone(), events.clone());
+        let uptime_ms = host.clock.uptime_ms().unsigned_abs();
         Driver {
-            shared,
-            publisher,
-            machine,
-            applied,
-            writer,
-            batch: None,
-            snapshot_rules,
-            is_writing_snapshot: false,
+            peers: Peers::new(network, settings, machine_settings.node.listeners.clone()),
+            machine: Machine::new(machine_settings, loaded.log, uptime_ms, host.random.next_u64()),
+            writer: LogWriter::new(shared.clone(), events.clone()),
             events,
             arrived,
+            is_persisting: false,
+            applied: loaded.applied,
+            publisher: Publisher::new(listener),
+            snapshot_rules: SnapshotRules::new(settings, loaded.bytes_since_snapshot, host.clock.now_ms()),
+            is_writing_snapshot: false,
+            active_epoch: None,
+            bootstrap,
+            batches: VecDeque::new(),
+            addresses: Addresses::new(network, settings),
+            last_reply: None,
+            fetched_snapshot: Vec::new(),
+            calls,
+            callers: BTreeMap::new(),
+            last_token: OWN_REQUEST,
+            shared,
         }
     }
 
     /// Runs until the quorum stops or fails.
     pub(crate) async fn run(mut self) {
-        if let Err(error) = self.serve().await {
-            let error = error.into_failure();
-            tracing::error!(%error, "metadata changes are no longer possible");
-            let committed = Loader::new(self.shared.image.load().image.clone());
-            self.shared.pending.lock().failed(error, committed, self.shared.log.log_end_offset());
-        }
+        let error = match self.serve().await {
+            Ok(()) | Err(QuorumError::Stopped) => QuorumError::Stopped,
+            Err(error) => {
+                let error = error.into_failure();
+                tracing::error!(%error, "metadata changes are no longer possible");
+                error
+            }
+        };
+        let committed = Loader::new(self.shared.image.load().image.clone());
+        self.shared.pending.lock().failed(error.clone(), committed, self.shared.log.log_end_offset());
+        self.shared.leadership.send_modify(|known| *known = Leadership { epoch: known.epoch, ..Default::default() });
+        self.shared.phase.send_replace(Phase::Ended(error));
         // Work in the background still uses the log directory.
-        drop((self.events, self.writer));
+        drop((self.events, self.writer, self.peers, self.calls, self.callers));
         while self.arrived.recv().await.is_some() {}
     }
 
     async fn serve(&mut self) -> Result<(), QuorumError> {
+        self.run_until(|driver| driver.shared.pending.lock().is_closed(), None).await?;
+        let has_finished = |driver: &Driver| !driver.machine.is_leader() || driver.is_everything_applied();
+        if self.is_only_voter() {
+            return self.run_until(has_finished, None).await;
+        }
+        self.run_until(has_finished, Some(self.shared.settings.request_timeout_ms)).await?;
+        if self.machine.is_leader() {
+            self.input(Input::Resign);
+            // The successor may need the vote of this node. After the timeout, this node would start an election itself.
+            let has_successor = |driver: &Driver| driver.leader_id().is_some();
+            self.run_until(has_successor, Some(self.shared.settings.election_timeout_ms)).await?;
+        }
+        Ok(())
+    }
+
+    async fn run_until(&mut self, is_done: fn(&Driver) -> bool, timeout_ms: Option<u64>) -> Result<(), QuorumError> {
+        let deadline_ms = timeout_ms.map(|timeout_ms| self.uptime_ms() + timeout_ms);
+        loop {
+            self.advance().await?;
+            if is_done(self) || deadline_ms.is_some_and(|at_ms| self.uptime_ms() >= at_ms) {
+                return Ok(());
+            }
+            self.wait(deadline_ms).await?;
+        }
+    }
+
+    /// Does all work that needs no further event.
+    async fn advance(&mut self) -> Result<(), QuorumError> {
         loop {
             while let Some(effect) = self.machine.next_effect() {
-                self.execute(effect)?;
+                self.execute(effect).await?;
             }
-            let is_idle = self.is_everything_committed();
-            let (next, is_closed) = if is_idle { self.next_changes() } else { (None, false) };
-            match next {
-                Some(next) => self.append(next)?,
-                None if is_closed => return Ok(()),
-                None => self.wait(is_idle).await?,
+            self.activate_if_ready()?;
+            self.publish_leadership();
+            self.finish_catching_up();
+            if !self.append_next_changes() {
+                return Ok(());
             }
         }
     }
 
-    /// While a batch is being written, new changes share the next one. So only one batch of changes is in flight.
-    fn is_everything_committed(&self) -> bool {
-        self.machine.high_watermark() == self.machine.log_end().offset
-    }
-
-    fn next_changes(&self) -> (Option<Next>, bool) {
-        let mut pending = self.shared.pending.lock();
-        (pending.take(), pending.is_closed())
-    }
-
-    /// Waits for an event, the next timeout of the machine, or new changes. A single voter has no timeouts.
-    async fn wait(&mut self, is_idle: bool) -> Result<(), QuorumError> {
-        let now_ms = self.uptime_ms();
-        let until_tick = self.machine.next_tick_ms().map(|at_ms| Duration::from_millis(at_ms.saturating_sub(now_ms)));
-        let tick = async {
-            match until_tick {
-                Some(duration) => sleep(duration).await,
-                None => pending().await,
-            }
-        };
+    /// Waits for an event, a message, new changes, or the next timeout. A single voter has no timeouts.
+    async fn wait(&mut self, deadline_ms: Option<u64>) -> Result<(), QuorumError> {
+        let tick_ms = self.machine.next_tick_ms().into_iter().chain(deadline_ms).min();
+        let until_tick = Duration::from_millis(tick_ms.unwrap_or(0).saturating_sub(self.uptime_ms()));
         tokio::select! {
             biased;
             Some(event) = self.arrived.recv() => self.handle(event)?,
-            () = self.shared.has_changes.notified(), if is_idle => {}
-            () = tick => self.input(Input::Tick),
+            Some((id, reply)) = self.peers.next_answer() => self.answered(id, reply),
+            Some(call) = self.calls.recv(), if !self.is_persisting => self.called(call),
+            () = async { sleep(until_tick).await }, if tick_ms.is_some() => {}
+            () = self.shared.has_changes.notified() => {}
+        }
+        // Frequent changes must not delay the timeouts.
+        if tick_ms.is_some_and(|at_ms| self.uptime_ms() >= at_ms) {
+            self.input(Input::Tick);
         }
         Ok(())
     }
@@ -127,133 +190,97 @@ impl Driver {
         self.shared.host.clock.uptime_ms().unsigned_abs()
     }
 
+    fn is_only_voter(&self) -> bool {
+        self.machine.is_voter() && self.machine.voters().len() == 1
+    }
+
     fn input(&mut self, input: Input) {
         self.machine.handle(self.uptime_ms(), input);
+        self.deactivate_if_deposed();
     }
 
     fn handle(&mut self, event: Event) -> Result<(), QuorumError> {
         match event {
             Event::StatePersisted(result) => {
                 result?;
+                self.is_persisting = false;
                 self.input(Input::StatePersisted);
             }
-            Event::Written(result) => {
-                if let Some(end) = self.writer.written(result)? {
-                    self.input(Input::Flushed(end));
-                }
-            }
+            Event::Written(result) => match self.writer.written(result)? {
+                Some(end) => self.input(Input::Flushed(end)),
+                // Another voter may have free space.
+                None if !self.is_only_voter() => self.input(Input::Resign),
+                None => {}
+            },
             Event::SpaceFreed(result) => {
                 result?;
                 self.writer.write()?;
             }
-            Event::SnapshotWritten(written) => {
-                self.is_writing_snapshot = false;
-                if let Some(written) = written {
-                    self.input(Input::SnapshotCreated(written.id));
-                    written.log_start.into_iter().for_each(|id| self.input(Input::LogStartRaised(id)));
-                }
-            }
+            Event::SnapshotWritten(written) => self.snapshot_written(written),
         }
         Ok(())
     }
 
-    /// Lets the machine append decided changes.
-    fn append(&mut self, Next { base_offset, content }: Next) -> Result<(), QuorumError> {
-        let now_ms = self.uptime_ms();
-        let appended = match content {
-            NextContent::Records(batch, records) => {
-                self.batch = Some(batch);
-                self.machine.append(now_ms, records).map(|appended| appended.offset)
-            }
-            NextContent::Voters(voter) => {
-                self.describe_self(voter);
-                self.machine.log_voters(now_ms).ok()
-            }
-        };
-        let appended = appended.ok_or_else(|| QuorumError::failed("this node does not lead the quorum"))?;
-        assert_eq!(appended, base_offset, "changes were decided for other offsets");
-        Ok(())
-    }
-
-    /// Tells the leader the listeners of this node, as all voters do while `kraft.version` is 0.
-    fn describe_self(&mut self, voter: Voter) {
-        let epoch = self.machine.election().epoch;
-        let request = Request::UpdateVoter(UpdateVoterRequest { epoch, voter });
-        self.input(Input::Received(OWN_REQUEST, request));
-    }
-
-    fn execute(&mut self, effect: Effect) -> Result<(), QuorumError> {
+    async fn execute(&mut self, effect: Effect) -> Result<(), QuorumError> {
         match effect {
-            Effect::PersistState(state) => self.persist(state),
-            Effect::Append { base_offset, epoch, content } => {
-                let batch = self.build(&content)?;
-                self.writer.append(batch, base_offset, epoch)?;
-            }
-            Effect::RaiseHighWatermark(offset) => self.commit(offset)?,
+            Effect::PersistState(state) => self.persist(state).await?,
+            Effect::Send(id, destination, request) => match self.addresses.of(&self.machine, destination) {
+                Some(address) => self.peers.send(id, address, request),
+                None => self.input(Input::Answered(id, None)),
+            },
+            Effect::Respond(token, response, read) => self.respond(token, response, read).await?,
+            Effect::Append { base_offset, epoch, content } => self.write_own(base_offset, epoch, &content)?,
+            Effect::AppendFetched(end_offset) => self.write_fetched(end_offset)?,
+            Effect::Truncate(offset) => self.truncate(offset).await?,
+            Effect::RaiseHighWatermark(offset) => self.commit(offset).await?,
+            Effect::WriteSnapshot(_) => self.collect_snapshot_part(),
+            Effect::InstallSnapshot(id) => self.install_snapshot(id).await?,
             Effect::Report(violation) => {
                 tracing::error!(?violation, "another node violates the protocol of the quorum")
             }
-            // There are no connections to other nodes yet: each request fails, and only this node itself sends some.
-            Effect::Send(id, ..) => self.input(Input::Answered(id, None)),
-            Effect::Respond(..) => {}
-            Effect::AppendFetched(_) | Effect::Truncate(_) | Effect::WriteSnapshot(_) | Effect::InstallSnapshot(_) => {
-                unreachable!("the only voter follows nobody, but the machine returned {effect:?}")
-            }
         }
         Ok(())
     }
 
-    /// Writes `quorum-state` in the background. The only voter does not wait for it, because its first batch of the epoch contains the epoch.
-    fn persist(&self, state: ElectionState) {
+    /// Writes `quorum-state`. The only voter does not wait for it, because its first batch of the epoch contains the epoch.
+    async fn persist(&mut self, state: ElectionState) -> Result<(), QuorumError> {
         let file = election::to_file(state, self.shared.settings.node_id, &self.machine);
         let stored = election::store(self.shared.clone(), file);
+        if !self.is_only_voter() {
+            return self.handle(Event::StatePersisted(stored.await));
+        }
+        self.is_persisting = true;
         self.events.send_later(async move {
             match stored.await {
-                Ok(true) => Some(Event::StatePersisted(Ok(()))),
-                Ok(false) => None,
-                Err(error) => Some(Event::StatePersisted(Err(error))),
+                // The pending changes can still be committed.
+                Err(QuorumError::Stopped) => None,
+                result => Some(Event::StatePersisted(result)),
             }
         });
-    }
-
-    fn build(&mut self, content: &Content) -> Result<Bytes, QuorumError> {
-        if let Content::Records(_) = content {
-            return Ok(self.batch.take().expect("the machine appends each batch once"));
-        }
-        let records = control_records(self.shared.settings.node_id, content);
-        Ok(control_batch(0, 0, self.shared.host.clock.now_ms(), &records)?)
-    }
-
-    /// Applies and publishes the committed records, then answers their callers.
-    fn commit(&mut self, end_offset: i64) -> Result<(), QuorumError> {
-        let size = self.applied.read(&self.shared.log, end_offset, |_, _| Ok(()))?;
-        self.snapshot_rules.applied(size);
-        let image = Arc::new(self.applied.image());
-        let has_voters = self.machine.snapshot_at(end_offset).1.is_some();
-        self.shared.kraft_version.store(i16::from(has_voters), Ordering::Release);
-        self.shared.image.store(image.clone());
-        self.publisher.publish(&image, self.applied.loader.take_delta());
-        if self.is_everything_committed() {
-            self.shared.pending.lock().committed();
-        }
-        self.write_snapshot_if_due(image);
         Ok(())
     }
 
-    /// Writes a snapshot in the background. During a transaction, the image does not contain all records.
-    fn write_snapshot_if_due(&mut self, image: Arc<CommittedImage>) {
-        let now_ms = self.shared.host.clock.now_ms();
-        let can_write = !self.is_writing_snapshot && !self.applied.loader.in_transaction();
-        if !can_write || !self.snapshot_rules.is_due(now_ms) {
+    /// The leader of the epoch, unless it is this node and has resigned.
+    fn leader_id(&self) -> Option<i32> {
+        self.machine.election().leader_id.filter(|id| *id != self.shared.settings.node_id || self.machine.is_leader())
+    }
+
+    fn publish_leadership(&self) {
+        let (epoch, leader_id, is_active) =
+            (self.machine.election().epoch, self.leader_id(), self.active_epoch.is_some());
+        let address = leader_id.and_then(|id| self.addresses.of(&self.machine, Destination::Node(id)));
+        let current = Leadership { epoch, leader_id, address, is_active };
+        if *self.shared.leadership.borrow() == current {
             return;
         }
-        self.snapshot_rules.taken(now_ms);
-        self.is_writing_snapshot = true;
-        let (id, voters) = self.machine.snapshot_at(image.offset);
-        let last_timestamp_ms = self.applied.last_timestamp_ms;
-        let new = NewSnapshot { id, voters: voters.map(voters_record), image, last_timestamp_ms };
-        let shared = self.shared.clone();
-        let written = spawn_blocking(move || snapshots::create(&shared, &new));
-        self.events.send_later(async move { Some(Event::SnapshotWritten(written.await.ok().flatten())) });
+        let previous = self.shared.leadership.send_replace(current);
+        if (previous.epoch, previous.leader_id) != (epoch, leader_id) && leader_id.is_some() && !self.is_only_voter() {
+            tracing::info!(
+                node_id = self.shared.settings.node_id,
+                epoch,
+                leader_id,
+                "the metadata quorum has a new leader"
+            );
+        }
     }
 }

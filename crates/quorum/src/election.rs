@@ -8,17 +8,15 @@ use kraft::{ElectionState, Machine, ReplicaKey};
 use protocol::Uuid;
 use storage::files::FileError;
 use storage::files::quorum_state::{self, QuorumState, StateVersion};
-use tokio::time::sleep;
 
 use crate::QuorumError;
-use crate::blocking::spawn_blocking;
-use crate::shared::{RETRY, Shared};
+use crate::shared::Shared;
 
 /// Reads the file from the directory of the log, if it exists.
-pub(crate) fn load(disk: &dyn Disk, dir: &Path) -> Result<Option<ElectionState>, QuorumError> {
+pub(crate) fn load(disk: &dyn Disk, dir: &Path, is_only_voter: bool) -> Result<Option<ElectionState>, QuorumError> {
     match quorum_state::load(disk, &dir.join(quorum_state::NAME)) {
-        // The only voter never votes for another node, and the log contains the epochs. With several voters, this must be an error.
-        Err(error @ FileError::Malformed { .. }) => {
+        // The only voter never votes for another node, and the log contains the epochs. Any other voter could vote twice.
+        Err(error @ FileError::Malformed { .. }) if is_only_voter => {
             tracing::warn!(%error, "ignoring the damaged vote file");
             Ok(None)
         }
@@ -52,27 +50,10 @@ pub(crate) fn to_file(state: ElectionState, node_id: i32, machine: &Machine) -> 
     }
 }
 
-/// Writes the file. While the disk is full, repeats this until the quorum stops. Returns whether the file is on disk.
-pub(crate) async fn store(shared: Arc<Shared>, state: QuorumState) -> Result<bool, QuorumError> {
-    let mut has_warned = false;
-    loop {
-        let (disk, path) = (shared.host.disk.clone(), shared.log.dir().join(quorum_state::NAME));
-        let state = state.clone();
-        let stored = spawn_blocking(move || quorum_state::store(&*disk, &path, &state)).await;
-        match stored.map_err(QuorumError::failed)? {
-            Err(error) if error.is_disk_full() => {
-                if !has_warned {
-                    tracing::warn!(%error, "the disk is too full for the vote file; trying again until there is space");
-                }
-                has_warned = true;
-            }
-            stored => return Ok(stored.map(|()| true)?),
-        }
-        if shared.pending.lock().is_closed() {
-            return Ok(false);
-        }
-        sleep(RETRY).await;
-    }
+/// Writes the file. While the disk is full, repeats this until the quorum stops.
+pub(crate) async fn store(shared: Arc<Shared>, state: QuorumState) -> Result<(), QuorumError> {
+    let path = shared.log.dir().join(quorum_state::NAME);
+    shared.write_when_possible(move |shared| Ok(quorum_state::store(&*shared.host.disk, &path, &state)?)).await
 }
 
 #[cfg(test)]

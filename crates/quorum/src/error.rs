@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use metadata::ApplyError;
 use protocol::EncodeError;
-use storage::StorageError;
 use storage::files::FileError;
+use storage::{AppendError, StorageError};
 use thiserror::Error;
 
 /// The metadata log cannot be used, or a change failed. Clones are cheap, because many callers can wait for the same batch.
@@ -58,9 +58,12 @@ pub enum QuorumError {
         /// The end offset of the snapshot, exclusive; 0 if there is none.
         snapshot: i64,
     },
-    /// This node is not the only voter.
+    /// The voters do not allow this node to start, or cannot move to the log.
     #[error("{0}")]
     Voters(String),
+    /// This node is not the active controller. If it was when it decided the change, the next leader may still commit the change.
+    #[error("this node is not the active controller")]
+    NotController,
     /// The metadata does not accept the records of a change. Nothing has changed.
     #[error("invalid metadata change: {0}")]
     Unfit(#[from] ApplyError),
@@ -91,10 +94,10 @@ impl QuorumError {
         QuorumError::Failed(reason.to_string().into())
     }
 
-    /// Converts an error that ends the quorum to [`Failed`](QuorumError::Failed).
+    /// Converts an error that ends the quorum to [`Failed`](QuorumError::Failed), unless another disk would not help.
     pub(crate) fn into_failure(self) -> QuorumError {
         match self {
-            QuorumError::Failed(_) => self,
+            QuorumError::Failed(_) | QuorumError::UnsupportedLevel { .. } => self,
             // Their advice would repeat that of `Failed`.
             QuorumError::Storage(error) => QuorumError::failed(error),
             QuorumError::File(error) => QuorumError::failed(error),
@@ -122,5 +125,14 @@ fn advice_for_file(error: &FileError) -> &'static str {
 impl From<FileError> for QuorumError {
     fn from(error: FileError) -> QuorumError {
         QuorumError::File(Arc::new(error))
+    }
+}
+
+impl From<AppendError> for QuorumError {
+    fn from(error: AppendError) -> QuorumError {
+        match error {
+            AppendError::Storage(error) => QuorumError::Storage(error),
+            error => QuorumError::failed(error),
+        }
     }
 }

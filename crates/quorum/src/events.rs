@@ -1,12 +1,28 @@
 //! Events that the task of the quorum waits for.
 
-use kraft::OffsetAndEpoch;
+use kraft::{Machine, OffsetAndEpoch};
 use storage::StorageError;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::sync::oneshot;
 
 use crate::QuorumError;
+use crate::wire::{Incoming, Reply};
 
-/// An event that the task of the quorum waits for. Later, it will also receive the requests and responses of other nodes here.
+/// Work for the task of the quorum. The queue has a limit, because other nodes cause this work.
+pub(crate) enum Call {
+    Request(Incoming, Caller),
+    Inspect(Box<dyn FnOnce(&Machine) + Send>),
+}
+
+/// A connection that waits for a response.
+pub(crate) struct Caller {
+    pub(crate) listener_name: String,
+    /// The limit for the data of the response.
+    pub(crate) bytes_max: i32,
+    pub(crate) reply: oneshot::Sender<Reply>,
+}
+
+/// The result of work on the disk.
 #[derive(Debug)]
 pub(crate) enum Event {
     /// `quorum-state` is on disk, or cannot be written.

@@ -1,57 +1,94 @@
 //! Loads the metadata at startup: the newest valid snapshot and the batches after it.
 
+use std::cmp::Ordering;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use host::{DirEntry, Disk, Host};
-use kraft::{EpochStart, OffsetAndEpoch};
-use metadata::{Image, KRAFT_VERSION, Loader, MetadataVersion, bootstrap_features, check_readable};
+use kraft::{EpochStart, OffsetAndEpoch, VoterSet};
+use metadata::{Loader, MetadataVersion, bootstrap_features};
 use protocol::messages::MetadataRecord;
-use protocol::records::{BatchHeader, ControlRecord, records, verify};
+use protocol::records::BatchHeader;
 use storage::files::snapshot::{self, Snapshot};
 use storage::files::{names, remove_if_there};
 use storage::{Log, LogDir, StorageError};
 
-use crate::applied::{Applied, INFLATED_BYTES_MAX, Unusable, apply};
-use crate::voters::voter_set;
-use crate::{QuorumError, election};
+use crate::applied::{Applied, Unusable, apply, read_batches};
+use crate::voters::{describe_batch, is_only_voter, voter_set};
+use crate::{QuorumError, QuorumSettings, election, log_writer};
 
 /// The metadata loaded from the log directory.
 pub(crate) struct Loaded {
-    /// The metadata with all records of the log. All of them are committed, because there is no other voter.
+    /// The committed metadata: the whole log if this node is the only voter, and otherwise only the snapshot.
     pub(crate) applied: Applied,
     /// What the machine must know of the log.
     pub(crate) log: kraft::Loaded,
-    /// The first records of the cluster, if it is new.
+    /// The first records of the cluster, if it may be new.
     pub(crate) formatted: Vec<MetadataRecord>,
-    /// Size of the batches after the snapshot.
+    /// Size of the applied batches after the snapshot.
     pub(crate) bytes_since_snapshot: u64,
 }
 
+impl Loaded {
+    /// The newest voters in the log.
+    pub(crate) fn voters(&self) -> Option<&VoterSet> {
+        self.log.voters.last().map(|(_, voters)| voters)
+    }
+}
+
 /// Loads the metadata. Blocks on the disk.
-pub(crate) fn load(host: &Host, log_dir: &LogDir, log: &Log) -> Result<Loaded, QuorumError> {
+pub(crate) fn load(
+    host: &Host,
+    log_dir: &LogDir,
+    log: &Arc<Log>,
+    settings: &QuorumSettings,
+) -> Result<Loaded, QuorumError> {
     let (disk, dir) = (&*host.disk, log.dir());
     let found = find_snapshot(disk, dir)?;
+    let voters = found.content.voters.as_ref().map(voter_set);
+    if !is_only_voter(settings, voters.as_ref()) && replaces_log(found.id, log.log_end_offset(), last_epoch(log)?) {
+        log_writer::restart(log, found.id.offset, found.id.epoch)?;
+    }
     let (start, end, snapshot) = (log.log_start_offset(), log.log_end_offset(), found.id.offset);
     if !(start..=end).contains(&snapshot) {
         return Err(QuorumError::Gap { dir: dir.to_owned(), start, end, snapshot });
     }
     let mut shape = kraft::Loaded {
-        election: election::load(disk, dir)?,
+        election: None,
         start_offset: start,
         end_offset: end,
         epochs: epochs_before(log, snapshot),
         snapshots: found.ids.iter().copied().filter(|id| id.offset >= start).collect(),
-        voters: found.content.voters.iter().map(|voters| (snapshot - 1, voter_set(voters))).collect(),
+        voters: voters.into_iter().map(|voters| (snapshot - 1, voters)).collect(),
     };
-    let mut applied = found.metadata().map_err(|reason| reason.at(dir, snapshot))?;
-    let bytes_since_snapshot = applied.read(log, end, |header, batch| note_batch(&mut shape, header, batch))?;
+    let in_snapshot = Applied::of_snapshot(found.id, &found.content).map_err(|reason| reason.at(dir, snapshot))?;
+    // The voters are known only at the end of the log. Applying the records on the way saves the only voter a second pass.
+    let mut whole = in_snapshot.clone();
+    let size = whole.read(log, end, |batch| note_batch(&mut shape, batch))?;
+    let is_only_voter = is_only_voter(settings, shape.voters.last().map(|(_, voters)| voters));
+    let (applied, bytes_since_snapshot) = if is_only_voter { (whole, size) } else { (in_snapshot, 0) };
+    shape.election = election::load(disk, dir, is_only_voter)?;
     for path in &found.unreadable {
         remove_if_there(disk, path)?;
     }
-    let is_new = *applied.loader.image() == Image::default();
-    let formatted = if is_new { formatted_records(disk, log_dir.path(), found)? } else { Vec::new() };
+    let formatted = if applied.is_empty() { formatted_records(disk, log_dir.path(), found)? } else { Vec::new() };
     Ok(Loaded { applied, log: shape, formatted, bytes_since_snapshot })
+}
+
+/// Whether a crash interrupted the installation of a fetched snapshot. Any other snapshot is a prefix of the log.
+fn replaces_log(snapshot: OffsetAndEpoch, end_offset: i64, last_epoch: Option<i32>) -> bool {
+    match end_offset.cmp(&snapshot.offset) {
+        Ordering::Less => true,
+        Ordering::Equal => last_epoch.is_some_and(|epoch| epoch != snapshot.epoch),
+        Ordering::Greater => last_epoch.is_some_and(|epoch| epoch < snapshot.epoch),
+    }
+}
+
+/// Reads the epoch from the last batch itself, because a wrong checkpoint of the epochs must not remove the log.
+fn last_epoch(log: &Log) -> Result<Option<i32>, QuorumError> {
+    let last = read_batches(log, log.log_end_offset() - 1, 1)?;
+    Ok(BatchHeader::parse(&last).ok().map(|header| header.partition_leader_epoch))
 }
 
 /// Returns the epochs that begin before an offset.
@@ -61,24 +98,12 @@ fn epochs_before(log: &Log, offset: i64) -> Vec<EpochStart> {
 }
 
 /// Notes the epoch of a batch and the voters in it.
-fn note_batch(log: &mut kraft::Loaded, header: &BatchHeader, batch: &Bytes) -> Result<(), Unusable> {
-    verify(batch)?;
-    let (epoch, start_offset) = (header.partition_leader_epoch, header.base_offset);
-    if log.epochs.last().is_none_or(|last| last.epoch < epoch) {
-        log.epochs.push(EpochStart { epoch, start_offset });
+fn note_batch(log: &mut kraft::Loaded, batch: &Bytes) -> Result<(), Unusable> {
+    let batch = describe_batch(batch)?;
+    if log.epochs.last().is_none_or(|last| last.epoch < batch.epoch) {
+        log.epochs.push(EpochStart { epoch: batch.epoch, start_offset: batch.base_offset });
     }
-    if !header.is_control() {
-        return Ok(());
-    }
-    for record in records(batch, INFLATED_BYTES_MAX)? {
-        let record = record?;
-        let value = record.value.ok_or(Unusable::NoValue)?;
-        match ControlRecord::decode(&record.key.unwrap_or_default(), &value)? {
-            ControlRecord::KRaftVersion(version) => check_readable(KRAFT_VERSION, version.k_raft_version)?,
-            ControlRecord::KRaftVoters(voters) => log.voters.push((header.next_offset() - 1, voter_set(&voters))),
-            _ => {}
-        }
-    }
+    log.voters.extend(batch.voters.map(|voters| (batch.end_offset - 1, voters)));
     Ok(())
 }
 
@@ -108,24 +133,9 @@ struct Found {
     unreadable: Vec<PathBuf>,
 }
 
-impl Found {
-    /// Returns the metadata in the snapshot. The records from formatting do not count, because they are not in the log yet.
-    fn metadata(&self) -> Result<Applied, Unusable> {
-        check_readable(KRAFT_VERSION, self.content.kraft_version)?;
-        let OffsetAndEpoch { offset, epoch } = self.id;
-        let mut applied = Applied { loader: Loader::default(), end_offset: offset, epoch, last_timestamp_ms: -1 };
-        if offset > 0 {
-            self.content.values.iter().try_for_each(|value| apply(&mut applied.loader, value).map(drop))?;
-            applied.loader.take_delta();
-            applied.last_timestamp_ms = self.content.last_contained_log_timestamp;
-        }
-        Ok(applied)
-    }
-}
-
 /// Finds the newest valid snapshot. Removes unfinished snapshots and snapshots that are marked for deletion.
 fn find_snapshot(disk: &dyn Disk, dir: &Path) -> Result<Found, QuorumError> {
-    let io_error = |source| StorageError::Io { path: dir.to_owned(), source: std::sync::Arc::new(source) };
+    let io_error = |source| StorageError::Io { path: dir.to_owned(), source: Arc::new(source) };
     let entries = disk.list(dir).map_err(io_error)?;
     for entry in entries.iter().filter(|entry| is_leftover(&entry.name)) {
         remove_if_there(disk, &dir.join(&entry.name))?;
@@ -157,4 +167,17 @@ fn ids_in(entries: &[DirEntry]) -> Vec<OffsetAndEpoch> {
 fn is_leftover(name: &str) -> bool {
     let of_snapshot = |suffix| name.strip_suffix(suffix).is_some_and(|name| names::snapshot_in(name).is_some());
     of_snapshot(".part") || of_snapshot(names::DELETED)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_snapshot_replaces_the_log_unless_it_is_a_prefix() {
+        let snapshot = OffsetAndEpoch { epoch: 5, offset: 20 };
+        let by_epoch = |end_offset| [4, 5, 6].map(|epoch| replaces_log(snapshot, end_offset, Some(epoch)));
+        assert_eq!([19, 20, 21].map(by_epoch), [[true; 3], [true, false, true], [true, false, false]]);
+        assert!(replaces_log(snapshot, 0, None) && !replaces_log(snapshot, 20, None));
+    }
 }

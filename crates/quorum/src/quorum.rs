@@ -7,27 +7,39 @@ use arc_swap::ArcSwap;
 use config::Voter;
 use host::Host;
 use host::threads::Mutex;
-use kraft::Machine;
 use metadata::Image;
-use protocol::Uuid;
-use protocol::messages::{AbortTransactionRecord, MetadataRecord};
+use protocol::messages::MetadataRecord;
+use protocol::{ErrorCode, Uuid};
 use storage::{Log, LogDir, TopicIdPartition};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinHandle;
 
 use crate::blocking::spawn_blocking;
 use crate::changes::PendingChanges;
 use crate::driver::Driver;
+use crate::events::Call;
 use crate::format::voter_record;
-use crate::listener::Publisher;
 use crate::load::{self, Loaded};
-use crate::shared::Shared;
-use crate::snapshots::SnapshotRules;
-use crate::voters::{machine_settings, voter};
-use crate::{CommittedImage, Endpoint, MetadataListener, QuorumError, QuorumSettings};
+use crate::shared::{Phase, Shared};
+use crate::voters::{machine_settings, reject_other_voters, voter};
+use crate::wire::METADATA_TOPIC;
+use crate::{Address, CommittedImage, Endpoint, MetadataListener, QuorumError, QuorumNetwork, QuorumSettings};
 
-/// The topic of the metadata log.
-const METADATA_TOPIC: &str = "__cluster_metadata";
+/// The number of received requests that can wait for the task of the quorum. Further callers wait in their own tasks.
+const CALLS_MAX: usize = 64;
+
+/// The leader of the quorum, as far as this node knows.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Leadership {
+    /// The newest known epoch.
+    pub epoch: i32,
+    /// The node id of the leader of this epoch. The leader may have died since.
+    pub leader_id: Option<i32>,
+    /// The controller listener of the leader.
+    pub address: Option<Address>,
+    /// Whether this node is the active controller: it leads, has applied all records of previous leaders, and accepts changes.
+    pub is_active: bool,
+}
 
 /// A change that is committed and applied on this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,88 +50,128 @@ pub struct Changed<R> {
     pub offset: i64,
 }
 
-/// The metadata quorum, of which this node is the only voter.
+/// This node's part in the metadata quorum: a voter or an observer.
 pub struct Quorum {
-    shared: Arc<Shared>,
-    epoch: i32,
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) calls: mpsc::Sender<Call>,
     /// The task of the quorum, until it has ended.
     driver: tokio::sync::Mutex<Option<JoinHandle<()>>>,
 }
 
-impl Quorum {
-    /// Opens the metadata log in a log directory. Returns when this node is the leader, in a new epoch, and has applied the whole log.
-    ///
-    /// In a new cluster, `bootstrap` turns the records from formatting into the first change. Must be called within a tokio runtime.
-    pub async fn start(
-        host: Host,
-        log_dir: Arc<LogDir>,
-        settings: QuorumSettings,
-        bootstrap: impl FnOnce(Vec<MetadataRecord>) -> Vec<MetadataRecord> + Send,
-        listener: Arc<dyn MetadataListener>,
-    ) -> Result<Arc<Quorum>, QuorumError> {
-        let id = TopicIdPartition::new(METADATA_TOPIC, Uuid::METADATA_TOPIC_ID, 0);
-        let log = log_dir.create_log(&id, settings.log_config.clone())?;
-        let loading = {
-            let (host, log_dir, log) = (host.clone(), Arc::clone(&log_dir), Arc::clone(&log));
-            spawn_blocking(move || load::load(&host, &log_dir, &log))
-        };
-        let mut loaded = loading.await.map_err(QuorumError::failed)??;
-        let publisher = Arc::new(Publisher::new(listener));
-        let formatted = std::mem::take(&mut loaded.formatted);
-        let quorum = Quorum::elect(host, log_dir, log, settings, loaded, publisher.clone())?;
-        if let Err(error) = quorum.first_changes(formatted, bootstrap).await {
-            quorum.stop().await;
-            return Err(error);
-        }
-        publisher.start(&quorum.image());
-        Ok(quorum)
-    }
-
-    /// Starts the machine, which makes the only voter the leader at once, and the task that executes its effects.
-    fn elect(
-        host: Host,
-        log_dir: Arc<LogDir>,
-        log: Arc<Log>,
-        settings: QuorumSettings,
-        loaded: Loaded,
-        publisher: Arc<Publisher>,
-    ) -> Result<Arc<Quorum>, QuorumError> {
-        let Loaded { applied, log: shape, bytes_since_snapshot, .. } = loaded;
-        let machine_settings = machine_settings(&settings, shape.voters.last().map(|(_, voters)| voters))?;
-        let uptime_ms = host.clock.uptime_ms().unsigned_abs();
-        let machine = Machine::new(machine_settings, shape, uptime_ms, host.random.next_u64());
-        let (epoch, kraft_version) = (machine.election().epoch, machine.kraft_version());
-        let pending = PendingChanges::new(applied.loader.clone(), machine.log_end().offset, kraft_version > 0);
-        let snapshot_rules = SnapshotRules::new(&settings, bytes_since_snapshot, host.clock.now_ms());
-        let shared = Arc::new(Shared {
+/// Opens and loads the metadata log.
+async fn open(
+    host: Host,
+    log_dir: Arc<LogDir>,
+    settings: QuorumSettings,
+    network: QuorumNetwork,
+) -> Result<(Shared, Loaded), QuorumError> {
+    let id = TopicIdPartition::new(METADATA_TOPIC, Uuid::METADATA_TOPIC_ID, 0);
+    let log = log_dir.create_log(&id, settings.log_config.clone())?;
+    let loading = spawn_blocking(move || {
+        let loaded = load::load(&host, &log_dir, &log, &settings)?;
+        let has_voters = loaded.log.voters.iter().any(|(offset, _)| *offset < loaded.applied.end_offset);
+        let shared = Shared {
             host,
             log_dir,
             log,
             settings,
-            image: ArcSwap::from_pointee(applied.image()),
-            kraft_version: AtomicI16::new(kraft_version),
-            pending: Mutex::new(pending),
+            network,
+            leadership: watch::Sender::default(),
+            phase: watch::Sender::new(Phase::CatchingUp),
+            snapshot_files: Mutex::new(()),
+            image: ArcSwap::from_pointee(loaded.applied.image()),
+            kraft_version: AtomicI16::new(has_voters.into()),
+            pending: Mutex::new(PendingChanges::default()),
             has_changes: Notify::new(),
-        });
-        let driver = Driver::new(shared.clone(), publisher, machine, applied, snapshot_rules);
-        let driver = tokio::sync::Mutex::new(Some(tokio::spawn(driver.run())));
-        Ok(Arc::new(Quorum { shared, epoch, driver }))
+        };
+        Ok((shared, loaded))
+    });
+    loading.await.map_err(QuorumError::failed)?
+}
+
+impl Quorum {
+    /// Opens the metadata log in a log directory, and takes part in a quorum of any size. This node is a voter if the voters contain it, and
+    /// otherwise an observer.
+    ///
+    /// Returns before there is a leader, because an election needs the controller listener: serve it first, and then wait until this node has
+    /// [caught up](Quorum::caught_up). If this node leads a new cluster, `bootstrap` turns the records from formatting into the first change.
+    /// Must be called within a tokio runtime.
+    pub async fn join(
+        host: Host,
+        log_dir: Arc<LogDir>,
+        settings: QuorumSettings,
+        network: QuorumNetwork,
+        bootstrap: impl Fn(Vec<MetadataRecord>) -> Vec<MetadataRecord> + Send + 'static,
+        listener: Arc<dyn MetadataListener>,
+    ) -> Result<Arc<Quorum>, QuorumError> {
+        let (shared, loaded) = open(host, log_dir, settings, network).await?;
+        Quorum::spawn(Arc::new(shared), loaded, bootstrap, listener)
     }
 
-    /// Aborts a transaction that a previous leader left open, and commits the first records of a new cluster. Returns when the first batch of
-    /// the epoch is committed.
-    async fn first_changes(
-        &self,
-        formatted: Vec<MetadataRecord>,
-        bootstrap: impl FnOnce(Vec<MetadataRecord>) -> Vec<MetadataRecord> + Send,
-    ) -> Result<(), QuorumError> {
-        let is_in_transaction = self.shared.pending.lock().in_transaction();
-        if is_in_transaction {
-            let reason = Some("the leader that began the transaction has stopped".to_owned());
-            self.change(|_, _| (vec![AbortTransactionRecord { reason }.into()], ())).await?;
+    /// Like [`join`](Quorum::join), for a node without a network. Fails unless this node is the only voter. Returns when it is the active
+    /// controller, in a new epoch.
+    pub async fn start(
+        host: Host,
+        log_dir: Arc<LogDir>,
+        settings: QuorumSettings,
+        bootstrap: impl Fn(Vec<MetadataRecord>) -> Vec<MetadataRecord> + Send + 'static,
+        listener: Arc<dyn MetadataListener>,
+    ) -> Result<Arc<Quorum>, QuorumError> {
+        let (shared, loaded) = open(host, log_dir, settings, QuorumNetwork::isolated()).await?;
+        reject_other_voters(&shared.settings, loaded.voters())?;
+        let quorum = Quorum::spawn(Arc::new(shared), loaded, bootstrap, listener)?;
+        if let Err(error) = quorum.caught_up().await {
+            quorum.stop().await;
+            return Err(error);
         }
-        let is_new = |image: &Image| *image == Image::default();
-        self.change(|image, _| (if is_new(image) { bootstrap(formatted) } else { Vec::new() }, ())).await.map(drop)
+        Ok(quorum)
+    }
+
+    /// Starts the task of the quorum.
+    fn spawn(
+        shared: Arc<Shared>,
+        mut loaded: Loaded,
+        bootstrap: impl Fn(Vec<MetadataRecord>) -> Vec<MetadataRecord> + Send + 'static,
+        listener: Arc<dyn MetadataListener>,
+    ) -> Result<Arc<Quorum>, QuorumError> {
+        let machine_settings = machine_settings(&shared.settings, &shared.network, loaded.voters())?;
+        let formatted = std::mem::take(&mut loaded.formatted);
+        let bootstrap = Box::new(move || bootstrap(formatted.clone()));
+        let (calls, called) = mpsc::channel(CALLS_MAX);
+        let driver = Driver::new(shared.clone(), machine_settings, loaded, bootstrap, listener, called);
+        let driver = tokio::sync::Mutex::new(Some(tokio::spawn(driver.run())));
+        Ok(Arc::new(Quorum { shared, calls, driver }))
+    }
+
+    /// Waits until this node has applied the records up to a leader's high watermark, and has called [`MetadataListener::loaded`]. Waits for
+    /// ever if there is no leader. Fails if the quorum has stopped or failed.
+    pub async fn caught_up(&self) -> Result<(), QuorumError> {
+        self.wait_for(|phase| !matches!(phase, Phase::CatchingUp)).await
+    }
+
+    /// Waits until the quorum has stopped or failed, and returns the reason. From then on, the metadata of this node does not change.
+    pub async fn ended(&self) -> QuorumError {
+        self.wait_for(|phase| matches!(phase, Phase::Ended(_))).await.err().unwrap_or(QuorumError::Stopped)
+    }
+
+    async fn wait_for(&self, is_reached: fn(&Phase) -> bool) -> Result<(), QuorumError> {
+        let mut phase = self.shared.phase.subscribe();
+        tokio::select! {
+            biased;
+            _ = phase.wait_for(is_reached) => {}
+            // A task that panics reports no last phase.
+            () = self.calls.closed() => {}
+        }
+        match &*phase.borrow() {
+            Phase::CaughtUp => Ok(()),
+            Phase::CatchingUp => Err(QuorumError::Stopped),
+            Phase::Ended(error) => Err(error.clone()),
+        }
+    }
+
+    /// Watches the leader, its address and its epoch.
+    pub fn leadership(&self) -> watch::Receiver<Leadership> {
+        self.shared.leadership.subscribe()
     }
 
     /// The committed metadata.
@@ -137,8 +189,9 @@ impl Quorum {
     ///
     /// While the disk is full, changes that cannot free space are rejected. Changes that were decided before wait for space.
     ///
-    /// After an error, nothing has changed, except for [`Failed`](QuorumError::Failed): then the next start shows whether the change was
-    /// committed. Dropping the future does not cancel the change.
+    /// Only the [active controller](Leadership::is_active) accepts changes. After [`NotController`](QuorumError::NotController),
+    /// [`Stopped`](QuorumError::Stopped) or [`Failed`](QuorumError::Failed), the next leader may still commit the change. After any other
+    /// error, nothing has changed. Dropping the future does not cancel the change.
     pub async fn change<R>(
         &self,
         decide: impl FnOnce(&Image, i64) -> (Vec<MetadataRecord>, R) + Send,
@@ -152,12 +205,12 @@ impl Quorum {
         Ok(Changed { reply: decided.reply, offset: decided.end_offset })
     }
 
-    /// The epoch in which this node leads.
+    /// The newest epoch that this node knows.
     pub fn leader_epoch(&self) -> i32 {
-        self.epoch
+        self.shared.leadership.borrow().epoch
     }
 
-    /// The id of the metadata log directory of this voter.
+    /// The id of the metadata log directory of this node.
     pub fn directory_id(&self) -> Uuid {
         self.shared.settings.directory_id
     }
@@ -170,6 +223,9 @@ impl Quorum {
     /// Moves the voters from the settings to the log, which raises `kraft.version` to 1 (KIP-853). `listener` is the name of the controller
     /// listener. Returns when the voters are committed.
     pub async fn move_voters_to_log(&self, listener: &str) -> Result<(), QuorumError> {
+        if self.shared.settings.voters.len() > 1 {
+            self.check_other_voters().await?;
+        }
         let id = self.shared.settings.node_id;
         let own = self.shared.settings.voters.iter().filter(|voter| voter.id == id);
         let endpoint =
@@ -184,6 +240,17 @@ impl Quorum {
         }
     }
 
+    /// Fails unless all voters have reported that they support `kraft.version` 1. A copy of the machine tries the change.
+    async fn check_other_voters(&self) -> Result<(), QuorumError> {
+        let reason = match self.inspect(|machine| machine.clone().log_voters(0)).await? {
+            Err(ErrorCode::NotLeaderOrFollower) => return Err(QuorumError::NotController),
+            Err(ErrorCode::RequestTimedOut) => "a voter has not reported its versions to the leader yet",
+            Err(ErrorCode::UnsupportedVersion) => "a voter does not support it",
+            _ => return Ok(()),
+        };
+        Err(QuorumError::Voters(format!("cannot raise kraft.version to 1: {reason}")))
+    }
+
     /// The offset after the last committed record.
     pub fn high_watermark(&self) -> i64 {
         self.shared.image.load().offset
@@ -194,12 +261,15 @@ impl Quorum {
         self.shared.log.log_end_offset()
     }
 
-    /// The metadata log, for fetch requests.
+    /// The metadata log. Its records from [`high_watermark`](Quorum::high_watermark) on are not committed.
     pub fn log(&self) -> &Arc<Log> {
         &self.shared.log
     }
 
     /// Rejects new changes, waits for the pending ones, and ends the task of the quorum. The log directory stays open.
+    ///
+    /// A leader with other voters waits at most the request timeout for its changes. Then it resigns, and waits at most the election timeout
+    /// for a successor. Serve the controller listener until this returns.
     pub async fn stop(&self) {
         self.close();
         let mut driver = self.driver.lock().await;
@@ -224,6 +294,6 @@ impl Drop for Quorum {
 
 impl std::fmt::Debug for Quorum {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Quorum(node {}, epoch {}, {:?})", self.shared.settings.node_id, self.epoch, self.shared.log)
+        write!(f, "Quorum(node {}, epoch {}, {:?})", self.shared.settings.node_id, self.leader_epoch(), self.shared.log)
     }
 }

@@ -1,6 +1,7 @@
 //! The settings of the quorum.
 
 use config::{BrokerConfig, Voter};
+use kraft::ReplicaKey;
 use protocol::Uuid;
 use storage::{LogConfig, RetentionRules};
 
@@ -23,6 +24,20 @@ pub struct QuorumSettings {
     pub retention_bytes: i64,
     /// `metadata.max.retention.ms`: retention time of snapshots; negative for no limit.
     pub retention_ms: i64,
+    /// `controller.quorum.election.timeout.ms`: time without a leader before an election.
+    pub election_timeout_ms: u64,
+    /// `controller.quorum.election.backoff.max.ms`: the longest time that a voter waits after its leader has resigned.
+    pub election_backoff_max_ms: u64,
+    /// `controller.quorum.fetch.timeout.ms`: time without a response of the leader before an election.
+    pub fetch_timeout_ms: u64,
+    /// `controller.quorum.request.timeout.ms`: time that a request waits for its response.
+    pub request_timeout_ms: u64,
+    /// `controller.quorum.retry.backoff.ms`: time before a failed request is repeated.
+    pub retry_backoff_ms: u64,
+    /// `controller.quorum.fetch.max.bytes`: size of the records that a fetch requests.
+    pub fetch_bytes_max: i32,
+    /// `controller.quorum.fetch.snapshot.max.bytes`: size of a requested part of a snapshot.
+    pub fetch_snapshot_bytes_max: i32,
 }
 
 impl QuorumSettings {
@@ -38,7 +53,18 @@ impl QuorumSettings {
             snapshot_interval_ms: 60 * 60 * 1000,
             retention_bytes: 100 * 1024 * 1024,
             retention_ms: 7 * 24 * 60 * 60 * 1000,
+            election_timeout_ms: 1_000,
+            election_backoff_max_ms: 1_000,
+            fetch_timeout_ms: 2_000,
+            request_timeout_ms: 2_000,
+            retry_backoff_ms: 20,
+            fetch_bytes_max: 1024 * 1024,
+            fetch_snapshot_bytes_max: 1024 * 1024,
         }
+    }
+
+    pub(crate) fn key(&self) -> ReplicaKey {
+        ReplicaKey { id: self.node_id, directory_id: self.directory_id }
     }
 
     /// Reads the settings from a node's configuration.
@@ -56,6 +82,16 @@ impl QuorumSettings {
             snapshot_interval_ms: values.long("metadata.log.max.snapshot.interval.ms"),
             retention_bytes: values.long("metadata.max.retention.bytes"),
             retention_ms: values.long("metadata.max.retention.ms"),
+            election_timeout_ms: values.long("controller.quorum.election.timeout.ms").unsigned_abs(),
+            election_backoff_max_ms: values.long("controller.quorum.election.backoff.max.ms").unsigned_abs(),
+            fetch_timeout_ms: values.long("controller.quorum.fetch.timeout.ms").unsigned_abs(),
+            request_timeout_ms: values.long("controller.quorum.request.timeout.ms").unsigned_abs(),
+            retry_backoff_ms: values.long("controller.quorum.retry.backoff.ms").unsigned_abs(),
+            fetch_bytes_max: values.long("controller.quorum.fetch.max.bytes").try_into().unwrap_or(i32::MAX),
+            fetch_snapshot_bytes_max: values
+                .long("controller.quorum.fetch.snapshot.max.bytes")
+                .try_into()
+                .unwrap_or(i32::MAX),
             ..defaults
         }
     }

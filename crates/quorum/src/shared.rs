@@ -8,13 +8,22 @@ use arc_swap::ArcSwap;
 use host::Host;
 use host::threads::Mutex;
 use storage::{Log, LogDir};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
+use tokio::time::sleep;
 
+use crate::blocking::spawn_blocking;
 use crate::changes::{DiskFull, PendingChanges};
-use crate::{CommittedImage, QuorumSettings};
+use crate::{CommittedImage, Leadership, QuorumError, QuorumNetwork, QuorumSettings};
 
 /// Interval at which a full disk is checked for free space.
 pub(crate) const RETRY: Duration = Duration::from_millis(100);
+
+/// The progress of the task of the quorum.
+pub(crate) enum Phase {
+    CatchingUp,
+    CaughtUp,
+    Ended(QuorumError),
+}
 
 /// State that the task of the quorum shares with its callers.
 pub(crate) struct Shared {
@@ -22,6 +31,11 @@ pub(crate) struct Shared {
     pub(crate) log_dir: Arc<LogDir>,
     pub(crate) log: Arc<Log>,
     pub(crate) settings: QuorumSettings,
+    pub(crate) network: QuorumNetwork,
+    pub(crate) leadership: watch::Sender<Leadership>,
+    pub(crate) phase: watch::Sender<Phase>,
+    /// Held while a thread adds or removes snapshots, and moves the start of the log.
+    pub(crate) snapshot_files: Mutex<()>,
     /// The committed metadata.
     pub(crate) image: ArcSwap<CommittedImage>,
     /// The committed level of `kraft.version`.
@@ -33,6 +47,42 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
+    /// Reads the log from an offset on: at once from memory, or on a thread that may block.
+    pub(crate) async fn read_log<T: Send + 'static>(
+        &self,
+        offset: i64,
+        read: impl FnOnce(&Log) -> T + Send + 'static,
+    ) -> Result<T, QuorumError> {
+        if !self.log.is_cold(offset) {
+            return Ok(read(&self.log));
+        }
+        let log = self.log.clone();
+        spawn_blocking(move || read(&log)).await.map_err(QuorumError::failed)
+    }
+
+    /// Writes on a thread that may block. While the disk is full, repeats this until the quorum stops.
+    pub(crate) async fn write_when_possible<T: Send + 'static>(
+        self: &Arc<Self>,
+        write: impl FnOnce(&Shared) -> Result<T, QuorumError> + Clone + Send + 'static,
+    ) -> Result<T, QuorumError> {
+        let mut has_warned = false;
+        loop {
+            let (shared, write) = (self.clone(), write.clone());
+            let error = match spawn_blocking(move || write(&shared)).await.map_err(QuorumError::failed)? {
+                Err(QuorumError::File(error)) if error.is_disk_full() => error.to_string(),
+                Err(QuorumError::Storage(error)) if self.log_dir.failure().is_none() => error.to_string(),
+                result => return result,
+            };
+            if !std::mem::replace(&mut has_warned, true) {
+                tracing::warn!(%error, "the metadata quorum cannot write; trying again until there is space");
+            }
+            if self.pending.lock().is_closed() {
+                return Err(QuorumError::Stopped);
+            }
+            sleep(RETRY).await;
+        }
+    }
+
     /// Returns the error for new changes if the disk is full.
     pub(crate) fn disk_full(&self) -> Option<DiskFull> {
         let error = self.log_dir.refusal().filter(|_| self.log_dir.failure().is_none())?;

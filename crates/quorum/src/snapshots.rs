@@ -1,17 +1,22 @@
-//! Writes and removes metadata snapshots.
+//! Writes, installs, reads and removes metadata snapshots.
 
+use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 
-use kraft::OffsetAndEpoch;
+use bytes::Bytes;
+use kraft::{OffsetAndEpoch, VoterSet};
 use protocol::messages::VotersRecord;
-use protocol::metadata_record;
 use protocol::records::{BatchHeader, HEADER_BYTES};
+use protocol::{ErrorCode, metadata_record};
 use storage::files::snapshot::{self, SnapshotWriter};
-use storage::files::{names, remove_if_there};
+use storage::files::{FileError, names, remove_if_there};
 
+use crate::applied::Applied;
 use crate::events::WrittenSnapshot;
 use crate::shared::Shared;
-use crate::{CommittedImage, QuorumError, QuorumSettings};
+use crate::voters::voter_set;
+use crate::{CommittedImage, QuorumError, QuorumSettings, log_writer};
 
 /// Decides when the next snapshot is due.
 #[derive(Debug)]
@@ -62,6 +67,7 @@ pub(crate) struct NewSnapshot {
 /// Writes a snapshot, and removes expired ones. A failure is harmless, because the log still contains all records. The previous snapshot
 /// remains, and the next attempt follows when the next snapshot is due. Blocks on the disk.
 pub(crate) fn create(shared: &Shared, new: &NewSnapshot) -> Option<WrittenSnapshot> {
+    let _files = shared.snapshot_files.lock();
     let written = write(shared, new);
     written.inspect_err(|error| tracing::error!(%error, "cannot write a metadata snapshot")).ok()?;
     Some(WrittenSnapshot { id: new.id, log_start: expire(shared) })
@@ -69,18 +75,68 @@ pub(crate) fn create(shared: &Shared, new: &NewSnapshot) -> Option<WrittenSnapsh
 
 /// Writes a snapshot and flushes it. Until this function returns, the snapshot is invalid.
 fn write(shared: &Shared, new: &NewSnapshot) -> Result<(), QuorumError> {
-    let OffsetAndEpoch { offset, epoch } = new.id;
     let now_ms = shared.host.clock.now_ms();
-    let mut writer = SnapshotWriter::new(epoch, new.last_timestamp_ms, now_ms, new.voters.clone())?;
+    let mut writer = SnapshotWriter::new(new.id.epoch, new.last_timestamp_ms, now_ms, new.voters.clone())?;
     let image = &new.image.image;
     let version = image.features.metadata_version();
     for record in image.to_records() {
         writer.push(&metadata_record::encode(&record, version.record_version(&record))?);
     }
-    let path = shared.log.dir().join(names::of_snapshot(offset, epoch));
+    let path = path_of(shared, new.id);
     snapshot::store(&*shared.host.disk, &path, &writer.finish())?;
     tracing::info!(path = %path.display(), "wrote a metadata snapshot");
     Ok(())
+}
+
+fn path_of(shared: &Shared, id: OffsetAndEpoch) -> PathBuf {
+    shared.log.dir().join(names::of_snapshot(id.offset, id.epoch))
+}
+
+/// Replaces the log by a snapshot from the leader of an epoch. Returns its metadata and voters. An invalid snapshot changes no file. If the
+/// node crashes after it has stored the snapshot, its next start empties the log. Blocks on the disk.
+pub(crate) fn install(
+    shared: &Shared,
+    id: OffsetAndEpoch,
+    content: &Bytes,
+    epoch: i32,
+) -> Result<(Applied, Option<VoterSet>), QuorumError> {
+    let damaged =
+        |error| QuorumError::failed(format!("the leader's snapshot at offset {} is damaged: {error}", id.offset));
+    let decoded = snapshot::decode(content).map_err(damaged)?;
+    let applied = Applied::of_snapshot(id, &decoded).map_err(|reason| reason.at(shared.log.dir(), id.offset))?;
+    let (_files, path) = (shared.snapshot_files.lock(), path_of(shared, id));
+    snapshot::store(&*shared.host.disk, &path, content)?;
+    // The directory of a new log may not be on disk yet.
+    let parent = shared.log_dir.path();
+    shared.host.disk.sync_dir(parent).map_err(|source| FileError::Io { path: parent.to_owned(), source })?;
+    log_writer::restart(&shared.log, id.offset, epoch)?;
+    list(shared).iter().filter(|old| old.end_offset < id.offset).for_each(|old| remove(shared, old));
+    tracing::info!(path = %path.display(), "replaced the metadata log by a snapshot of the leader");
+    Ok((applied, decoded.voters.as_ref().map(voter_set)))
+}
+
+/// Returns a part of a snapshot, and the size of the whole snapshot. Blocks on the disk.
+pub(crate) fn read_part(
+    shared: &Shared,
+    id: OffsetAndEpoch,
+    position: i64,
+    bytes_max: usize,
+) -> Result<(Bytes, i64), ErrorCode> {
+    let file = shared.host.disk.open(&path_of(shared, id), host::OpenMode::Read).map_err(unreadable)?;
+    let size = file.len().map_err(unreadable)?;
+    let position = u64::try_from(position).ok().filter(|at| *at < size).ok_or(ErrorCode::PositionOutOfRange)?;
+    let mut part = vec![0; (size - position).min(bytes_max as u64) as usize];
+    file.read_exact_at(&mut part, position).map_err(unreadable)?;
+    Ok((part.into(), size as i64))
+}
+
+fn unreadable(error: io::Error) -> ErrorCode {
+    // A snapshot can expire while a follower fetches it.
+    if error.kind() == io::ErrorKind::NotFound {
+        return ErrorCode::SnapshotNotFound;
+    }
+    tracing::error!(%error, "cannot read a metadata snapshot for another node");
+    ErrorCode::KafkaStorageError
 }
 
 /// An existing snapshot.
@@ -98,16 +154,18 @@ struct SnapshotFile {
 fn expire(shared: &Shared) -> Option<OffsetAndEpoch> {
     let snapshots = list(shared);
     let count = expired(&snapshots, shared.log.size_bytes(), shared.host.clock.now_ms(), &shared.settings);
-    for old in &snapshots[..count] {
-        let path = shared.log.dir().join(names::of_snapshot(old.end_offset, old.epoch));
-        if let Err(error) = remove_if_there(&*shared.host.disk, &path) {
-            tracing::warn!(%error, "cannot remove an old metadata snapshot");
-        }
-    }
+    snapshots[..count].iter().for_each(|old| remove(shared, old));
     let oldest = snapshots.get(count).filter(|_| count > 0)?;
     let advanced = shared.log.advance_log_start(oldest.end_offset);
     advanced.inspect_err(|error| tracing::warn!(%error, "cannot remove the old part of the metadata log")).ok()?;
     Some(OffsetAndEpoch { epoch: oldest.epoch, offset: oldest.end_offset })
+}
+
+fn remove(shared: &Shared, old: &SnapshotFile) {
+    let path = path_of(shared, OffsetAndEpoch { epoch: old.epoch, offset: old.end_offset });
+    if let Err(error) = remove_if_there(&*shared.host.disk, &path) {
+        tracing::warn!(%error, "cannot remove an old metadata snapshot");
+    }
 }
 
 /// Returns how many snapshots have expired, from the oldest on. The newest never expires. The others expire when they are too old, or when

@@ -1,46 +1,110 @@
 //! The voters of the metadata quorum, in the log and in the machine.
 
+use bytes::Bytes;
+use kraft::messages::Batch;
 use kraft::{Content, KRaftVersions, Listener, ReplicaKey, Settings, Voter, VoterSet};
+use metadata::{KRAFT_VERSION, check_readable};
 use protocol::Uuid;
 use protocol::messages::{KRaftVersionRecord, LeaderChangeMessage, VotersRecord, leader_change_message, voters_record};
-use protocol::records::ControlRecord;
+use protocol::records::{ControlRecord, records, verify};
 
+use crate::applied::Unusable;
 use crate::format::voter_record;
-use crate::{QuorumError, QuorumSettings};
+use crate::{Endpoint, QuorumError, QuorumNetwork, QuorumSettings};
 
 /// The level of `kraft.version` since which the log contains the voters.
 const VOTERS_IN_LOG: i16 = 1;
+/// Maximum size of a decompressed control batch.
+const CONTROL_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// Describes the quorum to the machine. `logged` are the newest voters in the log. Without them, the voters are in the settings. Fails if this
-/// node is not the only voter.
-pub(crate) fn machine_settings(settings: &QuorumSettings, logged: Option<&VoterSet>) -> Result<Settings, QuorumError> {
-    let describe = |id, directory_id| voter(&voter_record(id, directory_id, &[]));
-    let configured: VoterSet = settings.voters.iter().map(|voter| describe(voter.id, Uuid::ZERO)).collect();
-    check_only_voter(settings, logged.unwrap_or(&configured))?;
+/// Describes the quorum to the machine. `logged` are the newest voters in the log. Without them, the voters are in the settings.
+pub(crate) fn machine_settings(
+    settings: &QuorumSettings,
+    network: &QuorumNetwork,
+    logged: Option<&VoterSet>,
+) -> Result<Settings, QuorumError> {
+    let configured = configured_voters(settings, &network.listener_name);
+    let servers = network.servers_to_ask(settings).len();
+    check_voters(settings, logged.unwrap_or(&configured), servers)?;
+    // Without listeners, this node must not replace its entry in the log.
     let own = logged.and_then(|voters| voters.voter(settings.node_id)).cloned();
-    let own = own.unwrap_or_else(|| describe(settings.node_id, settings.directory_id));
-    Ok(Settings::new(own, configured, settings.voters.len()))
+    let own = own.filter(|own| network.endpoints.is_empty() && own.key.matches(&settings.key()));
+    let own = own.unwrap_or_else(|| voter(&voter_record(settings.node_id, settings.directory_id, &network.endpoints)));
+    let defaults = Settings::new(own, configured, servers);
+    // An idle leader must respond well before any timeout.
+    let wait_ms_max = settings.fetch_timeout_ms.min(settings.request_timeout_ms) / 4;
+    Ok(Settings {
+        election_timeout_ms: settings.election_timeout_ms,
+        election_backoff_max_ms: settings.election_backoff_max_ms,
+        fetch_timeout_ms: settings.fetch_timeout_ms.max(1),
+        fetch_max_wait_ms: defaults.fetch_max_wait_ms.min(wait_ms_max),
+        request_timeout_ms: settings.request_timeout_ms.max(1),
+        retry_backoff_ms: settings.retry_backoff_ms.max(1),
+        ..defaults
+    })
 }
 
-fn check_only_voter(settings: &QuorumSettings, voters: &VoterSet) -> Result<(), QuorumError> {
+fn configured_voters(settings: &QuorumSettings, listener_name: &str) -> VoterSet {
+    let describe = |config::Voter { id, host, port }| {
+        voter(&voter_record(id, Uuid::ZERO, &[Endpoint { name: listener_name.to_owned(), host, port }]))
+    };
+    settings.voters.iter().cloned().map(describe).collect()
+}
+
+/// Fails if this node can never find a leader.
+fn check_voters(settings: &QuorumSettings, voters: &VoterSet, bootstrap_servers: usize) -> Result<(), QuorumError> {
     let QuorumSettings { node_id, directory_id, .. } = *settings;
-    let own = ReplicaKey { id: node_id, directory_id };
-    if let Some(other) = voters.voter(node_id).filter(|voter| !voter.key.matches(&own)) {
-        return Err(QuorumError::Voters(format!(
+    match voters.voter(node_id) {
+        Some(other) if voters.len() == 1 && !other.key.matches(&settings.key()) => Err(QuorumError::Voters(format!(
             "node {node_id} is a voter with directory {}, but its metadata log directory is {directory_id}: restore the original directory",
             other.key.directory_id
-        )));
-    }
-    let ids: Vec<i32> = voters.iter().map(|voter| voter.key.id).collect();
-    match ids[..] {
-        [id] if id == node_id => Ok(()),
-        [] => Err(QuorumError::Voters(
+        ))),
+        None if voters.is_empty() && bootstrap_servers == 0 => Err(QuorumError::Voters(
             "the metadata quorum has no voters: set controller.quorum.voters, or format the directory with --standalone".to_owned(),
         )),
-        _ => Err(QuorumError::Voters(format!(
-            "the metadata quorum has the voters {ids:?}, but this version supports only one voter, which must be this node ({node_id})"
-        ))),
+        _ => Ok(()),
     }
+}
+
+fn voter_ids(settings: &QuorumSettings, logged: Option<&VoterSet>) -> Vec<i32> {
+    logged.unwrap_or(&configured_voters(settings, "")).iter().map(|voter| voter.key.id).collect()
+}
+
+pub(crate) fn is_only_voter(settings: &QuorumSettings, logged: Option<&VoterSet>) -> bool {
+    voter_ids(settings, logged) == [settings.node_id]
+}
+
+/// Fails if another node is a voter.
+pub(crate) fn reject_other_voters(settings: &QuorumSettings, logged: Option<&VoterSet>) -> Result<(), QuorumError> {
+    let (ids, node_id) = (voter_ids(settings, logged), settings.node_id);
+    if ids.iter().all(|id| *id == node_id) {
+        return Ok(());
+    }
+    Err(QuorumError::Voters(format!(
+        "the metadata quorum has the voters {ids:?}, but this version supports only one voter, which must be this node ({node_id})"
+    )))
+}
+
+/// Verifies a batch, and returns its offsets, its epoch and the voters in it.
+pub(crate) fn describe_batch(batch: &Bytes) -> Result<Batch, Unusable> {
+    let header = verify(batch)?;
+    let voters = if header.is_control() { voters_in(batch)? } else { None };
+    let epoch = header.partition_leader_epoch;
+    Ok(Batch { base_offset: header.base_offset, end_offset: header.next_offset(), epoch, voters })
+}
+
+fn voters_in(control_batch: &Bytes) -> Result<Option<VoterSet>, Unusable> {
+    let mut found = None;
+    for record in records(control_batch, CONTROL_BYTES_MAX)? {
+        let record = record?;
+        let value = record.value.ok_or(Unusable::NoValue)?;
+        match ControlRecord::decode(&record.key.unwrap_or_default(), &value)? {
+            ControlRecord::KRaftVersion(version) => check_readable(KRAFT_VERSION, version.k_raft_version)?,
+            ControlRecord::KRaftVoters(voters) => found = Some(voter_set(&voters)),
+            _ => {}
+        }
+    }
+    Ok(found)
 }
 
 /// Converts a voter of the log.

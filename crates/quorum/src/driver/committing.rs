@@ -1,0 +1,91 @@
+//! Applies and publishes committed records, in every role.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use kraft::Input;
+
+use super::Driver;
+use crate::blocking::spawn_blocking;
+use crate::events::{Event, WrittenSnapshot};
+use crate::shared::Phase;
+use crate::snapshots::{self, NewSnapshot};
+use crate::voters::voters_record;
+use crate::{CommittedImage, QuorumError};
+
+impl Driver {
+    /// Applies and publishes the committed records, then answers their callers.
+    pub(super) async fn commit(&mut self, end_offset: i64) -> Result<(), QuorumError> {
+        // The log removes only records below its own high watermark.
+        self.shared.log.raise_high_watermark(end_offset);
+        let size = self.apply(end_offset).await?;
+        if size == 0 {
+            return Ok(());
+        }
+        self.snapshot_rules.applied(size);
+        let image = self.store_image();
+        self.publisher.publish(&image, self.applied.loader.take_delta());
+        // A caller must find its change in the listener.
+        self.finish_catching_up();
+        if self.is_everything_applied() {
+            self.shared.pending.lock().committed();
+        }
+        self.write_snapshot_if_due(image);
+        Ok(())
+    }
+
+    /// Returns the size of the applied batches.
+    async fn apply(&mut self, end_offset: i64) -> Result<u64, QuorumError> {
+        let mut applied = std::mem::take(&mut self.applied);
+        let read =
+            self.shared.read_log(applied.end_offset, move |log| (applied.read(log, end_offset, |_| Ok(())), applied));
+        let (size, applied) = read.await?;
+        self.applied = applied;
+        size
+    }
+
+    /// Makes the applied metadata visible to readers.
+    pub(super) fn store_image(&self) -> Arc<CommittedImage> {
+        let image = Arc::new(self.applied.image());
+        let has_voters = self.machine.snapshot_at(image.offset).1.is_some();
+        self.shared.kraft_version.store(i16::from(has_voters), Ordering::Release);
+        self.shared.image.store(image.clone());
+        image
+    }
+
+    /// Starts the listener when the metadata is current. A follower also waits for the first records of a new cluster.
+    pub(super) fn finish_catching_up(&mut self) {
+        if self.publisher.can_start(self.applied.end_offset)
+            && (self.active_epoch.is_some() || !self.applied.is_empty())
+        {
+            self.publisher.start(&self.shared.image.load_full());
+            self.shared.phase.send_replace(Phase::CaughtUp);
+        }
+    }
+
+    /// Writes a snapshot in the background. During a transaction, the image does not contain all records. An empty snapshot would replace the
+    /// records from formatting.
+    fn write_snapshot_if_due(&mut self, image: Arc<CommittedImage>) {
+        let now_ms = self.shared.host.clock.now_ms();
+        let can_write = !self.is_writing_snapshot && !self.applied.loader.in_transaction();
+        if !can_write || !self.snapshot_rules.is_due(now_ms) || self.applied.is_empty() {
+            return;
+        }
+        self.snapshot_rules.taken(now_ms);
+        self.is_writing_snapshot = true;
+        let (id, voters) = self.machine.snapshot_at(image.offset);
+        let last_timestamp_ms = self.applied.last_timestamp_ms;
+        let new = NewSnapshot { id, voters: voters.map(voters_record), image, last_timestamp_ms };
+        let shared = self.shared.clone();
+        let written = spawn_blocking(move || snapshots::create(&shared, &new));
+        self.events.send_later(async move { Some(Event::SnapshotWritten(written.await.ok().flatten())) });
+    }
+
+    pub(super) fn snapshot_written(&mut self, written: Option<WrittenSnapshot>) {
+        self.is_writing_snapshot = false;
+        if let Some(written) = written {
+            self.input(Input::SnapshotCreated(written.id));
+            written.log_start.into_iter().for_each(|id| self.input(Input::LogStartRaised(id)));
+        }
+    }
+}

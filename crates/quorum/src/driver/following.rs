@@ -1,0 +1,69 @@
+//! Followers and observers: they change their log as the responses of the leader require.
+
+use bytes::Bytes;
+use kraft::messages::{Fetched, Response, ResponseBody};
+use kraft::{Input, OffsetAndEpoch, RequestId};
+
+use super::Driver;
+use crate::log_writer::{self, size_below};
+use crate::wire::Reply;
+use crate::{QuorumError, snapshots};
+
+impl Driver {
+    pub(super) fn answered(&mut self, id: RequestId, reply: Option<Reply>) {
+        self.input(Input::Answered(id, reply.as_ref().map(|reply| reply.response.clone())));
+        if let Some(reply) = &reply {
+            self.addresses.learn(&self.machine, reply.announcement());
+            self.note_high_watermark(&reply.response);
+        }
+        self.last_reply = reply;
+    }
+
+    /// The node has caught up at the first high watermark that a leader reports. It might never reach the newest.
+    fn note_high_watermark(&mut self, response: &Response) {
+        if let ResponseBody::Fetch(Fetched { high_watermark: Some(offset), .. }) = response.body
+            && !response.error.is_error()
+            && response.epoch == self.machine.election().epoch
+        {
+            self.publisher.start_offset.get_or_insert(offset);
+        }
+    }
+
+    fn take_reply(&mut self) -> Reply {
+        self.last_reply.take().expect("the machine uses the data of a response once, before the next response")
+    }
+
+    pub(super) fn write_fetched(&mut self, end_offset: i64) -> Result<(), QuorumError> {
+        self.fetched_snapshot = Vec::new();
+        let Reply { data, response, .. } = self.take_reply();
+        self.writer.append_fetched(data.slice(..size_below(&data, end_offset)), response.epoch)
+    }
+
+    pub(super) async fn truncate(&mut self, offset: i64) -> Result<(), QuorumError> {
+        assert!(self.writer.is_idle(), "a follower fetches only when its log is on disk");
+        let epoch = self.machine.election().epoch;
+        self.shared.write_when_possible(move |shared| log_writer::truncate(&shared.log, offset, epoch)).await?;
+        tracing::info!(offset, "truncated uncommitted records of the metadata log");
+        Ok(())
+    }
+
+    pub(super) fn collect_snapshot_part(&mut self) {
+        let Reply { data, response, .. } = self.take_reply();
+        if matches!(response.body, ResponseBody::FetchSnapshot(part) if part.position == 0) {
+            self.fetched_snapshot.clear();
+        }
+        self.fetched_snapshot.extend_from_slice(&data);
+    }
+
+    pub(super) async fn install_snapshot(&mut self, id: OffsetAndEpoch) -> Result<(), QuorumError> {
+        assert!(self.writer.is_idle(), "a follower fetches only when its log is on disk");
+        let (content, epoch) = (Bytes::from(std::mem::take(&mut self.fetched_snapshot)), self.machine.election().epoch);
+        let installed = self.shared.write_when_possible(move |shared| snapshots::install(shared, id, &content, epoch));
+        let (applied, voters) = installed.await?;
+        self.applied = applied;
+        self.snapshot_rules.taken(self.shared.host.clock.now_ms());
+        self.input(Input::SnapshotInstalled(id, voters));
+        self.publisher.replace(&self.store_image());
+        Ok(())
+    }
+}

@@ -1,0 +1,77 @@
+//! Passes received requests to the machine, and adds records or a part of a snapshot to its responses.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kraft::messages::{Request, Response, ResponseBody, SnapshotPart};
+use kraft::{Input, Read, Token};
+
+use super::Driver;
+use crate::applied::read_batches;
+use crate::blocking::spawn_blocking;
+use crate::events::{Call, Caller};
+use crate::shared::Shared;
+use crate::wire::{Incoming, Reply};
+use crate::{QuorumError, snapshots};
+
+/// The limit for the data of a response, whatever the request allows. It equals Kafka's largest batch.
+const DATA_BYTES_MAX: i32 = 8 * 1024 * 1024;
+
+impl Driver {
+    pub(super) fn called(&mut self, call: Call) {
+        match call {
+            Call::Request(incoming, caller) => self.received(incoming, caller),
+            Call::Inspect(read) => read(&self.machine),
+        }
+    }
+
+    fn received(&mut self, Incoming { request, announcement, .. }: Incoming, caller: Caller) {
+        self.last_token.0 += 1;
+        self.callers.insert(self.last_token, caller);
+        match request {
+            Request::UpdateVoter(_) => self.input_between_changes(Input::Received(self.last_token, request)),
+            _ => self.input(Input::Received(self.last_token, request)),
+        }
+        self.addresses.learn(&self.machine, announcement);
+    }
+
+    pub(super) async fn respond(
+        &mut self,
+        token: Token,
+        response: Response,
+        read: Option<Read>,
+    ) -> Result<(), QuorumError> {
+        let Some(caller) = self.callers.remove(&token).filter(|caller| !caller.reply.is_closed()) else {
+            return Ok(());
+        };
+        let address = |id| self.addresses.of_listener(&self.machine, id, &caller.listener_name);
+        let (leader_address, log_start_offset) =
+            (response.leader_id.and_then(address), self.shared.log.log_start_offset());
+        let mut reply = Reply { response, leader_address, data: Bytes::new(), log_start_offset };
+        if let Some(read) = read {
+            add_data(self.shared.clone(), &mut reply, read, caller.bytes_max.clamp(1, DATA_BYTES_MAX) as usize).await?;
+        }
+        // The connection may be closed.
+        let _ = caller.reply.send(reply);
+        Ok(())
+    }
+}
+
+async fn add_data(shared: Arc<Shared>, reply: &mut Reply, read: Read, bytes_max: usize) -> Result<(), QuorumError> {
+    match read {
+        Read::Batches(offset) => {
+            reply.data = shared.read_log(offset, move |log| read_batches(log, offset, bytes_max)).await??;
+        }
+        Read::Snapshot(snapshot, position) => {
+            let read = spawn_blocking(move || snapshots::read_part(&shared, snapshot, position, bytes_max));
+            match read.await.map_err(QuorumError::failed)? {
+                Ok((data, size)) => {
+                    let part = SnapshotPart { snapshot, size, position, len: data.len() as i64 };
+                    (reply.response.body, reply.data) = (ResponseBody::FetchSnapshot(part), data);
+                }
+                Err(error) => reply.response.error = error,
+            }
+        }
+    }
+    Ok(())
+}

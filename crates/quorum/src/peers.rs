@@ -1,0 +1,141 @@
+//! Sends the requests of the machine to other nodes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use client::{ClientError, ClientOptions, Connection};
+use kraft::messages::{Request, ResponseBody};
+use kraft::{Listener, RequestId};
+use protocol::ErrorCode;
+use protocol::messages::{
+    BeginQuorumEpochRequest, EndQuorumEpochRequest, FetchRequest, FetchSnapshotRequest, UpdateRaftVoterRequest,
+    VoteRequest,
+};
+use thiserror::Error;
+use tokio::task::JoinSet;
+
+use crate::wire::{Api, Reply, Sender};
+use crate::{Address, QuorumNetwork, QuorumSettings};
+
+/// The limit for remembered nodes. Messages can announce any number of addresses.
+const PEERS_MAX: usize = 64;
+
+/// The reason why a request has no usable response.
+#[derive(Debug, Error)]
+enum Failure {
+    #[error(transparent)]
+    Connection(#[from] ClientError),
+    #[error("{}: {}", .0.name(), .0.message())]
+    Response(ErrorCode),
+}
+
+/// The state after the last request to an address.
+#[derive(Default)]
+struct Peer {
+    /// A connection without a request in flight.
+    idle: Option<Connection>,
+    /// The failure that this node has logged. A request is repeated every few milliseconds, but its warning is not.
+    warning: Option<String>,
+}
+
+type Exchanged = Result<(Reply, Connection), Failure>;
+
+/// The connections to other nodes. Dropping this cancels all requests.
+pub(crate) struct Peers {
+    options: ClientOptions,
+    sender: Arc<Sender>,
+    peers: BTreeMap<Address, Peer>,
+    in_flight: JoinSet<(RequestId, Address, Exchanged)>,
+}
+
+impl Peers {
+    pub(crate) fn new(network: &QuorumNetwork, settings: &QuorumSettings, listeners: Vec<Listener>) -> Peers {
+        let QuorumSettings { node_id, request_timeout_ms, fetch_bytes_max, fetch_snapshot_bytes_max, .. } = *settings;
+        let options = ClientOptions {
+            client_id: format!("raft-client-{node_id}"),
+            connect_timeout: Duration::from_millis(request_timeout_ms),
+            request_timeout: Duration::from_millis(request_timeout_ms),
+            sockets: network.sockets.clone(),
+            ..ClientOptions::default()
+        };
+        let cluster_id = network.cluster_id.clone();
+        let sender = Arc::new(Sender { cluster_id, listeners, fetch_bytes_max, fetch_snapshot_bytes_max });
+        Peers { options, sender, peers: BTreeMap::new(), in_flight: JoinSet::new() }
+    }
+
+    /// Sends a request in the background. It has a connection for itself, so that a vote never waits behind a fetch that the leader holds.
+    pub(crate) fn send(&mut self, id: RequestId, address: Address, request: Request) {
+        let idle = self.peers.get_mut(&address).and_then(|peer| peer.idle.take()).filter(Connection::is_open);
+        let (options, sender) = (self.options.clone(), self.sender.clone());
+        self.in_flight.spawn(async move {
+            let exchanged = async {
+                let connection = match idle {
+                    Some(connection) => connection,
+                    None => Connection::open(&address.to_string(), options).await?,
+                };
+                Ok((exchange(&connection, &sender, &request).await?, connection))
+            };
+            let exchanged = exchanged.await;
+            (id, address, exchanged)
+        });
+    }
+
+    /// Waits until a request has a response or fails. Returns `None` if no request is in flight. Canceling loses no response.
+    pub(crate) async fn next_answer(&mut self) -> Option<(RequestId, Option<Reply>)> {
+        let (id, address, exchanged) = self.in_flight.join_next().await?.ok()?;
+        if self.peers.len() >= PEERS_MAX {
+            self.peers.clear();
+        }
+        Some((id, self.peers.entry(address.clone()).or_default().finish(&address, exchanged)))
+    }
+}
+
+impl Peer {
+    fn finish(&mut self, address: &Address, exchanged: Exchanged) -> Option<Reply> {
+        let (reply, connection) = exchanged.inspect_err(|error| self.warn(address, error)).ok()?;
+        *self = Peer { idle: Some(connection), warning: None };
+        Some(reply)
+    }
+
+    fn warn(&mut self, address: &Address, error: &Failure) {
+        if self.warning.replace(error.to_string()) != self.warning {
+            tracing::warn!(%address, %error, "a request to a controller failed");
+        }
+    }
+}
+
+async fn exchange(connection: &Connection, sender: &Sender, request: &Request) -> Result<Reply, Failure> {
+    // The machine can continue without pre-votes and without UpdateRaftVoter, if it receives this error.
+    let unsupported = |epoch, body| Some(Reply::new(ErrorCode::UnsupportedVersion.code(), epoch, -1, body));
+    let reply = match request {
+        Request::Vote(vote) => {
+            let reply = call::<VoteRequest>(connection, sender, vote).await?;
+            // A server without this API is no controller, and must not cause elections.
+            connection.version::<VoteRequest>(i16::MAX)?;
+            reply.or_else(|| unsupported(vote.epoch, ResponseBody::Vote { granted: false }))
+        }
+        Request::UpdateVoter(update) => {
+            let reply = call::<UpdateRaftVoterRequest>(connection, sender, update).await?;
+            reply.or_else(|| unsupported(update.epoch, ResponseBody::UpdateVoter))
+        }
+        Request::BeginQuorumEpoch(begin) => call::<BeginQuorumEpochRequest>(connection, sender, begin).await?,
+        Request::EndQuorumEpoch(end) => call::<EndQuorumEpochRequest>(connection, sender, end).await?,
+        Request::Fetch(fetch) => call::<FetchRequest>(connection, sender, fetch).await?,
+        Request::FetchSnapshot(fetch) => call::<FetchSnapshotRequest>(connection, sender, fetch).await?,
+        // The machine sends these only to add or remove a voter, which this crate never requests.
+        Request::ApiVersions | Request::AddVoter(_) | Request::RemoveVoter(_) => None,
+    };
+    reply.ok_or(Failure::Response(ErrorCode::UnsupportedVersion))
+}
+
+/// Sends a request in the newest common version. Returns `None` if no common version can express it.
+async fn call<A: Api>(
+    connection: &Connection,
+    sender: &Sender,
+    content: &A::Content,
+) -> Result<Option<Reply>, Failure> {
+    let version = connection.version::<A>(A::MAX_VERSION).ok();
+    let Some(request) = version.and_then(|version| A::request(content, sender, version)) else { return Ok(None) };
+    A::read_response(connection.call(&request).await?).map(Some).map_err(Failure::Response)
+}
