@@ -51,3 +51,15 @@ fn a_partition_gets_its_lost_topic_id_again_with_and_without_records() {
         check_recovery(&disk, batches as usize);
     }
 }
+
+/// Apache Kafka writes a missing file again, but it stops if the file contains the topic id zero.
+#[test]
+fn the_broker_never_stores_an_unknown_topic_id() {
+    let disk = crashed(2);
+    check_recovery(&disk, 2);
+    disk.remove_file(&path()).unwrap();
+    // Dropping the directory has the effect of a crash, after which the broker writes the file again.
+    drop(open(&disk, 3).unwrap());
+    open(&disk, 4).unwrap().0.close().unwrap();
+    assert!(!disk.exists(&path()));
+}

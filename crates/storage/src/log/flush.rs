@@ -167,7 +167,8 @@ impl Log {
     }
 
     fn flush_names(&self, state: &mut DestageState) -> Result<(), StorageError> {
-        if state.metadata_unsynced {
+        // The topic id is zero if the file was removed. Apache Kafka restores a missing file, but it rejects that id.
+        if state.metadata_unsynced && !self.id.topic_id.is_zero() {
             let path = self.partition_dir.path.join(partition_metadata::NAME);
             partition_metadata::store(&*self.partition_dir.disk, &path, self.id.topic_id)?;
             state.metadata_unsynced = false;
