@@ -258,3 +258,25 @@ fn a_batch_with_a_damaged_offset_is_not_copied() {
     future.append_copy(&[batch(1, 1, 10), batch(2, 1, 10)].concat().into()).unwrap_err();
     assert_eq!(future.log_end_offset(), 0);
 }
+
+#[test]
+fn a_batch_with_a_damaged_leader_epoch_ends_the_copy() {
+    let disk = SimDisk::new();
+    let from_dir = open_at(&disk, DIR, 1);
+    append(&from_dir.lead_log(&id("t", 0), small_segments()).unwrap(), 0);
+    from_dir.close().unwrap();
+    disk.flip_bit(Path::new("/data/t-0/00000000000000000000.log"), 14 * 8).unwrap();
+    let (from_dir, to_dir) = (open_at(&disk, DIR, 2), open_at(&disk, OTHER, 3));
+    let original = from_dir.lead_log(&id("t", 0), small_segments()).unwrap();
+    let future = to_dir.create_future_log(&id("t", 0), small_segments(), 0).unwrap();
+    assert!((0..10).any(|_| original.copy_to(&future).is_err()), "the copy repeats the same batch");
+}
+
+#[test]
+#[should_panic(expected = "lowers the high watermark of its leader")]
+fn an_assertion_protects_the_high_watermark_of_a_leader() {
+    let dir = open_at(&SimDisk::new(), DIR, 1);
+    let [empty, leader] = [0, 1].map(|partition| dir.lead_log(&id("t", partition), small_segments()).unwrap());
+    append(&leader, 0);
+    copy(&empty, &leader);
+}

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use protocol::records::{Batches, read_end_txn, verify};
+use protocol::records::{BatchError, Batches, read_end_txn, verify};
 
 use super::fetched::check_follows;
 use super::validate::CheckedBatch;
@@ -42,7 +42,8 @@ impl Log {
             let truncation_count = self.truncation_count();
             self.truncate_diverged(copy)?;
             let limit = if self.is_frozen() { self.log_end_offset() } else { self.high_watermark() };
-            let read = self.read_run(copy.log_end_offset(), limit);
+            let offset = copy.log_end_offset();
+            let read = self.read_run(offset, limit);
             let records = read.inspect_err(|error| self.handle_disk_error(error))?;
             if self.truncation_count() != truncation_count {
                 // These records can follow others than the copy has.
@@ -51,8 +52,19 @@ impl Log {
             let Some(records) = records else { return Ok(0) };
             self.flush_copied(&records).inspect_err(|error| self.handle_disk_error(error))?;
             copy.append_copy(&records)?.wait()?;
+            self.check_progress(copy, offset, truncation_count)?;
             return Ok(records.len());
         }
+    }
+
+    /// Fails if the next call would truncate and copy the batches from `offset` on again. No checksum covers the leader epoch of a batch.
+    fn check_progress(&self, copy: &Log, offset: i64, truncation_count: u64) -> Result<(), BatchError> {
+        let repeats = self.common_end(copy) <= offset;
+        let is_truncated = self.is_truncating() || self.truncation_count() != truncation_count;
+        if repeats && !is_truncated && self.log_start_offset() <= offset {
+            return Err(BatchError::InvalidRecord("the leader epoch of a batch contradicts leader-epoch-checkpoint"));
+        }
+        Ok(())
     }
 
     /// Repeats the truncations and restarts of this log in a copy.

@@ -100,6 +100,8 @@ impl Truncation {
             // A copy may replace the log soon, and must then be truncated instead.
             return Err(StorageError::Closed);
         }
+        let is_allowed = writer.leadership.led_epoch().is_none() || self.kept_end() >= self.log.high_watermark();
+        assert!(is_allowed, "a truncation of {} lowers the high watermark of its leader", self.log.id);
         if self.restarts {
             self.log.restart_to(&mut writer, self.offset, lsn)
         } else {
