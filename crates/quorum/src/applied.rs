@@ -33,6 +33,10 @@ pub(crate) enum Unusable {
     NoValue,
     #[error("the records up to offset {0} are missing")]
     Missing(i64),
+    #[error("the next batch claims offset {0}")]
+    Offset(i64),
+    #[error("the epoch of the batch is too large for another election")]
+    Epoch,
 }
 
 impl Unusable {
@@ -119,6 +123,7 @@ impl Applied {
         let (from, mut size) = (self.end_offset, 0);
         for batch in Batches::new(bytes) {
             let (header, batch) = batch.map_err(|error| Unusable::from(error).at(dir, self.end_offset))?;
+            self.check_continues(&header).map_err(|reason| reason.at(dir, self.end_offset))?;
             if header.next_offset() > end_offset {
                 break;
             }
@@ -131,6 +136,14 @@ impl Applied {
             self.end_offset = header.next_offset();
         }
         Ok(size)
+    }
+
+    /// Checks the fields that the checksum of a batch does not cover. The metadata log has no gaps.
+    fn check_continues(&self, header: &BatchHeader) -> Result<(), Unusable> {
+        if !(header.base_offset..header.next_offset()).contains(&self.end_offset) {
+            return Err(Unusable::Offset(header.base_offset));
+        }
+        if header.partition_leader_epoch == i32::MAX { Err(Unusable::Epoch) } else { Ok(()) }
     }
 
     /// Applies a batch. The machine knows the content of control batches already.

@@ -66,9 +66,13 @@ pub fn decode(text: &str) -> Result<QuorumState, Malformed> {
         Some(id) => id.parse().map_err(|_| Malformed::because("votedDirectoryId is invalid"))?,
         None => Uuid::ZERO,
     };
+    let leader_epoch = integer(&value, "leaderEpoch")?;
+    if leader_epoch == i32::MAX {
+        return Err(Malformed::because("leaderEpoch is too large for another election"));
+    }
     Ok(QuorumState {
         leader_id: integer(&value, "leaderId")?,
-        leader_epoch: integer(&value, "leaderEpoch")?,
+        leader_epoch,
         voted_id: integer(&value, "votedId")?,
         voted_directory_id,
         version,

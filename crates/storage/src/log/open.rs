@@ -70,6 +70,11 @@ struct Loaded {
 }
 
 impl LogFiles {
+    /// Returns the end of the records that the segments must contain. A crash can interrupt a truncation before it lowers the recovery point.
+    pub(crate) fn flushed_end(&self) -> i64 {
+        self.recovery_point.min(self.replay.truncated_to.unwrap_or(i64::MAX))
+    }
+
     /// Returns the base offsets and sizes of the segments, in ascending order.
     fn segments(&self) -> Vec<(i64, u64)> {
         let of = |entry: &DirEntry| names::offset_in(&entry.name, names::LOG).map(|base| (base, entry.len));
@@ -296,10 +301,8 @@ impl Log {
         config: LogConfig,
         mut files: LogFiles,
     ) -> Result<(Arc<Log>, LogRecovery), StorageError> {
-        // The crash can have interrupted a truncation before the new recovery point was stored.
-        let truncated_to = files.replay.truncated_to.unwrap_or(i64::MAX);
-        files.recovery_point = files.recovery_point.min(truncated_to);
-        files.log_start = files.log_start.min(truncated_to);
+        files.recovery_point = files.flushed_end();
+        files.log_start = files.log_start.min(files.replay.truncated_to.unwrap_or(i64::MAX));
         let partition_dir = Arc::new(PartitionDir { disk: context.host.disk.clone(), path: files.dir.clone() });
         let now_ms = context.host.clock.now_ms();
         let loaded = load(&files, &partition_dir, &config, now_ms)?;

@@ -287,9 +287,14 @@ impl LogDir {
         // Keep everything until the topic's own retention settings are known: on a full disk, expired segments are deleted at once.
         let retention = RetentionRules::KEEP;
         let config = LogConfig { retention, ..self.context.options.default_config.clone() };
+        let flushed_end = files.flushed_end();
         let (log, recovery) = Log::open(self.context.clone(), config, files)?;
         let partition = log.id().topic_partition();
         report.add(&partition, &recovery);
+        if log.id().topic_id == Uuid::METADATA_TOPIC_ID {
+            // Without these records, the broker would set the partitions of the newest topics aside as strays.
+            report.lost_records.missing.add(partition.clone(), log.log_end_offset()..flushed_end);
+        }
         logs.write().insert(partition, log);
         Ok(())
     }

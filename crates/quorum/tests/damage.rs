@@ -1,0 +1,76 @@
+//! Damage that no checksum detects: offsets and epochs of batches, `quorum-state`, and a log that ends too early.
+
+mod support;
+
+use std::path::Path;
+use std::sync::Arc;
+
+use host::sim::SimDisk;
+use host::{Disk, File, OpenMode};
+use quorum::QuorumError;
+use storage::files::quorum_state::{self, QuorumState};
+use storage::{LogDir, LogDirOptions, StorageError};
+use support::{DIR, batches, fresh, has_topic, host, small_options, start};
+
+const SEGMENT: &str = "/data/__cluster_metadata-0/00000000000000000000.log";
+const STATE: &str = "/data/__cluster_metadata-0/quorum-state";
+/// The position of the epoch in a batch.
+const EPOCH_AT: u64 = 12;
+
+/// The disk of a node that has created the topics a, b and c.
+struct Stopped {
+    disk: SimDisk,
+    segment: Arc<dyn File>,
+    /// The position of each topic's batch.
+    positions: Vec<u64>,
+}
+
+async fn stopped() -> Stopped {
+    let (disk, mut positions) = (SimDisk::new(), Vec::new());
+    let node = fresh(&host(&disk, 1)).await;
+    for name in ["a", "b", "c"] {
+        positions.push(batches(node.quorum.log()).iter().map(|(_, bytes)| bytes.len() as u64).sum());
+        node.create_topic(name).await.expect("the disk works");
+    }
+    node.stop().await;
+    let segment = disk.open(Path::new(SEGMENT), OpenMode::Existing).expect("the log has a segment");
+    Stopped { disk, segment, positions }
+}
+
+#[tokio::test]
+async fn a_batch_with_a_damaged_offset_prevents_the_start() {
+    for (batch, offset) in [(0, -9_i64), (1, 2), (2, 1 << 40)] {
+        let Stopped { disk, segment, positions } = stopped().await;
+        segment.write_all_at(&offset.to_be_bytes(), positions[batch]).unwrap();
+        assert!(start(host(&disk, 2)).await.is_err(), "offset {offset}");
+    }
+}
+
+#[tokio::test]
+async fn a_batch_with_the_last_possible_epoch_prevents_the_start() {
+    let Stopped { disk, segment, positions } = stopped().await;
+    segment.write_all_at(&i32::MAX.to_be_bytes(), positions[2] + EPOCH_AT).unwrap();
+    assert!(matches!(start(host(&disk, 2)).await, Err(QuorumError::Damaged { .. })));
+}
+
+#[tokio::test]
+async fn the_only_voter_ignores_a_quorum_state_with_the_last_possible_epoch() {
+    let Stopped { disk, .. } = stopped().await;
+    let state = quorum_state::load(&disk, Path::new(STATE)).unwrap().unwrap();
+    quorum_state::store(&disk, Path::new(STATE), &QuorumState { leader_epoch: i32::MAX, ..state }).unwrap();
+    assert_eq!(start(host(&disk, 2)).await.unwrap().quorum.leader_epoch(), 2);
+}
+
+#[tokio::test]
+async fn a_log_without_its_last_batches_prevents_each_start_until_the_operator_accepts_the_loss() {
+    let Stopped { disk, segment, positions } = stopped().await;
+    segment.set_len(positions[1]).unwrap();
+    for seed in [2, 3] {
+        let error = start(host(&disk, seed)).await.err();
+        assert!(matches!(error, Some(QuorumError::Storage(StorageError::LostRecords { .. }))), "{error:?}");
+    }
+    let accepting = LogDirOptions { accepted_lost_records: 2, ..small_options() };
+    LogDir::open(host(&disk, 4), Path::new(DIR), accepting).unwrap().0.close().unwrap();
+    let image = start(host(&disk, 5)).await.unwrap().quorum.image();
+    assert_eq!(["a", "b"].map(|name| has_topic(&image.image, name)), [true, false]);
+}
