@@ -118,7 +118,8 @@ impl Driver {
         };
         let committed = Loader::new(self.shared.image.load().image.clone());
         self.shared.pending.lock().failed(error.clone(), committed, self.shared.log.log_end_offset());
-        self.shared.leadership.send_modify(|known| *known = Leadership { epoch: known.epoch, ..Default::default() });
+        let epoch = self.shared.leadership.get().epoch;
+        self.shared.leadership.send_replace(Leadership { epoch, ..Default::default() });
         self.shared.phase.send_replace(Phase::Ended(error));
         // Work in the background still uses the log directory.
         drop((self.events, self.writer, self.peers, self.calls, self.callers));
@@ -270,7 +271,7 @@ impl Driver {
             (self.machine.election().epoch, self.leader_id(), self.active_epoch.is_some());
         let address = leader_id.and_then(|id| self.addresses.of(&self.machine, Destination::Node(id)));
         let current = Leadership { epoch, leader_id, address, is_active };
-        if *self.shared.leadership.borrow() == current {
+        if self.shared.leadership.get() == current {
             return;
         }
         let previous = self.shared.leadership.send_replace(current);

@@ -72,6 +72,7 @@ mod settings;
 mod shared;
 mod snapshots;
 mod voters;
+pub mod watch;
 mod wire;
 
 pub use crate::blocking::{Blocking, Unfinished, spawn_blocking};

@@ -11,7 +11,7 @@ use metadata::Image;
 use protocol::messages::MetadataRecord;
 use protocol::{ErrorCode, Uuid};
 use storage::{Log, LogDir, TopicIdPartition};
-use tokio::sync::{Notify, mpsc, watch};
+use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinHandle;
 
 use crate::blocking::spawn_blocking;
@@ -23,7 +23,7 @@ use crate::load::{self, Loaded};
 use crate::shared::{Phase, Shared};
 use crate::voters::{machine_settings, reject_other_voters, voter};
 use crate::wire::METADATA_TOPIC;
-use crate::{Address, CommittedImage, Endpoint, MetadataListener, QuorumError, QuorumNetwork, QuorumSettings};
+use crate::{Address, CommittedImage, Endpoint, MetadataListener, QuorumError, QuorumNetwork, QuorumSettings, watch};
 
 /// The number of received requests that can wait for the task of the quorum. Further callers wait in their own tasks.
 const CALLS_MAX: usize = 64;
@@ -76,8 +76,8 @@ async fn open(
             log,
             settings,
             network,
-            leadership: watch::Sender::default(),
-            phase: watch::Sender::new(Phase::CatchingUp),
+            leadership: watch::channel(Leadership::default()).0,
+            phase: watch::channel(Phase::CatchingUp).0,
             snapshot_files: Mutex::new(()),
             image: ArcSwap::from_pointee(loaded.applied.image()),
             kraft_version: AtomicI16::new(has_voters.into()),
@@ -162,10 +162,10 @@ impl Quorum {
             // A task that panics reports no last phase.
             () = self.calls.closed() => {}
         }
-        match &*phase.borrow() {
+        match phase.get() {
             Phase::CaughtUp => Ok(()),
             Phase::CatchingUp => Err(QuorumError::Stopped),
-            Phase::Ended(error) => Err(error.clone()),
+            Phase::Ended(error) => Err(error),
         }
     }
 
@@ -207,7 +207,7 @@ impl Quorum {
 
     /// The newest epoch that this node knows.
     pub fn leader_epoch(&self) -> i32 {
-        self.shared.leadership.borrow().epoch
+        self.shared.leadership.get().epoch
     }
 
     /// The id of the metadata log directory of this node.

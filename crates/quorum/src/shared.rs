@@ -8,17 +8,18 @@ use arc_swap::ArcSwap;
 use host::Host;
 use host::threads::Mutex;
 use storage::{Log, LogDir};
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 use tokio::time::sleep;
 
 use crate::blocking::spawn_blocking;
 use crate::changes::{DiskFull, PendingChanges};
-use crate::{CommittedImage, Leadership, QuorumError, QuorumNetwork, QuorumSettings};
+use crate::{CommittedImage, Leadership, QuorumError, QuorumNetwork, QuorumSettings, watch};
 
 /// Interval at which a full disk is checked for free space.
 pub(crate) const RETRY: Duration = Duration::from_millis(100);
 
 /// The progress of the task of the quorum.
+#[derive(Clone)]
 pub(crate) enum Phase {
     CatchingUp,
     CaughtUp,

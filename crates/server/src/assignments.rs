@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use controller::{Assignment, Context, Decision};
+use quorum::watch;
 use tokio::sync::mpsc;
 
-use crate::{Broker, watch};
+use crate::Broker;
 
 /// The delay before a failed report is retried.
 const RETRY: Duration = Duration::from_secs(1);

@@ -11,7 +11,7 @@ use metadata::ConfigResource;
 use protocol::messages::RegisterBrokerRecord;
 use protocol::messages::register_broker_record::BrokerEndpoint;
 use protocol::{ErrorCode, Listener, Uuid};
-use quorum::{CommittedImage, Quorum, QuorumError};
+use quorum::{CommittedImage, Quorum, QuorumError, watch};
 use thiserror::Error;
 
 use crate::client_metrics::ClientMetrics;
@@ -24,7 +24,6 @@ use crate::moves::Moves;
 use crate::partitions::{Partition, Partitions};
 use crate::producer_ids::ProducerIds;
 use crate::traces::Tracer;
-use crate::watch;
 
 /// The error for a metadata change that failed.
 #[derive(Debug, Error)]

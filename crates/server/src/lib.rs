@@ -45,7 +45,6 @@ mod slow;
 mod status;
 mod traces;
 mod unenforced;
-mod watch;
 
 pub use broker::{Broker, ChangeError};
 pub use listeners::BindError;

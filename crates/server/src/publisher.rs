@@ -15,7 +15,7 @@ use host::HashMap;
 use host::threads::{Mutex, Receiver, Sender};
 use metadata::{ConfigResource, Delta, ResourceType, Topic};
 use protocol::{ErrorCode, Uuid};
-use quorum::{CommittedImage, MetadataListener};
+use quorum::{CommittedImage, MetadataListener, watch};
 use storage::{Log, LogDir, StorageError, TopicIdPartition, TopicPartition};
 use tokio::sync::mpsc::UnboundedSender;
 
@@ -24,8 +24,8 @@ use crate::broker::overrides_in;
 use crate::directories::{Directories, LogLocation, OpenDirectory};
 use crate::groups::Groups;
 use crate::internal_topics::{CONSUMER_OFFSETS, METADATA};
+use crate::log_settings;
 use crate::partitions::{Partition, Partitions};
-use crate::{log_settings, watch};
 
 /// The delay before an unusable log is tried again.
 const RETRY: Duration = Duration::from_secs(1);

@@ -4,10 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::Logs;
+use quorum::watch;
 use storage::LogDir;
 use tokio::task::JoinHandle;
-
-use crate::watch;
 
 /// Checks these directories periodically until the broker stops.
 pub(crate) fn spawn(dirs: Vec<Arc<LogDir>>, settings: &Logs, mut stopping: watch::Receiver<bool>) -> JoinHandle<()> {

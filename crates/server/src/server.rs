@@ -13,7 +13,9 @@ use host::threads::{self, JoinHandle};
 use host::{HashMap, Host};
 use net::{Budget, Sockets};
 use protocol::Uuid;
-use quorum::{CommittedImage, LoadedDirectories, LoadedDirectory, Quorum, QuorumError, QuorumSettings, VerifyError};
+use quorum::{
+    CommittedImage, LoadedDirectories, LoadedDirectory, Quorum, QuorumError, QuorumSettings, VerifyError, watch,
+};
 use storage::{Cleaner, DestageMode, LogDir, StorageError};
 use thiserror::Error;
 use tokio::sync::mpsc::UnboundedReceiver;
@@ -40,7 +42,7 @@ use crate::status::{BrokerStatus, Serving, Stage};
 use crate::traces::Tracer;
 use crate::{
     Broker, api, connection_limits, group_settings, http, journal_watch, log_settings, producer_expiry, registration,
-    retention, unenforced, watch,
+    retention, unenforced,
 };
 
 /// The time that connections have to receive their last responses when the broker stops.

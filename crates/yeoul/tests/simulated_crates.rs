@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 /// The crates that start threads or take locks.
 const SIMULATED: [&str; 3] = ["storage", "quorum", "server"];
-/// Parts of the standard library whose behavior a seed cannot determine, and their replacements.
-const REPLACED: [(&str, &str); 11] = [
+/// Parts of the standard library and of tokio whose behavior a seed cannot determine, and their replacements.
+const REPLACED: [(&str, &str); 12] = [
     ("std::thread::spawn", "host::threads::spawn"),
     ("std::thread::Builder", "host::threads::spawn"),
     ("std::thread::sleep", "host::threads::sleep"),
@@ -17,6 +17,7 @@ const REPLACED: [(&str, &str); 11] = [
     ("std::time::Instant", "host::threads::uptime"),
     ("std::collections::HashMap", "host::HashMap"),
     ("std::collections::HashSet", "host::HashSet"),
+    ("tokio::sync::watch", "quorum::watch"),
     ("RandomState", "host::Random"),
 ];
 
@@ -61,13 +62,5 @@ fn select_never_starts_at_a_random_branch() {
         for pair in lines(&source).windows(2).filter(|pair| pair[0].ends_with("select! {")) {
             assert_eq!(pair[1].trim(), "biased;", "{}", source.display());
         }
-    }
-}
-
-#[test]
-fn the_server_never_wakes_tasks_in_a_random_order() {
-    for source in sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../server/src")) {
-        let is_random = lines(&source).iter().any(|line| line.contains("tokio::sync::watch"));
-        assert!(!is_random, "{}: use `crate::watch`", source.display());
     }
 }

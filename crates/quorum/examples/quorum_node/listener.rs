@@ -113,7 +113,7 @@ impl ControllerListener {
     /// Kafka's tools find the leader with this response.
     fn describe_cluster(&self) -> DescribeClusterResponse {
         const CONTROLLERS: i8 = 2;
-        let Leadership { leader_id, address, .. } = self.quorum.leadership().borrow().clone();
+        let Leadership { leader_id, address, .. } = self.quorum.leadership().get();
         let node = |(broker_id, Address { host, port })| DescribeClusterBroker {
             broker_id,
             host,

@@ -82,7 +82,7 @@ async fn execute(quorum: &Quorum, line: &str) -> Result<String, Failure> {
 }
 
 fn status(quorum: &Quorum) -> String {
-    let Leadership { epoch, leader_id, is_active, .. } = *quorum.leadership().borrow();
+    let Leadership { epoch, leader_id, is_active, .. } = quorum.leadership().get();
     let (leader_id, is_active, kraft_version) = (leader_id.unwrap_or(-1), u8::from(is_active), quorum.kraft_version());
     format!("{epoch} {leader_id} {is_active} {} {} {kraft_version}", quorum.high_watermark(), quorum.log_end_offset())
 }

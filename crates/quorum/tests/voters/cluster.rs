@@ -238,7 +238,7 @@ impl Cluster {
 
     /// The nodes that accept changes. A deposed leader may not know it yet.
     pub fn active(&self) -> Vec<usize> {
-        self.running().filter(|(_, quorum)| quorum.leadership().borrow().is_active).map(|(id, _)| id).collect()
+        self.running().filter(|(_, quorum)| quorum.leadership().get().is_active).map(|(id, _)| id).collect()
     }
 
     pub async fn until(&self, expected: &str, is_reached: impl Fn() -> bool) {
@@ -251,8 +251,7 @@ impl Cluster {
 
     fn states(&self) -> Vec<String> {
         let state = |(_, quorum): (_, &Arc<Quorum>)| {
-            let (leadership, ended) =
-                (quorum.leadership().borrow().clone(), futures::FutureExt::now_or_never(quorum.ended()));
+            let (leadership, ended) = (quorum.leadership().get(), futures::FutureExt::now_or_never(quorum.ended()));
             format!("{quorum:?} {leadership:?} {} of {} {ended:?}", quorum.high_watermark(), quorum.log_end_offset())
         };
         self.running().map(state).collect()

@@ -33,7 +33,7 @@ fn all_nodes_know_the_leader_and_only_the_leader_accepts_changes() {
         for (id, quorum) in cluster.running() {
             quorum.caught_up().await.expect("a working disk");
             let expected = Leadership { epoch, leader_id, address: Some(address(leader)), is_active: id == leader };
-            assert_eq!(*quorum.leadership().borrow(), expected);
+            assert_eq!(quorum.leadership().get(), expected);
             let changed = quorum.change(|_, _| topic("orders")).await;
             assert_eq!(matches!(changed, Err(QuorumError::NotController)), id != leader);
         }
@@ -126,9 +126,10 @@ fn the_listener_loads_the_metadata_again_after_a_fetched_snapshot() {
         started(cluster).await;
         cluster.isolate(OBSERVER, true);
         expire_records(cluster, 30).await;
-        assert_eq!(cluster.history.loads.lock().expect("no panic").len(), 4);
+        // A slow voter can also have fetched a snapshot.
+        cluster.history.loads.lock().expect("no panic").clear();
         started(cluster).await;
-        assert!(cluster.history.loads.lock().expect("no panic")[4] > 30);
+        assert!(cluster.history.loads.lock().expect("no panic").iter().any(|offset| *offset > 30));
     });
 }
 

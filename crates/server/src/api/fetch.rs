@@ -8,16 +8,17 @@ use protocol::messages::fetch_response::{AbortedTransaction, EpochEndOffset, Fet
 use protocol::messages::{FetchRequest, FetchResponse};
 use protocol::records::BatchHeader;
 use protocol::{ErrorCode, Records, Uuid};
+use quorum::watch;
 use storage::{Log, LogSlice, ReadLimit, ReadRequest, SliceData};
 use tokio::time::Instant;
 
 use self::delayed::DelayedFetch;
 use super::{Call, Handle};
+use crate::Broker;
 use crate::fetch_sessions::{PartitionKey, Plan, RequestedPartition, SentPartition, TopicKey};
 use crate::meters::{Counted, Reader, SliceReads};
 use crate::network::{Done, FileSlice, ReadObserver, Started};
 use crate::partitions::Partition;
-use crate::{Broker, watch};
 
 mod delayed;
 

@@ -13,6 +13,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use net::{Budget, Charge, Frame, FrameReader, Need, ReadError, Stream, WaitRound};
+use quorum::watch;
 use thiserror::Error;
 use tokio::io::AsyncWrite;
 use tokio::time::{Instant, Sleep};
@@ -24,7 +25,6 @@ use super::outbox::Outbox;
 use super::response::Notes;
 use super::service::{CloseReason, Done, Peer, Pending, Refusal, Service, Started};
 use super::timing::{Finish, Timing, Unsent};
-use crate::watch;
 
 /// The size of a read, unless a large frame is being received.
 const SCRATCH_BYTES: usize = 16 * 1024;

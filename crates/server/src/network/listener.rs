@@ -8,6 +8,7 @@ use std::time::Duration;
 use host::HashMap;
 use host::threads::Mutex;
 use net::{Acceptor, Budget, Stream};
+use quorum::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tracing::warn;
@@ -17,7 +18,6 @@ use super::connection::{self, Limits};
 use super::connection_state::{ConnectionState, Eviction};
 use super::service::{Peer, Refusal, Service};
 use super::shedding::{EvictionPolicy, slowest};
-use crate::watch;
 
 /// The pause after a failed accept. Usually the process has no free file descriptors, and some are released soon.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);

@@ -13,7 +13,7 @@ const QUEUES: usize = 8;
 
 /// The sender was dropped, so the value cannot change any more.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Closed;
+pub struct Closed;
 
 struct State<T> {
     value: T,
@@ -36,23 +36,23 @@ impl<T> Channel<T> {
 }
 
 /// Creates a channel with its first value.
-pub(crate) fn channel<T>(value: T) -> (Sender<T>, Receiver<T>) {
+pub fn channel<T>(value: T) -> (Sender<T>, Receiver<T>) {
     let state = RwLock::new(State { value, changes: 0, is_closed: false });
     let channel = Arc::new(Channel { state, queues: Default::default(), next_queue: AtomicUsize::new(0) });
     (Sender(Arc::clone(&channel)), Receiver { channel, seen_changes: 0 })
 }
 
 /// Changes the value.
-pub(crate) struct Sender<T>(Arc<Channel<T>>);
+pub struct Sender<T>(Arc<Channel<T>>);
 
 impl<T: Clone> Sender<T> {
     /// Returns the current value.
-    pub(crate) fn get(&self) -> T {
+    pub fn get(&self) -> T {
         self.0.state.read().value.clone()
     }
 
     /// Sets the value and wakes all receivers. Returns the previous value.
-    pub(crate) fn send_replace(&self, value: T) -> T {
+    pub fn send_replace(&self, value: T) -> T {
         self.0.update(|state| {
             state.changes += 1;
             std::mem::replace(&mut state.value, value)
@@ -60,7 +60,7 @@ impl<T: Clone> Sender<T> {
     }
 
     /// Returns a receiver that has seen the current value.
-    pub(crate) fn subscribe(&self) -> Receiver<T> {
+    pub fn subscribe(&self) -> Receiver<T> {
         Receiver { channel: Arc::clone(&self.0), seen_changes: self.0.state.read().changes }
     }
 }
@@ -73,24 +73,24 @@ impl<T> Drop for Sender<T> {
 
 /// Reads the value, and waits for changes.
 #[derive(Clone)]
-pub(crate) struct Receiver<T> {
+pub struct Receiver<T> {
     channel: Arc<Channel<T>>,
     seen_changes: u64,
 }
 
 impl<T: Clone> Receiver<T> {
     /// Returns the current value.
-    pub(crate) fn get(&self) -> T {
+    pub fn get(&self) -> T {
         self.channel.state.read().value.clone()
     }
 
     /// Waits until the value meets a condition, and returns the value.
-    pub(crate) async fn wait_for(&mut self, condition: impl Fn(&T) -> bool) -> Result<T, Closed> {
+    pub async fn wait_for(&mut self, condition: impl Fn(&T) -> bool) -> Result<T, Closed> {
         self.wait(|state| condition(&state.value)).await
     }
 
     /// Waits for a value that no earlier wait of this receiver has returned.
-    pub(crate) async fn changed(&mut self) -> Result<(), Closed> {
+    pub async fn changed(&mut self) -> Result<(), Closed> {
         let seen_changes = self.seen_changes;
         self.wait(|state| state.changes > seen_changes).await.map(drop)
     }
