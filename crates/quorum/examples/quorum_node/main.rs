@@ -23,7 +23,7 @@ use host::{Host, RealDisk};
 use listener::{ControllerListener, Failure};
 use metadata::{Delta, Image};
 use net::{SocketOptions, Sockets, TcpSockets};
-use protocol::messages::ConfigRecord;
+use protocol::messages::{ConfigRecord, MetadataRecord};
 use protocol::metadata_record;
 use quorum::{CommittedImage, Leadership, MetadataListener, Quorum, QuorumNetwork, QuorumSettings, load_directories};
 use storage::files::snapshot;
@@ -75,8 +75,8 @@ async fn execute(quorum: &Quorum, line: &str) -> Result<String, Failure> {
         ("change", name) => change(quorum, name).await,
         ("submit", name) => change(quorum, name).now_or_never().unwrap_or(Ok(String::new())),
         ("upgrade", _) => Ok(quorum.move_voters_to_log(listener::NAME).await.map(|()| String::new())?),
-        ("image", _) => Ok(format!("{:?}", quorum.image().image.to_records())),
-        ("snapshot", path) => Ok(format!("{:?}", image_in(Path::new(path))?.to_records())),
+        ("image", _) => Ok(records_of(&quorum.image().image)),
+        ("snapshot", path) => Ok(records_of(&image_in(Path::new(path))?)),
         _ => Err("unknown command".into()),
     }
 }
@@ -97,6 +97,19 @@ async fn change(quorum: &Quorum, name: &str) -> Result<String, Failure> {
         value: Some("60000".to_owned()),
     };
     Ok(quorum.change(|_, _| (vec![record.into()], ())).await?.offset.to_string())
+}
+
+/// Sorts the features of nodes, because Apache Kafka can write them in another order to a snapshot than to the log.
+fn records_of(image: &Image) -> String {
+    let mut records = image.to_records();
+    for record in &mut records {
+        match record {
+            MetadataRecord::RegisterBroker(node) => node.features.sort_by(|a, b| a.name.cmp(&b.name)),
+            MetadataRecord::RegisterController(node) => node.features.sort_by(|a, b| a.name.cmp(&b.name)),
+            _ => {}
+        }
+    }
+    format!("{records:?}")
 }
 
 fn image_in(path: &Path) -> Result<Image, Failure> {
