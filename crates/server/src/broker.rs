@@ -140,6 +140,8 @@ impl Broker {
             return Ok(partition);
         }
         let known = topic.partition(number).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        // The publisher removes the logs of a deleted topic before it publishes the image without the topic.
+        self.quorum.image().image.topics.by_id(topic.id).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         // The partition has no usable log here: either the log cannot be opened or created, or its log directory is offline.
         let own = known.leader == self.node_id;
         let is_offline = known.leader == -1 && !self.is_directory_online(known);

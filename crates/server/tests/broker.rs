@@ -161,6 +161,25 @@ async fn a_waiting_fetch_returns_an_error_when_its_topic_is_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_fetch_during_the_deletion_of_its_topic_reports_no_storage_error() {
+    let data = tempfile::tempdir().unwrap();
+    let server = start(data.path()).await;
+    let (mut reader, mut other) = (Client::connect(&server).await, Client::connect(&server).await);
+    let deletion = DeleteTopicsRequest { topic_names: vec!["t".to_owned()], timeout_ms: 60_000, ..Default::default() };
+    for _ in 0..20 {
+        assert_eq!(reader.create_topic("t", 1).await, 0);
+        other.send(&deletion, 5).await;
+        let mut error = 0;
+        while error == 0 {
+            error = reader.request(&fetch("t", 0, 0, 0), 12).await.responses[0].partitions[0].error_code;
+        }
+        assert_eq!(error, ErrorCode::UnknownTopicOrPartition.code());
+        other.receive::<DeleteTopicsRequest>(5).await.unwrap();
+    }
+    server.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_last_five_batches_of_a_producer_are_detected_as_duplicates() {
     let data = tempfile::tempdir().unwrap();
     let server = start(data.path()).await;

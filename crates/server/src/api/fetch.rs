@@ -317,7 +317,9 @@ fn read_one(target: &Target, bounds: Bounds, bytes_before: usize) -> Result<Read
     // The first batch is always returned as a whole, so that readers with small limits make progress.
     let min_one_batch = bytes_before == 0 && diverging.is_none();
     let request = ReadRequest { offset, max_bytes, min_one_batch, up_to: bounds.up_to };
-    let slice = log.read(request).map_err(|error| error.code())?;
+    // The deletion of the topic can overtake the check above.
+    let unless_deleted = |code| if log.is_deleted() { ErrorCode::UnknownTopicOrPartition } else { code };
+    let slice = log.read(request).map_err(|error| unless_deleted(error.code()))?;
     let committed = bounds.up_to == ReadLimit::LastStable;
     let aborted = if committed { Some(aborted(log, offset, &slice)?) } else { None };
     Ok(Read { slice, aborted, diverging })
