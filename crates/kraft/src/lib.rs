@@ -46,6 +46,7 @@
 //! - No message leaves a node before the epoch, the vote and the leader that it is based on are in `quorum-state`. Appends wait too, except
 //!   if this node is the only voter: then it leads at once, and its first flush covers the first record of the epoch.
 //! - A fetch from an offset promises that all records below it are on disk. The leader counts its own records in the same way.
+//! - A node asks for votes only when its whole log is on disk.
 //! - Records are committed when a majority of the voters has them, and a record of the leader's own epoch with them.
 //! - A node never truncates committed records. If a leader asks for it, the node reports this and does not follow.
 //! - The machine checks its most important properties in production: one vote and one leader in an epoch, epochs and the high watermark only

@@ -124,7 +124,8 @@ impl Machine {
 
     fn request_vote(&mut self, voter: i32) {
         let to = Destination::Node(voter);
-        if self.connections.is_ready(to, self.now_ms) {
+        // A voter repeats a vote without comparing logs. So a crash must not shorten the log that won the vote.
+        if self.log.is_flushed() && self.connections.is_ready(to, self.now_ms) {
             self.send(
                 to,
                 Request::Vote(VoteRequest {

@@ -579,3 +579,20 @@ fn a_late_response_does_not_truncate_records_that_the_follower_has_confirmed() {
     node.respond_to(late, Some(1), ResponseBody::Fetch(Fetched { high_watermark: None, content }));
     assert_eq!(node.machine.log_end(), end(5, 8));
 }
+
+#[test]
+fn a_node_asks_for_votes_only_when_its_log_is_on_disk() {
+    let election = Some(ElectionState { epoch: 1, leader_id: Some(1), voted: None });
+    let mut node = Node::start(0, Loaded { election, ..formatted(&[0, 1, 2]) });
+    let (id, ..) = node.sent().pop().expect("the follower fetches");
+    let content = FetchedContent::Batches(vec![Batch { base_offset: 0, end_offset: 3, epoch: 1, voters: None }]);
+    let body = ResponseBody::Fetch(Fetched { high_watermark: None, content });
+    let response = Response { error: ErrorCode::None, epoch: 1, leader_id: Some(1), body };
+    node.machine.handle(node.now_ms, Input::Answered(id, Some(response)));
+    assert!(matches!(node.machine.next_effect(), Some(Effect::AppendFetched(3))));
+    node.wait(10_000);
+    assert!(!node.asks_for_votes());
+    node.handle(Input::Flushed(end(1, 3)));
+    node.wait(10_000);
+    assert!(node.asks_for_votes());
+}
