@@ -199,8 +199,12 @@ class Broker:
         return self.process.pid
 
     def stop(self):
-        """Sends SIGTERM. The exit code must be 0, or 143 from a JVM."""
+        """Sends SIGTERM, and waits for a clean exit."""
         self.process.send_signal(signal.SIGTERM)
+        self.check_clean_exit()
+
+    def check_clean_exit(self):
+        """Waits for the process after SIGTERM. The exit code must be 0, or 143 from a JVM."""
         code = self.ended("SIGTERM")
         clean = (0, 143, -signal.SIGTERM) if self.kind == "apache-kafka" else (0,)
         check(code in clean, f"{self.kind} exited with {code} after SIGTERM: {self.last_words()}")

@@ -46,8 +46,8 @@ class Closed(Exception):
 class Connection:
     """A connection to a broker. Correlation ids start at 1."""
 
-    def __init__(self, port):
-        self.socket = socket.create_connection(("127.0.0.1", port), timeout=ANSWER_SECONDS)
+    def __init__(self, port, host="127.0.0.1", seconds=ANSWER_SECONDS):
+        self.socket = socket.create_connection((host, port), timeout=seconds)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.asked = []
         self.last_id = 0
