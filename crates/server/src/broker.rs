@@ -2,16 +2,19 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use client::ClientOptions;
 use config::{BrokerConfig, Overrides};
 use controller::{Context, Decision};
 use host::Host;
 use metadata::ConfigResource;
+use net::Sockets;
 use protocol::messages::RegisterBrokerRecord;
 use protocol::messages::register_broker_record::BrokerEndpoint;
 use protocol::{ErrorCode, Listener, Uuid};
-use quorum::{CommittedImage, Quorum, QuorumError, watch};
+use quorum::{Changed, CommittedImage, Quorum, QuorumError, watch};
 use thiserror::Error;
 
 use crate::client_metrics::ClientMetrics;
@@ -49,6 +52,8 @@ impl ChangeError {
 /// The broker state that all API handlers share.
 pub struct Broker {
     pub(crate) host: Host,
+    /// Opens the connections to other nodes.
+    pub(crate) sockets: Arc<dyn Sockets>,
     pub(crate) cluster_id: String,
     pub(crate) node_id: i32,
     pub(crate) quorum: Arc<Quorum>,
@@ -86,6 +91,12 @@ impl Broker {
         self.config.load_full()
     }
 
+    /// Returns the options of a connection to another node. `timeout` limits the connection attempt and each request.
+    pub fn client_options(&self, client_id: String, timeout: Duration) -> ClientOptions {
+        let sockets = Arc::clone(&self.sockets);
+        ClientOptions { client_id, connect_timeout: timeout, request_timeout: timeout, sockets, ..Default::default() }
+    }
+
     /// Returns the dynamic configuration of a resource.
     pub(crate) fn overrides(&self, resource: &ConfigResource) -> Overrides {
         overrides_in(&self.published(), resource)
@@ -101,18 +112,25 @@ impl Broker {
         &self,
         decide: impl FnOnce(&mut Context<'_>, i64) -> Decision<R> + Send,
     ) -> Result<R, ChangeError> {
+        let changed = self.commit(decide).await?;
+        self.await_published(changed.offset).await?;
+        Ok(changed.reply)
+    }
+
+    /// Like [`change`](Broker::change), but does not wait for the publisher, which a slow log directory can delay.
+    pub(crate) async fn commit<R: Send>(
+        &self,
+        decide: impl FnOnce(&mut Context<'_>, i64) -> Decision<R> + Send,
+    ) -> Result<Changed<R>, QuorumError> {
         let (config, random) = (self.config(), Arc::clone(&self.host.random));
-        let changed = self
-            .quorum
+        self.quorum
             .change(move |image, next_offset| {
                 let mut draw = || random.next_u64();
                 let mut context = Context { image, config: &config, random: &mut draw };
                 let Decision { records, reply } = decide(&mut context, next_offset);
                 (records, reply)
             })
-            .await?;
-        self.await_published(changed.offset).await?;
-        Ok(changed.reply)
+            .await
     }
 
     async fn await_published(&self, offset: i64) -> Result<(), ChangeError> {

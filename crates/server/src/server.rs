@@ -131,7 +131,7 @@ impl Server {
     /// Starts a broker on formatted log directories. Clients are served when this returns.
     pub async fn start(
         host: Host,
-        sockets: &dyn Sockets,
+        sockets: Arc<dyn Sockets>,
         config: BrokerConfig,
         options: ServerOptions,
     ) -> Result<Server, StartError> {
@@ -139,8 +139,8 @@ impl Server {
         let loaded =
             quorum::load_directories(&host, &config.node.log_dirs, &config.node.metadata_log_dir, config.node.id)?;
         // Bind first: a port conflict must not leave changes on disk.
-        let clients = listeners::bind_all(sockets, &config, &config.network.listeners).await?;
-        let controllers = listeners::bind_all(sockets, &config, &config.network.controller_listeners).await?;
+        let clients = listeners::bind_all(&*sockets, &config, &config.network.listeners).await?;
+        let controllers = listeners::bind_all(&*sockets, &config, &config.network.controller_listeners).await?;
         let status = BrokerStatus::new(Arc::clone(&host.clock));
         let http = serve_http(&config, &status).await?;
         let directories = Arc::new(open_directories(&host, &config, &loaded, options.destage)?);
@@ -149,7 +149,7 @@ impl Server {
         let loggers = options.loggers;
         let start = Start { host, config, cluster_id, directories, loggers, bypass_page_cache };
         let parts = start.follow_metadata().await?;
-        let mut server = parts.serve(clients, controllers, status, http).await?;
+        let mut server = parts.serve(sockets, clients, controllers, status, http).await?;
         // Compaction needs the topic configurations, which are known only now.
         server.cleaner = start_cleaner(&server, options.destage).map_err(StartError::Thread)?;
         Ok(server)
@@ -437,6 +437,7 @@ async fn start_quorum(
 impl MetadataFollower {
     async fn serve(
         self,
+        sockets: Arc<dyn Sockets>,
         clients: Vec<Bound>,
         controllers: Vec<Bound>,
         status: Arc<BrokerStatus>,
@@ -447,6 +448,7 @@ impl MetadataFollower {
         let tracer = Tracer::start(&config, &self.host);
         let broker = Arc::new(Broker {
             host: self.host,
+            sockets,
             cluster_id: self.cluster_id,
             node_id: config.node.id,
             quorum: self.quorum,

@@ -36,6 +36,8 @@ mod list_groups;
 mod list_offsets;
 mod list_partition_reassignments;
 mod metadata;
+mod metadata_quorum;
+mod nodes;
 mod offset_commit;
 mod offset_delete;
 mod offset_fetch;
@@ -52,15 +54,18 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use protocol::messages::{
-    AlterConfigsRequest, AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, ApiVersionsRequest,
-    ConsumerGroupHeartbeatRequest, CreateAclsRequest, CreatePartitionsRequest, CreateTopicsRequest, DeleteAclsRequest,
-    DeleteGroupsRequest, DeleteRecordsRequest, DeleteTopicsRequest, DescribeAclsRequest, DescribeClusterRequest,
-    DescribeConfigsRequest, DescribeGroupsRequest, DescribeLogDirsRequest, DescribeProducersRequest,
-    DescribeQuorumRequest, DescribeTopicPartitionsRequest, ElectLeadersRequest, FetchRequest, FindCoordinatorRequest,
+    AllocateProducerIdsRequest, AlterConfigsRequest, AlterPartitionReassignmentsRequest, AlterPartitionRequest,
+    AlterReplicaLogDirsRequest, ApiVersionsRequest, AssignReplicasToDirsRequest, BeginQuorumEpochRequest,
+    ConsumerGroupHeartbeatRequest, ControllerRegistrationRequest, CreateAclsRequest, CreatePartitionsRequest,
+    CreateTopicsRequest, DeleteAclsRequest, DeleteGroupsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
+    DescribeAclsRequest, DescribeClusterRequest, DescribeConfigsRequest, DescribeGroupsRequest, DescribeLogDirsRequest,
+    DescribeProducersRequest, DescribeQuorumRequest, DescribeTopicPartitionsRequest, ElectLeadersRequest,
+    EndQuorumEpochRequest, FetchRequest, FetchSnapshotRequest, FindCoordinatorRequest,
     GetTelemetrySubscriptionsRequest, HeartbeatRequest, IncrementalAlterConfigsRequest, InitProducerIdRequest,
     JoinGroupRequest, LeaveGroupRequest, ListConfigResourcesRequest, ListGroupsRequest, ListOffsetsRequest,
     ListPartitionReassignmentsRequest, MetadataRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest,
-    OffsetForLeaderEpochRequest, ProduceRequest, PushTelemetryRequest, SyncGroupRequest, UpdateFeaturesRequest,
+    OffsetForLeaderEpochRequest, ProduceRequest, PushTelemetryRequest, SyncGroupRequest, UnregisterBrokerRequest,
+    UpdateFeaturesRequest, UpdateRaftVoterRequest, VoteRequest,
 };
 use protocol::{
     ApiKey, Listener, Message, Reader, Request, Uuid, VersionRange, Writer, decode_request_header,
@@ -79,7 +84,9 @@ use crate::network::{
 /// A supported API.
 pub(crate) struct Row {
     key: ApiKey,
-    /// Whether controller listeners support it too.
+    /// Whether broker listeners support it.
+    on_brokers: bool,
+    /// Whether controller listeners support it.
     on_controllers: bool,
     /// Whether the ApiVersions response contains it.
     advertised: bool,
@@ -90,6 +97,7 @@ pub(crate) struct Row {
 const ROWS: &[Row] = &[
     Row::new(ProduceRequest::API_KEY, produce::start),
     row::<FetchRequest>(),
+    Row::new(FetchRequest::API_KEY, metadata_quorum::start_fetch).only_on_controllers(),
     row::<ListOffsetsRequest>(),
     row::<MetadataRequest>(),
     row::<OffsetCommitRequest>(),
@@ -121,15 +129,25 @@ const ROWS: &[Row] = &[
     row::<AlterPartitionReassignmentsRequest>().on_controllers(),
     row::<ListPartitionReassignmentsRequest>().on_controllers(),
     row::<OffsetDeleteRequest>(),
+    row::<VoteRequest>().only_on_controllers(),
+    row::<BeginQuorumEpochRequest>().only_on_controllers(),
+    row::<EndQuorumEpochRequest>().only_on_controllers(),
     row::<DescribeQuorumRequest>().on_controllers(),
+    row::<AlterPartitionRequest>().only_on_controllers(),
     row::<UpdateFeaturesRequest>().on_controllers(),
+    row::<FetchSnapshotRequest>().only_on_controllers(),
     row::<DescribeClusterRequest>().on_controllers(),
     row::<DescribeProducersRequest>(),
+    row::<UnregisterBrokerRequest>().only_on_controllers(),
+    row::<AllocateProducerIdsRequest>().only_on_controllers(),
     row::<ConsumerGroupHeartbeatRequest>(),
+    row::<ControllerRegistrationRequest>().only_on_controllers(),
     row::<GetTelemetrySubscriptionsRequest>().unadvertised(),
     row::<PushTelemetryRequest>().unadvertised(),
+    row::<AssignReplicasToDirsRequest>().only_on_controllers(),
     row::<ListConfigResourcesRequest>(),
     row::<DescribeTopicPartitionsRequest>(),
+    row::<UpdateRaftVoterRequest>().only_on_controllers(),
 ];
 
 const fn row<R: Handle>() -> Row {
@@ -145,11 +163,15 @@ fn start<R: Handle>(broker: &Arc<Broker>, call: Call, mut reader: Reader) -> Sta
 
 impl Row {
     const fn new(key: ApiKey, start: fn(&Arc<Broker>, Call, Reader) -> Started) -> Row {
-        Row { key, on_controllers: false, advertised: true, start }
+        Row { key, on_brokers: true, on_controllers: false, advertised: true, start }
     }
 
     const fn on_controllers(self) -> Row {
         Row { on_controllers: true, ..self }
+    }
+
+    const fn only_on_controllers(self) -> Row {
+        Row { on_brokers: false, on_controllers: true, ..self }
     }
 
     /// Hides the API in the ApiVersions response. Clients must not push metrics while there is no receiver for them (KIP-714).
@@ -166,7 +188,7 @@ impl Row {
 
 /// Returns the APIs that a kind of listener supports.
 fn rows_on(listener: Listener) -> impl Iterator<Item = &'static Row> {
-    ROWS.iter().filter(move |row| listener == Listener::Broker || row.on_controllers)
+    ROWS.iter().filter(move |row| if listener == Listener::Broker { row.on_brokers } else { row.on_controllers })
 }
 
 /// Handles the requests of one API.
@@ -331,14 +353,16 @@ mod tests {
 
     #[test]
     fn the_table_is_ordered_by_api_key_without_duplicates() {
-        assert!(ROWS.is_sorted_by(|a, b| a.key < b.key));
+        for listener in [Listener::Broker, Listener::Controller] {
+            assert!(rows_on(listener).is_sorted_by(|a, b| a.key < b.key));
+        }
     }
 
     #[test]
     fn versions_and_listeners_of_each_api_match_kafka() {
         for row in ROWS {
             assert!(row.versions().min <= row.versions().max, "{}", row.key);
-            assert!(row.key.is_served_on(Listener::Broker), "{}", row.key);
+            assert!(!row.on_brokers || row.key.is_served_on(Listener::Broker), "{}", row.key);
             assert!(!row.on_controllers || row.key.is_served_on(Listener::Controller), "{}", row.key);
         }
     }

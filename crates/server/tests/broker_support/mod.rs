@@ -63,7 +63,7 @@ pub async fn start_with(data: &Path, settings: &[(&str, &str)]) -> Server {
 /// Like [`start`], on any host and network. `port` is the port for clients; 0 lets the network choose.
 pub async fn start_on(
     host: Host,
-    sockets: &dyn Sockets,
+    sockets: &(impl Sockets + Clone + 'static),
     data: &Path,
     port: u16,
 ) -> Result<Server, Box<dyn std::error::Error>> {
@@ -78,7 +78,7 @@ pub async fn start_with_http(data: &Path, settings: &[(&str, &str)]) -> Server {
 /// Like [`start_on`], with additional settings.
 pub async fn start_as(
     host: Host,
-    sockets: &dyn Sockets,
+    sockets: &(impl Sockets + Clone + 'static),
     data: &Path,
     port: u16,
     settings: &[(&str, &str)],
@@ -90,7 +90,7 @@ pub async fn start_as(
     let (config, _) = BrokerConfig::new(&properties).expect("the settings are valid");
     let formatting = Formatting::of(&config, CLUSTER_ID.to_owned());
     quorum::format(&host, &formatting, true)?;
-    Ok(Server::start(host, sockets, config, ServerOptions::default()).await?)
+    Ok(Server::start(host, Arc::new(sockets.clone()), config, ServerOptions::default()).await?)
 }
 
 /// A client connection.

@@ -6,6 +6,7 @@ mod java;
 mod watchdog;
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use config::{BrokerConfig, ConfigError, HostPort, Listener, Notice, Properties};
@@ -163,8 +164,9 @@ async fn start(
 ) -> (Result<Server, StartError>, Option<&'static str>) {
     let runtime = tokio::runtime::Handle::current();
     // The recovery blocks its thread.
-    let starting =
-        tokio::task::spawn_blocking(move || runtime.block_on(Server::start(host, &TcpSockets, config, options)));
+    let starting = tokio::task::spawn_blocking(move || {
+        runtime.block_on(Server::start(host, Arc::new(TcpSockets), config, options))
+    });
     finish(starting, async || signals.next().await).await
 }
 

@@ -1,0 +1,66 @@
+//! The APIs of the metadata quorum (KIP-595, KIP-630, KIP-853). Only controller listeners serve them.
+
+use std::sync::Arc;
+
+use protocol::messages::{
+    BeginQuorumEpochRequest, EndQuorumEpochRequest, FetchRequest, FetchSnapshotRequest, UpdateRaftVoterRequest,
+    VoteRequest,
+};
+use protocol::{Message, Reader};
+use quorum::RequestContext;
+
+use super::{Call, Handle};
+use crate::Broker;
+use crate::network::{Done, Started};
+
+/// Passes a request to a method of the quorum. The connection closes if the quorum has stopped.
+macro_rules! answer {
+    ($broker:ident, $call:ident, $method:ident, $request:ident) => {{
+        let broker = Arc::clone($broker);
+        Box::pin(async move {
+            let listener_name = broker.listener_name($call.peer.listener);
+            match broker.quorum.$method(&$request, RequestContext { version: $call.version, listener_name }).await {
+                Ok(response) => $call.respond(&response),
+                Err(error) => Done::Close(error.into()),
+            }
+        })
+    }};
+}
+
+/// Starts a fetch of the metadata log.
+pub(super) fn start_fetch(broker: &Arc<Broker>, call: Call, mut reader: Reader) -> Started {
+    match FetchRequest::decode(&mut reader, call.version) {
+        Ok(request) => Started::Waiting(answer!(broker, call, fetch, request)),
+        Err(error) => Started::Done(Done::Close(error.into())),
+    }
+}
+
+impl Handle for VoteRequest {
+    fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
+        Started::Working(answer!(broker, call, vote, self))
+    }
+}
+
+impl Handle for BeginQuorumEpochRequest {
+    fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
+        Started::Working(answer!(broker, call, begin_quorum_epoch, self))
+    }
+}
+
+impl Handle for EndQuorumEpochRequest {
+    fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
+        Started::Working(answer!(broker, call, end_quorum_epoch, self))
+    }
+}
+
+impl Handle for FetchSnapshotRequest {
+    fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
+        Started::Working(answer!(broker, call, fetch_snapshot, self))
+    }
+}
+
+impl Handle for UpdateRaftVoterRequest {
+    fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
+        Started::Working(answer!(broker, call, update_raft_voter, self))
+    }
+}
