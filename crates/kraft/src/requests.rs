@@ -130,6 +130,10 @@ impl Machine {
         if is_outdated || epoch > EPOCH_MAX {
             return Verdict::Failed;
         }
+        // An epoch without a leader can vanish with the disk of its only voter. An observer could never lead the other voters into it.
+        if epoch > self.election.epoch && self.other_leader(leader_id).is_none() && !self.is_electable() {
+            return Verdict::Failed;
+        }
         if epoch > self.election.epoch || is_fenced {
             return if self.learn(epoch, leader_id) { Verdict::Done } else { Verdict::Failed };
         }

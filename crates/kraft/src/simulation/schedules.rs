@@ -264,6 +264,12 @@ fn a_candidate_that_crashes_does_not_lead_with_a_shorter_log() {
     Schedule::new(151_961, None, false).run();
 }
 
+/// In this schedule, an observer learned an epoch from the only voter in it. That voter then lost its disk.
+#[test]
+fn an_observer_catches_up_after_an_epoch_has_vanished() {
+    Schedule::new(441_303, None, false).run();
+}
+
 /// Returns the number of schedules until one fails.
 fn schedules_until_failure(fault: Fault) -> Option<u64> {
     let fails = |seed: &u64| catch_unwind(AssertUnwindSafe(|| Schedule::new(*seed, Some(fault), false).run())).is_err();

@@ -194,3 +194,17 @@ fn several_observers_without_a_node_id_can_wait_for_records() {
     assert_eq!(node.request(waiting_fetch(-1)), None);
     assert_eq!(node.request(waiting_fetch(-1)), None);
 }
+
+/// The only voter in the newer epoch can lose its disk. The observer would then reject the leader of the other voters for ever.
+#[test]
+fn an_observer_enters_no_epoch_without_a_leader() {
+    let mut node = Node::with_settings(Settings::new(voter(3), VoterSet::default(), 1), Loaded::default());
+    for (epoch, leader_id) in [(3, None), (2, Some(1))] {
+        node.wait(100);
+        let (id, ..) = node.sent().pop().expect("the node fetches");
+        let body = ResponseBody::Fetch(Fetched { high_watermark: None, content: FetchedContent::Batches(Vec::new()) });
+        let response = Response { error: ErrorCode::FencedLeaderEpoch, epoch, leader_id, body };
+        node.handle(Input::Answered(id, Some(response)));
+    }
+    assert_eq!((node.machine.election().epoch, node.machine.election().leader_id), (2, Some(1)));
+}
