@@ -6,12 +6,21 @@ use crate::messages::{Batch, FetchRequest, FetchSnapshotRequest, Fetched, Fetche
 use crate::snapshots::SnapshotFetch;
 use crate::{Destination, Effect, OffsetAndEpoch, Violation};
 
+/// After this number of failed requests in a row, the leader's process has probably ended: it closed a connection and refused the next one.
+const FAILURES_MAX: u8 = 2;
+/// The time in which the other voters notice the end of the leader too. Until then, they reject pre-votes.
+const SUSPICION_MS: u64 = 50;
+/// The voters start their elections one after the other, at this interval, so that they do not split the votes.
+const SUCCESSION_MS: u64 = 100;
+
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Follower {
     /// When this node assumes that the leader is dead.
     pub(crate) fetch_ms: u64,
     /// Whether the leader has answered a fetch in this epoch.
     pub(crate) has_fetched: bool,
+    /// The number of requests to the leader that have failed since its last response.
+    failures: u8,
     /// Whether the leader has announced the end of its epoch.
     pub(crate) has_leader_resigned: bool,
     /// The leader's high watermark. This node may not have all records below it.
@@ -31,7 +40,7 @@ impl Follower {
     }
 
     pub(crate) fn has_working_leader(&self) -> bool {
-        self.has_fetched && !self.has_leader_resigned
+        self.has_fetched && !self.has_leader_resigned && self.failures < FAILURES_MAX
     }
 }
 
@@ -45,6 +54,7 @@ impl Machine {
         self.enter(Role::Follower(Follower {
             fetch_ms,
             has_fetched: false,
+            failures: 0,
             has_leader_resigned: false,
             leader_high_watermark: 0,
             snapshot: None,
@@ -126,6 +136,18 @@ impl Machine {
         {
             follower.fetch_ms = self.now_ms + self.settings.fetch_timeout_ms;
             follower.has_fetched = true;
+            follower.failures = 0;
+        }
+    }
+
+    /// Shortens the fetch timeout if a working leader seems dead. An error is harmless, because the other followers then reject the pre-vote.
+    pub(crate) fn request_to_leader_failed(&mut self) {
+        let ids = self.voters.latest().iter().map(|voter| voter.key.id);
+        let place = ids.filter(|id| Some(*id) != self.election.leader_id).position(|id| id == self.key().id);
+        let (Role::Follower(follower), Some(place)) = (&mut self.role, place) else { return };
+        follower.failures = follower.failures.saturating_add(1);
+        if follower.has_fetched && follower.failures == FAILURES_MAX {
+            follower.fetch_ms = follower.fetch_ms.min(self.now_ms + SUSPICION_MS + SUCCESSION_MS * place as u64);
         }
     }
 

@@ -57,6 +57,7 @@
 //! - A voter whose removal is not committed can still become the leader. Otherwise two voters can block each other for ever.
 //! - A leader that is no longer a voter resigns even if the request to remove it has timed out.
 //! - A follower grants pre-votes as soon as its leader has resigned, as KAFKA-20895 proposes.
+//! - A voter does not wait for its fetch timeout after two requests to its leader have failed in a row.
 //! - An observer ignores a response with a newer epoch that has no leader yet.
 //! - The high watermark never passes the records on the node's own disk.
 //! - Messages that contradict the protocol are rejected and reported. Apache Kafka stops.

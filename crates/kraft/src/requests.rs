@@ -100,6 +100,9 @@ impl Machine {
 
     pub(crate) fn answered(&mut self, id: RequestId, response: Option<Response>) {
         let Some(from) = self.connections.answered(id) else { return };
+        if response.is_none() && self.election.leader_id.map(Destination::Node) == Some(from) {
+            self.request_to_leader_failed();
+        }
         let has_succeeded = response.is_some_and(|response| self.use_response(from, response));
         if !has_succeeded {
             self.connections.back_off(from, self.now_ms + self.settings.retry_backoff_ms);

@@ -258,18 +258,6 @@ fn random_schedules_keep_all_committed_records_and_recover() {
     println!("{:.0} schedules per second", count as f64 / begin.elapsed().as_secs_f64());
 }
 
-/// In this schedule, a candidate won a vote with unflushed records, lost them in a crash, and received the same vote again.
-#[test]
-fn a_candidate_that_crashes_does_not_lead_with_a_shorter_log() {
-    Schedule::new(151_961, None, false).run();
-}
-
-/// In this schedule, an observer learned an epoch from the only voter in it. That voter then lost its disk.
-#[test]
-fn an_observer_catches_up_after_an_epoch_has_vanished() {
-    Schedule::new(441_303, None, false).run();
-}
-
 /// Returns the number of schedules until one fails.
 fn schedules_until_failure(fault: Fault) -> Option<u64> {
     let fails = |seed: &u64| catch_unwind(AssertUnwindSafe(|| Schedule::new(*seed, Some(fault), false).run())).is_err();

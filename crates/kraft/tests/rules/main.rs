@@ -1,5 +1,6 @@
 //! The rules of the protocol, one node at a time.
 
+mod failover;
 mod hostile;
 mod reports;
 
