@@ -1,14 +1,18 @@
 import java.io.PrintStream;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
+import java.util.Arrays;
+import java.util.Collection;
 import java.util.List;
 import java.util.Properties;
+import org.apache.kafka.clients.consumer.ConsumerRebalanceListener;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.ConsumerRecords;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.KafkaException;
+import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
@@ -19,12 +23,14 @@ public class Load {
     static final int[] BYTES = {10, 300, 900, 40, 1_500, 100, 5_000};
 
     static final PrintStream OUT = new PrintStream(System.out, false, StandardCharsets.UTF_8);
+    static final Properties OVERRIDES = new Properties();
     static volatile boolean running = true;
     static volatile boolean failed;
 
     public static void main(String[] arguments) throws Exception {
         Thread main = Thread.currentThread();
         Runtime.getRuntime().addShutdownHook(new Thread(() -> end(main)));
+        Arrays.stream(arguments).map(word -> word.split("=", 2)).filter(pair -> pair.length == 2).forEach(pair -> OVERRIDES.put(pair[0], pair[1]));
         if (arguments[0].equals("write")) {
             write(arguments[1], arguments[2], Integer.parseInt(arguments[3]));
         } else {
@@ -49,6 +55,7 @@ public class Load {
         for (int at = 0; at < pairs.length; at += 2) {
             settings.put(pairs[at], pairs[at + 1]);
         }
+        settings.putAll(OVERRIDES);
         return settings;
     }
 
@@ -91,13 +98,22 @@ public class Load {
             "enable.auto.commit", false, "session.timeout.ms", 6_000, "heartbeat.interval.ms", 1_000,
             "key.deserializer", ByteArrayDeserializer.class, "value.deserializer", ByteArrayDeserializer.class);
         try (KafkaConsumer<byte[], byte[]> consumer = new KafkaConsumer<>(settings)) {
-            consumer.subscribe(List.of(TOPICS));
+            consumer.subscribe(List.of(TOPICS), new Rebalances());
             while (running) {
                 ConsumerRecords<byte[], byte[]> records = consumer.poll(Duration.ofMillis(200));
                 records.forEach(Load::handle);
                 OUT.flush();
                 commit(consumer);
             }
+        }
+    }
+
+    /** Prints each new assignment. */
+    static class Rebalances implements ConsumerRebalanceListener {
+        public void onPartitionsRevoked(Collection<TopicPartition> revoked) {}
+
+        public void onPartitionsAssigned(Collection<TopicPartition> assigned) {
+            OUT.println("assigned");
         }
     }
 
@@ -111,7 +127,7 @@ public class Load {
         try {
             consumer.commitSync();
         } catch (KafkaException failure) {
-            System.err.println("commit failed: " + failure);
+            OUT.println("error commit failed: " + failure);
         }
     }
 }

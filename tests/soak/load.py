@@ -1,7 +1,9 @@
 """The load of the writers. A record's number determines its topic and partition, and its value contains the writer and the number.
 
 For each acknowledged record a writer prints TOPIC PARTITION OFFSET NUMBER. For each record, and before it commits, a consumer prints
-TOPIC PARTITION OFFSET WRITER NUMBER.
+TOPIC PARTITION OFFSET WRITER NUMBER. It also prints `assigned` after each rebalance, and `error TEXT` for each error that it survives.
+
+Further arguments of the form KEY=VALUE change the settings of a client.
 """
 
 import signal
@@ -12,6 +14,7 @@ KEPT, SHORT = "soak-kept", "soak-short"
 TOPICS = (KEPT, SHORT)
 PARTITIONS = 3
 GROUP = "soak"
+ASSIGNED, ERROR = "assigned", "error"
 BYTES = [10, 300, 900, 40, 1_500, 100, 5_000]
 DELIVERY_MS_MAX = 300_000
 
@@ -30,6 +33,11 @@ def name_of(value):
     """Returns (writer, number) from a record's value."""
     writer, number, _ = value.split(b" ", 2)
     return writer.decode(), int(number)
+
+
+def settings_in(words):
+    """Returns the settings from arguments of the form KEY=VALUE."""
+    return {key: int(value) if value.isdigit() else value for key, value in (word.split("=", 1) for word in words)}
 
 
 class UntilTerminated:

@@ -14,8 +14,6 @@ order, deleted records have not returned, the logs have no gaps, and the broker'
 
 import os
 import random
-import signal
-import subprocess
 import sys
 import tempfile
 import time
@@ -25,19 +23,19 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 sys.path[:0] = [str(HERE), str(HERE.parent)]
 
+from actor import CLIENTS, END_SECONDS_MAX, Actor  # noqa: E402
 from confluent_kafka import (  # noqa: E402
     OFFSET_BEGINNING, Consumer, ConsumerGroupTopicPartitions, KafkaError, KafkaException, Producer, TopicPartition)
 from confluent_kafka.admin import AdminClient, NewTopic, OffsetSpec  # noqa: E402
 from ledger import Ledger  # noqa: E402
-from load import GROUP, KEPT, PARTITIONS, SHORT, TOPICS, name_of  # noqa: E402
+from load import ASSIGNED, ERROR, GROUP, KEPT, PARTITIONS, SHORT, TOPICS, name_of  # noqa: E402
 
-from broker import Broker, Suite, check, java, wait_until  # noqa: E402
+from broker import Broker, Suite, check, wait_until  # noqa: E402
 
 SECONDS = int(os.environ.get("SOAK_SECONDS", "3600"))
 RATE = int(os.environ.get("SOAK_RATE", "200"))
 SEED = int(os.environ.get("SEED", "7"))
 PAUSE_SECONDS = (10, 40)
-END_SECONDS_MAX = 300
 PASSING_RECORDS = 50
 # Several times the memory that a broker needs for this load. A leak reaches it within an hour.
 MEMORY_BYTES_MAX = 200_000_000
@@ -45,46 +43,7 @@ PROPERTIES = {"log.retention.check.interval.ms": "5000", "log.segment.delete.del
 TOPIC_CONFIGS = {
     KEPT: {"retention.ms": "-1", "segment.bytes": "16777216"},
     SHORT: {"retention.bytes": "8388608", "segment.bytes": "1048576", "compression.type": "producer"}}
-CLIENTS = {
-    "confluent": [sys.executable, str(HERE / "with_confluent.py")],
-    "kafka-python": [sys.executable, str(HERE / "with_kafka_python.py")],
-    "java": None,  # the command needs Kafka's jars, which may not exist yet
-}
 DICE = ["broker"] * 4 + ["writer"] * 2 + ["member"] * 2 + ["stop"]
-
-
-class Actor:
-    """A client process. The test reads its output continuously."""
-
-    def __init__(self, home, client, name, words):
-        self.client, self.name = client, name
-        self.out, self.complaints = Path(home) / f"{name}.lines", Path(home) / f"{name}.log"
-        self.rest = ""
-        command = CLIENTS[client] or java([str(HERE / "Load.java")], log_level="ERROR")
-        with self.out.open("wb") as out, self.complaints.open("wb") as complaints:
-            self.process = subprocess.Popen([*command, *words], stdin=subprocess.DEVNULL, stdout=out, stderr=complaints)
-        self.lines = self.out.open()
-
-    def new_lines(self):
-        """Returns the complete lines since the last call, split into words."""
-        *lines, self.rest = (self.rest + self.lines.read()).split("\n")
-        return [line.split(" ") for line in lines]
-
-    def check_running(self):
-        check(self.process.poll() is None, f"{self.name} exited with {self.process.returncode}: {self.last_words()}")
-
-    def last_words(self):
-        return self.complaints.read_text(errors="replace")[-1_500:]
-
-    def kill(self):
-        self.process.kill()
-        self.process.wait()
-
-    def end(self):
-        """Sends SIGTERM, and checks the exit code."""
-        self.process.send_signal(signal.SIGTERM)
-        code = self.process.wait(END_SECONDS_MAX)
-        check(code == 0, f"{self.name} exited with {code}: {self.last_words()}")
 
 
 class Memory:
@@ -166,7 +125,8 @@ class Soak:
 
     def note_handled(self, member):
         for words in member.new_lines():
-            self.ledger.handle(*words)
+            if words[0] not in (ASSIGNED, ERROR):
+                self.ledger.handle(*words)
 
     def let_happen(self, what):
         if what == "broker":

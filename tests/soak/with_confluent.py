@@ -1,10 +1,11 @@
 """confluent-kafka: python with_confluent.py write BOOTSTRAP WRITER RATE, or read BOOTSTRAP."""
 
 import sys
+import time
 
 from confluent_kafka import Consumer, KafkaException, Producer
 
-from load import DELIVERY_MS_MAX, GROUP, TOPICS, Pace, UntilTerminated, name_of, place_of, say, value_of
+from load import ASSIGNED, DELIVERY_MS_MAX, ERROR, GROUP, TOPICS, Pace, UntilTerminated, name_of, place_of, say, settings_in, value_of
 
 
 def delivered(number):
@@ -17,10 +18,10 @@ def delivered(number):
     return said
 
 
-def write(bootstrap, writer, rate):
+def write(bootstrap, writer, rate, *settings):
     producer = Producer({
         "bootstrap.servers": bootstrap, "enable.idempotence": True, "compression.type": "zstd", "linger.ms": 5,
-        "message.timeout.ms": DELIVERY_MS_MAX, "reconnect.backoff.max.ms": 1_000})
+        "message.timeout.ms": DELIVERY_MS_MAX, "reconnect.backoff.max.ms": 1_000, **settings_in(settings)})
     pace = Pace(int(rate))
     for _ in UntilTerminated():
         for number in pace.due():
@@ -31,20 +32,31 @@ def write(bootstrap, writer, rate):
     return producer.flush(DELIVERY_MS_MAX / 1_000)
 
 
-def read(bootstrap):
+def read(bootstrap, *settings):
     consumer = Consumer({
         "bootstrap.servers": bootstrap, "group.id": GROUP, "auto.offset.reset": "earliest", "enable.auto.commit": False,
-        "session.timeout.ms": 6_000, "heartbeat.interval.ms": 1_000, "reconnect.backoff.max.ms": 1_000, "check.crcs": True})
-    consumer.subscribe(list(TOPICS))
+        "session.timeout.ms": 6_000, "heartbeat.interval.ms": 1_000, "reconnect.backoff.max.ms": 1_000, "check.crcs": True,
+        **settings_in(settings)})
+    consumer.subscribe(list(TOPICS), on_assign=lambda *_: say(ASSIGNED))
     for _ in UntilTerminated():
-        messages = [message for message in consumer.consume(1_000, 0.2) if message.error() is None]
-        for message in messages:
-            say(message.topic(), message.partition(), message.offset(), *name_of(message.value()))
+        count = handle_records(consumer, 0.2)
         sys.stdout.flush()
-        if messages:
+        if count:
             commit(consumer)
     consumer.close()
     return 0
+
+
+def handle_records(consumer, seconds):
+    """Prints records for some time, and returns their number. `consume` could report a rebalance before the records that preceded it."""
+    count, end = 0, time.monotonic() + seconds
+    while time.monotonic() < end and (message := consumer.poll(seconds)) is not None:
+        if message.error():
+            say(ERROR, f"poll failed: {message.error()!r}")
+        else:
+            say(message.topic(), message.partition(), message.offset(), *name_of(message.value()))
+            count += 1
+    return count
 
 
 def commit(consumer):
@@ -52,7 +64,7 @@ def commit(consumer):
     try:
         consumer.commit(asynchronous=False)
     except KafkaException as error:
-        print(f"commit failed: {error}", file=sys.stderr)
+        say(ERROR, f"commit failed: {error!r}")
 
 
 if __name__ == "__main__":

@@ -3,21 +3,36 @@
 import sys
 import time
 
-from kafka import KafkaConsumer, KafkaProducer
+from kafka import ConsumerRebalanceListener, KafkaConsumer, KafkaProducer
 from kafka.errors import KafkaError
 
-from load import DELIVERY_MS_MAX, GROUP, TOPICS, Pace, UntilTerminated, name_of, place_of, say, value_of
+from load import ASSIGNED, DELIVERY_MS_MAX, ERROR, GROUP, TOPICS, Pace, UntilTerminated, name_of, place_of, say, settings_in, value_of
+
+
+def keywords(settings, **defaults):
+    """Returns the keyword arguments of a client."""
+    return defaults | {key.replace(".", "_"): value for key, value in settings_in(settings).items()}
+
+
+class Rebalances(ConsumerRebalanceListener):
+    """Prints each new assignment."""
+
+    def on_partitions_revoked(self, revoked):
+        pass
+
+    def on_partitions_assigned(self, assigned):
+        say(ASSIGNED)
 
 
 class Writer:
     """Sends records at a limited rate, and exits if the broker does not accept one."""
 
-    def __init__(self, bootstrap, writer):
+    def __init__(self, bootstrap, writer, settings):
         self.writer = writer
         self.refused = []
-        self.producer = KafkaProducer(
-            bootstrap_servers=bootstrap, enable_idempotence=True, compression_type="gzip", linger_ms=5,
-            delivery_timeout_ms=DELIVERY_MS_MAX, reconnect_backoff_max_ms=1_000)
+        self.producer = KafkaProducer(**keywords(
+            settings, bootstrap_servers=bootstrap, enable_idempotence=True, compression_type="gzip", linger_ms=5,
+            delivery_timeout_ms=DELIVERY_MS_MAX, reconnect_backoff_max_ms=1_000))
 
     def send(self, number):
         topic, partition = place_of(number)
@@ -38,14 +53,15 @@ class Writer:
         return len(self.refused)
 
 
-def write(bootstrap, writer, rate):
-    return Writer(bootstrap, writer).run(rate)
+def write(bootstrap, writer, rate, *settings):
+    return Writer(bootstrap, writer, settings).run(rate)
 
 
-def read(bootstrap):
-    consumer = KafkaConsumer(
-        *TOPICS, bootstrap_servers=bootstrap, group_id=GROUP, auto_offset_reset="earliest", enable_auto_commit=False,
-        session_timeout_ms=6_000, heartbeat_interval_ms=1_000, reconnect_backoff_max_ms=1_000)
+def read(bootstrap, *settings):
+    consumer = KafkaConsumer(**keywords(
+        settings, bootstrap_servers=bootstrap, group_id=GROUP, auto_offset_reset="earliest", enable_auto_commit=False,
+        session_timeout_ms=6_000, heartbeat_interval_ms=1_000, reconnect_backoff_max_ms=1_000))
+    consumer.subscribe(list(TOPICS), listener=Rebalances())
     for _ in UntilTerminated():
         polled = consumer.poll(timeout_ms=200, max_records=1_000)
         for records in polled.values():
@@ -63,7 +79,7 @@ def commit(consumer):
     try:
         consumer.commit()
     except KafkaError as error:
-        print(f"commit failed: {error}", file=sys.stderr)
+        say(ERROR, f"commit failed: {error!r}")
 
 
 if __name__ == "__main__":
