@@ -6,7 +6,6 @@ Only Yeoul accepts records again without a restart when a full disk has space. A
 do not run with it.
 """
 
-import fcntl
 import json
 import os
 import re
@@ -24,74 +23,13 @@ import moves  # noqa: E402
 from batch import batch, record  # noqa: E402
 from broker import (  # noqa: E402
     STOP_SECONDS_MAX, Broker, Suite, TwoDirectories, ask, check, default_kind, frame, java, wait_until)
+from mounts import Mounted, mount, small_ext4, small_tmpfs  # noqa: E402
 
 PRODUCE, FETCH, CREATE_TOPICS, METADATA = 0, 1, 19, 3  # keys of the APIs
 STORAGE_ERROR = 56
 NOT_LEADER = 6
 PARTITIONS = 4
-SHUTDOWN_IOCTL = 0x8004587D  # of the file system: everything fails from then on
-AFTER_FLUSH, WITHOUT_FLUSH = 0, 2  # its arguments
 MOVES = int(os.environ.get("ROUNDS", "2"))
-
-
-class Mounted:
-    """Mounts a file system on a directory for the duration of the block."""
-
-    def __init__(self, path, *arguments):
-        self.path = Path(path)
-        self.path.mkdir(parents=True, exist_ok=True)
-        self.arguments = arguments
-
-    def __enter__(self):
-        mount(*self.arguments, str(self.path))
-        found = self.path / "lost+found"
-        if found.is_dir():
-            # Apache Kafka would treat it as a partition.
-            found.rmdir()
-        return self
-
-    def __exit__(self, *_):
-        subprocess.run(["umount", "-l", str(self.path)], check=False)
-
-    def fail(self):
-        """Makes every read and write fail, and discards data that was not flushed. Apache Kafka acknowledges such data, so with it
-        everything is flushed first."""
-        how = WITHOUT_FLUSH if default_kind() == "yeoul" else AFTER_FLUSH
-        directory = os.open(self.path, os.O_RDONLY)
-        try:
-            fcntl.ioctl(directory, SHUTDOWN_IOCTL, struct.pack("I", how))
-        finally:
-            os.close(directory)
-
-    def fill(self):
-        """Fills the disk with the file `filler`."""
-        with open(self.path / "filler", "wb") as filler:
-            try:
-                while True:
-                    filler.write(bytes(65536))
-                    filler.flush()
-            except OSError:
-                pass
-
-
-def mount(*arguments):
-    """Runs mount, which must succeed. Otherwise the suite would test nothing."""
-    done = subprocess.run(["mount", *arguments], capture_output=True, text=True)
-    check(done.returncode == 0, f"mount {' '.join(arguments)}: {done.stderr.strip()}; this suite has to run as root")
-
-
-def small_tmpfs(path, megabytes):
-    """A small file system in memory."""
-    return Mounted(path, "-t", "tmpfs", "-o", f"size={megabytes}m", "tmpfs")
-
-
-def small_ext4(path, image):
-    """A disk that a test can make fail."""
-    image.parent.mkdir(parents=True, exist_ok=True)
-    with open(image, "wb") as file:
-        file.truncate(96 << 20)
-    subprocess.run(["mkfs.ext4", "-q", "-F", str(image)], check=True)
-    return Mounted(path, "-o", "loop", str(image))
 
 
 def tool(broker, name, *arguments, stdin=""):

@@ -4,12 +4,12 @@ import functools
 import json
 import re
 import select
-import struct
 import subprocess
 from collections import namedtuple
 
 import wire
 from broker import REPOSITORY, Broker, check, wait_until
+from replica_logs import batches_in
 
 SECONDS_MAX = 90
 METADATA_LOG = {"topics": [{"topic_name": "__cluster_metadata", "partitions": [{"partition_index": 0}]}]}
@@ -77,14 +77,7 @@ class Node(Broker):
 
     def batches(self):
         """The batches in the segments by base offset."""
-        found = {}
-        for segment in self.metadata.glob("*.log"):
-            content, at = segment.read_bytes(), 0
-            while at + 12 <= len(content):
-                offset, length = struct.unpack_from(">qi", content, at)
-                found[offset] = content[at:at + 12 + length]
-                at += 12 + length
-        return found
+        return batches_in(self.metadata)
 
 
 class Kafka(Node):
