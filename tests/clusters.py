@@ -10,9 +10,12 @@
 """
 
 import contextlib
+import shutil
 import signal
+import tempfile
 import threading
 from collections import namedtuple
+from pathlib import Path
 
 import wire
 from broker import START_SECONDS_MAX, TEST_JVM, Broker, Failure, check, default_kind, free_ports, wait_until
@@ -97,6 +100,10 @@ class Node(Broker):
     def kill(self):
         super().kill()
         self.is_paused = False
+
+    def replace_disk(self):
+        """Deletes the log directory of a node that is down. The next start formats a new directory."""
+        shutil.rmtree(self.data)
 
     def is_running(self):
         """Whether the node was started and is not paused. Fails if it has exited by itself."""
@@ -240,6 +247,11 @@ class Cluster:
             return all(found.leader in found.isr and found.isr == set(found.replicas) for found in partitions.values())
         return self.wait_for_metadata(is_in_sync, "all replicas are in sync")
 
+    def wait_for_preferred_leaders(self):
+        """Waits until all replicas are in sync and the first replica of each partition leads."""
+        self.wait_until_in_sync()
+        self.wait_for_metadata(lambda partitions: all(found.leader == found.replicas[0] for found in partitions.values()), "preferred leaders")
+
     def create_topic(self, name, assignment=(), configs=None, partitions=-1, replicas=-1):
         """Creates a topic, and waits until all running brokers know it. `assignment` has a list of node ids for each partition."""
         topic = {
@@ -253,6 +265,15 @@ class Cluster:
     def last_words(self):
         """The last lines of the log of each node."""
         return "\n".join(f"-- node {node.id} ({node.kind}, {node.roles}):\n{node.last_words()}" for node in self.nodes if node.log.exists())
+
+    def report_failure(self):
+        """Prints the end of each node's log. Copies the complete logs of nodes and clients, because the caller deletes `home`."""
+        kept = Path(tempfile.mkdtemp(prefix="yeoul-failure-"))
+        for node in filter(lambda node: node.log.exists(), self.nodes):
+            shutil.copy(node.log, kept / f"node-{node.id}.log")
+        for path in [*Path(self.home).glob("*.log"), *Path(self.home).glob("*.lines")]:
+            shutil.copy(path, kept)
+        print(f"{self.last_words()}\n-- the complete logs are in {kept}", flush=True)
 
     def __enter__(self):
         with contextlib.ExitStack() as on_failure:

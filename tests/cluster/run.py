@@ -1,0 +1,99 @@
+"""Scenarios on clusters of real processes. The scenarios of a layout share a cluster, whose replicas must be equal at the end.
+
+    tests/run cluster --only=TEXT    only the scenarios whose line contains the text
+"""
+
+import argparse
+import sys
+import tempfile
+from collections import namedtuple
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+sys.path.insert(1, str(Path(__file__).resolve().parent.parent))
+
+import elections
+import failover
+import lagging
+import mixed
+import replication
+from broker import NIGHTLY, Suite, default_kind
+from clusters import BROKER, COMBINED, CONTROLLER, Cluster
+from replica_logs import check_equal_logs
+
+KAFKA, TESTED = "apache-kafka", default_kind()
+# The scenarios of Yeoul mostly wait, but JVMs need the CPU.
+CLUSTERS_AT_ONCE = 1 if TESTED == KAFKA or NIGHTLY else 3
+SEPARATE = [BROKER, BROKER, BROKER, CONTROLLER]
+PROPERTIES = {"broker.heartbeat.interval.ms": 500, "broker.session.timeout.ms": 6_000, "leader.imbalance.check.interval.seconds": 86_400}
+
+Layout = namedtuple("Layout", "scenarios roles properties kinds", defaults=[{}, None])
+LAYOUTS = {
+    "elections": Layout(elections.SCENARIOS, SEPARATE),
+    "failover": Layout(failover.SCENARIOS, [COMBINED] * 3, failover.PROPERTIES),
+    "replication": Layout(replication.SCENARIOS, SEPARATE, replication.PROPERTIES),
+    "mixed, Yeoul controls": Layout(mixed.SCENARIOS, [BROKER, BROKER, COMBINED], kinds=[KAFKA, TESTED, TESTED]),
+    "lagging": Layout(lagging.SCENARIOS, SEPARATE, lagging.PROPERTIES),
+    "five voters": Layout(failover.QUORUM_SCENARIOS, [BROKER] + [CONTROLLER] * 5),
+    "mixed, Kafka controls": Layout(mixed.SCENARIOS, [COMBINED, BROKER, BROKER], kinds=[KAFKA, TESTED, TESTED]),
+}
+LONG_LAYOUTS = {
+    f"{name}, {label}": LAYOUTS[name]._replace(kinds=kinds[:len(LAYOUTS[name].roles)])
+    for name in ("elections", "failover", "replication", "lagging")
+    for label, kinds in [("Kafka first", [KAFKA, TESTED, TESTED, TESTED]), ("Yeoul first", [TESTED, KAFKA, TESTED, KAFKA])]}
+
+
+def play(cluster, scenario):
+    """Runs a scenario, and leaves all replicas in sync for the next scenario."""
+    scenario(cluster)
+    cluster.start().wait_until_in_sync()
+
+
+def compare_replicas(cluster):
+    partitions = cluster.wait_until_in_sync()
+    cluster.stop()
+    if any(topic in mixed.REPLICAS for topic, _ in partitions):
+        mixed.check_dumps(cluster)
+    return check_equal_logs(cluster, partitions)
+
+
+def play_until_failure(suite, name, cluster, pending):
+    """Removes scenarios from `pending` and runs them. Returns whether all checks passed."""
+    if not suite.step(f"{name}: the cluster starts", cluster.start):
+        pending.clear()
+        return False
+    while pending:
+        scenario = pending.pop(0)
+        if not suite.step(f"{name}: {scenario.__doc__}", play, cluster, scenario):
+            return False
+    return suite.step(f"{name}: all nodes stop cleanly with equal replicas", compare_replicas, cluster)
+
+
+def run(suite, name, layout, only):
+    """Runs the scenarios of a layout. After a failure, the remaining scenarios get a new cluster."""
+    pending = [scenario for scenario in layout.scenarios if only in f"{name}: {scenario.__doc__}"]
+    while pending:
+        with tempfile.TemporaryDirectory(prefix="yeoul-cluster-") as home:
+            cluster = Cluster(home, layout.roles, layout.kinds, PROPERTIES | layout.properties)
+            for node in cluster.brokers:
+                node.extra["broker.rack"] = elections.RACKS[node.id]
+            try:
+                if not play_until_failure(suite, name, cluster, pending):
+                    cluster.report_failure()
+            finally:
+                cluster.kill()
+
+
+def main():
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--only", default="")
+    only = parser.parse_known_args()[0].only
+    suite = Suite("cluster")
+    layouts = LAYOUTS | (LONG_LAYOUTS if NIGHTLY else {})
+    with ThreadPoolExecutor(CLUSTERS_AT_ONCE) as pool:
+        list(pool.map(lambda name: run(suite, name, layouts[name], only), layouts))
+    return suite.end() if suite.passed or suite.failed else f"no scenario contains {only!r}"
+
+
+if __name__ == "__main__":
+    sys.exit(main())
