@@ -1,0 +1,117 @@
+"""Finds anomalies in a history of producers and consumers. The functions are pure.
+
+The anomalies are those of Jepsen's Kafka workload (https://jepsen.io/analyses/redpanda-21.10.1). A history is a list of events, in which
+the events of each consumer are in order. A value is a pair of a producer and a number, which increases in the order of the sends.
+Records without an acknowledgement may or may not be in the log.
+"""
+
+from bisect import bisect_right
+from collections import defaultdict, namedtuple
+from itertools import pairwise
+
+# A broker acknowledged a record.
+Sent = namedtuple("Sent", "partition offset value")
+# A consumer received a record.
+Polled = namedtuple("Polled", "group consumer partition offset value")
+# A consumer received a new assignment, so it continues at the committed offsets of its group.
+Assigned = namedtuple("Assigned", "group consumer")
+
+
+def events(history, *kinds):
+    return [event for event in history if isinstance(event, kinds)]
+
+
+def grouped(pairs):
+    """The set of values for each key."""
+    found = defaultdict(set)
+    for key, value in pairs:
+        found[key].add(value)
+    return found
+
+
+def inconsistent_offsets(history):
+    """Clients saw different values at one offset."""
+    values = grouped(((event.partition, event.offset), event.value) for event in events(history, Sent, Polled))
+    return [(position, sorted(found)) for position, found in values.items() if len(found) > 1]
+
+
+def duplicates(history):
+    """Clients saw one value at different offsets."""
+    positions = grouped((event.value, (event.partition, event.offset)) for event in events(history, Sent, Polled))
+    return [(value, sorted(found)) for value, found in positions.items() if len(found) > 1]
+
+
+def missed_records(history):
+    """Yields (group, event, is_passed) for each known record that a group did not receive.
+
+    A record is known if a broker acknowledged it or another group received it. `is_passed`: the group has reached the offset of the record.
+    """
+    polls = events(history, Polled)
+    known = {event.value: event for event in [*polls, *events(history, Sent)]}
+    received = grouped((poll.group, poll.value) for poll in polls)
+    reached = {key: max(offsets) for key, offsets in grouped(((poll.group, poll.partition), poll.offset) for poll in polls).items()}
+    for group in sorted({event.group for event in events(history, Polled, Assigned)}) or [None]:
+        for value in sorted(known.keys() - received[group]):
+            event = known[value]
+            yield group, event, event.offset <= reached.get((group, event.partition), -1)
+
+
+def lost_writes(history):
+    """A group passed the offset of a known record without receiving the record."""
+    return [(group, event) for group, event, is_passed in missed_records(history) if is_passed]
+
+
+def unseen_records(history):
+    """A group never reached the offset of a known record."""
+    return [(group, event) for group, event, is_passed in missed_records(history) if not is_passed]
+
+
+def successive_polls(history):
+    """Yields the pairs of records that a consumer received in succession from a partition, within one assignment."""
+    latest = defaultdict(dict)
+    for event in events(history, Polled, Assigned):
+        polls = latest[event.consumer]
+        if isinstance(event, Assigned):
+            polls.clear()
+            continue
+        if event.partition in polls:
+            yield polls[event.partition], event
+        polls[event.partition] = event
+
+
+def poll_skips(history):
+    """A consumer skipped an offset that has a record. Offsets without records, such as transaction markers, do not count."""
+    known = grouped((event.partition, event.offset) for event in events(history, Sent, Polled))
+    offsets = {partition: sorted(found) for partition, found in known.items()}
+
+    def rank(poll):
+        return bisect_right(offsets[poll.partition], poll.offset)
+    return [(earlier, later) for earlier, later in successive_polls(history) if rank(later) > rank(earlier) + 1]
+
+
+def non_monotonic_polls(history):
+    """A consumer received the same or a lower offset again."""
+    return [(earlier, later) for earlier, later in successive_polls(history) if later.offset <= earlier.offset]
+
+
+def non_monotonic_sends(history):
+    """A later record of a producer has the same or a lower offset."""
+    sends = grouped(((event.value[0], event.partition), event) for event in events(history, Sent))
+    pairs = (pair for found in sends.values() for pair in pairwise(sorted(found, key=lambda event: event.value)))
+    return [(earlier, later) for earlier, later in pairs if later.offset <= earlier.offset]
+
+
+CHECKS = {
+    "lost write": lost_writes,
+    "inconsistent offset": inconsistent_offsets,
+    "duplicate": duplicates,
+    "poll skip": poll_skips,
+    "non-monotonic poll": non_monotonic_polls,
+    "non-monotonic send": non_monotonic_sends,
+    "unseen record": unseen_records,
+}
+
+
+def anomalies(history):
+    """The evidence for each anomaly of a history, by name. A correct history has none."""
+    return {name: evidence for name, find in CHECKS.items() if (evidence := find(history))}

@@ -1,0 +1,100 @@
+"""Java, librdkafka and kafka-python produce and consume on three nodes, during restarts and faults. history.py checks their history.
+
+    tests/run faults --only=PART    restart, upgrade or random. By default, upgrade does not run
+    FAULT_SECONDS                   minimum duration of the random faults (0). Each fault occurs at least once
+    SEED                            seed of the random faults (7)
+    OLD_YEOUL                       the program from which upgrade starts (default: built from the git history)
+"""
+
+import argparse
+import contextlib
+import os
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+sys.path.insert(1, str(Path(__file__).resolve().parent.parent))
+
+import nemesis
+import rolling
+from broker import NIGHTLY, Failure, Suite
+from clusters import Cluster
+from disks import Disk
+from network import Network
+from sample_histories import check_samples
+from workload import Workload
+
+SECONDS = int(os.environ.get("FAULT_SECONDS", "0"))
+SEED = int(os.environ.get("SEED", "7"))
+DISK_MEGABYTES = 96 + SECONDS // 10
+
+
+def run_workload(suite, part, workload, title, disturb):
+    """Runs disturb() under load. Checks the history even if the clients cannot finish, because an anomaly can be the cause."""
+    failures = len(suite.failed)
+    try:
+        if suite.step(f"{part}: the cluster and the clients start", workload.start) and suite.step(f"{part}: {title}", disturb):
+            suite.step(f"{part}: all records are acknowledged, and the groups read to the end", workload.finish)
+            suite.step(f"{part}: all nodes stop cleanly with equal replicas", workload.compare_replicas)
+            suite.step(f"{part}: the history has no anomaly", workload.check_history)
+    finally:
+        workload.kill()
+        workload.cluster.kill()
+    if len(suite.failed) > failures:
+        workload.cluster.report_failure()
+
+
+def restart(suite, home, part="restart", program=None):
+    cluster = Cluster(home, properties=rolling.PROPERTIES)
+    for node in cluster.nodes:
+        node.program = program
+    workload = Workload(cluster, rolling.MEMBERS, rolling.SETTINGS)
+    run_workload(suite, part, workload, f"no error reaches an application in a rolling {part}", lambda: rolling.restart_each_node(workload))
+
+
+def upgrade(suite, home):
+    restart(suite, home, "upgrade", rolling.old_program())
+
+
+def if_allowed(suite, faults, prepare):
+    """The result of prepare(), or None if the machine does not allow it. The nightly run must have all faults, so it fails then."""
+    try:
+        return prepare()
+    except (Failure, OSError, subprocess.CalledProcessError) as reason:
+        print(f"!!!!! NOT TESTED: {faults}. This machine does not allow them: {reason}", flush=True)
+        suite.name += f" (WITHOUT {faults})"
+        if NIGHTLY:
+            suite.failed.append(faults)
+        return None
+
+
+def random_faults(suite, home):
+    cluster = Cluster(home, properties=nemesis.PROPERTIES)
+    with contextlib.ExitStack() as stack:
+        def mount_disks():
+            return {node.id: stack.enter_context(Disk(node, DISK_MEGABYTES)) for node in cluster.nodes}
+        network = if_allowed(suite, "cut links", lambda: Network(cluster.nodes, stack))
+        disks = if_allowed(suite, "full disks and power failures", mount_disks)
+        workload = Workload(cluster, nemesis.MEMBERS, nemesis.SETTINGS)
+        faults = nemesis.Nemesis(workload, network, disks, SEED)
+        run_workload(suite, "random", workload, f"the cluster recovers from each fault of SEED={SEED}", lambda: faults.run(SECONDS))
+
+
+PARTS = {"restart": restart, "upgrade": upgrade, "random": random_faults}
+
+
+def main():
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--only", choices=PARTS)
+    only = parser.parse_known_args()[0].only
+    suite = Suite("faults")
+    suite.step("the checks find exactly the anomalies of the sample histories", check_samples)
+    for part in [only] if only else ["restart", "random"]:
+        with tempfile.TemporaryDirectory(prefix="yeoul-faults-") as home:
+            PARTS[part](suite, home)
+    return suite.end()
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,126 @@
+"""Runs the producers and consumers of tests/soak against a cluster, and records their history."""
+
+from collections import Counter
+
+from broker import Failure, check
+from history import Assigned, Polled, Sent, anomalies
+from replica_logs import batches_in, check_equal_logs, records_in
+from soak.actor import CLIENTS, Actor
+from soak.load import ASSIGNED, ERROR, PARTITIONS, TOPICS, name_of
+
+RECORDS_PER_SECOND = 30
+ALL_PARTITIONS = [f"{topic}-{index}" for topic in TOPICS for index in range(PARTITIONS)]
+PROGRESS_SECONDS_MAX = 180
+
+
+class Workload:
+    """Each client has a producer. `members` has a pair of a client and a group for each consumer.
+
+    `settings` maps a role ("write" or "read") and a client to words of the form KEY=VALUE.
+    """
+
+    def __init__(self, cluster, members, settings):
+        self.cluster, self.members, self.settings = cluster, members, settings
+        self.groups = {group for _, group in members}
+        self.producers, self.consumers = [], {}
+        self.history, self.errors = [], []
+        # The end of the acknowledged or received offsets, by producer or group, and by partition.
+        self.ends = Counter()
+
+    def start(self):
+        self.cluster.start()
+        for topic in TOPICS:
+            self.cluster.create_topic(topic, partitions=PARTITIONS)
+        for client in CLIENTS:
+            self.producers.append(self.spawn(client, f"producer-{client}", "write", f"producer-{client}", str(RECORDS_PER_SECOND)))
+        for client, group in self.members:
+            self.consumers[self.spawn(client, f"consumer-{client}-of-{group}", "read", f"group.id={group}")] = group
+        self.wait_for_all_clients()
+
+    def spawn(self, client, name, role, *words):
+        return Actor(self.cluster.home, client, name, [role, self.cluster.bootstrap, *words, *self.settings.get((role, client), [])])
+
+    def follow(self):
+        """Adds the new output of all clients to the history. Fails if a client has failed."""
+        for producer in self.producers:
+            for topic, index, offset, number in producer.new_lines():
+                self.add(producer.name, Sent(f"{topic}-{index}", int(offset), (producer.name, int(number))))
+        for consumer, group in self.consumers.items():
+            for words in consumer.new_lines():
+                self.add_consumer_line(group, consumer.name, words)
+        for actor in [*self.producers, *self.consumers]:
+            if actor.process.poll() != 0:
+                actor.check_running()
+
+    def add_consumer_line(self, group, consumer, words):
+        if words[0] == ASSIGNED:
+            self.history.append(Assigned(group, consumer))
+        elif words[0] == ERROR:
+            self.errors.append(f"{consumer}: {' '.join(words[1:])}")
+        else:
+            topic, index, offset, producer, number = words
+            self.add(group, Polled(group, consumer, f"{topic}-{index}", int(offset), (producer, int(number))))
+
+    def add(self, name, event):
+        self.history.append(event)
+        self.ends[name, event.partition] = max(self.ends[name, event.partition], event.offset + 1)
+
+    def acknowledged_ends(self):
+        """The offset after the last acknowledged record of each partition."""
+        self.follow()
+        return {partition: max(self.ends[producer.name, partition] for producer in self.producers) for partition in ALL_PARTITIONS}
+
+    def wait_until_none(self, lagging, sentence):
+        """Waits until lagging() is empty."""
+        def is_empty():
+            self.follow()
+            return not lagging()
+        try:
+            self.cluster.until(is_empty, sentence, PROGRESS_SECONDS_MAX)
+        except Failure as failure:
+            raise Failure(f"{failure}; lagging: {lagging()}") from None
+
+    def wait_for_writes(self):
+        """Waits until each partition has acknowledged a new record of any producer."""
+        before = self.acknowledged_ends()
+        self.wait_until_none(lambda: before.items() & self.acknowledged_ends().items(), "each partition acknowledges a new record")
+
+    def wait_for_offsets(self, names, ends):
+        """Waits until producers or groups have reached an end offset in each partition."""
+        def lagging():
+            return [(name, partition) for name in names for partition, end in ends.items() if self.ends[name, partition] < end]
+        self.wait_until_none(lagging, f"the clients reach the offsets {ends}")
+
+    def wait_for_all_clients(self):
+        """Waits until each producer has written, and each group has received, a new record in each partition."""
+        ends = {partition: end + 1 for partition, end in self.acknowledged_ends().items()}
+        self.wait_for_offsets([*self.groups, *(producer.name for producer in self.producers)], ends)
+
+    def finish(self):
+        """Stops the producers, lets the groups read to the end, and stops the consumers."""
+        for producer in self.producers:
+            producer.end()
+        self.wait_for_offsets(self.groups, self.acknowledged_ends())
+        for consumer in self.consumers:
+            consumer.end()
+        self.follow()
+
+    def compare_replicas(self):
+        """Stops the cluster and compares the replicas. The records on disk enter the history as the polls of one more group."""
+        partitions = self.cluster.wait_until_in_sync()
+        self.cluster.stop()
+        self.history.append(Assigned("disk", "disk"))
+        for partition in ALL_PARTITIONS:
+            records = records_in(b"".join(batches_in(self.cluster[1].data / partition).values()))
+            self.history += [Polled("disk", "disk", partition, record.offset, name_of(record.value)) for record in records]
+        return check_equal_logs(self.cluster, partitions)
+
+    def check_history(self):
+        found = anomalies(self.history)
+        check(not found, "; ".join(f"{len(evidence)} × {name}: {evidence[:3]}" for name, evidence in found.items()))
+        counts = Counter(map(type, self.history))
+        return f"{counts[Sent]:,} records acknowledged, {counts[Polled]:,} read, {counts[Assigned] - 1} assignments"
+
+    def kill(self):
+        for actor in [*self.producers, *self.consumers]:
+            actor.kill()
