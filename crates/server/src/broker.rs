@@ -18,6 +18,7 @@ use quorum::{Changed, CommittedImage, Quorum, QuorumError, watch};
 use thiserror::Error;
 
 use crate::client_metrics::ClientMetrics;
+use crate::controller_channel::ControllerChannel;
 use crate::directories::Directories;
 use crate::fetch_sessions::FetchSessions;
 use crate::groups::Groups;
@@ -37,14 +38,18 @@ pub enum ChangeError {
     /// The broker is stopping.
     #[error("the broker is stopping")]
     Stopping,
+    /// The active controller did not respond, for this reason. It may still commit the change.
+    #[error("no response from the active controller: {0}")]
+    Unanswered(String),
 }
 
 impl ChangeError {
     /// Returns the error code for the response.
     pub fn code(&self) -> ErrorCode {
         match self {
+            ChangeError::Quorum(QuorumError::NotController | QuorumError::Stopped) | ChangeError::Stopping => ErrorCode::NotController,
             ChangeError::Quorum(_) => ErrorCode::KafkaStorageError,
-            ChangeError::Stopping => ErrorCode::NotController,
+            ChangeError::Unanswered(_) => ErrorCode::RequestTimedOut,
         }
     }
 }
@@ -61,6 +66,7 @@ pub struct Broker {
     pub(crate) directories: Arc<Directories>,
     pub(crate) moves: Moves,
     pub(crate) groups: Arc<Groups>,
+    pub(crate) controller_channel: ControllerChannel,
     pub(crate) producer_ids: ProducerIds,
     pub(crate) fetch_sessions: FetchSessions,
     pub(crate) client_metrics: ClientMetrics,

@@ -5,6 +5,7 @@
 //! | framing, and the order of requests and responses | [`network`] |
 //! | the supported APIs and their handlers | `api` |
 //! | applying committed metadata to logs, settings and coordinators | `publisher` |
+//! | requests to the active controller | `controller_channel` |
 //! | running the group coordinators | `groups` |
 //! | metrics, traces and the HTTP endpoints | `meters`, `metrics`, `traces`, [`http`] |
 //! | startup and shutdown of a broker | [`Server`] |
@@ -20,6 +21,7 @@ mod broker;
 mod caches;
 mod client_metrics;
 mod connection_limits;
+mod controller_channel;
 mod directories;
 mod fetch_sessions;
 mod group_replicas;

@@ -1,10 +1,16 @@
 //! Assigns producer ids from blocks that the controller allocates (KIP-730).
 
+use std::time::Duration;
+
 use protocol::ErrorCode;
 use protocol::messages::AllocateProducerIdsRequest;
 use tokio::sync::Mutex;
+use tokio::time::timeout;
 
 use crate::Broker;
+
+/// The time that a producer waits for a controller on another node. Then the producer tries again.
+const WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// The rest of the current block.
 #[derive(Default)]
@@ -15,6 +21,13 @@ pub(crate) struct ProducerIds {
 impl ProducerIds {
     /// Returns a new producer id.
     pub(crate) async fn next(&self, broker: &Broker) -> Result<i64, ErrorCode> {
+        if broker.is_active_controller() {
+            return self.take(broker).await;
+        }
+        timeout(WAIT_MAX, self.take(broker)).await.unwrap_or(Err(ErrorCode::CoordinatorLoadInProgress))
+    }
+
+    async fn take(&self, broker: &Broker) -> Result<i64, ErrorCode> {
         let mut block = self.block.lock().await;
         if block.is_empty() {
             *block = allocate(broker).await?;
@@ -25,10 +38,12 @@ impl ProducerIds {
 
 async fn allocate(broker: &Broker) -> Result<std::ops::Range<i64>, ErrorCode> {
     let request = AllocateProducerIdsRequest { broker_id: broker.node_id, broker_epoch: broker.epoch() };
-    let decide = |context: &mut controller::Context<'_>, _| controller::allocate_producer_ids(context.image, &request);
-    let block = broker.change(decide).await.map_err(|error| error.code())?;
-    match ErrorCode::from(block.error_code) {
-        ErrorCode::None => Ok(block.producer_id_start..block.producer_id_start + i64::from(block.producer_id_len)),
+    let block = broker.change_or_ask(&request, |context| controller::allocate_producer_ids(context.image, &request));
+    match block.await {
+        Ok(block) if block.error_code == ErrorCode::None.code() => {
+            Ok(block.producer_id_start..block.producer_id_start.saturating_add(block.producer_id_len.into()))
+        }
+        Err(error) if error.code() == ErrorCode::KafkaStorageError => Err(error.code()),
         // The producer retries.
         _ => Err(ErrorCode::CoordinatorLoadInProgress),
     }

@@ -456,6 +456,7 @@ impl MetadataFollower {
             directories: self.directories,
             moves: Moves::default(),
             groups: self.groups,
+            controller_channel: Default::default(),
             producer_ids: ProducerIds::default(),
             fetch_sessions: FetchSessions::new(config.limits.fetch_sessions_max),
             client_metrics: ClientMetrics::default(),
