@@ -10,7 +10,8 @@ mod validate;
 
 use std::collections::BTreeMap;
 
-use metadata::{ConfigResource, ResourceType};
+use config::BrokerConfig;
+use metadata::{ConfigResource, Image, ResourceType};
 use protocol::messages::{
     AlterConfigsRequest, AlterConfigsResponse, ClearElrRecord, ConfigRecord, IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse, MetadataRecord, alter_configs_response, incremental_alter_configs_response,
@@ -22,6 +23,39 @@ use change::{MIN_INSYNC_REPLICAS, RequestedResource};
 
 /// The result for each resource, in the order of the request.
 type Outcomes = Vec<Result<(), Refusal>>;
+
+/// The result of the checks for one resource on the node that receives a request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Precheck {
+    /// The change is valid and concerns only the loggers of this node.
+    Accepted,
+    /// The change is invalid.
+    Rejected(Refusal),
+    /// The active controller must decide.
+    Undecided,
+}
+
+/// Checks each resource of IncrementalAlterConfigs on a node that is not the active controller.
+pub fn precheck_incremental_alter_configs(
+    image: &Image,
+    config: &BrokerConfig,
+    request: &IncrementalAlterConfigsRequest,
+    listener: Listener,
+) -> Vec<Precheck> {
+    let requested: Vec<_> = request.resources.iter().map(RequestedResource::incremental).collect();
+    precheck(image, config, &requested, listener)
+}
+
+/// Checks each resource of AlterConfigs on a node that is not the active controller.
+pub fn precheck_alter_configs(
+    image: &Image,
+    config: &BrokerConfig,
+    request: &AlterConfigsRequest,
+    listener: Listener,
+) -> Vec<Precheck> {
+    let requested: Vec<_> = request.resources.iter().map(RequestedResource::replacing).collect();
+    precheck(image, config, &requested, listener)
+}
 
 /// Decides an incremental change of settings. Each resource has its own result: if it is rejected, none of its settings change.
 pub fn incremental_alter_configs(
@@ -82,16 +116,11 @@ fn decide(
     listener: Listener,
 ) -> (Vec<MetadataRecord>, Outcomes) {
     let mut records = Vec::new();
-    let mut counts: BTreeMap<&ConfigResource, usize> = BTreeMap::new();
-    for resource in requested {
-        *counts.entry(&resource.resource).or_default() += 1;
-    }
-    let outcomes = requested.iter().map(|resource| {
-        if counts[&resource.resource] > 1 {
-            return Err(duplicate_resource(listener));
-        }
-        records.extend(of_resource(context, resource, listener)?);
-        Ok(())
+    let prechecks = precheck(context.image, context.config, requested, listener);
+    let outcomes = requested.iter().zip(prechecks).map(|(resource, precheck)| match precheck {
+        Precheck::Accepted => Ok(()),
+        Precheck::Rejected(refusal) => Err(refusal),
+        Precheck::Undecided => of_resource(context, resource).map(|more| records.extend(more)),
     });
     let outcomes: Outcomes = outcomes.collect();
     if context.image.features.elr_enabled() {
@@ -115,19 +144,31 @@ fn too_many_records() -> Refusal {
     Refusal::new(ErrorCode::PolicyViolation, "Unable to perform excessively large batch operation.")
 }
 
-/// Returns the records for one resource.
-fn of_resource(
-    context: &Context<'_>,
-    requested: &RequestedResource<'_>,
+fn precheck(
+    image: &Image,
+    config: &BrokerConfig,
+    requested: &[RequestedResource<'_>],
     listener: Listener,
-) -> Result<Vec<MetadataRecord>, Refusal> {
-    match listener {
-        Listener::Broker => broker::check(context, requested)?,
-        Listener::Controller => check_type(requested)?,
+) -> Vec<Precheck> {
+    let mut counts: BTreeMap<&ConfigResource, usize> = BTreeMap::new();
+    for resource in requested {
+        *counts.entry(&resource.resource).or_default() += 1;
     }
-    if requested.resource.resource_type == ResourceType::BROKER_LOGGER {
-        return Ok(Vec::new());
-    }
+    let check = |requested: &RequestedResource<'_>| {
+        let is_local = requested.resource.resource_type == ResourceType::BROKER_LOGGER && !requested.replaces;
+        let checked = match listener {
+            _ if counts[&requested.resource] > 1 => Err(duplicate_resource(listener)),
+            Listener::Broker => broker::check(image, config, requested),
+            Listener::Controller if is_local => loggers::check(config.node.id, requested),
+            Listener::Controller => check_type(requested),
+        };
+        checked.map_or_else(Precheck::Rejected, |()| if is_local { Precheck::Accepted } else { Precheck::Undecided })
+    };
+    requested.iter().map(check).collect()
+}
+
+/// Returns the records for one resource.
+fn of_resource(context: &Context<'_>, requested: &RequestedResource<'_>) -> Result<Vec<MetadataRecord>, Refusal> {
     let records = change::records(&context.image.configs, requested)?;
     validate::check(context, &requested.resource, &records)?;
     Ok(records.into_iter().map(Into::into).collect())

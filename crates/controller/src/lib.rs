@@ -69,7 +69,9 @@ mod topic_name;
 mod update_features;
 
 pub use active::{ActiveController, Arrival};
-pub use alter_configs::{alter_configs, incremental_alter_configs};
+pub use alter_configs::{
+    Precheck, alter_configs, incremental_alter_configs, precheck_alter_configs, precheck_incremental_alter_configs,
+};
 pub use alter_partition::alter_partition;
 pub use bootstrap::bootstrap;
 pub use brokers::{Registration, fence_broker, register_broker, unfence_broker};

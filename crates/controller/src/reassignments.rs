@@ -1,4 +1,4 @@
-//! AlterPartitionReassignments and ListPartitionReassignments (KIP-455, KIP-860). Yeoul cannot copy partitions between brokers yet, so a
+//! AlterPartitionReassignments and ListPartitionReassignments (KIP-455, KIP-860). Yeoul cannot add replicas to a partition yet, so a
 //! reassignment either completes immediately or is rejected.
 
 use metadata::{Image, Partition, Topic};
@@ -71,7 +71,7 @@ fn reassign(
     }
     if let Some(other) = target.iter().find(|id| !partition.replicas.contains(id)) {
         let message = format!(
-            "Partition {topic}:{number} cannot be copied to broker {other}: Yeoul does not replicate between brokers yet."
+            "Partition {topic}:{number} cannot be copied to broker {other}: Yeoul cannot add replicas to a partition yet."
         );
         return Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, message));
     }
@@ -95,7 +95,7 @@ fn shrink(
     Ok(rules.change(partition_id, partition, Cause::Replicas(target)).map(Into::into))
 }
 
-/// Lists the reassignments in progress. They can exist only in a metadata log from a cluster with several nodes.
+/// Lists the reassignments in progress. They can exist only in a metadata log that Apache Kafka wrote.
 pub fn list_partition_reassignments(
     image: &Image,
     request: &ListPartitionReassignmentsRequest,

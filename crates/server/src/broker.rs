@@ -17,6 +17,7 @@ use protocol::{ErrorCode, Listener, Uuid};
 use quorum::{Changed, CommittedImage, Quorum, QuorumError, watch};
 use thiserror::Error;
 
+use crate::api::AutomaticTopics;
 use crate::client_metrics::ClientMetrics;
 use crate::controller_channel::ControllerChannel;
 use crate::directories::Directories;
@@ -41,15 +42,23 @@ pub enum ChangeError {
     /// The active controller did not respond, for this reason. It may still commit the change.
     #[error("no response from the active controller: {0}")]
     Unanswered(String),
+    /// The active controller rejected the request as a whole.
+    #[error("the active controller rejected the request with {}", .0.name())]
+    Rejected(ErrorCode),
 }
 
 impl ChangeError {
     /// Returns the error code for the response.
     pub fn code(&self) -> ErrorCode {
         match self {
-            ChangeError::Quorum(QuorumError::NotController | QuorumError::Stopped) | ChangeError::Stopping => ErrorCode::NotController,
+            ChangeError::Quorum(QuorumError::NotController | QuorumError::Stopped) | ChangeError::Stopping => {
+                ErrorCode::NotController
+            }
             ChangeError::Quorum(_) => ErrorCode::KafkaStorageError,
             ChangeError::Unanswered(_) => ErrorCode::RequestTimedOut,
+            ChangeError::Rejected(ErrorCode::UnsupportedVersion) => ErrorCode::UnsupportedVersion,
+            // Other codes describe this broker, not its client.
+            ChangeError::Rejected(_) => ErrorCode::UnknownServerError,
         }
     }
 }
@@ -67,6 +76,7 @@ pub struct Broker {
     pub(crate) moves: Moves,
     pub(crate) groups: Arc<Groups>,
     pub(crate) controller_channel: ControllerChannel,
+    pub(crate) automatic_topics: AutomaticTopics,
     pub(crate) producer_ids: ProducerIds,
     pub(crate) fetch_sessions: FetchSessions,
     pub(crate) client_metrics: ClientMetrics,
@@ -139,7 +149,7 @@ impl Broker {
             .await
     }
 
-    async fn await_published(&self, offset: i64) -> Result<(), ChangeError> {
+    pub(crate) async fn await_published(&self, offset: i64) -> Result<(), ChangeError> {
         let mut published = self.published.clone();
         let reached = published.wait_for(|image| image.offset >= offset).await;
         reached.map(drop).map_err(|_| ChangeError::Stopping)

@@ -10,11 +10,14 @@ use std::time::Duration;
 use client::{ClientError, ClientOptions, Connection};
 use controller::{Context, Decision};
 use host::threads::Mutex;
+use protocol::messages::DescribeQuorumRequest;
+use protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use protocol::{ApiKey, ErrorCode, Request, Struct};
 use quorum::{Address, Leadership, QuorumError};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
+use crate::internal_topics::METADATA;
 use crate::{Broker, ChangeError};
 
 /// The limit for the connections of a pool.
@@ -114,6 +117,15 @@ impl Broker {
             error = self.quorum.ended() => return Err(error.into()),
         };
         response.ok_or(ChangeError::Unanswered(exchange.failure))
+    }
+
+    /// Waits until this broker has applied all changes that were committed before this call.
+    pub(crate) async fn catch_up(&self) -> Result<(), ChangeError> {
+        let topic = TopicData { topic_name: METADATA.to_owned(), partitions: vec![PartitionData::default()] };
+        let response = self.ask_controller(&DescribeQuorumRequest { topics: vec![topic] }).await?;
+        let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+        let described = partitions.find(|partition| partition.error_code == 0 && partition.high_watermark >= 0);
+        self.await_published(described.ok_or(QuorumError::NotController)?.high_watermark).await
     }
 
     /// Waits until this node knows a leader other than `previous`.

@@ -14,15 +14,20 @@ pub(crate) fn groups_wait(broker: &Broker) -> bool {
     true
 }
 
-/// Logs at the start that all groups will have to wait.
+/// Logs at the start that all groups will have to wait. In a new cluster, the other brokers may just not have registered yet.
 pub(crate) fn warn_at_start(broker: &Broker) {
-    if let Some(reason) = missing_replicas(broker) {
+    let node = &broker.config().node;
+    let expects_others = !node.roles.controller || node.voters.len().max(node.bootstrap_servers.len()) > 1;
+    if !expects_others && let Some(reason) = missing_replicas(broker) {
         log("consumer groups will wait", &reason);
     }
 }
 
 fn log(effect: &str, reason: &str) {
-    tracing::warn!(hint = "a single node needs offsets.topic.replication.factor=1", "{effect}, because {reason}");
+    tracing::warn!(
+        hint = "start more brokers; a single node needs offsets.topic.replication.factor=1",
+        "{effect}, because {reason}"
+    );
 }
 
 fn missing_replicas(broker: &Broker) -> Option<String> {

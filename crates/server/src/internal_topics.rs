@@ -20,7 +20,11 @@ pub(crate) fn creatable(config: &BrokerConfig, name: String) -> CreatableTopic {
     if name == CONSUMER_OFFSETS {
         return consumer_offsets(config);
     }
-    CreatableTopic { name, num_partitions: -1, replication_factor: -1, ..Default::default() }
+    // As in Kafka, the controller's defaults apply unless this broker has its own (KIP-1211).
+    let is_set = |name| config.values().is_set(name);
+    let num_partitions = if is_set("num.partitions") { config.topics.partitions } else { -1 };
+    let replication_factor = if is_set("default.replication.factor") { config.topics.replication_factor } else { -1 };
+    CreatableTopic { name, num_partitions, replication_factor, ..Default::default() }
 }
 
 fn consumer_offsets(config: &BrokerConfig) -> CreatableTopic {

@@ -457,6 +457,7 @@ impl MetadataFollower {
             moves: Moves::default(),
             groups: self.groups,
             controller_channel: Default::default(),
+            automatic_topics: Default::default(),
             producer_ids: ProducerIds::default(),
             fetch_sessions: FetchSessions::new(config.limits.fetch_sessions_max),
             client_metrics: ClientMetrics::default(),

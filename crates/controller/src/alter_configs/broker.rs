@@ -2,25 +2,25 @@
 
 use std::collections::BTreeSet;
 
-use config::{Kind, Level, Overrides, Scope, setting, validate_dynamic};
-use metadata::{ConfigResource, ResourceType};
+use config::{BrokerConfig, Kind, Level, Overrides, Scope, setting, validate_dynamic};
+use metadata::{ConfigResource, Image, ResourceType};
 use protocol::ErrorCode;
 
 use super::change::{Change, Operation, RequestedResource, edited};
 use super::loggers;
-use crate::{Context, Refusal};
+use crate::Refusal;
 
 fn invalid(message: impl Into<String>) -> Refusal {
     Refusal::new(ErrorCode::InvalidRequest, message)
 }
 
 /// Checks one resource of a request.
-pub(super) fn check(context: &Context<'_>, requested: &RequestedResource<'_>) -> Result<(), Refusal> {
+pub(super) fn check(image: &Image, config: &BrokerConfig, requested: &RequestedResource<'_>) -> Result<(), Refusal> {
     check_names(&requested.changes)?;
     check_nulls(&requested.changes)?;
     match requested.resource.resource_type {
-        ResourceType::BROKER => check_broker(context, requested),
-        ResourceType::BROKER_LOGGER if !requested.replaces => loggers::check(context.config.node.id, requested),
+        ResourceType::BROKER => check_broker(image, config, requested),
+        ResourceType::BROKER_LOGGER if !requested.replaces => loggers::check(config.node.id, requested),
         known if known.is_configurable() => Ok(()),
         ResourceType(number) => Err(invalid(format!("Unknown resource type {number}"))),
     }
@@ -43,14 +43,15 @@ fn check_nulls(changes: &[Change<'_>]) -> Result<(), Refusal> {
 }
 
 /// Checks the settings of one broker or of all brokers together, as they would be after the change.
-fn check_broker(context: &Context<'_>, requested: &RequestedResource<'_>) -> Result<(), Refusal> {
+fn check_broker(image: &Image, config: &BrokerConfig, requested: &RequestedResource<'_>) -> Result<(), Refusal> {
     let name = &requested.resource.name;
     let level = if name.is_empty() { Level::Cluster } else { Level::Node };
     if level == Level::Node {
-        check_node_id(context.config.node.id, name)?;
+        check_node_id(config.node.id, name)?;
     }
-    let (cluster, node) = (of(context, &ConfigResource::all_brokers()), of(context, &own(context)));
-    let now = context.config.with_dynamic(&cluster, &node);
+    let (cluster, node) =
+        (of(image, &ConfigResource::all_brokers()), of(image, &ConfigResource::broker(config.node.id)));
+    let now = config.with_dynamic(&cluster, &node);
     let mut proposed = match level {
         _ if requested.replaces => Overrides::new(),
         Level::Node => now.values().node.clone(),
@@ -70,12 +71,8 @@ fn check_node_id(own: i32, name: &str) -> Result<(), Refusal> {
     }
 }
 
-fn own(context: &Context<'_>) -> ConfigResource {
-    ConfigResource::broker(context.config.node.id)
-}
-
-fn of(context: &Context<'_>, resource: &ConfigResource) -> Overrides {
-    let settings = context.image.configs.of(resource);
+fn of(image: &Image, resource: &ConfigResource) -> Overrides {
+    let settings = image.configs.of(resource);
     settings.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
 }
 

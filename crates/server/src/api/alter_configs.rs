@@ -1,32 +1,68 @@
 //! AlterConfigs (KIP-133), and the part that it shares with IncrementalAlterConfigs. The controller decides, and the response is sent when
 //! this broker has applied the settings.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
 
 use config::{Scope, setting};
+use controller::Precheck;
 use metadata::ResourceType;
 use protocol::ErrorCode;
+use protocol::messages::alter_configs_request::AlterConfigsResource;
 use protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 
-use super::{Call, Handle};
-use crate::Broker;
-use crate::broker::ChangeError;
-use crate::network::Started;
+use super::Call;
+use super::forwarding::{Forwardable, forward_change};
+use crate::{Broker, ChangeError};
 
-impl Handle for AlterConfigsRequest {
-    fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        let (broker, listener) = (Arc::clone(broker), call.listener);
-        call.working(async move {
-            let decided = broker.change(|context, _| controller::alter_configs(context, &self, listener)).await;
-            match decided {
-                Ok(response) => {
-                    warn_unsupported_in(&self, &response);
-                    response
-                }
-                Err(error) => failed(&self, &error),
+/// The error code and message for a resource.
+pub(super) type Outcome = (i16, Option<String>);
+/// The outcomes from the active controller, by the type and name of the resource. Kafka's controller responds in any order.
+pub(super) type RemoteOutcomes = BTreeMap<(i8, String), Outcome>;
+
+impl Forwardable for AlterConfigsRequest {
+    async fn decide(&self, broker: &Broker, call: &Call) -> Result<AlterConfigsResponse, ChangeError> {
+        let response = broker.change(|context, _| controller::alter_configs(context, self, call.listener)).await?;
+        warn_unsupported_in(self, &response);
+        Ok(response)
+    }
+
+    async fn delegate(&self, broker: &Broker, call: &Call) -> AlterConfigsResponse {
+        let local =
+            controller::precheck_alter_configs(&broker.published().image, &broker.config(), self, call.listener);
+        let rest = Self { resources: undecided(&self.resources, &local), ..*self };
+        let mut remote = RemoteOutcomes::new();
+        if !rest.resources.is_empty() {
+            for result in forward_change(&rest, broker, call).await.responses {
+                remote.insert((result.resource_type, result.resource_name), (result.error_code, result.error_message));
             }
-        })
+        }
+        let merged = self.resources.iter().zip(local).map(|(resource, local)| {
+            result(resource, outcome(local, remote.remove(&(resource.resource_type, resource.resource_name.clone()))))
+        });
+        let response = AlterConfigsResponse { responses: merged.collect(), ..Default::default() };
+        warn_unsupported_in(self, &response);
+        response
+    }
+
+    fn refused(&self, _: i16, error: ErrorCode, error_message: Option<String>) -> AlterConfigsResponse {
+        let responses = self.resources.iter().map(|resource| result(resource, (error.code(), error_message.clone())));
+        AlterConfigsResponse { responses: responses.collect(), ..Default::default() }
+    }
+}
+
+/// Returns the resources that the active controller must decide.
+pub(super) fn undecided<R: Clone>(resources: &[R], local: &[Precheck]) -> Vec<R> {
+    let undecided = resources.iter().zip(local).filter(|(_, local)| **local == Precheck::Undecided);
+    undecided.map(|(resource, _)| resource.clone()).collect()
+}
+
+/// Combines the results of this node and of the active controller for a resource.
+pub(super) fn outcome(local: Precheck, remote: Option<Outcome>) -> Outcome {
+    match local {
+        Precheck::Accepted => (ErrorCode::None.code(), None),
+        Precheck::Rejected(refusal) => (refusal.error.code(), Some(refusal.message)),
+        Precheck::Undecided => remote.unwrap_or((ErrorCode::UnknownServerError.code(), None)),
     }
 }
 
@@ -42,14 +78,9 @@ fn warn_unsupported_in(request: &AlterConfigsRequest, response: &AlterConfigsRes
     }
 }
 
-fn failed(request: &AlterConfigsRequest, error: &ChangeError) -> AlterConfigsResponse {
-    let responses = request.resources.iter().map(|resource| AlterConfigsResourceResponse {
-        error_code: error.code().code(),
-        error_message: Some(error.to_string()),
-        resource_type: resource.resource_type,
-        resource_name: resource.resource_name.clone(),
-    });
-    AlterConfigsResponse { responses: responses.collect(), ..Default::default() }
+fn result(resource: &AlterConfigsResource, (error_code, error_message): Outcome) -> AlterConfigsResourceResponse {
+    let (resource_type, resource_name) = (resource.resource_type, resource.resource_name.clone());
+    AlterConfigsResourceResponse { error_code, error_message, resource_type, resource_name }
 }
 
 /// Logs a warning for settings that were changed but have no effect yet.

@@ -7,8 +7,7 @@ use protocol::ErrorCode;
 use protocol::messages::find_coordinator_response::Coordinator;
 use protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 
-use super::metadata::create;
-use super::{Call, Handle};
+use super::{Call, Handle, automatic_topics};
 use crate::Broker;
 use crate::group_replicas::groups_wait;
 use crate::internal_topics::CONSUMER_OFFSETS;
@@ -32,11 +31,10 @@ impl Handle for FindCoordinatorRequest {
         if self.key_type != GROUP || !is_missing || groups_wait(broker) {
             return call.done(&respond(broker, &call, self));
         }
-        let broker = Arc::clone(broker);
-        Started::Working(Box::pin(async move {
-            create(&broker, vec![CONSUMER_OFFSETS.to_owned()]).await;
+        call.needing_controller(broker, |broker, call| async move {
+            automatic_topics::create(&broker, &call, vec![CONSUMER_OFFSETS.to_owned()]).await;
             call.respond(&respond(&broker, &call, self))
-        }))
+        })
     }
 }
 

@@ -1,7 +1,5 @@
 //! IncrementalAlterConfigs (KIP-339): the controller decides, and the response is sent when this broker has applied the settings.
 
-use std::sync::Arc;
-
 use config::LogLevel;
 use metadata::ResourceType;
 use protocol::ErrorCode;
@@ -9,30 +7,47 @@ use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource
 use protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
 
-use super::alter_configs::warn_unsupported;
-use super::{Call, Handle};
-use crate::Broker;
-use crate::broker::ChangeError;
-use crate::network::Started;
+use super::Call;
+use super::alter_configs::{Outcome, RemoteOutcomes, outcome, undecided, warn_unsupported};
+use super::forwarding::{Forwardable, forward_change};
+use crate::{Broker, ChangeError};
 
 /// Removes a setting.
 const DELETE: i8 = 1;
 
-impl Handle for IncrementalAlterConfigsRequest {
-    fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        let (broker, listener) = (Arc::clone(broker), call.listener);
-        call.working(async move {
-            let decide = |context: &mut controller::Context<'_>, _| {
-                controller::incremental_alter_configs(context, &self, listener)
-            };
-            match broker.change(decide).await {
-                Ok(response) => {
-                    carry_out(&broker, &self, &response);
-                    response
-                }
-                Err(error) => failed(&self, &error),
+impl Forwardable for IncrementalAlterConfigsRequest {
+    async fn decide(&self, broker: &Broker, call: &Call) -> Result<IncrementalAlterConfigsResponse, ChangeError> {
+        let response =
+            broker.change(|context, _| controller::incremental_alter_configs(context, self, call.listener)).await?;
+        carry_out(broker, self, &response);
+        Ok(response)
+    }
+
+    async fn delegate(&self, broker: &Broker, call: &Call) -> IncrementalAlterConfigsResponse {
+        let local = controller::precheck_incremental_alter_configs(
+            &broker.published().image,
+            &broker.config(),
+            self,
+            call.listener,
+        );
+        let rest = Self { resources: undecided(&self.resources, &local), ..*self };
+        let mut remote = RemoteOutcomes::new();
+        if !rest.resources.is_empty() {
+            for result in forward_change(&rest, broker, call).await.responses {
+                remote.insert((result.resource_type, result.resource_name), (result.error_code, result.error_message));
             }
-        })
+        }
+        let merged = self.resources.iter().zip(local).map(|(resource, local)| {
+            result(resource, outcome(local, remote.remove(&(resource.resource_type, resource.resource_name.clone()))))
+        });
+        let response = IncrementalAlterConfigsResponse { responses: merged.collect(), ..Default::default() };
+        carry_out(broker, self, &response);
+        response
+    }
+
+    fn refused(&self, _: i16, error: ErrorCode, error_message: Option<String>) -> IncrementalAlterConfigsResponse {
+        let responses = self.resources.iter().map(|resource| result(resource, (error.code(), error_message.clone())));
+        IncrementalAlterConfigsResponse { responses: responses.collect(), ..Default::default() }
     }
 }
 
@@ -67,12 +82,7 @@ fn set_levels(broker: &Broker, resource: &AlterConfigsResource) {
     }
 }
 
-fn failed(request: &IncrementalAlterConfigsRequest, error: &ChangeError) -> IncrementalAlterConfigsResponse {
-    let responses = request.resources.iter().map(|resource| AlterConfigsResourceResponse {
-        error_code: error.code().code(),
-        error_message: Some(error.to_string()),
-        resource_type: resource.resource_type,
-        resource_name: resource.resource_name.clone(),
-    });
-    IncrementalAlterConfigsResponse { responses: responses.collect(), ..Default::default() }
+fn result(resource: &AlterConfigsResource, (error_code, error_message): Outcome) -> AlterConfigsResourceResponse {
+    let (resource_type, resource_name) = (resource.resource_type, resource.resource_name.clone());
+    AlterConfigsResourceResponse { error_code, error_message, resource_type, resource_name }
 }

@@ -14,12 +14,9 @@ impl Handle for InitProducerIdRequest {
         if let Some(error) = refusal(&self) {
             return call.done(&refused(error));
         }
-        let broker = Arc::clone(broker);
-        call.working(async move {
-            match broker.producer_ids.next(&broker).await {
-                Ok(producer_id) => InitProducerIdResponse { producer_id, ..Default::default() },
-                Err(error) => refused(error),
-            }
+        call.needing_controller(broker, |broker, call| async move {
+            let assigned = |producer_id| InitProducerIdResponse { producer_id, ..Default::default() };
+            call.respond(&broker.producer_ids.next(&broker).await.map_or_else(refused, assigned))
         })
     }
 }

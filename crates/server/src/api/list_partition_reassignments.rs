@@ -1,15 +1,22 @@
 //! ListPartitionReassignments: the ongoing reassignments in the metadata.
 
-use std::sync::Arc;
+use protocol::ErrorCode;
+use protocol::messages::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse};
 
-use protocol::messages::ListPartitionReassignmentsRequest;
+use super::Call;
+use super::forwarding::{Forwardable, forward};
+use crate::{Broker, ChangeError};
 
-use super::{Call, Handle};
-use crate::Broker;
-use crate::network::Started;
+impl Forwardable for ListPartitionReassignmentsRequest {
+    async fn decide(&self, broker: &Broker, _: &Call) -> Result<ListPartitionReassignmentsResponse, ChangeError> {
+        Ok(controller::list_partition_reassignments(&broker.quorum.image().image, self))
+    }
 
-impl Handle for ListPartitionReassignmentsRequest {
-    fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        call.done(&controller::list_partition_reassignments(&broker.published().image, &self))
+    async fn delegate(&self, broker: &Broker, call: &Call) -> ListPartitionReassignmentsResponse {
+        forward(self, broker, call).await
+    }
+
+    fn refused(&self, _: i16, error: ErrorCode, error_message: Option<String>) -> ListPartitionReassignmentsResponse {
+        ListPartitionReassignmentsResponse { error_code: error.code(), error_message, ..Default::default() }
     }
 }

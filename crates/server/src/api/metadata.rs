@@ -5,15 +5,14 @@ use std::sync::Arc;
 
 use host::HashSet;
 use metadata::{Image, Partition, Topic};
-use protocol::messages::create_topics_response::CreatableTopicResult;
 use protocol::messages::metadata_request::MetadataRequestTopic;
 use protocol::messages::metadata_response::{MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic};
-use protocol::messages::{CreateTopicsRequest, MetadataRequest, MetadataResponse, RegisterBrokerRecord};
+use protocol::messages::{MetadataRequest, MetadataResponse, RegisterBrokerRecord};
 use protocol::{ErrorCode, Uuid};
 
-use super::{Call, Handle, operations};
+use super::{Call, Handle, automatic_topics, operations};
 use crate::Broker;
-use crate::internal_topics::{self, is_internal};
+use crate::internal_topics::is_internal;
 use crate::network::Started;
 
 /// The first version in which names can be null and topic ids are used.
@@ -25,11 +24,10 @@ impl Handle for MetadataRequest {
         if missing.is_empty() {
             return call.done(&respond(broker, &call, &self));
         }
-        let broker = Arc::clone(broker);
-        Started::Working(Box::pin(async move {
-            create(&broker, missing).await;
+        call.needing_controller(broker, |broker, call| async move {
+            automatic_topics::create(&broker, &call, missing).await;
             call.respond(&respond(&broker, &call, &self))
-        }))
+        })
     }
 }
 
@@ -75,32 +73,6 @@ fn missing_topics(broker: &Broker, request: &MetadataRequest, version: i16) -> V
     let missing =
         |name: &&str| committed.image.topics.by_name(name).is_none() && controller::validate_topic_name(name).is_ok();
     names.into_iter().filter(missing).map(str::to_owned).collect()
-}
-
-/// Creates topics. If this fails, the topics are still unknown when the response is built.
-pub(super) async fn create(broker: &Broker, names: Vec<String>) {
-    let config = broker.config();
-    let topics = names.into_iter().map(|name| internal_topics::creatable(&config, name)).collect();
-    let request = CreateTopicsRequest { topics, ..Default::default() };
-    match broker.change(|context, _| controller::create_topics(context, &request)).await {
-        Ok(response) => {
-            for topic in response.topics.iter().filter(|topic| topic.error_code != 0) {
-                log_uncreated(broker, topic);
-            }
-        }
-        Err(error) => tracing::warn!(%error, "cannot create topics automatically"),
-    }
-}
-
-/// Clients request a missing topic again and again, and may wait for it without an error.
-fn log_uncreated(broker: &Broker, topic: &CreatableTopicResult) {
-    if broker.meters.uncreated_topics.admit(broker.host.clock.monotonic()).is_none() {
-        return;
-    }
-    let needs_brokers = topic.error_code == ErrorCode::InvalidReplicationFactor.code();
-    let hint = needs_brokers.then_some("a single node needs default.replication.factor=1");
-    let reason = topic.error_message.as_deref().unwrap_or_default();
-    tracing::warn!(topic = %topic.name, reason, hint, "cannot create a topic automatically");
 }
 
 fn respond(broker: &Broker, call: &Call, request: &MetadataRequest) -> MetadataResponse {

@@ -8,6 +8,7 @@ mod alter_configs;
 mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
 mod api_versions;
+mod automatic_topics;
 mod consumer_group_heartbeat;
 mod create_partitions;
 mod create_topics;
@@ -22,9 +23,11 @@ mod describe_producers;
 mod describe_quorum;
 mod describe_topic_partitions;
 mod elect_leaders;
+mod envelope;
 mod fetch;
 mod find_coordinator;
 mod finished;
+mod forwarding;
 mod get_telemetry_subscriptions;
 mod heartbeat;
 mod incremental_alter_configs;
@@ -46,6 +49,7 @@ mod operations;
 mod produce;
 mod push_telemetry;
 mod sync_group;
+mod unregister_broker;
 mod update_features;
 
 use std::future::Future;
@@ -60,18 +64,19 @@ use protocol::messages::{
     CreateTopicsRequest, DeleteAclsRequest, DeleteGroupsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
     DescribeAclsRequest, DescribeClusterRequest, DescribeConfigsRequest, DescribeGroupsRequest, DescribeLogDirsRequest,
     DescribeProducersRequest, DescribeQuorumRequest, DescribeTopicPartitionsRequest, ElectLeadersRequest,
-    EndQuorumEpochRequest, FetchRequest, FetchSnapshotRequest, FindCoordinatorRequest,
+    EndQuorumEpochRequest, EnvelopeRequest, FetchRequest, FetchSnapshotRequest, FindCoordinatorRequest,
     GetTelemetrySubscriptionsRequest, HeartbeatRequest, IncrementalAlterConfigsRequest, InitProducerIdRequest,
     JoinGroupRequest, LeaveGroupRequest, ListConfigResourcesRequest, ListGroupsRequest, ListOffsetsRequest,
     ListPartitionReassignmentsRequest, MetadataRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest,
-    OffsetForLeaderEpochRequest, ProduceRequest, PushTelemetryRequest, SyncGroupRequest, UnregisterBrokerRequest,
-    UpdateFeaturesRequest, UpdateRaftVoterRequest, VoteRequest,
+    OffsetForLeaderEpochRequest, ProduceRequest, PushTelemetryRequest, RequestHeader, SyncGroupRequest,
+    UnregisterBrokerRequest, UpdateFeaturesRequest, UpdateRaftVoterRequest, VoteRequest,
 };
 use protocol::{
     ApiKey, Listener, Message, Reader, Request, Uuid, VersionRange, Writer, decode_request_header,
     encode_response_header,
 };
 
+pub(crate) use automatic_topics::AutomaticTopics;
 use finished::{RequestInfo, Ticket};
 
 use crate::Broker;
@@ -135,10 +140,11 @@ const ROWS: &[Row] = &[
     row::<DescribeQuorumRequest>().on_controllers(),
     row::<AlterPartitionRequest>().only_on_controllers(),
     row::<UpdateFeaturesRequest>().on_controllers(),
+    row::<EnvelopeRequest>().only_on_controllers(),
     row::<FetchSnapshotRequest>().only_on_controllers(),
     row::<DescribeClusterRequest>().on_controllers(),
     row::<DescribeProducersRequest>(),
-    row::<UnregisterBrokerRequest>().only_on_controllers(),
+    row::<UnregisterBrokerRequest>().on_controllers(),
     row::<AllocateProducerIdsRequest>().only_on_controllers(),
     row::<ConsumerGroupHeartbeatRequest>(),
     row::<ControllerRegistrationRequest>().only_on_controllers(),
@@ -198,6 +204,7 @@ pub(crate) trait Handle: Request {
 }
 
 /// The header of a request and its origin.
+#[derive(Clone)]
 pub(crate) struct Call {
     pub(crate) key: ApiKey,
     pub(crate) version: i16,
@@ -207,9 +214,16 @@ pub(crate) struct Call {
     /// The kind of listener that received the request.
     pub(crate) listener: Listener,
     correlation_id: i32,
+    request_bytes: usize,
 }
 
 impl Call {
+    fn new(header: RequestHeader, peer: Arc<Peer>, listener: Listener, request_bytes: usize) -> Call {
+        let RequestHeader { request_api_key, request_api_version: version, correlation_id, client_id } = header;
+        let (key, client_id) = (ApiKey(request_api_key), client_id.unwrap_or_default().into());
+        Call { key, version, client_id, peer, listener, correlation_id, request_bytes }
+    }
+
     /// Returns the client's attributes for matching client metrics subscriptions.
     pub(crate) fn client(&self, instance_id: Uuid) -> Client<'_> {
         let software = self.peer.software.get();
@@ -245,6 +259,18 @@ impl Call {
         F: Future<Output = R> + Send + 'static,
     {
         Started::Settling(Box::pin(async move { self.respond(&response.await) }))
+    }
+
+    /// Completes a request that may wait for the active controller. The requests behind it wait.
+    ///
+    /// A wait for another node does not count as work, so that a lost quorum cannot block producers. Large requests count for their memory.
+    fn needing_controller<F>(self, broker: &Arc<Broker>, answer: impl FnOnce(Arc<Broker>, Call) -> F) -> Started
+    where
+        F: Future<Output = Done> + Send + 'static,
+    {
+        let counts = broker.is_active_controller() || self.request_bytes > LARGE_REQUEST_BYTES;
+        let pending = Box::pin(answer(Arc::clone(broker), self));
+        if counts { Started::Working(pending) } else { Started::Waiting(pending) }
     }
 
     /// Encodes the response as a frame.
@@ -290,14 +316,7 @@ impl Requests {
         let request_bytes = frame.len();
         let mut reader = Reader::new(frame);
         let header = decode_request_header(&mut reader)?;
-        let call = Call {
-            key: ApiKey(header.request_api_key),
-            version: header.request_api_version,
-            client_id: header.client_id.unwrap_or_default().into(),
-            peer: Arc::clone(peer),
-            listener: self.broker.listener_kind(peer.listener),
-            correlation_id: header.correlation_id,
-        };
+        let call = Call::new(header, Arc::clone(peer), self.broker.listener_kind(peer.listener), request_bytes);
         tracing::trace!(api = %call.key, version = call.version, client = &*call.client_id, "request");
         let served = rows_on(call.listener).find(|row| row.key == call.key);
         let Some(row) = served else {

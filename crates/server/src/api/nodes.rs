@@ -6,7 +6,7 @@ use controller::{Context, Decision};
 use protocol::messages::{
     AllocateProducerIdsRequest, AllocateProducerIdsResponse, AlterPartitionRequest, AlterPartitionResponse,
     AssignReplicasToDirsRequest, AssignReplicasToDirsResponse, ControllerRegistrationRequest,
-    ControllerRegistrationResponse, UnregisterBrokerRequest, UnregisterBrokerResponse,
+    ControllerRegistrationResponse,
 };
 use protocol::{ErrorCode, Message};
 use quorum::QuorumError;
@@ -62,12 +62,5 @@ impl Handle for ControllerRegistrationRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
         let rejection = |error_code| ControllerRegistrationResponse { error_code, ..Default::default() };
         commit(broker, call, rejection, move |context| controller::controller_registration(context.image, &self))
-    }
-}
-
-impl Handle for UnregisterBrokerRequest {
-    fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        let rejection = |error_code| UnregisterBrokerResponse { error_code, ..Default::default() };
-        commit(broker, call, rejection, move |context| controller::unregister_broker(context, &self))
     }
 }

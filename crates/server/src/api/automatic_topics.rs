@@ -1,0 +1,97 @@
+//! Creates the missing topics that Metadata and FindCoordinator need.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use host::threads::Mutex;
+use protocol::messages::create_topics_response::CreatableTopicResult;
+use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
+use protocol::{ErrorCode, Message};
+use tokio::time::timeout;
+
+use super::Call;
+use super::forwarding::{Forwardable, forward_change};
+use crate::{Broker, internal_topics};
+
+/// The time that a client waits for a controller on another node. The client's other requests wait too.
+const WAIT_MAX: Duration = Duration::from_secs(1);
+/// The limit for topics that wait for a controller on another node. Clients request further topics again.
+const FORWARDED_MAX: usize = 1_000;
+const TIMEOUT_MS: i32 = 30_000;
+
+/// The topics whose creation this broker has forwarded, until the response arrives.
+#[derive(Default)]
+pub(crate) struct AutomaticTopics {
+    forwarded: Mutex<BTreeSet<String>>,
+}
+
+impl AutomaticTopics {
+    /// Returns the topics that the caller must forward, and release afterwards.
+    fn claim(&self, mut names: Vec<String>) -> Vec<String> {
+        let mut forwarded = self.forwarded.lock();
+        names.retain(|name| forwarded.len() < FORWARDED_MAX && forwarded.insert(name.clone()));
+        names
+    }
+
+    fn release(&self, name: &str) {
+        self.forwarded.lock().remove(name);
+    }
+}
+
+/// Creates topics for a client. If this fails or takes long, the topics are still unknown when the response is built.
+pub(super) async fn create(broker: &Arc<Broker>, call: &Call, names: Vec<String>) {
+    if broker.is_active_controller() {
+        return match request(broker, names).decide(broker, call).await {
+            Ok(response) => log_failures(broker, &response),
+            Err(error) => tracing::warn!(%error, "cannot create topics automatically"),
+        };
+    }
+    let request = request(broker, broker.automatic_topics.claim(names));
+    if !request.topics.is_empty() {
+        let call = Call { version: CreateTopicsRequest::MAX_VERSION, ..call.clone() };
+        let _ = timeout(WAIT_MAX, tokio::spawn(forward(Arc::clone(broker), call, request))).await;
+    }
+}
+
+fn request(broker: &Broker, names: Vec<String>) -> CreateTopicsRequest {
+    let config = broker.config();
+    let topics = names.into_iter().map(|name| internal_topics::creatable(&config, name)).collect();
+    CreateTopicsRequest { topics, timeout_ms: TIMEOUT_MS, validate_only: false }
+}
+
+async fn forward(broker: Arc<Broker>, call: Call, request: CreateTopicsRequest) {
+    log_failures(&broker, &forward_change(&request, &broker, &call).await);
+    request.topics.iter().for_each(|topic| broker.automatic_topics.release(&topic.name));
+}
+
+fn log_failures(broker: &Broker, response: &CreateTopicsResponse) {
+    let exists = |code: i16| matches!(code.into(), ErrorCode::None | ErrorCode::TopicAlreadyExists);
+    response.topics.iter().filter(|topic| !exists(topic.error_code)).for_each(|topic| log_uncreated(broker, topic));
+}
+
+/// Clients request a missing topic again and again, and may wait for it without an error.
+fn log_uncreated(broker: &Broker, topic: &CreatableTopicResult) {
+    if broker.meters.uncreated_topics.admit(broker.host.clock.monotonic()).is_none() {
+        return;
+    }
+    let needs_brokers = topic.error_code == ErrorCode::InvalidReplicationFactor.code();
+    let hint = needs_brokers.then_some("start more brokers; a single node needs default.replication.factor=1");
+    let reason = topic.error_message.as_deref().unwrap_or_default();
+    tracing::warn!(topic = %topic.name, reason, hint, "cannot create a topic automatically");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_topic_is_forwarded_once_and_the_waiting_topics_are_limited() {
+        let topics = AutomaticTopics::default();
+        let names = |count: usize| (0..count).map(|number| number.to_string()).collect();
+        assert_eq!(topics.claim(names(1)), ["0"]);
+        assert_eq!(topics.claim(names(2 * FORWARDED_MAX)).len(), FORWARDED_MAX - 1);
+        topics.release("7");
+        assert_eq!(topics.claim(names(2 * FORWARDED_MAX)), ["7"]);
+    }
+}

@@ -1,0 +1,85 @@
+//! The admin requests that only the active controller decides. Other brokers forward them in an envelope (KIP-590).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use protocol::{ErrorCode, Listener, Request, Struct};
+use quorum::QuorumError;
+use tokio::time::timeout;
+
+use super::{Call, Handle, envelope};
+use crate::controller_channel::has_error;
+use crate::network::Started;
+use crate::{Broker, ChangeError};
+
+/// The time that a response waits until this broker has applied the change.
+const APPLY_WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// Handles the requests of an API that only the active controller decides.
+pub(super) trait Forwardable: Request<Response: Send + Sync> + Send + Sync + 'static {
+    /// Decides the request on the active controller.
+    fn decide(&self, broker: &Broker, call: &Call) -> impl Future<Output = Result<Self::Response, ChangeError>> + Send;
+
+    /// Answers the request on any other node.
+    fn delegate(&self, broker: &Broker, call: &Call) -> impl Future<Output = Self::Response> + Send {
+        forward_change(self, broker, call)
+    }
+
+    /// Returns a response in this version with the same error for all parts of the request.
+    fn refused(&self, version: i16, error: ErrorCode, error_message: Option<String>) -> Self::Response;
+}
+
+impl<R: Forwardable> Handle for R {
+    fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
+        call.needing_controller(
+            broker,
+            |broker, call| async move { call.respond(&answer(&self, &broker, &call).await) },
+        )
+    }
+}
+
+async fn answer<R: Forwardable>(request: &R, broker: &Broker, call: &Call) -> R::Response {
+    if broker.is_active_controller() {
+        match request.decide(broker, call).await {
+            Ok(response) => return response,
+            Err(ChangeError::Quorum(QuorumError::NotController)) => {}
+            Err(error) => return failed(request, call, &error),
+        }
+    }
+    request.delegate(broker, call).await
+}
+
+/// Forwards a request, and waits until this broker has applied its change. Then the client's next request here sees the change.
+pub(super) async fn forward_change<R: Forwardable>(request: &R, broker: &Broker, call: &Call) -> R::Response {
+    let response = forward(request, broker, call).await;
+    if may_be_unapplied(&response) {
+        // The change is committed, so the response is correct also if this wait fails.
+        let _ = timeout(APPLY_WAIT_MAX, broker.catch_up()).await;
+    }
+    response
+}
+
+/// Forwards a request of a client listener. A controller listener answers NOT_CONTROLLER, so that no request travels in a circle.
+pub(super) async fn forward<R: Forwardable>(request: &R, broker: &Broker, call: &Call) -> R::Response {
+    if call.listener == Listener::Controller {
+        return request.refused(call.version, ErrorCode::NotController, Some(active_controller_hint(broker)));
+    }
+    envelope::send(request, broker, call).await.unwrap_or_else(|error| failed(request, call, &error))
+}
+
+fn failed<R: Forwardable>(request: &R, call: &Call, error: &ChangeError) -> R::Response {
+    request.refused(call.version, error.code(), Some(error.to_string()))
+}
+
+/// Whether the response reports a change, or a topic that another client may have created a moment ago.
+fn may_be_unapplied(response: &impl Struct) -> bool {
+    [ErrorCode::None, ErrorCode::TopicAlreadyExists].into_iter().any(|code| has_error(response, code))
+}
+
+/// Returns Kafka's message for NOT_CONTROLLER.
+fn active_controller_hint(broker: &Broker) -> String {
+    match broker.quorum.leadership().get().leader_id {
+        Some(id) => format!("The active controller appears to be node {id}."),
+        None => "No controller appears to be active.".to_owned(),
+    }
+}
