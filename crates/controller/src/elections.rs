@@ -5,7 +5,7 @@ use protocol::ErrorCode;
 use protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, MetadataRecord, PartitionChangeRecord};
 
-use crate::partition_change::{Cause, NO_LEADER, TopicRules, change_partitions};
+use crate::partition_change::{Cause, NO_LEADER, TopicRules, change_partitions, is_replicated};
 use crate::{Context, Decision, Refusal};
 
 /// Elects leaders for partitions that have none, with a broker that the same decision unfences.
@@ -90,8 +90,10 @@ fn elect_leader(
         .partition(partition_id)
         .ok_or_else(|| unknown(format!("No such partition as {}-{partition_id}", topic.name)))?;
     let is_preferred = election == Cause::PreferredElection;
-    let is_unneeded = if is_preferred { has_preferred_leader(partition) } else { partition.leader != NO_LEADER };
-    if is_unneeded {
+    // A partition with one replica keeps its fenced leader, but clients see no leader.
+    let is_away = !is_replicated(partition) && !context.image.cluster.is_active(partition.leader);
+    let is_led = partition.leader != NO_LEADER && !is_away;
+    if is_led && (!is_preferred || has_preferred_leader(partition)) {
         let message = "Leader election not needed for topic partition.";
         return Err(Refusal::new(ErrorCode::ElectionNotNeeded, message));
     }

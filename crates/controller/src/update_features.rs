@@ -159,7 +159,19 @@ fn check_support(context: &Context<'_>, update: &Update<'_>) -> Result<(), Refus
         let range = feature.map_or((0, 0), |known| (known.min_supported_version, known.max_supported_version));
         check(&format!("Controller {}", controller.controller_id), range)?;
     }
-    Ok(())
+    check_voters_registered(context, update)
+}
+
+/// A voter that has not registered may be unable to read the new level (KIP-919).
+fn check_voters_registered(context: &Context<'_>, update: &Update<'_>) -> Result<(), Refusal> {
+    let (node, image) = (&context.config.node, context.image);
+    let mut others = node.voters.iter().map(|voter| voter.id).filter(|id| *id != node.id);
+    match others.find(|id| image.cluster.controller(*id).is_none()) {
+        Some(id) if image.features.metadata_version().has_controller_registrations() => {
+            Err(update.refused(&format!("Controller {id} has not registered, so its supported levels are unknown.")))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Rejects a downgrade if the metadata cannot be written without the features of the current level.

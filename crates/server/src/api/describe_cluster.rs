@@ -27,7 +27,7 @@ impl Handle for DescribeClusterRequest {
         call.done(&DescribeClusterResponse {
             endpoint_type: if call.version > 0 { expected } else { BROKERS },
             cluster_id: broker.cluster_id.clone(),
-            controller_id: broker.node_id,
+            controller_id: controller_id(broker, &call, &brokers),
             brokers,
             cluster_authorized_operations: operations::if_requested(
                 self.include_cluster_authorized_operations,
@@ -36,6 +36,15 @@ impl Handle for DescribeClusterRequest {
             ..Default::default()
         })
     }
+}
+
+/// Returns the listed node to which the client must send admin requests, or -1.
+fn controller_id(broker: &Broker, call: &Call, nodes: &[DescribeClusterBroker]) -> i32 {
+    let id = match call.listener {
+        Listener::Broker => call.view(broker, &broker.published().image).controller_id(broker.node_id),
+        Listener::Controller => broker.quorum.leadership().get().leader_id.unwrap_or(-1),
+    };
+    if nodes.iter().any(|node| node.broker_id == id) { id } else { -1 }
 }
 
 /// Returns Apache Kafka's error for a request to the wrong kind of node, or for an unknown endpoint type.

@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use metadata::{Image, Partition, Topic};
+use metadata::{Partition, Topic};
 use protocol::messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
 };
 use protocol::messages::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse};
 use protocol::{ErrorCode, Uuid};
 
-use super::{Call, Handle, operations};
+use super::{Call, ClusterView, Handle, operations};
 use crate::Broker;
 use crate::internal_topics::is_internal;
 use crate::network::Started;
@@ -21,7 +21,7 @@ impl Handle for DescribeTopicPartitionsRequest {
         let limit = limit.min(broker.config().limits.request_partitions_max).max(1);
         let committed = broker.published();
         call.done(&match check(&self) {
-            Ok(()) => Page::new(&committed.image, limit).fill(&self),
+            Ok(()) => Page::new(call.view(broker, &committed.image), limit).fill(&self),
             Err(error) => refused(&self, error),
         })
     }
@@ -50,22 +50,22 @@ fn refused(request: &DescribeTopicPartitionsRequest, error: ErrorCode) -> Descri
 
 /// A page that is being filled.
 struct Page<'a> {
-    image: &'a Image,
+    cluster: ClusterView<'a>,
     /// The number of partitions that still fit.
     left: usize,
     response: DescribeTopicPartitionsResponse,
 }
 
 impl<'a> Page<'a> {
-    fn new(image: &'a Image, left: usize) -> Page<'a> {
-        Page { image, left, response: DescribeTopicPartitionsResponse::default() }
+    fn new(cluster: ClusterView<'a>, left: usize) -> Page<'a> {
+        Page { cluster, left, response: DescribeTopicPartitionsResponse::default() }
     }
 
     fn fill(mut self, request: &DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse {
         let (first_topic, first_number) = start(request);
         let all = request.topics.is_empty();
         let names: BTreeSet<&str> = match all {
-            true => self.image.topics.iter().map(|topic| &*topic.name).collect(),
+            true => self.cluster.image.topics.iter().map(|topic| &*topic.name).collect(),
             false => request.topics.iter().map(|topic| &*topic.name).collect(),
         };
         for name in names.range(first_topic..) {
@@ -73,7 +73,7 @@ impl<'a> Page<'a> {
             if self.left == 0 {
                 self.end_at(name, 0);
             } else {
-                match self.image.topics.by_name(name) {
+                match self.cluster.image.topics.by_name(name) {
                     Some(topic) => self.add(topic, from),
                     // The topic was deleted in the meantime.
                     None if all => {}
@@ -109,17 +109,16 @@ impl<'a> Page<'a> {
     }
 
     fn partition(&self, partition_index: i32, known: &Partition) -> DescribeTopicPartitionsResponsePartition {
-        let is_led = self.image.cluster.is_active(known.leader);
-        let offline = known.replicas.iter().filter(|id| !self.image.cluster.is_active(**id));
+        let (isr, elr) = self.cluster.isr_and_elr(known);
         DescribeTopicPartitionsResponsePartition {
             partition_index,
-            leader_id: if is_led { known.leader } else { -1 },
+            leader_id: self.cluster.leader(known).unwrap_or(-1),
             leader_epoch: known.leader_epoch,
             replica_nodes: known.replicas.clone(),
-            isr_nodes: known.isr.clone(),
-            eligible_leader_replicas: Some(known.elr.clone()),
+            isr_nodes: isr.to_vec(),
+            eligible_leader_replicas: Some(elr.to_vec()),
             last_known_elr: Some(known.last_known_elr.clone()),
-            offline_replicas: offline.copied().collect(),
+            offline_replicas: self.cluster.offline_replicas(known),
             ..Default::default()
         }
     }

@@ -114,9 +114,11 @@ fn key_message(key_type: i8, error: ErrorCode) -> &'static str {
 fn coordinator_of(broker: &Broker, image: &Image, call: &Call, group_id: &str) -> Result<Coordinator, ErrorCode> {
     let find = || {
         let topic = image.topics.by_name(CONSUMER_OFFSETS)?;
-        let leader = topic.partition(broker.groups.partition_of(group_id)?)?.leader;
-        let registered = image.cluster.broker(leader).filter(|_| image.cluster.is_active(leader))?;
-        let endpoint = broker.endpoint_of(registered, call.peer.listener)?;
+        // A broker that leads no partition of the topic knows their number only from the metadata.
+        let count = i32::try_from(topic.partition_count()).ok().filter(|count| *count > 0)?;
+        let cluster = call.view(broker, image);
+        let leader = cluster.leader(topic.partition(coordinator::group_partition(group_id, count))?).ok()?;
+        let endpoint = cluster.endpoint(leader)?;
         Some(Coordinator {
             node_id: leader,
             host: endpoint.host.clone(),

@@ -10,11 +10,15 @@ use protocol::messages::metadata_response::{MetadataResponseBroker, MetadataResp
 use protocol::messages::{MetadataRequest, MetadataResponse, RegisterBrokerRecord};
 use protocol::{ErrorCode, Uuid};
 
-use super::{Call, Handle, automatic_topics, operations};
+use super::{Call, ClusterView, Handle, automatic_topics, operations};
 use crate::Broker;
 use crate::internal_topics::is_internal;
 use crate::network::Started;
 
+/// The first version that lists replicas on unavailable brokers.
+const ALL_REPLICAS_SINCE: i16 = 1;
+/// The first version with the error LISTENER_NOT_FOUND.
+const LISTENER_ERROR_SINCE: i16 = 6;
 /// The first version in which names can be null and topic ids are used.
 const TOPIC_IDS_SINCE: i16 = 12;
 
@@ -77,15 +81,15 @@ fn missing_topics(broker: &Broker, request: &MetadataRequest, version: i16) -> V
 
 fn respond(broker: &Broker, call: &Call, request: &MetadataRequest) -> MetadataResponse {
     let committed = broker.published();
-    let view = View { image: &committed.image, request };
-    let topics = match view.topics(call.version) {
+    let view = View { cluster: call.view(broker, &committed.image), request, version: call.version };
+    let topics = match view.topics() {
         Ok(topics) => topics,
         Err(error) => return refused(request, error),
     };
     MetadataResponse {
-        brokers: brokers(broker, call, view.image),
+        brokers: brokers(broker, call, &committed.image),
         cluster_id: Some(broker.cluster_id.clone()),
-        controller_id: broker.node_id,
+        controller_id: view.cluster.controller_id(broker.node_id),
         topics,
         cluster_authorized_operations: operations::if_requested(
             request.include_cluster_authorized_operations,
@@ -127,21 +131,22 @@ fn brokers(broker: &Broker, call: &Call, image: &Image) -> Vec<MetadataResponseB
 
 /// A metadata image and the request for which it is described.
 struct View<'a> {
-    image: &'a Image,
+    cluster: ClusterView<'a>,
+    version: i16,
     request: &'a MetadataRequest,
 }
 
 impl View<'_> {
-    fn topics(&self, version: i16) -> Result<Vec<MetadataResponseTopic>, ErrorCode> {
-        Ok(match requested_topics(self.request, version)? {
-            RequestedTopics::All => self.image.topics.iter().map(|topic| self.topic(topic)).collect(),
+    fn topics(&self) -> Result<Vec<MetadataResponseTopic>, ErrorCode> {
+        Ok(match requested_topics(self.request, self.version)? {
+            RequestedTopics::All => self.cluster.image.topics.iter().map(|topic| self.topic(topic)).collect(),
             RequestedTopics::Names(names) => names.into_iter().map(|name| self.by_name(name)).collect(),
             RequestedTopics::Ids(ids) => ids.into_iter().map(|id| self.by_id(id)).collect(),
         })
     }
 
     fn by_name(&self, name: &str) -> MetadataResponseTopic {
-        match self.image.topics.by_name(name) {
+        match self.cluster.image.topics.by_name(name) {
             Some(topic) => self.topic(topic),
             None => MetadataResponseTopic {
                 error_code: unknown_name(name).code(),
@@ -153,7 +158,7 @@ impl View<'_> {
     }
 
     fn by_id(&self, topic_id: Uuid) -> MetadataResponseTopic {
-        match self.image.topics.by_id(topic_id) {
+        match self.cluster.image.topics.by_id(topic_id) {
             Some(topic) => self.topic(topic),
             None => MetadataResponseTopic {
                 error_code: ErrorCode::UnknownTopicId.code(),
@@ -180,19 +185,27 @@ impl View<'_> {
     }
 
     fn partition(&self, partition_index: i32, partition: &Partition) -> MetadataResponsePartition {
-        let is_led = self.image.cluster.is_active(partition.leader);
-        let error = if is_led { ErrorCode::None } else { ErrorCode::LeaderNotAvailable };
-        let is_offline = |id: &&i32| !self.image.cluster.is_replica_online(partition, **id);
-        let offline = partition.replicas.iter().filter(is_offline);
+        let (leader, replica_nodes) = (self.cluster.leader(partition), self.listed(&partition.replicas));
+        let error = match leader {
+            Err(_) if self.version < LISTENER_ERROR_SINCE => ErrorCode::LeaderNotAvailable,
+            Err(error) => error,
+            Ok(_) if replica_nodes.len() < partition.replicas.len() => ErrorCode::ReplicaNotAvailable,
+            Ok(_) => ErrorCode::None,
+        };
         MetadataResponsePartition {
             error_code: error.code(),
             partition_index,
-            leader_id: if is_led { partition.leader } else { -1 },
+            leader_id: leader.unwrap_or(-1),
             leader_epoch: partition.leader_epoch,
-            replica_nodes: partition.replicas.clone(),
-            isr_nodes: partition.isr.clone(),
-            offline_replicas: offline.copied().collect(),
+            replica_nodes,
+            isr_nodes: self.listed(self.cluster.isr_and_elr(partition).0),
+            offline_replicas: self.cluster.offline_replicas(partition),
         }
+    }
+
+    fn listed(&self, replicas: &[i32]) -> Vec<i32> {
+        let is_listed = |id: &i32| self.version >= ALL_REPLICAS_SINCE || self.cluster.endpoint(*id).is_some();
+        replicas.iter().copied().filter(is_listed).collect()
     }
 }
 

@@ -9,6 +9,7 @@ mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
 mod api_versions;
 mod automatic_topics;
+mod cluster_view;
 mod consumer_group_heartbeat;
 mod create_partitions;
 mod create_topics;
@@ -77,6 +78,7 @@ use protocol::{
 };
 
 pub(crate) use automatic_topics::AutomaticTopics;
+use cluster_view::ClusterView;
 use finished::{RequestInfo, Ticket};
 
 use crate::Broker;
@@ -236,6 +238,11 @@ impl Call {
             address: self.peer.address,
             connection_id: self.peer.connection_id,
         }
+    }
+
+    /// Returns the cluster as this client sees it.
+    fn view<'a>(&self, broker: &'a Broker, image: &'a ::metadata::Image) -> ClusterView<'a> {
+        ClusterView { image, listener_name: broker.listener_name(self.peer.listener) }
     }
 
     /// Completes the request with this response.
