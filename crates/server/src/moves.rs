@@ -8,18 +8,18 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use controller::Assignment;
 use host::threads::{self, Condvar, JoinHandle, Mutex, channel, uptime};
-use protocol::{ErrorCode, Uuid};
+use protocol::messages::AssignReplicasToDirsRequest;
+use protocol::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
+use protocol::{ErrorCode, Struct, Uuid};
 use quorum::QuorumError;
-use storage::{AppendError, Log, StorageError, Throttle, TopicPartition};
+use storage::{AppendError, Log, StorageError, Throttle, TopicIdPartition, TopicPartition};
 use thiserror::Error;
 use tokio::runtime::Handle;
 
 use crate::Broker;
 use crate::broker::ChangeError;
 use crate::directories::OpenDirectory;
-use crate::partitions::Partition;
 
 /// Appends to the original are blocked once fewer bytes than this remain to be copied. Appends in the meantime can add some.
 const FINAL_COPY_BYTES_MAX: usize = 128 * 1024;
@@ -139,14 +139,36 @@ impl Moves {
     }
 }
 
+/// The log of a leader or follower on this broker.
+pub(crate) struct Original {
+    pub(crate) log: Arc<Log>,
+    directory: Uuid,
+}
+
+impl Original {
+    /// Returns `None` if this broker has no replica of the partition, or if its log directory is offline.
+    pub(crate) fn find(broker: &Broker, name: &TopicPartition) -> Option<Original> {
+        let committed = broker.quorum.image();
+        let topic = committed.image.topics.by_name(&name.topic)?;
+        let partition = topic.partition(name.partition).filter(|known| known.replicas.contains(&broker.node_id))?;
+        let in_directory = |opened: &OpenDirectory| {
+            let log = opened.dir.log(name).filter(|log| log.id().topic_id == topic.id)?;
+            Some(Original { log, directory: opened.id })
+        };
+        // At the end of a move, two directories contain the log for a moment.
+        let assigned = partition.directory_of(broker.node_id);
+        broker.directories.online().filter_map(in_directory).min_by_key(|found| found.directory != assigned)
+    }
+}
+
 /// Starts the move of a replica to another log directory, or cancels a move if the replica is already there. The copy exists when this
 /// returns. Blocks on the disk.
-pub(crate) fn begin(broker: &Broker, partition: &Partition, to: &OpenDirectory) -> Result<(), ErrorCode> {
-    let id = partition.log.id();
+pub(crate) fn begin(broker: &Broker, original: &Original, to: &OpenDirectory) -> Result<(), ErrorCode> {
+    let id = original.log.id();
     let name = id.topic_partition();
-    let stays = Arc::ptr_eq(&partition.log_dir, &to.dir);
+    let stays = original.directory == to.id;
     if !stays && to.dir.future_log(&name).is_none() {
-        start_copy(&partition.log, to).map_err(|error| {
+        start_copy(&original.log, to).map_err(|error| {
             tracing::warn!(partition = %name, %error, "cannot start moving the replica to another log directory");
             error.code()
         })?;
@@ -170,7 +192,7 @@ enum MoveError {
     #[error(transparent)]
     Append(#[from] AppendError),
     #[error("the controller rejected the new log directory: {0}")]
-    Refused(String),
+    Refused(&'static str),
     #[error(transparent)]
     Change(#[from] ChangeError),
 }
@@ -189,7 +211,12 @@ impl MoveError {
 
     /// Whether it is unknown if the controller committed the new directory.
     fn is_undecided(&self) -> bool {
-        matches!(self, MoveError::Change(ChangeError::Stopping | ChangeError::Quorum(QuorumError::Failed(_))))
+        matches!(
+            self,
+            MoveError::Change(
+                ChangeError::Stopping | ChangeError::Quorum(QuorumError::Failed(_) | QuorumError::Stopped)
+            )
+        )
     }
 }
 
@@ -258,28 +285,30 @@ impl Mover {
         let Move { partition: name, topic_id, to } = current;
         self.delete_copies(name, *to);
         let published = self.broker.published();
-        let is_known =
-            published.image.topics.by_id(*topic_id).is_some_and(|topic| topic.partition(name.partition).is_some());
+        let known = published.image.topics.by_id(*topic_id).and_then(|topic| topic.partition(name.partition));
+        let is_known = known.is_some_and(|known| known.replicas.contains(&self.broker.node_id));
         let to = to.and_then(|id| self.broker.directories.online().find(|opened| opened.id == id));
         let (true, Some(to)) = (is_known, to) else {
             self.delete_copies(name, None);
             return Ok(None);
         };
-        // None if the original's log directory is offline.
-        let Some(partition) = self.broker.partitions.get(*topic_id, name.partition) else { return Ok(None) };
-        if Arc::ptr_eq(&partition.log_dir, &to.dir) {
+        let Some(original) = Original::find(&self.broker, name).filter(|found| found.log.id().topic_id == *topic_id)
+        else {
+            return Ok(None);
+        };
+        if original.directory == to.id {
             return Ok(None);
         }
-        let copy = self.copy_of(&partition, to)?;
-        match partition.log.copy_to(&copy)? {
+        let copy = self.copy_of(&original.log, to)?;
+        match original.log.copy_to(&copy)? {
             copied @ FINAL_COPY_BYTES_MAX.. => Ok(Some(copied)),
-            _ => self.switch(&partition, &copy, to).map(|()| None),
+            _ => self.switch(&original.log, &copy, to).map(|()| None),
         }
     }
 
     /// Returns the copy. Starts a new copy if the old one ends before the original's first record.
-    fn copy_of(&self, partition: &Partition, to: &OpenDirectory) -> Result<Arc<Log>, StorageError> {
-        let (original, name) = (&partition.log, partition.log.id().topic_partition());
+    fn copy_of(&self, original: &Log, to: &OpenDirectory) -> Result<Arc<Log>, StorageError> {
+        let name = original.id().topic_partition();
         let known = to.dir.future_log(&name);
         let fits = |copy: &Arc<Log>| copy.log_end_offset() >= original.log_start_offset();
         match known.filter(fits) {
@@ -292,8 +321,11 @@ impl Mover {
     }
 
     /// Blocks appends to the original, copies the rest, and reports the new directory to the controller.
-    fn switch(&self, partition: &Partition, copy: &Arc<Log>, to: &OpenDirectory) -> Result<(), MoveError> {
-        let original = &partition.log;
+    fn switch(&self, original: &Arc<Log>, copy: &Arc<Log>, to: &OpenDirectory) -> Result<(), MoveError> {
+        // The log stays frozen until a controller responds, so do not start while none does.
+        if !self.broker.is_active_controller() {
+            self.wait_for(|broker| async move { broker.catch_up().await })??;
+        }
         let frozen = original.freeze();
         let complete = || {
             frozen.wait()?;
@@ -309,17 +341,37 @@ impl Mover {
         switched
     }
 
+    /// Repeats the report until its outcome is known. Thawing the original before that could lose records, if the report succeeds later.
     fn assign(&self, original: &Log, to: &OpenDirectory) -> Result<(), MoveError> {
-        let (id, epoch) = (self.broker.node_id, self.broker.epoch());
-        let assignment =
-            Assignment { topic_id: original.id().topic_id, partition: original.id().partition, directory: to.id };
-        let (broker, (sender, decided)) = (Arc::clone(&self.broker), channel());
-        self.runtime.spawn(async move {
-            let decided = broker.change(|context, _| controller::assign_directories(context, id, epoch, &[assignment]));
-            let _ = sender.send(decided.await);
-        });
-        let decided = decided.recv().map_err(|_| ChangeError::Stopping)??;
-        decided.map_err(|refusal| MoveError::Refused(refusal.message))
+        let mut is_unknown = false;
+        loop {
+            let request = assignment(&self.broker, original.id(), to.id);
+            match self.wait_for(|broker| report(broker, request))? {
+                Err(error) if error.is_undecided() => return Err(error),
+                Err(error @ MoveError::Change(ChangeError::Quorum(QuorumError::DiskFull(_)))) if !is_unknown => {
+                    return Err(error);
+                }
+                Err(MoveError::Change(error)) => {
+                    tracing::warn!(partition = %original.id(), %error, "cannot finish moving the replica; retrying")
+                }
+                outcome => return outcome,
+            }
+            is_unknown = true;
+            self.broker.moves.pause(RETRY);
+            if self.broker.moves.state.lock().is_stopping {
+                return Err(ChangeError::Stopping.into());
+            }
+        }
+    }
+
+    /// Runs a task and blocks this thread until it ends.
+    fn wait_for<F>(&self, task: impl FnOnce(Arc<Broker>) -> F) -> Result<F::Output, ChangeError>
+    where
+        F: Future<Output: Send> + Send + 'static,
+    {
+        let (task, (sender, output)) = (task(Arc::clone(&self.broker)), channel());
+        self.runtime.spawn(async move { drop(sender.send(task.await)) });
+        output.recv().map_err(|_| ChangeError::Stopping)
     }
 
     /// Deletes the copies of a partition in all directories except one.
@@ -329,6 +381,41 @@ impl Mover {
                 tracing::warn!(%partition, %error, "cannot delete the copy of a cancelled move");
             }
         }
+    }
+}
+
+fn assignment(broker: &Broker, id: &TopicIdPartition, directory: Uuid) -> AssignReplicasToDirsRequest {
+    let topic = TopicData { topic_id: id.topic_id, partitions: vec![PartitionData { partition_index: id.partition }] };
+    let directories = vec![DirectoryData { id: directory, topics: vec![topic] }];
+    AssignReplicasToDirsRequest { broker_id: broker.node_id, broker_epoch: broker.epoch(), directories }
+}
+
+/// Reports the new directory, and waits until the publisher has replaced the original with the copy.
+async fn report(broker: Arc<Broker>, request: AssignReplicasToDirsRequest) -> Result<(), MoveError> {
+    let response = if broker.is_active_controller() {
+        broker.change(|context, _| controller::assign_replicas_to_dirs(context, &request)).await?
+    } else {
+        let response = broker.ask_controller(&request).await?;
+        let mut stopping = broker.stopping.clone();
+        tokio::select! {
+            biased;
+            applied = broker.catch_up() => applied?,
+            _ = stopping.wait_for(|stopping| *stopping) => return Err(ChangeError::Stopping.into()),
+        }
+        response
+    };
+    let mut codes = Vec::new();
+    response.visit_errors(&mut |code| codes.push(ErrorCode::from(code)));
+    match codes.into_iter().find(|code| *code != ErrorCode::None) {
+        None => Ok(()),
+        // The replica is gone, or the metadata has no directories. Then no earlier report has moved it either.
+        Some(
+            error @ (ErrorCode::UnknownTopicId
+            | ErrorCode::UnknownTopicOrPartition
+            | ErrorCode::NotLeaderOrFollower
+            | ErrorCode::UnsupportedVersion),
+        ) => Err(MoveError::Refused(error.name())),
+        Some(error) => Err(ChangeError::Rejected(error).into()),
     }
 }
 

@@ -9,6 +9,7 @@ use protocol::messages::alter_replica_log_dirs_response::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
 };
 use protocol::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse};
+use storage::TopicPartition;
 
 use super::{Call, Handle};
 use crate::network::Started;
@@ -59,5 +60,11 @@ fn begin(broker: &Broker, path: &str, topic: &str, partition: i32) -> Result<(),
     if directories.ids_of(&broker.config().logs.cordoned_dirs).contains(&to.id) {
         return Err(ErrorCode::InvalidReplicaAssignment);
     }
-    moves::begin(broker, &*broker.partition_by_name(topic, partition)?, to)
+    match moves::Original::find(broker, &TopicPartition { topic: topic.into(), partition }) {
+        Some(original) => moves::begin(broker, &original, to),
+        None => Err(match broker.partition_by_name(topic, partition) {
+            Ok(_) | Err(ErrorCode::NotLeaderOrFollower) => ErrorCode::ReplicaNotAvailable,
+            Err(error) => error,
+        }),
+    }
 }

@@ -15,6 +15,7 @@ use super::{Call, Handle};
 use crate::Broker;
 use crate::directories::{ConfiguredDirectory, OpenDirectory};
 use crate::internal_topics::METADATA;
+use crate::moves::Original;
 use crate::network::Started;
 
 impl Handle for DescribeLogDirsRequest {
@@ -87,6 +88,6 @@ fn is_wanted(topics: Option<&[DescribableLogDirTopic]>, name: &str, partition: i
 
 /// Returns the number of offsets that a copy is behind its original.
 fn lag(broker: &Broker, copy: &Log) -> i64 {
-    let original = broker.partitions.get(copy.id().topic_id, copy.id().partition);
+    let original = Original::find(broker, &copy.id().topic_partition());
     original.map_or(0, |original| (original.log.log_end_offset() - copy.log_end_offset()).max(0))
 }
