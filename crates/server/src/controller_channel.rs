@@ -4,10 +4,9 @@
 //! channel: the controller watches their connection.
 
 use std::future::pending;
-use std::sync::Arc;
 use std::time::Duration;
 
-use client::{ClientError, ClientOptions, Connection};
+use client::{ClientError, Connection};
 use controller::{Context, Decision};
 use host::threads::Mutex;
 use protocol::messages::DescribeQuorumRequest;
@@ -173,24 +172,15 @@ impl Exchange<'_> {
 
     async fn attempt<R: Request>(&mut self, leader: &Leader, request: &R) -> Result<R::Response, ClientError> {
         let _permit = self.pool.permits.acquire().await;
+        let options = || self.broker.client_options(self.broker.node_id.to_string(), CONNECT_TIMEOUT);
         let connection = match self.pool.take(leader) {
             Some(connection) => connection,
-            None => Connection::open(&leader.address.to_string(), options(self.broker)).await?,
+            None => Connection::open(&leader.address.to_string(), options()).await?,
         };
         self.is_sent = true;
         let response = connection.call_within(request, R::MAX_VERSION, FORWARDED_TIMEOUT).await?;
         self.pool.idle.lock().push((leader.clone(), connection));
         Ok(response)
-    }
-}
-
-fn options(broker: &Broker) -> ClientOptions {
-    ClientOptions {
-        client_id: broker.node_id.to_string(),
-        connect_timeout: CONNECT_TIMEOUT,
-        request_timeout: CONNECT_TIMEOUT,
-        sockets: Arc::clone(&broker.sockets),
-        ..ClientOptions::default()
     }
 }
 

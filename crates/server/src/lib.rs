@@ -41,6 +41,7 @@ mod producer_expiry;
 mod producer_ids;
 mod publisher;
 mod registration;
+mod replica_log;
 mod retention;
 mod server;
 mod slow;

@@ -20,6 +20,7 @@ use tokio::runtime::Handle;
 use crate::Broker;
 use crate::broker::ChangeError;
 use crate::directories::OpenDirectory;
+use crate::replica_log::ReplicaLog;
 
 /// Appends to the original are blocked once fewer bytes than this remain to be copied. Appends in the meantime can add some.
 const FINAL_COPY_BYTES_MAX: usize = 128 * 1024;
@@ -139,31 +140,9 @@ impl Moves {
     }
 }
 
-/// The log of a leader or follower on this broker.
-pub(crate) struct Original {
-    pub(crate) log: Arc<Log>,
-    directory: Uuid,
-}
-
-impl Original {
-    /// Returns `None` if this broker has no replica of the partition, or if its log directory is offline.
-    pub(crate) fn find(broker: &Broker, name: &TopicPartition) -> Option<Original> {
-        let committed = broker.quorum.image();
-        let topic = committed.image.topics.by_name(&name.topic)?;
-        let partition = topic.partition(name.partition).filter(|known| known.replicas.contains(&broker.node_id))?;
-        let in_directory = |opened: &OpenDirectory| {
-            let log = opened.dir.log(name).filter(|log| log.id().topic_id == topic.id)?;
-            Some(Original { log, directory: opened.id })
-        };
-        // At the end of a move, two directories contain the log for a moment.
-        let assigned = partition.directory_of(broker.node_id);
-        broker.directories.online().filter_map(in_directory).min_by_key(|found| found.directory != assigned)
-    }
-}
-
 /// Starts the move of a replica to another log directory, or cancels a move if the replica is already there. The copy exists when this
 /// returns. Blocks on the disk.
-pub(crate) fn begin(broker: &Broker, original: &Original, to: &OpenDirectory) -> Result<(), ErrorCode> {
+pub(crate) fn begin(broker: &Broker, original: &ReplicaLog, to: &OpenDirectory) -> Result<(), ErrorCode> {
     let id = original.log.id();
     let name = id.topic_partition();
     let stays = original.directory == to.id;
@@ -292,7 +271,7 @@ impl Mover {
             self.delete_copies(name, None);
             return Ok(None);
         };
-        let Some(original) = Original::find(&self.broker, name).filter(|found| found.log.id().topic_id == *topic_id)
+        let Some(original) = ReplicaLog::find(&self.broker, name).filter(|found| found.log.id().topic_id == *topic_id)
         else {
             return Ok(None);
         };

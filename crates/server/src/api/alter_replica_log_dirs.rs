@@ -13,6 +13,7 @@ use storage::TopicPartition;
 
 use super::{Call, Handle};
 use crate::network::Started;
+use crate::replica_log::ReplicaLog;
 use crate::{Broker, moves};
 
 type Results = BTreeMap<String, Vec<AlterReplicaLogDirPartitionResult>>;
@@ -60,7 +61,7 @@ fn begin(broker: &Broker, path: &str, topic: &str, partition: i32) -> Result<(),
     if directories.ids_of(&broker.config().logs.cordoned_dirs).contains(&to.id) {
         return Err(ErrorCode::InvalidReplicaAssignment);
     }
-    match moves::Original::find(broker, &TopicPartition { topic: topic.into(), partition }) {
+    match ReplicaLog::find(broker, &TopicPartition { topic: topic.into(), partition }) {
         Some(original) => moves::begin(broker, &original, to),
         None => Err(match broker.partition_by_name(topic, partition) {
             Ok(_) | Err(ErrorCode::NotLeaderOrFollower) => ErrorCode::ReplicaNotAvailable,

@@ -15,8 +15,8 @@ use super::{Call, Handle};
 use crate::Broker;
 use crate::directories::{ConfiguredDirectory, OpenDirectory};
 use crate::internal_topics::METADATA;
-use crate::moves::Original;
 use crate::network::Started;
+use crate::replica_log::ReplicaLog;
 
 impl Handle for DescribeLogDirsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
@@ -88,6 +88,6 @@ fn is_wanted(topics: Option<&[DescribableLogDirTopic]>, name: &str, partition: i
 
 /// Returns the number of offsets that a copy is behind its original.
 fn lag(broker: &Broker, copy: &Log) -> i64 {
-    let original = Original::find(broker, &copy.id().topic_partition());
+    let original = ReplicaLog::find(broker, &copy.id().topic_partition());
     original.map_or(0, |original| (original.log.log_end_offset() - copy.log_end_offset()).max(0))
 }

@@ -46,9 +46,13 @@ pub(super) fn of_cluster(broker: &Broker) -> Vec<Family> {
     let (topics, cluster) = (&published.image.topics, &published.image.cluster);
     let partitions = || topics.iter().flat_map(|topic| topic.partitions().map(|(_, partition)| partition));
     let registered = cluster.brokers().count();
-    let active = cluster.brokers().filter(|known| cluster.is_active(known.broker_id)).count();
-    let counts: [(&'static str, &'static str, usize); 6] = [
-        ("kafka_controller_kafkacontroller_activecontrollercount", "Whether this node is the active controller", 1),
+    let active = cluster.brokers().filter(|known| !known.fenced).count();
+    let counts: [(&'static str, &'static str, usize); 7] = [
+        (
+            "kafka_controller_kafkacontroller_activecontrollercount",
+            "Whether this node is the active controller",
+            broker.is_active_controller().into(),
+        ),
         ("kafka_controller_kafkacontroller_activebrokercount", "Active brokers", active),
         ("kafka_controller_kafkacontroller_fencedbrokercount", "Fenced brokers", registered - active),
         ("kafka_controller_kafkacontroller_globaltopiccount", "Topics in the cluster", topics.len()),
@@ -56,7 +60,12 @@ pub(super) fn of_cluster(broker: &Broker) -> Vec<Family> {
         (
             "kafka_controller_kafkacontroller_offlinepartitionscount",
             "Partitions without a leader",
-            partitions().filter(|partition| partition.leader < 0).count(),
+            partitions().filter(|partition| !cluster.is_active(partition.leader)).count(),
+        ),
+        (
+            "kafka_controller_kafkacontroller_preferredreplicaimbalancecount",
+            "Partitions whose leader is not their first replica",
+            partitions().filter(|partition| partition.replicas.first() != Some(&partition.leader)).count(),
         ),
     ];
     let family = |(name, help, count)| Family::gauge(name, help).with(Vec::new(), Value::whole(count));
@@ -76,4 +85,17 @@ pub(super) fn of_cluster(broker: &Broker) -> Vec<Family> {
             lost.with(Vec::new(), Value::Counter(lost_lines)),
         ])
         .collect()
+}
+
+/// Returns the state of this node in the metadata quorum.
+pub(super) fn of_quorum(broker: &Broker) -> [Family; 4] {
+    let (quorum, leadership) = (&broker.quorum, broker.quorum.leadership().get());
+    let leader_id = leadership.leader_id.unwrap_or(-1);
+    let values = [
+        ("kafka_server_raft_metrics_current_leader", "Node id of the quorum's leader, or -1", leader_id.into()),
+        ("kafka_server_raft_metrics_current_epoch", "Epoch of the quorum", leadership.epoch.into()),
+        ("kafka_server_raft_metrics_high_watermark", "End of the committed metadata", quorum.high_watermark()),
+        ("kafka_server_raft_metrics_log_end_offset", "End of the metadata log", quorum.log_end_offset()),
+    ];
+    values.map(|(name, help, value)| Family::gauge(name, help).with(Vec::new(), Value::whole(value)))
 }

@@ -1,18 +1,18 @@
 //! Metrics of groups: their number by state, and the lag of each in records and in seconds.
 
-use std::sync::Arc;
-
 use coordinator::{Reply, Request};
 use futures::future::join_all;
 use host::HashMap;
 use protocol::messages::ListGroupsRequest;
 use protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use protocol::records::{BatchHeader, HEADER_BYTES};
-use storage::{Log, ReadLimit, ReadRequest, SliceData};
+use storage::{Log, ReadLimit, ReadRequest, SliceData, TopicPartition};
 
 use super::SERIES_MAX;
 use super::family::{Family, Labels, Value};
+use super::remote_ends::RemoteEnds;
 use crate::Broker;
+use crate::replica_log::ReplicaLog;
 
 /// The limit for records that a scrape looks up on disk. Further groups get no lag in seconds.
 const LOOKUPS_MAX: usize = 1_000;
@@ -116,6 +116,7 @@ fn batch_timestamp(log: &Log, offset: i64) -> Option<i64> {
 pub(super) fn of_groups(
     broker: &Broker,
     groups: &[GroupOffsets],
+    ends: &RemoteEnds,
     next_records: &mut NextRecords,
     now_ms: i64,
 ) -> Vec<Family> {
@@ -126,11 +127,17 @@ pub(super) fn of_groups(
         let count = groups.iter().filter(|group| group.state == state).count();
         families.push(Family::gauge(name, "Groups in this state").with(Vec::new(), Value::whole(count)));
     }
-    families.extend(lags(broker, groups, next_records, now_ms));
+    families.extend(lags(broker, groups, ends, next_records, now_ms));
     families
 }
 
-fn lags(broker: &Broker, groups: &[GroupOffsets], next_records: &mut NextRecords, now_ms: i64) -> [Family; 3] {
+fn lags(
+    broker: &Broker,
+    groups: &[GroupOffsets],
+    ends: &RemoteEnds,
+    next_records: &mut NextRecords,
+    now_ms: i64,
+) -> [Family; 3] {
     next_records.begin();
     let mut offsets = Family::gauge("kafka_consumergroup_current_offset", "Committed offset of the group");
     let mut records =
@@ -146,15 +153,16 @@ fn lags(broker: &Broker, groups: &[GroupOffsets], next_records: &mut NextRecords
             vec![("consumergroup", group.clone()), ("topic", topic), ("partition", partition)]
         };
         offsets.add(labels(), Value::whole(*offset));
-        let Ok(partition) = broker.partition_by_name(topic, *number) else { continue };
-        let log: &Arc<Log> = &partition.log;
-        let end = log.high_watermark();
+        let own_end = broker.partition_by_name(topic, *number).ok().map(|led| led.log.high_watermark());
+        let Some(end) = own_end.or_else(|| ends.of(topic, *number)) else { continue };
         records.add(labels(), Value::whole(lag(*offset, end)));
-        let next = (*offset).max(log.log_start_offset());
+        let replica = ReplicaLog::find(broker, &TopicPartition { topic: topic.as_str().into(), partition: *number });
+        let next = (*offset).max(replica.as_ref().map_or(0, |replica| replica.log.log_start_offset()));
         let age = if next >= end {
             Some(0.0)
         } else {
-            next_records.timestamp(log, topic, *number, next).map(|written_ms| age_seconds(written_ms, now_ms))
+            let written_ms = replica.and_then(|replica| next_records.timestamp(&replica.log, topic, *number, next));
+            written_ms.map(|written_ms| age_seconds(written_ms, now_ms))
         };
         if let Some(age) = age {
             seconds.add(labels(), Value::Gauge(age));

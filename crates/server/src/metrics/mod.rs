@@ -5,6 +5,7 @@ mod directories;
 mod family;
 mod groups;
 mod partitions;
+mod remote_ends;
 mod requests;
 
 use std::fmt;
@@ -14,6 +15,7 @@ pub(crate) use groups::{GroupOffsets, NextRecords, groups_of};
 
 use crate::status::{BrokerStatus, Serving, Stage};
 use family::Family;
+use remote_ends::RemoteEnds;
 
 /// The limit for partitions with their own series, and for partitions of groups. Sums include the others.
 const SERIES_MAX: usize = 10_000;
@@ -24,12 +26,13 @@ pub(crate) async fn scrape(status: &Arc<BrokerStatus>) -> Result<String, fmt::Er
     let mut families = cluster::of_process(status);
     if let Stage::Serving(serving) = status.stage() {
         let groups = groups_of(&serving.broker).await;
+        let ends = RemoteEnds::ask(&serving.broker, &groups).await;
         let known = std::mem::take(&mut *next_records);
         let now_ms = status.now_ms();
         // Looking up the next records of slow groups can wait for the disk.
         let gathered = quorum::spawn_blocking(move || {
             let mut known = known;
-            let families = of_serving(&serving, &groups, &mut known, now_ms);
+            let families = of_serving(&serving, &groups, &ends, &mut known, now_ms);
             (families, known)
         });
         let (more, known) = gathered.await.unwrap_or_default();
@@ -39,13 +42,20 @@ pub(crate) async fn scrape(status: &Arc<BrokerStatus>) -> Result<String, fmt::Er
     family::text(families)
 }
 
-fn of_serving(serving: &Serving, groups: &[GroupOffsets], next_records: &mut NextRecords, now_ms: i64) -> Vec<Family> {
+fn of_serving(
+    serving: &Serving,
+    groups: &[GroupOffsets],
+    ends: &RemoteEnds,
+    next_records: &mut NextRecords,
+    now_ms: i64,
+) -> Vec<Family> {
     let broker = &serving.broker;
     let mut families = requests::of_apis(&broker.meters);
     families.extend(requests::of_connections(broker));
     families.extend(partitions::of_partitions(broker));
     families.extend(cluster::of_cluster(broker));
+    families.extend(cluster::of_quorum(broker));
     families.extend(directories::of_directories(&serving.log_dirs));
-    families.extend(groups::of_groups(broker, groups, next_records, now_ms));
+    families.extend(groups::of_groups(broker, groups, ends, next_records, now_ms));
     families
 }

@@ -1,0 +1,75 @@
+//! Asks other brokers for high watermarks, because a coordinator does not lead all partitions that its groups read.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use client::Connection;
+use config::HostPort;
+use futures::future::join_all;
+use metadata::Image;
+use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
+use tokio::time::timeout;
+
+use super::{GroupOffsets, SERIES_MAX};
+use crate::Broker;
+
+/// The time that a scrape waits for the other brokers.
+const WAIT_MAX: Duration = Duration::from_secs(2);
+/// The timestamp that selects the high watermark.
+const LATEST: i64 = -1;
+
+type PartitionsByTopic<'a> = BTreeMap<&'a str, BTreeSet<i32>>;
+
+/// High watermarks by topic and partition. A partition is missing if its leader did not respond.
+pub(super) struct RemoteEnds(BTreeMap<String, BTreeMap<i32, i64>>);
+
+impl RemoteEnds {
+    /// Sends ListOffsets to each other broker that leads a partition of these groups.
+    pub(super) async fn ask(broker: &Broker, groups: &[GroupOffsets]) -> RemoteEnds {
+        let image = &broker.published().image;
+        let others = by_leader(image, groups).into_iter().filter(|(leader, _)| *leader != broker.node_id);
+        let responses: Vec<_> =
+            others.map(|(leader, topics)| timeout(WAIT_MAX, send(broker, image, leader, request(topics)))).collect();
+        let mut ends = BTreeMap::<_, BTreeMap<_, _>>::new();
+        for topic in join_all(responses).await.into_iter().flatten().flatten().flat_map(|response| response.topics) {
+            let found = topic.partitions.iter().filter(|partition| partition.error_code == 0);
+            ends.entry(topic.name)
+                .or_default()
+                .extend(found.map(|partition| (partition.partition_index, partition.offset)));
+        }
+        RemoteEnds(ends)
+    }
+
+    pub(super) fn of(&self, topic: &str, number: i32) -> Option<i64> {
+        self.0.get(topic)?.get(&number).copied()
+    }
+}
+
+fn by_leader<'a>(image: &Image, groups: &'a [GroupOffsets]) -> BTreeMap<i32, PartitionsByTopic<'a>> {
+    let mut leaders = BTreeMap::<_, PartitionsByTopic<'a>>::new();
+    for (topic, number, _) in groups.iter().flat_map(|group| &group.committed).take(SERIES_MAX) {
+        if let Some(partition) = image.topics.by_name(topic).and_then(|known| known.partition(*number)) {
+            leaders.entry(partition.leader).or_default().entry(topic).or_default().insert(*number);
+        }
+    }
+    leaders
+}
+
+fn request(topics: PartitionsByTopic<'_>) -> ListOffsetsRequest {
+    let partition = |partition_index| ListOffsetsPartition { partition_index, timestamp: LATEST, ..Default::default() };
+    let topics = topics.into_iter().map(|(name, numbers)| ListOffsetsTopic {
+        name: name.to_owned(),
+        partitions: numbers.into_iter().map(partition).collect(),
+    });
+    ListOffsetsRequest { replica_id: -1, topics: topics.collect(), ..Default::default() }
+}
+
+async fn send(broker: &Broker, image: &Image, leader: i32, request: ListOffsetsRequest) -> Option<ListOffsetsResponse> {
+    let (config, registered) = (broker.config(), image.cluster.broker(leader).filter(|known| !known.fenced)?);
+    let endpoint =
+        registered.end_points.iter().find(|endpoint| endpoint.name == config.network.inter_broker_listener)?;
+    let options = broker.client_options(format!("broker-{}-metrics", broker.node_id), WAIT_MAX);
+    let connection = Connection::open(&HostPort(&endpoint.host, endpoint.port).to_string(), options).await.ok()?;
+    connection.call(&request).await.ok()
+}
