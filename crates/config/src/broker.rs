@@ -5,6 +5,7 @@ mod file;
 mod monitoring;
 mod network;
 mod node;
+mod replication;
 mod sections;
 mod unenforced;
 mod zookeeper;
@@ -12,6 +13,7 @@ mod zookeeper;
 pub use monitoring::{Monitoring, TracesEndpoint};
 pub use network::Network;
 pub use node::{Node, Roles, Voter};
+pub use replication::Replication;
 pub use sections::{Groups, Limits, LogCleaner, Logs, OffsetsTopic, Topics};
 
 pub(crate) use consistency::check as check_consistency;
@@ -38,6 +40,8 @@ pub struct BrokerConfig {
     pub topics: Topics,
     /// Log settings that apply to all topics.
     pub logs: Logs,
+    /// Leaders and followers.
+    pub replication: Replication,
     /// Log compaction.
     pub log_cleaner: LogCleaner,
     /// Limits and timeouts of groups.
@@ -90,6 +94,7 @@ impl BrokerConfig {
             monitoring: self.monitoring.with_dynamic(&layers),
             topics: Topics::read(&layers),
             logs: Logs::read(&layers),
+            replication: Replication::read(&layers),
             log_cleaner: LogCleaner::read(&layers),
             groups: Groups::read(&layers),
             offsets_topic: OffsetsTopic::read(&layers),
@@ -106,6 +111,7 @@ impl BrokerConfig {
             monitoring: Monitoring::read(&layers)?,
             topics: Topics::read(&layers),
             logs: Logs::read(&layers),
+            replication: Replication::read(&layers),
             log_cleaner: LogCleaner::read(&layers),
             groups: Groups::read(&layers),
             offsets_topic: OffsetsTopic::read(&layers),

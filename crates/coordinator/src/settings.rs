@@ -23,6 +23,8 @@ pub struct Settings {
     pub batch_bytes_max: usize,
     /// `offsets.topic.compression.codec`: compression of the batches.
     pub compression: Compression,
+    /// `offsets.commit.timeout.ms`: replies wait this long for the followers.
+    pub commit_timeout_ms: i64,
 }
 
 impl Default for Settings {
@@ -38,6 +40,7 @@ impl Default for Settings {
             offsets_retention_check_interval_ms: 600_000,
             batch_bytes_max: 1_048_588,
             compression: Compression::None,
+            commit_timeout_ms: 5_000,
         }
     }
 }

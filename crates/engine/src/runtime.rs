@@ -158,6 +158,12 @@ impl<S: ReplicatedState> Runtime<S> {
         self.release();
     }
 
+    /// Fails the replies that wait for a commit, because the followers take too long. The batches stay in the log and can still be committed.
+    pub fn commit_timed_out(&mut self, error: ErrorCode) {
+        let replies = self.pending.iter_mut().flat_map(|batch| batch.replies.drain(..));
+        send(&mut self.effects, replies.map(|(token, reply)| (token, S::fail(reply, error))));
+    }
+
     /// Reports that the time of [`Effect::SetTimer`] has come. Early or repeated calls are harmless.
     pub fn timer(&mut self, now: Now) {
         // The shell's timer has fired, so it must be set again, even to the same time.

@@ -143,6 +143,13 @@ impl Charge {
         self.units += units;
     }
 
+    /// Returns some of the units to the budget.
+    pub fn reduce(&mut self, units: usize) {
+        let units = units.min(self.units);
+        self.units -= units;
+        self.budget.give_back(units);
+    }
+
     /// Returns the number of units held.
     pub fn units(&self) -> usize {
         self.units

@@ -66,9 +66,11 @@ impl Replica {
         if leader_epoch < leader.first_epoch {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
-        let committed = self.high_watermark >= end_offset;
-        let lost_min_isr = committed && leader.lost_min_isr(&self.settings);
-        if lost_min_isr { Err(ErrorCode::NotEnoughReplicasAfterAppend) } else { Ok(committed) }
+        // The high watermark cannot rise with too few replicas. Kafka lets the request time out; this error tells the client why.
+        if leader.lost_min_isr(&self.settings) {
+            return Err(ErrorCode::NotEnoughReplicasAfterAppend);
+        }
+        Ok(self.high_watermark >= end_offset)
     }
 
     /// Checks whether the leader can answer ListOffsets for the latest offset (KIP-207).

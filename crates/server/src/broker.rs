@@ -28,6 +28,7 @@ use crate::meters::Meters;
 use crate::moves::Moves;
 use crate::partitions::{Partition, Partitions};
 use crate::producer_ids::ProducerIds;
+use crate::replication::Replicas;
 use crate::traces::Tracer;
 
 /// The error for a metadata change that failed.
@@ -72,6 +73,7 @@ pub struct Broker {
     pub(crate) node_id: i32,
     pub(crate) quorum: Arc<Quorum>,
     pub(crate) partitions: Arc<Partitions>,
+    pub(crate) replicas: Arc<Replicas>,
     pub(crate) directories: Arc<Directories>,
     pub(crate) moves: Moves,
     pub(crate) groups: Arc<Groups>,
@@ -174,8 +176,12 @@ impl Broker {
             return Ok(partition);
         }
         let known = topic.partition(number).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        // The publisher removes the logs of a deleted topic before it publishes the image without the topic.
-        self.quorum.image().image.topics.by_id(topic.id).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        // The publisher ends a leadership before it publishes the image with the new leader, or without the topic.
+        let committed = self.quorum.image();
+        let latest = committed.image.topics.by_id(topic.id).and_then(|topic| topic.partition(number));
+        if latest.ok_or(ErrorCode::UnknownTopicOrPartition)?.leader_epoch != known.leader_epoch {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
         // The partition has no usable log here: either the log cannot be opened or created, or its log directory is offline.
         let own = known.leader == self.node_id;
         let is_offline = known.leader == -1 && !self.is_directory_online(known);

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use host::threads::Mutex;
 use metadata::DirectoryId;
 use protocol::Uuid;
 use storage::{LogDir, StorageError, TopicPartition};
@@ -24,6 +25,8 @@ pub(crate) struct OpenDirectory {
     pub(crate) id: Uuid,
     pub(crate) dir: Arc<LogDir>,
     pub(crate) acknowledgements: Arc<Acknowledgements>,
+    /// Held while followers are truncated, because only a single thread may truncate a log.
+    pub(crate) truncating: Arc<Mutex<()>>,
 }
 
 impl ConfiguredDirectory {
@@ -46,7 +49,7 @@ impl OpenDirectory {
     /// Must be called within a tokio runtime.
     pub(crate) fn new(id: Uuid, dir: Arc<LogDir>) -> OpenDirectory {
         let acknowledgements = Acknowledgements::start(Arc::clone(&dir));
-        OpenDirectory { id, dir, acknowledgements }
+        OpenDirectory { id, dir, acknowledgements, truncating: Arc::default() }
     }
 }
 
@@ -58,6 +61,17 @@ pub(crate) enum LogLocation<'a> {
     Copied(&'a OpenDirectory, Option<&'a OpenDirectory>),
     /// The log does not exist yet and must be created in this directory.
     New(&'a OpenDirectory),
+}
+
+/// The records of a partition whose log is in no online directory.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum MissingRecords {
+    /// The partition is new.
+    None,
+    /// Another broker leads the partition, and this broker can fetch the records again.
+    AtLeader,
+    /// This broker may have had the only copy.
+    Unknown,
 }
 
 /// The log directories from `log.dirs`, in order, and the directory of the metadata log, which can be a separate one.
@@ -125,12 +139,13 @@ impl Directories {
     ///
     /// An existing log takes precedence over the directory that the metadata assigns, unless several directories contain a log. A new log is
     /// created in the assigned directory. If none is assigned, it is created in the directory with the fewest partitions. If the log may be
-    /// in a directory that is offline or missing, the result is an error: an empty log elsewhere would hide its records.
+    /// in a directory that is offline or missing, the result is an error: an empty log elsewhere would hide its records. Only a
+    /// follower starts again after its disk was replaced.
     pub(crate) fn locate(
         &self,
         partition: &TopicPartition,
         assigned: Uuid,
-        is_new: bool,
+        missing: MissingRecords,
         cordoned: &[Uuid],
     ) -> Result<LogLocation<'_>, StorageError> {
         let find_log = |wanted: Option<Uuid>| {
@@ -156,17 +171,18 @@ impl Directories {
         if let Some(unopened) = self.online().find(|opened| opened.dir.is_unopened(partition)) {
             return Ok(LogLocation::New(unopened));
         }
-        self.check_cannot_exist(assigned, is_new)?;
+        self.check_cannot_exist(assigned, missing)?;
         self.least_loaded(cordoned).map(LogLocation::New).ok_or(StorageError::Closed)
     }
 
-    fn check_cannot_exist(&self, assigned: Uuid, is_new: bool) -> Result<(), StorageError> {
+    fn check_cannot_exist(&self, assigned: Uuid, missing: MissingRecords) -> Result<(), StorageError> {
         let is_assigned = !DirectoryId::is_reserved(assigned) || assigned == DirectoryId::LOST;
         let offline = self.configured.iter().find(|directory| match is_assigned {
             true => directory.id == Some(assigned),
             false => directory.online().is_none(),
         });
-        if !is_assigned && (is_new || offline.is_none()) {
+        let is_replaced = missing == MissingRecords::AtLeader && self.online().count() == self.configured.len();
+        if is_replaced || (!is_assigned && (missing == MissingRecords::None || offline.is_none())) {
             return Ok(());
         }
         let dir = offline.map_or_else(PathBuf::new, |directory| directory.path.clone());

@@ -13,7 +13,7 @@ use protocol::{ErrorCode, Uuid};
 /// The first version that identifies topics by id.
 pub(crate) const TOPIC_IDS_SINCE: i16 = 13;
 /// Requests a new session.
-const INITIAL_EPOCH: i32 = 0;
+pub(crate) const INITIAL_EPOCH: i32 = 0;
 /// Closes the session in the request. No new one is created.
 const FINAL_EPOCH: i32 = -1;
 /// `min.incremental.fetch.session.eviction.ms`: a session that was used more recently is not evicted.
@@ -36,6 +36,8 @@ pub(crate) struct RequestedPartition {
     pub(crate) bytes_max: usize,
     pub(crate) current_leader_epoch: i32,
     pub(crate) last_fetched_epoch: i32,
+    /// The log start offset of a follower.
+    pub(crate) log_start_offset: i64,
 }
 
 /// The state of a partition that the last response contained.
@@ -44,7 +46,8 @@ pub(crate) struct SentPartition {
     pub(crate) high_watermark: i64,
     pub(crate) log_start_offset: i64,
     pub(crate) has_records: bool,
-    pub(crate) error: ErrorCode,
+    /// Whether the client cannot continue from its offset, because of an error or a diverging epoch.
+    pub(crate) has_failed: bool,
 }
 
 #[derive(Debug)]
@@ -61,7 +64,7 @@ impl Remembered {
 
     /// Stores the state that the response contains, and returns whether it differs from the last one.
     fn note(&mut self, sent: &SentPartition) -> bool {
-        let failed = sent.error != ErrorCode::None;
+        let failed = sent.has_failed;
         let changed = failed
             || sent.has_records
             || sent.high_watermark != self.high_watermark
@@ -120,7 +123,9 @@ impl FetchSessions {
             self.sessions.lock().remove(&request.session_id);
             let partitions: Vec<_> = requested_partitions(request, version).collect();
             let make = request.session_epoch == INITIAL_EPOCH;
-            let session = if make { self.make(&partitions, version, uptime_ms, draw) } else { None };
+            // A follower fetches far more often than a consumer, so it evicts any session.
+            let unused_min_ms = if follower_id(request).is_some() { -1 } else { UNUSED_MIN_MS };
+            let session = if make { self.make(&partitions, version, uptime_ms, unused_min_ms, draw) } else { None };
             let session_id = session.as_ref().map_or(0, |session| session.lock().id);
             return Ok(Plan { session, session_id, is_incremental: false, partitions });
         }
@@ -155,10 +160,11 @@ impl FetchSessions {
         partitions: &[(PartitionKey, RequestedPartition)],
         version: i16,
         uptime_ms: i64,
+        unused_min_ms: i64,
         draw: u64,
     ) -> Option<Arc<Mutex<Session>>> {
         let mut sessions = self.sessions.lock();
-        if sessions.len() >= self.sessions_max && !evict(&mut sessions, uptime_ms) {
+        if sessions.len() >= self.sessions_max && !evict(&mut sessions, uptime_ms, unused_min_ms) {
             return None;
         }
         let mut id = (draw as i32 & i32::MAX).max(1);
@@ -178,11 +184,16 @@ impl FetchSessions {
     }
 }
 
+/// Returns the broker id of the follower that sent a request, or `None` for a consumer.
+pub(crate) fn follower_id(request: &FetchRequest) -> Option<i32> {
+    Some(request.replica_id.max(request.replica_state.replica_id)).filter(|id| *id >= 0)
+}
+
 /// Evicts the session that has been unused longest, if that is long enough.
-fn evict(sessions: &mut HashMap<i32, Arc<Mutex<Session>>>, uptime_ms: i64) -> bool {
+fn evict(sessions: &mut HashMap<i32, Arc<Mutex<Session>>>, uptime_ms: i64, unused_min_ms: i64) -> bool {
     let oldest = sessions.iter().map(|(id, session)| (session.lock().last_used_ms, *id)).min();
     match oldest {
-        Some((last_used_ms, id)) if uptime_ms.saturating_sub(last_used_ms) > UNUSED_MIN_MS => {
+        Some((last_used_ms, id)) if uptime_ms.saturating_sub(last_used_ms) > unused_min_ms => {
             sessions.remove(&id).is_some()
         }
         _ => false,
@@ -190,7 +201,7 @@ fn evict(sessions: &mut HashMap<i32, Arc<Mutex<Session>>>, uptime_ms: i64) -> bo
 }
 
 /// Returns the next positive number.
-fn epoch_after(epoch: i32) -> i32 {
+pub(crate) fn epoch_after(epoch: i32) -> i32 {
     epoch.checked_add(1).unwrap_or(1)
 }
 
@@ -263,6 +274,7 @@ fn requested(partition: &FetchPartition) -> RequestedPartition {
         bytes_max: usize::try_from(partition.partition_max_bytes).unwrap_or(0),
         current_leader_epoch: partition.current_leader_epoch,
         last_fetched_epoch: partition.last_fetched_epoch,
+        log_start_offset: partition.log_start_offset,
     }
 }
 

@@ -16,6 +16,7 @@ pub(crate) fn of(broker: &BrokerConfig) -> Settings {
         offsets_retention_ms: groups.offsets_retention_ms,
         offsets_retention_check_interval_ms: groups.offsets_retention_check_interval_ms,
         compression: codec(broker.offsets_topic.compression_id),
+        commit_timeout_ms: broker.offsets_topic.commit_timeout_ms,
         ..Settings::default()
     }
 }

@@ -6,6 +6,7 @@
 //! | the supported APIs and their handlers | `api` |
 //! | applying committed metadata to logs, settings and coordinators | `publisher` |
 //! | requests to the active controller | `controller_channel` |
+//! | leaders and followers of partitions | `replication` |
 //! | running the group coordinators | `groups` |
 //! | metrics, traces and the HTTP endpoints | `meters`, `metrics`, `traces`, [`http`] |
 //! | startup and shutdown of a broker | [`Server`] |
@@ -42,6 +43,7 @@ mod producer_ids;
 mod publisher;
 mod registration;
 mod replica_log;
+mod replication;
 mod retention;
 mod server;
 mod slow;

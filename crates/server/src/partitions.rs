@@ -5,10 +5,12 @@ use std::sync::Arc;
 use host::HashMap;
 use host::threads::{Mutex, RwLock};
 use protocol::{ErrorCode, Uuid};
+use replica::Replica;
 use storage::{Log, LogDir};
 
 use crate::acknowledgements::Acknowledgements;
 use crate::meters::{PartitionCounts, PartitionMeter};
+use crate::replication::LocalReplica;
 
 /// A partition that this broker leads.
 pub(crate) struct Partition {
@@ -18,6 +20,8 @@ pub(crate) struct Partition {
     /// The requests that wait for the journal of this directory.
     pub(crate) acknowledgements: Arc<Acknowledgements>,
     pub(crate) leader_epoch: i32,
+    /// `None` if the partition has a single replica.
+    pub(crate) replica: Option<Arc<LocalReplica>>,
     /// The number of in-sync replicas, including this one.
     pub(crate) in_sync: usize,
     /// `min.insync.replicas`.
@@ -27,6 +31,16 @@ pub(crate) struct Partition {
 }
 
 impl Partition {
+    /// Checks a request against the rules of the replication. A single replica passes all checks.
+    pub(crate) fn check(&self, check: impl FnOnce(&Replica) -> Result<(), ErrorCode>) -> Result<(), ErrorCode> {
+        self.replica.as_ref().map_or(Ok(()), |replica| replica.check(check))
+    }
+
+    /// Fails if the leader epoch has ended since the request found the partition.
+    pub(crate) fn check_still_leads(&self) -> Result<(), ErrorCode> {
+        self.check(|rules| rules.check_leader(Some(self.leader_epoch)).map_err(|_| ErrorCode::NotLeaderOrFollower))
+    }
+
     /// Whether acks=all requests are accepted.
     pub(crate) fn has_enough_in_sync(&self) -> bool {
         self.in_sync >= self.in_sync_min
@@ -120,12 +134,9 @@ impl Partitions {
         removed
     }
 
-    /// Removes a topic and returns its partitions.
-    pub(crate) fn remove_topic(&self, topic_id: Uuid) -> Vec<Arc<Partition>> {
-        let mut topics = self.topics.write();
-        let removed: Vec<_> = topics.remove(&topic_id).unwrap_or_default().into_iter().flatten().collect();
-        self.keep_counts(removed.iter().map(|partition| &**partition));
-        removed
+    /// Frees the entry of a topic whose partitions were removed.
+    pub(crate) fn remove_topic(&self, topic_id: Uuid) {
+        self.topics.write().remove(&topic_id);
     }
 
     pub(crate) fn clear(&self) {

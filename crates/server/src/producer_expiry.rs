@@ -30,8 +30,8 @@ async fn run(broker: Weak<Broker>) {
 fn expire(broker: &Broker) {
     let (now_ms, expiration_ms) =
         (broker.host.clock.now_ms(), i64::from(broker.config().logs.producer_id_expiration_ms));
-    let partitions = broker.partitions.all();
-    let expired: usize = partitions.iter().map(|partition| partition.log.expire_producers(now_ms, expiration_ms)).sum();
+    let logs = broker.directories.online().flat_map(|opened| opened.dir.logs());
+    let expired: usize = logs.map(|log| log.expire_producers(now_ms, expiration_ms)).sum();
     if expired > 0 {
         tracing::debug!(expired, "expired inactive producer ids");
     }

@@ -16,16 +16,17 @@ use host::threads::{Mutex, Receiver, Sender};
 use metadata::{ConfigResource, Delta, ResourceType, Topic};
 use protocol::{ErrorCode, Uuid};
 use quorum::{CommittedImage, MetadataListener, watch};
-use storage::{Log, LogDir, StorageError, TopicIdPartition, TopicPartition};
+use storage::{AppendError, Log, LogDir, StorageError, TopicIdPartition, TopicPartition};
 use tokio::sync::mpsc::UnboundedSender;
 
 use crate::assignments::Event;
 use crate::broker::overrides_in;
-use crate::directories::{Directories, LogLocation, OpenDirectory};
+use crate::directories::{Directories, LogLocation, MissingRecords, OpenDirectory};
 use crate::groups::Groups;
 use crate::internal_topics::{CONSUMER_OFFSETS, METADATA};
 use crate::log_settings;
 use crate::partitions::{Partition, Partitions};
+use crate::replication::{LocalReplica, Replicas, Role, complete_truncation};
 
 /// The delay before an unusable log is tried again.
 const RETRY: Duration = Duration::from_secs(1);
@@ -85,6 +86,7 @@ pub(crate) struct Publisher {
     pub(crate) node_id: i32,
     pub(crate) directories: Arc<Directories>,
     pub(crate) partitions: Arc<Partitions>,
+    pub(crate) replicas: Arc<Replicas>,
     pub(crate) groups: Arc<Groups>,
     pub(crate) config: Arc<ArcSwap<BrokerConfig>>,
     pub(crate) published: watch::Sender<Arc<CommittedImage>>,
@@ -147,6 +149,7 @@ impl Publisher {
         for partition in self.partitions.remove_in(dir) {
             self.resign(&partition.log.id().topic, partition.log.id().partition);
         }
+        self.replicas.remove_in(dir);
         self.report(Event::Offline);
     }
 
@@ -155,8 +158,12 @@ impl Publisher {
         let _ = self.events.send(event);
     }
 
-    /// Applies the metadata that was loaded at startup.
+    /// Applies the metadata that was loaded at startup, or from the snapshot of a controller.
     fn publish_all(&mut self, committed: &CommittedImage) {
+        let before = self.published.get();
+        let deleted = before.image.topics.iter().filter(|topic| committed.image.topics.by_id(topic.id).is_none());
+        let deleted_topics = deleted.map(|topic| (topic.id, Arc::clone(topic))).collect();
+        self.delete_topics(&Delta { deleted_topics, ..Delta::default() });
         self.rename_strays(committed);
         self.apply_broker_settings(committed);
         committed.image.topics.iter().for_each(|topic| self.apply_topic(committed, topic));
@@ -170,6 +177,7 @@ impl Publisher {
                 self.apply_partitions(committed, topic, numbers, true);
             }
         }
+        self.replicas.brokers_changed(&committed.image, &delta.changed_brokers);
         for resource in &delta.changed_configs {
             if resource.resource_type == ResourceType::TOPIC
                 && let Some(topic) = committed.image.topics.by_name(&resource.name)
@@ -200,23 +208,36 @@ impl Publisher {
         self.apply_partitions(committed, topic, &numbers, false);
     }
 
-    fn delete_topics(&self, delta: &Delta) {
-        let mut deleted: HashMap<*const LogDir, (Arc<LogDir>, Vec<TopicPartition>)> = HashMap::default();
-        for (topic_id, topic) in &delta.deleted_topics {
-            for partition in self.partitions.remove_topic(*topic_id) {
-                self.resign(&topic.name, partition.log.id().partition);
-                let dir = &partition.log_dir;
-                let of_dir = deleted.entry(Arc::as_ptr(dir)).or_insert_with(|| (Arc::clone(dir), Vec::new()));
-                of_dir.1.push(partition.log.id().topic_partition());
-            }
+    fn delete_topics(&mut self, delta: &Delta) {
+        let mut deleted = Vec::new();
+        for topic in delta.deleted_topics.values() {
+            topic.partitions().for_each(|(number, _)| deleted.extend(self.remove_replica(topic, number)));
+            self.partitions.remove_topic(topic.id);
         }
         let names: Vec<String> = delta.deleted_topics.values().map(|topic| topic.name.to_string()).collect();
         if !names.is_empty() {
             self.groups.topics_deleted(&names);
         }
         self.delete_copies(delta);
-        for (dir, partitions) in deleted.into_values() {
-            if let Err(error) = dir.delete_logs(&partitions) {
+        self.delete_logs(&deleted);
+    }
+
+    /// Ends the role of a replica that this broker no longer has. Returns the log to delete.
+    fn remove_replica(&mut self, topic: &Topic, number: i32) -> Option<Arc<Log>> {
+        self.unusable.remove(&(topic.id, number));
+        let name = TopicPartition::new(Arc::clone(&topic.name), number);
+        let mut stored = self.directories.online().filter_map(|opened| opened.dir.log(&name));
+        self.end_role(topic, number).or_else(|| stored.find(|log| log.id().topic_id == topic.id))
+    }
+
+    /// The logs of a directory share a flush.
+    fn delete_logs(&self, logs: &[Arc<Log>]) {
+        for OpenDirectory { dir, .. } in self.directories.online() {
+            let inside = logs.iter().filter(|log| log.dir().parent() == Some(dir.path()));
+            let partitions: Vec<_> = inside.map(|log| log.id().topic_partition()).collect();
+            if !partitions.is_empty()
+                && let Err(error) = dir.delete_logs(&partitions)
+            {
                 tracing::error!(%error, "cannot delete the logs of deleted topics");
             }
         }
@@ -244,56 +265,99 @@ impl Publisher {
     ) {
         let overrides = overrides_in(committed, &ConfigResource::topic(&*topic.name));
         let settings = TopicConfig::resolve(&self.config.load(), &overrides);
-        let log_config = log_settings::of_topic(&topic.name, &settings);
-        for number in numbers {
-            let Some(known) = topic.partition(*number) else { continue };
-            let is_new = may_be_new && known.partition_epoch == 0;
-            if known.leader != self.node_id {
-                if let Some(former) = self.partitions.get(topic.id, *number) {
-                    // A request may still hold the partition. The log knows no newer epoch, because the metadata determines it.
-                    let _ = former.log.become_follower(known.leader_epoch);
-                }
-                self.partitions.remove(topic.id, *number);
-                self.resign(&topic.name, *number);
-                self.unusable.remove(&(topic.id, *number));
+        if &*topic.name == CONSUMER_OFFSETS {
+            self.groups.set_partition_count(i32::try_from(topic.partition_count()).unwrap_or(i32::MAX));
+        }
+        let mut removed = Vec::new();
+        for &number in numbers {
+            let Some(known) = topic.partition(number) else { continue };
+            if !known.replicas.contains(&self.node_id) {
+                removed.extend(self.remove_replica(topic, number));
                 continue;
             }
-            match self.log_of(topic, *number, known.directory_of(self.node_id), is_new, &log_config) {
-                Ok(LocatedLog { log, directory, former }) => {
-                    let partition = Partition {
-                        log,
-                        log_dir: directory.dir,
-                        acknowledgements: directory.acknowledgements,
-                        leader_epoch: known.leader_epoch,
-                        in_sync: known.isr.len(),
-                        in_sync_min: in_sync_min(&settings, known.replicas.len()),
-                        meter: self.partitions.meter(topic.id, *number),
-                    };
-                    let id = partition.log.id().topic_partition();
-                    self.lead(topic, *number, partition);
-                    // No reader uses the former directory any more.
-                    former.iter().for_each(|former| delete_former(former, &id));
-                }
-                Err(error) => {
-                    self.partitions.remove(topic.id, *number);
-                    self.note_unusable(topic, *number, is_new, &error);
-                }
+            let is_new = may_be_new && known.partition_epoch == 0;
+            match self.apply_replica(&Assigned { committed, topic, settings: &settings, number, known, is_new }) {
+                Ok(()) => drop(self.unusable.remove(&(topic.id, number))),
+                Err(error) => self.note_unusable(topic, number, is_new, &error),
             }
+        }
+        self.delete_logs(&removed);
+    }
+
+    fn apply_replica(&self, assigned: &Assigned<'_>) -> Result<(), AppendError> {
+        let Assigned { topic, number, known, .. } = *assigned;
+        if known.leader < 0 {
+            // A request may still hold the log.
+            return Ok(self.end_role(topic, number).map_or(Ok(()), |log| log.become_follower(known.leader_epoch))?);
+        }
+        let leads = known.leader == self.node_id;
+        if !leads {
+            // Resign first: a coordinator must not mistake the next leader's high watermark for the commit of its own records.
+            self.stop_leading(topic, number);
+        }
+        let LocatedLog { log, directory, former } = self.log_of(assigned)?;
+        let (name, replica) = (log.id().topic_partition(), self.begin_role(assigned, &log, &directory)?);
+        if leads {
+            self.lead(assigned, log, directory, replica);
+        }
+        // No reader uses the former directory any more.
+        former.iter().for_each(|former| delete_former(former, &name));
+        Ok(())
+    }
+
+    /// Lets the log lead or follow. Returns `None` if the partition has a single replica.
+    fn begin_role(
+        &self,
+        assigned: &Assigned<'_>,
+        log: &Arc<Log>,
+        directory: &OpenDirectory,
+    ) -> Result<Option<Arc<LocalReplica>>, AppendError> {
+        let Assigned { committed, topic, settings, number, known, .. } = *assigned;
+        complete_truncation(log, directory, known.leader_epoch)?;
+        if known.replicas.len() == 1 {
+            self.replicas.remove((topic.id, number));
+            log.become_leader(known.leader_epoch)?;
+            return Ok(None);
+        }
+        let role = Role::of(&committed.image, known, settings, &self.config.load().replication);
+        Ok(Some(self.replicas.assign((topic.id, number), log, directory, &role)?))
+    }
+
+    /// Serves the clients of a partition.
+    fn lead(
+        &self,
+        assigned: &Assigned<'_>,
+        log: Arc<Log>,
+        directory: OpenDirectory,
+        replica: Option<Arc<LocalReplica>>,
+    ) {
+        let Assigned { topic, settings, number, known, .. } = *assigned;
+        let partition = Partition {
+            log: Arc::clone(&log),
+            log_dir: directory.dir,
+            acknowledgements: directory.acknowledgements,
+            leader_epoch: known.leader_epoch,
+            replica,
+            in_sync: known.isr.len(),
+            in_sync_min: in_sync_min(settings, known.replicas.len()),
+            meter: self.partitions.meter(topic.id, number),
+        };
+        self.partitions.put(topic.id, number, Arc::new(partition));
+        if &*topic.name == CONSUMER_OFFSETS {
+            self.groups.lead(number, known.leader_epoch, log);
         }
     }
 
-    fn lead(&mut self, topic: &Topic, number: i32, partition: Partition) {
-        self.unusable.remove(&(topic.id, number));
-        if let Err(error) = partition.log.become_leader(partition.leader_epoch) {
-            tracing::error!(partition = %partition.log.id(), %error, "the metadata contains an old leader epoch");
-        }
-        let partition = Arc::new(partition);
-        self.partitions.put(topic.id, number, Arc::clone(&partition));
-        if &*topic.name == CONSUMER_OFFSETS {
-            let count = i32::try_from(topic.partition_count()).unwrap_or(i32::MAX);
-            self.groups.set_partition_count(count);
-            self.groups.lead(number, partition.leader_epoch, Arc::clone(&partition.log));
-        }
+    fn stop_leading(&self, topic: &Topic, number: i32) {
+        self.partitions.remove(topic.id, number);
+        self.resign(&topic.name, number);
+    }
+
+    /// Stops to lead or to follow. Returns the log if it had a role.
+    fn end_role(&self, topic: &Topic, number: i32) -> Option<Arc<Log>> {
+        let led = self.partitions.get(topic.id, number).map(|partition| Arc::clone(&partition.log));
+        self.stop_leading(topic, number);
+        self.replicas.remove((topic.id, number)).map(|replica| Arc::clone(&replica.log)).or(led)
     }
 
     fn resign(&self, topic: &str, number: i32) {
@@ -303,31 +367,31 @@ impl Publisher {
     }
 
     /// Marks a partition as unusable, so that it is retried. Logs each reason once.
-    fn note_unusable(&mut self, topic: &Topic, number: i32, is_new: bool, error: &StorageError) {
-        self.resign(&topic.name, number);
+    fn note_unusable(&mut self, topic: &Topic, number: i32, is_new: bool, error: &AppendError) {
+        self.end_role(topic, number);
         let (key, reason) = ((topic.id, number), error.to_string());
         let before = self.unusable.insert(key, Unusable { is_new, reason: reason.clone() });
         // The log directory has already logged the logs that it could not open.
-        let is_named = matches!(error, StorageError::Unopened { .. });
+        let is_named = matches!(error, AppendError::Storage(StorageError::Unopened { .. }));
         if !is_named && before.is_none_or(|before| before.reason != reason) {
             tracing::error!(topic = %topic.name, partition = number, %error, "the log of a partition is unusable; retrying every second");
         }
     }
 
     /// Returns the log of a partition. Creates it if it does not exist.
-    fn log_of(
-        &self,
-        topic: &Topic,
-        number: i32,
-        assigned: Uuid,
-        is_new: bool,
-        config: &storage::LogConfig,
-    ) -> Result<LocatedLog, StorageError> {
+    fn log_of(&self, replica: &Assigned<'_>) -> Result<LocatedLog, StorageError> {
+        let Assigned { topic, settings, number, known, .. } = *replica;
+        let (assigned, config) = (known.directory_of(self.node_id), log_settings::of_topic(&topic.name, settings));
         let id = TopicIdPartition::new(Arc::clone(&topic.name), topic.id, number);
         let partition = id.topic_partition();
         let mut former = None;
         let cordoned = self.directories.ids_of(&self.config.load().logs.cordoned_dirs);
-        let directory = match self.directories.locate(&partition, assigned, is_new, &cordoned)? {
+        let directory = match self.directories.locate(
+            &partition,
+            assigned,
+            replica.missing_records(self.node_id),
+            &cordoned,
+        )? {
             LogLocation::Found(directory) | LogLocation::New(directory) => directory,
             LogLocation::Copied(copy, original) => {
                 copy.dir.promote_future_log(&partition)?;
@@ -375,6 +439,27 @@ impl Publisher {
 /// Returns the number of in-sync replicas that acks=all requires: `min.insync.replicas`, but at most the number of replicas.
 fn in_sync_min(settings: &TopicConfig, replicas: usize) -> usize {
     usize::try_from(settings.min_insync_replicas).unwrap_or(0).min(replicas)
+}
+
+/// A replica that the metadata assigns to this broker.
+#[derive(Clone, Copy)]
+struct Assigned<'a> {
+    committed: &'a CommittedImage,
+    topic: &'a Topic,
+    settings: &'a TopicConfig,
+    number: i32,
+    known: &'a metadata::Partition,
+    is_new: bool,
+}
+
+impl Assigned<'_> {
+    fn missing_records(&self, node_id: i32) -> MissingRecords {
+        match self.known.has_committed_records(node_id) {
+            _ if self.is_new => MissingRecords::None,
+            true => MissingRecords::Unknown,
+            false => MissingRecords::AtLeader,
+        }
+    }
 }
 
 /// The log of a partition and its directory.

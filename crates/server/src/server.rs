@@ -38,6 +38,7 @@ use crate::network::{Limits, Network};
 use crate::partitions::Partitions;
 use crate::producer_ids::ProducerIds;
 use crate::publisher::{Publisher, Queue};
+use crate::replication::{self, Replicas};
 use crate::status::{BrokerStatus, Serving, Stage};
 use crate::traces::Tracer;
 use crate::{
@@ -356,6 +357,7 @@ struct MetadataFollower {
     events: UnboundedReceiver<Event>,
     quorum: Arc<Quorum>,
     partitions: Arc<Partitions>,
+    replicas: Arc<Replicas>,
     groups: Arc<Groups>,
     queue: Arc<Queue>,
     published: watch::Receiver<Arc<CommittedImage>>,
@@ -371,6 +373,7 @@ impl Start {
         let queue = Arc::new(Queue::new(sender));
         let shared_config = Arc::new(ArcSwap::from_pointee(config.clone()));
         let partitions = Arc::new(Partitions::default());
+        let replicas = Replicas::new(config.node.id, Arc::clone(&host.clock));
         let groups = Arc::new(Groups::new(host.clone(), group_settings::of(&config), config.offsets_topic.partitions));
         let (event_sender, events) = tokio::sync::mpsc::unbounded_channel();
         let (publish, published) = watch::channel(Arc::new(CommittedImage::default()));
@@ -378,6 +381,7 @@ impl Start {
             node_id: config.node.id,
             directories: Arc::clone(&directories),
             partitions: Arc::clone(&partitions),
+            replicas: Arc::clone(&replicas),
             groups: Arc::clone(&groups),
             config: Arc::clone(&shared_config),
             published: publish,
@@ -409,6 +413,7 @@ impl Start {
             events,
             quorum,
             partitions,
+            replicas,
             groups,
             queue,
             published,
@@ -453,6 +458,7 @@ impl MetadataFollower {
             node_id: config.node.id,
             quorum: self.quorum,
             partitions: self.partitions,
+            replicas: self.replicas,
             directories: self.directories,
             moves: Moves::default(),
             groups: self.groups,
@@ -485,6 +491,7 @@ impl MetadataFollower {
         journal_watch::start(&dirs);
         let retention = retention::spawn(dirs, &config.logs, broker.stopping.clone());
         producer_expiry::start(&broker);
+        replication::start(&broker);
         let mut network = Network::new(Arc::new(api::Requests::new(Arc::clone(&broker))));
         connection_limits::follow(&broker, network.bounds()).await;
         // Controllers have their own budget, so that busy clients cannot delay them.

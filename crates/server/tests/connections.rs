@@ -9,14 +9,14 @@ use bytes::Bytes;
 use host::threads::Mutex;
 use net::{Acceptor, Budget, Stream};
 use server::network::{
-    Bounds, CloseReason, ConnectionLimits, Done, Limits, ListenerLimits, Network, Peer, Piece, Response, Role, Service,
-    Started,
+    Bounds, CloseReason, ConnectionLimits, Done, Limits, ListenerLimits, Network, Peer, Piece, Replicating, Response,
+    Role, Service, Started,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::sync::{mpsc, oneshot};
 
-/// Responds to a frame with the same frame. Frames that start with `s` settle, `w` works, and `o` waits for others, until the test releases
-/// them.
+/// Responds to a frame with the same frame. Frames that start with `s` settle, `w` works, `r` waits for followers, and `o` waits for others,
+/// until the test releases them.
 #[derive(Default)]
 struct Echo {
     started: Mutex<Vec<Bytes>>,
@@ -53,7 +53,7 @@ impl Service for Echo {
 impl Echo {
     fn begin(&self, frame: &Bytes) -> Started {
         match frame[0] {
-            b's' | b'w' | b'o' => {
+            b's' | b'w' | b'o' | b'r' => {
                 let (sender, receiver) = oneshot::channel();
                 self.held.lock().push_back(sender);
                 let echo = frame.clone();
@@ -64,6 +64,10 @@ impl Echo {
                 match frame[0] {
                     b's' => Started::Settling(pending),
                     b'w' => Started::Working(pending),
+                    b'r' => {
+                        let replicating = Replicating { response: pending, appended_bytes: frame.len() };
+                        Started::Working(Box::pin(async { Done::Replicating(replicating) }))
+                    }
                     _ => Started::Waiting(pending),
                 }
             }
@@ -408,4 +412,18 @@ async fn idle_connections_are_closed_and_stalled_frames_sooner() {
     let start = tokio::time::Instant::now();
     assert_eq!(idle.read(&mut [0]).await.unwrap(), 0);
     assert!(start.elapsed() >= Duration::from_secs(600));
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_that_wait_for_followers_leave_the_budgets_and_the_cpu_to_their_fetches() {
+    let running = run_bounded(1_000, 1);
+    let (mut producer, mut follower) = (running.connect().await, running.connect().await);
+    send(&mut producer, &[b'r'; 5_000]).await;
+    send(&mut producer, b"answered").await;
+    // The paused clock advances only while no task is busy.
+    assert!(tokio::time::timeout(Duration::from_secs(1), receive(&mut producer)).await.is_err());
+    send(&mut follower, b"fetch").await;
+    assert_eq!(receive(&mut follower).await.as_deref(), Some(&b"fetch"[..]));
+    running.echo.release_one();
+    assert_eq!(receive(&mut producer).await.map(|body| body.len()), Some(5_000));
 }

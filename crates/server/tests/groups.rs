@@ -403,3 +403,15 @@ async fn offsets_of_a_topic_that_is_deleted_during_loading_are_removed() {
     let broker = Broker::start(&broker.kill(), 1);
     assert_eq!(served(&broker, "g").await.fetch().await, -1, "the removal is durable");
 }
+
+#[tokio::test]
+async fn a_commit_waits_for_the_followers_and_fails_after_the_commit_timeout() {
+    let broker = Broker::start(&SimDisk::new(), 1);
+    let (client, log) = (served(&broker, "g").await, &broker.logs[0]);
+    log.lead_followers(LEADER_EPOCH).expect("the epoch is current");
+    tokio::time::pause();
+    assert_eq!(client.commit(1).await, ErrorCode::CoordinatorNotAvailable.code());
+    tokio::time::resume();
+    log.raise_high_watermark(log.log_end_offset() + 1);
+    assert_eq!(client.commit(2).await, NONE);
+}

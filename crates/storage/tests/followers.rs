@@ -360,3 +360,35 @@ fn a_segment_that_rolls_after_a_checkpoint_has_no_zeros_at_its_end() {
         assert_eq!(log.size_bytes(), stored(&log).concat().len() as u64, "seed {seed}");
     }
 }
+
+/// Stores the high watermark 4, changes the log, appends records up to offset 6, and crashes. Returns the high watermark as the next leader.
+fn high_watermark_after_a_crash(change: impl FnOnce(&LogDir, &Arc<Log>)) -> i64 {
+    let disk = SimDisk::new();
+    let (dir, _) = open(&disk, 1).expect("the disk works");
+    let log = follower(&dir, 5);
+    append_at(&log, &[0, 2]);
+    log.raise_high_watermark(4);
+    dir.store_high_watermarks().expect("the disk works");
+    change(&dir, &log);
+    append_at(&follower(&dir, 5), &[4]);
+    disk.kill();
+    drop((dir, log));
+    // A start without a role must not take the end of the log for the high watermark.
+    open(&disk, 2).and_then(|(dir, _)| dir.close()).expect("the disk works");
+    let (dir, _) = open(&disk, 3).expect("the disk works");
+    let log = dir.create_log(&id("t", 0), small_segments()).expect("the disk works");
+    log.lead_followers(6).expect("the epoch is newer");
+    assert_eq!(log.log_end_offset(), 6);
+    log.high_watermark()
+}
+
+#[test]
+fn a_leader_starts_at_the_stored_high_watermark_which_truncations_and_deletions_lower() {
+    assert_eq!(high_watermark_after_a_crash(|_, _| {}), 4);
+    assert_eq!(high_watermark_after_a_crash(|_, log| log.truncate(2, 5).unwrap()), 2);
+    let create_again = |dir: &LogDir, log: &Arc<Log>| {
+        dir.delete_log(&log.id().topic_partition()).unwrap();
+        append_at(&follower(dir, 5), &[0, 2]);
+    };
+    assert_eq!(high_watermark_after_a_crash(create_again), 0);
+}

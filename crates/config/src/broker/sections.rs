@@ -219,6 +219,8 @@ pub struct OffsetsTopic {
     pub segment_bytes: i32,
     /// `offsets.topic.compression.codec`: the codec id, 0 for no compression.
     pub compression_id: i32,
+    /// `offsets.commit.timeout.ms`: the time for which a coordinator waits for the followers.
+    pub commit_timeout_ms: i64,
 }
 
 impl OffsetsTopic {
@@ -228,6 +230,7 @@ impl OffsetsTopic {
             replication_factor: short(layers, "offsets.topic.replication.factor"),
             segment_bytes: layers.int("offsets.topic.segment.bytes"),
             compression_id: layers.int("offsets.topic.compression.codec"),
+            commit_timeout_ms: layers.long("offsets.commit.timeout.ms"),
         }
     }
 }

@@ -288,6 +288,7 @@ fn produce_requests_need_min_insync_replicas_before_and_after_the_append() {
     leader.role_changed(now(2, 10), &PartitionState { partition_epoch: 8, replicas, ..partition(&[1]) });
     assert_eq!(leader.check_produce(), Err(ErrorCode::NotEnoughReplicas));
     assert_eq!(leader.is_committed(5, 10), Err(ErrorCode::NotEnoughReplicasAfterAppend));
+    assert_eq!(leader.is_committed(5, 11), Err(ErrorCode::NotEnoughReplicasAfterAppend));
 }
 
 #[test]

@@ -1,13 +1,15 @@
-//! DeleteRecords (KIP-107): advances log start offsets. The response is sent when the new offsets are durable.
+//! DeleteRecords (KIP-107): advances log start offsets. The response is sent when the new offsets are durable on all live replicas.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use protocol::ErrorCode;
 use protocol::messages::delete_records_request::DeleteRecordsTopic;
 use protocol::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
 use protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 use super::{Call, Handle};
 use crate::Broker;
@@ -33,14 +35,16 @@ impl Handle for DeleteRecordsRequest {
                 (topic, number, submitted)
             })
             .collect();
-        call.working(async move {
+        let deadline = Instant::now() + Duration::from_millis(u64::try_from(self.timeout_ms).unwrap_or(0));
+        // The followers can take long, and their fetches must not wait behind this request.
+        Started::Waiting(Box::pin(async move {
             let mut response = DeleteRecordsResponse::default();
             for (topic, number, submitted) in submitted {
-                let result = settle(number, submitted).await;
+                let result = settle(number, submitted, deadline).await;
                 of_topic(&mut response, topic).partitions.push(result);
             }
-            response
-        })
+            call.respond(&response)
+        }))
     }
 }
 
@@ -63,22 +67,30 @@ fn submit(broker: &Broker, topic: &str, number: i32, offset: i64) -> Result<Subm
     Ok((partition, waits))
 }
 
-async fn settle(number: i32, submitted: Result<Submitted, ErrorCode>) -> DeleteRecordsPartitionResult {
-    let (low_watermark, error) = match low_watermark(submitted).await {
+async fn settle(
+    number: i32,
+    submitted: Result<Submitted, ErrorCode>,
+    deadline: Instant,
+) -> DeleteRecordsPartitionResult {
+    let (low_watermark, error) = match low_watermark(submitted, deadline).await {
         Ok(offset) => (offset, ErrorCode::None),
         Err(error) => (NO_LOW_WATERMARK, error),
     };
     DeleteRecordsPartitionResult { partition_index: number, low_watermark, error_code: error.code() }
 }
 
-async fn low_watermark(submitted: Result<Submitted, ErrorCode>) -> Result<i64, ErrorCode> {
+async fn low_watermark(submitted: Result<Submitted, ErrorCode>, deadline: Instant) -> Result<i64, ErrorCode> {
     let (partition, waits) = submitted?;
     if let Some(flushed) = waits
         && !flushed.await.unwrap_or(false)
     {
         return Err(ErrorCode::KafkaStorageError);
     }
-    Ok(partition.log.log_start_offset())
+    let log_start = partition.log.log_start_offset();
+    if let Some(replica) = &partition.replica {
+        replica.deleted_below(log_start, deadline).await?;
+    }
+    Ok(log_start)
 }
 
 fn of_topic(response: &mut DeleteRecordsResponse, name: String) -> &mut DeleteRecordsTopicResult {

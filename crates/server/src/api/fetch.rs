@@ -9,13 +9,14 @@ use protocol::messages::{FetchRequest, FetchResponse};
 use protocol::records::BatchHeader;
 use protocol::{ErrorCode, Records, Uuid};
 use quorum::watch;
+use replica::{EpochEnd, FetchPosition, FollowerFetch};
 use storage::{Log, LogSlice, ReadLimit, ReadRequest, SliceData};
 use tokio::time::Instant;
 
 use self::delayed::DelayedFetch;
-use super::{Call, Handle};
+use super::{Call, Handle, new_leaders};
 use crate::Broker;
-use crate::fetch_sessions::{PartitionKey, Plan, RequestedPartition, SentPartition, TopicKey};
+use crate::fetch_sessions::{PartitionKey, Plan, RequestedPartition, SentPartition, TopicKey, follower_id};
 use crate::meters::{Counted, Reader, SliceReads};
 use crate::network::{Done, FileSlice, ReadObserver, Started};
 use crate::partitions::Partition;
@@ -51,6 +52,41 @@ struct Target {
     key: PartitionKey,
     requested: RequestedPartition,
     partition: Result<Arc<Partition>, ErrorCode>,
+    /// The end of the last common epoch, if a follower must truncate its log.
+    diverging: Option<EpochEnd>,
+}
+
+impl Target {
+    /// Finds the partition. The request of a follower also tells the leader which records the follower has.
+    fn new(broker: &Broker, request: &FetchRequest, key: PartitionKey, requested: RequestedPartition) -> Target {
+        let found = find(broker, &key, &requested);
+        let noted = match (&found, follower_id(request)) {
+            (Ok(partition), Some(id)) => note_follower(partition, id, request.replica_state.replica_epoch, &requested),
+            _ => Ok(None),
+        };
+        Target { key, requested, partition: noted.and(found), diverging: noted.ok().flatten() }
+    }
+}
+
+fn note_follower(
+    partition: &Partition,
+    broker_id: i32,
+    broker_epoch: i64,
+    requested: &RequestedPartition,
+) -> Result<Option<EpochEnd>, ErrorCode> {
+    let position = FetchPosition {
+        leader_epoch: partition.leader_epoch,
+        offset: requested.fetch_offset,
+        last_fetched_epoch: Some(requested.last_fetched_epoch).filter(|epoch| *epoch >= 0),
+        log_start: requested.log_start_offset,
+    };
+    // Without a leader epoch, the request could describe the log of an earlier leader.
+    let replica = partition.replica.as_ref().filter(|_| requested.current_leader_epoch >= 0);
+    replica.ok_or(ErrorCode::NotLeaderOrFollower)?.follower_fetched(&FollowerFetch {
+        broker_id,
+        broker_epoch,
+        position,
+    })
 }
 
 /// A fetch in progress.
@@ -101,24 +137,20 @@ impl Reading {
 
 impl Fetch {
     fn new(broker: &Arc<Broker>, call: Call, request: &FetchRequest, mut plan: Plan) -> Fetch {
-        let is_replica = request.replica_id >= 0 || request.replica_state.replica_id >= 0;
-        let targets = std::mem::take(&mut plan.partitions).into_iter().map(|(key, requested)| {
-            // No other brokers can follow this one yet.
-            let partition =
-                if is_replica { Err(ErrorCode::NotLeaderOrFollower) } else { find(broker, &key, &requested) };
-            Target { key, requested, partition }
-        });
+        let partitions = std::mem::take(&mut plan.partitions).into_iter();
+        let targets = partitions.map(|(key, requested)| Target::new(broker, request, key, requested));
         let size = |bytes: i32| usize::try_from(bytes).unwrap_or(0);
-        let committed = request.isolation_level == READ_COMMITTED;
+        let up_to = match follower_id(request) {
+            Some(_) => ReadLimit::Acknowledged,
+            None if request.isolation_level == READ_COMMITTED => ReadLimit::LastStable,
+            None => ReadLimit::HighWatermark,
+        };
         let bytes_max = size(request.max_bytes).min(broker.config().limits.fetch_bytes_max);
         Fetch {
             targets: Arc::new(targets.collect()),
             call,
             plan,
-            bounds: Bounds {
-                bytes_max,
-                up_to: if committed { ReadLimit::LastStable } else { ReadLimit::HighWatermark },
-            },
+            bounds: Bounds { bytes_max, up_to },
             bytes_min: size(request.min_bytes).min(bytes_max),
             wait_max: Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)),
             stopping: broker.stopping.clone(),
@@ -184,6 +216,7 @@ impl Fetch {
                 topic_of(&mut response, &target.key.0).partitions.push(data);
             }
         }
+        new_leaders::add_to_fetch(&self.broker, &self.call, &mut response);
         self.call.respond_with_files(&response, &files).noting(|notes| {
             notes.subject = self.logs().next().map(|(log, _)| Arc::clone(&log.id().topic));
             notes.awaited = self.awaited;
@@ -219,7 +252,8 @@ impl Fetch {
                 return None;
             }
         };
-        meter.fetched(slice.data.len());
+        // As in Kafka, the bytes for followers do not count as consumed.
+        meter.fetched(if self.bounds.up_to == ReadLimit::Acknowledged { 0 } else { slice.data.len() });
         let in_file = match &slice.data {
             SliceData::Empty => return None,
             SliceData::Memory(_) => false,
@@ -304,22 +338,29 @@ fn read_all(targets: &[Target], bounds: Bounds) -> Reading {
 }
 
 fn read_one(target: &Target, bounds: Bounds, bytes_before: usize) -> Result<Read, ErrorCode> {
-    let log = &target.partition.as_ref().map_err(|error| *error)?.log;
-    let RequestedPartition { fetch_offset: offset, bytes_max, last_fetched_epoch, .. } = target.requested;
-    let left = bounds.bytes_max.saturating_sub(bytes_before);
-    if log.is_deleted() {
+    let partition = target.partition.as_ref().map_err(|error| *error)?;
+    let read = read_log(&partition.log, target, bounds, bytes_before);
+    // Check after the read, because the deletion of the topic or a truncation by the next leader can overtake it.
+    if partition.log.is_deleted() {
         return Err(ErrorCode::UnknownTopicOrPartition);
     }
-    let diverging = diverging(log, last_fetched_epoch, offset)?;
+    partition.check_still_leads().and(read)
+}
+
+fn read_log(log: &Log, target: &Target, bounds: Bounds, bytes_before: usize) -> Result<Read, ErrorCode> {
+    let RequestedPartition { fetch_offset: offset, bytes_max, last_fetched_epoch, .. } = target.requested;
+    let left = bounds.bytes_max.saturating_sub(bytes_before);
+    let diverging = match target.diverging {
+        Some(EpochEnd { epoch, end_offset }) => Some(EpochEndOffset { epoch, end_offset }),
+        None => diverging(log, last_fetched_epoch, offset)?,
+    };
     // A diverging reader must truncate first, so read no records for it.
     let max_bytes = if diverging.is_some() { 0 } else { bytes_max.min(left) };
     let offset = diverging.as_ref().map_or(offset, |diverging| diverging.end_offset);
     // The first batch is always returned as a whole, so that readers with small limits make progress.
     let min_one_batch = bytes_before == 0 && diverging.is_none();
     let request = ReadRequest { offset, max_bytes, min_one_batch, up_to: bounds.up_to };
-    // The deletion of the topic can overtake the check above.
-    let unless_deleted = |code| if log.is_deleted() { ErrorCode::UnknownTopicOrPartition } else { code };
-    let slice = log.read(request).map_err(|error| unless_deleted(error.code()))?;
+    let slice = log.read(request).map_err(|error| error.code())?;
     let committed = bounds.up_to == ReadLimit::LastStable;
     let aborted = if committed { Some(aborted(log, offset, &slice)?) } else { None };
     Ok(Read { slice, aborted, diverging })
@@ -361,13 +402,13 @@ fn end_offset(slice: &LogSlice) -> Option<i64> {
 
 fn sent_partition(read: &Result<Read, ErrorCode>) -> SentPartition {
     match read {
-        Ok(Read { slice, .. }) => SentPartition {
+        Ok(Read { slice, diverging, .. }) => SentPartition {
             high_watermark: slice.high_watermark,
             log_start_offset: slice.log_start_offset,
             has_records: !slice.data.is_empty(),
-            error: ErrorCode::None,
+            has_failed: diverging.is_some(),
         },
-        Err(error) => SentPartition { high_watermark: -1, log_start_offset: -1, has_records: false, error: *error },
+        Err(_) => SentPartition { high_watermark: -1, log_start_offset: -1, has_records: false, has_failed: true },
     }
 }
 

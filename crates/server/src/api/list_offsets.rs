@@ -7,15 +7,18 @@ use protocol::ErrorCode;
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
-use storage::{Log, OffsetSpec, TimestampOffset};
+use storage::{OffsetSpec, ReadLimit, TimestampOffset};
 
 use super::{Call, Handle};
 use crate::Broker;
 use crate::network::Started;
+use crate::partitions::Partition;
 
 const READ_COMMITTED: i8 = 1;
 /// The first version with the leader epoch of the record.
 const LEADER_EPOCH_SINCE: i16 = 4;
+/// The first version with OFFSET_NOT_AVAILABLE (KIP-207).
+const OFFSET_NOT_AVAILABLE_SINCE: i16 = 5;
 /// The first offset that is not yet in tiered storage. There is no tiered storage.
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
@@ -49,7 +52,7 @@ fn list(broker: &Broker, request: &ListOffsetsRequest, version: i16) -> Vec<List
                 return Some(refused(requested, ErrorCode::InvalidRequest));
             }
         }
-        let found = find(broker, &topic.name, requested, request.isolation_level, version);
+        let found = find(broker, &topic.name, requested, read_limit(request), version);
         let found = found.unwrap_or_else(|error| refused(requested, error));
         let leader_epoch = if version >= LEADER_EPOCH_SINCE { found.leader_epoch } else { -1 };
         Some(ListOffsetsPartitionResponse { leader_epoch, ..found })
@@ -83,14 +86,14 @@ fn find(
     broker: &Broker,
     topic: &str,
     requested: &ListOffsetsPartition,
-    isolation_level: i8,
+    up_to: ReadLimit,
     version: i16,
 ) -> Result<ListOffsetsPartitionResponse, ErrorCode> {
     let spec = spec_of(requested.timestamp, version)?;
     let partition = broker.partition_by_name(topic, requested.partition_index)?;
     partition.check_claimed_epoch(requested.current_leader_epoch)?;
     let found = match spec {
-        Some(spec) => look_up(&partition.log, spec, isolation_level)?,
+        Some(spec) => look_up(&partition, spec, up_to).map_err(|error| known_in(version, error))?,
         None => None,
     };
     let mut response =
@@ -116,15 +119,35 @@ fn spec_of(timestamp: i64, version: i16) -> Result<Option<OffsetSpec>, ErrorCode
     if version >= since { Ok(spec) } else { Err(ErrorCode::UnsupportedVersion) }
 }
 
+fn read_limit(request: &ListOffsetsRequest) -> ReadLimit {
+    match (request.replica_id, request.isolation_level) {
+        (_, READ_COMMITTED) => ReadLimit::LastStable,
+        (0.., _) => ReadLimit::Acknowledged,
+        _ => ReadLimit::HighWatermark,
+    }
+}
+
 /// Looks up an offset. Hides offsets that this reader cannot read yet.
-fn look_up(log: &Log, spec: OffsetSpec, isolation_level: i8) -> Result<Option<TimestampOffset>, ErrorCode> {
-    let end = if isolation_level == READ_COMMITTED { log.last_stable_offset() } else { log.high_watermark() };
-    let found = log.offset_for_timestamp(spec).map_err(|error| error.code())?;
-    Ok(match spec {
-        OffsetSpec::Latest => found.map(|found| TimestampOffset { offset: end, ..found }),
-        OffsetSpec::Timestamp(_) | OffsetSpec::MaxTimestamp => found.filter(|found| found.offset < end),
-        _ => found,
-    })
+fn look_up(partition: &Partition, spec: OffsetSpec, up_to: ReadLimit) -> Result<Option<TimestampOffset>, ErrorCode> {
+    // The high watermark of a new leader can be below records that consumers have read from the former leader.
+    let is_follower = up_to == ReadLimit::Acknowledged;
+    let known_end = if is_follower { Ok(()) } else { partition.check(replica::Replica::check_latest_offset) };
+    let end = partition.log.readable_end(up_to);
+    let found = partition.log.offset_for_timestamp(spec).map_err(|error| error.code())?;
+    partition.check_still_leads()?;
+    match spec {
+        OffsetSpec::Latest => known_end.map(|()| found.map(|found| TimestampOffset { offset: end, ..found })),
+        OffsetSpec::Timestamp(_) | OffsetSpec::MaxTimestamp if found.is_none_or(|found| found.offset >= end) => {
+            known_end.map(|()| None)
+        }
+        _ => Ok(found),
+    }
+}
+
+/// Replaces an error that the client's version does not have.
+fn known_in(version: i16, error: ErrorCode) -> ErrorCode {
+    let is_unknown = error == ErrorCode::OffsetNotAvailable && version < OFFSET_NOT_AVAILABLE_SINCE;
+    if is_unknown { ErrorCode::LeaderNotAvailable } else { error }
 }
 
 #[cfg(test)]

@@ -41,6 +41,7 @@ mod list_offsets;
 mod list_partition_reassignments;
 mod metadata;
 mod metadata_quorum;
+mod new_leaders;
 mod nodes;
 mod offset_commit;
 mod offset_delete;

@@ -1,4 +1,5 @@
-//! Produce (KIP-98, KIP-219, KIP-467, KIP-516): appends each batch to its log, and responds after the flush.
+//! Produce (KIP-98, KIP-219, KIP-467, KIP-516): appends each batch to its log, and responds after the flush. With acks=all,
+//! it also waits for the flush of all in-sync followers.
 
 mod records;
 mod rules;
@@ -13,14 +14,16 @@ use protocol::messages::{ProduceRequest, ProduceResponse};
 use protocol::{ErrorCode, Message, Reader, Uuid};
 use storage::{AppendError, AppendInfo, Appended, Log, LogDir, Origin, Position};
 use tokio::sync::{Notify, oneshot};
+use tokio::time::Instant;
 
-use self::rules::{Rules, is_transactional};
-use super::Call;
+use self::rules::{ACKS_ALL, Rules, is_transactional};
+use super::{Call, new_leaders};
 use crate::Broker;
 use crate::acknowledgements::Acknowledgements;
 use crate::long_work::{self, TURN_MAX};
-use crate::network::{CloseReason, Done, Started};
+use crate::network::{CloseReason, Done, Replicating, Started};
 use crate::partitions::Partition;
+use crate::replication::LocalReplica;
 
 /// Decodes and starts a request. The log then changes the batches in place, in the memory of the frame.
 pub(super) fn start(broker: &Arc<Broker>, call: Call, reader: Reader) -> Started {
@@ -35,11 +38,10 @@ pub(super) fn start(broker: &Arc<Broker>, call: Call, reader: Reader) -> Started
     if work.is_waiting() {
         return Started::Working(Box::pin(work.finish_when_ready(call)));
     }
-    match work.into_unacknowledged() {
-        (response, acks, unacknowledged) if unacknowledged.is_empty() => {
-            Started::Done(finish(&call, acks, &response, unacknowledged.topic))
-        }
-        (response, acks, unacknowledged) => Started::Settling(Box::pin(settle(call, response, acks, unacknowledged))),
+    match work.into_outcome() {
+        outcome if outcome.unacknowledged.is_empty() => Started::Done(outcome.finish(&call)),
+        outcome if outcome.uncommitted.is_empty() => Started::Settling(Box::pin(outcome.settle(call))),
+        outcome => Started::Done(outcome.replicate(call)),
     }
 }
 
@@ -47,6 +49,7 @@ pub(super) fn start(broker: &Arc<Broker>, call: Call, reader: Reader) -> Started
 struct PartitionBatch {
     topic: usize,
     index: i32,
+    bytes: usize,
     state: BatchState,
 }
 
@@ -61,7 +64,7 @@ enum BatchState {
 struct Work {
     broker: Arc<Broker>,
     acks: i16,
-    timeout: Duration,
+    deadline: Instant,
     /// Topic names and ids, in the order of the request.
     topics: Vec<(String, Uuid)>,
     batches: Vec<PartitionBatch>,
@@ -80,8 +83,8 @@ impl Work {
             topics.push((topic.name.clone(), topic.topic_id));
             batches.extend(split(broker, &rules, &topic, topic_index, &mut records));
         }
-        let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
-        Work { broker: Arc::clone(broker), acks: request.acks, timeout, topics, batches }
+        let deadline = Instant::now() + Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
+        Work { broker: Arc::clone(broker), acks: request.acks, deadline, topics, batches }
     }
 
     fn is_waiting(&self) -> bool {
@@ -113,18 +116,17 @@ impl Work {
 
     /// Appends the waiting batches as soon as possible, until the request times out.
     async fn finish_when_ready(mut self, call: Call) -> Done {
-        let deadline = tokio::time::Instant::now() + self.timeout;
         while let Some(partition) = self.first_waiting() {
             let ready = ready(&partition, self.waiting_bytes(&partition.log_dir));
-            let turn = tokio::time::timeout_at(deadline, ready).await.unwrap_or_else(|_| {
+            let turn = tokio::time::timeout_at(self.deadline, ready).await.unwrap_or_else(|_| {
                 self.time_out();
                 None
             });
             self.refresh_moved_partitions();
             self.append(turn);
         }
-        let (response, acks, unacknowledged) = self.into_unacknowledged();
-        settle(call, response, acks, unacknowledged).await
+        let outcome = self.into_outcome();
+        if outcome.uncommitted.is_empty() { outcome.settle(call).await } else { outcome.replicate(call) }
     }
 
     /// Looks up logs that have moved to another directory in the meantime.
@@ -162,9 +164,8 @@ impl Work {
         }
     }
 
-    /// Returns the response for the case that all flushes succeed, and the flushes to wait for.
-    fn into_unacknowledged(self) -> (ProduceResponse, i16, Unacknowledged) {
-        let mut unacknowledged = Unacknowledged::default();
+    fn into_outcome(self) -> Outcome {
+        let (mut unacknowledged, mut uncommitted) = (Unacknowledged::default(), Vec::new());
         let mut responses: Vec<TopicProduceResponse> = self
             .topics
             .into_iter()
@@ -174,6 +175,14 @@ impl Work {
             let response = match batch.state {
                 BatchState::Appended(partition, appended) => {
                     unacknowledged.add(self.acks, &partition, &appended);
+                    let replica = partition.replica.clone().filter(|_| self.acks == ACKS_ALL);
+                    uncommitted.extend(replica.map(|replica| Uncommitted {
+                        place: (batch.topic, responses[batch.topic].partition_responses.len()),
+                        replica,
+                        leader_epoch: partition.leader_epoch,
+                        end_offset: appended.last_offset + 1,
+                        bytes: batch.bytes,
+                    }));
                     accepted(batch.index, &appended)
                 }
                 BatchState::Refused(response) => response,
@@ -181,7 +190,8 @@ impl Work {
             };
             responses[batch.topic].partition_responses.push(response);
         }
-        (ProduceResponse { responses, ..Default::default() }, self.acks, unacknowledged)
+        let response = ProduceResponse { responses, ..Default::default() };
+        Outcome { broker: self.broker, acks: self.acks, deadline: self.deadline, response, unacknowledged, uncommitted }
     }
 }
 
@@ -194,11 +204,12 @@ fn split(
     records: &mut impl Iterator<Item = BytesMut>,
 ) -> Vec<PartitionBatch> {
     let batches = topic.partition_data.iter().zip(records).map(|(data, records)| {
+        let bytes = records.len();
         let state = match rules.find(broker, topic, data.index, &records) {
             Ok(partition) => BatchState::Waiting(partition, records),
             Err(error) => BatchState::Refused(refused(data.index, error)),
         };
-        PartitionBatch { topic: topic_index, index: data.index, state }
+        PartitionBatch { topic: topic_index, index: data.index, bytes, state }
     });
     batches.collect()
 }
@@ -331,22 +342,65 @@ impl Unacknowledged {
     }
 }
 
-/// Sends the response after all records were acknowledged or lost.
-async fn settle(call: Call, mut response: ProduceResponse, acks: i16, mut unacknowledged: Unacknowledged) -> Done {
-    if !unacknowledged.acknowledged().await {
-        let partitions = response.responses.iter_mut().flat_map(|topic| &mut topic.partition_responses);
-        for partition in partitions.filter(|partition| partition.error_code == 0) {
-            *partition = refused(partition.index, ErrorCode::KafkaStorageError);
-        }
-    }
-    finish(&call, acks, &response, unacknowledged.topic)
+/// A batch that must reach the followers.
+struct Uncommitted {
+    /// The indexes of the topic and the partition in the response.
+    place: (usize, usize),
+    replica: Arc<LocalReplica>,
+    leader_epoch: i32,
+    end_offset: i64,
+    bytes: usize,
 }
 
-/// Returns the response. With acks=0 there is none, and an error closes the connection instead.
-fn finish(call: &Call, acks: i16, response: &ProduceResponse, topic: Option<Arc<str>>) -> Done {
-    if acks != 0 {
-        return call.respond(response).noting(|notes| notes.subject = topic);
+/// A request whose batches are appended or rejected.
+struct Outcome {
+    broker: Arc<Broker>,
+    acks: i16,
+    deadline: Instant,
+    /// The response for the case that all replicas store the appended batches.
+    response: ProduceResponse,
+    unacknowledged: Unacknowledged,
+    uncommitted: Vec<Uncommitted>,
+}
+
+impl Outcome {
+    fn replicate(self, call: Call) -> Done {
+        let appended_bytes = self.uncommitted.iter().map(|batch| batch.bytes).sum();
+        Done::Replicating(Replicating { appended_bytes, response: Box::pin(self.settle(call)) })
     }
+
+    /// Sends the response after all records were acknowledged or lost.
+    async fn settle(mut self, call: Call) -> Done {
+        if self.unacknowledged.acknowledged().await {
+            self.await_followers().await;
+        } else {
+            let partitions = self.response.responses.iter_mut().flat_map(|topic| &mut topic.partition_responses);
+            for partition in partitions.filter(|partition| partition.error_code == 0) {
+                *partition = refused(partition.index, ErrorCode::KafkaStorageError);
+            }
+        }
+        self.finish(&call)
+    }
+
+    async fn await_followers(&mut self) {
+        for Uncommitted { place, replica, leader_epoch, end_offset, .. } in &self.uncommitted {
+            if let Err(error) = replica.committed(*leader_epoch, *end_offset, self.deadline).await {
+                self.response.responses[place.0].partition_responses[place.1].error_code = error.code();
+            }
+        }
+    }
+
+    fn finish(mut self, call: &Call) -> Done {
+        if self.acks == 0 {
+            return without_response(&self.response);
+        }
+        new_leaders::add_to_produce(&self.broker, call, &mut self.response);
+        call.respond(&self.response).noting(|notes| notes.subject = self.unacknowledged.topic)
+    }
+}
+
+/// With acks=0 there is no response, and an error closes the connection instead.
+fn without_response(response: &ProduceResponse) -> Done {
     let mut partitions = response.responses.iter().flat_map(|topic| &topic.partition_responses);
     match partitions.find(|partition| partition.error_code != 0) {
         None => Done::NoResponse,

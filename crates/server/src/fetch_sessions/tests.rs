@@ -31,7 +31,7 @@ fn offsets(plan: &Plan) -> Vec<(i32, i64)> {
 }
 
 fn sent(high_watermark: i64, has_records: bool) -> SentPartition {
-    SentPartition { high_watermark, log_start_offset: 0, has_records, error: ErrorCode::None }
+    SentPartition { high_watermark, log_start_offset: 0, has_records, has_failed: false }
 }
 
 fn refusal(planned: Result<Plan, ErrorCode>) -> Option<ErrorCode> {
@@ -82,7 +82,7 @@ fn responses_contain_only_changed_partitions() {
     assert_eq!(note(sent(9, false), sent(9, false)), [true, true]);
     assert_eq!(note(sent(9, false), sent(9, false)), [false, false]);
     assert_eq!(note(sent(10, false), sent(9, true)), [true, true]);
-    let failed = SentPartition { error: ErrorCode::OffsetOutOfRange, ..sent(-1, false) };
+    let failed = SentPartition { has_failed: true, ..sent(-1, false) };
     assert_eq!(note(failed, sent(9, false)), [true, false]);
     assert_eq!(note(sent(10, false), sent(9, false)), [true, false]);
 }

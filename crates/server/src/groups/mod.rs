@@ -6,7 +6,7 @@
 //!
 //! | event | handling |
 //! |---|---|
-//! | request | decided at once; the response is sent when all records that it depends on are durable |
+//! | request | decided at once; the response is sent when all records that it depends on are durable on all in-sync replicas |
 //! | records | appended in the order of the decisions, with one append for each decision, so that the log contains all or none of its records |
 //! | flushed | the journal thread puts the outcome into the partition's mailbox and wakes its task |
 //! | append lost | the same; all later decisions are discarded, and the partition loads again after a delay that grows with repeated failures |

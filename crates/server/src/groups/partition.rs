@@ -43,6 +43,8 @@ struct Inner {
     leader_epoch: i32,
     /// The coordinator's deadline, in milliseconds of uptime.
     timer_at_ms: Option<i64>,
+    /// The records that wait for the followers.
+    replication: Option<AwaitedCommit>,
     /// When to load the log, in milliseconds of uptime.
     load_at_ms: Option<i64>,
     /// The end of the task's sleep. The minimum value while the task runs.
@@ -56,6 +58,14 @@ struct Inner {
     deleted_topics: Vec<String>,
     /// The pending request to remove the offsets of these topics.
     forgetting: Option<Token>,
+}
+
+/// The high watermark must reach an offset in time.
+#[derive(Clone, Copy)]
+struct AwaitedCommit {
+    end_offset: i64,
+    /// In milliseconds of uptime.
+    until_ms: i64,
 }
 
 /// The next step of the partition's task.
@@ -196,11 +206,25 @@ impl Partition {
     fn turn_with<T>(&self, inner: &mut Inner, input: impl FnOnce(&mut Inner, Now) -> T) -> T {
         let now = self.now();
         self.mailbox.take().into_iter().for_each(|apply| inner.apply(apply));
-        inner.coordinator.high_watermark(self.log.high_watermark());
+        self.follow_high_watermark(inner, now);
         inner.follow_batch_bytes_max(self.log.config().batch_bytes_max as usize);
         let output = input(inner, now);
         self.carry_out(inner, now);
         output
+    }
+
+    /// Releases the replies whose records are committed. Fails the others after `offsets.commit.timeout.ms`, so that their clients retry.
+    fn follow_high_watermark(&self, inner: &mut Inner, now: Now) {
+        let (end_offset, high_watermark) = (self.log.acknowledged_end(), self.log.high_watermark());
+        inner.coordinator.high_watermark(high_watermark);
+        inner.replication.take_if(|awaited| awaited.end_offset <= high_watermark);
+        if inner.replication.take_if(|awaited| awaited.until_ms <= now.uptime_ms).is_some() {
+            inner.coordinator.commit_timed_out(ErrorCode::CoordinatorNotAvailable);
+        }
+        if high_watermark < end_offset {
+            let until_ms = now.uptime_ms + self.settings.commit_timeout_ms;
+            inner.replication.get_or_insert(AwaitedCommit { end_offset, until_ms });
+        }
     }
 
     fn carry_out(&self, inner: &mut Inner, now: Now) {
@@ -219,7 +243,7 @@ impl Partition {
                 }
             }
         }
-        if [inner.timer_at_ms, inner.load_at_ms]
+        if [inner.timer_at_ms, inner.load_at_ms, inner.replication.map(|awaited| awaited.until_ms)]
             .into_iter()
             .flatten()
             .min()
@@ -288,6 +312,7 @@ impl Inner {
             last_token: 0,
             leader_epoch,
             timer_at_ms: None,
+            replication: None,
             load_at_ms: Some(i64::MIN),
             asleep_until_ms: i64::MIN,
             discards_appends: false,
@@ -355,7 +380,10 @@ impl Inner {
 
     fn sleep(&mut self, now_ms: i64) -> Step {
         let load_at_ms = self.load_at_ms.map(|at_ms| at_ms.max(now_ms + RECHECK_MS));
-        let until_ms = [self.timer_at_ms, load_at_ms].into_iter().flatten().min();
+        let until_ms = [self.timer_at_ms, load_at_ms, self.replication.map(|awaited| awaited.until_ms)]
+            .into_iter()
+            .flatten()
+            .min();
         self.asleep_until_ms = until_ms.unwrap_or(i64::MAX);
         Step::Sleep(until_ms.map(|until_ms| millis(until_ms.saturating_sub(now_ms))))
     }

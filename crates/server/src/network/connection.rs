@@ -98,7 +98,7 @@ struct Request<T> {
     /// The request's share of the budget for requests in progress. Returned when the response is known.
     work: Option<Charge>,
     /// The request's share of the memory budget. Returned when the response is queued, or at once if the request waits for other clients.
-    _bytes: Option<Charge>,
+    bytes: Option<Charge>,
 }
 
 struct Connection<S: Service> {
@@ -247,7 +247,8 @@ impl<S: Service> Connection<S> {
             };
             // All waiting frames arrived with the last read.
             let timing = Timing::started(self.last_read, begun, Instant::now());
-            let request = Request { state, ticket, timing, work, _bytes: bytes };
+            let mut request = Request { state, ticket, timing, work, bytes };
+            request.await_followers();
             unsent_bytes += request.response_bytes();
             self.requests.push_back(request);
             progress = true;
@@ -260,8 +261,10 @@ impl<S: Service> Connection<S> {
         let mut progress = false;
         if self.requests.len() > 1
             && let Some(last) = self.requests.back_mut()
+            // Otherwise the task would spin while the first request waits.
+            && !matches!(last.state, InFlight::Done(_))
         {
-            progress |= last.poll(cx) && matches!(last.state, InFlight::Done(_));
+            progress |= last.poll(cx);
         }
         while self.requests.front_mut().is_some_and(|first| first.poll(cx)) {
             let Some(Request { state: InFlight::Done(done), ticket, timing, .. }) = self.requests.pop_front() else {
@@ -293,6 +296,7 @@ impl<S: Service> Connection<S> {
                 self.service.finished(&self.peer, ticket, &finish);
             }
             Done::Close(reason) => return Err(Ended::Request(reason)),
+            Done::Replicating(_) => unreachable!("a request that waits for the followers is not done"),
         }
         Ok(())
     }
@@ -426,6 +430,17 @@ impl<T> Request<T> {
         }
     }
 
+    /// Continues a request whose work ended with [`Done::Replicating`].
+    fn await_followers(&mut self) {
+        self.state = match std::mem::replace(&mut self.state, InFlight::Done(Done::NoResponse)) {
+            InFlight::Done(Done::Replicating(replicating)) => {
+                self.bytes.iter_mut().for_each(|charge| charge.reduce(replicating.appended_bytes));
+                InFlight::Settling(replicating.response)
+            }
+            state => state,
+        };
+    }
+
     /// Returns true when the request is done.
     fn poll(&mut self, cx: &mut Context<'_>) -> bool {
         let pending = match &mut self.state {
@@ -437,7 +452,8 @@ impl<T> Request<T> {
                 self.state = InFlight::Done(done);
                 self.work = None;
                 self.timing.done = Instant::now();
-                true
+                self.await_followers();
+                self.poll(cx)
             }
             Poll::Pending => false,
         }

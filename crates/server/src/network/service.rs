@@ -24,6 +24,22 @@ pub enum Done {
     NoResponse,
     /// The connection must be closed.
     Close(CloseReason),
+    /// This broker has done its work, and the response waits for the followers.
+    Replicating(Replicating),
+}
+
+/// A request that waits for the followers. It returns its share of the budgets, because the fetches of the followers need the same budgets.
+pub struct Replicating {
+    /// Completes the request. The requests behind it can start.
+    pub response: Pending,
+    /// The bytes of the frame that the logs have taken over.
+    pub appended_bytes: usize,
+}
+
+impl fmt::Debug for Replicating {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Replicating({} bytes)", self.appended_bytes)
+    }
 }
 
 impl Done {

@@ -203,8 +203,9 @@ impl Log {
         self.acknowledged_end().min(self.replicated_end.load(Ordering::Acquire))
     }
 
-    /// Returns the offset after the last record that this replica has stored.
-    fn acknowledged_end(&self) -> i64 {
+    /// Returns the offset after the last record that this replica has stored: on disk, or in the page cache if the topic acknowledges
+    /// records before the flush.
+    pub fn acknowledged_end(&self) -> i64 {
         self.acknowledged_end.load(Ordering::Acquire)
     }
 
@@ -221,6 +222,10 @@ impl Log {
         }
         let end = self.high_watermark();
         if self.announced_end.swap(end, Ordering::AcqRel) == end {
+            if end < self.acknowledged_end() {
+                // Followers wait for these records.
+                self.queue_watchers();
+            }
             return;
         }
         if self.first_unstable.load(Ordering::Acquire) != NO_TRANSACTION {
@@ -228,6 +233,16 @@ impl Log {
             self.update_last_stable_offset(&mut self.writer.lock());
         }
         self.mark_dirty();
+        self.queue_watchers();
+    }
+
+    /// Lets the listener of the log directory call the [watchers](Log::watch), for example after a change of the role.
+    pub fn wake_watchers(self: &Arc<Self>) {
+        self.queue_watchers();
+        self.context.announcer.announce();
+    }
+
+    fn queue_watchers(self: &Arc<Self>) {
         if !self.notifying.swap(true, Ordering::AcqRel) {
             self.context.announcer.add_changed(self.clone());
         }
@@ -298,8 +313,8 @@ impl Log {
         offset < self.tail.read().start_offset()
     }
 
-    /// Registers a callback for changes of the high watermark, until the returned handle is dropped. To miss no change, register before
-    /// reading. Any thread can call the callback, also without a change, and it must not block.
+    /// Registers a callback for changes of the high watermark and the acknowledged end, until the returned handle is dropped. To miss no
+    /// change, register before reading. Any thread can call the callback, also without a change, and it must not block.
     pub fn watch(self: &Arc<Self>, callback: Arc<dyn Fn() + Send + Sync>) -> Watch {
         Watch { id: self.watchers.add(callback), log: self.clone() }
     }

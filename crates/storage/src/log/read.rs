@@ -28,6 +28,7 @@ impl Log {
         }
         let limit = match request.up_to {
             ReadLimit::LogEnd => log_end_offset,
+            ReadLimit::Acknowledged => self.acknowledged_end(),
             ReadLimit::HighWatermark => high_watermark,
             ReadLimit::LastStable => last_stable_offset,
         };
@@ -38,13 +39,14 @@ impl Log {
             return Err(ReadError::OffsetOutOfRange { offset, log_start_offset, log_end_offset });
         }
         let data = data.inspect_err(|error| self.handle_disk_error(error))?;
-        Ok(LogSlice { high_watermark, last_stable_offset, log_start_offset, log_end_offset, data })
+        Ok(LogSlice { high_watermark, last_stable_offset, log_start_offset, log_end_offset, readable_end: limit, data })
     }
 
     /// Returns the offset after the last record that a read with this limit returns.
     pub fn readable_end(&self, up_to: ReadLimit) -> i64 {
         match up_to {
             ReadLimit::LogEnd => self.log_end_offset(),
+            ReadLimit::Acknowledged => self.acknowledged_end(),
             ReadLimit::HighWatermark => self.high_watermark(),
             ReadLimit::LastStable => self.last_stable_offset(),
         }

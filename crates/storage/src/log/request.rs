@@ -50,8 +50,10 @@ pub struct Appended {
 /// The end of the records that a reader can see.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadLimit {
-    /// The log end offset, for followers and the quorum.
+    /// The log end offset, for coordinators and the quorum.
     LogEnd,
+    /// The end of the records that this replica has stored, for followers.
+    Acknowledged,
     /// The high watermark.
     HighWatermark,
     /// The last stable offset: the high watermark, or the start of the first open transaction.
@@ -81,6 +83,8 @@ pub struct LogSlice {
     pub log_start_offset: i64,
     /// Log end offset.
     pub log_end_offset: i64,
+    /// The offset that the [`ReadLimit`] allowed.
+    pub readable_end: i64,
     /// Whole batches.
     pub data: SliceData,
 }

@@ -4,21 +4,32 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::leadership::Role;
-use super::{FOLLOWS_DISK, LeadershipError, Log};
+use super::{FOLLOWS_DISK, LeadershipError, Log, Writer};
 
 impl Log {
     /// Starts a leadership: from now on, the log accepts appends of this leader epoch only. The epoch starts at the log end offset. The high
     /// watermark follows the records of this replica, as if there was no other one. Changes nothing if the role is the same. Fails if the log
     /// has a newer leader epoch or an incomplete truncation.
     pub fn become_leader(self: &Arc<Self>, leader_epoch: i32) -> Result<(), LeadershipError> {
+        self.lead(leader_epoch, false)
+    }
+
+    /// Like [`become_leader`](Log::become_leader), for a partition with several replicas. The high watermark starts at the
+    /// [known](Log::known_high_watermark) offset, and only [`raise_high_watermark`](Log::raise_high_watermark) raises it.
+    pub fn lead_followers(self: &Arc<Self>, leader_epoch: i32) -> Result<(), LeadershipError> {
+        self.lead(leader_epoch, true)
+    }
+
+    fn lead(self: &Arc<Self>, leader_epoch: i32, has_followers: bool) -> Result<(), LeadershipError> {
         let mut writer = self.writer.lock();
+        let replicated_end = if has_followers { self.high_watermark_of(&writer) } else { FOLLOWS_DISK };
         if self.is_truncating() {
             return Err(LeadershipError::Truncating);
         }
         writer.leadership.begin(Role::Leader, leader_epoch)?;
         let high_watermark = self.high_watermark();
         self.begin_epoch(leader_epoch);
-        self.replicated_end.store(FOLLOWS_DISK, Ordering::Release);
+        self.replicated_end.store(replicated_end, Ordering::Release);
         drop(writer);
         self.announce_if_above(high_watermark);
         Ok(())
@@ -32,20 +43,38 @@ impl Log {
     }
 
     /// Rejects appends of clients from now on. In this leader epoch, only [`append_fetched`](Log::append_fetched) and truncations change the
-    /// log. The high watermark stays where it is, or starts at the log start offset if the log was opened since. Fails if the log has a newer
-    /// leader epoch.
+    /// log. The high watermark starts at the [known](Log::known_high_watermark) offset. Fails if the log has a newer leader epoch.
     pub fn become_follower(&self, leader_epoch: i32) -> Result<(), LeadershipError> {
         let mut writer = self.writer.lock();
-        let is_known = writer.leadership.is_known();
+        let high_watermark = self.high_watermark_of(&writer);
         writer.leadership.begin(Role::Follower, leader_epoch)?;
-        // The end of a log that was just opened can contain records that other replicas do not have.
-        let high_watermark = if is_known { self.high_watermark() } else { self.log_start_offset() };
         self.replicated_end.store(high_watermark, Ordering::Release);
         Ok(())
     }
 
-    /// Raises the high watermark of a follower to that of its leader, or to the end of the records that this replica has stored if that is
-    /// lower.
+    /// Moves a follower to this leader epoch, so that no truncation of an earlier epoch can begin. Returns whether a truncation has begun
+    /// and is not complete.
+    pub fn fence_truncations(&self, leader_epoch: i32) -> bool {
+        let leadership = &mut self.writer.lock().leadership;
+        let follows = leadership.is_known() && leadership.led_epoch().is_none();
+        follows && leadership.begin(Role::Follower, leader_epoch).is_ok() && self.is_truncating()
+    }
+
+    /// Returns the high watermark. A log without a role returns the stored offset, because other replicas may lack its last records.
+    pub fn known_high_watermark(&self) -> i64 {
+        self.high_watermark_of(&self.writer.lock())
+    }
+
+    fn high_watermark_of(&self, writer: &Writer) -> i64 {
+        if writer.leadership.is_known() {
+            return self.high_watermark();
+        }
+        let stored = self.context.stored_high_watermark(&self.id.topic_partition());
+        stored.min(self.acknowledged_end()).max(self.log_start_offset())
+    }
+
+    /// Raises the high watermark to an offset that all in-sync replicas have reached. It never passes the records that this replica has
+    /// stored.
     pub fn raise_high_watermark(self: &Arc<Self>, offset: i64) {
         let high_watermark = self.high_watermark();
         self.replicated_end.fetch_max(offset, Ordering::AcqRel);

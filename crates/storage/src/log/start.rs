@@ -20,6 +20,13 @@ impl Log {
         Ok(self.submit_start(start)?)
     }
 
+    /// Advances the log start offset of a follower to that of its leader, and the high watermark with it. Returns the same as
+    /// [`delete_records`](Log::delete_records).
+    pub fn follow_log_start(self: &Arc<Self>, offset: i64) -> Result<Option<Lsn>, StorageError> {
+        self.raise_high_watermark(offset);
+        self.submit_start(offset)
+    }
+
     /// Advances the log start offset and removes segments below it. Blocks on disk I/O. First flushes the directory, because it contains
     /// the snapshot that replaces the deleted records.
     pub fn advance_log_start(self: &Arc<Self>, offset: i64) -> Result<(), StorageError> {

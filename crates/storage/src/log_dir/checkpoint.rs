@@ -93,13 +93,7 @@ impl Context {
         self.store_offsets(offset_checkpoint::LOG_START, start, Log::has_hidden_start)
     }
 
-    /// Stores the high watermarks of all logs.
-    pub(super) fn store_high_watermarks(&self) -> Result<(), StorageError> {
-        let _guard = self.checkpointing.lock();
-        self.store_offsets(offset_checkpoint::HIGH_WATERMARK, Log::high_watermark, |_| true)
-    }
-
-    fn store_offsets(
+    pub(super) fn store_offsets(
         &self,
         name: &str,
         offset: impl Fn(&Log) -> i64,

@@ -50,6 +50,10 @@ pub(crate) struct Context {
     pub(super) cleaned_offsets: Mutex<CleanedOffsets>,
     /// Held while a checkpoint file is written.
     pub(super) checkpointing: Mutex<()>,
+    /// The positive offsets in `replication-offset-checkpoint`.
+    pub(super) stored_high_watermarks: arc_swap::ArcSwap<super::open::Offsets>,
+    /// Held while that file is compared or written.
+    pub(super) storing_high_watermarks: Mutex<()>,
 }
 
 impl Context {

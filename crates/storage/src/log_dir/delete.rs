@@ -46,6 +46,7 @@ impl LogDir {
         if !deleted.is_empty() {
             // New logs of the same names must not start with the old offsets.
             self.context.store_recovery_points()?;
+            self.context.lower_high_watermarks()?;
         }
         Ok(deleted.len())
     }
@@ -74,7 +75,8 @@ impl LogDir {
             self.context.logs.write().remove(&log.id().topic_partition());
             log.delete(|| self.rename_stray(log.dir()))?;
         }
-        self.context.store_recovery_points()
+        self.context.store_recovery_points()?;
+        self.context.lower_high_watermarks()
     }
 
     /// Renames the directory of a stray partition.

@@ -20,6 +20,7 @@ mod disk_speed;
 mod full_disk;
 mod futures;
 mod health;
+mod high_watermarks;
 mod open;
 mod options;
 mod pace;

@@ -46,7 +46,7 @@ struct JournalContent {
 }
 
 /// Offsets by partition.
-type Offsets = HashMap<TopicPartition, i64>;
+pub(super) type Offsets = HashMap<TopicPartition, i64>;
 /// Logs by partition.
 type Logs = RwLock<HashMap<TopicPartition, Arc<Log>>>;
 
@@ -143,6 +143,8 @@ impl LogDir {
             // The next start needs the recovery points to recognize the gaps of compacted logs.
             self.context.work.checkpoint_is_due();
         }
+        self.context.note_high_watermarks(self.load_offsets(offset_checkpoint::HIGH_WATERMARK)?);
+        self.context.lower_high_watermarks()?;
         self.remove_deleted_offsets(opening.recovery_points.keys().chain(opening.log_starts.keys()))
     }
 
@@ -477,6 +479,8 @@ fn make_context(
         unopened: RwLock::default(),
         cleaned_offsets: Mutex::default(),
         checkpointing: Mutex::new(()),
+        stored_high_watermarks: Default::default(),
+        storing_high_watermarks: Mutex::new(()),
     }
 }
 

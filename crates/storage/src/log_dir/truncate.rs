@@ -45,6 +45,7 @@ impl Context {
         in_parallel(&truncations, || |truncation: &Truncation| truncation.apply(last))?;
         // A start after a crash would trust new records below an old recovery point without verifying them.
         self.store_recovery_points()?;
+        self.lower_high_watermarks()?;
         truncations.iter().for_each(Truncation::finish);
         Ok(())
     }

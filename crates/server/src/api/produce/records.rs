@@ -9,11 +9,7 @@ use bytes::{Bytes, BytesMut};
 use protocol::Records;
 use protocol::messages::ProduceRequest;
 
-/// Records that are smaller than the frame by more than this factor are copied.
-///
-/// The memory of a frame is free when all of its records are. The limit for the log tails counts only the records themselves, so a few
-/// bytes must not hold a frame of a megabyte.
-const FRAME_FACTOR_MAX: usize = 64;
+use crate::memory::is_small_part;
 
 /// Takes the records of all partitions out of a request, in order. Null becomes an empty buffer. The records must be slices of the frame.
 pub(super) fn take(request: &mut ProduceRequest, frame: Bytes) -> Vec<BytesMut> {
@@ -47,8 +43,7 @@ fn split(mut frame: BytesMut, ranges: &[Range<usize>]) -> Vec<BytesMut> {
         drop(frame.split_to(range.start - at));
         at = range.end;
         let part = frame.split_to(range.len());
-        let is_small = part.len().saturating_mul(FRAME_FACTOR_MAX) < frame_bytes;
-        if is_small { BytesMut::from(&part[..]) } else { part }
+        if is_small_part(part.len(), frame_bytes) { BytesMut::from(&part[..]) } else { part }
     });
     parts.collect()
 }

@@ -14,7 +14,7 @@ use crate::api::Call;
 use crate::internal_topics::is_internal;
 use crate::partitions::Partition;
 
-const ACKS_ALL: i16 = -1;
+pub(super) const ACKS_ALL: i16 = -1;
 const TOPIC_IDS_SINCE: i16 = 13;
 const ZSTD_SINCE: i16 = 7;
 /// Clients with this client id can write to internal topics.
@@ -63,8 +63,8 @@ impl Rules {
         if !self.is_admin && is_internal(&partition.log.id().topic) {
             return Err(ErrorCode::InvalidTopicException);
         }
-        if self.acks == ACKS_ALL && !partition.has_enough_in_sync() {
-            return Err(ErrorCode::NotEnoughReplicas);
+        if self.acks == ACKS_ALL {
+            partition.check(replica::Replica::check_produce)?;
         }
         Ok(partition)
     }

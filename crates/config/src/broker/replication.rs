@@ -1,0 +1,45 @@
+//! The settings of the replication between brokers.
+
+use std::time::Duration;
+
+use crate::layers::Layers;
+
+/// The settings of leaders and followers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Replication {
+    /// `replica.lag.time.max.ms`: a follower that stays behind for this long leaves the in-sync replicas.
+    pub lag_time_max: Duration,
+    /// `num.replica.fetchers`: connections for each leader and log directory.
+    pub fetchers: u32,
+    /// `replica.fetch.backoff.ms`: the longest delay after a failed fetch.
+    pub fetch_backoff: Duration,
+    /// `replica.fetch.wait.max.ms`: the time for which a leader holds a fetch without new records.
+    pub fetch_wait_max: Duration,
+    /// `replica.fetch.min.bytes`: a leader holds a fetch until it has this many bytes.
+    pub fetch_bytes_min: i32,
+    /// `replica.fetch.max.bytes`: bytes of a partition in a response.
+    pub fetch_partition_bytes_max: i32,
+    /// `replica.fetch.response.max.bytes`: bytes of all partitions in a response.
+    pub fetch_response_bytes_max: i32,
+    /// `replica.socket.timeout.ms`: the time for which a follower waits for a response.
+    pub socket_timeout: Duration,
+    /// `replica.high.watermark.checkpoint.interval.ms`.
+    pub high_watermark_checkpoint_interval: Duration,
+}
+
+impl Replication {
+    pub(super) fn read(layers: &Layers) -> Replication {
+        let duration = |name: &str| Duration::from_millis(u64::try_from(layers.long(name)).unwrap_or(0));
+        Replication {
+            lag_time_max: duration("replica.lag.time.max.ms"),
+            fetchers: layers.int("num.replica.fetchers").unsigned_abs(),
+            fetch_backoff: duration("replica.fetch.backoff.ms"),
+            fetch_wait_max: duration("replica.fetch.wait.max.ms"),
+            fetch_bytes_min: layers.int("replica.fetch.min.bytes"),
+            fetch_partition_bytes_max: layers.int("replica.fetch.max.bytes"),
+            fetch_response_bytes_max: layers.int("replica.fetch.response.max.bytes"),
+            socket_timeout: duration("replica.socket.timeout.ms"),
+            high_watermark_checkpoint_interval: duration("replica.high.watermark.checkpoint.interval.ms"),
+        }
+    }
+}

@@ -1,0 +1,342 @@
+//! Connects the rules of a partition's replica with its log.
+
+use std::sync::{Arc, Weak};
+
+use bytes::Bytes;
+use config::{Replication, TopicConfig};
+use host::threads::Mutex;
+use metadata::Image;
+use protocol::ErrorCode;
+use replica::{
+    AlteredIsr, Effect, EpochEnd, FetchAnswer, FetchPosition, FollowerFetch, LogOffsets, Now, PartitionState, Replica,
+    Settings,
+};
+use storage::{AppendError, LeadershipError, Log, Lsn, Position, Watch};
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
+
+use super::fetch_plan::{FAILURES_BEFORE_WARNING, NextFetch};
+use super::fetcher::{FetcherId, FetcherInbox};
+use super::proposals::Proposal;
+use super::truncations::Truncation;
+use super::{PartitionId, Shared};
+use crate::directories::OpenDirectory;
+
+/// The metadata and the settings that determine the role of a replica.
+pub(crate) struct Role {
+    pub(super) partition: PartitionState,
+    pub(super) settings: Settings,
+    /// `num.replica.fetchers`
+    fetchers: u32,
+}
+
+impl Role {
+    pub(crate) fn of(image: &Image, known: &metadata::Partition, topic: &TopicConfig, config: &Replication) -> Role {
+        let partition = PartitionState {
+            leader: (known.leader >= 0).then_some(known.leader),
+            leader_epoch: known.leader_epoch,
+            partition_epoch: known.partition_epoch,
+            replicas: known.replicas.iter().map(|id| broker_in(image, *id)).collect(),
+            isr: known.isr.clone(),
+        };
+        let settings = Settings {
+            min_insync_replicas: usize::try_from(topic.min_insync_replicas).unwrap_or(0),
+            replica_lag_time_max_ms: i64::try_from(config.lag_time_max.as_millis()).unwrap_or(i64::MAX),
+        };
+        Role { partition, settings, fetchers: config.fetchers }
+    }
+}
+
+pub(super) fn broker_in(image: &Image, id: i32) -> replica::Broker {
+    let known = image.cluster.broker(id);
+    replica::Broker {
+        id,
+        epoch: known.map_or(-1, |known| known.broker_epoch),
+        fenced: known.is_none_or(|known| known.fenced),
+        shutting_down: known.is_some_and(|known| known.in_controlled_shutdown),
+    }
+}
+
+/// This broker's replica of a partition.
+pub(crate) struct LocalReplica {
+    pub(super) id: PartitionId,
+    pub(crate) log: Arc<Log>,
+    pub(super) directory: OpenDirectory,
+    shared: Arc<Shared>,
+    /// Acquired before the locks of the log.
+    state: Mutex<State>,
+    /// Wakes the requests that wait for the followers.
+    changed: Notify,
+    _flushes: Watch,
+}
+
+struct State {
+    rules: Replica,
+    leads: bool,
+    /// The fetcher of a follower in this leader epoch.
+    fetcher: Option<Arc<FetcherInbox>>,
+    /// The number of fetches that failed in a row.
+    failures: u32,
+    /// The journal entry of a new log start offset. The next fetch request waits for it.
+    new_log_start: Option<Lsn>,
+}
+
+/// Work on the disk that must end before a follower fetches again.
+pub(super) enum DiskWork {
+    Flush(Position),
+    Truncate(Truncation),
+}
+
+impl LocalReplica {
+    pub(super) fn new(
+        id: PartitionId,
+        log: &Arc<Log>,
+        directory: &OpenDirectory,
+        shared: &Arc<Shared>,
+        settings: Settings,
+        high_watermark: i64,
+    ) -> Arc<LocalReplica> {
+        let rules = Replica::new(shared.node_id, settings, high_watermark);
+        Arc::new_cyclic(|this: &Weak<LocalReplica>| {
+            let this = Weak::clone(this);
+            LocalReplica {
+                id,
+                log: Arc::clone(log),
+                directory: directory.clone(),
+                shared: Arc::clone(shared),
+                state: Mutex::new(State { rules, leads: false, fetcher: None, failures: 0, new_log_start: None }),
+                changed: Notify::new(),
+                _flushes: log.watch(Arc::new(move || this.upgrade().iter().for_each(|this| this.log_flushed()))),
+            }
+        })
+    }
+
+    /// Applies new metadata or settings.
+    pub(super) fn assign(&self, role: &Role) -> Result<(), LeadershipError> {
+        let mut state = self.state.lock();
+        let is_new_epoch = role.partition.leader_epoch != state.rules.leader_epoch();
+        if is_new_epoch {
+            self.begin_epoch(&mut state, role)?;
+        }
+        let now = self.now(&state);
+        state.rules.role_changed(now, &role.partition);
+        state.rules.configure(now, role.settings);
+        if is_new_epoch {
+            self.log.raise_high_watermark(state.rules.high_watermark());
+        }
+        self.execute(&mut state, &Bytes::new());
+        self.wake_requests();
+        Ok(())
+    }
+
+    fn begin_epoch(&self, state: &mut State, role: &Role) -> Result<(), LeadershipError> {
+        let PartitionState { leader, leader_epoch, .. } = role.partition;
+        let leads = leader == Some(self.shared.node_id);
+        if leads { self.log.lead_followers(leader_epoch) } else { self.log.become_follower(leader_epoch) }?;
+        self.leave_fetcher(state);
+        let fetcher = |leader| self.shared.fetcher(FetcherId::of(self.id, leader, self.directory.id, role.fetchers));
+        (state.leads, state.failures, state.fetcher) = (leads, 0, leader.filter(|_| !leads).map(fetcher));
+        Ok(())
+    }
+
+    /// Ends the role for good.
+    pub(super) fn retire(&self) {
+        let mut state = self.state.lock();
+        state.rules.directory_failed();
+        self.leave_fetcher(&mut state);
+        self.wake_requests();
+    }
+
+    fn leave_fetcher(&self, state: &mut State) {
+        state.fetcher.take().inspect(|fetcher| fetcher.put(self.id, None));
+    }
+
+    fn wake_requests(&self) {
+        self.changed.notify_waiters();
+        self.log.wake_watchers();
+    }
+
+    /// Passes an input to the rules, and executes the effects.
+    fn input<T>(&self, input: impl FnOnce(&mut Replica, Now) -> T) -> T {
+        let mut state = self.state.lock();
+        let now = self.now(&state);
+        let output = input(&mut state.rules, now);
+        let work = self.execute(&mut state, &Bytes::new());
+        assert!(work.is_none(), "only the answer of a leader appends or truncates");
+        output
+    }
+
+    /// A leader hides its unflushed records from the followers. A full disk can still remove them, and other records would then have the
+    /// same offsets and the same leader epoch.
+    fn now(&self, state: &State) -> Now {
+        let flushed = self.log.acknowledged_end();
+        let end = if state.leads { flushed } else { self.log.log_end_offset() };
+        // A truncation on another thread changes the offsets separately.
+        let (start, flushed) = (self.log.log_start_offset().min(end), flushed.min(end));
+        let log = LogOffsets { start, end, flushed, latest_epoch: self.log.latest_epoch() };
+        Now { uptime_ms: self.shared.clock.uptime_ms(), log }
+    }
+
+    /// `records` are the records in the leader's answer, if the input was an answer.
+    fn execute(&self, state: &mut State, records: &Bytes) -> Option<DiskWork> {
+        let mut work = None;
+        while let Some(effect) = state.rules.next_effect() {
+            match effect {
+                Effect::Fetch { position, backoff, .. } => {
+                    state.failures = state.failures.saturating_add(u32::from(backoff));
+                    let next = NextFetch { position, failures: state.failures };
+                    state.fetcher.iter().for_each(|fetcher| fetcher.put(self.id, Some(next)));
+                }
+                Effect::AppendFetched { leader_epoch } => work = self.append(state, records, leader_epoch),
+                Effect::Truncate { offset, leader_epoch } | Effect::StartAgainAt { offset, leader_epoch } => {
+                    let restarts = matches!(effect, Effect::StartAgainAt { .. });
+                    work = Some(DiskWork::Truncate(Truncation { offset, leader_epoch, restarts }));
+                }
+                Effect::RaiseLogStart { offset } => {
+                    // After a failure, the next tick repeats the effect.
+                    state.new_log_start = self.log.follow_log_start(offset).ok().flatten();
+                }
+                Effect::RaiseHighWatermark { offset } => {
+                    self.log.raise_high_watermark(offset);
+                    self.changed.notify_waiters();
+                }
+                Effect::AlterPartition { request, leader_epoch, partition_epoch, isr } => {
+                    self.shared.proposals.put(self.id, Proposal { request, leader_epoch, partition_epoch, isr });
+                }
+            }
+        }
+        work
+    }
+
+    fn append(&self, state: &mut State, records: &Bytes, leader_epoch: i32) -> Option<DiskWork> {
+        let end = self.log.log_end_offset();
+        match self.log.append_fetched(records.clone(), leader_epoch) {
+            Ok(position) if self.log.log_end_offset() > end => {
+                state.failures = 0;
+                return Some(DiskWork::Flush(position));
+            }
+            Ok(_) | Err(AppendError::Leadership(_)) => {}
+            Err(_) if state.failures != FAILURES_BEFORE_WARNING => {}
+            Err(error) => {
+                tracing::warn!(partition = %self.log.id(), %error, "the follower cannot append the leader's records; retrying");
+            }
+        }
+        state.failures = state.failures.saturating_add(1);
+        None
+    }
+
+    pub(super) fn log_flushed(&self) {
+        self.input(Replica::log_flushed);
+    }
+
+    pub(super) fn tick(&self) {
+        self.input(|rules, now| {
+            // The log calls no watcher when it discards appends after a disk error.
+            rules.log_flushed(now);
+            rules.tick(now);
+        });
+    }
+
+    /// Returns the end of a leader epoch in the records that this replica has stored.
+    pub(super) fn epoch_end(&self, epoch: i32) -> Option<EpochEnd> {
+        let (epoch, end_offset) = self.log.end_offset_for_epoch(epoch)?;
+        Some(EpochEnd { epoch, end_offset: end_offset.min(self.log.acknowledged_end()) })
+    }
+}
+
+/// The follower.
+impl LocalReplica {
+    /// Handles the leader's answer. The caller does the returned work, and then calls `log_flushed` or `truncated`.
+    pub(super) fn fetch_answered(
+        &self,
+        position: &FetchPosition,
+        answer: FetchAnswer,
+        records: &Bytes,
+    ) -> Option<DiskWork> {
+        let mut state = self.state.lock();
+        match answer {
+            FetchAnswer::Records { empty: true, .. } => state.failures = 0,
+            FetchAnswer::Error(error) if state.failures == FAILURES_BEFORE_WARNING => {
+                tracing::warn!(partition = %self.log.id(), error = error.name(), "the leader rejects the follower's fetches; retrying");
+            }
+            _ => {}
+        }
+        let now = self.now(&state);
+        state.rules.fetch_answered(now, position, answer);
+        self.execute(&mut state, records)
+    }
+
+    pub(super) fn take_new_log_start(&self) -> Option<Lsn> {
+        self.state.lock().new_log_start.take()
+    }
+
+    pub(super) fn is_in_epoch(&self, leader_epoch: i32) -> bool {
+        self.state.lock().rules.check_leader_epoch(Some(leader_epoch)).is_ok()
+    }
+
+    pub(super) fn truncated(&self, leader_epoch: i32) {
+        self.input(|rules, now| rules.truncated(now, leader_epoch));
+    }
+}
+
+/// The leader.
+impl LocalReplica {
+    /// Notes the position of a follower. Returns the end of the last common epoch if the follower must truncate its log.
+    pub(crate) fn follower_fetched(&self, fetch: &FollowerFetch) -> Result<Option<EpochEnd>, ErrorCode> {
+        self.input(|rules, now| {
+            let low_watermark = rules.low_watermark(now.log.start);
+            let epoch_end = fetch.position.last_fetched_epoch.and_then(|epoch| self.epoch_end(epoch));
+            let diverging = rules.follower_fetched(now, fetch, epoch_end);
+            if rules.low_watermark(now.log.start) != low_watermark {
+                self.changed.notify_waiters();
+            }
+            diverging
+        })
+    }
+
+    pub(super) fn broker_changed(&self, broker: replica::Broker) {
+        self.input(|rules, now| rules.broker_changed(now, broker));
+        self.changed.notify_waiters();
+    }
+
+    pub(super) fn isr_answered(&self, request: u64, answer: Result<AlteredIsr, ErrorCode>) {
+        self.input(|rules, now| rules.isr_answered(now, request, answer));
+        self.changed.notify_waiters();
+    }
+
+    /// Checks a client's request against the rules. A replica that no longer leads sends the client to the new leader.
+    pub(crate) fn check<T>(&self, check: impl FnOnce(&Replica) -> Result<T, ErrorCode>) -> Result<T, ErrorCode> {
+        let state = self.state.lock();
+        state.rules.check_leader(None).map_err(|_| ErrorCode::NotLeaderOrFollower)?;
+        check(&state.rules)
+    }
+
+    /// Waits until all in-sync replicas have the records below `end_offset`, which this leader has flushed in `leader_epoch`.
+    pub(crate) async fn committed(
+        &self,
+        leader_epoch: i32,
+        end_offset: i64,
+        deadline: Instant,
+    ) -> Result<(), ErrorCode> {
+        self.wait_until(deadline, |rules| rules.is_committed(leader_epoch, end_offset)).await
+    }
+
+    /// Waits until all live replicas have deleted the records below the leader's log start offset.
+    pub(crate) async fn deleted_below(&self, log_start: i64, deadline: Instant) -> Result<(), ErrorCode> {
+        self.wait_until(deadline, |rules| Ok(rules.low_watermark(log_start)? == Some(log_start))).await
+    }
+
+    async fn wait_until(
+        &self,
+        deadline: Instant,
+        is_reached: impl Fn(&Replica) -> Result<bool, ErrorCode>,
+    ) -> Result<(), ErrorCode> {
+        loop {
+            let changed = self.changed.notified();
+            if self.check(&is_reached)? {
+                return Ok(());
+            }
+            timeout_at(deadline, changed).await.map_err(|_| ErrorCode::RequestTimedOut)?;
+        }
+    }
+}

@@ -1,0 +1,60 @@
+//! `replication-offset-checkpoint`: the high watermarks with which replicas start.
+//!
+//! A stored high watermark may be too low. It must never be too high, or consumers could read records that a single replica has.
+
+use std::sync::Arc;
+
+use super::LogDir;
+use super::context::Context;
+use super::open::Offsets;
+use crate::files::offset_checkpoint;
+use crate::{StorageError, TopicPartition};
+
+impl LogDir {
+    /// Stores the high watermarks of all logs, if any has changed. Blocks on disk I/O.
+    pub fn store_high_watermarks(&self) -> Result<(), StorageError> {
+        // The lock keeps a shutdown from releasing the directory in between.
+        let lock = self.lock.lock();
+        let is_open = lock.is_some() && !self.context.has_stopped();
+        let has_changed = || self.context.high_watermarks() != **self.context.stored_high_watermarks.load();
+        if is_open && has_changed() { self.context.store_high_watermarks() } else { Ok(()) }
+    }
+}
+
+impl Context {
+    /// Returns 0 if the file does not contain the partition.
+    pub(crate) fn stored_high_watermark(&self, partition: &TopicPartition) -> i64 {
+        self.stored_high_watermarks.load().get(partition).copied().unwrap_or(0)
+    }
+
+    /// Keeps the content of the file in memory.
+    pub(super) fn note_high_watermarks(&self, mut stored: Offsets) {
+        stored.retain(|_, offset| *offset > 0);
+        stored.shrink_to_fit();
+        self.stored_high_watermarks.store(Arc::new(stored));
+    }
+
+    fn high_watermarks(&self) -> Offsets {
+        let all = self.all_logs().into_iter().map(|log| (log.id().topic_partition(), log.known_high_watermark()));
+        all.filter(|(_, offset)| *offset > 0).collect()
+    }
+
+    pub(super) fn store_high_watermarks(&self) -> Result<(), StorageError> {
+        let _guard = self.storing_high_watermarks.lock();
+        let current = self.high_watermarks();
+        let of = |log: &crate::Log| current.get(&log.id().topic_partition()).copied().unwrap_or(0);
+        self.store_offsets(offset_checkpoint::HIGH_WATERMARK, of, |_| true)?;
+        self.note_high_watermarks(current);
+        Ok(())
+    }
+
+    /// Corrects the file after logs were truncated or deleted, before new records receive the same offsets.
+    pub(super) fn lower_high_watermarks(&self) -> Result<(), StorageError> {
+        let is_too_high = {
+            let _guard = self.storing_high_watermarks.lock();
+            let (stored, current) = (self.stored_high_watermarks.load_full(), self.high_watermarks());
+            stored.iter().any(|(partition, offset)| current.get(partition) < Some(offset))
+        };
+        if is_too_high { self.store_high_watermarks() } else { Ok(()) }
+    }
+}
