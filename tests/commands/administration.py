@@ -143,7 +143,7 @@ NODES = [
     quorum("add a controller that is not formatted", "--command-config {home}/{me}/unformatted.properties add-controller", says=True),
     quorum("add a controller, dry run", "--command-config {home}/{me}/voter.properties add-controller --dry-run"),
     quorum("add a controller, not supported yet", "--command-config {home}/{me}/voter.properties add-controller", says=True),
-    cluster("unregister a broker, not supported yet", "unregister --bootstrap-server {broker} --id 7"),
+    cluster("unregister an unknown broker", "unregister --bootstrap-server {broker} --id 7"),
     log_dirs("describe", "--describe"),
     log_dirs("describe a topic", "--describe --topic-list set-kafka,nope --broker-list 1"),
     log_dirs("an unknown broker", "--describe --broker-list 1,7", says=True),

@@ -66,8 +66,6 @@ MEANT = [
             "For an unknown operation, Yeoul returns `INVALID_REQUEST`. Apache Kafka returns `UNKNOWN_SERVER_ERROR`"),
     Allowed("DescribeQuorum", ANY, r".*(leader_epoch|high_watermark|log_end_offset|_timestamp)",
             "Each metadata log has its own offsets, epochs and timestamps"),
-    Allowed("DescribeQuorum", ANY, r".*replica_directory_id",
-            "Yeoul always returns the directory ID of a voter. Apache Kafka does not if the voters are static"),
     Allowed("GetTelemetrySubscriptions|PushTelemetry", ANY, "subscription_id",
             "The subscription ID depends on a random instance ID of each broker"),
     Allowed("OffsetForLeaderEpoch", "invalid epochs", ".*",

@@ -56,6 +56,7 @@ CASES = [
     Case("DescribeQuorum", "the quorum", quorum(0)),
     Case("DescribeQuorum", "topics without a quorum", quorum(1), quorum(0, topic="nobody"), quorum(),
          Ask("DescribeQuorum", {"topics": []})),
+    Case("UnregisterBroker", "unknown brokers", Ask("UnregisterBroker", {"broker_id": 7}), Ask("UnregisterBroker", {"broker_id": -1})),
     Case("UpdateFeatures", "rejected requests", features(("no.such", 1, 1)), features(("metadata.version", 0, 1)),
          features(("metadata.version", 999, 1)), features(("metadata.version", 7, 1)), features(("metadata.version", 7, 2)),
          features(("group.version", 99, 1)), features(("group.version", -1, 1)), features(("group.version", 1, 9)), features(("", 1, 1)),
