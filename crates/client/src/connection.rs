@@ -15,7 +15,7 @@ use protocol::{
     encode_request_header,
 };
 use tokio::io::AsyncWriteExt;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout};
 
@@ -59,6 +59,7 @@ struct Shared {
     correlation_id: AtomicI32,
     versions: Mutex<HashMap<ApiKey, VersionRange>>,
     waiting: Mutex<Waiting>,
+    has_closed: Notify,
 }
 
 /// The requests that wait for a response, and when the last one was sent.
@@ -106,6 +107,7 @@ impl Shared {
         let mut waiting = locked(&self.waiting);
         waiting.closed.get_or_insert(why);
         waiting.by_id.clear();
+        self.has_closed.notify_waiters();
     }
 }
 
@@ -134,6 +136,7 @@ impl Connection {
             options,
             correlation_id: AtomicI32::new(0),
             versions: Mutex::default(),
+            has_closed: Notify::new(),
             waiting: Mutex::new(Waiting { closed: None, by_id: HashMap::new(), last_request: Instant::now() }),
         });
         tokio::spawn(write_frames(write, queue));
@@ -158,6 +161,14 @@ impl Connection {
     /// Whether responses can still arrive.
     pub fn is_open(&self) -> bool {
         locked(&self.shared.waiting).closed.is_none()
+    }
+
+    /// Waits until no more responses can arrive.
+    pub async fn closed(&self) {
+        let has_closed = self.shared.has_closed.notified();
+        if self.is_open() {
+            has_closed.await;
+        }
     }
 
     /// Whether a new request can use this connection. Brokers close idle connections, so one that was idle for `idle_max` is not reused.

@@ -166,6 +166,20 @@ impl ActiveController {
         self.sessions.end(broker_id);
     }
 
+    /// Ends the session of a disconnected broker if a new process has its listeners and one of its log directories.
+    ///
+    /// Two processes cannot hold them at once. Without this rule, brokers wait for their old sessions after a power failure.
+    pub fn detect_restart(&mut self, image: &Image, request: &BrokerRegistrationRequest) {
+        let Some(known) = image.cluster.broker(request.broker_id) else { return };
+        let listeners = request.listeners.iter().map(|listener| (&listener.host, listener.port));
+        let is_successor = known.incarnation_id != request.incarnation_id
+            && known.end_points.iter().map(|endpoint| (&endpoint.host, endpoint.port)).eq(listeners)
+            && request.log_dirs.iter().take(LOG_DIRS_MAX).any(|id| known.log_dirs.contains(id));
+        if is_successor && !self.sessions.is_connected(known) {
+            self.sessions.end(known.broker_id);
+        }
+    }
+
     /// The uptime of the next [`tick`](Self::tick). Zero or another past time means at once.
     pub fn next_tick_ms(&self, image: &Image) -> i64 {
         let session_ms = self.sessions.first_to_end(image).map_or(i64::MAX, |broker| self.sessions.end_ms(broker));

@@ -9,10 +9,10 @@
 //!
 //! | input | when the shell calls it |
 //! |---|---|
-//! | [`ActiveController::register_broker`] | BrokerRegistration |
+//! | [`ActiveController::detect_restart`], then [`ActiveController::register_broker`] | BrokerRegistration |
 //! | [`ActiveController::heartbeat`] | BrokerHeartbeat |
 //! | [`ActiveController::connection_closed`] | a peer closed or reset a connection of the controller listener |
-//! | [`ActiveController::broker_died`] | at the start, for a Yeoul quorum leader that died and for this node's previous process |
+//! | [`ActiveController::broker_died`] | at the start, for a quorum leader that died and for this node's previous process |
 //! | [`ActiveController::tick`] | at [`ActiveController::next_tick_ms`], which each input can change |
 //! | [`alter_partition()`], [`assign_replicas_to_dirs`], [`allocate_producer_ids`] | these requests of brokers |
 //! | [`controller_registration`], [`unregister_broker`], [`elect_leaders`], [`create_topics()`] and so on | the request of that name |

@@ -13,7 +13,7 @@ const COMMON_CAUSE_MS: i64 = 1000;
 /// The connection that carries a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HeartbeatConnection {
-    /// A number that no other connection of this process has.
+    /// A number that no other connection of this process has. Newer connections have higher numbers.
     pub id: u64,
     /// Whether the broker named itself Yeoul in ApiVersions. Apache Kafka reconnects only for its next heartbeat.
     pub is_yeoul: bool,
@@ -90,6 +90,8 @@ impl Sessions {
     ) {
         let expires_ms = now_ms + self.timeout_ms;
         let session = self.of(broker.broker_id, broker.broker_epoch);
+        // A slow controller can read the last heartbeat of an abandoned connection after the first heartbeat of its successor.
+        let connection = session.connection.filter(|known| known.id > connection.id).unwrap_or(connection);
         *session =
             Session { metadata_offset, expires_ms, connection: Some(connection), reconnect_by_ms: None, ..*session };
     }
@@ -120,6 +122,10 @@ impl Sessions {
     /// The time at which the controller considers the broker dead.
     pub(crate) fn end_ms(&self, broker: &RegisterBrokerRecord) -> i64 {
         self.get(broker).map_or(i64::MIN, Session::end_ms)
+    }
+
+    pub(crate) fn is_connected(&self, broker: &RegisterBrokerRecord) -> bool {
+        self.get(broker).is_some_and(|session| session.connection.is_some())
     }
 
     /// The unfenced broker whose session ends first.

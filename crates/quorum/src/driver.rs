@@ -10,6 +10,7 @@ mod responding;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -146,7 +147,8 @@ impl Driver {
         let deadline_ms = timeout_ms.map(|timeout_ms| self.uptime_ms() + timeout_ms);
         loop {
             self.advance().await?;
-            if is_done(self) || deadline_ms.is_some_and(|at_ms| self.uptime_ms() >= at_ms) {
+            let skips_handover = self.shared.skips_handover.load(Ordering::Acquire);
+            if is_done(self) || deadline_ms.is_some_and(|at_ms| skips_handover || self.uptime_ms() >= at_ms) {
                 return Ok(());
             }
             self.wait(deadline_ms).await?;

@@ -76,7 +76,7 @@ pub mod watch;
 mod wire;
 
 pub use crate::blocking::{Blocking, Unfinished, spawn_blocking};
-pub use crate::quorum::{Changed, Leadership, Quorum};
+pub use crate::quorum::{Changed, Leadership, OtherVoters, Quorum};
 pub use directories::{LoadedDirectories, LoadedDirectory, VerifyError, load_directories};
 pub use error::QuorumError;
 pub use features::FeatureError;

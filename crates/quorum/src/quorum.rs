@@ -1,7 +1,7 @@
 //! Starts and stops the quorum, and commits changes.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI16, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI16, Ordering};
 
 use arc_swap::ArcSwap;
 use config::Voter;
@@ -21,7 +21,7 @@ use crate::events::Call;
 use crate::format::voter_record;
 use crate::load::{self, Loaded};
 use crate::shared::{Phase, Shared};
-use crate::voters::{machine_settings, reject_other_voters, voter};
+use crate::voters::{is_only_voter, machine_settings, reject_other_voters, voter};
 use crate::wire::METADATA_TOPIC;
 use crate::{Address, CommittedImage, Endpoint, MetadataListener, QuorumError, QuorumNetwork, QuorumSettings, watch};
 
@@ -41,6 +41,15 @@ pub struct Leadership {
     pub is_active: bool,
 }
 
+/// The voters except this node.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct OtherVoters {
+    /// Their ids and controller listeners. A node that knows no voters yet lists its bootstrap servers, without ids.
+    pub nodes: Vec<(Option<i32>, Address)>,
+    /// This node can work with the quorum only while at most this many of them fail.
+    pub failures_max: usize,
+}
+
 /// A change that is committed and applied on this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Changed<R> {
@@ -54,6 +63,7 @@ pub struct Changed<R> {
 pub struct Quorum {
     pub(crate) shared: Arc<Shared>,
     pub(crate) calls: mpsc::Sender<Call>,
+    is_only_voter: bool,
     /// The task of the quorum, until it has ended.
     driver: tokio::sync::Mutex<Option<JoinHandle<()>>>,
 }
@@ -83,6 +93,7 @@ async fn open(
             kraft_version: AtomicI16::new(has_voters.into()),
             pending: Mutex::new(PendingChanges::default()),
             has_changes: Notify::new(),
+            skips_handover: AtomicBool::new(false),
         };
         Ok((shared, loaded))
     });
@@ -135,12 +146,13 @@ impl Quorum {
         listener: Arc<dyn MetadataListener>,
     ) -> Result<Arc<Quorum>, QuorumError> {
         let machine_settings = machine_settings(&shared.settings, &shared.network, loaded.voters())?;
+        let is_only_voter = is_only_voter(&shared.settings, loaded.voters());
         let formatted = std::mem::take(&mut loaded.formatted);
         let bootstrap = Box::new(move || bootstrap(formatted.clone()));
         let (calls, called) = mpsc::channel(CALLS_MAX);
         let driver = Driver::new(shared.clone(), machine_settings, loaded, bootstrap, listener, called);
         let driver = tokio::sync::Mutex::new(Some(tokio::spawn(driver.run())));
-        Ok(Arc::new(Quorum { shared, calls, driver }))
+        Ok(Arc::new(Quorum { shared, calls, is_only_voter, driver }))
     }
 
     /// Waits until this node has applied the records up to a leader's high watermark, and has called [`MetadataListener::loaded`]. Waits for
@@ -172,6 +184,26 @@ impl Quorum {
     /// Watches the leader, its address and its epoch.
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.shared.leadership.subscribe()
+    }
+
+    /// Whether this node was the only voter at its start. Then it needs no other node to catch up.
+    pub fn is_only_voter(&self) -> bool {
+        self.is_only_voter
+    }
+
+    /// Returns the voters except this node.
+    pub async fn other_voters(&self) -> Result<OtherVoters, QuorumError> {
+        let Shared { network, settings, .. } = &*self.shared;
+        let voters = self.inspect(|machine| machine.voters().clone()).await?;
+        if voters.is_empty() {
+            let nodes: Vec<_> = network.bootstrap_servers.iter().map(|address| (None, address.clone())).collect();
+            return Ok(OtherVoters { failures_max: nodes.len().saturating_sub(1), nodes });
+        }
+        let nodes = voters.iter().filter(|voter| voter.key.id != settings.node_id).filter_map(|voter| {
+            let listener = voter.listeners.iter().find(|listener| listener.name == network.listener_name)?;
+            Some((Some(voter.key.id), Address { host: listener.host.clone(), port: listener.port }))
+        });
+        Ok(OtherVoters { nodes: nodes.collect(), failures_max: (voters.len() - 1) / 2 })
     }
 
     /// The committed metadata.
@@ -277,6 +309,12 @@ impl Quorum {
             let _ = running.await;
         }
         *driver = None;
+    }
+
+    /// Like [`stop`](Quorum::stop), but does not wait for other voters. Use it if a majority of them has ended.
+    pub async fn stop_without_successor(&self) {
+        self.shared.skips_handover.store(true, Ordering::Release);
+        self.stop().await;
     }
 
     fn close(&self) {

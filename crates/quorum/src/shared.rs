@@ -1,7 +1,7 @@
 //! State that the task of the quorum shares with its callers.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicI16;
+use std::sync::atomic::{AtomicBool, AtomicI16};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -45,6 +45,8 @@ pub(crate) struct Shared {
     pub(crate) pending: Mutex<PendingChanges>,
     /// Signals that there are new changes, or that the quorum stops.
     pub(crate) has_changes: Notify,
+    /// Whether a stopping leader must not wait for the other voters.
+    pub(crate) skips_handover: AtomicBool,
 }
 
 impl Shared {

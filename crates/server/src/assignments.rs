@@ -1,16 +1,21 @@
-//! Reports this broker's log directories to the controller: replica assignments, offline directories, cordoned directories.
+//! Reports this broker's log directories to the controller (KIP-858): the directory of each replica, and failed directories.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use controller::{Assignment, Context, Decision};
-use quorum::watch;
-use tokio::sync::mpsc;
+use controller::Assignment;
+use protocol::messages::AssignReplicasToDirsRequest;
+use protocol::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
+use protocol::{ErrorCode, Uuid};
+use tokio::sync::mpsc::UnboundedReceiver;
 
 use crate::Broker;
 
 /// The delay before a failed report is retried.
 const RETRY: Duration = Duration::from_secs(1);
+/// Apache Kafka's controller accepts no more assignments in a request.
+const ASSIGNMENTS_MAX: usize = 2250;
 
 /// A change of the log directories.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,102 +24,73 @@ pub(crate) enum Event {
     Assigned(Assignment),
     /// A log directory went offline.
     Offline,
-    /// The set of cordoned directories may have changed.
-    Cordoned,
 }
 
-/// The changes to report to the controller.
-#[derive(Debug, Default)]
-struct Changes {
-    assignments: Vec<Assignment>,
-    offline: bool,
-    cordoned: bool,
-}
+/// The newest unreported assignment of each partition.
+type Unreported = BTreeMap<(Uuid, i32), Assignment>;
 
-impl Changes {
-    fn add(&mut self, event: Event) {
-        match event {
-            Event::Assigned(assignment) => self.assignments.push(assignment),
-            Event::Offline => self.offline = true,
-            Event::Cordoned => self.cordoned = true,
-        }
-    }
-}
-
-/// Reports changes until the broker stops. Sends the reason to `fatal` if a failure requires the broker to stop.
-pub(crate) async fn run(
-    broker: Arc<Broker>,
-    mut events: mpsc::UnboundedReceiver<Event>,
-    fatal: watch::Sender<Option<String>>,
-) {
+/// Reports changes until the broker stops.
+pub(crate) async fn run(broker: Arc<Broker>, events: UnboundedReceiver<Event>) {
     let mut stopping = broker.stopping.clone();
+    tokio::select! {
+        biased;
+        _ = stopping.wait_for(|stopping| *stopping) => {}
+        _ = report_all(&broker, events) => {}
+    }
+}
+
+async fn report_all(broker: &Broker, mut events: UnboundedReceiver<Event>) -> Option<()> {
+    let mut unreported = Unreported::new();
     loop {
-        let mut changes = Changes::default();
-        tokio::select! {
-            biased;
-            event = events.recv() => match event {
-                Some(event) => changes.add(event),
-                None => return,
-            },
-            _ = stopping.wait_for(|stopping| *stopping) => return,
+        while unreported.is_empty() || !events.is_empty() {
+            match events.recv().await? {
+                Event::Assigned(new) => drop(unreported.insert((new.topic_id, new.partition), new)),
+                Event::Offline => report_failure(broker),
+            }
         }
-        while let Ok(event) = events.try_recv() {
-            changes.add(event);
-        }
-        if let Some(error) = broker.directories.fatal_failure().filter(|_| changes.offline) {
-            fatal.send_replace(Some(format!(
-                "{error}; the broker cannot run without this log directory: repair or replace the disk and start the broker again"
-            )));
-            return;
-        }
-        tokio::select! {
-            biased;
-            () = report(&broker, changes) => {}
-            _ = stopping.wait_for(|stopping| *stopping) => return,
+        if let Err(error) = report_some(broker, &mut unreported).await {
+            tracing::warn!(error, "cannot report the log directories to the controller; retrying");
+            tokio::time::sleep(RETRY).await;
         }
     }
 }
 
-async fn report(broker: &Broker, changes: Changes) {
-    while let Err(error) = try_report(broker, &changes).await {
-        // The controller cannot commit a change without the metadata log directory.
-        if broker.directories.fatal_failure().is_some() {
-            return;
-        }
-        tracing::warn!(error, "cannot report the log directories to the controller; retrying");
-        tokio::time::sleep(RETRY).await;
-    }
+fn report_failure(broker: &Broker) {
+    broker.membership.directory_failed.notify_one();
+    fatal_reason(broker).into_iter().for_each(|reason| broker.membership.fail(reason));
 }
 
-async fn try_report(broker: &Broker, changes: &Changes) -> Result<(), String> {
-    let (id, epoch) = (broker.node_id, broker.epoch());
-    if changes.offline {
-        let online = broker.directories.online_ids();
-        let decide = |context: &Context<'_>| controller::set_online_directories(context, id, epoch, &online);
-        let count = change(broker, decide).await?;
-        tracing::warn!(partitions = count, "partitions in offline log directories have no leader");
+/// Explains why the node cannot run with its remaining log directories.
+pub(crate) fn fatal_reason(broker: &Broker) -> Option<String> {
+    let error = broker.directories.fatal_failure()?;
+    Some(format!(
+        "{error}; the broker cannot run without this log directory: repair or replace the disk and start the broker again"
+    ))
+}
+
+/// Sends one request. Errors of single partitions need no retry: they mean that the replica no longer exists.
+async fn report_some(broker: &Broker, unreported: &mut Unreported) -> Result<(), String> {
+    let request = request(broker, unreported.values().copied().take(ASSIGNMENTS_MAX).collect());
+    let response = broker.change_or_ask(&request, |context| controller::assign_replicas_to_dirs(context, &request));
+    match ErrorCode::from(response.await.map_err(|error| error.to_string())?.error_code) {
+        // An old `metadata.version` has no directories, and a stale epoch never becomes valid.
+        ErrorCode::None | ErrorCode::UnsupportedVersion | ErrorCode::StaleBrokerEpoch => {}
+        error => return Err(error.name().to_owned()),
     }
-    if !changes.assignments.is_empty() {
-        change(broker, |context| controller::assign_directories(context, id, epoch, &changes.assignments)).await?;
-    }
-    if changes.cordoned {
-        let cordoned = broker.directories.ids_of(&broker.config().logs.cordoned_dirs);
-        change(broker, |context| controller::cordon_directories(context.image, id, epoch, &cordoned)).await?;
-    }
+    std::iter::from_fn(|| unreported.pop_first()).take(ASSIGNMENTS_MAX).for_each(drop);
     Ok(())
 }
 
-/// Lets the controller decide a change. A rejected change is logged and not retried.
-async fn change<R: Send + Default>(
-    broker: &Broker,
-    decide: impl FnOnce(&Context<'_>) -> Decision<Result<R, controller::Refusal>> + Send,
-) -> Result<R, String> {
-    match broker.change(|context, _| decide(context)).await {
-        Ok(Ok(reply)) => Ok(reply),
-        Ok(Err(refusal)) => {
-            tracing::error!(reason = refusal.message, "the controller rejected the report about the log directories");
-            Ok(R::default())
-        }
-        Err(error) => Err(error.to_string()),
-    }
+fn request(broker: &Broker, mut assignments: Vec<Assignment>) -> AssignReplicasToDirsRequest {
+    assignments.sort_by_key(|assignment| (assignment.directory, assignment.topic_id));
+    let topic = |same: &[Assignment]| TopicData {
+        topic_id: same[0].topic_id,
+        partitions: same.iter().map(|assignment| PartitionData { partition_index: assignment.partition }).collect(),
+    };
+    let directory = |same: &[Assignment]| DirectoryData {
+        id: same[0].directory,
+        topics: same.chunk_by(|a, b| a.topic_id == b.topic_id).map(topic).collect(),
+    };
+    let directories = assignments.chunk_by(|a, b| a.directory == b.directory).map(directory).collect();
+    AssignReplicasToDirsRequest { broker_id: broker.node_id, broker_epoch: broker.epoch(), directories }
 }

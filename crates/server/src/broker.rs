@@ -24,6 +24,7 @@ use crate::directories::Directories;
 use crate::fetch_sessions::FetchSessions;
 use crate::groups::Groups;
 use crate::loggers::Loggers;
+use crate::membership::Membership;
 use crate::meters::Meters;
 use crate::moves::Moves;
 use crate::partitions::{Partition, Partitions};
@@ -72,6 +73,7 @@ pub struct Broker {
     pub(crate) cluster_id: String,
     pub(crate) node_id: i32,
     pub(crate) quorum: Arc<Quorum>,
+    pub(crate) membership: Membership,
     pub(crate) partitions: Arc<Partitions>,
     pub(crate) replicas: Arc<Replicas>,
     pub(crate) directories: Arc<Directories>,

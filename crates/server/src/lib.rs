@@ -9,6 +9,7 @@
 //! | leaders and followers of partitions | `replication` |
 //! | running the group coordinators | `groups` |
 //! | metrics, traces and the HTTP endpoints | `meters`, `metrics`, `traces`, [`http`] |
+//! | registration, heartbeats, fencing and controlled shutdown | `membership` |
 //! | startup and shutdown of a broker | [`Server`] |
 
 pub mod groups;
@@ -33,6 +34,7 @@ mod listeners;
 mod log_settings;
 mod loggers;
 mod long_work;
+mod membership;
 mod memory;
 mod meters;
 mod metrics;
@@ -41,7 +43,6 @@ mod partitions;
 mod producer_expiry;
 mod producer_ids;
 mod publisher;
-mod registration;
 mod replica_log;
 mod replication;
 mod retention;

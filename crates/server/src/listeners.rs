@@ -64,8 +64,37 @@ pub(crate) struct Bound {
     pub(crate) acceptor: Acceptor,
 }
 
+/// The bound listeners of a node, with their advertised addresses.
+pub(crate) struct Listeners {
+    pub(crate) clients: Vec<Bound>,
+    pub(crate) controllers: Vec<Bound>,
+    pub(crate) advertised: Vec<Listener>,
+    pub(crate) advertised_controllers: Vec<Listener>,
+}
+
+impl Listeners {
+    pub(crate) async fn bind(sockets: &dyn Sockets, config: &BrokerConfig) -> Result<Listeners, BindError> {
+        let clients = bind_all(sockets, config, &config.network.listeners).await?;
+        let controllers = bind_all(sockets, config, &config.network.controller_listeners).await?;
+        let machine = machine_name();
+        Ok(Listeners {
+            advertised: advertised(&config.network.advertised, &clients, &machine),
+            advertised_controllers: advertised(&config.network.advertised_controllers, &controllers, &machine),
+            clients,
+            controllers,
+        })
+    }
+
+    /// Returns the names and kinds by listener index.
+    pub(crate) fn kinds(&self) -> Vec<(String, protocol::Listener)> {
+        let named = |kind| move |bound: &Bound| (bound.listener.name.clone(), kind);
+        let controllers = self.controllers.iter().map(named(protocol::Listener::Controller));
+        self.clients.iter().map(named(protocol::Listener::Broker)).chain(controllers).collect()
+    }
+}
+
 /// Binds the listeners in order.
-pub(crate) async fn bind_all(
+async fn bind_all(
     sockets: &dyn Sockets,
     config: &BrokerConfig,
     listeners: &[Listener],
@@ -96,7 +125,7 @@ fn options(config: &BrokerConfig) -> SocketOptions {
 }
 
 /// Returns the advertised listeners. Port 0 becomes the bound port, and an empty host becomes the machine's name.
-pub(crate) fn advertised(configured: &[Listener], bound: &[Bound], machine: &str) -> Vec<Listener> {
+fn advertised(configured: &[Listener], bound: &[Bound], machine: &str) -> Vec<Listener> {
     let advertise = |listener: &Listener| {
         let port = match listener.port {
             0 => bound.iter().find(|bound| bound.listener.name == listener.name).map(|b| b.address.port()),

@@ -25,6 +25,7 @@ use crate::directories::{Directories, LogLocation, MissingRecords, OpenDirectory
 use crate::groups::Groups;
 use crate::internal_topics::{CONSUMER_OFFSETS, METADATA};
 use crate::log_settings;
+use crate::membership::{Incarnation, stored_epoch};
 use crate::partitions::{Partition, Partitions};
 use crate::replication::{LocalReplica, Replicas, Role, complete_truncation};
 
@@ -84,6 +85,7 @@ impl MetadataListener for Queue {
 /// The thread that applies committed metadata.
 pub(crate) struct Publisher {
     pub(crate) node_id: i32,
+    pub(crate) incarnation: Incarnation,
     pub(crate) directories: Arc<Directories>,
     pub(crate) partitions: Arc<Partitions>,
     pub(crate) replicas: Arc<Replicas>,
@@ -105,14 +107,20 @@ pub(crate) struct Unusable {
 impl Publisher {
     /// Applies events until the queue is closed.
     pub(crate) fn run(mut self, updates: &Receiver<Update>) {
+        let mut has_partitions = false;
         while let Some(update) = self.next(updates) {
             match update {
                 None => self.retry(),
                 Some(Update::Offline(dir)) => self.remove_directory(&dir),
                 Some(Update::Metadata(image, delta)) => {
+                    stored_epoch::update(&self.directories, self.incarnation, &image.image);
+                    let delta = delta.filter(|_| has_partitions);
+                    // Older metadata contains the leaderships of the previous process, and may lack partitions that are on disk.
+                    has_partitions |= self.incarnation.registration(&image.image).is_some();
                     match delta {
-                        None => self.publish_all(&image),
                         Some(delta) => self.publish(&image, &delta),
+                        None if has_partitions => self.publish_all(&image),
+                        None => self.apply_broker_settings(&image),
                     }
                     self.published.send_replace(image);
                 }
@@ -193,7 +201,6 @@ impl Publisher {
             return;
         }
         self.apply_broker_settings(committed);
-        self.report(Event::Cordoned);
         committed.image.topics.iter().for_each(|topic| self.apply_topic(committed, topic));
     }
 

@@ -88,7 +88,13 @@ impl Serving {
             let failure = dir.refusal()?;
             Some(format!("cannot write to the journal of {}: {failure}", dir.path().display()))
         });
-        let unregistered = (self.broker.epoch() < 0).then(|| "the broker is not registered".to_owned());
-        failing.chain(unregistered).collect()
+        failing.chain(self.registration_problem().map(str::to_owned)).collect()
+    }
+
+    fn registration_problem(&self) -> Option<&'static str> {
+        match self.broker.membership.incarnation.registration(&self.broker.published().image) {
+            Some(known) => known.fenced.then_some("the broker is fenced"),
+            None => self.broker.config().node.roles.broker.then_some("the broker is not registered"),
+        }
     }
 }

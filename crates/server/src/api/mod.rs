@@ -62,16 +62,17 @@ use bytes::Bytes;
 use protocol::messages::{
     AllocateProducerIdsRequest, AlterConfigsRequest, AlterPartitionReassignmentsRequest, AlterPartitionRequest,
     AlterReplicaLogDirsRequest, ApiVersionsRequest, AssignReplicasToDirsRequest, BeginQuorumEpochRequest,
-    ConsumerGroupHeartbeatRequest, ControllerRegistrationRequest, CreateAclsRequest, CreatePartitionsRequest,
-    CreateTopicsRequest, DeleteAclsRequest, DeleteGroupsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
-    DescribeAclsRequest, DescribeClusterRequest, DescribeConfigsRequest, DescribeGroupsRequest, DescribeLogDirsRequest,
-    DescribeProducersRequest, DescribeQuorumRequest, DescribeTopicPartitionsRequest, ElectLeadersRequest,
-    EndQuorumEpochRequest, EnvelopeRequest, FetchRequest, FetchSnapshotRequest, FindCoordinatorRequest,
-    GetTelemetrySubscriptionsRequest, HeartbeatRequest, IncrementalAlterConfigsRequest, InitProducerIdRequest,
-    JoinGroupRequest, LeaveGroupRequest, ListConfigResourcesRequest, ListGroupsRequest, ListOffsetsRequest,
-    ListPartitionReassignmentsRequest, MetadataRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest,
-    OffsetForLeaderEpochRequest, ProduceRequest, PushTelemetryRequest, RequestHeader, SyncGroupRequest,
-    UnregisterBrokerRequest, UpdateFeaturesRequest, UpdateRaftVoterRequest, VoteRequest,
+    BrokerHeartbeatRequest, BrokerRegistrationRequest, ConsumerGroupHeartbeatRequest, ControllerRegistrationRequest,
+    CreateAclsRequest, CreatePartitionsRequest, CreateTopicsRequest, DeleteAclsRequest, DeleteGroupsRequest,
+    DeleteRecordsRequest, DeleteTopicsRequest, DescribeAclsRequest, DescribeClusterRequest, DescribeConfigsRequest,
+    DescribeGroupsRequest, DescribeLogDirsRequest, DescribeProducersRequest, DescribeQuorumRequest,
+    DescribeTopicPartitionsRequest, ElectLeadersRequest, EndQuorumEpochRequest, EnvelopeRequest, FetchRequest,
+    FetchSnapshotRequest, FindCoordinatorRequest, GetTelemetrySubscriptionsRequest, HeartbeatRequest,
+    IncrementalAlterConfigsRequest, InitProducerIdRequest, JoinGroupRequest, LeaveGroupRequest,
+    ListConfigResourcesRequest, ListGroupsRequest, ListOffsetsRequest, ListPartitionReassignmentsRequest,
+    MetadataRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, OffsetForLeaderEpochRequest,
+    ProduceRequest, PushTelemetryRequest, RequestHeader, SyncGroupRequest, UnregisterBrokerRequest,
+    UpdateFeaturesRequest, UpdateRaftVoterRequest, VoteRequest,
 };
 use protocol::{
     ApiKey, Listener, Message, Reader, Request, Uuid, VersionRange, Writer, decode_request_header,
@@ -85,6 +86,7 @@ use finished::{RequestInfo, Ticket};
 use crate::Broker;
 use crate::client_metrics::Client;
 use crate::long_work::{self, LARGE_REQUEST_BYTES};
+use crate::membership::active_controller;
 use crate::network::{
     CloseReason, Done, FileSlice, Finish, Notes, Peer, Refusal, Response, Service, Software, Started,
 };
@@ -147,6 +149,8 @@ const ROWS: &[Row] = &[
     row::<FetchSnapshotRequest>().only_on_controllers(),
     row::<DescribeClusterRequest>().on_controllers(),
     row::<DescribeProducersRequest>(),
+    row::<BrokerRegistrationRequest>().only_on_controllers(),
+    row::<BrokerHeartbeatRequest>().only_on_controllers(),
     row::<UnregisterBrokerRequest>().on_controllers(),
     row::<AllocateProducerIdsRequest>().only_on_controllers(),
     row::<ConsumerGroupHeartbeatRequest>(),
@@ -359,6 +363,10 @@ impl Service for Requests {
     }
 
     fn refused(&self, listener: usize, address: Option<SocketAddr>, refusal: &Refusal) {
+        // A stopped quorum closes the connections of other nodes, which have done nothing wrong.
+        if self.broker.stopping.get() {
+            return;
+        }
         let now = self.broker.host.clock.monotonic();
         let name = self.broker.listener_name(listener);
         self.broker.meters.refusals.note(name, address, refusal, now);
@@ -371,6 +379,9 @@ impl Service for Requests {
     fn closed(&self, peer: &Peer) {
         self.broker.meters.connections_changed(peer.listener, -1);
         self.broker.client_metrics.forget_connection(peer.connection_id);
+        if self.broker.listener_kind(peer.listener) == Listener::Controller {
+            active_controller::connection_closed(&self.broker, peer.connection_id);
+        }
     }
 }
 

@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
-use controller::{Context, Decision};
+use controller::{Context, Decision, HeartbeatConnection};
+use protocol::Message;
 use protocol::messages::{
     AllocateProducerIdsRequest, AllocateProducerIdsResponse, AlterPartitionRequest, AlterPartitionResponse,
-    AssignReplicasToDirsRequest, AssignReplicasToDirsResponse, ControllerRegistrationRequest,
-    ControllerRegistrationResponse,
+    AssignReplicasToDirsRequest, AssignReplicasToDirsResponse, BrokerHeartbeatRequest, BrokerRegistrationRequest,
+    ControllerRegistrationRequest, ControllerRegistrationResponse,
 };
-use protocol::{ErrorCode, Message};
-use quorum::QuorumError;
 
 use super::{Call, Handle};
 use crate::Broker;
+use crate::membership::active_controller;
 use crate::network::Started;
 
 /// Responds when the decision is committed. `rejection` builds the response for an error code.
@@ -25,16 +25,8 @@ fn commit<R: Message + Send + Sync + 'static>(
     let broker = Arc::clone(broker);
     call.working(async move {
         let committed = broker.commit(|context, _| decide(context)).await;
-        committed.map_or_else(|error| rejection(error_code(&error).code()), |changed| changed.reply)
+        committed.map_or_else(|error| rejection(active_controller::error_code(error)), |changed| changed.reply)
     })
-}
-
-fn error_code(error: &QuorumError) -> ErrorCode {
-    match error {
-        QuorumError::NotController | QuorumError::Stopped | QuorumError::Failed(_) => ErrorCode::NotController,
-        QuorumError::DiskFull(_) => ErrorCode::KafkaStorageError,
-        _ => ErrorCode::UnknownServerError,
-    }
 }
 
 impl Handle for AlterPartitionRequest {
@@ -62,5 +54,21 @@ impl Handle for ControllerRegistrationRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
         let rejection = |error_code| ControllerRegistrationResponse { error_code, ..Default::default() };
         commit(broker, call, rejection, move |context| controller::controller_registration(context.image, &self))
+    }
+}
+
+impl Handle for BrokerRegistrationRequest {
+    fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
+        let broker = Arc::clone(broker);
+        call.working(async move { active_controller::register(&broker, &self).await })
+    }
+}
+
+impl Handle for BrokerHeartbeatRequest {
+    fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
+        let is_yeoul = call.peer.software.get().is_some_and(|software| software.name == "yeoul");
+        let connection = HeartbeatConnection { id: call.peer.connection_id, is_yeoul };
+        let broker = Arc::clone(broker);
+        call.working(async move { active_controller::heartbeat(&broker, &self, connection).await })
     }
 }

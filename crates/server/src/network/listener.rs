@@ -1,6 +1,7 @@
 //! Accepts connections and closes them at shutdown.
 
 use std::net::{IpAddr, SocketAddr};
+use std::ops::Range;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -28,10 +29,23 @@ const SHED_PAUSE: Duration = Duration::from_millis(100);
 pub struct Network<S> {
     service: Arc<S>,
     connections: Arc<Connections>,
-    stop: watch::Sender<bool>,
-    acceptors: Vec<JoinHandle<()>>,
+    listeners: Vec<ServedListener>,
     /// The tasks that keep memory free, each with the limits that it enforces.
     shedders: Vec<(Arc<Limits>, JoinHandle<()>)>,
+}
+
+/// A served listener. Dropping it ends the accepting, and lets its connections close after their pending requests.
+struct ServedListener {
+    index: usize,
+    stop: watch::Sender<bool>,
+    acceptor: JoinHandle<()>,
+}
+
+impl Drop for ServedListener {
+    fn drop(&mut self) {
+        self.acceptor.abort();
+        self.stop.send_replace(true);
+    }
 }
 
 /// The open connections.
@@ -49,6 +63,7 @@ struct Connections {
 /// A served connection and its shared limits.
 #[derive(Debug)]
 struct ServedConnection {
+    listener: usize,
     limits: Arc<Limits>,
     state: Arc<ConnectionState>,
 }
@@ -161,7 +176,6 @@ impl Drop for Open {
 impl<S: Service> Network<S> {
     /// Creates a network without listeners.
     pub fn new(service: Arc<S>) -> Network<S> {
-        let (stop, _) = watch::channel(false);
         let connections = Connections {
             last_id: AtomicU64::new(0),
             open: AtomicUsize::new(0),
@@ -170,7 +184,7 @@ impl<S: Service> Network<S> {
             served: Mutex::default(),
             started: Instant::now(),
         };
-        Network { service, connections: Arc::new(connections), stop, acceptors: Vec::new(), shedders: Vec::new() }
+        Network { service, connections: Arc::new(connections), listeners: Vec::new(), shedders: Vec::new() }
     }
 
     /// Returns a handle for changing the connection limits. Initially there are none.
@@ -180,14 +194,19 @@ impl<S: Service> Network<S> {
 
     /// Serves the connections of a listener. `listener` is its index in the broker's list.
     pub fn listen(&mut self, acceptor: Acceptor, listener: usize, limits: &Arc<Limits>) {
+        let (stop, stopped) = watch::channel(false);
         let spawner = Spawner {
             service: Arc::clone(&self.service),
             limits: Arc::clone(limits),
             connections: Arc::clone(&self.connections),
-            stop: self.stop.subscribe(),
+            stop: stopped,
             listener,
         };
-        self.acceptors.push(tokio::spawn(spawner.accept_all(acceptor)));
+        self.listeners.push(ServedListener {
+            index: listener,
+            stop,
+            acceptor: tokio::spawn(spawner.accept_all(acceptor)),
+        });
         if !self.shedders.iter().any(|(known, _)| Arc::ptr_eq(known, limits)) {
             let shedder = Arc::clone(&self.connections).keep_memory_free(Arc::clone(limits));
             self.shedders.push((Arc::clone(limits), tokio::spawn(shedder)));
@@ -201,12 +220,17 @@ impl<S: Service> Network<S> {
 
     /// Stops accepting and reading, and waits up to `timeout` for pending responses.
     pub async fn stop(mut self, timeout: Duration) {
-        self.acceptors.drain(..).for_each(|acceptor| acceptor.abort());
-        self.stop.send_replace(true);
+        self.stop_listeners(0..usize::MAX, timeout).await;
+    }
+
+    /// Like [`stop`](Network::stop), only for the listeners with these indexes.
+    pub async fn stop_listeners(&mut self, indexes: Range<usize>, timeout: Duration) {
+        let stopped = self.listeners.extract_if(.., |listener| indexes.contains(&listener.index));
+        let stopped: Vec<usize> = stopped.map(|listener| listener.index).collect();
         let all_closed = async {
             loop {
                 let changed = self.connections.changed.notified();
-                if self.open_connections() == 0 {
+                if !self.connections.served.lock().values().any(|served| stopped.contains(&served.listener)) {
                     return;
                 }
                 changed.await;
@@ -220,7 +244,6 @@ impl<S: Service> Network<S> {
 
 impl<S> Drop for Network<S> {
     fn drop(&mut self) {
-        self.acceptors.drain(..).for_each(|acceptor| acceptor.abort());
         self.shedders.drain(..).for_each(|(_, shedder)| shedder.abort());
     }
 }
@@ -293,7 +316,7 @@ impl<S: Service> Spawner<S> {
 
     fn serve(&self, stream: Stream, address: SocketAddr, open: Open) {
         let (listener, connection_id) = (self.listener, open.id);
-        let served = ServedConnection { limits: Arc::clone(&self.limits), state: Arc::clone(&open.state) };
+        let served = ServedConnection { listener, limits: Arc::clone(&self.limits), state: Arc::clone(&open.state) };
         self.connections.served.lock().insert(open.id, served);
         let peer = Arc::new(Peer { address, listener, connection_id, software: OnceLock::new() });
         let run = connection::run(

@@ -2,7 +2,6 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use host::Host;
 
@@ -34,7 +33,7 @@ impl LogDir {
         self.context.store_high_watermarks()?;
         let disk = &*self.context.host.disk;
         // Keep this order: a start ignores a marker next to a journal.
-        let epoch = self.broker_epoch.load(Ordering::Acquire);
+        let epoch = self.broker_epoch();
         clean_shutdown::store(disk, &self.context.dir.join(clean_shutdown::NAME), epoch)?;
         let removed = journal::remove(disk, &self.context.dir);
         removed.map_err(|source| StorageError::io(&self.context.dir, source))?;

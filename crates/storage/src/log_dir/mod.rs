@@ -8,6 +8,7 @@
 //! | remove | removes deleted files after `file.delete.delay.ms` |
 
 mod announcer;
+mod broker_epoch;
 mod checkpoint;
 mod cleaned_offsets;
 mod close;
@@ -39,7 +40,6 @@ mod work;
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
 
 use host::FileLock;
 use host::threads::{JoinHandle, Mutex};
@@ -65,7 +65,7 @@ use crate::{StorageError, TopicIdPartition, TopicPartition, journal};
 pub struct LogDir {
     context: Arc<Context>,
     threads: Mutex<Vec<JoinHandle<()>>>,
-    broker_epoch: AtomicI64,
+    broker_epoch: Mutex<broker_epoch::BrokerEpoch>,
     /// Released after everything else is closed.
     lock: Mutex<Option<Box<dyn FileLock>>>,
 }
@@ -94,6 +94,9 @@ impl LogDir {
     /// Returns the log of a partition with the given settings, and creates it if it does not exist. The new directory is not flushed: the
     /// metadata log lists all partitions, and the journal holds all appended records.
     pub fn create_log(&self, id: &TopicIdPartition, config: LogConfig) -> Result<Arc<Log>, StorageError> {
+        if config.ack_from_memory {
+            self.allow_loss_in_a_crash()?;
+        }
         let partition = id.topic_partition();
         if let Some(log) = self.log(&partition) {
             return update_existing(log, id, config);
@@ -134,11 +137,6 @@ impl LogDir {
     pub fn space(&self) -> Result<host::Space, StorageError> {
         let space = self.context.host.disk.space(&self.context.dir);
         space.map_err(|source| StorageError::io(&self.context.dir, source))
-    }
-
-    /// Sets the broker epoch, which a clean shutdown writes to the `.kafka_cleanshutdown` file.
-    pub fn set_broker_epoch(&self, broker_epoch: i64) {
-        self.broker_epoch.store(broker_epoch, Ordering::Release);
     }
 
     /// Writes all durable batches to the segments, flushes them and frees the journal. Blocks on disk I/O.

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU64};
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use host::threads::{self, Mutex, RwLock};
@@ -11,6 +11,7 @@ use host::{DirEntry, Disk, FileLock, HashMap, HashSet, Host};
 use protocol::Uuid;
 
 use super::announcer::Announcer;
+use super::broker_epoch::{self, BrokerEpoch};
 use super::context::{Budget, Context};
 use super::destager::Destager;
 use super::futures::copied_partition;
@@ -84,7 +85,7 @@ impl LogDir {
         let log_dir = Arc::new(LogDir {
             context: context.clone(),
             threads: Mutex::default(),
-            broker_epoch: AtomicI64::new(-1),
+            broker_epoch: Mutex::new(BrokerEpoch::new(end.broker_epoch)),
             lock: Mutex::new(Some(lock)),
         });
         log_dir.open_logs(&entries, end, &mut report)?;
@@ -411,6 +412,8 @@ fn open_journal(
     let mut found = FoundJournal::read(disk, path)?;
     let journal = found.as_mut().map(|found| take_content(found, entries));
     journal.as_ref().map_or(Ok(()), |journal| check_lost_records(path, options, &journal.lost_records))?;
+    let has_no_gap = journal.as_ref().is_some_and(|journal| journal.lost_records == LostRecords::default());
+    let crashed_epoch = broker_epoch::recover(disk, path, has_no_gap && options.accepted_lost_records == 0)?;
     if marker.is_some() {
         disk.remove_file(&marker_path).map_err(io_error)?;
     }
@@ -423,7 +426,7 @@ fn open_journal(
     journal::guard_metadata_log(disk, path).map_err(io_error)?;
     // A clean shutdown writes the marker and then removes the journal. A marker next to a journal is therefore invalid.
     let clean = marker.is_some() && journal.is_none();
-    Ok((parts, LastShutdown { clean, broker_epoch: marker.flatten(), journal }))
+    Ok((parts, LastShutdown { clean, broker_epoch: if clean { marker.flatten() } else { crashed_epoch }, journal }))
 }
 
 fn take_content(found: &mut FoundJournal, directory: &[DirEntry]) -> JournalContent {

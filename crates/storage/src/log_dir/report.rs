@@ -11,7 +11,7 @@ use crate::{LostRecords, TopicPartition};
 pub struct RecoveryReport {
     /// Whether the previous broker shut down cleanly, so that nothing was verified.
     pub clean: bool,
-    /// Epoch of the previous broker, if known.
+    /// Epoch of the previous broker, if it is known and the directory has all records that this broker acknowledged.
     pub broker_epoch: Option<i64>,
     /// Number of logs.
     pub logs: usize,

@@ -110,7 +110,7 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
     let log_dirs = config.node.log_dirs.clone();
     let is_standalone = args.file.is_none();
     if is_standalone {
-        format_standalone(&host, &config)
+        format_standalone(&host, &config, args.environment.then(environment::cluster_id).flatten())
             .map_err(|reason| format!("{}: {reason}{}", listed(&log_dirs), denied_hint(&log_dirs)))?;
     }
     let runtime = tokio::runtime::Runtime::new().map_err(|error| format!("cannot start threads: {error}"))?;
@@ -118,12 +118,18 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
         let mut signals = StopSignals::listen().map_err(|error| error.to_string())?;
         let (server, early_signal) = start(host, config, options(args, loggers), &mut signals).await;
         let explain = |error| already_running(&error).unwrap_or_else(|| format!("{error}{}", denied_hint(&log_dirs)));
-        let server = server.map_err(explain)?;
+        let server = match server {
+            Err(StartError::Interrupted) => return Ok(()),
+            started => started.map_err(explain)?,
+        };
         log_listeners(&server);
         if is_standalone && early_signal.is_none() {
             greet(&server, args.environment, &listed(&log_dirs));
         }
-        if let Err(error) = sd_notify::notify(&[NotifyState::Ready]) {
+        if let Err(error) = sd_notify::notify(&[NotifyState::Ready, NotifyState::Status("")])
+// `--daemon` has removed its socket if the node waited for other nodes.
+&& error.kind() != std::io::ErrorKind::NotFound
+        {
             tracing::warn!(%error, "cannot report the state to systemd");
         }
         watchdog::start();
@@ -163,14 +169,20 @@ async fn start(
     signals: &mut StopSignals,
 ) -> (Result<Server, StartError>, Option<&'static str>) {
     let runtime = tokio::runtime::Handle::current();
+    let interrupt = Arc::clone(&options.interrupt);
     // The recovery blocks its thread.
     let starting = tokio::task::spawn_blocking(move || {
         runtime.block_on(Server::start(host, Arc::new(TcpSockets), config, options))
     });
-    finish(starting, async || signals.next().await).await
+    let next_signal = async || {
+        let signal = signals.next().await;
+        interrupt.notify_one();
+        signal
+    };
+    finish(starting, next_signal).await
 }
 
-/// Waits for the start, which signals cannot interrupt. Returns the last signal, so that the caller can stop the broker.
+/// Waits for the start, whose recovery signals cannot interrupt. Returns the last signal, so that the caller can stop the broker.
 async fn finish<T>(
     mut starting: JoinHandle<T>,
     mut next_signal: impl AsyncFnMut() -> &'static str,
@@ -222,7 +234,12 @@ fn options(args: &ServerArgs, loggers: Loggers) -> ServerOptions {
         Destage::Direct => storage::DestageMode::Direct,
         Destage::Buffered => storage::DestageMode::Buffered,
     };
-    ServerOptions { destage, loggers: Some(loggers) }
+    ServerOptions { destage, loggers: Some(loggers), on_wait: Some(report_wait), ..Default::default() }
+}
+
+/// Tells systemd or `--daemon` that the node waits for other nodes. systemd would otherwise end the start after 90 s.
+fn report_wait(status: &str) {
+    let _ = sd_notify::notify(&[NotifyState::Status(status), NotifyState::ExtendTimeoutUsec(60_000_000)]);
 }
 
 /// Explains which log directory the broker cannot write to. Empty if there is none.
@@ -343,26 +360,39 @@ fn log_open_files_limit(limit: u64) {
 }
 
 /// Formats the log directories of a broker without a properties file, if they are not formatted yet.
-fn format_standalone(host: &Host, config: &BrokerConfig) -> Result<(), String> {
-    let mut bytes = [0; 16];
-    host.random.fill(&mut bytes);
+fn format_standalone(host: &Host, config: &BrokerConfig, cluster_id: Option<String>) -> Result<(), String> {
     let node = &config.node;
     let is_formatted = || quorum::load_directories(host, &node.log_dirs, &node.metadata_log_dir, node.id).is_ok();
     if is_formatted() {
         return Ok(());
     }
+    let cluster_id = cluster_id.map_or_else(|| new_cluster_id(host, config), Ok)?;
     // Another broker may format the directories at the same time.
     let locks: Result<Vec<_>, _> = node.log_dirs.iter().map(|dir| storage::lock(host, dir)).collect();
     let _locks = locks.map_err(|error| error.to_string())?;
     if is_formatted() {
         return Ok(());
     }
-    let formatting = Formatting::of(config, Uuid::from_random(bytes).to_string());
+    let formatting = Formatting::of(config, cluster_id);
     // `format` rejects directories of another node or cluster and does not change them.
     quorum::format(host, &formatting, false).map(drop).map_err(|error| error.to_string())
 }
 
+/// Only the single voter of a cluster may choose its id. Otherwise each node would choose another id.
+fn new_cluster_id(host: &Host, config: &BrokerConfig) -> Result<String, String> {
+    if !config.node.voters.iter().map(|voter| voter.id).eq([config.node.id]) {
+        return Err("the directory is not formatted, and all nodes of a cluster need the same cluster id. Run `yeoul storage format`, \
+                    or set the variable CLUSTER_ID and add `--environment`".to_owned());
+    }
+    let mut bytes = [0; 16];
+    host.random.fill(&mut bytes);
+    Ok(Uuid::from_random(bytes).to_string())
+}
+
 fn log_listeners(server: &Server) {
+    if server.addresses().is_empty() {
+        tracing::info!(cluster = server.cluster_id(), "the controller has joined the metadata quorum");
+    }
     for (name, address) in server.addresses() {
         let advertised = server.advertised().iter().find(|advertised| advertised.name == *name);
         let advertised = advertised.map(host_port).map(tracing::field::display);

@@ -25,6 +25,11 @@ pub fn apply(properties: &mut Properties) {
     }
 }
 
+/// Returns the id with which the node formats new log directories.
+pub fn cluster_id() -> Option<String> {
+    std::env::var("CLUSTER_ID").ok().filter(|id| !id.is_empty())
+}
+
 /// Logs one warning with all variables that would be settings in a container.
 pub fn warn_of_unused() {
     let mut names: Vec<String> = variables().map(|(name, _)| name).collect();

@@ -1,0 +1,176 @@
+//! The shell of the active controller: it passes registrations, heartbeats, closed connections and the time to the rules.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use controller::{ActiveController, Arrival, Context, Decision, HeartbeatConnection};
+use host::threads::Mutex;
+use protocol::messages::{
+    BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest, BrokerRegistrationResponse,
+};
+use quorum::{Address, Leadership, QuorumError};
+use tokio::sync::Notify;
+use tokio::time::sleep;
+
+use super::{sleep_until, voters};
+use crate::meters::LogLimiter;
+use crate::{Broker, ChangeError};
+
+/// A timer that is later than this shows that the process was paused or overloaded.
+const LATE_MS: i64 = 100;
+/// The pause after a late timer or a failed tick. Meanwhile, the controller reads the heartbeats in its sockets.
+const PAUSE: Duration = Duration::from_millis(250);
+
+/// The state of the controller role.
+pub(super) struct ControllerState {
+    /// The rules, with the epoch of the quorum in which they are valid.
+    active: Mutex<Option<(i32, ActiveController)>>,
+    /// Signals that the next tick may be due earlier.
+    sessions_changed: Notify,
+    refusals: LogLimiter,
+}
+
+impl Default for ControllerState {
+    fn default() -> ControllerState {
+        ControllerState {
+            active: Mutex::new(None),
+            sessions_changed: Notify::new(),
+            refusals: LogLimiter::each_minute(),
+        }
+    }
+}
+
+/// Commits a decision of the rules. The first decision of an epoch creates the rules.
+async fn commit<R: Send>(
+    broker: &Broker,
+    decide: impl FnOnce(&mut ActiveController, &Context<'_>, Arrival) -> Decision<R> + Send,
+) -> Result<R, QuorumError> {
+    let committed = broker.commit(|context, next_offset| {
+        let (epoch, now_ms) = (broker.quorum.leader_epoch(), broker.host.clock.uptime_ms());
+        let mut active = broker.membership.controller.active.lock();
+        active.take_if(|(known, _)| *known != epoch);
+        let (_, controller) = active.get_or_insert_with(|| (epoch, activate(broker, context, now_ms)));
+        decide(controller, context, Arrival { now_ms, next_offset })
+    });
+    Ok(committed.await?.reply)
+}
+
+fn activate(broker: &Broker, context: &Context<'_>, now_ms: i64) -> ActiveController {
+    let mut controller = ActiveController::new(context, &broker.cluster_id, now_ms);
+    // The previous process of this node has ended, because this process holds the lock of the metadata log.
+    if context.config.node.roles.broker && broker.membership.incarnation.registration(context.image).is_none() {
+        controller.broker_died(broker.node_id);
+    }
+    controller
+}
+
+/// Answers BrokerRegistration.
+pub(crate) async fn register(broker: &Broker, request: &BrokerRegistrationRequest) -> BrokerRegistrationResponse {
+    let committed = commit(broker, |controller, context, arrival| {
+        controller.detect_restart(context.image, request);
+        controller.register_broker(context, request, broker.quorum.kraft_version(), arrival)
+    });
+    let (response, refusal) = match committed.await {
+        Ok(reply) => reply,
+        Err(error) => return BrokerRegistrationResponse { error_code: error_code(error), ..Default::default() },
+    };
+    if let Some(refusal) = refusal
+        && broker.membership.controller.refusals.admit(broker.host.clock.monotonic()).is_some()
+    {
+        tracing::warn!(broker = request.broker_id, reason = refusal.message, "rejected the registration of a broker");
+    }
+    response
+}
+
+/// Answers BrokerHeartbeat.
+pub(crate) async fn heartbeat(
+    broker: &Broker,
+    request: &BrokerHeartbeatRequest,
+    connection: HeartbeatConnection,
+) -> BrokerHeartbeatResponse {
+    let committed = commit(broker, |controller, context, arrival| {
+        let decision = controller.heartbeat(context, request, connection, arrival);
+        if !decision.records.is_empty() {
+            broker.membership.controller.sessions_changed.notify_one();
+        }
+        decision
+    });
+    committed
+        .await
+        .unwrap_or_else(|error| BrokerHeartbeatResponse { error_code: error_code(error), ..Default::default() })
+}
+
+/// Returns the error code for a decision that the quorum did not commit.
+pub(crate) fn error_code(error: QuorumError) -> i16 {
+    ChangeError::from(error).code().code()
+}
+
+/// Reports that a connection of a controller listener has closed.
+pub(crate) fn connection_closed(broker: &Broker, connection_id: u64) {
+    let state = &broker.membership.controller;
+    if let Some((_, controller)) = &mut *state.active.lock() {
+        controller.connection_closed(connection_id, broker.host.clock.uptime_ms());
+        state.sessions_changed.notify_one();
+    }
+}
+
+/// Runs the ticks whenever this node is the active controller.
+pub(crate) async fn run(broker: Arc<Broker>) {
+    let mut leadership = broker.quorum.leadership();
+    let mut predecessor = None;
+    loop {
+        let current = leadership.get();
+        let Leadership { leader_id, address, is_active, .. } = current.clone();
+        predecessor = leader_id.filter(|id| *id != broker.node_id).zip(address).or(predecessor);
+        tokio::select! {
+            biased;
+            _ = leadership.wait_for(|next| *next != current) => {}
+            () = lead(&broker, predecessor.clone()), if is_active => {}
+        }
+    }
+}
+
+async fn lead(broker: &Broker, predecessor: Option<(i32, Address)>) {
+    let mut dead = dead_broker(broker, predecessor).await;
+    loop {
+        match tick(broker, dead.take()).await {
+            Ok(due_ms) => wait_for_tick(broker, due_ms).await,
+            Err(error) => {
+                tracing::debug!(%error, "the controller cannot fence brokers or elect leaders");
+                sleep(PAUSE).await;
+            }
+        }
+    }
+}
+
+/// Returns the broker in the process of the previous leader, if this process has ended. It had no connection to this controller.
+async fn dead_broker(broker: &Broker, predecessor: Option<(i32, Address)>) -> Option<i32> {
+    let (id, address) = predecessor?;
+    broker.quorum.image().image.cluster.broker(id).filter(|known| !known.fenced)?;
+    voters::has_ended(broker, &address).await.then_some(id)
+}
+
+/// Returns the uptime of the next tick.
+async fn tick(broker: &Broker, dead: Option<i32>) -> Result<i64, QuorumError> {
+    let committed = commit(broker, |controller, context, arrival| {
+        dead.into_iter().for_each(|id| controller.broker_died(id));
+        let Decision { records, reply } = controller.tick(context, arrival.now_ms);
+        Decision { records, reply: (reply, controller.next_tick_ms(context.image).max(arrival.now_ms)) }
+    });
+    let (fenced, due_ms) = committed.await?;
+    if let Some(id) = fenced {
+        tracing::warn!(broker = id, "fenced a broker, because its process has ended or sends no heartbeats");
+    }
+    Ok(due_ms)
+}
+
+async fn wait_for_tick(broker: &Broker, due_ms: i64) {
+    tokio::select! {
+        biased;
+        () = broker.membership.controller.sessions_changed.notified() => {}
+        () = sleep_until(broker, due_ms) => {}
+    }
+    if broker.host.clock.uptime_ms().saturating_sub(due_ms) > LATE_MS {
+        sleep(PAUSE).await;
+    }
+}

@@ -1,0 +1,116 @@
+//! The connection that carries this broker's registration and heartbeats. The active controller takes its end as a sign of death.
+
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use client::{ClientError, Connection};
+use controller::{HeartbeatConnection, LifecycleRequest};
+use protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationResponse};
+use quorum::{Address, Leadership};
+use tokio::time::timeout;
+
+use super::active_controller;
+use crate::Broker;
+
+/// The broker in the process of the active controller needs no connection.
+const LOCAL: HeartbeatConnection = HeartbeatConnection { id: u64::MAX, is_yeoul: true };
+/// The first version of BrokerHeartbeat with offline log directories.
+const OFFLINE_SINCE: i16 = 1;
+/// The first version of BrokerHeartbeat with cordoned log directories.
+const CORDONED_SINCE: i16 = 2;
+
+/// The response to a [`LifecycleRequest`].
+pub(super) enum LifecycleResponse {
+    Registration(BrokerRegistrationResponse),
+    Heartbeat(BrokerHeartbeatResponse),
+}
+
+/// Sends one request at a time to the active controller.
+pub(super) struct HeartbeatChannel {
+    broker: Arc<Broker>,
+    /// The last known leader. It may still lead while this node knows no leader, so its connection stays open.
+    leader: Leadership,
+    connection: Option<Connection>,
+    timeout: Duration,
+}
+
+impl HeartbeatChannel {
+    pub(super) fn new(broker: Arc<Broker>) -> HeartbeatChannel {
+        // A second attempt must fit into the session.
+        let timeout =
+            Duration::from_millis(broker.config().values().long("broker.session.timeout.ms").unsigned_abs() / 2);
+        HeartbeatChannel { leader: broker.quorum.leadership().get(), broker, connection: None, timeout }
+    }
+
+    /// Waits until the idle connection closes or the quorum has another leader.
+    pub(super) async fn disconnected(&mut self) {
+        tokio::select! {
+            biased;
+            leader = next_leader(&self.broker, self.leader.clone()) => self.leader = leader,
+            Some(()) = async { self.connection.as_ref()?.closed().await; Some(()) } => {}
+        }
+        self.connection = None;
+    }
+
+    /// Returns the response, or the reason why there is none.
+    pub(super) async fn send(&mut self, request: LifecycleRequest) -> Result<LifecycleResponse, String> {
+        let broker = Arc::clone(&self.broker);
+        let response = tokio::select! {
+            biased;
+            leader = next_leader(&broker, self.leader.clone()) => {
+                self.leader = leader;
+                Err("the metadata quorum has a new leader".to_owned())
+            }
+            response = timeout(self.timeout, self.exchange(request)) => {
+                response.unwrap_or_else(|_| Err("the active controller did not respond in time".to_owned()))
+            }
+        };
+        response.inspect_err(|_| self.connection = None)
+    }
+
+    async fn exchange(&mut self, request: LifecycleRequest) -> Result<LifecycleResponse, String> {
+        if self.leader.leader_id == Some(self.broker.node_id) {
+            return Ok(decide_locally(&self.broker, &request).await);
+        }
+        let address = self.leader.address.clone().ok_or("the metadata quorum has no leader")?;
+        self.call(&address, request).await.map_err(|error| error.to_string())
+    }
+
+    async fn call(&mut self, address: &Address, request: LifecycleRequest) -> Result<LifecycleResponse, ClientError> {
+        let options = || self.broker.client_options(self.broker.node_id.to_string(), self.timeout);
+        let connection = match &self.connection {
+            Some(connection) => connection,
+            None => self.connection.insert(Connection::open(&address.to_string(), options()).await?),
+        };
+        match request {
+            LifecycleRequest::Registration(request) => {
+                connection.call(&request).await.map(LifecycleResponse::Registration)
+            }
+            LifecycleRequest::Heartbeat(mut request) => {
+                let version = connection.version::<BrokerHeartbeatRequest>(i16::MAX)?;
+                request.offline_log_dirs.retain(|_| version >= OFFLINE_SINCE);
+                request.cordoned_log_dirs.take_if(|_| version < CORDONED_SINCE);
+                connection.call(&request).await.map(LifecycleResponse::Heartbeat)
+            }
+        }
+    }
+}
+
+async fn decide_locally(broker: &Broker, request: &LifecycleRequest) -> LifecycleResponse {
+    match request {
+        LifecycleRequest::Registration(request) => {
+            LifecycleResponse::Registration(active_controller::register(broker, request).await)
+        }
+        LifecycleRequest::Heartbeat(request) => {
+            LifecycleResponse::Heartbeat(active_controller::heartbeat(broker, request, LOCAL).await)
+        }
+    }
+}
+
+async fn next_leader(broker: &Broker, known: Leadership) -> Leadership {
+    match broker.quorum.leadership().wait_for(|next| next.leader_id.is_some() && *next != known).await {
+        Ok(next) => next,
+        Err(_) => pending().await,
+    }
+}

@@ -1,0 +1,245 @@
+//! The shell of this broker's lifecycle: registration, heartbeats and controlled shutdown.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use controller::{BrokerState, Lifecycle, LifecycleRequest};
+use metadata::Image;
+use protocol::ErrorCode;
+use protocol::messages::{BrokerRegistrationRequest, BrokerRegistrationResponse};
+use quorum::{CommittedImage, watch};
+use tokio::sync::Notify;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use super::heartbeat_channel::{HeartbeatChannel, LifecycleResponse};
+use super::{sleep_until, voters};
+use crate::Broker;
+use crate::meters::LogLimiter;
+
+/// The time for a controlled shutdown. The controller waits for all other brokers, so a silent broker delays it by a session of 9 s.
+const SHUTDOWN_MAX: Duration = Duration::from_secs(12);
+/// The time in which a stopping broker applies its own fence. It can then name the new leaders in its last responses.
+const LAST_METADATA_MAX: Duration = Duration::from_millis(500);
+/// Requests fail during each election, so only longer failures are worth a warning.
+const QUIET_FAILURE_MS: i64 = 2_000;
+
+/// The task that sends the heartbeats. Dropping this ends the task.
+pub(crate) struct Heartbeats {
+    task: JoinSet<()>,
+    shutdown: Arc<Notify>,
+    epoch: watch::Receiver<Option<i64>>,
+}
+
+impl Heartbeats {
+    /// Registers the broker unless it has an epoch, and then keeps its session alive.
+    pub(crate) fn start(broker: &Arc<Broker>, registration: BrokerRegistrationRequest) -> Heartbeats {
+        let (epoch_sender, epoch) = watch::channel(None);
+        let shutdown = Arc::new(Notify::new());
+        let mut shell = LifecycleShell {
+            lifecycle: Lifecycle::new(&broker.config(), registration, broker.host.clock.uptime_ms()),
+            channel: HeartbeatChannel::new(Arc::clone(broker)),
+            published: broker.published.clone(),
+            known: Arc::default(),
+            broker: Arc::clone(broker),
+            shutdown: Arc::clone(&shutdown),
+            epoch: epoch_sender,
+            failing_since_ms: None,
+            warnings: LogLimiter::each_minute(),
+        };
+        if broker.epoch() >= 0 {
+            shell.registration_answered(&BrokerRegistrationResponse {
+                broker_epoch: broker.epoch(),
+                ..Default::default()
+            });
+        }
+        let mut task = JoinSet::new();
+        task.spawn(shell.run());
+        Heartbeats { task, shutdown, epoch }
+    }
+
+    /// Waits until the broker has its epoch, and has applied the metadata that unfences it.
+    pub(crate) async fn unfenced(&self, broker: &Broker) {
+        let _ = self.epoch.clone().wait_for(Option::is_some).await;
+        let incarnation = broker.membership.incarnation;
+        let _ = broker.published.clone().wait_for(|published| incarnation.is_unfenced(&published.image)).await;
+    }
+
+    /// Ends the heartbeats without a controlled shutdown.
+    pub(crate) async fn cancel(mut self) {
+        self.task.shutdown().await;
+    }
+
+    /// Asks the controller to move the leaderships of this broker, and waits for a limited time.
+    pub(crate) async fn shut_down(mut self, broker: &Broker) {
+        self.shutdown.notify_one();
+        let reason = tokio::select! {
+            biased;
+            _ = self.task.join_next() => return,
+            _ = broker.quorum.ended() => "this node cannot read the metadata",
+            () = voters::majority_ended(broker) => "a majority of the controllers does not run",
+            () = sleep(SHUTDOWN_MAX) => "the active controller did not confirm it in time",
+        };
+        tracing::info!("the broker stops without a controlled shutdown, because {reason}");
+    }
+}
+
+struct LifecycleShell {
+    broker: Arc<Broker>,
+    lifecycle: Lifecycle,
+    channel: HeartbeatChannel,
+    published: watch::Receiver<Arc<CommittedImage>>,
+    /// The last image that the lifecycle knows.
+    known: Arc<CommittedImage>,
+    shutdown: Arc<Notify>,
+    epoch: watch::Sender<Option<i64>>,
+    failing_since_ms: Option<i64>,
+    warnings: LogLimiter,
+}
+
+impl LifecycleShell {
+    async fn run(mut self) {
+        while self.lifecycle.next_request_ms().is_some() {
+            let published = self.published.get();
+            if self.is_registered(&self.known.image) && !self.is_registered(&published.image) {
+                return self.registration_lost(&published.image);
+            }
+            self.read_metadata(published);
+            self.read_directories();
+            match self.lifecycle.next_request(self.known.offset - 1, self.now_ms()) {
+                Some(request) => self.send(request).await,
+                None => self.wait().await,
+            }
+        }
+        self.finish().await;
+    }
+
+    fn now_ms(&self) -> i64 {
+        self.broker.host.clock.uptime_ms()
+    }
+
+    fn is_registered(&self, image: &Image) -> bool {
+        self.broker.membership.incarnation.registration(image).is_some()
+    }
+
+    fn read_metadata(&mut self, published: Arc<CommittedImage>) {
+        let (before, after) = (&self.known.image, &published.image);
+        // The publisher has opened the logs and stored the epoch before it publishes the registration.
+        if self.is_registered(after) && !self.is_registered(before) {
+            self.lifecycle.recovered();
+        }
+        if !broker_states(before).eq(broker_states(after)) {
+            self.lifecycle.brokers_changed();
+        }
+        let incarnation = self.broker.membership.incarnation;
+        if incarnation.is_unfenced(before)
+            && !incarnation.is_unfenced(after)
+            && self.lifecycle.state() == BrokerState::Running
+        {
+            tracing::warn!("the controller has fenced this broker, because its heartbeats did not arrive in time");
+        }
+        self.known = published;
+    }
+
+    fn read_directories(&mut self) {
+        let directories = &self.broker.directories;
+        let failed = directories.opened().filter(|opened| opened.dir.failure().is_some());
+        failed.for_each(|opened| self.lifecycle.directory_failed(opened.id));
+        self.lifecycle.cordon(directories.ids_of(&self.broker.config().logs.cordoned_dirs));
+    }
+
+    async fn wait(&mut self) {
+        tokio::select! {
+            biased;
+            () = self.shutdown.notified() => self.lifecycle.shut_down(),
+            () = self.channel.disconnected() => self.lifecycle.disconnected(self.now_ms()),
+            () = self.broker.membership.directory_failed.notified() => {}
+            Ok(()) = self.published.changed() => {}
+            () = sleep_until(&self.broker, self.lifecycle.next_request_ms().unwrap_or(0)) => {}
+        }
+    }
+
+    async fn send(&mut self, request: LifecycleRequest) {
+        match self.channel.send(request).await {
+            Ok(LifecycleResponse::Registration(response)) => self.registration_answered(&response),
+            Ok(LifecycleResponse::Heartbeat(response)) => {
+                self.lifecycle.heartbeat_answered(&response, self.now_ms());
+                self.note_result(response.error_code.into());
+            }
+            Err(reason) => {
+                self.lifecycle.disconnected(self.now_ms());
+                self.note_failure(&reason);
+            }
+        }
+    }
+
+    fn registration_answered(&mut self, response: &BrokerRegistrationResponse) {
+        self.lifecycle.registration_answered(response, self.now_ms());
+        self.note_result(response.error_code.into());
+        if let Some(epoch) = self.lifecycle.broker_epoch() {
+            self.broker.epoch.store(epoch, Ordering::Release);
+            self.epoch.send_replace(Some(epoch));
+            tracing::info!(broker = self.broker.node_id, epoch, cluster = %self.broker.cluster_id, "registered");
+        }
+    }
+
+    fn note_result(&mut self, error: ErrorCode) {
+        match error {
+            ErrorCode::None => self.failing_since_ms = None,
+            error => self.note_failure(&explain(error)),
+        }
+    }
+
+    fn note_failure(&mut self, reason: &str) {
+        let now_ms = self.now_ms();
+        let is_lasting = now_ms - *self.failing_since_ms.get_or_insert(now_ms) >= QUIET_FAILURE_MS;
+        if is_lasting && self.warnings.admit(self.broker.host.clock.monotonic()).is_some() {
+            let request = if self.lifecycle.broker_epoch().is_some() { "heartbeat" } else { "registration" };
+            tracing::warn!(reason, "the {request} of this broker fails; retrying");
+        }
+    }
+
+    /// An unregistered broker continues to run, as in Apache Kafka. A service manager would otherwise restart and so register it.
+    fn registration_lost(&self, image: &Image) {
+        let id = self.broker.node_id;
+        match image.cluster.broker(id) {
+            Some(_) => self
+                .broker
+                .membership
+                .fail(format!("another process has registered as broker {id}: give each node its own node.id")),
+            None => {
+                tracing::error!("an operator has unregistered this broker: stop it, or restart it to register it again")
+            }
+        }
+    }
+
+    async fn finish(mut self) {
+        let membership = &self.broker.membership;
+        if let BrokerState::Failed(error) = self.lifecycle.state() {
+            return membership.fail(format!(
+                "the broker could not register within initial.broker.registration.timeout.ms: {}",
+                explain(error)
+            ));
+        }
+        let fenced = self.published.wait_for(|published| !membership.incarnation.is_unfenced(&published.image));
+        let _ = timeout(LAST_METADATA_MAX, fenced).await;
+    }
+}
+
+fn broker_states(image: &Image) -> impl Iterator<Item = (i64, bool, bool)> {
+    image.cluster.brokers().map(|broker| (broker.broker_epoch, broker.fenced, broker.in_controlled_shutdown))
+}
+
+fn explain(error: ErrorCode) -> String {
+    let advice = match error {
+        ErrorCode::DuplicateBrokerRegistration => {
+            "another running broker has this node.id; give each node its own node.id"
+        }
+        ErrorCode::UnsupportedVersion => "the cluster uses a feature level that this version does not support",
+        ErrorCode::NetworkException | ErrorCode::NotController => "check that a majority of the controllers runs",
+        ErrorCode::InvalidRegistration => "the log of the active controller names the reason",
+        error => error.message(),
+    };
+    format!("{} ({advice})", error.name())
+}

@@ -1,0 +1,28 @@
+//! The broker epoch in the log directories. It proves to the controller that a restarted broker has all acknowledged records (KIP-966).
+
+use metadata::Image;
+
+use super::Incarnation;
+use crate::directories::{ConfiguredDirectory, Directories};
+
+/// Returns the epoch of the previous process, or -1 if a log directory is new, is offline or may have lost records.
+pub(super) fn previous(directories: &Directories) -> i64 {
+    let of = |directory: &ConfiguredDirectory| directory.online().map_or(-1, |opened| opened.dir.broker_epoch());
+    directories.all().iter().map(of).reduce(|a, b| if a == b { a } else { -1 }).unwrap_or(-1)
+}
+
+/// Passes the epoch of this process to the log directories. The only broker of a cluster saves the flushes. Blocks on disk I/O.
+pub(crate) fn update(directories: &Directories, incarnation: Incarnation, image: &Image) {
+    let Some(own) = incarnation.registration(image) else { return };
+    directories.opened().for_each(|opened| opened.dir.set_broker_epoch(own.broker_epoch));
+    if image.cluster.brokers().nth(1).is_some() {
+        store(directories);
+    }
+}
+
+/// Lets the epochs of the log directories survive a crash. Blocks on disk I/O.
+pub(crate) fn store(directories: &Directories) {
+    for error in directories.online().filter_map(|opened| opened.dir.store_broker_epoch().err()) {
+        tracing::warn!(%error, "cannot store the broker epoch; after a crash, the controller will assume that this broker has lost records");
+    }
+}

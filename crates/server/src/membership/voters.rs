@@ -1,0 +1,111 @@
+//! Checks whether the other controllers run. The results shorten waits and explain them; the safety of the quorum does not depend on them.
+
+use std::io::ErrorKind;
+use std::time::Duration;
+
+use client::{ClientError, Connection};
+use futures::future::join_all;
+use protocol::messages::DescribeClusterRequest;
+use quorum::{Address, OtherVoters};
+use tokio::time::sleep;
+
+use crate::Broker;
+
+const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
+/// The interval of the checks while this node stops.
+const STOP_INTERVAL: Duration = Duration::from_millis(200);
+/// The time before the first report that this node waits for the quorum.
+const FIRST_REPORT: Duration = Duration::from_secs(1);
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+/// The endpoint type of controllers in DescribeCluster.
+const CONTROLLERS: i8 = 2;
+
+async fn connect(broker: &Broker, address: &Address) -> Result<Connection, ClientError> {
+    Connection::open(&address.to_string(), broker.client_options(broker.node_id.to_string(), PROBE_TIMEOUT)).await
+}
+
+/// Whether no process serves a controller's address. Silence is no evidence. A proxy accepts the connection and then closes it.
+pub(super) async fn has_ended(broker: &Broker, address: &Address) -> bool {
+    match connect(broker, address).await {
+        Err(ClientError::Connect { source, .. }) => source.kind() == ErrorKind::ConnectionRefused,
+        result => matches!(result, Err(ClientError::Disconnected(_))),
+    }
+}
+
+/// Waits until so many controllers have ended that the others cannot commit a change.
+pub(crate) async fn majority_ended(broker: &Broker) {
+    loop {
+        sleep(STOP_INTERVAL).await;
+        let voters = broker.quorum.other_voters().await.unwrap_or_default();
+        let ended = join_all(voters.nodes.iter().map(|(_, address)| has_ended(broker, address))).await;
+        if ended.into_iter().filter(|has_ended| *has_ended).count() > voters.failures_max {
+            return;
+        }
+    }
+}
+
+/// Logs periodically for which controllers this node waits. Returns only with a reason why the wait cannot end.
+pub(crate) async fn explain_wait(broker: &Broker, on_wait: Option<fn(&str)>) -> String {
+    sleep(FIRST_REPORT).await;
+    loop {
+        let voters = broker.quorum.other_voters().await.unwrap_or_default();
+        let cluster_ids = join_all(voters.nodes.iter().map(|(_, address)| cluster_id_at(broker, address))).await;
+        let status = match diagnose(&broker.cluster_id, &voters, &cluster_ids) {
+            Ok(status) => status,
+            Err(reason) => return reason,
+        };
+        tracing::info!("{status}");
+        on_wait.into_iter().for_each(|report| report(&status));
+        sleep(REPORT_INTERVAL).await;
+    }
+}
+
+async fn cluster_id_at(broker: &Broker, address: &Address) -> Option<String> {
+    let request = DescribeClusterRequest { endpoint_type: CONTROLLERS, ..Default::default() };
+    let response = connect(broker, address).await.ok()?.call(&request).await.ok()?;
+    (response.error_code == 0).then_some(response.cluster_id)
+}
+
+/// Describes the wait. Fails if too many controllers belong to other clusters.
+fn diagnose(own_id: &str, voters: &OtherVoters, cluster_ids: &[Option<String>]) -> Result<String, String> {
+    let missing = voters.nodes.iter().zip(cluster_ids).filter(|(_, id)| id.as_deref() != Some(own_id));
+    let missing = missing.map(|(node, id)| describe(node, id.as_deref())).collect::<Vec<_>>().join(", ");
+    if cluster_ids.iter().flatten().filter(|id| *id != own_id).count() > voters.failures_max {
+        return Err(format!(
+            "the log directories of this node belong to cluster {own_id}, but {missing}. Check the addresses of the controllers, and \
+             format all nodes with the same --cluster-id"
+        ));
+    }
+    Ok(match missing.is_empty() {
+        true => "waiting for the controllers to elect a leader, and for its metadata".to_owned(),
+        false => format!("waiting for a majority of the controllers: {missing}"),
+    })
+}
+
+fn describe((id, address): &(Option<i32>, Address), cluster_id: Option<&str>) -> String {
+    let name = id.map_or_else(|| "the controller".to_owned(), |id| format!("node {id}"));
+    match cluster_id {
+        Some(other) => format!("{name} at {address} belongs to cluster {other}"),
+        None => format!("{name} at {address} does not respond"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn diagnosis(cluster_ids: [Option<&str>; 2]) -> Result<String, String> {
+        let nodes = [2, 3].map(|id| (Some(id), Address { host: format!("host{id}"), port: 9093 })).into();
+        diagnose("ours", &OtherVoters { nodes, failures_max: 1 }, &cluster_ids.map(|id| id.map(str::to_owned)))
+    }
+
+    #[test]
+    fn a_node_waits_unless_the_majority_belongs_to_other_clusters() {
+        let status = diagnosis([None, Some("theirs")]).unwrap();
+        assert!(
+            status.ends_with("node 2 at host2:9093 does not respond, node 3 at host3:9093 belongs to cluster theirs")
+        );
+        assert!(diagnosis([Some("ours"); 2]).unwrap().contains("elect a leader"));
+        assert!(diagnosis([Some("theirs"); 2]).unwrap_err().contains("--cluster-id"));
+    }
+}

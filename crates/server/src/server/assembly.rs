@@ -1,0 +1,170 @@
+//! Creates the parts of a node and connects them.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicI64;
+
+use arc_swap::ArcSwap;
+use config::{BrokerConfig, Listener};
+use host::threads::{self, JoinHandle, Receiver};
+use host::{HashMap, Host};
+use net::Sockets;
+use protocol::Uuid;
+use quorum::{CommittedImage, Endpoint, Quorum, QuorumNetwork, QuorumSettings, watch};
+use storage::DestageMode;
+use tokio::sync::mpsc::UnboundedSender;
+use tokio::task::JoinSet;
+
+use super::{Server, ServerOptions, StartError, log_dirs};
+use crate::assignments::Event;
+use crate::client_metrics::ClientMetrics;
+use crate::directories::Directories;
+use crate::fetch_sessions::FetchSessions;
+use crate::groups::Groups;
+use crate::http::HttpListener;
+use crate::listeners::Listeners;
+use crate::membership::{Incarnation, Membership};
+use crate::meters::Meters;
+use crate::moves::Moves;
+use crate::network::Network;
+use crate::producer_ids::ProducerIds;
+use crate::publisher::{Publisher, Queue, Update};
+use crate::replication::Replicas;
+use crate::status::BrokerStatus;
+use crate::traces::Tracer;
+use crate::{Broker, api, group_settings};
+
+/// The resources of a node.
+pub(super) struct Assembly<'a> {
+    pub(super) host: Host,
+    pub(super) sockets: Arc<dyn Sockets>,
+    pub(super) config: BrokerConfig,
+    pub(super) options: &'a ServerOptions,
+    pub(super) cluster_id: String,
+    pub(super) directories: Arc<Directories>,
+    pub(super) listeners: &'a Listeners,
+}
+
+impl Assembly<'_> {
+    /// Returns a node that takes part in the quorum, but serves no listener yet.
+    pub(super) async fn finish(
+        self,
+        events: UnboundedSender<Event>,
+        status: Arc<BrokerStatus>,
+        http: Option<HttpListener>,
+    ) -> Result<Server, StartError> {
+        let (sender, updates) = threads::channel();
+        let queue = Arc::new(Queue::new(sender));
+        self.directories.opened().for_each(|opened| queue.watch(&opened.dir));
+        let quorum = self.join_quorum(Arc::clone(&queue)).await?;
+        let (publish, published) = watch::channel(Arc::default());
+        let (stopping, stopped) = watch::channel(false);
+        let listeners = self.listeners;
+        let broker = Arc::new(self.into_broker(quorum, published, stopped));
+        Ok(Server {
+            publisher: spawn_publisher(publisher(&broker, publish, events), updates).map_err(StartError::Thread)?,
+            network: Network::new(Arc::new(api::Requests::new(Arc::clone(&broker)))),
+            broker,
+            cleaner: None,
+            queue,
+            movers: Vec::new(),
+            stopping,
+            retention: None,
+            heartbeats: None,
+            controller_tasks: JoinSet::new(),
+            addresses: listeners.clients.iter().map(|bound| (bound.listener.name.clone(), bound.address)).collect(),
+            advertised: listeners.advertised.clone(),
+            status,
+            http,
+        })
+    }
+
+    async fn join_quorum(&self, queue: Arc<Queue>) -> Result<Arc<Quorum>, StartError> {
+        let (metadata, config) = (self.directories.metadata(), self.config.clone());
+        let settings = QuorumSettings::of(&config, metadata.id);
+        let endpoint = |Listener { name, host, port, .. }| Endpoint { name, host, port };
+        let network = QuorumNetwork {
+            endpoints: self.listeners.advertised_controllers.iter().cloned().map(endpoint).collect(),
+            ..QuorumNetwork::of(&config, self.cluster_id.clone(), Arc::clone(&self.sockets))
+        };
+        let first_records = move |formatted| controller::bootstrap(formatted, &config);
+        let joined =
+            Quorum::join(self.host.clone(), Arc::clone(&metadata.dir), settings, network, first_records, queue).await;
+        if joined.is_err() {
+            // The program that wrote the metadata can then use the directories again.
+            let directories = Arc::clone(&self.directories);
+            let _ = quorum::spawn_blocking(move || log_dirs::close(&directories, -1)).await;
+        }
+        Ok(joined?)
+    }
+
+    fn into_broker(
+        self,
+        quorum: Arc<Quorum>,
+        published: watch::Receiver<Arc<CommittedImage>>,
+        stopping: watch::Receiver<bool>,
+    ) -> Broker {
+        let Assembly { host, sockets, config, options, cluster_id, directories, listeners } = self;
+        let (node_id, listeners) = (config.node.id, listeners.kinds());
+        Broker {
+            sockets,
+            cluster_id,
+            node_id,
+            quorum,
+            membership: Membership::new(Incarnation { node_id, id: random_uuid(&host) }),
+            partitions: Arc::default(),
+            replicas: Replicas::new(node_id, Arc::clone(&host.clock)),
+            directories,
+            moves: Moves::default(),
+            groups: Arc::new(Groups::new(host.clone(), group_settings::of(&config), config.offsets_topic.partitions)),
+            controller_channel: Default::default(),
+            automatic_topics: Default::default(),
+            producer_ids: ProducerIds::default(),
+            fetch_sessions: FetchSessions::new(config.limits.fetch_sessions_max),
+            client_metrics: ClientMetrics::default(),
+            meters: Meters::new(listeners.len(), config.limits.queued_requests_max),
+            tracer: Tracer::start(&config, &host),
+            loggers: options.loggers.clone(),
+            published,
+            config: Arc::new(ArcSwap::from_pointee(config)),
+            listeners,
+            epoch: AtomicI64::new(-1),
+            bypass_page_cache: options.destage == DestageMode::Direct,
+            stopping,
+            host,
+        }
+    }
+}
+
+fn publisher(
+    broker: &Broker,
+    published: watch::Sender<Arc<CommittedImage>>,
+    events: UnboundedSender<Event>,
+) -> Publisher {
+    Publisher {
+        node_id: broker.node_id,
+        incarnation: broker.membership.incarnation,
+        directories: Arc::clone(&broker.directories),
+        partitions: Arc::clone(&broker.partitions),
+        replicas: Arc::clone(&broker.replicas),
+        groups: Arc::clone(&broker.groups),
+        config: Arc::clone(&broker.config),
+        published,
+        events,
+        unusable: HashMap::default(),
+    }
+}
+
+fn spawn_publisher(publisher: Publisher, updates: Receiver<Update>) -> std::io::Result<JoinHandle<()>> {
+    let runtime = tokio::runtime::Handle::current();
+    threads::spawn("yeoul-publisher", move || {
+        // Simulated threads share the thread of the runtime.
+        let _inside = (!threads::is_simulated()).then(|| runtime.enter());
+        publisher.run(&updates);
+    })
+}
+
+fn random_uuid(host: &Host) -> Uuid {
+    let mut bytes = [0; 16];
+    host.random.fill(&mut bytes);
+    Uuid::from_random(bytes)
+}

@@ -1,0 +1,92 @@
+//! The startup and shutdown of a node: a broker, a controller, or both.
+
+mod assembly;
+mod error;
+mod log_dirs;
+mod start;
+mod stop;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use config::Listener;
+use host::threads::JoinHandle;
+use quorum::watch;
+use storage::{Cleaner, DestageMode};
+use tokio::sync::Notify;
+use tokio::task::{JoinHandle as JoinTask, JoinSet};
+
+pub use error::StartError;
+
+use crate::http::HttpListener;
+use crate::loggers::Loggers;
+use crate::membership::heartbeats::Heartbeats;
+use crate::network::Network;
+use crate::publisher::Queue;
+use crate::status::BrokerStatus;
+use crate::{Broker, api, assignments};
+
+/// Options of a broker that are not part of its configuration.
+#[derive(Clone, Debug, Default)]
+pub struct ServerOptions {
+    /// How batches are written to segment files.
+    pub destage: DestageMode,
+    /// The loggers whose levels clients can read and change. None if the process log does not belong to the broker.
+    pub loggers: Option<Loggers>,
+    /// `notify_one` ends a start that waits for other nodes, with [`StartError::Interrupted`].
+    pub interrupt: Arc<Notify>,
+    /// Receives a description about every 10 seconds while the start waits for the metadata quorum.
+    pub on_wait: Option<fn(&str)>,
+}
+
+/// A running node.
+pub struct Server {
+    broker: Arc<Broker>,
+    network: Network<api::Requests>,
+    cleaner: Option<Arc<Cleaner>>,
+    queue: Arc<Queue>,
+    publisher: JoinHandle<()>,
+    movers: Vec<JoinHandle<()>>,
+    stopping: watch::Sender<bool>,
+    retention: Option<JoinTask<()>>,
+    heartbeats: Option<Heartbeats>,
+    controller_tasks: JoinSet<()>,
+    addresses: Vec<(String, SocketAddr)>,
+    advertised: Vec<Listener>,
+    status: Arc<BrokerStatus>,
+    /// Serves HTTP until everything else has stopped.
+    http: Option<HttpListener>,
+}
+
+impl Server {
+    /// Returns the client listeners with their bound addresses.
+    pub fn addresses(&self) -> &[(String, SocketAddr)] {
+        &self.addresses
+    }
+
+    /// Returns the addresses that clients receive from the broker, and to which they connect.
+    pub fn advertised(&self) -> &[Listener] {
+        &self.advertised
+    }
+
+    /// Returns the address that serves metrics and health, if HTTP is enabled.
+    pub fn http_address(&self) -> Option<SocketAddr> {
+        self.http.as_ref().map(HttpListener::address)
+    }
+
+    /// Returns the cluster id.
+    pub fn cluster_id(&self) -> &str {
+        &self.broker.cluster_id
+    }
+
+    /// Waits until a failure requires the node to stop, and returns the reason with advice. The caller must then stop the node.
+    pub async fn failed(&self) -> String {
+        tokio::select! {
+            biased;
+            reason = self.broker.membership.failed() => reason,
+            error = self.broker.quorum.ended() => {
+                assignments::fatal_reason(&self.broker).unwrap_or_else(|| error.to_string())
+            }
+        }
+    }
+}

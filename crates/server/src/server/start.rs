@@ -1,0 +1,196 @@
+//! The start of a node: log directories, quorum, controller listeners, registration, client listeners.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use config::{BrokerConfig, Listener};
+use host::Host;
+use net::{Budget, Sockets};
+use storage::{Cleaner, DestageMode, LogDir};
+use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+
+use super::assembly::Assembly;
+use super::{Server, ServerOptions, StartError, log_dirs};
+use crate::assignments::{self, Event};
+use crate::http::{self, HttpListener};
+use crate::listeners::{BindError, Bound, Listeners};
+use crate::membership::heartbeats::Heartbeats;
+use crate::membership::{active_controller, registration, single_node, stored_epoch, voters};
+use crate::memory::MemoryShares;
+use crate::moves::Mover;
+use crate::network::Limits;
+use crate::status::{BrokerStatus, Serving, Stage};
+use crate::{
+    connection_limits, group_replicas, journal_watch, log_settings, producer_expiry, replication, retention, unenforced,
+};
+
+impl Server {
+    /// Starts a node on formatted log directories. When this returns, a broker serves clients and a controller has the current metadata.
+    ///
+    /// Waits for a majority of the controllers without a time limit, so start the nodes of a cluster concurrently.
+    pub async fn start(
+        host: Host,
+        sockets: Arc<dyn Sockets>,
+        config: BrokerConfig,
+        options: ServerOptions,
+    ) -> Result<Server, StartError> {
+        let loaded =
+            quorum::load_directories(&host, &config.node.log_dirs, &config.node.metadata_log_dir, config.node.id)?;
+        // Bind first: a port conflict must not leave changes on disk.
+        let listeners = Listeners::bind(&*sockets, &config).await?;
+        let status = BrokerStatus::new(Arc::clone(&host.clock));
+        let http = serve_http(&config, &status).await?;
+        let directories = Arc::new(log_dirs::open(&host, &config, &loaded, options.destage)?);
+        let cluster_id = loaded.directories.into_iter().next().map(|first| first.cluster_id).unwrap_or_default();
+        let (event_sender, events) = unbounded_channel();
+        let assembly =
+            Assembly { host, sockets, config, options: &options, cluster_id, directories, listeners: &listeners };
+        let mut server = assembly.finish(event_sender, status, http).await?;
+        let Err(error) = server.serve(listeners, events, &options).await else { return Ok(server) };
+        match (error, server.stop().await) {
+            (StartError::Interrupted, Err(unclean)) => Err(unclean.into()),
+            (error, _) => Err(error),
+        }
+    }
+
+    async fn serve(
+        &mut self,
+        listeners: Listeners,
+        events: UnboundedReceiver<Event>,
+        options: &ServerOptions,
+    ) -> Result<(), StartError> {
+        let broker = Arc::clone(&self.broker);
+        let roles = broker.config().node.roles;
+        let registration = registration::of_broker(&broker, &listeners.advertised);
+        journal_watch::start(&self.log_dirs());
+        if roles.broker && self.is_single_node().await? {
+            // No other broker can register meanwhile, because the controller listeners are not served yet.
+            single_node::register(&broker, &registration, &listeners.advertised_controllers).await?;
+        } else {
+            // The markers of the clean shutdown are gone, and the wait for the quorum can be long.
+            let directories = Arc::clone(&broker.directories);
+            let _ = quorum::spawn_blocking(move || stored_epoch::store(&directories)).await;
+        }
+        connection_limits::follow(&broker, self.network.bounds()).await;
+        if roles.controller {
+            self.start_controller(listeners.controllers, listeners.advertised_controllers);
+        }
+        self.catch_up(options).await?;
+        if roles.broker {
+            self.heartbeats = Some(Heartbeats::start(&broker, registration));
+            self.wait_until_unfenced(options).await?;
+            self.start_broker(listeners.clients, options.destage).map_err(StartError::Thread)?;
+        }
+        drop(tokio::spawn(assignments::run(Arc::clone(&broker), events)));
+        self.status.advance(Stage::Serving(Arc::new(Serving { broker, log_dirs: self.log_dirs() })));
+        Ok(())
+    }
+
+    fn log_dirs(&self) -> Vec<Arc<LogDir>> {
+        self.broker.directories.opened().map(|opened| Arc::clone(&opened.dir)).collect()
+    }
+
+    async fn is_single_node(&self) -> Result<bool, StartError> {
+        if !self.broker.quorum.is_only_voter() {
+            return Ok(false);
+        }
+        self.load_metadata().await?;
+        Ok(single_node::is_single(&self.broker))
+    }
+
+    /// Waits until the metadata is current and its settings are in effect.
+    async fn load_metadata(&self) -> Result<(), StartError> {
+        self.broker.quorum.caught_up().await?;
+        let _ = self.broker.published.clone().wait_for(|published| published.offset > 0).await;
+        Ok(())
+    }
+
+    async fn catch_up(&self, options: &ServerOptions) -> Result<(), StartError> {
+        tokio::select! {
+            biased;
+            loaded = self.load_metadata() => loaded,
+            () = options.interrupt.notified() => Err(StartError::Interrupted),
+            reason = voters::explain_wait(&self.broker, options.on_wait) => Err(StartError::Join(reason)),
+        }
+    }
+
+    async fn wait_until_unfenced(&self, options: &ServerOptions) -> Result<(), StartError> {
+        let heartbeats = self.heartbeats.as_ref().expect("the heartbeats start first");
+        tokio::select! {
+            biased;
+            () = heartbeats.unfenced(&self.broker) => Ok(()),
+            () = options.interrupt.notified() => Err(StartError::Interrupted),
+            reason = self.failed() => Err(StartError::Join(reason)),
+        }
+    }
+
+    fn start_controller(&mut self, listeners: Vec<Bound>, advertised: Vec<Listener>) {
+        self.controller_tasks.spawn(active_controller::run(Arc::clone(&self.broker)));
+        self.controller_tasks.spawn(registration::register_controller(Arc::clone(&self.broker), advertised));
+        // Controllers have their own budget, so that busy clients cannot delay them.
+        let requests = Budget::new(self.broker.config().limits.queued_requests_max);
+        self.listen(listeners, self.addresses.len(), requests);
+    }
+
+    fn start_broker(&mut self, listeners: Vec<Bound>, destage: DestageMode) -> std::io::Result<()> {
+        let broker = Arc::clone(&self.broker);
+        // The other brokers of a cluster may register later.
+        if broker.quorum.is_only_voter() {
+            group_replicas::warn_at_start(&broker);
+        }
+        unenforced::warn_at_start(&broker);
+        self.movers = Mover::start(&broker)?;
+        self.retention = Some(retention::spawn(self.log_dirs(), &broker.config().logs, broker.stopping.clone()));
+        producer_expiry::start(&broker);
+        replication::start(&broker);
+        self.listen(listeners, 0, Arc::clone(&broker.meters.at_work));
+        // Compaction needs the topic configurations, which are known only now.
+        self.cleaner = start_cleaner(self, destage)?;
+        Ok(())
+    }
+
+    fn listen(&mut self, listeners: Vec<Bound>, first_index: usize, requests: Arc<Budget>) {
+        let limits = Arc::new(limits(&self.broker.config(), requests));
+        for (index, bound) in (first_index..).zip(listeners) {
+            self.network.listen(bound.acceptor, index, &limits);
+        }
+    }
+}
+
+/// Starts the HTTP listener, if it is enabled. It is available before the logs are loaded.
+async fn serve_http(config: &BrokerConfig, status: &Arc<BrokerStatus>) -> Result<Option<HttpListener>, StartError> {
+    let Some((host, port)) = &config.monitoring.http_listener else { return Ok(None) };
+    let started = HttpListener::start(host, *port, http::router(Arc::clone(status))).await;
+    let listener = started.map_err(|source| BindError::http(host, *port, source))?;
+    tracing::info!(address = %listener.address(), "serving metrics and health");
+    Ok(Some(listener))
+}
+
+/// Starts the log cleaner threads, unless the log cleaner is disabled.
+fn start_cleaner(server: &Server, destage: DestageMode) -> std::io::Result<Option<Arc<Cleaner>>> {
+    let (config, broker) = (Arc::clone(&server.broker.config), &server.broker);
+    if !config.load().log_cleaner.enabled {
+        return Ok(None);
+    }
+    let dirs = broker.directories.online().map(|opened| Arc::clone(&opened.dir)).collect();
+    let memory = MemoryShares::of(host::memory_bytes());
+    let settings = move || log_settings::of_cleaner(&config.load(), destage, memory);
+    let cleaner = Cleaner::new(broker.host.clone(), dirs, settings);
+    cleaner.start()?;
+    Ok(Some(cleaner))
+}
+
+fn limits(config: &BrokerConfig, requests: Arc<Budget>) -> Limits {
+    let limits = &config.limits;
+    let memory = MemoryShares::of(host::memory_bytes());
+    let queued_bytes_max = limits.queued_request_bytes_max.unwrap_or(memory.request_bytes);
+    let idle_max = limits.connection_idle_max_ms.and_then(|ms| u64::try_from(ms).ok());
+    Limits {
+        request_bytes_max: limits.request_bytes_max.min(queued_bytes_max),
+        // Without an idle timeout: a year, because timers cannot wait for ever.
+        idle_max: idle_max.map_or(Duration::from_secs(60 * 60 * 24 * 365), Duration::from_millis),
+        bytes: Budget::new(queued_bytes_max),
+        responses: Budget::new(memory.response_bytes),
+        requests,
+    }
+}

@@ -1,0 +1,73 @@
+//! The epoch of the last broker whose acknowledged records are all in the log directory (KIP-966).
+//!
+//! Apache Kafka knows it only after a clean shutdown. The journal makes it valid after a crash too, unless a log acknowledges from memory.
+//! The file for a crash is in the folder of the journal, so a clean shutdown removes it.
+
+use std::path::{Path, PathBuf};
+
+use host::Disk;
+
+use super::LogDir;
+use crate::StorageError;
+use crate::files::{FileError, clean_shutdown, names, remove_if_there};
+
+/// The broker epoch of an open log directory.
+pub(super) struct BrokerEpoch {
+    current: i64,
+    /// The epoch of the last attempt to write the file.
+    stored: i64,
+    /// Whether a log has acknowledged from memory since the start.
+    can_lose_records: bool,
+}
+
+impl BrokerEpoch {
+    pub(super) fn new(found: Option<i64>) -> BrokerEpoch {
+        BrokerEpoch { current: found.unwrap_or(-1), stored: -1, can_lose_records: false }
+    }
+}
+
+fn file_in(dir: &Path) -> PathBuf {
+    dir.join(names::JOURNAL_DIR).join("broker-epoch")
+}
+
+/// Returns the epoch of a broker that crashed. Removes it if the recovery can lose records.
+pub(super) fn recover(disk: &dyn Disk, dir: &Path, is_complete: bool) -> Result<Option<i64>, FileError> {
+    let path = file_in(dir);
+    match disk.exists(&path) {
+        true if is_complete => Ok(clean_shutdown::load(disk, &path)?.flatten()),
+        true => remove_if_there(disk, &path).map(|_| None),
+        false => Ok(None),
+    }
+}
+
+impl LogDir {
+    /// Returns the broker epoch. At first, this is the epoch of the previous broker, or -1 if that broker may have lost records.
+    pub fn broker_epoch(&self) -> i64 {
+        self.broker_epoch.lock().current
+    }
+
+    /// Sets the broker epoch, which a clean shutdown writes to the `.kafka_cleanshutdown` file.
+    pub fn set_broker_epoch(&self, broker_epoch: i64) {
+        self.broker_epoch.lock().current = broker_epoch;
+    }
+
+    /// Lets the broker epoch survive a crash, unless a crash can lose acknowledged records. Tries once for each epoch. Blocks on disk I/O.
+    pub fn store_broker_epoch(&self) -> Result<(), StorageError> {
+        let mut epoch = self.broker_epoch.lock();
+        if epoch.can_lose_records || epoch.stored == epoch.current {
+            return Ok(());
+        }
+        epoch.stored = epoch.current;
+        Ok(clean_shutdown::store(&*self.context.host.disk, &file_in(&self.context.dir), epoch.current)?)
+    }
+
+    /// Removes the stored epoch before a log acknowledges from memory.
+    pub(super) fn allow_loss_in_a_crash(&self) -> Result<(), StorageError> {
+        let mut epoch = self.broker_epoch.lock();
+        if !epoch.can_lose_records {
+            remove_if_there(&*self.context.host.disk, &file_in(&self.context.dir))?;
+            epoch.can_lose_records = true;
+        }
+        Ok(())
+    }
+}
