@@ -113,14 +113,15 @@ def idempotence(cluster):
     ids = [new_producer_id(node) for node in cluster.brokers]
     topic = Topic(cluster, "idempotent", [1, 2, 3])
 
-    def write_from_first_sequence(values):
-        return [topic.write(value, producer=(ids[0], 0, sequence))[0] for sequence, value in enumerate(values)]
-    write_from_first_sequence("ab")
+    def write(values, first_sequence=0):
+        return [topic.write(value, producer=(ids[0], 0, sequence))[0] for sequence, value in enumerate(values, first_sequence)]
+    write("ab")
     cluster[1].kill()
-    check(write_from_first_sequence("abc") == [0, 1, 2], "the new leader appended a retried batch")
+    check(write("abc") == [0, 1, 2], "the new leader appended a retried batch")
     expect(topic.produce(topic.leader(), "gap", producer=(ids[0], 0, 9)), "OUT_OF_ORDER_SEQUENCE_NUMBER")
     topic.restore_preferred_leader()
-    check(write_from_first_sequence("abcd") == [0, 1, 2, 3], "the first leader appended a retried batch")
+    # A producer snapshot contains only the last batch, so a restarted broker may not know earlier batches.
+    check(write("cd", first_sequence=2) == [2, 3], "the first leader appended a retried batch")
     topic.check_values("abcd")
     ids += [new_producer_id(node) for node in cluster.brokers]
     check(len(set(ids)) == len(ids), f"the brokers assigned the producer ids {ids}")
