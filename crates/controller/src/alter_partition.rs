@@ -1,7 +1,11 @@
 //! AlterPartition: a leader changes its in-sync replicas (KIP-497, KIP-841, KIP-903) or ends its recovery (KIP-704).
+//!
+//! In addition to Kafka's rules, an in-sync replica can remove itself with a [`withdrawal`].
 
 use metadata::{Image, LeaderRecovery, Partition};
-use protocol::messages::alter_partition_request::{PartitionData as Proposal, TopicData as TopicProposals};
+use protocol::messages::alter_partition_request::{
+    BrokerState, PartitionData as Proposal, TopicData as TopicProposals,
+};
 use protocol::messages::alter_partition_response::{PartitionData, TopicData};
 use protocol::messages::{AlterPartitionRequest, AlterPartitionResponse};
 use protocol::{ErrorCode, Uuid};
@@ -42,6 +46,9 @@ fn decide(
 ) -> Result<Decision<PartitionData>, ErrorCode> {
     let topic = context.image.topics.by_id(topic_id).ok_or(ErrorCode::UnknownTopicId)?;
     let old = topic.partition(proposal.partition_index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    if withdrawal(sender, proposal.partition_index, old).as_ref() == Some(proposal) {
+        return withdraw(&TopicRules::new(context, topic), sender, old, proposal);
+    }
     check_leader(old, sender, proposal)?;
     let isr: Vec<i32> = members(proposal).map(|(id, _)| id).collect();
     let recovery = LeaderRecovery::from_code(proposal.leader_recovery_state).ok_or(ErrorCode::InvalidRequest)?;
@@ -56,6 +63,37 @@ fn decide(
     let reply =
         if new.leader == sender { accepted(proposal, &new) } else { refused(proposal, ErrorCode::NewLeaderElected) };
     Ok(Decision { records: vec![change.into()], reply })
+}
+
+/// Returns the proposal with which a broker leaves the ISR and gives up its leadership. `None` if it is not in the ISR, or alone there.
+///
+/// The proposal omits its sender and has the state `RECOVERING`. No Apache Kafka broker sends this, and its controller rejects it.
+pub fn withdrawal(broker_id: i32, number: i32, partition: &Partition) -> Option<Proposal> {
+    let others = partition.isr.iter().filter(|id| **id != broker_id);
+    (partition.isr.len() > 1 && partition.isr.contains(&broker_id)).then(|| Proposal {
+        partition_index: number,
+        leader_epoch: partition.leader_epoch,
+        partition_epoch: partition.partition_epoch,
+        new_isr_with_epochs: others.map(|&broker_id| BrokerState { broker_id, broker_epoch: UNKNOWN_EPOCH }).collect(),
+        leader_recovery_state: LeaderRecovery::Recovering.code(),
+        ..Default::default()
+    })
+}
+
+/// A withdrawal helps only if the other replicas can continue. If all disks are full, the partition must stay readable.
+fn withdraw(
+    rules: &TopicRules<'_>,
+    sender: i32,
+    old: &Partition,
+    proposal: &Proposal,
+) -> Result<Decision<PartitionData>, ErrorCode> {
+    let change =
+        rules.change(proposal.partition_index, old, Cause::Offline(sender)).ok_or(ErrorCode::InvalidRequest)?;
+    let new = old.merge(&change).map_err(|_| ErrorCode::UnknownServerError)?;
+    if new.isr.len() < rules.min_insync_replicas() || !old.isr.contains(&new.leader) {
+        return Err(ErrorCode::NotEnoughReplicas);
+    }
+    Ok(Decision { records: vec![change.into()], reply: accepted(proposal, &new) })
 }
 
 /// The proposed brokers and their epochs. Each version of the request has only one of the two lists.

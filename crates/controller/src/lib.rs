@@ -72,7 +72,7 @@ pub use active::{ActiveController, Arrival};
 pub use alter_configs::{
     Precheck, alter_configs, incremental_alter_configs, precheck_alter_configs, precheck_incremental_alter_configs,
 };
-pub use alter_partition::alter_partition;
+pub use alter_partition::{alter_partition, withdrawal};
 pub use bootstrap::bootstrap;
 pub use brokers::{Registration, fence_broker, register_broker, unfence_broker};
 pub use controllers::{controller_registration, register_controller};

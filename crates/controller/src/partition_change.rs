@@ -170,7 +170,7 @@ impl<'a> TopicRules<'a> {
         }
     }
 
-    fn min_insync_replicas(&self) -> usize {
+    pub(crate) fn min_insync_replicas(&self) -> usize {
         let read = || self.setting("min.insync.replicas").and_then(|text| text.parse().ok()).unwrap_or(1).max(1);
         *self.min_insync_replicas.get_or_init(read)
     }

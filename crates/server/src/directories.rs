@@ -46,6 +46,11 @@ impl ConfiguredDirectory {
 }
 
 impl OpenDirectory {
+    /// Whether the logs reject appends until there is space.
+    pub(crate) fn is_full(&self) -> bool {
+        self.dir.journal().shortage().is_some()
+    }
+
     /// Must be called within a tokio runtime.
     pub(crate) fn new(id: Uuid, dir: Arc<LogDir>) -> OpenDirectory {
         let acknowledgements = Acknowledgements::start(Arc::clone(&dir));

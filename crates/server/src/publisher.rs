@@ -376,6 +376,7 @@ impl Publisher {
     /// Marks a partition as unusable, so that it is retried. Logs each reason once.
     fn note_unusable(&mut self, topic: &Topic, number: i32, is_new: bool, error: &AppendError) {
         self.end_role(topic, number);
+        self.replicas.withdraw((topic.id, number));
         let (key, reason) = ((topic.id, number), error.to_string());
         let before = self.unusable.insert(key, Unusable { is_new, reason: reason.clone() });
         // The log directory has already logged the logs that it could not open.

@@ -268,3 +268,17 @@ fn a_heartbeat_without_a_change_is_as_fast_with_many_partitions_as_with_one() {
     });
     assert!(many < few * 10, "{many:?} with many partitions, {few:?} with one");
 }
+
+#[test]
+fn a_replica_withdraws_from_the_isr_only_while_enough_others_remain() {
+    let withdraw = |shell: &mut Shell, broker_id| {
+        let partitions = Vec::from_iter(withdrawal(broker_id, 0, &shell.partition(0).clone()));
+        let topics = vec![alter_partition_request::TopicData { topic_id: shell.topic().id, partitions }];
+        shell.alter(&AlterPartitionRequest { broker_id, broker_epoch: shell.epoch(broker_id), topics });
+        (shell.partition(0).leader, shell.partition(0).isr.clone())
+    };
+    assert_eq!(withdraw(&mut three_replicas(), 2), (1, vec![1, 3]));
+    let mut shell = three_replicas();
+    assert_eq!(withdraw(&mut shell, 1), (2, vec![2, 3]));
+    assert_eq!(withdraw(&mut shell, 2), (2, vec![2, 3]));
+}

@@ -216,6 +216,7 @@ impl LocalReplica {
                 return Some(DiskWork::Flush(position));
             }
             Ok(_) | Err(AppendError::Leadership(_)) => {}
+            Err(_) if self.directory.is_full() => self.shared.withdrawals.put(self.id, ()),
             Err(_) if state.failures != FAILURES_BEFORE_WARNING => {}
             Err(error) => {
                 tracing::warn!(partition = %self.log.id(), %error, "the follower cannot append the leader's records; retrying");
@@ -234,6 +235,10 @@ impl LocalReplica {
             // The log calls no watcher when it discards appends after a disk error.
             rules.log_flushed(now);
             rules.tick(now);
+            // A follower withdraws only when it misses records. Otherwise its next fetch would return it to the ISR.
+            if self.directory.is_full() && rules.check_leader(None).is_ok() {
+                self.shared.withdrawals.put(self.id, ());
+            }
         });
     }
 

@@ -7,6 +7,7 @@
 //! | `fetch_plan` | the next request of a fetcher (pure) |
 //! | `truncations` | removes the records that the leader does not have |
 //! | `proposals` | a task that sends changes of the in-sync replicas (ISR) to the controller |
+//! | `withdrawals` | a task that leaves the ISR while the disk is full |
 //!
 //! A partition with a single replica uses none of this: its high watermark follows the disk.
 
@@ -16,11 +17,13 @@ mod inbox;
 mod local_replica;
 mod proposals;
 mod truncations;
+mod withdrawals;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join3;
 use host::Clock;
 use host::threads::{Mutex, RwLock};
 use metadata::Image;
@@ -58,6 +61,7 @@ struct Shared {
     /// The fetchers that have no task yet.
     new_fetchers: Inbox<FetcherId, Arc<FetcherInbox>>,
     proposals: Inbox<PartitionId, Proposal>,
+    withdrawals: Inbox<PartitionId, ()>,
 }
 
 impl Shared {
@@ -73,8 +77,8 @@ impl Shared {
 
 impl Replicas {
     pub(crate) fn new(node_id: i32, clock: Arc<dyn Clock>) -> Arc<Replicas> {
-        let (fetchers, new_fetchers, proposals) = Default::default();
-        let shared = Arc::new(Shared { node_id, clock, fetchers, new_fetchers, proposals });
+        let (fetchers, new_fetchers, proposals, withdrawals) = Default::default();
+        let shared = Arc::new(Shared { node_id, clock, fetchers, new_fetchers, proposals, withdrawals });
         Arc::new(Replicas { by_id: RwLock::default(), shared })
     }
 
@@ -120,6 +124,11 @@ impl Replicas {
         }
     }
 
+    /// Asks the controller to continue a partition without this broker, if the partition has enough other in-sync replicas.
+    pub(crate) fn withdraw(&self, id: PartitionId) {
+        self.shared.withdrawals.put(id, ());
+    }
+
     /// Informs the leaders about brokers that were registered, fenced or unfenced.
     pub(crate) fn brokers_changed(&self, image: &Image, broker_ids: &BTreeSet<i32>) {
         for broker in broker_ids.iter().map(|id| local_replica::broker_in(image, *id)) {
@@ -132,11 +141,11 @@ impl Replicas {
 pub(crate) fn start(broker: &Arc<Broker>) {
     let (broker, mut stopping) = (Arc::clone(broker), broker.stopping.clone());
     tokio::spawn(async move {
-        let (fetchers, proposals) = (start_fetchers(&broker), proposals::run(&broker));
+        let requests = join3(start_fetchers(&broker), proposals::run(&broker), withdrawals::run(&broker));
         tokio::select! {
             biased;
             _ = stopping.wait_for(|stopping| *stopping) => {}
-            _ = futures::future::join4(fetchers, proposals, tick(&broker), store_high_watermarks(&broker)) => {}
+            _ = join3(requests, tick(&broker), store_high_watermarks(&broker)) => {}
         }
         broker.replicas.all().iter().for_each(|replica| replica.retire());
     });

@@ -14,7 +14,7 @@ use crate::Broker;
 /// The delay after an error, because a leader repeats its proposal at once.
 const RETRY: Duration = Duration::from_millis(50);
 /// The limit for a request. The controller writes all changes of a request as a single batch.
-const PROPOSALS_MAX: usize = 2_000;
+pub(super) const PROPOSALS_MAX: usize = 2_000;
 
 /// The fields of [`replica::Effect::AlterPartition`].
 pub(super) struct Proposal {

@@ -1,0 +1,38 @@
+//! Removes this broker from the in-sync replicas of partitions whose records it cannot store.
+//!
+//! A full disk does not stop a broker. Without this, its partitions would keep a leader that rejects all records, or wait for a follower
+//! until `replica.lag.time.max.ms` ends.
+
+use protocol::messages::AlterPartitionRequest;
+use protocol::messages::alter_partition_request::TopicData;
+
+use super::by_topic;
+use super::proposals::PROPOSALS_MAX;
+use crate::Broker;
+
+/// The replicas repeat their wish every second, so a lost or rejected request needs no handling.
+pub(super) async fn run(broker: &Broker) {
+    let inbox = &broker.replicas.shared.withdrawals;
+    loop {
+        inbox.filled().await;
+        let committed = broker.quorum.image();
+        let withdrawals = Vec::from_iter(inbox.take().into_keys().filter_map(|(topic_id, number)| {
+            let partition = committed.image.topics.by_id(topic_id)?.partition(number)?;
+            Some((topic_id, controller::withdrawal(broker.node_id, number, partition)?))
+        }));
+        for withdrawals in withdrawals.chunks(PROPOSALS_MAX) {
+            let topics =
+                by_topic(withdrawals.iter().cloned(), |topic_id, partitions| TopicData { topic_id, partitions });
+            let request = AlterPartitionRequest { broker_id: broker.node_id, broker_epoch: broker.epoch(), topics };
+            let topics = broker.ask_controller(&request).await.unwrap_or_default().topics;
+            let partitions =
+                topics.iter().flat_map(|topic| &topic.partitions).filter(|result| result.error_code == 0).count();
+            if partitions > 0 {
+                tracing::warn!(
+                    partitions,
+                    "the broker left the in-sync replicas of partitions whose records it cannot store"
+                );
+            }
+        }
+    }
+}
