@@ -81,7 +81,7 @@ pub(crate) fn reject_other_voters(settings: &QuorumSettings, logged: Option<&Vot
         return Ok(());
     }
     Err(QuorumError::Voters(format!(
-        "the metadata quorum has the voters {ids:?}, but this version supports only one voter, which must be this node ({node_id})"
+        "the metadata quorum has the voters {ids:?}, but a quorum without a network supports only one voter, which must be this node ({node_id})"
     )))
 }
 

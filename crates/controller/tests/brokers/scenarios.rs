@@ -74,6 +74,30 @@ fn a_broker_that_reconnects_keeps_its_session_in_either_order_of_the_events() {
 }
 
 #[test]
+fn a_late_heartbeat_on_an_abandoned_connection_causes_no_fence() {
+    let mut shell = three_replicas();
+    shell.heartbeat_on(&alive(&shell, 1), HeartbeatConnection { id: 8, is_yeoul: true });
+    shell.heartbeat_on(&alive(&shell, 1), HeartbeatConnection { id: 7, is_yeoul: true });
+    shell.active.connection_closed(7, 0);
+    assert_eq!(fenced_at(&mut shell, 8999), []);
+}
+
+#[test]
+fn a_process_with_the_same_listeners_and_directories_replaces_a_disconnected_broker_at_once() {
+    let is_accepted = |shell: &mut Shell, request: BrokerRegistrationRequest| {
+        shell.active.detect_restart(shell.cluster.image(), &request);
+        shell.register(&request).error_code == 0
+    };
+    let (mut shell, same) = (three_replicas(), || registration(1, 99, -1));
+    assert!(!is_accepted(&mut shell, same()));
+    shell.change_controller();
+    assert!(!is_accepted(&mut shell, BrokerRegistrationRequest { log_dirs: vec![directory(9, 0)], ..same() }));
+    assert!(!is_accepted(&mut shell, BrokerRegistrationRequest { listeners: vec![Default::default()], ..same() }));
+    assert!(is_accepted(&mut shell, same()));
+    assert_eq!(shell.partition(0).leader, 2);
+}
+
+#[test]
 fn a_closed_connection_of_apache_kafka_is_no_evidence_of_death() {
     let mut shell = three_replicas();
     shell.heartbeat_on(&alive(&shell, 1), HeartbeatConnection { id: 7, is_yeoul: false });

@@ -470,6 +470,17 @@ mod tests {
     }
 
     #[test]
+    fn only_a_single_voter_chooses_a_cluster_id() {
+        let with_voters = |voters| {
+            let mut properties = BrokerConfig::standalone(Path::new("/data"));
+            properties.set("controller.quorum.voters", voters);
+            new_cluster_id(&Host::real(), &read_config(&properties).unwrap().0)
+        };
+        assert!(with_voters("1@a:9093").is_ok());
+        assert!(with_voters("1@a:9093,2@b:9093,3@c:9093").unwrap_err().contains("CLUSTER_ID"));
+    }
+
+    #[test]
     fn the_name_of_a_missing_file_can_be_a_command() {
         assert!(meant_command(Path::new("stop")).is_some_and(|advice| advice.contains("`yeoul stop`")));
         assert!(meant_command(Path::new("start")).is_some_and(|advice| advice.contains("`yeoul server`")));

@@ -1,0 +1,65 @@
+//! A log directory names the epoch of its previous broker only if it has all records that this broker acknowledged.
+
+#[path = "log_dir_support/mod.rs"]
+mod support;
+
+use std::path::Path;
+
+use host::Disk;
+use host::sim::{SeededRandom, SimDisk};
+use storage::{LogConfig, LogDir, LogDirOptions};
+use support::*;
+
+/// Returns the disk after a power failure. Its broker has stored the epoch 7 before `work`.
+fn crashed(work: impl FnOnce(&LogDir)) -> SimDisk {
+    let disk = SimDisk::new();
+    let (dir, _) = open(&disk, 1).expect("a new directory");
+    assert_eq!(dir.broker_epoch(), -1);
+    store(&dir, 7);
+    work(&dir);
+    disk.lose_power(&SeededRandom::new(1));
+    disk
+}
+
+fn store(dir: &LogDir, epoch: i64) {
+    dir.set_broker_epoch(epoch);
+    dir.store_broker_epoch().expect("the disk works");
+}
+
+fn epoch_on(disk: &SimDisk) -> i64 {
+    open(disk, 2).expect("the directory opens").0.broker_epoch()
+}
+
+fn acknowledge_from_memory(dir: &LogDir) {
+    dir.lead_log(&id("t", 0), LogConfig { ack_from_memory: true, ..small_segments() }).expect("the disk works");
+    dir.lead_log(&id("t", 0), small_segments()).expect("the disk works");
+    store(dir, 8);
+}
+
+#[test]
+fn the_epoch_survives_crashes_and_a_recovery_unless_the_operator_accepts_lost_records() {
+    for (accepted_lost_records, expected) in [(0, 7), (1, -1)] {
+        let disk = crashed(|_| {});
+        assert_eq!(epoch_on(&disk), 7);
+        storage::recover(host(&disk, 3), Path::new(DIR), LogDirOptions { accepted_lost_records, ..small_options() })
+            .unwrap();
+        assert_eq!(epoch_on(&disk), expected);
+    }
+}
+
+#[test]
+fn after_acknowledgements_from_memory_only_a_clean_shutdown_keeps_the_epoch() {
+    assert_eq!(epoch_on(&crashed(acknowledge_from_memory)), -1);
+    let closed = crashed(|dir| {
+        acknowledge_from_memory(dir);
+        dir.close().unwrap();
+    });
+    assert_eq!(epoch_on(&closed), 8);
+}
+
+#[test]
+fn the_epoch_is_lost_with_the_journal_also_for_later_starts() {
+    let disk = crashed(|_| {});
+    disk.remove_file(Path::new("/data/yeoul.journal/ring")).unwrap();
+    assert_eq!([epoch_on(&disk), epoch_on(&disk)], [-1, -1]);
+}
