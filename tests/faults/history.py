@@ -11,6 +11,8 @@ from itertools import pairwise
 
 # A broker acknowledged a record.
 Sent = namedtuple("Sent", "partition offset value")
+# A producer reported success without an offset. librdkafka does so for a batch that timed out, if the broker acknowledges the next batch.
+Confirmed = namedtuple("Confirmed", "partition value")
 # A consumer received a record.
 Polled = namedtuple("Polled", "group consumer partition offset value")
 # A consumer received a new assignment, so it continues at the committed offsets of its group.
@@ -47,13 +49,13 @@ def missed_records(history):
     A record is known if a broker acknowledged it or another group received it. `is_passed`: the group has reached the offset of the record.
     """
     polls = events(history, Polled)
-    known = {event.value: event for event in [*polls, *events(history, Sent)]}
+    known = {event.value: event for event in [*events(history, Confirmed), *polls, *events(history, Sent)]}
     received = grouped((poll.group, poll.value) for poll in polls)
     reached = {key: max(offsets) for key, offsets in grouped(((poll.group, poll.partition), poll.offset) for poll in polls).items()}
     for group in sorted({event.group for event in events(history, Polled, Assigned)}) or [None]:
         for value in sorted(known.keys() - received[group]):
             event = known[value]
-            yield group, event, event.offset <= reached.get((group, event.partition), -1)
+            yield group, event, not isinstance(event, Confirmed) and event.offset <= reached.get((group, event.partition), -1)
 
 
 def lost_writes(history):
@@ -62,7 +64,7 @@ def lost_writes(history):
 
 
 def unseen_records(history):
-    """A group never reached the offset of a known record."""
+    """A group did not receive a known record, whose offset is unknown or after the last offset that the group reached."""
     return [(group, event) for group, event, is_passed in missed_records(history) if not is_passed]
 
 

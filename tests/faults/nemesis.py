@@ -11,7 +11,7 @@ from soak.actor import CLIENTS
 # Short timeouts fit more elections into the time.
 PROPERTIES = {
     "broker.heartbeat.interval.ms": 500, "broker.session.timeout.ms": 3_000, "replica.lag.time.max.ms": 3_000,
-    "leader.imbalance.check.interval.seconds": 2, "yeoul.journal.bytes.max": 4 << 20}
+    "leader.imbalance.check.interval.seconds": 2, "yeoul.journal.bytes.max": 4 << 20, "metadata.log.max.record.bytes.between.snapshots": 10_000}
 # The shared group rebalances during the faults. The other group reads each offset a second time.
 MEMBERS = [*((client, "shared") for client in CLIENTS), ("confluent", "alone")]
 # These producers soon leave a silent leader, and retry batches that it may have appended. kafka-python keeps waiting for that leader.

@@ -10,7 +10,8 @@ from broker import REPOSITORY, check
 from soak.actor import CLIENTS
 
 # The subject of the first commit that ran three brokers. Unlike the hash, it stays the same in a rebase.
-FIRST_CLUSTER = ""
+FIRST_CLUSTER = "Let nodes form a quorum, register and send heartbeats"
+ROUNDS = int(os.environ.get("ROUNDS", "1"))
 PROPERTIES = {"leader.imbalance.check.interval.seconds": 1}
 # Each consumer has its own group, because a rebalance can reject a commit without any restart.
 MEMBERS = [(client, client) for client in CLIENTS]
@@ -21,7 +22,7 @@ def restart_each_node(workload):
     """Each node returns with the tested program. All clients must continue while it is down, and after it leads again."""
     cluster = workload.cluster
     cluster.wait_until_in_sync()
-    for node in cluster.nodes:
+    for node in cluster.nodes * ROUNDS:
         node.stop()
         workload.wait_for_all_clients()
         node.program = None

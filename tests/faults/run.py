@@ -2,6 +2,7 @@
 
     tests/run faults --only=PART    restart, upgrade or random. By default, upgrade does not run
     FAULT_SECONDS                   minimum duration of the random faults (0). Each fault occurs at least once
+    ROUNDS                          restarts of each node in a rolling restart (1)
     SEED                            seed of the random faults (7)
     OLD_YEOUL                       the program from which upgrade starts (default: built from the git history)
 """

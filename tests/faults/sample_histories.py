@@ -1,7 +1,7 @@
 """Histories with known anomalies. They prove that history.py finds each anomaly and accepts correct histories."""
 
 from broker import check
-from history import CHECKS, Assigned, Polled, Sent, anomalies
+from history import CHECKS, Assigned, Confirmed, Polled, Sent, anomalies
 
 
 def sent(text, partition=0, producer="p"):
@@ -20,6 +20,7 @@ SAMPLES = {
     "all records arrive": (sent("a0 b1") + polled("a0 b1"), []),
     "acknowledgements arrive out of order": (sent("b1 a0") + polled("a0 b1"), []),
     "an acknowledgement is missing": (sent("a0 c2") + polled("a0 b1 c2"), []),
+    "an acknowledgement has no offset": ([Confirmed(0, ("p", ord("a")))] + polled("a0"), []),
     "an offset has no record": (sent("a0 b2") + polled("a0 b2"), []),
     "a rebalance repeats records": (sent("a0 b1") + polled("a0 b1 | a0 b1"), []),
     "members take turns": (sent("a0 b1 c2") + polled("a0 | c2") + polled("b1", consumer="d"), []),
@@ -38,6 +39,7 @@ SAMPLES = {
     "a retry overtakes": (sent("b0 a1") + polled("b0 a1"), ["non-monotonic send"]),
     "the last record never arrives": (sent("a0 b1") + polled("a0"), ["unseen record"]),
     "a group receives no record": (sent("a0") + polled("a0") + polled("|", **OTHER_GROUP), ["unseen record"]),
+    "a record without an offset never arrives": ([Confirmed(0, ("p", ord("a")))] + polled("b0"), ["unseen record"]),
     "no consumer runs": (sent("a0"), ["unseen record"]),
 }
 

@@ -3,13 +3,15 @@
 from collections import Counter
 
 from broker import Failure, check
-from history import Assigned, Polled, Sent, anomalies
+from history import Assigned, Confirmed, Polled, Sent, anomalies
 from replica_logs import batches_in, check_equal_logs, records_in
 from soak.actor import CLIENTS, Actor
 from soak.load import ASSIGNED, ERROR, PARTITIONS, TOPICS, name_of
 
 RECORDS_PER_SECOND = 30
 ALL_PARTITIONS = [f"{topic}-{index}" for topic in TOPICS for index in range(PARTITIONS)]
+# In the second topic, truncations also remove whole segments.
+TOPIC_CONFIGS = [{}, {"segment.ms": 4_000}]
 PROGRESS_SECONDS_MAX = 180
 
 
@@ -29,8 +31,8 @@ class Workload:
 
     def start(self):
         self.cluster.start()
-        for topic in TOPICS:
-            self.cluster.create_topic(topic, partitions=PARTITIONS)
+        for topic, configs in zip(TOPICS, TOPIC_CONFIGS):
+            self.cluster.create_topic(topic, configs=configs, partitions=PARTITIONS)
         for client in CLIENTS:
             self.producers.append(self.spawn(client, f"producer-{client}", "write", f"producer-{client}", str(RECORDS_PER_SECOND)))
         for client, group in self.members:
@@ -43,14 +45,21 @@ class Workload:
     def follow(self):
         """Adds the new output of all clients to the history. Fails if a client has failed."""
         for producer in self.producers:
-            for topic, index, offset, number in producer.new_lines():
-                self.add(producer.name, Sent(f"{topic}-{index}", int(offset), (producer.name, int(number))))
+            for words in producer.new_lines():
+                self.add_producer_line(producer.name, *words)
         for consumer, group in self.consumers.items():
             for words in consumer.new_lines():
                 self.add_consumer_line(group, consumer.name, words)
         for actor in [*self.producers, *self.consumers]:
             if actor.process.poll() != 0:
                 actor.check_running()
+
+    def add_producer_line(self, producer, topic, index, offset, number):
+        partition, value = f"{topic}-{index}", (producer, int(number))
+        if offset == "None":
+            self.history.append(Confirmed(partition, value))
+        else:
+            self.add(producer, Sent(partition, int(offset), value))
 
     def add_consumer_line(self, group, consumer, words):
         if words[0] == ASSIGNED:

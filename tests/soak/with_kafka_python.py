@@ -4,7 +4,7 @@ import sys
 import time
 
 from kafka import ConsumerRebalanceListener, KafkaConsumer, KafkaProducer
-from kafka.errors import KafkaError
+from kafka.errors import KafkaConnectionError, KafkaError
 
 from load import ASSIGNED, DELIVERY_MS_MAX, ERROR, GROUP, TOPICS, Pace, UntilTerminated, name_of, place_of, say, settings_in, value_of
 
@@ -63,7 +63,7 @@ def read(bootstrap, *settings):
         session_timeout_ms=6_000, heartbeat_interval_ms=1_000, reconnect_backoff_max_ms=1_000))
     consumer.subscribe(list(TOPICS), listener=Rebalances())
     for _ in UntilTerminated():
-        polled = consumer.poll(timeout_ms=200, max_records=1_000)
+        polled = poll(consumer)
         for records in polled.values():
             for record in records:
                 say(record.topic, record.partition, record.offset, *name_of(record.value))
@@ -72,6 +72,15 @@ def read(bootstrap, *settings):
             commit(consumer)
     consumer.close(autocommit=False)
     return 0
+
+
+def poll(consumer):
+    """Returns records by partition. The client raises an error if a broker dies while it looks for its coordinator."""
+    try:
+        return consumer.poll(timeout_ms=200, max_records=1_000)
+    except KafkaConnectionError as error:
+        say(ERROR, f"poll failed: {error!r}")
+        return {}
 
 
 def commit(consumer):
