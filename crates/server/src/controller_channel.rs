@@ -124,7 +124,13 @@ impl Broker {
         let response = self.ask_controller(&DescribeQuorumRequest { topics: vec![topic] }).await?;
         let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
         let described = partitions.find(|partition| partition.error_code == 0 && partition.high_watermark >= 0);
-        self.await_published(described.ok_or(QuorumError::NotController)?.high_watermark).await
+        let (offset, mut stopping) =
+            (described.ok_or(QuorumError::NotController)?.high_watermark, self.stopping.clone());
+        tokio::select! {
+            biased;
+            applied = self.await_published(offset) => applied,
+            _ = stopping.wait_for(|stopping| *stopping) => Err(ChangeError::Stopping),
+        }
     }
 
     /// Waits until this node knows a leader other than `previous`.

@@ -375,12 +375,7 @@ async fn report(broker: Arc<Broker>, request: AssignReplicasToDirsRequest) -> Re
         broker.change(|context, _| controller::assign_replicas_to_dirs(context, &request)).await?
     } else {
         let response = broker.ask_controller(&request).await?;
-        let mut stopping = broker.stopping.clone();
-        tokio::select! {
-            biased;
-            applied = broker.catch_up() => applied?,
-            _ = stopping.wait_for(|stopping| *stopping) => return Err(ChangeError::Stopping.into()),
-        }
+        broker.catch_up().await?;
         response
     };
     let mut codes = Vec::new();
