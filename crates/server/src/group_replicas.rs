@@ -14,11 +14,9 @@ pub(crate) fn groups_wait(broker: &Broker) -> bool {
     true
 }
 
-/// Logs at the start that all groups will have to wait. In a new cluster, the other brokers may just not have registered yet.
+/// Logs at the start that all groups will have to wait.
 pub(crate) fn warn_at_start(broker: &Broker) {
-    let node = &broker.config().node;
-    let expects_others = !node.roles.controller || node.voters.len().max(node.bootstrap_servers.len()) > 1;
-    if !expects_others && let Some(reason) = missing_replicas(broker) {
+    if let Some(reason) = missing_replicas(broker) {
         log("consumer groups will wait", &reason);
     }
 }

@@ -1,6 +1,7 @@
 //! The partitions that this broker leads, and their logs.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use host::HashMap;
 use host::threads::{Mutex, RwLock};
@@ -73,6 +74,21 @@ pub(crate) struct Partitions {
     topics: RwLock<HashMap<Uuid, Vec<Option<Arc<Partition>>>>>,
     /// The counts of partitions that this broker no longer leads, so that the broker's totals never decrease.
     past: Mutex<PartitionCounts>,
+    pub(crate) isr_changes: IsrChanges,
+}
+
+/// Counts the changes of in-sync replicas during leaderships of this broker.
+#[derive(Default)]
+pub(crate) struct IsrChanges {
+    pub(crate) shrinks: AtomicU64,
+    pub(crate) expands: AtomicU64,
+}
+
+impl IsrChanges {
+    fn note(&self, before: &Partition, after: &Partition) {
+        self.shrinks.fetch_add((after.in_sync < before.in_sync).into(), Ordering::Relaxed);
+        self.expands.fetch_add((after.in_sync > before.in_sync).into(), Ordering::Relaxed);
+    }
 }
 
 impl Partitions {
@@ -88,6 +104,7 @@ impl Partitions {
         if topic.len() <= index {
             topic.resize(index + 1, None);
         }
+        topic[index].iter().for_each(|before| self.isr_changes.note(before, &partition));
         topic[index] = Some(partition);
     }
 

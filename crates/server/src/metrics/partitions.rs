@@ -2,12 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use storage::Log;
 
 use super::SERIES_MAX;
 use super::family::{Family, Labels, Value};
 use crate::Broker;
+use crate::internal_topics::METADATA;
 use crate::meters::{PartitionCounts, SourcesReading};
-use crate::partitions::Partition;
+use crate::partitions::{IsrChanges, Partition};
 
 /// A metric of BrokerTopicMetrics: name, help text and value.
 type TopicMetric = (&'static str, &'static str, fn(&PartitionCounts) -> u64);
@@ -39,23 +43,14 @@ const TOPIC_METRICS: [TopicMetric; 8] = [
     ),
 ];
 
-/// A metric of a partition: name, help text and value.
-type PartitionMetric = (&'static str, &'static str, fn(&Partition) -> Value);
+/// A metric of a log: name, help text and value.
+type LogMetric = (&'static str, &'static str, fn(&Log) -> Value);
 
-const PARTITION_METRICS: [PartitionMetric; 5] = [
-    ("kafka_log_log_size", "Size of the log in bytes", |partition| Value::whole(partition.log.size_bytes())),
-    ("kafka_log_log_logstartoffset", "Offset of the first record", |partition| {
-        Value::whole(partition.log.log_start_offset())
-    }),
-    ("kafka_log_log_logendoffset", "Offset after the last record", |partition| {
-        Value::whole(partition.log.log_end_offset())
-    }),
-    ("kafka_log_log_numlogsegments", "Segments", |partition| Value::whole(partition.log.segment_count())),
-    (
-        "kafka_cluster_partition_underminisr",
-        "Whether fewer replicas are in sync than min.insync.replicas",
-        |partition| Value::flag(!partition.has_enough_in_sync()),
-    ),
+const LOG_METRICS: [LogMetric; 4] = [
+    ("kafka_log_log_size", "Size of the log in bytes", |log| Value::whole(log.size_bytes())),
+    ("kafka_log_log_logstartoffset", "Offset of the first record", |log| Value::whole(log.log_start_offset())),
+    ("kafka_log_log_logendoffset", "Offset after the last record", |log| Value::whole(log.log_end_offset())),
+    ("kafka_log_log_numlogsegments", "Segments", |log| Value::whole(log.segment_count())),
 ];
 
 /// Returns the metrics of topics, logs and replicas.
@@ -67,8 +62,10 @@ pub(super) fn of_partitions(broker: &Broker) -> Vec<Family> {
     };
     partitions.sort_by_cached_key(name);
     let mut families = of_topics(&partitions, past);
-    families.extend(of_logs(&partitions));
-    families.extend(of_replicas(broker, &partitions));
+    let logs = logs(broker);
+    families.extend(of_logs(&logs));
+    families.extend(of_in_sync_replicas(broker, &partitions));
+    families.extend(of_replicas(broker, &partitions, logs.len()));
     families
 }
 
@@ -113,27 +110,53 @@ fn of_reads(topics: &BTreeMap<&str, TopicSum>) -> Family {
     family
 }
 
-fn of_logs(partitions: &[Arc<Partition>]) -> Vec<Family> {
-    let labels = |partition: &Partition| -> Labels {
-        let id = partition.log.id();
-        vec![("topic", id.topic.to_string()), ("partition", id.partition.to_string())]
+/// Returns the logs of leaders and followers, sorted by partition.
+fn logs(broker: &Broker) -> Vec<Arc<Log>> {
+    let logs = broker.directories.online().flat_map(|opened| opened.dir.logs());
+    let by_name = logs
+        .filter(|log| &*log.id().topic != METADATA)
+        .map(|log| ((Arc::clone(&log.id().topic), log.id().partition), log));
+    BTreeMap::from_iter(by_name).into_values().collect()
+}
+
+fn labels(log: &Log) -> Labels {
+    vec![("topic", log.id().topic.to_string()), ("partition", log.id().partition.to_string())]
+}
+
+fn of_in_sync_replicas(broker: &Broker, partitions: &[Arc<Partition>]) -> [Family; 3] {
+    let mut under_min = Family::gauge(
+        "kafka_cluster_partition_underminisr",
+        "Whether fewer replicas are in sync than min.insync.replicas",
+    );
+    for partition in partitions.iter().take(SERIES_MAX) {
+        under_min.add(labels(&partition.log), Value::flag(!partition.has_enough_in_sync()));
+    }
+    let counter = |name, help, count: &AtomicU64| {
+        Family::counter(name, help).with(Vec::new(), Value::Counter(count.load(Ordering::Relaxed)))
     };
-    let family = |(name, help, of): &PartitionMetric| {
+    let IsrChanges { shrinks, expands } = &broker.partitions.isr_changes;
+    [
+        under_min,
+        counter("kafka_server_replicamanager_isrshrinks", "Changes that made the ISR of a leader smaller", shrinks),
+        counter("kafka_server_replicamanager_isrexpands", "Changes that made the ISR of a leader larger", expands),
+    ]
+}
+
+fn of_logs(logs: &[Arc<Log>]) -> Vec<Family> {
+    let family = |(name, help, of): &LogMetric| {
         let mut family = Family::gauge(name, help);
-        for partition in partitions.iter().take(SERIES_MAX) {
-            family.add(labels(partition), of(partition));
-        }
+        logs.iter().take(SERIES_MAX).for_each(|log| family.add(labels(log), of(log)));
         family
     };
-    let left_out = partitions.len().saturating_sub(SERIES_MAX);
+    let left_out = logs.len().saturating_sub(SERIES_MAX);
     let left = Family::gauge(
         "yeoul_partitions_without_series",
         "Partitions without series of their own, because there are too many",
     );
-    PARTITION_METRICS.iter().map(family).chain([left.with(Vec::new(), Value::whole(left_out))]).collect()
+    LOG_METRICS.iter().map(family).chain([left.with(Vec::new(), Value::whole(left_out))]).collect()
 }
 
-fn of_replicas(broker: &Broker, partitions: &[Arc<Partition>]) -> Vec<Family> {
+fn of_replicas(broker: &Broker, partitions: &[Arc<Partition>], log_count: usize) -> Vec<Family> {
     let published = broker.published();
     let assigned: Vec<_> = published
         .image
@@ -144,7 +167,6 @@ fn of_replicas(broker: &Broker, partitions: &[Arc<Partition>]) -> Vec<Family> {
         .collect();
     let count_where =
         |wanted: &dyn Fn(&Partition) -> bool| partitions.iter().filter(|partition| wanted(partition)).count();
-    let offline = assigned.iter().filter(|partition| partition.leader == broker.node_id).count();
     let under_replicated = assigned
         .iter()
         .filter(|partition| partition.leader == broker.node_id && partition.isr.len() < partition.replicas.len())
@@ -155,7 +177,7 @@ fn of_replicas(broker: &Broker, partitions: &[Arc<Partition>]) -> Vec<Family> {
         (
             "kafka_server_replicamanager_offlinereplicacount",
             "Replicas whose log is unavailable",
-            offline.saturating_sub(partitions.len()),
+            assigned.len().saturating_sub(log_count),
         ),
         (
             "kafka_server_replicamanager_underreplicatedpartitions",
