@@ -2,6 +2,7 @@
 
 import struct
 from collections import namedtuple
+from pathlib import Path
 
 from kafka.record import MemoryRecords
 
@@ -27,11 +28,17 @@ def records_in(data):
     return [Record(record.offset, record.key, record.value) for batch in MemoryRecords(data) for record in batch]
 
 
+def directory_of(node, topic, index):
+    """The directory of a replica, in any log directory of the node."""
+    (directory,) = [path for parent in str(node.properties()["log.dirs"]).split(",") if (path := Path(parent, f"{topic}-{index}")).exists()]
+    return directory
+
+
 def log_start_offset(node, topic, index):
     """The checkpoint omits a partition that starts with its first segment."""
-    checkpoint = node.data / "log-start-offset-checkpoint"
+    checkpoint = directory_of(node, topic, index).parent / "log-start-offset-checkpoint"
     rows = [line.split() for line in checkpoint.read_text().splitlines()] if checkpoint.exists() else []
-    first_segment = min(int(path.stem) for path in (node.data / f"{topic}-{index}").glob("*.log"))
+    first_segment = min(int(path.stem) for path in directory_of(node, topic, index).glob("*.log"))
     return max([first_segment, *(int(row[2]) for row in rows if row[:2] == [topic, str(index)])])
 
 
@@ -42,7 +49,7 @@ def check_equal_logs(cluster, partitions):
         logs = {}
         for node in (cluster[node_id] for node_id in partition.replicas):
             start = log_start_offset(node, topic, index)
-            logs[node.id] = {offset: batch for offset, batch in batches_in(node.data / f"{topic}-{index}").items() if offset >= start}
+            logs[node.id] = {offset: batch for offset, batch in batches_in(directory_of(node, topic, index)).items() if offset >= start}
         expected = logs[partition.leader]
         for node_id, log in logs.items():
             different = sorted(offset for offset in log.keys() | expected.keys() if log.get(offset) != expected.get(offset))

@@ -12,6 +12,7 @@ from pathlib import Path
 
 sys.path.insert(1, str(Path(__file__).resolve().parent.parent))
 
+import admin
 import elections
 import failover
 import lagging
@@ -27,15 +28,16 @@ CLUSTERS_AT_ONCE = 1 if TESTED == KAFKA or NIGHTLY else 3
 SEPARATE = [BROKER, BROKER, BROKER, CONTROLLER]
 PROPERTIES = {"broker.heartbeat.interval.ms": 500, "broker.session.timeout.ms": 6_000, "leader.imbalance.check.interval.seconds": 86_400}
 
-Layout = namedtuple("Layout", "scenarios roles properties kinds", defaults=[{}, None])
+Layout = namedtuple("Layout", "scenarios roles properties kinds configure", defaults=[{}, None, lambda node: None])
 LAYOUTS = {
     "elections": Layout(elections.SCENARIOS, SEPARATE),
     "failover": Layout(failover.SCENARIOS, [COMBINED] * 3, failover.PROPERTIES),
     "replication": Layout(replication.SCENARIOS, SEPARATE, replication.PROPERTIES),
-    "mixed, Yeoul controls": Layout(mixed.SCENARIOS, [BROKER, BROKER, COMBINED], kinds=[KAFKA, TESTED, TESTED]),
+    "mixed, Yeoul controls": Layout(mixed.SCENARIOS + admin.MIXED_SCENARIOS, [BROKER, BROKER, COMBINED], kinds=[KAFKA, TESTED, TESTED]),
+    "admin": Layout(admin.SCENARIOS, admin.ROLES, admin.PROPERTIES, configure=admin.configure),
     "lagging": Layout(lagging.SCENARIOS, SEPARATE, lagging.PROPERTIES),
     "five voters": Layout(failover.QUORUM_SCENARIOS, [BROKER] + [CONTROLLER] * 5),
-    "mixed, Kafka controls": Layout(mixed.SCENARIOS, [COMBINED, BROKER, BROKER], kinds=[KAFKA, TESTED, TESTED]),
+    "mixed, Kafka controls": Layout(mixed.SCENARIOS + admin.MIXED_SCENARIOS, [COMBINED, BROKER, BROKER], kinds=[KAFKA, TESTED, TESTED]),
 }
 LONG_LAYOUTS = {
     f"{name}, {label}": LAYOUTS[name]._replace(kinds=kinds[:len(LAYOUTS[name].roles)])
@@ -77,6 +79,8 @@ def run(suite, name, layout, only):
             cluster = Cluster(home, layout.roles, layout.kinds, PROPERTIES | layout.properties)
             for node in cluster.brokers:
                 node.extra["broker.rack"] = elections.RACKS[node.id]
+            for node in cluster.nodes:
+                layout.configure(node)
             try:
                 if not play_until_failure(suite, name, cluster, pending):
                     cluster.report_failure()

@@ -157,3 +157,10 @@ fn the_newest_version_of_the_response_does_not_list_the_features() {
     let response = cluster.run(|context| update_features(context, &request, 2, 0));
     assert_eq!((response.error_code, response.results), (0, Vec::new()));
 }
+
+#[test]
+fn an_update_waits_for_the_registrations_of_all_voters() {
+    let mut cluster = TestCluster::new(0, &[("controller.quorum.voters", "1@127.0.0.1:9093,2@127.0.0.1:9094")]);
+    let response = ask(&mut cluster, false, vec![update(ELIGIBLE_LEADER_REPLICAS, 1, UPGRADE)]);
+    assert!(response.error_message.unwrap().contains("Controller 2 has not registered"));
+}
