@@ -109,5 +109,41 @@ def all_killed(cluster):
     member.check_state(2)
 
 
+def replaced_node(cluster):
+    """the active controller returns with a replaced disk, and then another node may fail"""
+    node = cluster.active_controller()
+    others = [other.id for other in cluster.nodes if other is not node]
+    topic = Topic(cluster, "inherited", [node.id, *others])
+    topic.write(*"ab")
+    node.kill()
+    topic.write("c")
+    node.replace_disk()
+    cluster.start().wait_for_preferred_leaders()
+    cluster[others[0]].kill()
+    topic.write("d")
+    topic.check_values("abcd")
+
+
+def without_majority(cluster):
+    """a single node resigns as controller and acknowledges no record, and the cluster continues when a second node returns"""
+    last = cluster.active_controller()
+    others = [node for node in cluster.nodes if node is not last]
+    topic = Topic(cluster, "minority", [last.id, *(node.id for node in others)])
+    topic.write("a")
+    # Without the pauses, the quorum could commit a smaller ISR between the kills.
+    for node in others:
+        node.pause()
+    for node in others:
+        node.kill()
+    expect(topic.produce(last, "b", timeout_ms=500), "REQUEST_TIMED_OUT")
+    cluster.until(lambda: not last.quorum(), "the active controller resigns")
+    topic.check_values("a")
+    cluster.start(others[0].id)
+    topic.wait_for(isr={last.id, others[0].id})
+    topic.write("c")
+    values = b"".join(record.value for record in topic.records())
+    check(values in (b"ac", b"abc"), f"the topic contains {values}")
+
+
 QUORUM_SCENARIOS = [described_quorum, controller_failover]
-SCENARIOS = [*QUORUM_SCENARIOS, automatic_preferred_leader, coordinator_failover, all_killed]
+SCENARIOS = [*QUORUM_SCENARIOS, automatic_preferred_leader, coordinator_failover, all_killed, replaced_node, without_majority]
