@@ -7,6 +7,7 @@ from collections import Counter
 from broker import default_kind
 from cluster.topics import Topic, expect, retried
 from soak.actor import CLIENTS
+from soak.load import TOPICS
 
 # Short timeouts fit more elections into the time.
 PROPERTIES = {
@@ -36,6 +37,7 @@ class Nemesis:
         # Apache Kafka exits on a full disk, and acknowledges records before it flushes them.
         if self.disks and default_kind() == "yeoul":
             found += [self.fill_disk, self.cut_power]
+            found += [self.cut_power_of_last_replica] if self.network else []
         return found
 
     def run(self, seconds):
@@ -60,10 +62,10 @@ class Nemesis:
         """Lets a fault last for a random time, in which the cluster may be unavailable."""
         time.sleep(self.dice.uniform(*seconds))
 
-    def wait_for_failover(self, victim, witness):
-        """The two other nodes must take over all partitions and acknowledge records."""
+    def wait_for_failover(self, victim, witness, *topics):
+        """The two other nodes must take over the topics, by default all topics, and acknowledge records."""
         def is_replaced():
-            partitions = witness.partitions()
+            partitions = witness.partitions(*topics)
             return partitions and not any(victim.id in partition.isr for partition in partitions.values())
         self.cluster.until(is_replaced, f"node {victim.id} leaves every ISR")
         self.workload.wait_for_writes()
@@ -109,25 +111,41 @@ class Nemesis:
         self.hold()
         self.network.heal()
 
-    def fill_disk(self, victim, *_):
-        """Large records also use up the space that the journal has allocated."""
+    def fill_disk(self, victim, second, _):
+        """Large records also use up the space that the journal has allocated. The victim may also restart on the full disk."""
         ballast = Topic(self.cluster, "ballast", [victim.id])
         ballast.write("first")
         request = ballast.produce_request("x" * 500_000)
         self.disks[victim.id].fill()
         result = retried(self.cluster, lambda: victim.ask(*request)["responses"][0]["partition_responses"][0], {"NONE"})
         expect(result, "KAFKA_STORAGE_ERROR")
-        self.hold()
+        self.wait_for_failover(victim, second, *TOPICS)
+        if self.dice.random() < 0.5:
+            victim.kill()
+            victim.spawn()
+            self.hold()
         self.disks[victim.id].free()
-        self.cluster.wait_until_in_sync()
+        self.cluster.start().wait_until_in_sync()
         ballast.delete()
 
     def cut_power(self, *nodes):
-        """All nodes lose the data that they did not flush."""
+        """The nodes lose the data that they did not flush."""
         for node in nodes:
             node.pause()
-        for disk in self.disks.values():
-            disk.fail()
-        self.cluster.kill()
-        for disk in self.disks.values():
-            disk.remount()
+        for node in nodes:
+            self.disks[node.id].fail()
+        for node in nodes:
+            node.kill()
+            self.disks[node.id].remount()
+
+    def cut_power_of_last_replica(self, victim, second, third):
+        """The victim loses its followers, and then its power. Eligible leader replicas must take over."""
+        def is_last_replica():
+            return any(partition.isr == {victim.id} for partition in (second.partitions(*TOPICS) or {}).values())
+        self.cluster.wait_for_preferred_leaders()
+        for follower in (second, third):
+            self.network.drop(follower, victim, victim.port)
+        self.cluster.until(is_last_replica, f"node {victim.id} is the only member of an ISR")
+        self.cut_power(victim)
+        self.network.heal()
+        self.wait_for_failover(victim, second)
