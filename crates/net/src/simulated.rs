@@ -193,10 +193,12 @@ impl SimulatedHost {
         let from = SocketAddr::new(self.address, self.network.state.lock().free_port());
         let listener = self.network.state.lock().listeners.get(&to).cloned();
         let accepted = match listener {
-            Some(Listener { host, streams }) => {
+            // Only the listener's runtime may drop the far end, because this reads the listener's clock.
+            Some(Listener { host, streams }) => streams.reserve().await.ok().map(|backlog| {
                 let (near, far) = Endpoint::pair(self, &host);
-                streams.send((Stream::Simulated(Box::new(far)), from)).await.is_ok().then_some(near)
-            }
+                backlog.send((Stream::Simulated(Box::new(far)), from));
+                near
+            }),
             None => None,
         };
         self.travel((to.ip(), self.address)).await;

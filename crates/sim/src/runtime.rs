@@ -10,7 +10,7 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use crate::schedule::{advance, kill_other_threads, run_others};
+use crate::schedule::{advance, run_others};
 
 /// No simulation needs more simulated time.
 const DURATION_MAX: Duration = Duration::from_secs(30 * 24 * 3_600);
@@ -30,19 +30,8 @@ pub fn block_on<T>(work: impl Future<Output = T>) -> T {
     result.expect("the simulation ends within 30 simulated days")
 }
 
-/// Like [`block_on`], but kills all tasks and all other threads after this duration, or when the future ends.
-///
-/// No destructor runs, because destructors would let the threads complete their writes. So each call leaks the memory of the killed program,
-/// and its connections stay open.
-pub fn kill_after(duration: Duration, work: impl Future<Output = ()>) {
-    let (runtime, mut work) = (paced_runtime(), Box::pin(work));
-    let _ = runtime.block_on(async { timeout(duration, &mut work).await });
-    std::mem::forget((runtime, work));
-    kill_other_threads();
-}
-
 /// Creates a runtime that shares its time with the threads.
-fn paced_runtime() -> Runtime {
+pub(crate) fn paced_runtime() -> Runtime {
     let pacer = Arc::new(Pacer::default());
     let (parking, waking) = (pacer.clone(), pacer.clone());
     let runtime = Builder::new_current_thread()
@@ -124,20 +113,6 @@ mod tests {
     #[should_panic(expected = "a thread or task of the simulation panicked")]
     fn a_panic_of_any_task_fails_the_simulation() {
         Schedule::run(1, 0, || block_on(async { drop(tokio::spawn(async { panic!("on purpose") }).await) }));
-    }
-
-    #[test]
-    fn a_killed_program_runs_no_destructors() {
-        let value = Arc::new(());
-        let hold = async |_value: Arc<()>| pending::<()>().await;
-        Schedule::run(1, 0, || {
-            kill_after(Duration::from_millis(5), async {
-                tokio::spawn(hold(value.clone()));
-                hold(value.clone()).await;
-            });
-            assert_eq!(uptime(), Duration::from_millis(5));
-        });
-        assert_eq!(Arc::strong_count(&value), 3);
     }
 
     #[test]

@@ -7,10 +7,12 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::panic::resume_unwind;
 use std::rc::Rc;
 use std::time::Duration;
 
 use generator::{Generator, Gn};
+use host::Random;
 use host::sim::SeededRandom;
 use host::threads::{Scheduler, simulate};
 
@@ -23,6 +25,8 @@ const MAIN: u64 = 0;
 
 thread_local! {
     static CURRENT: RefCell<Option<Rc<Schedule>>> = const { RefCell::new(None) };
+    /// Coroutines that have ended. A new stack would cost system calls and page faults.
+    static SPARE: RefCell<Vec<Generator<'static, (), ()>>> = const { RefCell::new(Vec::new()) };
 }
 
 /// Why a thread does not run.
@@ -43,6 +47,8 @@ struct Thread {
     pause: Pause,
     /// The last wait ended because of its event, not because of its time limit.
     was_notified: bool,
+    /// Its process was killed, and it runs its destructors.
+    is_unwinding: bool,
     /// `None` for the main thread, and while the thread runs.
     coroutine: Option<Generator<'static, (), ()>>,
 }
@@ -54,13 +60,13 @@ struct Threads {
     now: Duration,
     /// Counts how often a thread ran and may have changed something.
     steps: u64,
-    /// Hash of the threads that had a turn, in their order.
-    trace: DefaultHasher,
+    is_killed: bool,
 }
 
 impl Threads {
     fn add(&mut self, name: &str, coroutine: Option<Generator<'static, (), ()>>) {
-        let thread = Thread { name: name.to_owned(), pause: Pause::Ready, was_notified: false, coroutine };
+        let thread =
+            Thread { name: name.to_owned(), pause: Pause::Ready, was_notified: false, is_unwinding: false, coroutine };
         self.all.insert(self.next_number, thread);
         self.next_number += 1;
     }
@@ -116,6 +122,13 @@ impl Threads {
     }
 }
 
+impl Drop for Threads {
+    /// After a failure, threads may remain. Their destructors must not run, because they would wait for other threads.
+    fn drop(&mut self) {
+        self.all.values_mut().for_each(|thread| std::mem::forget(thread.coroutine.take()));
+    }
+}
+
 impl fmt::Debug for Threads {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_map().entries(self.all.values().map(|thread| (&thread.name, thread.pause))).finish()
@@ -128,6 +141,10 @@ pub struct Schedule {
     random: SeededRandom,
     running: Cell<u64>,
     pauses_one_in: u64,
+    /// The name of the process and a space. Empty outside processes.
+    name_prefix: String,
+    /// Hash of the threads that had a turn, in their order. All processes of a simulation share it.
+    trace: Rc<RefCell<DefaultHasher>>,
 }
 
 impl Schedule {
@@ -139,26 +156,70 @@ impl Schedule {
     ///
     /// If any thread or task panics, if all threads wait for each other, or if a thread still runs at the end.
     pub fn run<T>(seed: u64, pauses_one_in: u64, work: impl FnOnce() -> T) -> T {
-        let earlier_panics = panics::count();
-        let schedule = Rc::new(Schedule {
-            threads: RefCell::default(),
-            random: SeededRandom::new(seed),
-            running: Cell::new(MAIN),
-            pauses_one_in,
-        });
-        schedule.threads.borrow_mut().add("main", None);
-        CURRENT.set(Some(schedule.clone()));
-        let _end = End(schedule.clone());
-        let result = simulate(schedule.clone(), || {
+        let schedule = Rc::new(Schedule::new(seed, pauses_one_in));
+        let result = schedule.enter(|| {
             let result = work();
             // A thread that was joined may still have to drop its values.
             schedule.pause(|_| Pause::Idle);
             result
         });
-        assert!(panics::count() == earlier_panics, "a thread or task of the simulation panicked");
-        let threads = schedule.threads.borrow();
-        assert!(threads.all.len() == 1, "some threads of the simulation still run: {threads:?}");
+        schedule.check_threads_ended();
         result
+    }
+
+    fn new(seed: u64, pauses_one_in: u64) -> Schedule {
+        let mut threads = Threads::default();
+        threads.add("main", None);
+        Schedule {
+            threads: RefCell::new(threads),
+            random: SeededRandom::new(seed),
+            running: Cell::new(MAIN),
+            pauses_one_in,
+            name_prefix: String::new(),
+            trace: Rc::default(),
+        }
+    }
+
+    /// Creates the schedule for a new process of the current simulation.
+    pub(crate) fn of_process(name: &str) -> Rc<Schedule> {
+        let parent = current();
+        let schedule = Schedule::new(parent.random.next_u64(), parent.pauses_one_in);
+        schedule.threads.borrow_mut().now = parent.now();
+        Rc::new(Schedule { name_prefix: format!("{name} "), trace: parent.trace.clone(), ..schedule })
+    }
+
+    /// Runs `work` as the main thread of this schedule.
+    pub(crate) fn enter<T>(self: &Rc<Schedule>, work: impl FnOnce() -> T) -> T {
+        let earlier_panics = panics::count();
+        let _end = End(CURRENT.replace(Some(self.clone())));
+        let result = simulate(self.clone(), work);
+        assert!(panics::count() == earlier_panics, "a thread or task of the simulation panicked");
+        result
+    }
+
+    fn check_threads_ended(&self) {
+        let threads = self.threads.borrow();
+        assert!(threads.all.len() == 1, "some threads of the simulation still run: {threads:?}");
+    }
+
+    /// Lets all other threads unwind at their current or next wait. `drop_main` drops the values of the main thread.
+    pub(crate) fn kill_threads(&self, drop_main: impl FnOnce()) {
+        self.pause(|threads| {
+            threads.is_killed = true;
+            threads.all.values_mut().for_each(|thread| thread.pause = Pause::Ready);
+            Pause::Idle
+        });
+        drop_main();
+        self.pause(|_| Pause::Idle);
+        self.check_threads_ended();
+    }
+
+    /// A thread unwinds only once, because its destructors can wait too.
+    fn unwind_if_killed(&self) {
+        let (mut threads, number) = (self.threads.borrow_mut(), self.running.get());
+        if threads.is_killed && number != MAIN && !std::mem::replace(&mut threads.thread(number).is_unwinding, true) {
+            resume_unwind(Box::new("the process was killed"));
+        }
     }
 
     /// Lets the other threads run until it is this thread's turn again. Returns whether its event was notified.
@@ -187,7 +248,7 @@ impl Schedule {
             self.running.set(next);
             let coroutine = {
                 let mut threads = self.threads.borrow_mut();
-                next.hash(&mut threads.trace);
+                next.hash(&mut *self.trace.borrow_mut());
                 let thread = threads.thread(next);
                 thread.pause = Pause::Ready;
                 thread.coroutine.take()
@@ -198,6 +259,7 @@ impl Schedule {
             if coroutine.is_done() {
                 threads.steps += 1;
                 threads.all.remove(&next);
+                SPARE.with_borrow_mut(|spare| spare.push(coroutine));
             } else {
                 threads.thread(next).coroutine = Some(coroutine);
             }
@@ -219,7 +281,13 @@ impl Scheduler for Schedule {
     }
 
     fn spawn(&self, name: &str, work: Box<dyn FnOnce() + Send>) {
-        let coroutine = Gn::<()>::new_opt(STACK_WORDS, work);
+        let coroutine = match SPARE.with_borrow_mut(Vec::pop) {
+            Some(mut spare) => {
+                spare.init_code(work);
+                spare
+            }
+            None => Gn::<()>::new_opt(STACK_WORDS, work),
+        };
         self.threads.borrow_mut().add(name, Some(coroutine));
     }
 
@@ -242,7 +310,10 @@ impl Scheduler for Schedule {
     }
 
     fn wait(&self, event: Option<usize>, limit: Option<Duration>) -> bool {
-        self.pause(|threads| Pause::Event { event, until: limit.map(|limit| threads.now + limit) })
+        self.unwind_if_killed();
+        let was_notified = self.pause(|threads| Pause::Event { event, until: limit.map(|limit| threads.now + limit) });
+        self.unwind_if_killed();
+        was_notified
     }
 
     fn notify(&self, event: usize, count: usize) {
@@ -250,45 +321,23 @@ impl Scheduler for Schedule {
     }
 }
 
-/// Ends a simulation.
-struct End(Rc<Schedule>);
+/// Returns to the previous schedule.
+struct End(Option<Rc<Schedule>>);
 
 impl Drop for End {
     fn drop(&mut self) {
-        CURRENT.take();
-        // After a failure, threads may remain.
-        forget(std::mem::take(&mut self.0.threads.borrow_mut().all));
+        CURRENT.set(self.0.take());
     }
 }
 
-/// Ends all other threads as if their process was killed. They never run again, and their destructors do not run. So each call leaks some
-/// memory.
-///
-/// # Panics
-///
-/// Outside a simulation, or in a thread other than the main thread.
-pub fn kill_other_threads() {
-    let schedule = current();
-    assert_eq!(schedule.running.get(), MAIN, "only the main thread can kill the others");
-    let mut threads = schedule.threads.borrow_mut();
-    let main = threads.all.remove(&MAIN).expect("the main thread runs");
-    forget(std::mem::take(&mut threads.all));
-    threads.all.insert(MAIN, main);
-}
-
-/// Drops threads without unwinding their stacks, because destructors would wait for other threads.
-fn forget(threads: BTreeMap<u64, Thread>) {
-    threads.into_values().for_each(std::mem::forget);
-}
-
-/// Returns the name of the simulated thread that calls this. Tasks run in the thread `main`.
+/// Returns the names of the caller's process and thread. Tasks run in the thread `main`.
 ///
 /// # Panics
 ///
 /// Outside a simulation.
 pub fn thread_name() -> String {
     let schedule = current();
-    schedule.threads.borrow_mut().thread(schedule.running.get()).name.clone()
+    format!("{}{}", schedule.name_prefix, schedule.threads.borrow_mut().thread(schedule.running.get()).name)
 }
 
 /// Returns a hash of the order in which the threads have run so far.
@@ -297,7 +346,7 @@ pub fn thread_name() -> String {
 ///
 /// Outside a simulation.
 pub fn thread_trace() -> u64 {
-    current().threads.borrow().trace.finish()
+    current().trace.borrow().finish()
 }
 
 fn current() -> Rc<Schedule> {

@@ -78,11 +78,12 @@ fn sectors(at: u64, bytes: &[u8]) -> Vec<(u64, &[u8])> {
 }
 
 fn overwrite(content: &mut Vec<u8>, bytes: &[u8], at: u64) {
-    let (start, end) = (at as usize, at as usize + bytes.len());
-    if content.len() < end {
-        content.resize(end, 0);
-    }
-    content[start..end].copy_from_slice(bytes);
+    let start = at as usize;
+    content.resize(content.len().max(start), 0);
+    // Filling the new part with zeroes first is slow in a debug build.
+    let (replacing, appended) = bytes.split_at(bytes.len().min(content.len() - start));
+    content[start..start + replacing.len()].copy_from_slice(replacing);
+    content.extend_from_slice(appended);
 }
 
 #[derive(Default)]

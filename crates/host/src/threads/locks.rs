@@ -73,10 +73,18 @@ fn acquire<G>(try_lock: impl Fn() -> Option<G>, lock: impl FnOnce() -> G) -> G {
 pub fn unlocked<T: ?Sized, R>(guard: &mut MutexGuard<'_, T>, work: impl FnOnce() -> R) -> R {
     let mutex = MutexGuard::mutex(guard);
     MutexGuard::unlocked(guard, || {
-        let result = work();
-        if let Some(scheduler) = scheduler::current() {
-            scheduler.wait_for_lock(&mut || !mutex.is_locked());
-        }
-        result
+        let _wait = WaitUntilFree(mutex);
+        work()
     })
+}
+
+/// Lets a simulated thread wait for a lock. This is a destructor, because a thread also takes its lock again when it unwinds.
+struct WaitUntilFree<'a, T: ?Sized>(&'a parking_lot::Mutex<T>);
+
+impl<T: ?Sized> Drop for WaitUntilFree<'_, T> {
+    fn drop(&mut self) {
+        if let Some(scheduler) = scheduler::current() {
+            scheduler.wait_for_lock(&mut || !self.0.is_locked());
+        }
+    }
 }

@@ -43,21 +43,15 @@ pub(super) fn current() -> Option<Rc<dyn Scheduler>> {
     CURRENT.try_with(|current| current.borrow().clone()).ok().flatten()
 }
 
-/// Lets the scheduler control everything that `work` does.
-///
-/// # Panics
-///
-/// If this thread already runs a simulation.
+/// Lets the scheduler control everything that `work` does. Afterwards, the previous scheduler continues.
 pub fn simulate<T>(scheduler: Rc<dyn Scheduler>, work: impl FnOnce() -> T) -> T {
-    struct End;
+    struct End(Option<Rc<dyn Scheduler>>);
     impl Drop for End {
         fn drop(&mut self) {
-            CURRENT.take();
+            CURRENT.set(self.0.take());
         }
     }
     IS_USED.store(true, Ordering::Relaxed);
-    let previous = CURRENT.replace(Some(scheduler));
-    assert!(previous.is_none(), "a simulation cannot contain another one");
-    let _end = End;
+    let _end = End(CURRENT.replace(Some(scheduler)));
     work()
 }

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use host::sim::{DiskSpeed, ScheduleClock, SeededRandom, SimDisk};
-use host::threads::uptime;
+use host::threads::{sleep, uptime};
 use host::{Disk, Host, Random};
 use net::{Link, SimulatedHost, SimulatedNetwork};
 use server::Server;
-use sim::{Schedule, block_on, kill_after};
+use sim::{Process, Schedule, block_on};
 use storage::files::{names, partition_metadata};
 use tokio::time::{Instant, timeout, timeout_at};
 use tracing::info;
@@ -88,12 +88,12 @@ impl<'a> World<'a> {
         match self.random.below(4) {
             0 => complete(self.serve(duration)),
             1 => {
-                self.crash(duration);
+                let _killed = self.run_until_crash(duration);
                 info!("kill -9 ends the broker");
                 self.disk.kill();
             }
             _ => {
-                self.crash(duration);
+                let _killed = self.run_until_crash(duration);
                 info!("the power fails");
                 self.disk.lose_power(&self.random);
             }
@@ -101,12 +101,14 @@ impl<'a> World<'a> {
     }
 
     /// The process can end at any time, also while the broker starts or stops.
-    fn crash(&self, after: Duration) {
+    fn run_until_crash(&self, after: Duration) -> Process<'_> {
         let stop_after = match self.random.below(4) {
             0 => after.saturating_sub(Duration::from_millis(self.random.below(200))),
             _ => PROCESS_DURATION_MAX,
         };
-        kill_after(after, self.serve(stop_after));
+        let mut process = Process::start("broker", self.serve(stop_after));
+        sleep(process.run_for(after));
+        process
     }
 
     async fn serve(&self, duration: Duration) {
