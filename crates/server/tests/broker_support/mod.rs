@@ -22,7 +22,7 @@ use server::{Server, ServerOptions};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-const CLUSTER_ID: &str = "WW91bC10ZXN0LWNsdXN0ZQ";
+pub const CLUSTER_ID: &str = "WW91bC10ZXN0LWNsdXN0ZQ";
 
 /// Returns the host of a process with this disk and the system clock.
 pub fn host(disk: &SimDisk, seed: u64) -> Host {

@@ -10,7 +10,6 @@ use net::{SimulatedHost, Sockets};
 use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use protocol::messages::{FindCoordinatorRequest, OffsetCommitRequest, OffsetFetchRequest};
-use protocol::records::{Batches, records};
 use protocol::{ErrorCode, Records};
 use tokio::time::sleep;
 use tracing::trace;
@@ -19,12 +18,10 @@ use crate::history::History;
 use crate::support::{Client, batch, fetch, produce};
 use crate::world::BROKER;
 
-const TOPIC: &str = "t";
-const GROUP: &str = "g";
-const PARTITIONS: i32 = 3;
+pub const TOPIC: &str = "t";
+pub const GROUP: &str = "g";
+pub const PARTITIONS: i32 = 3;
 const PRODUCERS: usize = 3;
-/// The checksum of a batch covers all bytes from this position.
-const CHECKSUM_END: usize = 21;
 
 /// The clients of a simulation. They outlive the broker's processes.
 pub struct Clients {
@@ -79,8 +76,7 @@ impl Clients {
     }
 
     async fn produce_record(&self, client: &mut Client, partition: i32) {
-        let bytes_max = if self.random.below(100) < self.large_percent { 400_000 } else { 3_000 };
-        let value = format!("{:016x}", self.random.next_u64()).repeat(1 + self.random.below(bytes_max / 16) as usize);
+        let value = random_value(&self.random, self.large_percent);
         let response = client.request(&produce(TOPIC, partition, batch(&value, None)), 9).await;
         let produced = &response.responses[0].partition_responses[0];
         assert_eq!(produced.error_code, 0, "the broker rejects a record for partition {partition}");
@@ -98,7 +94,7 @@ impl Clients {
     }
 
     /// Returns the offset after the fetched records.
-    async fn fetch_records(&self, client: &mut Client, partition: i32, mut offset: i64) -> i64 {
+    async fn fetch_records(&self, client: &mut Client, partition: i32, offset: i64) -> i64 {
         let known_end = self.history.end_offset(partition);
         let response = client.request(&fetch(TOPIC, partition, offset, 500), 12).await;
         let fetched = &response.responses[0].partitions[0];
@@ -110,19 +106,7 @@ impl Clients {
             self.history.describe_loss(partition, known_end - 1)
         );
         let Records::Bytes(bytes) = &fetched.records else { panic!("a client decodes bytes") };
-        // A response can end with a part of a batch.
-        for (header, batch) in Batches::new(bytes).map_while(Result::ok) {
-            trace!(partition, offset, "a consumer receives a record");
-            assert_eq!(header.base_offset, offset, "partition {partition} has a gap");
-            let checksum = crc32c::crc32c(&batch[CHECKSUM_END..]);
-            assert_eq!(header.crc, checksum, "the batch at partition={partition} offset={offset} is damaged");
-            for record in records(&bytes.slice_ref(batch), 1 << 20).expect("batches can be read") {
-                let value = record.expect("records can be read").value.expect("each record has a value");
-                self.history.add(partition, offset, &value);
-                offset += 1;
-            }
-        }
-        offset
+        self.history.add_batches(partition, offset, bytes)
     }
 
     async fn commit_offsets(&self, sockets: &SimulatedHost) {
@@ -152,7 +136,18 @@ async fn connect(sockets: &SimulatedHost) -> Client {
     client
 }
 
-fn commit(committed_offset: i64) -> OffsetCommitRequest {
+/// Returns a value whose first 16 bytes are unique.
+pub fn random_value(random: &SeededRandom, large_percent: u64) -> String {
+    let bytes_max = if random.below(100) < large_percent { 400_000 } else { 3_000 };
+    format!("{:016x}", random.next_u64()).repeat(1 + random.below(bytes_max / 16) as usize)
+}
+
+pub fn fetch_offset() -> OffsetFetchRequest {
+    let topic = OffsetFetchRequestTopic { name: TOPIC.to_owned(), partition_indexes: vec![0] };
+    OffsetFetchRequest { group_id: GROUP.to_owned(), topics: Some(vec![topic]), ..Default::default() }
+}
+
+pub fn commit(committed_offset: i64) -> OffsetCommitRequest {
     let partitions = vec![OffsetCommitRequestPartition { committed_offset, ..Default::default() }];
     let topic = OffsetCommitRequestTopic { name: TOPIC.to_owned(), partitions, ..Default::default() };
     OffsetCommitRequest { group_id: GROUP.to_owned(), topics: vec![topic], ..Default::default() }
@@ -160,11 +155,9 @@ fn commit(committed_offset: i64) -> OffsetCommitRequest {
 
 /// Waits until the broker has created or loaded the topic for offsets.
 async fn committed_offset(client: &mut Client) -> i64 {
-    let topic = OffsetFetchRequestTopic { name: TOPIC.to_owned(), partition_indexes: vec![0] };
-    let request = OffsetFetchRequest { group_id: GROUP.to_owned(), topics: Some(vec![topic]), ..Default::default() };
     let find_coordinator = FindCoordinatorRequest { coordinator_keys: vec![GROUP.to_owned()], ..Default::default() };
     loop {
-        let response = client.request(&request, 7).await;
+        let response = client.request(&fetch_offset(), 7).await;
         if response.error_code == 0 {
             return response.topics[0].partitions[0].committed_offset;
         }

@@ -1,43 +1,115 @@
-//! The records that clients have seen, and the checks that these records remain.
+//! The records and leaders that clients have seen, and the checks that later responses agree with them.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use bytes::Bytes;
 use host::threads::uptime;
+use protocol::records::{Batches, records};
+use tracing::trace;
+
+/// The checksum of a batch covers all bytes from this position.
+const CHECKSUM_END: usize = 21;
 
 struct Record {
     checksum: u32,
     seen_at: Duration,
 }
 
-/// The records that the broker has acknowledged or sent to a consumer, by partition and offset.
 #[derive(Default)]
-pub struct History(RefCell<BTreeMap<(i32, i64), Record>>);
+pub struct History {
+    /// The records that a broker has acknowledged or sent to a consumer, by partition and offset.
+    records: RefCell<BTreeMap<(i32, i64), Record>>,
+    /// The offset of each record, by the unique start of its value.
+    offsets: RefCell<BTreeMap<[u8; 16], i64>>,
+    /// The node id of each leader, by topic, partition and leader epoch.
+    leaders: RefCell<BTreeMap<(String, i32, i32), i32>>,
+    producer_ids: RefCell<BTreeSet<i64>>,
+}
 
 impl History {
     /// Adds a record. A broker that has lost a record gives its offset to the next record, so a known offset must keep its value.
     pub fn add(&self, partition: i32, offset: i64, value: &[u8]) {
         let checksum = crc32c::crc32c(value);
         let new = Record { checksum, seen_at: uptime() };
-        let known = self.0.borrow_mut().entry((partition, offset)).or_insert(new).checksum;
+        let known = self.records.borrow_mut().entry((partition, offset)).or_insert(new).checksum;
         assert!(known == checksum, "{}: another record has its offset", self.describe_loss(partition, offset));
+        let first =
+            *self.offsets.borrow_mut().entry(*value.first_chunk().expect("a value has an id")).or_insert(offset);
+        assert!(
+            first == offset,
+            "the record at partition={partition} offset={offset} is a duplicate of offset={first}"
+        );
+    }
+
+    /// Adds the records of batches that start at this offset. Returns the offset after them.
+    pub fn add_batches(&self, partition: i32, mut offset: i64, bytes: &Bytes) -> i64 {
+        // A response can end with a part of a batch.
+        for (header, batch) in Batches::new(bytes).map_while(Result::ok) {
+            trace!(partition, offset, "a consumer receives a record");
+            assert_eq!(header.base_offset, offset, "partition {partition} has a gap");
+            let checksum = crc32c::crc32c(&batch[CHECKSUM_END..]);
+            assert_eq!(header.crc, checksum, "the batch at partition={partition} offset={offset} is damaged");
+            for record in records(&bytes.slice_ref(batch), 1 << 20).expect("batches can be read") {
+                let value = record.expect("records can be read").value.expect("each record has a value");
+                self.add(partition, offset, &value);
+                offset += 1;
+            }
+        }
+        offset
+    }
+
+    /// Adds the leader of an epoch, unless it is -1.
+    pub fn add_leader(&self, topic: &str, partition: i32, epoch: i32, id: i32) {
+        if id >= 0 {
+            let known = *self.leaders.borrow_mut().entry((topic.to_owned(), partition, epoch)).or_insert(id);
+            assert!(known == id, "{topic}-{partition} has two leaders in epoch {epoch}: {known} and {id}");
+        }
+    }
+
+    /// Returns the newest epoch with a known leader, or 0.
+    pub fn leader_epoch(&self, topic: &str, partition: i32) -> i32 {
+        let epochs = (topic.to_owned(), partition, 0)..(topic.to_owned(), partition + 1, 0);
+        self.leaders.borrow().range(epochs).next_back().map_or(0, |((.., epoch), _)| *epoch)
+    }
+
+    pub fn add_producer(&self, id: i64) {
+        assert!(self.producer_ids.borrow_mut().insert(id), "two producers have the id {id}");
     }
 
     /// Returns the offset after the last known record.
     pub fn end_offset(&self, partition: i32) -> i64 {
-        self.0.borrow().range((partition, 0)..(partition + 1, 0)).next_back().map_or(0, |((_, offset), _)| offset + 1)
+        self.records
+            .borrow()
+            .range((partition, 0)..(partition + 1, 0))
+            .next_back()
+            .map_or(0, |((_, offset), _)| offset + 1)
     }
 
     pub fn records(&self) -> usize {
-        self.0.borrow().len()
+        self.records.borrow().len()
     }
 
     /// Returns the message for the loss of a known record.
     pub fn describe_loss(&self, partition: i32, offset: i64) -> String {
-        let seen_at = self.0.borrow()[&(partition, offset)].seen_at.as_secs_f64();
+        let seen_at = self.records.borrow()[&(partition, offset)].seen_at.as_secs_f64();
         format!("the broker lost the record at partition={partition} offset={offset}, first seen at {seen_at:.3}")
     }
+}
+
+#[test]
+#[should_panic(expected = "is a duplicate")]
+fn a_duplicate_is_found() {
+    let history = History::default();
+    (7..9).for_each(|offset| history.add(0, offset, b"a repeated request"));
+}
+
+#[test]
+#[should_panic(expected = "two leaders")]
+fn a_second_leader_in_an_epoch_is_found() {
+    let history = History::default();
+    (1..3).for_each(|id| history.add_leader("t", 0, 5, id));
 }
 
 #[test]

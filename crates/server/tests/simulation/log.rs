@@ -12,7 +12,7 @@ struct TimeAndThread;
 
 impl FormatTime for TimeAndThread {
     fn format_time(&self, line: &mut Writer<'_>) -> fmt::Result {
-        write!(line, "{:.3} {:<16}", uptime().as_secs_f64(), sim::thread_name())
+        write!(line, "{:.3} {:<22}", uptime().as_secs_f64(), sim::thread_name())
     }
 }
 

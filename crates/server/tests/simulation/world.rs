@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use host::sim::{DiskSpeed, ScheduleClock, SeededRandom, SimDisk};
-use host::threads::{sleep, uptime};
+use host::threads::sleep;
 use host::{Disk, Host, Random};
 use net::{Link, SimulatedHost, SimulatedNetwork};
 use server::Server;
@@ -16,16 +16,17 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tracing::info;
 
 use crate::clients::Clients;
+use crate::seeds::Run;
 use crate::support::start_as;
 
 pub const BROKER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1)), 9092);
 const CLIENTS: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 0, 0, 2));
-const DATA: &str = "/data";
-const STARTED_MS: i64 = 1_750_000_000_000;
+pub const DATA: &str = "/data";
+pub const STARTED_MS: i64 = 1_750_000_000_000;
 const RESTARTS: usize = 4;
 /// A broker that needs more simulated time for a start, its requests and a stop hangs.
 const PROCESS_DURATION_MAX: Duration = Duration::from_secs(60);
-const SETTINGS: [(&str, &str); 3] = [
+pub const SETTINGS: [(&str, &str); 3] = [
     // Loading 50 partitions of offsets would take most of the time of a simulation.
     ("offsets.topic.num.partitions", "2"),
     // The smallest sizes, so that a short run reaches them.
@@ -33,26 +34,21 @@ const SETTINGS: [(&str, &str); 3] = [
     ("yeoul.journal.bytes.max", "4194304"),
 ];
 
-/// The summary of a simulation.
-#[derive(Debug, PartialEq, Eq)]
-pub struct Run {
-    /// Hash of all disk changes with their times.
-    disk_trace: u64,
-    /// Hash of the order of the threads.
-    thread_trace: u64,
-    pub records: usize,
-    pub duration: Duration,
-}
-
 /// Starts and ends a broker several times, and then reads all records. `settings` are additional settings of the broker.
 pub fn simulate(seed: u64, settings: &[(&str, &str)]) -> Run {
     Schedule::run(seed, 16, || {
         let world = World::new(seed, settings);
         (0..RESTARTS).for_each(|_| world.run_process());
         complete(world.check());
-        let records = world.clients.history.records();
-        Run { disk_trace: world.disk.trace(), thread_trace: sim::thread_trace(), records, duration: uptime() }
+        Run::new([&world.disk], &world.clients.history)
     })
+}
+
+pub fn random_disk_speed(random: &SeededRandom) -> DiskSpeed {
+    DiskSpeed {
+        write_bytes_per_second: Some(20_000_000 << random.below(4)),
+        flush: Duration::from_micros(random.below(8_000)),
+    }
 }
 
 fn complete(process: impl Future<Output = ()>) {
@@ -71,7 +67,7 @@ impl<'a> World<'a> {
     fn new(seed: u64, settings: &[(&'a str, &'a str)]) -> World<'a> {
         let (random, disk) = (SeededRandom::new(seed), SimDisk::new());
         let micros = |bound| Duration::from_micros(random.below(bound));
-        let speed = DiskSpeed { write_bytes_per_second: Some(20_000_000 << random.below(4)), flush: micros(8_000) };
+        let speed = random_disk_speed(&random);
         let link = Link { latency: micros(2_000), jitter: micros(2_000), ..Link::default() };
         let (flips_bits, large_percent) = (random.below(2) == 0, [0, 0, 5, 30][random.below(4) as usize]);
         info!(seed, ?speed, flips_bits, ?link, large_percent, "the simulation starts");

@@ -1,0 +1,244 @@
+//! The producers and consumers of a cluster. They repeat failed requests, and check each response against the history.
+
+use std::cell::Cell;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
+use host::Random;
+use host::sim::SeededRandom;
+use host::threads::uptime;
+use net::SimulatedNetwork;
+use protocol::compression::Compression;
+use protocol::messages::create_topics_request::CreatableTopic;
+use protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
+use protocol::messages::{CreateTopicsRequest, InitProducerIdRequest, OffsetForLeaderEpochRequest, ProduceRequest};
+use protocol::records::BatchBuilder;
+use protocol::{ErrorCode, Records};
+use tracing::debug;
+
+use super::CLIENTS;
+use super::connections::{Connections, succeeded};
+use super::groups::Groups;
+use super::layout::REPLICAS;
+use super::node::ip;
+use crate::clients::{PARTITIONS, TOPIC, random_value};
+use crate::history::History;
+use crate::support::{fetch, produce};
+use crate::world::STARTED_MS;
+
+pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
+
+/// The phases of the clients, in their order. A cluster that hangs reports its phase.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Phase {
+    Faults,
+    LastRequests,
+    FullIsr,
+    WriteAndRead,
+    CommittedOffsets,
+}
+
+pub struct Clients {
+    pub history: History,
+    pub phase: Cell<Phase>,
+    brokers: RangeInclusive<i32>,
+    random: SeededRandom,
+    /// The share of records that can be large enough to bypass the journal.
+    large_percent: u64,
+}
+
+impl Clients {
+    pub fn new(brokers: RangeInclusive<i32>, seed: u64) -> Clients {
+        let random = SeededRandom::new(seed);
+        let large_percent = if random.below(8) == 0 { 20 } else { 0 };
+        Clients { history: History::default(), phase: Cell::new(Phase::Faults), brokers, random, large_percent }
+    }
+
+    /// Sends requests until the faults have ended, and then checks the cluster.
+    pub async fn run(&self, network: SimulatedNetwork) {
+        let (sockets, groups) = (network.host(ip(CLIENTS), uptime()), Groups::default());
+        let connect = || Connections::new(self, &sockets);
+        connect().retry(create_topic).await;
+        let mut clients = FuturesUnordered::new();
+        for partition in 0..PARTITIONS {
+            clients.push(self.produce_idempotently(connect(), partition).boxed_local());
+            clients.push(self.consume(connect(), partition).boxed_local());
+        }
+        clients.extend((0..2).map(|_| groups.run_member(connect()).boxed_local()));
+        clients.push(groups.commit_offsets(connect()).boxed_local());
+        clients.push(self.produce_to_leaders_only(connect()).boxed_local());
+        clients.push(self.probe_leaders(connect()).boxed_local());
+        clients.count().await;
+        self.check(&mut connect(), &groups).await;
+    }
+
+    async fn check(&self, connections: &mut Connections<'_>, groups: &Groups) {
+        self.wait_for_full_isr(connections).await;
+        self.phase.set(Phase::WriteAndRead);
+        let producer_id = connections.retry(new_producer_id).await;
+        for partition in 0..PARTITIONS {
+            self.produce_record(connections, partition, (producer_id, 0)).await;
+            let mut position = Position::default();
+            while position.offset < self.history.end_offset(partition) {
+                connections.retry(async |connections| position.fetch(connections, partition).await).await;
+            }
+        }
+        self.phase.set(Phase::CommittedOffsets);
+        groups.check_offsets(connections).await;
+        self.wait_for_full_isr(connections).await;
+    }
+
+    async fn wait_for_full_isr(&self, connections: &mut Connections<'_>) {
+        self.phase.set(Phase::FullIsr);
+        for (broker, topic) in self.brokers.clone().flat_map(|broker| [(broker, TOPIC), (broker, OFFSETS_TOPIC)]) {
+            let attempt = async |connections: &mut Connections<'_>| {
+                let partitions = connections.metadata(broker, topic).await?;
+                partitions.iter().all(|known| known.leader_id >= 0 && known.isr_nodes.len() == REPLICAS).then_some(())
+            };
+            connections.retry(attempt).await;
+        }
+    }
+
+    pub fn any_broker(&self) -> i32 {
+        self.brokers.start() + self.random.below(self.brokers.clone().count() as u64) as i32
+    }
+
+    fn any_partition(&self) -> i32 {
+        self.random.below(PARTITIONS as u64) as i32
+    }
+
+    pub async fn pause(&self, ms_max: u64) {
+        tokio::time::sleep(Duration::from_millis(self.random.below(ms_max))).await;
+    }
+
+    /// Pauses, and returns whether the client sends another request.
+    pub async fn continues_after(&self, ms_max: u64) -> bool {
+        self.pause(ms_max).await;
+        self.phase.get() == Phase::Faults
+    }
+
+    async fn produce_idempotently(&self, mut connections: Connections<'_>, partition: i32) {
+        let (producer_id, mut sequence) = (connections.retry(new_producer_id).await, 0);
+        // One busy partition meets races, and idle partitions meet other bugs.
+        while self.continues_after(200 << (2 * partition).min(3)).await {
+            self.produce_record(&mut connections, partition, (producer_id, sequence)).await;
+            sequence += 1;
+        }
+    }
+
+    async fn produce_record(&self, connections: &mut Connections<'_>, partition: i32, (id, sequence): (i64, i32)) {
+        let value = random_value(&self.random, self.large_percent);
+        let batch = batch(BatchBuilder::new(0, Compression::None).producer(id, 0, sequence), &value);
+        let offset = connections.retry(async |connections| send(connections, partition, batch.clone(), -1).await).await;
+        debug!(partition, offset, "a producer receives an acknowledgement");
+        self.history.add(partition, offset, value.as_bytes());
+    }
+
+    /// A cluster may lose records with acks=1 until a consumer has read them. They make the logs of deposed leaders diverge.
+    async fn produce_to_leaders_only(&self, mut connections: Connections<'_>) {
+        let attempt = async |connections: &mut Connections<'_>| {
+            let batch = batch(BatchBuilder::new(0, Compression::None), &format!("{:016x}", self.random.next_u64()));
+            send(connections, self.any_partition(), batch, 1).await
+        };
+        while self.continues_after(800).await {
+            connections.retry(attempt).await;
+        }
+    }
+
+    async fn consume(&self, mut connections: Connections<'_>, partition: i32) {
+        let mut position = Position::default();
+        while self.continues_after(600).await {
+            connections.retry(async |connections| position.fetch(connections, partition).await).await;
+        }
+    }
+
+    async fn probe_leaders(&self, mut connections: Connections<'_>) {
+        while self.continues_after(1_000).await {
+            self.probe_leader(&mut connections, self.any_broker()).await;
+        }
+    }
+
+    /// Asks a broker for the partitions that it leads. Only the leader of an epoch answers OffsetForLeaderEpoch without an error.
+    async fn probe_leader(&self, connections: &mut Connections<'_>, broker: i32) -> Option<()> {
+        let epochs: Vec<i32> = (0..PARTITIONS).map(|partition| self.history.leader_epoch(TOPIC, partition)).collect();
+        let ask = |(partition, &epoch)| OffsetForLeaderPartition {
+            partition,
+            current_leader_epoch: epoch,
+            leader_epoch: epoch,
+        };
+        let topic = OffsetForLeaderTopic { topic: TOPIC.to_owned(), partitions: (0..).zip(&epochs).map(ask).collect() };
+        let request = OffsetForLeaderEpochRequest { replica_id: -1, topics: vec![topic] };
+        let response = connections.request(broker, &request, 4).await?;
+        for led in response.topics[0].partitions.iter().filter(|partition| partition.error_code == 0) {
+            self.history.add_leader(TOPIC, led.partition, epochs[led.partition as usize], broker);
+        }
+        Some(())
+    }
+}
+
+/// The position of a consumer.
+#[derive(Default)]
+struct Position {
+    offset: i64,
+    /// The epoch of the last leader. As in KIP-320, a consumer never returns to an earlier leader.
+    leader_epoch: i32,
+}
+
+impl Position {
+    async fn fetch(&mut self, connections: &mut Connections<'_>, partition: i32) -> Option<()> {
+        let leader = connections.leader(partition).await.filter(|leader| leader.epoch >= self.leader_epoch)?;
+        let mut request = fetch(TOPIC, partition, self.offset, 500);
+        request.topics[0].partitions[0].current_leader_epoch = leader.epoch;
+        let response = connections.request(leader.id, &request, 12).await?;
+        let (fetched, history) = (&response.responses[0].partitions[0], &connections.clients.history);
+        let is_in_range = fetched.error_code != ErrorCode::OffsetOutOfRange.code();
+        assert!(is_in_range, "{}: the log of {leader:?} is shorter", history.describe_loss(partition, self.offset - 1));
+        succeeded("Fetch", fetched.error_code)?;
+        let Records::Bytes(bytes) = &fetched.records else { panic!("a client decodes bytes") };
+        *self = Position { offset: history.add_batches(partition, self.offset, bytes), leader_epoch: leader.epoch };
+        Some(())
+    }
+}
+
+/// The record has a current timestamp, because brokers forget producers with old ones.
+fn batch(builder: BatchBuilder, value: &str) -> Bytes {
+    builder.append(STARTED_MS, None, Some(value.as_bytes()), &[]).build()
+}
+
+/// Returns the offset of the batch.
+async fn send(connections: &mut Connections<'_>, partition: i32, batch: Bytes, acks: i16) -> Option<i64> {
+    let leader = connections.leader(partition).await?;
+    let request = ProduceRequest { acks, timeout_ms: 2_000, ..produce(TOPIC, partition, batch) };
+    let response = connections.request(leader.id, &request, 9).await?;
+    let produced = &response.responses[0].partition_responses[0];
+    // A deposed leader lacks the newer batches of the producer. Kafka's producers try again too.
+    let is_in_order = produced.error_code != ErrorCode::OutOfOrderSequenceNumber.code();
+    let history = &connections.clients.history;
+    if !is_in_order && leader.epoch < history.leader_epoch(TOPIC, partition) {
+        return None;
+    }
+    assert!(
+        is_in_order,
+        "the broker lost the record before a producer's next sequence number: partition={partition} {leader:?}"
+    );
+    succeeded("Produce", produced.error_code).map(|()| produced.base_offset)
+}
+
+async fn create_topic(connections: &mut Connections<'_>) -> Option<()> {
+    let name = TOPIC.to_owned();
+    let topic = CreatableTopic { name, num_partitions: PARTITIONS, replication_factor: -1, ..Default::default() };
+    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 2_000, ..Default::default() };
+    let error = connections.request(connections.clients.any_broker(), &request, 7).await?.topics[0].error_code;
+    [0, ErrorCode::TopicAlreadyExists.code()].contains(&error).then_some(())
+}
+
+async fn new_producer_id(connections: &mut Connections<'_>) -> Option<i64> {
+    let request = InitProducerIdRequest { transactional_id: None, ..Default::default() };
+    let response = connections.request(connections.clients.any_broker(), &request, 4).await?;
+    succeeded("InitProducerId", response.error_code)?;
+    connections.clients.history.add_producer(response.producer_id);
+    Some(response.producer_id)
+}

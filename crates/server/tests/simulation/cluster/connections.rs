@@ -1,0 +1,129 @@
+//! The connections of one client, and its search for leaders and coordinators.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use net::{SimulatedHost, Sockets};
+use protocol::messages::metadata_request::MetadataRequestTopic;
+use protocol::messages::metadata_response::MetadataResponsePartition;
+use protocol::messages::{FindCoordinatorRequest, MetadataRequest};
+use protocol::{ErrorCode, Request};
+use tokio::time::timeout;
+use tracing::debug;
+
+use super::clients::Clients;
+use super::layout::BROKER_PORT;
+use super::node::ip;
+use crate::clients::{GROUP, TOPIC};
+use crate::support::Client;
+
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(2_500);
+/// The errors that faults explain. Each other error fails the simulation.
+const RETRIABLE: [ErrorCode; 13] = [
+    ErrorCode::UnknownTopicOrPartition,
+    ErrorCode::LeaderNotAvailable,
+    ErrorCode::NotLeaderOrFollower,
+    ErrorCode::RequestTimedOut,
+    ErrorCode::NotEnoughReplicas,
+    ErrorCode::NotEnoughReplicasAfterAppend,
+    ErrorCode::KafkaStorageError,
+    ErrorCode::FencedLeaderEpoch,
+    ErrorCode::UnknownLeaderEpoch,
+    ErrorCode::OffsetNotAvailable,
+    ErrorCode::CoordinatorLoadInProgress,
+    ErrorCode::CoordinatorNotAvailable,
+    ErrorCode::NotCoordinator,
+];
+
+#[derive(Clone, Copy, Debug)]
+pub struct Leader {
+    pub id: i32,
+    pub epoch: i32,
+}
+
+/// A client keeps its leaders until a request fails, so it also sends requests to deposed leaders.
+pub struct Connections<'a> {
+    pub clients: &'a Clients,
+    sockets: &'a SimulatedHost,
+    open: BTreeMap<i32, Client>,
+    leaders: BTreeMap<i32, Leader>,
+    coordinator: Option<i32>,
+}
+
+impl<'a> Connections<'a> {
+    pub fn new(clients: &'a Clients, sockets: &'a SimulatedHost) -> Connections<'a> {
+        Connections { clients, sockets, open: BTreeMap::new(), leaders: BTreeMap::new(), coordinator: None }
+    }
+
+    /// Repeats an attempt until it succeeds.
+    pub async fn retry<T>(&mut self, mut attempt: impl AsyncFnMut(&mut Self) -> Option<T>) -> T {
+        loop {
+            if let Some(result) = attempt(self).await {
+                return result;
+            }
+            self.leaders.clear();
+            self.coordinator = None;
+            self.clients.pause(600).await;
+        }
+    }
+
+    pub async fn request<R: Request>(&mut self, broker: i32, request: &R, version: i16) -> Option<R::Response> {
+        let exchange = async {
+            let mut client = match self.open.remove(&broker) {
+                Some(client) => client,
+                None => Client::on(self.sockets.connect(&format!("{}:{BROKER_PORT}", ip(broker))).await.ok()?),
+            };
+            let response = client.try_request(request, version).await?;
+            self.open.insert(broker, client);
+            Some(response)
+        };
+        let response = timeout(REQUEST_TIMEOUT, exchange).await.ok().flatten();
+        if response.is_none() {
+            debug!(broker, api = ?R::API_KEY, "a client receives no response");
+        }
+        response
+    }
+
+    pub async fn metadata(&mut self, broker: i32, topic: &str) -> Option<Vec<MetadataResponsePartition>> {
+        let topics = Some(vec![MetadataRequestTopic { name: Some(topic.to_owned()), ..Default::default() }]);
+        let request = MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() };
+        let described = self.request(broker, &request, 12).await?.topics.remove(0);
+        succeeded("Metadata", described.error_code)?;
+        for partition in &described.partitions {
+            let MetadataResponsePartition { partition_index, leader_epoch, leader_id, isr_nodes, .. } = partition;
+            tracing::trace!(broker, leader_id, leader_epoch, ?isr_nodes, "the metadata of {topic}-{partition_index}");
+            self.clients.history.add_leader(topic, *partition_index, *leader_epoch, *leader_id);
+        }
+        Some(described.partitions)
+    }
+
+    pub async fn leader(&mut self, partition: i32) -> Option<Leader> {
+        if self.leaders.is_empty() {
+            for known in self.metadata(self.clients.any_broker(), TOPIC).await? {
+                self.leaders.insert(known.partition_index, Leader { id: known.leader_id, epoch: known.leader_epoch });
+            }
+        }
+        self.leaders.get(&partition).copied().filter(|leader| leader.id >= 0)
+    }
+
+    /// All groups have the same coordinator, because the topic for offsets has one partition.
+    pub async fn ask_coordinator<R: Request>(&mut self, request: &R, version: i16) -> Option<R::Response> {
+        if self.coordinator.is_none() {
+            let find = FindCoordinatorRequest { key: GROUP.to_owned(), ..Default::default() };
+            let found = self.request(self.clients.any_broker(), &find, 3).await?;
+            self.coordinator = succeeded("FindCoordinator", found.error_code).map(|()| found.node_id);
+        }
+        self.request(self.coordinator?, request, version).await
+    }
+}
+
+/// Returns `None` if the client must try again.
+pub fn succeeded(api: &str, error_code: i16) -> Option<()> {
+    if error_code == 0 {
+        return Some(());
+    }
+    let error = RETRIABLE.iter().find(|error| error.code() == error_code);
+    let error = error.unwrap_or_else(|| panic!("{api} fails with error {error_code}, which no fault explains"));
+    debug!(api, ?error, "a client receives an error");
+    None
+}

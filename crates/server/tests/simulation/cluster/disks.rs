@@ -1,0 +1,62 @@
+//! The checks that read the disks of the nodes.
+
+use std::path::Path;
+
+use bytes::Bytes;
+use host::{Disk, OpenMode};
+use tracing::info;
+
+use super::Cluster;
+use super::clients::OFFSETS_TOPIC;
+use super::layout::REPLICAS;
+use super::node::Node;
+use crate::clients::{PARTITIONS, TOPIC};
+use crate::world::DATA;
+
+impl Cluster<'_> {
+    pub(super) fn check_quorum_leaders(&self) {
+        let path = Path::new(DATA).join("__cluster_metadata-0/quorum-state");
+        for file in self.nodes.iter().filter_map(|node| read(node, &path)) {
+            let state: serde_json::Value = serde_json::from_slice(&file).expect("quorum-state is intact");
+            let [epoch, leader] = ["leaderEpoch", "leaderId"].map(|key| state[key].as_i64().expect("a number") as i32);
+            self.clients.history.add_leader("__cluster_metadata", 0, epoch, leader);
+        }
+    }
+
+    /// Cuts the power of all nodes. All replicas were in sync, so each of their disks must have all acknowledged records.
+    pub(super) fn check_disks(&mut self) {
+        info!("the power fails, and the simulation compares the logs");
+        self.nodes.iter_mut().for_each(Node::lose_power);
+        self.nodes.iter().filter(|node| node.config.node.roles.broker).for_each(Node::recover);
+        self.common_log(OFFSETS_TOPIC, 0);
+        let history = &self.clients.history;
+        for partition in 0..PARTITIONS {
+            let end = history.add_batches(partition, 0, &self.common_log(TOPIC, partition));
+            let known_end = history.end_offset(partition);
+            assert!(end >= known_end, "{}: a replica ends at {end}", history.describe_loss(partition, known_end - 1));
+        }
+    }
+
+    /// Returns the shortest log of a partition's replicas, and checks that the others start with the same bytes.
+    fn common_log(&self, topic: &str, partition: i32) -> Bytes {
+        let folder = Path::new(DATA).join(format!("{topic}-{partition}"));
+        let logs: Vec<_> = self.nodes.iter().filter_map(|node| Some((node.id, read_log(node, &folder)?))).collect();
+        assert_eq!(logs.len(), REPLICAS, "{topic}-{partition} has a wrong number of logs");
+        let (id, shortest) = logs.iter().min_by_key(|(_, log)| log.len()).expect("a partition has logs");
+        for (other, log) in &logs {
+            assert!(log.starts_with(shortest), "the logs of {topic}-{partition} differ on the nodes {id} and {other}");
+        }
+        Bytes::copy_from_slice(shortest)
+    }
+}
+
+fn read_log(node: &Node, folder: &Path) -> Option<Vec<u8>> {
+    let segments = node.disk.list(folder).ok()?.into_iter().filter(|entry| entry.name.ends_with(".log"));
+    Some(segments.map(|entry| read(node, &folder.join(entry.name))).collect::<Option<Vec<_>>>()?.concat())
+}
+
+fn read(node: &Node, path: &Path) -> Option<Vec<u8>> {
+    let file = node.disk.open(path, OpenMode::Read).ok()?;
+    let mut bytes = vec![0; file.len().ok()? as usize];
+    file.read_exact_at(&mut bytes, 0).ok().map(|()| bytes)
+}

@@ -1,0 +1,127 @@
+//! The faults of a simulation. Each one ends by itself, so several faults can overlap.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use host::Random;
+use host::threads::uptime;
+use tracing::info;
+
+use super::Cluster;
+use super::node::Node;
+
+#[derive(Clone, Copy, Debug)]
+pub enum Fault {
+    Kill,
+    PowerFailure,
+    PowerFailureOfAll,
+    TornWrite,
+    Restart,
+    RollingRestart,
+    Replacement,
+    Pause,
+    /// The node reaches no other node, but its clients still reach it.
+    Isolation,
+    /// Each link from or to the node can be cut, independently of the opposite direction.
+    CutLinks,
+    SlowDisk,
+    FullDisk,
+    ClockSkew,
+}
+
+/// The faults with their relative frequencies.
+const FAULTS: [(Fault, usize); 13] = [
+    (Fault::Kill, 3),
+    (Fault::PowerFailure, 3),
+    (Fault::PowerFailureOfAll, 2),
+    (Fault::TornWrite, 3),
+    (Fault::Restart, 2),
+    (Fault::RollingRestart, 1),
+    (Fault::Replacement, 2),
+    (Fault::Pause, 4),
+    (Fault::Isolation, 4),
+    (Fault::CutLinks, 4),
+    (Fault::SlowDisk, 2),
+    (Fault::FullDisk, 2),
+    (Fault::ClockSkew, 2),
+];
+
+impl Cluster<'_> {
+    /// Begins a random fault, and returns the time of its end.
+    pub(super) fn inject_fault(&mut self) -> Duration {
+        let faults: Vec<Fault> = FAULTS.iter().flat_map(|(fault, frequency)| vec![*fault; *frequency]).collect();
+        let (fault, index) = (faults[self.below(faults.len())], self.below(self.nodes.len()));
+        let (id, until) = (self.nodes[index].id, uptime() + self.random_duration(5_000));
+        info!(?fault, node = id, ?until, "a fault begins");
+        match fault {
+            Fault::Kill => {
+                self.nodes[index].kill();
+                self.nodes[index].down_until = until;
+            }
+            Fault::PowerFailure => self.lose_power(index, until),
+            Fault::PowerFailureOfAll => (0..self.nodes.len()).for_each(|index| self.lose_power_briefly(index)),
+            Fault::TornWrite => self.nodes[index].tear_write(),
+            Fault::Restart => {
+                self.nodes[index].terminate();
+                self.nodes[index].down_until = until;
+            }
+            Fault::RollingRestart => (0..self.nodes.len()).for_each(|index| self.restart(index)),
+            Fault::Replacement => self.replace(index, until),
+            Fault::Pause => self.nodes[index].paused_until = until,
+            Fault::Isolation => self.layout.ids().for_each(|other| self.disconnect(id, other, until)),
+            Fault::CutLinks => self.cut_random_links(id, until),
+            Fault::SlowDisk => self.nodes[index].slow_down_disk(until),
+            Fault::FullDisk => self.nodes[index].fill_disk(until),
+            Fault::ClockSkew => {
+                // A broker rejects records that are more than an hour ahead of its clock.
+                let skew_ms = self.random.below(6_000_000) as i64 - 3_000_000;
+                self.nodes[index].clock.skew_ms.store(skew_ms, Ordering::Relaxed);
+            }
+        }
+        until
+    }
+
+    /// The other machines notice the end of their connections only when the power returns.
+    fn lose_power(&mut self, index: usize, until: Duration) {
+        let id = self.nodes[index].id;
+        self.machines().for_each(|other| self.disconnect(id, other, until));
+        self.nodes[index].lose_power();
+        self.nodes[index].down_until = until;
+    }
+
+    pub(super) fn lose_power_briefly(&mut self, index: usize) {
+        let until = uptime() + self.random_duration(1_500);
+        info!(node = self.nodes[index].id, ?until, "the power fails");
+        self.lose_power(index, until);
+    }
+
+    fn restart(&mut self, index: usize) {
+        self.nodes[index].terminate();
+        self.run_until("a restarted node serves", |cluster| cluster.nodes[index].is_serving());
+    }
+
+    /// With `min.insync.replicas=2`, a cluster promises to survive the loss of only one disk.
+    fn replace(&mut self, index: usize, until: Duration) {
+        self.lose_power(index, until);
+        let node = &mut self.nodes[index];
+        if self.layout.is_replaceable(node.id) && !std::mem::replace(&mut self.has_lost_disk, true) {
+            info!(node = node.id, "a machine with an empty disk replaces the node");
+            *node = Node::new(node.config.clone(), self.layout.voters(node.id, false), self.random.next_u64());
+            node.down_until = until;
+        }
+    }
+
+    fn cut_random_links(&mut self, id: i32, until: Duration) {
+        for link in self.machines().flat_map(|other| [(id, other), (other, id)]) {
+            if self.below(3) == 0 {
+                info!(from = link.0, to = link.1, "a link is cut");
+                self.cut(link, until);
+            }
+        }
+    }
+
+    fn disconnect(&mut self, id: i32, other: i32, until: Duration) {
+        self.cut((id, other), until);
+        self.cut((other, id), until);
+    }
+}

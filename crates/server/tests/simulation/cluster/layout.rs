@@ -1,0 +1,101 @@
+//! The roles and settings of the nodes.
+
+use std::ops::RangeInclusive;
+
+use config::{BrokerConfig, Properties};
+use host::sim::SeededRandom;
+use protocol::Uuid;
+use quorum::{Endpoint, InitialVoter, VoterSet};
+
+use super::node::ip;
+use crate::world::{self, DATA};
+
+pub const BROKER_PORT: u16 = 9092;
+const CONTROLLER_PORT: u16 = 9093;
+pub const REPLICAS: usize = 3;
+/// The node ids of the controllers and of the brokers.
+const ROLES: [(RangeInclusive<i32>, RangeInclusive<i32>); 6] =
+    [(1..=3, 1..=3), (1..=3, 1..=3), (1..=3, 1..=4), (1..=1, 2..=4), (1..=3, 3..=5), (1..=5, 1..=5)];
+const SETTINGS: [(&str, &str); 18] = [
+    ("log.dirs", DATA),
+    ("controller.listener.names", "CONTROLLER"),
+    ("default.replication.factor", "3"),
+    ("min.insync.replicas", "2"),
+    ("offsets.topic.num.partitions", "1"),
+    ("group.initial.rebalance.delay.ms", "0"),
+    // Short times, so that a fault of a few seconds exceeds them.
+    ("group.min.session.timeout.ms", "1000"),
+    ("broker.heartbeat.interval.ms", "500"),
+    ("broker.session.timeout.ms", "2000"),
+    ("controller.quorum.election.timeout.ms", "500"),
+    ("controller.quorum.fetch.timeout.ms", "1200"),
+    ("leader.imbalance.check.interval.seconds", "3"),
+    ("replica.lag.time.max.ms", "1200"),
+    ("replica.fetch.backoff.ms", "200"),
+    ("replica.high.watermark.checkpoint.interval.ms", "2000"),
+    ("replica.socket.timeout.ms", "3000"),
+    // Frequent retries would take most of the time of a simulation.
+    ("controller.quorum.retry.backoff.ms", "100"),
+    // A node that falls behind a snapshot of the metadata must fetch it.
+    ("metadata.max.retention.bytes", "1"),
+];
+
+#[derive(Debug)]
+pub struct Layout {
+    controllers: RangeInclusive<i32>,
+    pub brokers: RangeInclusive<i32>,
+    /// Whether the voters are in the metadata log (KIP-853) and not in the settings.
+    has_logged_voters: bool,
+    snapshot_bytes: u64,
+}
+
+impl Layout {
+    pub fn new(random: &SeededRandom) -> Layout {
+        let (controllers, brokers) = ROLES[random.below(ROLES.len() as u64) as usize].clone();
+        let snapshot_bytes = if random.below(3) == 0 { 1_000 } else { 1 << 20 };
+        Layout { controllers, brokers, has_logged_voters: random.below(2) == 0, snapshot_bytes }
+    }
+
+    pub fn ids(&self) -> RangeInclusive<i32> {
+        1..=*self.brokers.end()
+    }
+
+    /// A voter from the settings must keep its disk, because it would vote again with an empty log. A logged voter returns as an observer.
+    pub fn is_replaceable(&self, id: i32) -> bool {
+        !self.controllers.contains(&id) || self.has_logged_voters && *self.controllers.end() > 1
+    }
+
+    /// Returns the voters for formatting a node. `is_initial` is false for a replacement.
+    pub fn voters(&self, id: i32, is_initial: bool) -> VoterSet {
+        let voter = |id| {
+            let endpoint = Endpoint { name: "CONTROLLER".to_owned(), host: ip(id).to_string(), port: CONTROLLER_PORT };
+            InitialVoter { id, directory_id: Uuid([id as u8; 16]), endpoint }
+        };
+        match (self.has_logged_voters, is_initial && self.controllers.contains(&id)) {
+            (false, _) => VoterSet::Static,
+            (true, false) => VoterSet::NoInitialControllers,
+            (true, true) => VoterSet::Initial(self.controllers.clone().map(voter).collect()),
+        }
+    }
+
+    pub fn config(&self, id: i32, settings: &[(&str, &str)]) -> BrokerConfig {
+        let mut properties = Properties::from_iter([&world::SETTINGS, &SETTINGS[..], settings].concat());
+        let broker = self.brokers.contains(&id).then_some(("broker", "PLAINTEXT", BROKER_PORT));
+        let controller = self.controllers.contains(&id).then_some(("controller", "CONTROLLER", CONTROLLER_PORT));
+        let roles = || broker.into_iter().chain(controller);
+        properties.set("node.id", id.to_string());
+        properties.set("process.roles", list(roles().map(|(role, ..)| role.to_owned())));
+        properties.set("listeners", list(roles().map(|(_, name, port)| format!("{name}://{}:{port}", ip(id)))));
+        properties.set("metadata.log.max.record.bytes.between.snapshots", self.snapshot_bytes.to_string());
+        let (voters, address) = (self.controllers.clone(), |id| format!("{}:{CONTROLLER_PORT}", ip(id)));
+        match self.has_logged_voters {
+            true => properties.set("controller.quorum.bootstrap.servers", list(voters.map(address))),
+            false => properties.set("controller.quorum.voters", list(voters.map(|id| format!("{id}@{}", address(id))))),
+        }
+        BrokerConfig::new(&properties).expect("the settings are valid").0
+    }
+}
+
+fn list(items: impl Iterator<Item = String>) -> String {
+    items.collect::<Vec<_>>().join(",")
+}

@@ -1,0 +1,150 @@
+//! Three to five servers and their clients. Random faults hit the cluster. When they have ended, it must recover completely.
+
+mod clients;
+mod connections;
+mod disks;
+mod faults;
+mod groups;
+mod layout;
+mod node;
+mod tests;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use host::Random;
+use host::sim::SeededRandom;
+use host::threads::{sleep, uptime};
+use net::{Link, SimulatedNetwork};
+use sim::{Process, Schedule};
+use tracing::info;
+
+use crate::seeds::Run;
+use clients::{Clients, Phase};
+use layout::Layout;
+use node::{Node, ip};
+
+/// The number of the clients' machine. The number of a server's machine is its node id.
+const CLIENTS: i32 = 100;
+const FAULTS_MAX: usize = 8;
+/// A cluster that needs more simulated time to recover hangs.
+const RECOVERY_MAX: Duration = Duration::from_secs(90);
+
+/// Runs a cluster through its faults, and checks it. `settings` are additional settings of all nodes.
+fn simulate(seed: u64, settings: &[(&str, &str)]) -> Run {
+    Schedule::run(seed, 16, || {
+        let random = SeededRandom::new(seed);
+        let layout = Layout::new(&random);
+        let clients = Clients::new(layout.brokers.clone(), random.next_u64());
+        let mut cluster = Cluster::new(layout, random, &clients, settings);
+        cluster.run_faults();
+        cluster.recover();
+        cluster.check_disks();
+        Run::new(cluster.nodes.iter().map(|node| &node.disk), &clients.history)
+    })
+}
+
+struct Cluster<'a> {
+    layout: Layout,
+    random: SeededRandom,
+    nodes: Vec<Node>,
+    clients: &'a Clients,
+    client_process: Process<'a>,
+    network: SimulatedNetwork,
+    /// The end of each cut, by sender and receiver.
+    cuts: BTreeMap<(i32, i32), Duration>,
+    /// The longest turn of a process. A message can wait for one turn.
+    turn_ms_max: u64,
+    has_lost_disk: bool,
+}
+
+impl<'a> Cluster<'a> {
+    fn new(layout: Layout, random: SeededRandom, clients: &'a Clients, settings: &[(&str, &str)]) -> Cluster<'a> {
+        let link = Link { jitter: Duration::from_millis(random.below(2) * random.below(20)), ..Link::default() };
+        let turn_ms_max = 8 << random.below(3);
+        info!(?layout, ?link, turn_ms_max, "the simulation starts");
+        let network = SimulatedNetwork::new(link, random.next_u64());
+        let node = |id| Node::new(layout.config(id, settings), layout.voters(id, true), random.next_u64());
+        let nodes = layout.ids().map(node).collect();
+        let client_process = Process::start("clients", clients.run(network.clone()));
+        let cuts = BTreeMap::new();
+        Cluster { layout, random, nodes, clients, client_process, network, cuts, turn_ms_max, has_lost_disk: false }
+    }
+
+    fn below(&self, bound: usize) -> usize {
+        self.random.below(bound as u64) as usize
+    }
+
+    /// Prefers short durations, because they cause races.
+    fn random_duration(&self, ms_max: u64) -> Duration {
+        Duration::from_millis(self.random.below(ms_max) >> [0, 0, 1, 4][self.below(4)])
+    }
+
+    fn machines(&self) -> impl Iterator<Item = i32> + use<> {
+        self.layout.ids().chain([CLIENTS])
+    }
+
+    fn run_faults(&mut self) {
+        // In some runs, the faults already hit the first start.
+        if self.below(8) > 0 {
+            self.run_until("a new cluster accepts records", |cluster| cluster.clients.history.records() > 0);
+        }
+        let mut faults_end = uptime();
+        for _ in 0..=self.below(FAULTS_MAX) {
+            let next = uptime() + self.random_duration(3_000);
+            self.run_until("time passes", |_| uptime() >= next);
+            self.check_quorum_leaders();
+            faults_end = faults_end.max(self.inject_fault());
+        }
+        self.run_until("time passes", |_| uptime() >= faults_end);
+        self.nodes.iter().for_each(Node::cancel_torn_write);
+    }
+
+    fn recover(&mut self) {
+        info!("the faults have ended");
+        self.run_until("all nodes serve", |cluster| cluster.nodes.iter().all(Node::is_serving));
+        self.clients.phase.set(Phase::LastRequests);
+        self.run_until("the clients finish", |cluster| cluster.client_process.has_ended());
+        self.check_quorum_leaders();
+    }
+
+    fn run_until(&mut self, expected: &str, is_reached: impl Fn(&Cluster<'_>) -> bool) {
+        let deadline = uptime() + RECOVERY_MAX;
+        while !is_reached(self) {
+            let phase = self.clients.phase.get();
+            assert!(uptime() < deadline, "the cluster hangs in the phase {phase:?}; expected: {expected}");
+            self.run_turns();
+        }
+    }
+
+    /// Lets all processes run for the same period.
+    fn run_turns(&mut self) {
+        let turn = Duration::from_millis(1 + self.random.below(self.turn_ms_max));
+        self.repair_links();
+        let (first, count) = (self.below(self.nodes.len()), self.nodes.len());
+        for index in (first..count).chain(0..first) {
+            self.nodes[index].run_for(turn, &self.network);
+            if self.nodes[index].disk.is_off() {
+                self.lose_power_briefly(index);
+            }
+        }
+        self.client_process.run_for(turn);
+        sleep(turn);
+    }
+
+    fn cut(&mut self, link: (i32, i32), until: Duration) {
+        if link.0 != link.1 {
+            self.cuts.insert(link, until);
+            self.set_cut(link, true);
+        }
+    }
+
+    fn repair_links(&mut self) {
+        let ended: Vec<_> = self.cuts.extract_if(.., |_, until| *until <= uptime()).collect();
+        ended.into_iter().for_each(|(link, _)| self.set_cut(link, false));
+    }
+
+    fn set_cut(&self, (from, to): (i32, i32), is_cut: bool) {
+        self.network.set_link(ip(from), ip(to), Link { is_cut, ..self.network.link(ip(from), ip(to)) });
+    }
+}

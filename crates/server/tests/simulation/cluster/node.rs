@@ -1,0 +1,194 @@
+//! A machine of the cluster, and the process of its server.
+
+use std::cell::Cell;
+use std::net::IpAddr;
+use std::path::Path;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
+
+use config::BrokerConfig;
+use host::sim::{DiskSpeed, SeededRandom, SimDisk};
+use host::threads::uptime;
+use host::{Clock, Host, Random};
+use net::SimulatedNetwork;
+use quorum::{Formatting, VoterSet};
+use server::{Server, ServerOptions};
+use sim::Process;
+use tokio::sync::Notify;
+use tracing::info;
+
+use crate::support::CLUSTER_ID;
+use crate::world::{DATA, STARTED_MS, random_disk_speed};
+
+pub fn ip(id: i32) -> IpAddr {
+    IpAddr::from([10, 0, 0, id as u8])
+}
+
+/// A wall clock that can jump in both directions.
+#[derive(Default)]
+pub struct SkewedClock {
+    pub skew_ms: AtomicI64,
+}
+
+impl Clock for SkewedClock {
+    fn now_ms(&self) -> i64 {
+        STARTED_MS + self.uptime_ms() + self.skew_ms.load(Ordering::Relaxed)
+    }
+
+    fn monotonic(&self) -> Duration {
+        uptime()
+    }
+}
+
+/// The state that a process shares with the simulation.
+#[derive(Default)]
+struct Status {
+    terminate: Notify,
+    is_terminated: Cell<bool>,
+    is_serving: Cell<bool>,
+    /// Only a process whose disk has failed may end with an error.
+    may_fail: Cell<bool>,
+}
+
+pub struct Node {
+    pub id: i32,
+    pub config: BrokerConfig,
+    pub disk: SimDisk,
+    pub clock: Arc<SkewedClock>,
+    pub down_until: Duration,
+    pub paused_until: Duration,
+    /// The end of a slow or full disk.
+    disk_fault_until: Option<Duration>,
+    is_disk_full: bool,
+    random: SeededRandom,
+    status: Rc<Status>,
+    process: Option<Process<'static>>,
+}
+
+impl Node {
+    /// Creates a machine with a formatted disk.
+    pub fn new(config: BrokerConfig, voters: VoterSet, seed: u64) -> Node {
+        let mut node = Node {
+            id: config.node.id,
+            config,
+            disk: SimDisk::new(),
+            clock: Arc::default(),
+            down_until: Duration::ZERO,
+            paused_until: Duration::ZERO,
+            disk_fault_until: None,
+            is_disk_full: false,
+            random: SeededRandom::new(seed),
+            status: Rc::default(),
+            process: None,
+        };
+        let formatting = Formatting { voters, ..Formatting::of(&node.config, CLUSTER_ID.to_owned()) };
+        quorum::format(&node.host(), &formatting, false).expect("an empty disk can be formatted");
+        node.disk.flip_unflushed_bits();
+        node.repair_disk();
+        node
+    }
+
+    fn host(&self) -> Host {
+        let random = Arc::new(SeededRandom::new(self.random.next_u64()));
+        Host { disk: Arc::new(self.disk.process()), clock: self.clock.clone(), random }
+    }
+
+    /// Gives the machine a turn. It starts its server again after each end, as systemd does.
+    pub fn run_for(&mut self, duration: Duration, network: &SimulatedNetwork) {
+        let now = uptime();
+        if self.disk_fault_until.is_some_and(|until| until <= now) {
+            self.repair_disk();
+        }
+        match &mut self.process {
+            Some(process) if process.has_ended() => {
+                self.kill();
+                self.down_until = self.down_until.max(now + Duration::from_millis(200));
+            }
+            Some(process) if self.paused_until <= now => drop(process.run_for(duration)),
+            None if self.down_until <= now => self.start(network.clone()),
+            _ => {}
+        }
+    }
+
+    fn start(&mut self, network: SimulatedNetwork) {
+        self.status.may_fail.set(self.status.may_fail.get() || self.is_disk_full);
+        let (id, host, config, status) = (self.id, self.host(), self.config.clone(), self.status.clone());
+        self.process = Some(Process::start(&format!("node-{id}"), async move {
+            info!("the process starts");
+            let result = serve(host, network, config, &status).await;
+            info!(?result, "the process ends");
+            assert!(result.is_ok() || status.may_fail.get(), "node {id} fails with a working disk: {result:?}");
+        }));
+    }
+
+    pub fn is_serving(&self) -> bool {
+        self.status.is_serving.get() && !self.status.is_terminated.get()
+    }
+
+    /// Requests a clean shutdown.
+    pub fn terminate(&self) {
+        self.status.is_terminated.set(true);
+        self.status.terminate.notify_one();
+    }
+
+    pub fn kill(&mut self) {
+        self.disk.kill();
+        (self.process, self.status) = (None, Rc::default());
+    }
+
+    pub fn lose_power(&mut self) {
+        self.disk.lose_power(&self.random);
+        self.kill();
+    }
+
+    /// Lets the power fail in the middle of one of the next writes.
+    pub fn tear_write(&self) {
+        self.status.may_fail.set(true);
+        self.disk.cut_power_after(self.random.below(30), self.random.below(5_000) as usize);
+    }
+
+    pub fn slow_down_disk(&mut self, until: Duration) {
+        let flush = Duration::from_millis(20 << self.random.below(6));
+        self.disk.set_speed(DiskSpeed { write_bytes_per_second: Some(5_000_000), flush });
+        self.disk_fault_until = Some(until);
+    }
+
+    pub fn fill_disk(&mut self, until: Duration) {
+        self.status.may_fail.set(true);
+        self.disk.set_free_bytes(Some(self.random.below(2) * self.random.below(20_000)));
+        (self.disk_fault_until, self.is_disk_full) = (Some(until), true);
+    }
+
+    fn repair_disk(&mut self) {
+        self.disk.set_speed(random_disk_speed(&self.random));
+        self.disk.set_free_bytes(None);
+        (self.disk_fault_until, self.is_disk_full) = (None, false);
+    }
+
+    /// Cancels a power failure that still waits for its write.
+    pub fn cancel_torn_write(&self) {
+        self.disk.cut_power_after(u64::MAX, 0);
+    }
+
+    /// Moves the records of a crashed server from its journal to its segment files.
+    pub fn recover(&self) {
+        let recovered = storage::recover(self.host(), Path::new(DATA), Default::default());
+        recovered.unwrap_or_else(|error| panic!("the log directory of node {} is damaged: {error}", self.id));
+    }
+}
+
+async fn serve(host: Host, network: SimulatedNetwork, config: BrokerConfig, status: &Status) -> Result<(), String> {
+    let sockets = Arc::new(network.host(ip(config.node.id), uptime()));
+    let started = Server::start(host, sockets, config, ServerOptions::default()).await;
+    let server = started.map_err(|error| error.to_string())?;
+    status.is_serving.set(true);
+    let served = tokio::select! {
+        biased;
+        reason = server.failed() => Err(reason),
+        () = status.terminate.notified() => Ok(()),
+    };
+    status.is_serving.set(false);
+    served.and(server.stop().await.map_err(|error| error.to_string()))
+}

@@ -1,0 +1,25 @@
+//! The seeds that run with every change.
+
+use crate::seeds::{Simulation, seeds};
+
+const CLUSTER: Simulation = Simulation { simulate: super::simulate, replay_test: "one_cluster" };
+
+#[test]
+fn a_cluster_keeps_its_promises_and_recovers_from_random_faults() {
+    CLUSTER.run_all(seeds("CLUSTERS", 25));
+}
+
+#[test]
+fn a_replay_of_a_cluster_gives_the_same_run() {
+    CLUSTER.check_replays(seeds("REPLAYS", 4));
+}
+
+#[test]
+fn replicas_that_acknowledge_from_memory_are_found() {
+    CLUSTER.find_failure(&[("yeoul.acks.flush", "false")], "lost the record");
+}
+
+#[test]
+fn one_cluster() {
+    CLUSTER.replay();
+}
