@@ -20,7 +20,7 @@ pub(crate) struct Follower {
     /// Whether the leader has answered a fetch in this epoch.
     pub(crate) has_fetched: bool,
     /// The number of requests to the leader that have failed since its last response.
-    failures: u8,
+    pub(crate) failures: u8,
     /// Whether the leader has announced the end of its epoch.
     pub(crate) has_leader_resigned: bool,
     /// The leader's high watermark. This node may not have all records below it.

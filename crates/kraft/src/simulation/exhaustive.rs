@@ -159,6 +159,10 @@ impl State {
     fn with(&mut self, index: usize, change: impl FnOnce(&mut Node)) {
         let mut node = (*self.nodes[index]).clone();
         change(&mut node);
+        // Failed requests only hasten an election, and timeouts expire at any time here. Their count would multiply the states.
+        if let Role::Follower(follower) = &mut node.machine.role {
+            follower.failures = 0;
+        }
         while let Some(action) = node.next_action() {
             self.act(index, &mut node, action);
         }
