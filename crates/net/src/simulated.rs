@@ -19,7 +19,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use crate::{Acceptor, SocketOptions, Sockets, Stream};
-use pipe::{Endpoint, Timer};
+use pipe::{Closer, Endpoint, Timer};
 
 mod pipe;
 
@@ -59,6 +59,8 @@ struct State {
     busy_until: BTreeMap<Route, Duration>,
     listeners: BTreeMap<SocketAddr, Listener>,
     next_port: u16,
+    /// The ends of connections with their hosts, oldest first.
+    closers: Vec<(IpAddr, Closer)>,
     /// The tasks that wait for a link that is cut.
     waiting: Vec<Waker>,
 }
@@ -73,6 +75,7 @@ impl SimulatedNetwork {
             busy_until: BTreeMap::new(),
             listeners: BTreeMap::new(),
             next_port: FREE_PORT,
+            closers: Vec::new(),
             waiting: Vec::new(),
         };
         SimulatedNetwork { state: Arc::new(Mutex::new(state)), random: Arc::new(SeededRandom::new(seed)) }
@@ -95,6 +98,22 @@ impl SimulatedNetwork {
     /// Returns the link from one host to another.
     pub fn link(&self, from: IpAddr, to: IpAddr) -> Link {
         self.state.lock().link((from, to))
+    }
+
+    /// Closes the listeners and connections of a host. Dropping its runtime closes them too, but in an order that no seed determines.
+    pub fn close_sockets(&self, address: IpAddr, now: Duration) {
+        let listeners: Vec<_> = self.state.lock().listeners.extract_if(.., |bound, _| bound.ip() == address).collect();
+        drop(listeners);
+        let closers: Vec<_> = self.state.lock().closers.extract_if(.., |(host, _)| *host == address).collect();
+        closers.iter().for_each(|(_, closer)| closer.close(now));
+    }
+
+    fn remember(&self, address: IpAddr, closer: Closer) {
+        let closers = &mut self.state.lock().closers;
+        if closers.len() == closers.capacity() {
+            closers.retain(|(_, closer)| closer.is_connected());
+        }
+        closers.push((address, closer));
     }
 
     /// Sends bytes. Returns the time of their arrival.
@@ -196,6 +215,8 @@ impl SimulatedHost {
             // Only the listener's runtime may drop the far end, because this reads the listener's clock.
             Some(Listener { host, streams }) => streams.reserve().await.ok().map(|backlog| {
                 let (near, far) = Endpoint::pair(self, &host);
+                self.network.remember(self.address, near.closer());
+                self.network.remember(host.address, far.closer());
                 backlog.send((Stream::Simulated(Box::new(far)), from));
                 near
             }),

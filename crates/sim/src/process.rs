@@ -15,8 +15,8 @@ use crate::runtime::paced_runtime;
 
 /// A program with its own threads, tasks and timers. It runs only in [`run_for`](Process::run_for), so a process without turns is paused.
 ///
-/// Dropping a process kills it. Its destructors then free its memory and close its connections. Kill its disk first, because destructors
-/// would otherwise complete its writes.
+/// Dropping a process kills it. Its destructors then free its memory, in an order that no seed determines. So first kill its disk, and
+/// close its connections to other processes.
 pub struct Process<'a> {
     schedule: Rc<Schedule>,
     runtime: Option<Runtime>,

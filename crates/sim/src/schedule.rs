@@ -248,7 +248,10 @@ impl Schedule {
             self.running.set(next);
             let coroutine = {
                 let mut threads = self.threads.borrow_mut();
-                next.hash(&mut *self.trace.borrow_mut());
+                // Tokio drops the tasks of a killed process in an order that no seed determines.
+                if !threads.is_killed {
+                    next.hash(&mut *self.trace.borrow_mut());
+                }
                 let thread = threads.thread(next);
                 thread.pause = Pause::Ready;
                 thread.coroutine.take()

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::io;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
@@ -45,6 +45,12 @@ impl Pipe {
         wake(&mut self.reader);
     }
 
+    fn end(&mut self, at: Duration, is_closed: bool) {
+        self.ends_at.get_or_insert(at);
+        self.is_closed |= is_closed;
+        wake(&mut self.reader);
+    }
+
     /// Moves bytes of the first packet to the buffer. There is none at the end of the stream.
     fn read(&mut self, buf: &mut ReadBuf<'_>) {
         let Some((_, packet)) = self.packets.front_mut() else { return };
@@ -78,6 +84,25 @@ impl Timer {
     }
 }
 
+/// Closes one end of a connection from outside its process.
+pub(super) struct Closer {
+    incoming: Weak<Mutex<Pipe>>,
+    outgoing: Weak<Mutex<Pipe>>,
+}
+
+impl Closer {
+    pub(super) fn is_connected(&self) -> bool {
+        self.outgoing.strong_count() > 0
+    }
+
+    pub(super) fn close(&self, at: Duration) {
+        if let (Some(incoming), Some(outgoing)) = (self.incoming.upgrade(), self.outgoing.upgrade()) {
+            outgoing.lock().end(at, true);
+            wake(&mut incoming.lock().writer);
+        }
+    }
+}
+
 /// One end of a connection.
 pub(super) struct Endpoint {
     host: SimulatedHost,
@@ -104,6 +129,10 @@ impl Endpoint {
         (end(near, far, &back, &there), end(far, near, &there, &back))
     }
 
+    pub(super) fn closer(&self) -> Closer {
+        Closer { incoming: Arc::downgrade(&self.incoming), outgoing: Arc::downgrade(&self.outgoing) }
+    }
+
     fn poll_arrival(&mut self, at: Duration, is_read: bool, cx: &mut Context<'_>) -> Poll<()> {
         let timer = if is_read { &mut self.read_timer } else { &mut self.write_timer };
         self.host.poll_arrival((self.route.1, self.route.0), at, timer, cx)
@@ -120,10 +149,9 @@ impl Endpoint {
     /// Tells the peer that no more bytes follow.
     fn end(&self, is_closed: bool) {
         let mut outgoing = self.outgoing.lock();
-        let arrival = self.host.network.send(self.route, 0, self.host.now());
-        outgoing.ends_at.get_or_insert(arrival);
-        outgoing.is_closed |= is_closed;
-        wake(&mut outgoing.reader);
+        if !outgoing.is_closed {
+            outgoing.end(self.host.network.send(self.route, 0, self.host.now()), is_closed);
+        }
     }
 }
 

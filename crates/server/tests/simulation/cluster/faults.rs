@@ -106,7 +106,12 @@ impl Cluster<'_> {
         let node = &mut self.nodes[index];
         if self.layout.is_replaceable(node.id) && !std::mem::replace(&mut self.has_lost_disk, true) {
             info!(node = node.id, "a machine with an empty disk replaces the node");
-            *node = Node::new(node.config.clone(), self.layout.voters(node.id, false), self.random.next_u64());
+            *node = Node::new(
+                node.config.clone(),
+                self.layout.voters(node.id, false),
+                &self.network,
+                self.random.next_u64(),
+            );
             node.down_until = until;
         }
     }

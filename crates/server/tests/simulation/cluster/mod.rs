@@ -64,7 +64,7 @@ impl<'a> Cluster<'a> {
         let turn_ms_max = 8 << random.below(3);
         info!(?layout, ?link, turn_ms_max, "the simulation starts");
         let network = SimulatedNetwork::new(link, random.next_u64());
-        let node = |id| Node::new(layout.config(id, settings), layout.voters(id, true), random.next_u64());
+        let node = |id| Node::new(layout.config(id, settings), layout.voters(id, true), &network, random.next_u64());
         let nodes = layout.ids().map(node).collect();
         let client_process = Process::start("clients", clients.run(network.clone()));
         let cuts = BTreeMap::new();
@@ -123,7 +123,7 @@ impl<'a> Cluster<'a> {
         self.repair_links();
         let (first, count) = (self.below(self.nodes.len()), self.nodes.len());
         for index in (first..count).chain(0..first) {
-            self.nodes[index].run_for(turn, &self.network);
+            self.nodes[index].run_for(turn);
             if self.nodes[index].disk.is_off() {
                 self.lose_power_briefly(index);
             }

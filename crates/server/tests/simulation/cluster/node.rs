@@ -63,13 +63,14 @@ pub struct Node {
     disk_fault_until: Option<Duration>,
     is_disk_full: bool,
     random: SeededRandom,
+    network: SimulatedNetwork,
     status: Rc<Status>,
     process: Option<Process<'static>>,
 }
 
 impl Node {
     /// Creates a machine with a formatted disk.
-    pub fn new(config: BrokerConfig, voters: VoterSet, seed: u64) -> Node {
+    pub fn new(config: BrokerConfig, voters: VoterSet, network: &SimulatedNetwork, seed: u64) -> Node {
         let mut node = Node {
             id: config.node.id,
             config,
@@ -80,6 +81,7 @@ impl Node {
             disk_fault_until: None,
             is_disk_full: false,
             random: SeededRandom::new(seed),
+            network: network.clone(),
             status: Rc::default(),
             process: None,
         };
@@ -96,7 +98,7 @@ impl Node {
     }
 
     /// Gives the machine a turn. It starts its server again after each end, as systemd does.
-    pub fn run_for(&mut self, duration: Duration, network: &SimulatedNetwork) {
+    pub fn run_for(&mut self, duration: Duration) {
         let now = uptime();
         if self.disk_fault_until.is_some_and(|until| until <= now) {
             self.repair_disk();
@@ -107,14 +109,15 @@ impl Node {
                 self.down_until = self.down_until.max(now + Duration::from_millis(200));
             }
             Some(process) if self.paused_until <= now => drop(process.run_for(duration)),
-            None if self.down_until <= now => self.start(network.clone()),
+            None if self.down_until <= now => self.start(),
             _ => {}
         }
     }
 
-    fn start(&mut self, network: SimulatedNetwork) {
+    fn start(&mut self) {
         self.status.may_fail.set(self.status.may_fail.get() || self.is_disk_full);
         let (id, host, config, status) = (self.id, self.host(), self.config.clone(), self.status.clone());
+        let network = self.network.clone();
         self.process = Some(Process::start(&format!("node-{id}"), async move {
             info!("the process starts");
             let result = serve(host, network, config, &status).await;
@@ -135,6 +138,7 @@ impl Node {
 
     pub fn kill(&mut self) {
         self.disk.kill();
+        self.network.close_sockets(ip(self.id), uptime());
         (self.process, self.status) = (None, Rc::default());
     }
 
