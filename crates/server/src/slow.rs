@@ -15,6 +15,8 @@ pub(crate) enum Phase {
     Local,
     /// Waiting for the disk.
     Disk,
+    /// Waiting for the in-sync followers.
+    Followers,
     /// Waiting for earlier responses of the connection.
     ResponseQueue,
     /// Sending the response. This includes file reads and waiting for the client.
@@ -28,6 +30,7 @@ impl Phase {
             Phase::RequestQueue => "waiting for earlier requests of the connection",
             Phase::Local => "being processed",
             Phase::Disk => "waiting for the disk",
+            Phase::Followers => "waiting for the followers",
             Phase::ResponseQueue => "waiting for earlier responses of the connection",
             Phase::Send => "being sent",
         }
@@ -51,11 +54,12 @@ pub(crate) fn slowness(key: ApiKey, finish: &Finish) -> Slowness {
     let timing = &finish.timing;
     let remote = timing.remote();
     let awaited = if waits_for_members(key) { remote } else { finish.notes.awaited.min(remote) };
-    let disk = remote.saturating_sub(awaited);
+    let disk = remote.saturating_sub(awaited + finish.notes.followers);
     let durations = [
         (timing.request_queue(), Phase::RequestQueue),
         (timing.local(), Phase::Local),
         (disk, Phase::Disk),
+        (finish.notes.followers, Phase::Followers),
         (timing.response_queue(), Phase::ResponseQueue),
         (timing.response_send(), Phase::Send),
     ];
@@ -94,6 +98,14 @@ mod tests {
         assert_eq!(analyze(ApiKey::FETCH, [1, 2, 500, 0, 4], 490), (17, Phase::Disk));
         assert_eq!(analyze(ApiKey::JOIN_GROUP, [1, 2, 3000, 0, 0], 0), (3, Phase::Local));
         assert_eq!(analyze(ApiKey::PRODUCE, [1, 2, 3000, 0, 0], 0), (3003, Phase::Disk));
+    }
+
+    #[test]
+    fn the_wait_for_followers_does_not_count_as_time_of_the_disk() {
+        let mut replicated = finish([0, 0, 3000, 0, 0], 0);
+        replicated.notes.followers = Duration::from_millis(2990);
+        let found = slowness(ApiKey::PRODUCE, &replicated);
+        assert_eq!((found.disk.as_millis(), found.mostly), (10, Phase::Followers));
     }
 
     #[test]

@@ -89,6 +89,7 @@ fn log_slow_request(
         request_queue_ms = millis(timing.request_queue()),
         local_ms = millis(timing.local()),
         disk_ms = millis(slowness.disk),
+        followers_ms = millis(finish.notes.followers),
         response_queue_ms = millis(timing.response_queue()),
         send_ms = millis(timing.response_send()),
         awaited_ms = millis(slowness.awaited),

@@ -371,13 +371,15 @@ impl Outcome {
 
     /// Sends the response after all records were acknowledged or lost.
     async fn settle(mut self, call: Call) -> Done {
-        if self.unacknowledged.acknowledged().await {
-            self.await_followers().await;
-        } else {
+        if !self.unacknowledged.acknowledged().await {
             let partitions = self.response.responses.iter_mut().flat_map(|topic| &mut topic.partition_responses);
             for partition in partitions.filter(|partition| partition.error_code == 0) {
                 *partition = refused(partition.index, ErrorCode::KafkaStorageError);
             }
+        } else if !self.uncommitted.is_empty() {
+            let flushed = Instant::now();
+            self.await_followers().await;
+            return self.finish(&call).noting(|notes| notes.followers = flushed.elapsed());
         }
         self.finish(&call)
     }

@@ -81,6 +81,8 @@ pub struct Notes {
     pub subject: Option<Arc<str>>,
     /// The time that the request waited on purpose: for new records, or for other group members.
     pub awaited: Duration,
+    /// The time that a produce request waited for the followers, after the flush of the leader.
+    pub followers: Duration,
     /// The throttle time of a quota.
     pub throttled: Duration,
     /// The error codes in the response, except 0.
