@@ -218,6 +218,10 @@ impl LocalReplica {
             Ok(_) | Err(AppendError::Leadership(_)) => {}
             Err(_) if self.directory.is_full() => self.shared.withdrawals.put(self.id, ()),
             Err(_) if state.failures != FAILURES_BEFORE_WARNING => {}
+            Err(error @ AppendError::Invalid(_)) => tracing::error!(
+                partition = %self.log.id(), offset = end, %error,
+                "the follower cannot copy a damaged batch of the leader. Stop the leader's broker, so that another in-sync replica leads"
+            ),
             Err(error) => {
                 tracing::warn!(partition = %self.log.id(), %error, "the follower cannot append the leader's records; retrying");
             }
