@@ -392,3 +392,13 @@ fn a_leader_starts_at_the_stored_high_watermark_which_truncations_and_deletions_
     };
     assert_eq!(high_watermark_after_a_crash(create_again), 0);
 }
+
+#[test]
+fn a_checkpoint_evicts_the_batches_of_a_follower_from_memory() {
+    let (dir, _) = open(&SimDisk::new(), 1).unwrap();
+    let log = follower(&dir, 5);
+    let batches = append_at(&log, &[0, 2]);
+    dir.checkpoint().unwrap();
+    assert!(log.is_cold(2));
+    assert_eq!(stored(&log), batches);
+}

@@ -66,6 +66,10 @@ impl Leadership {
         self.current.is_some()
     }
 
+    pub(super) fn is_follower(self) -> bool {
+        self.current.is_some_and(|(role, _)| role == Role::Follower)
+    }
+
     /// Returns the leader epoch if the replica is the leader.
     pub(super) fn led_epoch(self) -> Option<i32> {
         self.current.filter(|(role, _)| *role == Role::Leader).map(|(_, epoch)| epoch)

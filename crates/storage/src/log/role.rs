@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use protocol::Uuid;
+
 use super::leadership::Role;
 use super::{FOLLOWS_DISK, LeadershipError, Log, Writer};
 
@@ -52,12 +54,16 @@ impl Log {
         Ok(())
     }
 
+    /// The metadata log does not count, because its own node reads it in each role.
+    pub(crate) fn is_follower(&self) -> bool {
+        self.id.topic_id != Uuid::METADATA_TOPIC_ID && self.writer.lock().leadership.is_follower()
+    }
+
     /// Moves a follower to this leader epoch, so that no truncation of an earlier epoch can begin. Returns whether a truncation has begun
     /// and is not complete.
     pub fn fence_truncations(&self, leader_epoch: i32) -> bool {
         let leadership = &mut self.writer.lock().leadership;
-        let follows = leadership.is_known() && leadership.led_epoch().is_none();
-        follows && leadership.begin(Role::Follower, leader_epoch).is_ok() && self.is_truncating()
+        leadership.is_follower() && leadership.begin(Role::Follower, leader_epoch).is_ok() && self.is_truncating()
     }
 
     /// Returns the high watermark. A log without a role returns the stored offset, because other replicas may lack its last records.

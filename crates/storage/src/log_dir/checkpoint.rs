@@ -26,7 +26,7 @@ impl Context {
         let named = flushed.and_then(|()| self.sync_names(names_unsynced));
         let done = named.and_then(|()| self.finish_checkpoint(up_to));
         match &done {
-            Ok(()) => dirty.iter().for_each(|log| self.budget.may_evict(log, log.recovery_point())),
+            Ok(()) => dirty.iter().for_each(|log| self.release_tail(log)),
             Err(_) => {
                 dirty.iter().for_each(Log::mark_dirty_again);
                 self.work.with(|todo| todo.names_unsynced |= names_unsynced);
@@ -35,6 +35,15 @@ impl Context {
         self.budget.evict();
         self.announcer.announce();
         done
+    }
+
+    /// No client reads from a follower, so its flushed batches leave the memory to the leaders at once.
+    fn release_tail(&self, log: &Arc<Log>) {
+        if log.is_follower() {
+            log.evict_below(log.recovery_point());
+        } else {
+            self.budget.may_evict(log, log.recovery_point());
+        }
     }
 
     fn flush_logs(&self, dirty: &[Arc<Log>], writer: &mut SegmentWriter) -> Result<(), StorageError> {
