@@ -11,8 +11,8 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use config::{BrokerConfig, TopicConfig};
 use controller::Assignment;
-use host::HashMap;
 use host::threads::{Mutex, Receiver, Sender};
+use host::{Clock, HashMap};
 use metadata::{ConfigResource, Delta, ResourceType, Topic};
 use protocol::{ErrorCode, Uuid};
 use quorum::{CommittedImage, MetadataListener, watch};
@@ -85,6 +85,7 @@ impl MetadataListener for Queue {
 /// The thread that applies committed metadata.
 pub(crate) struct Publisher {
     pub(crate) node_id: i32,
+    pub(crate) clock: Arc<dyn Clock>,
     pub(crate) incarnation: Incarnation,
     pub(crate) directories: Arc<Directories>,
     pub(crate) partitions: Arc<Partitions>,
@@ -108,7 +109,8 @@ impl Publisher {
     /// Applies events until the queue is closed.
     pub(crate) fn run(mut self, updates: &Receiver<Update>) {
         let mut has_partitions = false;
-        while let Some(update) = self.next(updates) {
+        let mut retry_at = None;
+        while let Some(update) = self.next(updates, &mut retry_at) {
             match update {
                 None => self.retry(),
                 Some(Update::Offline(dir)) => self.remove_directory(&dir),
@@ -129,13 +131,19 @@ impl Publisher {
     }
 
     /// Waits for the next event. Returns `Some(None)` when unusable logs must be retried, and `None` when the queue is closed.
-    fn next(&self, updates: &Receiver<Update>) -> Option<Option<Update>> {
+    fn next(&self, updates: &Receiver<Update>, retry_at: &mut Option<Duration>) -> Option<Option<Update>> {
         if self.unusable.is_empty() {
             return updates.recv().ok().map(Some);
         }
-        match updates.recv_timeout(RETRY) {
+        // Frequent updates must not postpone the retry.
+        let now = self.clock.monotonic();
+        let wait = retry_at.get_or_insert(now + RETRY).saturating_sub(now);
+        match if wait.is_zero() { Err(RecvTimeoutError::Timeout) } else { updates.recv_timeout(wait) } {
             Ok(update) => Some(Some(update)),
-            Err(RecvTimeoutError::Timeout) => Some(None),
+            Err(RecvTimeoutError::Timeout) => {
+                *retry_at = None;
+                Some(None)
+            }
             Err(RecvTimeoutError::Disconnected) => None,
         }
     }

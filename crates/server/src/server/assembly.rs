@@ -142,6 +142,7 @@ fn publisher(
 ) -> Publisher {
     Publisher {
         node_id: broker.node_id,
+        clock: Arc::clone(&broker.host.clock),
         incarnation: broker.membership.incarnation,
         directories: Arc::clone(&broker.directories),
         partitions: Arc::clone(&broker.partitions),
