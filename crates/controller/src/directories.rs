@@ -65,18 +65,26 @@ fn assign_topic(draft: &mut Draft<'_>, broker_id: i32, directory: Uuid, topic: &
     TopicData { topic_id: topic.topic_id, partitions: topic.partitions.iter().map(of_partition).collect() }
 }
 
-/// Records the log directories of a single node's replicas. Ignores unknown topics, partitions without a replica on this broker, and
-/// directories that the broker has not registered.
-pub fn assign_directories(
-    context: &Context<'_>,
+/// Builds the request with which a broker reports the log directories of its replicas.
+pub fn assignment_request(
     broker_id: i32,
     broker_epoch: i64,
-    assignments: &[Assignment],
-) -> Decision<Result<(), Refusal>> {
-    if_registered(context.image, broker_id, broker_epoch, |broker| {
-        let online = assignments.iter().filter(|assignment| broker.log_dirs.contains(&assignment.directory));
-        Decision::of(online.flat_map(|assignment| assign(context, broker_id, assignment).unwrap_or_default()))
-    })
+    mut assignments: Vec<Assignment>,
+) -> AssignReplicasToDirsRequest {
+    assignments.sort_by_key(|assignment| (assignment.directory, assignment.topic_id));
+    let topic = |same: &[Assignment]| requested::TopicData {
+        topic_id: same[0].topic_id,
+        partitions: same
+            .iter()
+            .map(|assignment| requested::PartitionData { partition_index: assignment.partition })
+            .collect(),
+    };
+    let directory = |same: &[Assignment]| requested::DirectoryData {
+        id: same[0].directory,
+        topics: same.chunk_by(|a, b| a.topic_id == b.topic_id).map(topic).collect(),
+    };
+    let directories = assignments.chunk_by(|a, b| a.directory == b.directory).map(directory).collect();
+    AssignReplicasToDirsRequest { broker_id, broker_epoch, directories }
 }
 
 fn assign(context: &Context<'_>, broker_id: i32, assignment: &Assignment) -> Result<Vec<MetadataRecord>, ErrorCode> {

@@ -81,7 +81,7 @@ pub use create_topics::create_topics;
 pub use delete_topics::delete_topics;
 pub use departures::unregister_broker;
 pub use directories::{
-    Assignment, assign_directories, assign_replicas_to_dirs, cordon_directories, set_online_directories,
+    Assignment, assign_replicas_to_dirs, assignment_request, cordon_directories, set_online_directories,
 };
 pub use elections::elect_leaders;
 pub use lifecycle::{BrokerState, Lifecycle, LifecycleRequest};

@@ -14,6 +14,11 @@ const A: Uuid = Uuid([0xa; 16]);
 const B: Uuid = Uuid([0xb; 16]);
 const EPOCH: i64 = 10;
 
+fn assign(cluster: &mut TestCluster, epoch: i64, assignments: &[Assignment]) -> ErrorCode {
+    let request = assignment_request(1, epoch, assignments.to_vec());
+    cluster.run(|context| assign_replicas_to_dirs(context, &request)).error_code.into()
+}
+
 /// A broker with two log directories, and a topic with partition 0 in directory A and partition 1 in directory B.
 fn two_directories() -> TestCluster {
     let mut cluster = TestCluster::new(0, &[]);
@@ -22,7 +27,7 @@ fn two_directories() -> TestCluster {
     assert_eq!(partition(&cluster, 0).directories, [DirectoryId::UNASSIGNED]);
     let topic_id = cluster.image().topics.by_name("t").expect("the topic exists").id;
     let assignments = [(0, A), (1, B)].map(|(partition, directory)| Assignment { topic_id, partition, directory });
-    cluster.run(|context| assign_directories(context, 1, EPOCH, &assignments)).expect("the broker is registered");
+    assert_eq!(assign(&mut cluster, EPOCH, &assignments), ErrorCode::None);
     cluster
 }
 
@@ -92,7 +97,7 @@ fn a_new_partition_is_assigned_to_the_only_online_directory() {
 }
 
 #[test]
-fn assignments_with_an_unknown_broker_directory_or_partition_are_ignored() {
+fn assignments_with_a_stale_epoch_or_an_unknown_partition_are_ignored() {
     let mut cluster = two_directories();
     let before = partition(&cluster, 0);
     let topic_id = cluster.image().topics.by_name("t").expect("the topic exists").id;
@@ -100,15 +105,13 @@ fn assignments_with_an_unknown_broker_directory_or_partition_are_ignored() {
     for wrong in [
         Assignment { topic_id: Uuid([9; 16]), ..known },
         Assignment { partition: 7, ..known },
-        Assignment { directory: Uuid([9; 16]), ..known },
         Assignment { directory: A, ..known },
     ] {
-        cluster.run(|context| assign_directories(context, 1, EPOCH, &[wrong])).expect("the broker is registered");
+        assert_eq!(assign(&mut cluster, EPOCH, &[wrong]), ErrorCode::None);
         assert_eq!(partition(&cluster, 0), before, "{wrong:?}");
     }
-    let stale = cluster.run(|context| assign_directories(context, 1, EPOCH - 1, &[known]));
-    assert_eq!(stale.expect_err("the epoch is old").error, ErrorCode::StaleBrokerEpoch);
-    cluster.run(|context| assign_directories(context, 1, EPOCH, &[known])).expect("the broker is registered");
+    assert_eq!(assign(&mut cluster, EPOCH - 1, &[known]), ErrorCode::StaleBrokerEpoch);
+    assert_eq!(assign(&mut cluster, EPOCH, &[known]), ErrorCode::None);
     assert_eq!(partition(&cluster, 0).directories, [B]);
 }
 

@@ -5,8 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use controller::Assignment;
-use protocol::messages::AssignReplicasToDirsRequest;
-use protocol::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
 use protocol::{ErrorCode, Uuid};
 use tokio::sync::mpsc::UnboundedReceiver;
 
@@ -70,7 +68,8 @@ pub(crate) fn fatal_reason(broker: &Broker) -> Option<String> {
 
 /// Sends one request. Errors of single partitions need no retry: they mean that the replica no longer exists.
 async fn report_some(broker: &Broker, unreported: &mut Unreported) -> Result<(), String> {
-    let request = request(broker, unreported.values().copied().take(ASSIGNMENTS_MAX).collect());
+    let assignments = unreported.values().copied().take(ASSIGNMENTS_MAX).collect();
+    let request = controller::assignment_request(broker.node_id, broker.epoch(), assignments);
     let response = broker.change_or_ask(&request, |context| controller::assign_replicas_to_dirs(context, &request));
     match ErrorCode::from(response.await.map_err(|error| error.to_string())?.error_code) {
         // An old `metadata.version` has no directories, and a stale epoch never becomes valid.
@@ -79,18 +78,4 @@ async fn report_some(broker: &Broker, unreported: &mut Unreported) -> Result<(),
     }
     std::iter::from_fn(|| unreported.pop_first()).take(ASSIGNMENTS_MAX).for_each(drop);
     Ok(())
-}
-
-fn request(broker: &Broker, mut assignments: Vec<Assignment>) -> AssignReplicasToDirsRequest {
-    assignments.sort_by_key(|assignment| (assignment.directory, assignment.topic_id));
-    let topic = |same: &[Assignment]| TopicData {
-        topic_id: same[0].topic_id,
-        partitions: same.iter().map(|assignment| PartitionData { partition_index: assignment.partition }).collect(),
-    };
-    let directory = |same: &[Assignment]| DirectoryData {
-        id: same[0].directory,
-        topics: same.chunk_by(|a, b| a.topic_id == b.topic_id).map(topic).collect(),
-    };
-    let directories = assignments.chunk_by(|a, b| a.directory == b.directory).map(directory).collect();
-    AssignReplicasToDirsRequest { broker_id: broker.node_id, broker_epoch: broker.epoch(), directories }
 }

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use host::threads::{self, Condvar, JoinHandle, Mutex, channel, uptime};
 use protocol::messages::AssignReplicasToDirsRequest;
-use protocol::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
 use protocol::{ErrorCode, Struct, Uuid};
 use quorum::QuorumError;
 use storage::{AppendError, Log, StorageError, Throttle, TopicIdPartition, TopicPartition};
@@ -364,9 +363,8 @@ impl Mover {
 }
 
 fn assignment(broker: &Broker, id: &TopicIdPartition, directory: Uuid) -> AssignReplicasToDirsRequest {
-    let topic = TopicData { topic_id: id.topic_id, partitions: vec![PartitionData { partition_index: id.partition }] };
-    let directories = vec![DirectoryData { id: directory, topics: vec![topic] }];
-    AssignReplicasToDirsRequest { broker_id: broker.node_id, broker_epoch: broker.epoch(), directories }
+    let assignment = controller::Assignment { topic_id: id.topic_id, partition: id.partition, directory };
+    controller::assignment_request(broker.node_id, broker.epoch(), vec![assignment])
 }
 
 /// Reports the new directory, and waits until the publisher has replaced the original with the copy.

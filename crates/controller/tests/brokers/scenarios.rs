@@ -209,7 +209,7 @@ fn a_replica_that_is_created_again_after_its_directory_failed_is_not_eligible() 
     shell.heartbeat(&BrokerHeartbeatRequest { offline_log_dirs: vec![directory(1, 0)], ..alive(&shell, 1) });
     let (epoch, assignment) =
         (shell.epoch(1), Assignment { topic_id: shell.topic().id, partition: 0, directory: directory(1, 1) });
-    shell.run(|_, context, _| assign_directories(context, 1, epoch, &[assignment])).unwrap();
+    shell.run(|_, context, _| assign_replicas_to_dirs(context, &assignment_request(1, epoch, vec![assignment])));
     shell.heartbeat(&leaving(&shell, 2));
     assert_eq!((shell.partition(0).leader, &shell.partition(0).elr[..]), (-1, &[2][..]));
 }

@@ -131,8 +131,8 @@ impl Shell {
     /// Reports that a broker has partition 0 in its first directory.
     pub fn assign(&mut self, broker_id: i32) {
         let assignment = Assignment { topic_id: self.topic().id, partition: 0, directory: directory(broker_id, 0) };
-        let epoch = self.epoch(broker_id);
-        assert_eq!(self.run(|_, context, _| assign_directories(context, broker_id, epoch, &[assignment])), Ok(()));
+        let request = assignment_request(broker_id, self.epoch(broker_id), vec![assignment]);
+        assert_eq!(self.run(|_, context, _| assign_replicas_to_dirs(context, &request)).error_code, 0);
     }
 }
 

@@ -27,7 +27,7 @@ use tokio::sync::Notify;
 
 use crate::Broker;
 
-/// One process of a node.
+/// A process of a node.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Incarnation {
     pub(crate) node_id: i32,
