@@ -196,11 +196,13 @@ fn a_closed_connection_fences_a_broker_within_a_second_but_silence_needs_a_sessi
 }
 
 #[test]
-fn a_node_waits_for_the_quorum_until_it_is_interrupted() {
+fn a_node_without_a_quorum_closes_client_connections_and_waits_until_it_is_interrupted() {
     simulate(async |network| {
         let (machine, options) = (Machine::new(network, 1, COMBINED, 3), ServerOptions::default());
         let mut starting = Box::pin(machine.try_start(options.clone()));
         assert!(timeout(2 * MINUTE, &mut starting).await.is_err());
+        let ask = async { machine.client().await.try_create_topic("t", 1).await };
+        assert_eq!(join(within(SECOND, ask), timeout(SECOND, &mut starting)).await.0, None);
         options.interrupt.notify_one();
         assert!(matches!(within(SECOND, starting).await, Err(StartError::Interrupted)));
     });

@@ -1,5 +1,6 @@
 //! The start of a node: log directories, quorum, controller listeners, registration, client listeners.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,6 +24,9 @@ use crate::status::{BrokerStatus, Serving, Stage};
 use crate::{
     connection_limits, group_replicas, journal_watch, log_settings, producer_expiry, replication, retention, unenforced,
 };
+
+/// The time for which clients can wait in the listen backlog while the node waits for the quorum.
+const BACKLOG_WAIT_MAX: Duration = Duration::from_secs(1);
 
 impl Server {
     /// Starts a node on formatted log directories. When this returns, a broker serves clients and a controller has the current metadata.
@@ -55,7 +59,7 @@ impl Server {
 
     async fn serve(
         &mut self,
-        listeners: Listeners,
+        mut listeners: Listeners,
         events: UnboundedReceiver<Event>,
         options: &ServerOptions,
     ) -> Result<(), StartError> {
@@ -75,7 +79,7 @@ impl Server {
         if roles.controller {
             self.start_controller(listeners.controllers, listeners.advertised_controllers);
         }
-        self.catch_up(options).await?;
+        self.catch_up(&mut listeners.clients, options).await?;
         if roles.broker {
             self.heartbeats = Some(Heartbeats::start(&broker, registration));
             self.wait_until_unfenced(options).await?;
@@ -105,12 +109,13 @@ impl Server {
         Ok(())
     }
 
-    async fn catch_up(&self, options: &ServerOptions) -> Result<(), StartError> {
+    async fn catch_up(&self, clients: &mut [Bound], options: &ServerOptions) -> Result<(), StartError> {
         tokio::select! {
             biased;
             loaded = self.load_metadata() => loaded,
             () = options.interrupt.notified() => Err(StartError::Interrupted),
             reason = voters::explain_wait(&self.broker, options.on_wait) => Err(StartError::Join(reason)),
+            never = close_connections(clients) => match never {},
         }
     }
 
@@ -155,6 +160,14 @@ impl Server {
             self.network.listen(bound.acceptor, index, &limits);
         }
     }
+}
+
+/// Closes the connections of clients, so that they try another broker before their request timeout.
+async fn close_connections(listeners: &mut [Bound]) -> Infallible {
+    tokio::time::sleep(BACKLOG_WAIT_MAX).await;
+    let close_all = async |bound: &mut Bound| while let Some(Ok(_)) = bound.acceptor.accept().await {};
+    futures::future::join_all(listeners.iter_mut().map(close_all)).await;
+    std::future::pending().await
 }
 
 /// Starts the HTTP listener, if it is enabled. It is available before the logs are loaded.
