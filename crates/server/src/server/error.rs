@@ -63,6 +63,8 @@ impl From<ChangeError> for StartError {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use super::*;
 
     #[test]
