@@ -24,7 +24,10 @@ pub use clock::{Clock, SystemClock};
 pub use disk::{DirEntry, Disk, File, FileLock, OpenMode, Space};
 pub use hash::{HashMap, HashSet, HashState};
 pub use memory::memory_bytes;
-pub use other_processes::{OtherProcess, other_processes, terminate, terminate_and_wait};
+pub use other_processes::{
+    OtherProcess, end_with_parent, is_paused, other_processes, own_program, pause, resume, terminate,
+    terminate_and_wait,
+};
 pub use process::{ProcessUsage, ignores_signal, process_usage, raise_open_files};
 pub use random::{OsRandom, Random};
 pub use real_disk::RealDisk;

@@ -8,7 +8,9 @@ use std::time::Duration;
 use std::{fs, process};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::process::{Pid, PidfdFlags, Signal, kill_process, pidfd_open, pidfd_send_signal};
+use rustix::process::{
+    Pid, PidfdFlags, Signal, getppid, kill_process, pidfd_open, pidfd_send_signal, set_parent_process_death_signal,
+};
 
 /// The suffix that Linux adds to the path of a program whose file was replaced or removed.
 const DELETED: &[u8] = b" (deleted)";
@@ -38,8 +40,41 @@ pub fn other_processes() -> Vec<OtherProcess> {
 /// # Errors
 /// If it has ended already, or belongs to another user.
 pub fn terminate(id: i32) -> io::Result<()> {
+    send(id, Signal::TERM)
+}
+
+/// Freezes a process with SIGSTOP. Fails like [`terminate`].
+pub fn pause(id: i32) -> io::Result<()> {
+    send(id, Signal::STOP)
+}
+
+/// Continues a paused process with SIGCONT. Fails like [`terminate`].
+pub fn resume(id: i32) -> io::Result<()> {
+    send(id, Signal::CONT)
+}
+
+fn send(id: i32, signal: Signal) -> io::Result<()> {
     let id = Pid::from_raw(id).ok_or(io::ErrorKind::InvalidInput)?;
-    Ok(kill_process(id, Signal::TERM)?)
+    Ok(kill_process(id, signal)?)
+}
+
+/// Returns whether a signal has paused a process.
+pub fn is_paused(id: i32) -> bool {
+    fs::read_to_string(format!("/proc/{id}/status")).is_ok_and(|status| status.contains("\nState:\tT"))
+}
+
+/// Makes Linux kill this process when the thread that started it ends. It uses SIGKILL, which also ends a paused process.
+///
+/// # Errors
+/// If the process with the ID `parent` has already ended.
+pub fn end_with_parent(parent: i32) -> io::Result<()> {
+    set_parent_process_death_signal(Some(Signal::KILL))?;
+    if Pid::as_raw(getppid()) == parent { Ok(()) } else { Err(io::Error::other("the parent process has ended")) }
+}
+
+/// Returns the path of this program, also after an upgrade has replaced its file.
+pub fn own_program() -> io::Result<PathBuf> {
+    Ok(program(&std::env::current_exe()?))
 }
 
 /// Sends SIGTERM to a process and waits until it has ended. Returns false after the timeout.

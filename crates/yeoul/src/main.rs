@@ -70,7 +70,12 @@ fn main() -> ExitCode {
             if line.iter().any(|word| word == "server") {
                 tips::add_for_server(&mut error);
             } else if !command_line::is_called_as_script() {
-                tips::add(&mut error);
+                match line.get(1).and_then(|word| word.to_str()) {
+                    Some("cluster") => tips::add_for_cluster(&mut error),
+                    // The general tips name commands for a single broker.
+                    Some("local-cluster") => {}
+                    _ => tips::add(&mut error),
+                }
             }
             return report_unparsed(&error, line);
         }

@@ -40,6 +40,15 @@ pub fn add_for_server(error: &mut clap::Error) {
     }
 }
 
+/// Points from `yeoul cluster`, which replaces Kafka's tool, to the command that runs a cluster.
+pub fn add_for_cluster(error: &mut clap::Error) {
+    if error.kind() != ErrorKind::InvalidSubcommand {
+        return add(error);
+    }
+    let tip = "to run a cluster on this machine, use 'yeoul local-cluster'";
+    error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+}
+
 /// Adds a tip to clap's error if this is a known word. It replaces the suggestions of clap, which compare only the spelling.
 pub fn add(error: &mut clap::Error) {
     let Some(tip) = tip(error) else { return };

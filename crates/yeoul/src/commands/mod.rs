@@ -30,6 +30,7 @@ mod kafka_exceptions;
 mod leader_election;
 #[cfg(test)]
 mod line;
+mod local_cluster;
 mod log_dirs;
 mod metadata_quorum;
 mod perf;
@@ -107,6 +108,8 @@ pub enum Command {
     Server(server::ServerArgs),
     /// Stop a broker on this machine
     Stop(stop::StopArgs),
+    /// Run a cluster on this machine, and kill, pause and restart its nodes
+    LocalCluster(local_cluster::LocalClusterArgs),
     /// Show how much of each partition is in memory, and where consumers read
     Cache(cache::CacheArgs),
     /// Create links to this program with the names of Kafka's scripts
@@ -137,7 +140,7 @@ pub enum Command {
     ClientMetrics(client_metrics::ClientMetricsArgs),
     /// Show the API versions that each broker supports
     BrokerApiVersions(broker_api_versions::BrokerApiVersionsArgs),
-    /// Show the cluster ID and endpoints, and unregister brokers
+    /// Show the cluster ID and endpoints, and unregister brokers; to run a cluster, see local-cluster
     Cluster(cluster_tool::ClusterToolArgs),
     /// Describe and change feature levels
     Features(features::FeaturesArgs),
@@ -177,6 +180,7 @@ impl Command {
             self,
             Command::Server(_)
                 | Command::Stop(_)
+                | Command::LocalCluster(_)
                 | Command::Cache(_)
                 | Command::InstallTools(_)
                 | Command::Completion(_)
@@ -188,6 +192,7 @@ impl Command {
         match self {
             Command::Server(args) => server::run(&args, loggers),
             Command::Stop(args) => stop::run(&args),
+            Command::LocalCluster(args) => local_cluster::run(&args),
             Command::Cache(args) => cache::run(&args),
             Command::InstallTools(args) => install_tools::run(&args),
             Command::Completion(args) => completion::run(&args),

@@ -65,6 +65,9 @@ pub struct ServerArgs {
     /// How the broker writes segments; for benchmarks
     #[arg(long, value_enum, default_value_t = Destage::Direct, hide = true)]
     destage: Destage,
+    /// End with the parent process, which has this ID; for `yeoul local-cluster`
+    #[arg(long, hide = true)]
+    parent: Option<i32>,
 }
 
 fn client_port(text: &str) -> Result<u16, &'static str> {
@@ -82,6 +85,7 @@ enum Destage {
 
 /// Runs the broker until it receives a stop signal.
 pub fn run(args: &ServerArgs, loggers: Loggers) -> Result<(), Failure> {
+    args.parent.map_or(Ok(()), host::end_with_parent)?;
     if args.daemon {
         // Errors in the settings are printed here, where somebody reads them.
         let checked = properties(args).and_then(|properties| read_config(&properties).map(drop));
@@ -265,7 +269,8 @@ fn already_running(error: &StartError) -> Option<String> {
     ))
 }
 
-fn read_config(properties: &Properties) -> Result<(BrokerConfig, Vec<Notice>), String> {
+/// Parses the settings. The error has a line for each invalid setting.
+pub fn read_config(properties: &Properties) -> Result<(BrokerConfig, Vec<Notice>), String> {
     BrokerConfig::new(properties).map_err(|errors| all(properties, &errors))
 }
 
@@ -302,7 +307,7 @@ fn meant_command(file: &Path) -> Option<&'static str> {
 }
 
 /// Returns `$XDG_DATA_HOME/yeoul`, or `~/.local/share/yeoul`.
-fn default_data() -> Result<PathBuf, String> {
+pub fn default_data() -> Result<PathBuf, String> {
     let set = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     let home = || set("HOME").map(|home| home.join(".local/share"));
     let share = set("XDG_DATA_HOME").or_else(home);
@@ -412,7 +417,7 @@ fn listed(log_dirs: &[PathBuf]) -> String {
 
 /// Returns the program's name, so that the printed commands can be copied: as the user typed it, or its path if it was called by the name
 /// of a Kafka script.
-fn program() -> String {
+pub fn program() -> String {
     let path = || Some(std::env::current_exe().ok()?.display().to_string());
     let called = if command_line::is_called_as_script() { path() } else { std::env::args().next() };
     called.unwrap_or_else(|| "yeoul".to_owned())

@@ -1,0 +1,186 @@
+//! `yeoul local-cluster`: a cluster on this machine, for experiments with failures.
+//!
+//! `start` runs the supervisor, which is the parent of one `yeoul server` process for each node. The other subcommands send requests to it.
+
+mod changes;
+mod control;
+mod directory;
+mod node;
+mod supervisor;
+mod view;
+
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use serde_json::json;
+use tokio::time::{sleep, timeout};
+
+use super::HELP;
+use super::cluster::block_on;
+use super::server::default_data;
+use super::table::{Form, Output, Table};
+use crate::failure::Failure;
+use crate::progress::waiting;
+use control::{Operation, Request, Status};
+use directory::Root;
+use node::{NodeStatus, State, has_majority};
+use view::{ClusterView, Observer};
+
+const EXAMPLES: &str = "\
+  yeoul local-cluster start
+  yeoul local-cluster kill 2
+  yeoul local-cluster status
+  yeoul local-cluster restart 2";
+
+/// The pause between two checks of the processes or of the metadata.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The time limit for a node to start or stop: a few seconds more than a clean shutdown can take.
+const WAIT_MAX: Duration = Duration::from_secs(65);
+
+/// Runs a cluster on this machine, and kills, pauses and restarts its nodes.
+#[derive(Args, Debug)]
+#[command(help_template = HELP, before_help = EXAMPLES)]
+pub struct LocalClusterArgs {
+    /// Directory for the settings, logs and data of all nodes [default: ~/.local/share/yeoul-cluster]
+    #[arg(long, global = true, value_name = "DIR")]
+    data: Option<PathBuf>,
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, Subcommand)]
+enum Action {
+    /// Start all nodes, and print each change in the cluster until Ctrl-C
+    #[command(help_template = HELP, before_help = "yeoul local-cluster start")]
+    Start(StartArgs),
+    /// Show the state of each node
+    #[command(help_template = HELP, before_help = "yeoul local-cluster status")]
+    Status(Form),
+    /// Crash a node with SIGKILL
+    #[command(help_template = HELP, before_help = "yeoul local-cluster kill 2")]
+    Kill(NodeArgs),
+    /// Start a node again; a running node first stops cleanly
+    #[command(help_template = HELP, before_help = "yeoul local-cluster restart 2")]
+    Restart(NodeArgs),
+    /// Freeze a node with SIGSTOP, like a machine that hangs
+    #[command(help_template = HELP, before_help = "yeoul local-cluster pause 3")]
+    Pause(NodeArgs),
+    /// Continue a paused node
+    #[command(help_template = HELP, before_help = "yeoul local-cluster resume 3")]
+    Resume(NodeArgs),
+    /// Stop a node or the whole cluster cleanly
+    #[command(help_template = HELP, before_help = "yeoul local-cluster stop 2\n  yeoul local-cluster stop")]
+    Stop {
+        /// The ID of the node [default: the whole cluster]
+        node: Option<i32>,
+    },
+}
+
+#[derive(Args, Debug)]
+struct NodeArgs {
+    /// The ID of the node
+    node: i32,
+}
+
+#[derive(Args, Debug)]
+struct StartArgs {
+    /// Number of brokers in a new cluster, from 3 to 9; the first three are also controllers [default: 3]
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(3..=9))]
+    nodes: Option<u16>,
+    /// First port of a new cluster; each node uses two ports [default: 9092]
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=65_500))]
+    port: Option<u16>,
+    /// Override a setting of all nodes for this run; can be repeated
+    #[arg(long = "override", value_name = "KEY=VALUE")]
+    overrides: Vec<String>,
+}
+
+/// Runs the command.
+pub fn run(args: &LocalClusterArgs) -> Result<(), Failure> {
+    let default = || default_data().map(|data| data.with_file_name("yeoul-cluster")).map_err(Failure::Failed);
+    let root = std::path::absolute(args.data.clone().map_or_else(default, Ok)?)?;
+    let root = &Root { path: root, is_default: args.data.is_none() };
+    block_on(async {
+        let send = async |request| control::send(root, request).await;
+        let result = match &args.action {
+            Action::Start(start) => return supervisor::run(root, start).await,
+            Action::Status(form) => return print_status(&send(Request::Status).await?.nodes, form.output).await,
+            Action::Kill(args) => change(root, args.node, Operation::Kill).await?.to_string(),
+            Action::Pause(args) => change(root, args.node, Operation::Pause).await?.to_string(),
+            Action::Resume(args) => change(root, args.node, Operation::Resume).await?.to_string(),
+            Action::Stop { node: Some(id) } => change(root, *id, Operation::Stop).await?.to_string(),
+            Action::Stop { node: None } => stop_all(&send(Request::Status).await?)?,
+            Action::Restart(args) => restart(root, args.node).await?,
+        };
+        Ok(writeln!(io::stdout(), "{result}")?)
+    })
+}
+
+/// Applies an operation to a node, and waits until the process has reacted.
+async fn change(root: &Root, id: i32, operation: Operation) -> Result<NodeStatus, Failure> {
+    control::send(root, Request::Change(id, operation)).await?;
+    wait_for(root, id, async |node, _| operation.is_complete(&node.state).then(|| node.clone())).await
+}
+
+/// Stops the node if it runs, starts it, and waits until it serves clients.
+async fn restart(root: &Root, id: i32) -> Result<String, Failure> {
+    if control::send(root, Request::Status).await?.node(id)?.process.is_some() {
+        change(root, id, Operation::Stop).await?;
+    }
+    control::send(root, Request::Change(id, Operation::Start)).await?;
+    let outcome = async |node: &NodeStatus, nodes: &[NodeStatus]| match node.state {
+        State::Running if !has_majority(nodes) => {
+            Some(Ok(format!("{node}, and waits for a majority of the controllers")))
+        }
+        State::Running => view::is_serving(node).await.then(|| Ok(format!("{node}, and serves {}", node.address))),
+        _ => Some(Err(Failure::failed(node))),
+    };
+    wait_for(root, id, outcome).await?
+}
+
+/// Polls the supervisor until `outcome` returns a value for the status of a node and of all nodes.
+async fn wait_for<T>(
+    root: &Root,
+    id: i32,
+    outcome: impl AsyncFn(&NodeStatus, &[NodeStatus]) -> Option<T>,
+) -> Result<T, Failure> {
+    let poll = async {
+        loop {
+            let status = control::send(root, Request::Status).await?;
+            match outcome(status.node(id)?, &status.nodes).await {
+                Some(outcome) => return Ok(outcome),
+                None => sleep(POLL_INTERVAL).await,
+            }
+        }
+    };
+    let late = format!("node {id} needs more than {} s. See {}", WAIT_MAX.as_secs(), root.log(id).display());
+    waiting(format!("waiting for node {id}"), timeout(WAIT_MAX, poll)).await.unwrap_or(Err(Failure::Failed(late)))
+}
+
+fn stop_all(status: &Status) -> Result<String, Failure> {
+    // The supervisor stops the brokers and the controllers in two steps.
+    match host::terminate_and_wait(status.supervisor, 2 * WAIT_MAX)? {
+        true => Ok("the cluster has stopped".to_owned()),
+        false => Err(Failure::failed(format_args!("the cluster still runs as process {}", status.supervisor))),
+    }
+}
+
+async fn print_status(nodes: &[NodeStatus], output: Output) -> Result<(), Failure> {
+    let view = Observer::default().observe(nodes).await;
+    Ok(write!(io::stdout(), "{}", table(nodes, view.as_ref()).show(output))?)
+}
+
+fn table(nodes: &[NodeStatus], view: Option<&ClusterView>) -> Table {
+    let mut table =
+        Table::new(&["NODE", "STATE", "PROCESS", "ADDRESS", "CONTROLLER", "REPLICAS", "IN_SYNC", "LEADERS"]);
+    for node in nodes {
+        let is_active = view.is_some_and(|view| view.active_controller == Some(node.id));
+        let role = node.controller_address.as_ref().map(|_| if is_active { "active" } else { "voter" });
+        let counts = view.map_or([None; 3], |view| view.counts(node.id).map(Some)).map(|count| json!(count));
+        let cells = [json!(node.id), json!(node.state.name()), json!(node.process), json!(node.address), json!(role)];
+        table.add([&cells[..], &counts].concat());
+    }
+    table
+}

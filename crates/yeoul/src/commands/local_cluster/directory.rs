@@ -1,0 +1,219 @@
+//! The directory of a local cluster: `cluster.id`, and for each node a folder with `server.properties`, `server.log` and `data`.
+
+use std::fs::{self, File, TryLockError};
+use std::io;
+use std::net::TcpListener;
+use std::path::{Path, PathBuf};
+
+use config::{BrokerConfig, Properties};
+use host::Host;
+use protocol::Uuid;
+use quorum::Formatting;
+
+use super::StartArgs;
+use crate::commands::cluster::read_properties;
+use crate::commands::running_brokers::running_brokers;
+use crate::commands::server::{program, read_config};
+use crate::failure::Failure;
+
+/// The name of a node's properties file.
+pub const PROPERTIES: &str = "server.properties";
+/// The file with the cluster ID. It is written last, so it also marks a complete directory.
+const CLUSTER_ID: &str = "cluster.id";
+const CONTROLLERS: u16 = 3;
+const DEFAULT_PORT: u16 = 9092;
+
+/// The directory of a cluster.
+#[derive(Debug)]
+pub struct Root {
+    /// The absolute path.
+    pub path: PathBuf,
+    /// Whether commands find the directory without `--data`.
+    pub is_default: bool,
+}
+
+impl Root {
+    /// Returns the working directory of a node.
+    pub fn node(&self, id: i32) -> PathBuf {
+        self.path.join(format!("node-{id}"))
+    }
+
+    /// Returns the file with the output of a node.
+    pub fn log(&self, id: i32) -> PathBuf {
+        self.node(id).join("server.log")
+    }
+
+    /// Returns a command line for this cluster that the user can copy.
+    pub fn command(&self, action: &str) -> String {
+        let data = if self.is_default { String::new() } else { format!(" --data {}", quoted(&self.path)) };
+        format!("{} local-cluster{data} {action}", program())
+    }
+
+    /// Creates the directory if necessary, and locks it until the file is closed.
+    pub fn lock(&self) -> Result<File, Failure> {
+        let directory = fs::create_dir_all(&self.path).and_then(|()| File::open(&self.path));
+        let directory = directory.map_err(|error| self.unusable(&error))?;
+        match directory.try_lock() {
+            Ok(()) => Ok(directory),
+            Err(TryLockError::Error(error)) => Err(self.unusable(&error)),
+            Err(TryLockError::WouldBlock) => Err(Failure::failed(format_args!(
+                "a cluster already runs in {}. Stop it with `{}`, or start another cluster with --data and --port",
+                self.path.display(),
+                self.command("stop")
+            ))),
+        }
+    }
+
+    /// Returns the settings of all nodes. Writes the files of a new cluster, but never changes those of an existing cluster.
+    pub fn prepare(&self, args: &StartArgs) -> Result<Vec<BrokerConfig>, Failure> {
+        if self.path.join(CLUSTER_ID).exists() { self.open(args) } else { self.create(args) }
+    }
+
+    fn open(&self, args: &StartArgs) -> Result<Vec<BrokerConfig>, Failure> {
+        let ids = (1..).take_while(|id| *id <= i32::from(CONTROLLERS) || self.node(*id).exists());
+        let configs = ids.map(|id| self.config(id, &args.overrides)).collect::<Result<Vec<_>, _>>()?;
+        let port = configs.iter().flat_map(|config| &config.network.listeners).next().map_or(0, |first| first.port);
+        let (count, path) = (configs.len(), self.path.display());
+        if args.nodes.is_some_and(|nodes| usize::from(nodes) != count) || args.port.is_some_and(|flag| flag != port) {
+            return Err(Failure::failed(format_args!(
+                "{path} contains a cluster with --nodes {count} --port {port}. For a new cluster, delete this directory or use --data"
+            )));
+        }
+        check_ports(&configs, &format!("change the port in {path}/node-*/{PROPERTIES}"))?;
+        Ok(configs)
+    }
+
+    fn create(&self, args: &StartArgs) -> Result<Vec<BrokerConfig>, Failure> {
+        // A broker does not start if its log directory contains unknown folders.
+        if fs::read_dir(&self.path)?.next().is_some() {
+            return Err(self.unusable(&io::Error::other("it is not empty and contains no cluster")));
+        }
+        let ids = 1..=args.nodes.unwrap_or(CONTROLLERS);
+        let files: Vec<String> = ids.map(|id| properties(id, args.port.unwrap_or(DEFAULT_PORT))).collect();
+        let parse = |file: &String| overridden(Properties::parse(file).map_err(Failure::failed)?, &args.overrides);
+        let configs = files.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
+        check_ports(&configs, "choose other ports with --port")?;
+        self.write(&files).map_err(|error| self.unusable(&error))?;
+        Ok(configs)
+    }
+
+    fn write(&self, files: &[String]) -> io::Result<()> {
+        for (id, file) in (1..).zip(files) {
+            fs::create_dir(self.node(id))?;
+            fs::write(self.node(id).join(PROPERTIES), file)?;
+        }
+        let mut bytes = [0; 16];
+        Host::real().random.fill(&mut bytes);
+        fs::write(self.path.join(CLUSTER_ID), format!("{}\n", Uuid::from_random(bytes)))
+    }
+
+    /// Reads the settings of a node.
+    pub fn config(&self, id: i32, overrides: &[String]) -> Result<BrokerConfig, Failure> {
+        overridden(read_properties(&self.node(id).join(PROPERTIES))?, overrides)
+    }
+
+    /// Formats the empty log directories of a node.
+    pub fn format(&self, id: i32, config: &BrokerConfig) -> Result<(), Failure> {
+        let cluster_id = fs::read_to_string(self.path.join(CLUSTER_ID)).map_err(|error| self.unusable(&error))?;
+        let formatting = Formatting {
+            log_dirs: config.node.log_dirs.iter().map(|dir| self.node(id).join(dir)).collect(),
+            metadata_log_dir: self.node(id).join(&config.node.metadata_log_dir),
+            ..Formatting::of(config, cluster_id.trim().to_owned())
+        };
+        quorum::format(&Host::real(), &formatting, true).map(drop).map_err(Failure::failed)
+    }
+
+    fn unusable(&self, error: &io::Error) -> Failure {
+        Failure::failed(format_args!(
+            "cannot use {}: {error}. Choose another directory with --data",
+            self.path.display()
+        ))
+    }
+}
+
+/// Quotes a path for the shell if necessary.
+fn quoted(path: &Path) -> String {
+    let text = path.display().to_string();
+    let is_plain = text.chars().all(|letter| letter.is_alphanumeric() || "/._-".contains(letter));
+    if is_plain { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
+}
+
+fn overridden(mut properties: Properties, overrides: &[String]) -> Result<BrokerConfig, Failure> {
+    for pair in overrides {
+        properties.set_pair(pair).map_err(|error| Failure::Usage(format!("--override {pair}: {error}")))?;
+    }
+    read_config(&properties).map(|(config, _)| config).map_err(Failure::Failed)
+}
+
+/// Rejects a port that is in use before any node starts. Otherwise the nodes would connect to the other program.
+fn check_ports(configs: &[BrokerConfig], alternative: &str) -> Result<(), Failure> {
+    let networks = configs.iter().map(|config| &config.network);
+    let listeners = networks.flat_map(|network| network.listeners.iter().chain(&network.controller_listeners));
+    let Some(port) = listeners.map(|listener| listener.port).find(|port| is_in_use(*port)) else { return Ok(()) };
+    Err(Failure::Failed(match running_brokers().into_iter().find(|broker| broker.uses_port(port)) {
+        Some(broker) => format!(
+            "Yeoul already runs on port {port}, as process {}. Stop it with `{} stop --port {port}`, or {alternative}",
+            broker.id,
+            program()
+        ),
+        None => format!("another program uses port {port}. Stop that program, or {alternative}"),
+    }))
+}
+
+fn is_in_use(port: u16) -> bool {
+    TcpListener::bind(("127.0.0.1", port)).is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
+}
+
+/// Returns the `server.properties` of a new node.
+fn properties(id: u16, first_port: u16) -> String {
+    let port_of = |id: u16| first_port + 2 * (id - 1);
+    let voters: Vec<String> = (1..=CONTROLLERS).map(|id| format!("{id}@127.0.0.1:{}", port_of(id) + 1)).collect();
+    let (port, voters) = (port_of(id), voters.join(","));
+    let (roles, controller_listener) = match id <= CONTROLLERS {
+        true => ("broker,controller", format!(",CONTROLLER://127.0.0.1:{}", port + 1)),
+        false => ("broker", String::new()),
+    };
+    format!(
+        "# To apply a change of this file, run `yeoul local-cluster restart {id}`.\n\
+         node.id={id}\n\
+         process.roles={roles}\n\
+         listeners=PLAINTEXT://127.0.0.1:{port}{controller_listener}\n\
+         controller.listener.names=CONTROLLER\n\
+         controller.quorum.voters={voters}\n\
+         # The node runs in the folder of this file.\n\
+         log.dirs=data\n\
+         \n\
+         # Each partition has three replicas. Writes with acks=all need two in-sync replicas, so one node can fail.\n\
+         num.partitions=3\n\
+         default.replication.factor=3\n\
+         min.insync.replicas=2\n\
+         \n\
+         # These values are smaller than the defaults, so that experiments are quick and all nodes fit on one machine.\n\
+         leader.imbalance.check.interval.seconds=15\n\
+         group.initial.rebalance.delay.ms=0\n\
+         offsets.topic.num.partitions=3\n\
+         yeoul.tail.bytes.max=134217728\n"
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_three_nodes_are_controllers_and_no_port_is_used_twice() {
+        let config = |id| overridden(Properties::parse(&properties(id, 9092)).unwrap(), &[]).unwrap();
+        let ports = |id| {
+            let network = config(id).network.clone();
+            network.listeners.iter().chain(&network.controller_listeners).map(|it| it.port).collect::<Vec<_>>()
+        };
+        assert_eq!([1, 2, 3, 4].map(ports).concat(), [9092, 9093, 9094, 9095, 9096, 9097, 9098]);
+        assert_eq!([3, 4].map(|id| config(id).node.roles.controller), [true, false]);
+    }
+
+    #[test]
+    fn a_path_in_a_command_is_one_word_for_the_shell() {
+        assert_eq!(quoted(Path::new("/tmp/여울-1")), "/tmp/여울-1");
+        assert_eq!(quoted(Path::new("/Kim's data")), r"'/Kim'\''s data'");
+    }
+}

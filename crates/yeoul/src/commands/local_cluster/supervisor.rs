@@ -1,0 +1,162 @@
+//! `yeoul local-cluster start`: starts the nodes, prints their changes, executes requests, and stops the nodes.
+
+use std::convert::Infallible;
+use std::io::{self, Write};
+
+use tokio::net::UnixListener;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use super::control::{self, Operation, Request, Status};
+use super::directory::{PROPERTIES, Root};
+use super::node::{Node, NodeStatus, State};
+use super::view::{self, ClusterView, Observer};
+use super::{POLL_INTERVAL, StartArgs, WAIT_MAX, changes};
+use crate::commands::server::program;
+use crate::failure::Failure;
+use crate::interrupt::StopSignals;
+
+/// Runs the cluster until a stop signal arrives. Fails if a node fails before the cluster is ready, or does not stop cleanly.
+pub async fn run(root: &Root, args: &StartArgs) -> Result<(), Failure> {
+    let _lock = root.lock()?;
+    let mut signals = StopSignals::listen()?;
+    let configs = root.prepare(args)?;
+    let listener = control::listen(root)?;
+    let nodes = (1..).zip(&configs).map(|(id, config)| Node::new(root, &args.overrides, id, config));
+    let mut supervisor = Supervisor { nodes: nodes.collect::<Result<_, _>>()?, statuses: watch::Sender::default() };
+    supervisor.nodes.iter_mut().try_for_each(|node| node.apply(Operation::Start))?;
+    supervisor.refresh();
+    let statuses = supervisor.statuses.subscribe();
+    let result = tokio::select! {
+        never = supervisor.serve(listener) => match never {},
+        Err(failure) = report(root, statuses) => Err(failure),
+        _ = signals.next() => Ok(()),
+    };
+    print_event("stopping the cluster. Press Ctrl-C to kill the nodes instead");
+    let stopped = tokio::select! {
+        stopped = supervisor.stop() => stopped,
+        _ = signals.next() => Err(Failure::failed("killed the nodes. They recover their data at the next start")),
+    };
+    result
+        .and(stopped)
+        .map(|()| print_event(&format!("the cluster has stopped. Its data stays in {}", root.path.display())))
+}
+
+struct Supervisor<'a> {
+    nodes: Vec<Node<'a>>,
+    statuses: watch::Sender<Vec<NodeStatus>>,
+}
+
+impl Supervisor<'_> {
+    async fn serve(&mut self, listener: UnixListener) -> Infallible {
+        loop {
+            tokio::select! {
+                // The sender reports a failed exchange.
+                Ok((stream, _)) = listener.accept() => drop(control::serve(stream, |request| self.execute(request)).await),
+                () = sleep(POLL_INTERVAL) => self.refresh(),
+            }
+        }
+    }
+
+    fn execute(&mut self, request: Request) -> Result<Status, Failure> {
+        if let Request::Change(id, operation) = request {
+            let unknown = control::unknown_node(id, self.nodes.len());
+            self.nodes.iter_mut().find(|node| node.status.id == id).ok_or(unknown)?.apply(operation)?;
+        }
+        self.refresh();
+        Ok(Status { supervisor: std::process::id().cast_signed(), nodes: self.statuses.borrow().clone() })
+    }
+
+    /// Reads the state of all processes, and prints the changes.
+    fn refresh(&mut self) {
+        self.nodes.iter_mut().for_each(Node::refresh);
+        let old = self.statuses.send_replace(self.nodes.iter().map(|node| node.status.clone()).collect());
+        changes::of_nodes(&old, &self.statuses.borrow()).iter().for_each(|line| print_event(line));
+    }
+
+    /// Stops the controllers last, because the controlled shutdown of a broker needs them.
+    async fn stop(&mut self) -> Result<(), Failure> {
+        for node in self.nodes.iter_mut().filter(|node| node.status.state == State::Paused) {
+            node.apply(Operation::Resume)?;
+        }
+        let alive = self.nodes.iter_mut().filter(|node| node.status.process.is_some());
+        let (brokers, controllers) = alive.partition(|node| node.status.controller_address.is_none());
+        stop_together(brokers).await.and(stop_together(controllers).await)
+    }
+}
+
+async fn stop_together(mut nodes: Vec<&mut Node<'_>>) -> Result<(), Failure> {
+    nodes.iter_mut().try_for_each(|node| node.apply(Operation::Stop))?;
+    let ended = async {
+        while nodes.iter().any(|node| node.status.process.is_some()) {
+            sleep(POLL_INTERVAL).await;
+            nodes.iter_mut().for_each(|node| node.refresh());
+        }
+    };
+    let late = format!("killed the nodes that did not stop within {} s", WAIT_MAX.as_secs());
+    timeout(WAIT_MAX, ended).await.map_err(|_| Failure::Failed(late))?;
+    let unclean = nodes.iter().find(|node| node.status.state != State::Stopped);
+    unclean.map_or(Ok(()), |node| Err(Failure::failed(&node.status)))
+}
+
+/// Prints the greeting when the cluster is ready, and then each change of the metadata.
+async fn report(root: &Root, statuses: watch::Receiver<Vec<NodeStatus>>) -> Result<Infallible, Failure> {
+    let current = || statuses.borrow().clone();
+    while !is_ready(&current()).await? {
+        sleep(POLL_INTERVAL).await;
+    }
+    let mut observer = Observer::default();
+    let mut known = ClusterView { active_controller: None, ..observer.observe(&current()).await.unwrap_or_default() };
+    print(&greeting(root, &current()));
+    loop {
+        if let Some(view) = observer.observe(&current()).await {
+            changes::of_metadata(&known, &view).iter().for_each(|line| print_event(line));
+            known = view;
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+async fn is_ready(nodes: &[NodeStatus]) -> Result<bool, Failure> {
+    if let Some(node) = nodes.iter().find(|node| matches!(node.state, State::Failed(_))) {
+        return Err(Failure::failed(format_args!("the cluster did not start, because node {} has failed", node.id)));
+    }
+    for node in nodes {
+        if !view::is_serving(node).await {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+fn greeting(root: &Root, nodes: &[NodeStatus]) -> String {
+    let (version, program, path) = (env!("CARGO_PKG_VERSION"), program(), root.path.display());
+    let addresses: Vec<&str> = nodes.iter().map(|node| node.address.as_str()).collect();
+    let (count, addresses) = (addresses.len(), addresses.join(","));
+    let [kill, status, restart] = ["kill 2", "status", "restart 2"].map(|action| root.command(action));
+    format!(
+        "\n\
+         Yeoul {version} is ready with {count} nodes: any Kafka client can connect to {addresses}\n\
+         Each node has its {PROPERTIES}, server.log and data in {path}/node-ID\n\
+         \n\
+         Try in another terminal:\n\
+         \x20 export BROKERS={addresses}\n\
+         \x20 {program} topics --bootstrap-server $BROKERS --create --if-not-exists --topic orders\n\
+         \x20 echo hello | {program} produce --bootstrap-server $BROKERS --topic orders\n\
+         \x20 {kill}\n\
+         \x20 {program} consume --bootstrap-server $BROKERS --topic orders --from-beginning --max-messages 1\n\
+         \x20 {status}\n\
+         \x20 {restart}\n\
+         \n\
+         You can also pause, resume and stop a node. Changes in the cluster appear below. Stop with Ctrl-C.\n"
+    )
+}
+
+fn print_event(line: &str) {
+    print(&format!("{} {line}", chrono::Local::now().format("%H:%M:%S%.3f")));
+}
+
+/// Ignores errors, because the nodes must stop cleanly even if the terminal is closed.
+fn print(text: &str) {
+    let _ = writeln!(io::stdout(), "{text}");
+}

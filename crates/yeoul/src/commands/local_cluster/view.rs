@@ -1,0 +1,117 @@
+//! The metadata of the cluster, as its nodes report it.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::time::Duration;
+
+use client::{ClientOptions, Connection, TopicPartition};
+use protocol::Request;
+use protocol::messages::{DescribeClusterRequest, MetadataRequest, MetadataResponse};
+use tokio::time::timeout;
+
+use super::node::{NodeStatus, State, has_majority};
+
+/// After this time without a response, the observer asks another node.
+const RESPONSE_MAX: Duration = Duration::from_secs(2);
+/// The endpoint type of controllers in DescribeCluster (KIP-919).
+const CONTROLLERS: i8 = 2;
+
+/// The brokers and partitions at one moment.
+#[derive(Clone, Debug, Default)]
+pub struct ClusterView {
+    pub active_controller: Option<i32>,
+    /// The brokers that are not fenced.
+    pub brokers: BTreeSet<i32>,
+    pub partitions: BTreeMap<TopicPartition, PartitionView>,
+}
+
+/// The replicas of a partition, as node IDs.
+#[derive(Clone, Debug)]
+pub struct PartitionView {
+    pub leader: Option<i32>,
+    pub replicas: Vec<i32>,
+    pub isr: BTreeSet<i32>,
+}
+
+impl ClusterView {
+    fn of(metadata: MetadataResponse, active_controller: Option<i32>) -> ClusterView {
+        let mut partitions = BTreeMap::new();
+        for topic in metadata.topics {
+            for partition in topic.partitions {
+                let leader = Some(partition.leader_id).filter(|id| *id >= 0);
+                let isr = partition.isr_nodes.into_iter().collect();
+                let view = PartitionView { leader, replicas: partition.replica_nodes, isr };
+                partitions.insert((topic.name.clone().unwrap_or_default(), partition.partition_index), view);
+            }
+        }
+        let brokers = metadata.brokers.iter().map(|broker| broker.node_id).collect();
+        ClusterView { active_controller, brokers, partitions }
+    }
+
+    /// Returns how many replicas, in-sync replicas and leaders a node has.
+    pub fn counts(&self, id: i32) -> [usize; 3] {
+        let partitions = || self.partitions.values();
+        [
+            partitions().filter(|partition| partition.replicas.contains(&id)).count(),
+            partitions().filter(|partition| partition.isr.contains(&id)).count(),
+            partitions().filter(|partition| partition.leader == Some(id)).count(),
+        ]
+    }
+}
+
+/// Requests the metadata from running nodes.
+#[derive(Default)]
+pub struct Observer {
+    connections: HashMap<String, Connection>,
+    /// The running nodes, in the order in which they started or resumed. The last nodes may still have old metadata.
+    sources: Vec<NodeStatus>,
+}
+
+impl Observer {
+    /// Returns the view of the node that has run longest, or `None` if no node responds.
+    pub async fn observe(&mut self, nodes: &[NodeStatus]) -> Option<ClusterView> {
+        self.sources.retain(|source| nodes.contains(source));
+        let new = nodes.iter().filter(|node| node.state == State::Running && !self.sources.contains(node));
+        self.sources.extend(new.cloned().collect::<Vec<_>>());
+        let request = MetadataRequest { topics: None, ..MetadataRequest::default() };
+        for source in self.sources.clone() {
+            if let Some(metadata) = self.call(&source.address, &request).await {
+                let active_controller = if has_majority(nodes) { self.active_controller().await } else { None };
+                return Some(ClusterView::of(metadata, active_controller));
+            }
+        }
+        None
+    }
+
+    /// Asks the controllers, because brokers name a random broker as the controller.
+    async fn active_controller(&mut self) -> Option<i32> {
+        let request = DescribeClusterRequest { endpoint_type: CONTROLLERS, ..DescribeClusterRequest::default() };
+        for source in self.sources.clone() {
+            if let Some(address) = &source.controller_address
+                && self.call(address, &request).await.is_some_and(|response| response.controller_id == source.id)
+            {
+                return Some(source.id);
+            }
+        }
+        None
+    }
+
+    async fn call<R: Request>(&mut self, address: &str, request: &R) -> Option<R::Response> {
+        let exchange = async {
+            let connection = match self.connections.remove(address).filter(Connection::is_open) {
+                Some(connection) => connection,
+                None => Connection::open(address, ClientOptions::default()).await.ok()?,
+            };
+            let response = connection.call(request).await.ok()?;
+            self.connections.insert(address.to_owned(), connection);
+            Some(response)
+        };
+        timeout(RESPONSE_MAX, exchange).await.ok()?
+    }
+}
+
+/// Returns whether a node responds to clients and is not fenced.
+pub async fn is_serving(node: &NodeStatus) -> bool {
+    let request = MetadataRequest { topics: Some(Vec::new()), ..MetadataRequest::default() };
+    let metadata = Observer::default().call(&node.address, &request).await;
+    metadata.is_some_and(|metadata| metadata.brokers.iter().any(|broker| broker.node_id == node.id))
+}
