@@ -1,6 +1,6 @@
 //! Cluster metadata (brokers, leaders, coordinators) and the connections to the brokers.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +11,8 @@ use protocol::messages::metadata_request::MetadataRequestTopic;
 use protocol::messages::metadata_response::MetadataResponseTopic;
 use protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse, MetadataRequest, MetadataResponse};
 use protocol::{ErrorCode, Request, Uuid};
-use tokio::time::{Instant, sleep};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::backoff::{Backoff, Unreachable, dice};
 use crate::bootstrap;
@@ -100,6 +101,9 @@ impl Leaders {
 /// After this time without a connection, [`Cluster::connect`] logs why. An error that ends it sooner is logged by the caller alone.
 const CONNECT_QUIETLY_FOR: Duration = Duration::from_secs(5);
 
+/// If a broker has not responded after this time, the client also tries the next address.
+const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(250);
+
 /// A partition and its leader, from the last metadata response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Partition {
@@ -109,6 +113,15 @@ pub struct Partition {
     pub leader: i32,
     /// The leader's epoch, or -1.
     pub leader_epoch: i32,
+}
+
+/// Returns the node id of the leader of one of these partitions.
+pub(crate) fn leader_of(partitions: &[Partition], partition: i32) -> Result<i32, ClientError> {
+    match partitions.iter().find(|known| known.partition == partition) {
+        Some(known) if known.leader >= 0 => Ok(known.leader),
+        Some(_) => Err(ClientError::refused(ErrorCode::LeaderNotAvailable)),
+        None => Err(ClientError::refused(ErrorCode::UnknownTopicOrPartition)),
+    }
 }
 
 /// The type of a coordinator, with its number in FindCoordinator.
@@ -211,17 +224,30 @@ impl Cluster {
         let mut known: Vec<String> = self.addresses.values().chain(&self.bootstrap).cloned().collect();
         known.sort_unstable();
         known.dedup();
-        let mut failed = None;
-        for address in &known {
-            match self.open(address).await {
-                Ok(connection) => return Ok(connection),
-                Err(error) => failed = Some(error),
+        match &known[..] {
+            [only] => self.open(only).await,
+            several => self.open_first(several).await.ok_or_else(|| ClientError::NoBroker(known.join(","))),
+        }
+    }
+
+    /// Returns the first connection that succeeds. The attempts overlap, so that a silent broker does not hide the other brokers.
+    async fn open_first(&mut self, addresses: &[String]) -> Option<Connection> {
+        let due = addresses.iter().filter(|address| self.unreachable.check(address, Instant::now()).is_ok());
+        let mut untried: VecDeque<String> = due.cloned().collect();
+        let mut attempts = JoinSet::new();
+        loop {
+            if let Some(address) = untried.pop_front() {
+                let options = self.options.clone();
+                attempts.spawn(async move { (Connection::open(&address, options).await, address) });
+            }
+            let Ok(ended) = timeout(NEXT_ADDRESS_AFTER, attempts.join_next()).await else { continue };
+            let (tried, address) = ended?.ok()?;
+            self.unreachable.note(&address, &tried, Instant::now(), self.options.reconnect_backoff, dice());
+            if let Ok(connection) = tried {
+                self.connections.insert(address, connection.clone());
+                return Some(connection);
             }
         }
-        Err(match failed {
-            Some(error) if known.len() == 1 => error,
-            _ => ClientError::NoBroker(known.join(",")),
-        })
     }
 
     /// Logs an error that is retried, once.
@@ -229,7 +255,9 @@ impl Cluster {
         let message = error.to_string();
         if self.warnings.is_new(&message, Instant::now()) {
             let is_away = matches!(error, ClientError::Connect { .. } | ClientError::NoBroker(_));
-            let advice = if is_away { ": start a broker there or correct the address" } else { "" };
+            // Among several brokers, another broker takes over.
+            let advice =
+                if is_away && self.addresses.len() <= 1 { ": start a broker there or correct the address" } else { "" };
             tracing::warn!("{message}. Retrying{advice}");
         }
     }
@@ -267,11 +295,18 @@ impl Cluster {
         }
     }
 
-    /// Opens a separate connection to a broker, so that long requests on it do not delay others.
+    /// Drops the shared connection to a broker that does not respond on a separate connection.
+    pub(crate) fn disconnect(&mut self, id: i32) {
+        if let Some(address) = self.addresses.get(&id) {
+            self.connections.remove(address);
+        }
+    }
+
+    /// Opens a separate connection to a leader, so that long requests on it do not delay others.
     pub(crate) async fn connect_separately(&mut self, id: i32) -> Result<Connection, ClientError> {
         match self.addresses.get(&id).cloned() {
             Some(address) => self.open_new(&address).await,
-            None => Err(ClientError::refused(ErrorCode::BrokerNotAvailable)),
+            None => Err(ClientError::refused(ErrorCode::LeaderNotAvailable)),
         }
     }
 
@@ -305,7 +340,7 @@ impl Cluster {
 
     /// Returns the timeout of the next request: the time left until the deadline. After the deadline it is the full request timeout, for a
     /// single attempt.
-    fn limit(&self, deadline: Instant) -> Duration {
+    pub(crate) fn limit(&self, deadline: Instant) -> Duration {
         let left = deadline.saturating_duration_since(Instant::now());
         let whole = self.options.request_timeout;
         if left.is_zero() { whole } else { left.min(whole) }
@@ -372,8 +407,8 @@ impl Cluster {
         }
     }
 
-    /// Returns the partitions of a topic, sorted by number. If the topic or one of its leaders is unknown, it repeats the metadata request
-    /// within the time for retries.
+    /// Returns the partitions of a topic, sorted by number. Some may have no leader. If the topic is unknown, it repeats the metadata
+    /// request within the time for retries.
     pub async fn partitions(&mut self, topic: &str, may_create: bool) -> Result<Vec<Partition>, ClientError> {
         self.partitions_until(topic, may_create, self.retry_deadline()).await
     }
@@ -390,21 +425,24 @@ impl Cluster {
                 return Ok(known.partitions.clone());
             }
             let response = self.metadata_until(Some(&[topic.to_owned()]), may_create, deadline).await?;
+            if let Some(found) = response.topics.first().filter(|topic| topic.error_code == 0) {
+                return Ok(partitions(found));
+            }
             let code = response.topics.first().map_or(0, |topic| topic.error_code);
             // The broker creates a missing topic in the background, so the first response does not have it yet.
             let code = if code == 0 { ErrorCode::LeaderNotAvailable } else { ErrorCode::from(code) };
-            let settled = self.fresh_leaders(topic).is_some();
             let hopeless = !code.is_retriable() || (!may_create && code == ErrorCode::UnknownTopicOrPartition);
-            if !settled && (hopeless || !self.pause(deadline).await) {
+            if hopeless || !self.pause(deadline).await {
                 return Err(ClientError::refused(code));
             }
         }
     }
 
-    /// Returns the cached partitions of a topic if all leaders are known and the metadata is not too old.
+    /// Returns the cached partitions of a topic if they are not too old. They expire early if a partition has no leader.
     fn fresh_leaders(&self, topic: &str) -> Option<&Leaders> {
-        let is_fresh = |known: &&Leaders| known.learnt.elapsed() < self.options.metadata_age_max;
-        self.leaders.get(topic).filter(|known| known.are_known()).filter(is_fresh)
+        let known = self.leaders.get(topic)?;
+        let age_max = if known.are_known() { self.options.metadata_age_max } else { self.options.retry_backoff.first };
+        (known.learnt.elapsed() < age_max).then_some(known)
     }
 
     /// Drops the cached metadata of a topic, after an error that shows that it is outdated.

@@ -256,12 +256,13 @@ impl Consumer {
         self.update_partitions().await?;
         offsets::resolve(&mut self.cluster, &self.options, &mut self.positions).await?;
         let wait_max = self.options.wait_max;
+        let is_idle = !self.positions.values().any(|position| matches!(position, Position::At(_)));
         match &mut self.source {
-            Source::Group(membership) if self.positions.is_empty() => {
+            Source::Group(membership) if is_idle => {
                 membership.wait(wait_max).await;
                 Ok(Vec::new())
             }
-            _ if self.positions.is_empty() => {
+            _ if is_idle => {
                 tokio::time::sleep(wait_max).await;
                 Ok(Vec::new())
             }

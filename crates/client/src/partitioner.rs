@@ -1,5 +1,6 @@
 //! Partitioners that are compatible with Kafka's producer and librdkafka.
 
+use std::collections::BTreeSet;
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::str::FromStr;
 
@@ -93,6 +94,13 @@ impl Sticky {
     /// Returns the current partition.
     pub fn partition(&self, partitions: i32) -> i32 {
         (self.turn % partitions.max(1) as u32) as i32
+    }
+
+    /// Advances to the next partition that has a leader, if there is any.
+    pub(crate) fn skip(&mut self, offline: &BTreeSet<i32>, partitions: i32) {
+        while (1..partitions as usize).contains(&offline.len()) && offline.contains(&self.partition(partitions)) {
+            *self = Sticky::starting_at(self.turn.wrapping_add(1));
+        }
     }
 
     /// Counts the bytes for the current partition. After `batch_bytes` the next partition follows.

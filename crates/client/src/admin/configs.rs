@@ -68,7 +68,7 @@ impl Cluster {
             include_synonyms: true,
             ..DescribeConfigsRequest::default()
         };
-        let results = self.responsible(resource).await?.call(&request).await?.results;
+        let results = self.responsible(resource, false).await?.call(&request).await?.results;
         let mut configs = Vec::new();
         for result in results {
             check(result.error_code, result.error_message.as_deref())?;
@@ -94,7 +94,9 @@ impl Cluster {
             configs: changes.iter().map(change).collect(),
         };
         let request = IncrementalAlterConfigsRequest { resources: vec![altered], validate_only: false };
-        let responses = self.responsible(resource).await?.call(&request).await?.responses;
+        // Log levels are not in the metadata log.
+        let needs_active = resource.kind != ConfigResourceType::BrokerLogger;
+        let responses = self.responsible(resource, needs_active).await?.call(&request).await?.responses;
         responses.iter().try_for_each(|response| check(response.error_code, response.error_message.as_deref()))
     }
 
@@ -107,14 +109,15 @@ impl Cluster {
     }
 
     /// Connects to the node that handles requests for a resource: the broker itself for broker settings and loggers, any broker for others.
-    /// A controller handles all of them.
-    async fn responsible(&mut self, resource: &ConfigResource) -> Result<Connection, ClientError> {
+    /// A client of controllers uses the active controller for other resources, and if the request `needs_active`.
+    async fn responsible(&mut self, resource: &ConfigResource, needs_active: bool) -> Result<Connection, ClientError> {
         let any = self.any_connection().await?;
         let is_of_a_node = matches!(resource.kind, ConfigResourceType::Broker | ConfigResourceType::BrokerLogger);
-        let Some(id) = resource.name.parse().ok().filter(|_| is_of_a_node) else { return Ok(any) };
+        let id = resource.name.parse().ok().filter(|_| is_of_a_node);
         if any.version::<MetadataRequest>(i16::MAX).is_err() {
-            return Ok(any);
+            return self.broker_or_controller(id.filter(|_| !needs_active)).await;
         }
+        let Some(id) = id else { return Ok(any) };
         self.metadata(Some(&[]), false).await?;
         self.node(id).await
     }

@@ -79,7 +79,7 @@ impl Cluster {
                 }
             }
         }
-        let results = self.call_any(&request).await?.results;
+        let results = self.call_controller(&request).await?.results;
         results.iter().try_for_each(|result| check(result.error_code, result.error_message.as_deref()))
     }
 }

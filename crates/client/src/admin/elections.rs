@@ -30,7 +30,7 @@ impl Cluster {
             topic_partitions: partitions.map(|partitions| by_topic(partitions).into_iter().map(topic).collect()),
             timeout_ms: millis(self.options().request_timeout),
         };
-        let response = self.call_any(&request).await?;
+        let response = self.call_controller(&request).await?;
         check(response.error_code, None)?;
         let mut outcome = ByPartition::new();
         for topic in response.replica_election_results {

@@ -87,7 +87,7 @@ impl Cluster {
             feature_updates: levels.iter().map(update).collect(),
             validate_only,
         };
-        let response = self.call_any(&request).await?;
+        let response = self.call_controller(&request).await?;
         check(response.error_code, response.error_message.as_deref())?;
         let mut results = response.results.iter();
         results.try_for_each(|result| check(result.error_code, result.error_message.as_deref()))

@@ -65,24 +65,24 @@ const CLASSIC_MEMBER: i8 = 0;
 impl Cluster {
     /// Lists the groups of all brokers, of every type.
     pub async fn list_groups(&mut self) -> Result<Vec<ListedGroup>, ClientError> {
-        let brokers = self.metadata(Some(&[]), false).await?.brokers;
-        let mut groups = Vec::new();
-        for broker in brokers {
-            groups.extend(self.groups_of(broker.node_id).await?);
-        }
-        Ok(groups)
-    }
-
-    async fn groups_of(&mut self, broker: i32) -> Result<Vec<ListedGroup>, ClientError> {
-        let deadline = Instant::now() + self.options().retry_for;
+        let deadline = self.retry_deadline();
         loop {
-            let response = self.node(broker).await?.call(&ListGroupsRequest::default()).await?;
-            match check(response.error_code, None) {
-                Ok(()) => return Ok(response.groups),
+            // If a broker has died, its groups move to brokers that have already responded.
+            match self.list_groups_once().await {
                 Err(error) if error.is_retriable() && self.pause(deadline).await => {}
-                Err(error) => return Err(error),
+                groups => return groups,
             }
         }
+    }
+
+    async fn list_groups_once(&mut self) -> Result<Vec<ListedGroup>, ClientError> {
+        let mut groups = Vec::new();
+        for broker in self.metadata(Some(&[]), false).await?.brokers {
+            let response = self.node(broker.node_id).await?.call(&ListGroupsRequest::default()).await?;
+            check(response.error_code, None)?;
+            groups.extend(response.groups);
+        }
+        Ok(groups)
     }
 
     /// Describes a group.

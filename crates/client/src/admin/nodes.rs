@@ -1,12 +1,14 @@
 //! The nodes of a cluster and the API versions that they support.
 
+use config::HostPort;
 use protocol::messages::api_versions_response::ApiVersion;
 use protocol::messages::{
     ApiVersionsResponse, DescribeClusterRequest, DescribeClusterResponse, MetadataRequest, UnregisterBrokerRequest,
 };
+use protocol::{ErrorCode, Request};
 
 use crate::cluster::Cluster;
-use crate::connection::api_versions_request;
+use crate::connection::{Connection, api_versions_request};
 use crate::error::{ClientError, check};
 
 /// The endpoint types of DescribeCluster (KIP-919).
@@ -29,9 +31,43 @@ impl Cluster {
         Ok(response)
     }
 
+    /// Sends a request that only the active controller can handle. Retries while it is unknown or unreachable.
+    pub(super) async fn call_controller<R: Request>(&mut self, request: &R) -> Result<R::Response, ClientError> {
+        let deadline = self.retry_deadline();
+        loop {
+            let response = match self.broker_or_controller(None).await {
+                Ok(connection) => connection.call_within(request, R::MAX_VERSION, self.limit(deadline)).await,
+                Err(error) => Err(error),
+            };
+            match response {
+                Err(error) if error.is_retriable() && self.pause(deadline).await => {}
+                response => return response,
+            }
+        }
+    }
+
+    /// Connects to any broker, because brokers forward requests. Controllers do not, so their client connects to the controller with
+    /// this id, or else to the active controller (KIP-919).
+    pub(super) async fn broker_or_controller(&mut self, id: Option<i32>) -> Result<Connection, ClientError> {
+        let any = self.any_connection().await?;
+        if any.version::<MetadataRequest>(i16::MAX).is_ok() {
+            return Ok(any);
+        }
+        let described = any.call(&DescribeClusterRequest { endpoint_type: CONTROLLERS, ..Default::default() }).await?;
+        // Before metadata.version 3.7, controllers do not register, and the list is empty.
+        if described.brokers.len() <= 1 {
+            return Ok(any);
+        }
+        let find = |id| described.brokers.iter().find(|node| node.broker_id == id);
+        let node = id.and_then(find).or_else(|| find(described.controller_id));
+        let node = node.ok_or_else(|| ClientError::refused(ErrorCode::NotController))?;
+        self.know_node(node.broker_id, &HostPort(&node.host, u16::try_from(node.port).unwrap_or(0)).to_string());
+        self.node(node.broker_id).await
+    }
+
     /// Removes a broker from the cluster metadata.
     pub async fn unregister_broker(&mut self, broker_id: i32) -> Result<(), ClientError> {
-        let response = self.call_any(&UnregisterBrokerRequest { broker_id }).await?;
+        let response = self.call_controller(&UnregisterBrokerRequest { broker_id }).await?;
         check(response.error_code, response.error_message.as_deref())
     }
 

@@ -109,7 +109,11 @@ impl Cluster {
         let mut answers = ByPartition::new();
         let mut open = wanted;
         loop {
-            answers.extend(self.call_leaders_once(&open, &call).await?);
+            match self.call_leaders_once(&open, &call).await {
+                // The metadata names a dead leader until the controller fences it.
+                Err(error) if error.is_retriable() && self.pause(deadline).await => continue,
+                new => answers.extend(new?),
+            }
             open.retain(|(tp, _)| matches!(answers.get(tp), Some(Err(error)) if is_temporary(error)));
             if open.is_empty() || !self.pause(deadline).await {
                 return Ok(answers);

@@ -30,7 +30,7 @@ impl Cluster {
                 partitions: vec![RequestPartition { partition_index: 0 }],
             }],
         };
-        let response = self.call_any(&request).await?;
+        let response = self.call_controller(&request).await?;
         check(response.error_code, response.error_message.as_deref())?;
         let state = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
         let state = state.ok_or_else(|| ClientError::refused(ErrorCode::UnknownTopicOrPartition))?;
@@ -52,14 +52,14 @@ impl Cluster {
             listeners: listeners.to_vec(),
             ..AddRaftVoterRequest::default()
         };
-        let response = self.call_any(&request).await?;
+        let response = self.call_controller(&request).await?;
         check(response.error_code, response.error_message.as_deref())
     }
 
     /// Removes a voter from the quorum.
     pub async fn remove_raft_voter(&mut self, id: i32, directory: Uuid) -> Result<(), ClientError> {
         let request = RemoveRaftVoterRequest { cluster_id: None, voter_id: id, voter_directory_id: directory };
-        let response = self.call_any(&request).await?;
+        let response = self.call_controller(&request).await?;
         check(response.error_code, response.error_message.as_deref())
     }
 }

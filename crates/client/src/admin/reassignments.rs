@@ -33,7 +33,7 @@ impl Cluster {
             timeout_ms: millis(self.options().request_timeout),
             topics: partitions.map(|partitions| by_topic(partitions).into_iter().map(topic).collect()),
         };
-        let response = self.call_any(&request).await?;
+        let response = self.call_controller(&request).await?;
         check(response.error_code, response.error_message.as_deref())?;
         let mut ongoing = BTreeMap::new();
         for topic in response.topics {
@@ -64,7 +64,7 @@ impl Cluster {
             allow_replication_factor_change,
             topics: reassignable(targets),
         };
-        let response = self.call_any(&request).await?;
+        let response = self.call_controller(&request).await?;
         check(response.error_code, response.error_message.as_deref())?;
         let mut outcome = ByPartition::new();
         for topic in response.responses {

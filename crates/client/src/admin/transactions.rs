@@ -14,7 +14,7 @@ use protocol::messages::{
 use protocol::{ErrorCode, Request};
 
 use super::{ByPartition, by_topic};
-use crate::cluster::{Cluster, Coordinator, CoordinatorType, millis};
+use crate::cluster::{Cluster, Coordinator, CoordinatorType, leader_of, millis};
 use crate::connection::Connection;
 use crate::consumer::TopicPartition;
 use crate::error::{ClientError, check};
@@ -191,9 +191,13 @@ impl Cluster {
 
     /// Returns the leader of a partition.
     async fn leader(&mut self, (topic, partition): &TopicPartition) -> Result<i32, ClientError> {
-        let partitions = self.partitions_until(topic, false, self.retry_deadline()).await?;
-        let found = partitions.iter().find(|it| it.partition == *partition);
-        found.map(|it| it.leader).ok_or_else(|| ClientError::refused(ErrorCode::UnknownTopicOrPartition))
+        let deadline = self.retry_deadline();
+        loop {
+            match leader_of(&self.partitions_until(topic, false, deadline).await?, *partition) {
+                Err(error) if error.code() == Some(ErrorCode::LeaderNotAvailable) && self.pause(deadline).await => {}
+                leader => return leader,
+            }
+        }
     }
 
     /// Aborts a hanging transaction: the partition leader writes an abort marker.

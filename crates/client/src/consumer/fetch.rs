@@ -78,7 +78,7 @@ impl Fetcher {
         self.take_records(options, positions)
     }
 
-    /// Sends fetch requests to all leaders without an outstanding request.
+    /// Sends fetch requests to all leaders without an outstanding request. An unreachable leader is an error only if no other leader remains.
     async fn send_requests(
         &mut self,
         cluster: &mut Cluster,
@@ -88,8 +88,17 @@ impl Fetcher {
         if !self.outstanding.is_empty() && self.outstanding.len() >= self.leaders {
             return Ok(());
         }
+        let mut unreachable = None;
         for (leader, wanted) in self.wanted(cluster, options, positions).await? {
-            let connection = self.connection(cluster, leader).await?;
+            let connection = match self.connection(cluster, leader).await {
+                Ok(connection) => connection,
+                Err(error) if error.is_retriable() => {
+                    wanted.keys().for_each(|(topic, _)| cluster.forget(topic));
+                    cluster.warn(unreachable.insert(error));
+                    continue;
+                }
+                Err(error) => return Err(error),
+            };
             let requested = wanted.iter().map(|(tp, wanted)| (tp.clone(), wanted.from)).collect();
             let session = self.sessions.entry(leader).or_default();
             let request = request(options, session.next(wanted, options.partition_bytes_max));
@@ -99,7 +108,7 @@ impl Fetcher {
                 FetchResult { leader, requested, response }
             });
         }
-        Ok(())
+        unreachable.filter(|_| self.outstanding.is_empty()).map_or(Ok(()), Err)
     }
 
     /// Returns the partitions to fetch from each leader. Skips partitions with enough fetched records.
@@ -162,6 +171,10 @@ impl Fetcher {
             return Err(ClientError::refused(ErrorCode::UnknownServerError));
         };
         self.outstanding.retain(|other| *other != leader);
+        if matches!(response, Err(ClientError::TimedOut { .. })) {
+            // Otherwise the request for the new leader could wait for the same broker.
+            cluster.disconnect(leader);
+        }
         let response = self.sessions.entry(leader).or_default().on_response(response);
         let taken = response.and_then(|response| self.on_response(options, positions, &requested, response));
         if taken.is_err() && !self.fetched.is_empty() {

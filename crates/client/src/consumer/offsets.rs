@@ -7,10 +7,10 @@ use protocol::ErrorCode;
 
 use super::{ConsumerOptions, Position, Start, TopicPartition};
 use crate::admin::{OffsetSpec, list_offsets};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, leader_of};
 use crate::error::ClientError;
 
-/// Looks up the offset of every unresolved position.
+/// Looks up the offset of every unresolved position. Skips partitions without a leader, so that the consumer can read the others.
 pub(super) async fn resolve(
     cluster: &mut Cluster,
     options: &ConsumerOptions,
@@ -19,7 +19,10 @@ pub(super) async fn resolve(
     check_reset_policy(positions)?;
     for (tp, position) in positions.iter_mut() {
         if let Position::Unresolved(start) = *position {
-            *position = Position::At(offset(cluster, options, tp, start).await?);
+            match offset(cluster, options, tp, start).await {
+                Err(error) if error.code() == Some(ErrorCode::LeaderNotAvailable) => cluster.warn(&error),
+                offset => *position = Position::At(offset?),
+            }
         }
     }
     Ok(())
@@ -65,9 +68,7 @@ async fn look_up(
     spec: OffsetSpec,
 ) -> Result<i64, ClientError> {
     let (topic, partition) = tp;
-    let known = cluster.partitions(topic, true).await?;
-    let leader = known.iter().find(|known| known.partition == *partition).map(|known| known.leader);
-    let leader = leader.ok_or_else(|| ClientError::refused(ErrorCode::UnknownTopicOrPartition))?;
+    let leader = leader_of(&cluster.partitions(topic, true).await?, *partition)?;
     let connection = cluster.node(leader).await?;
     let answers = list_offsets(&connection, &[(tp.clone(), spec)], options.read_committed).await?;
     let (_, answer) = answers.into_iter().next().ok_or_else(|| ClientError::refused(ErrorCode::UnknownServerError))?;

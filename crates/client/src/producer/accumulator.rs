@@ -1,6 +1,6 @@
 //! Collects records in batches (pure): one open batch for each partition, and full ones.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -50,6 +50,8 @@ pub(super) struct Accumulator {
 struct TopicBatches {
     name: Arc<str>,
     partitions: i32,
+    /// The partitions without a leader.
+    offline: BTreeSet<i32>,
     sticky: Sticky,
     open: Vec<Option<Batch>>,
 }
@@ -70,16 +72,17 @@ impl Accumulator {
         }
     }
 
-    /// Sets the number of partitions of a topic.
-    pub(super) fn set_partitions(&mut self, topic: &Arc<str>, partitions: i32) {
+    /// Sets the number of partitions of a topic, and the partitions without a leader.
+    pub(super) fn set_partitions(&mut self, topic: &Arc<str>, partitions: i32, offline: BTreeSet<i32>) {
         let next = self.topics.len();
         let at = *self.by_name.entry(topic.clone()).or_insert(next);
         if at == next {
             let (name, sticky) = (topic.clone(), Sticky::starting_anywhere());
-            self.topics.push(TopicBatches { name, partitions: 0, sticky, open: Vec::new() });
+            self.topics.push(TopicBatches { name, partitions: 0, offline: BTreeSet::new(), sticky, open: Vec::new() });
         }
         let batches = &mut self.topics[at];
         batches.partitions = partitions;
+        batches.offline = offline;
         let count = usize::try_from(partitions).unwrap_or(0).max(batches.open.len());
         batches.open.resize_with(count, || None);
     }
@@ -133,6 +136,7 @@ impl Accumulator {
             Partitioner::RoundRobin => self.options.batch_bytes,
             _ => size,
         };
+        topic.sticky.skip(&topic.offline, topic.partitions);
         let partition = topic.sticky.partition(topic.partitions);
         topic.sticky.count(counted, self.options.batch_bytes);
         (topic.partitions > 0).then_some(partition)
@@ -240,7 +244,7 @@ mod tests {
         let linger = Duration::from_millis(5);
         let options = ProducerOptions { batch_bytes: BATCH_BYTES, buffer_bytes: 1_000, linger, ..Default::default() };
         let mut accumulator = Accumulator::new(ProducerOptions { request_bytes_max: 600, ..options });
-        accumulator.set_partitions(&"t".into(), 2);
+        accumulator.set_partitions(&"t".into(), 2, BTreeSet::new());
         accumulator
     }
 

@@ -16,7 +16,7 @@ use super::queue::Queue;
 use super::transactional::SharedTransaction;
 use super::{Command, ProducerOptions, Shared, TopicPartition};
 use crate::backoff::dice;
-use crate::cluster::{Cluster, Partition, millis};
+use crate::cluster::{Cluster, Partition, leader_of, millis};
 use crate::connection::Connection;
 use crate::error::{ClientError, check};
 
@@ -104,7 +104,8 @@ impl SenderTask {
     async fn partitions(&mut self, topic: &Arc<str>, deadline: Instant) -> Result<Vec<Partition>, ClientError> {
         let partitions = self.cluster.partitions_until(topic, true, deadline).await?;
         let count = i32::try_from(partitions.len()).unwrap_or(i32::MAX);
-        self.shared.accumulator().set_partitions(topic, count);
+        let offline = partitions.iter().filter(|known| known.leader < 0).map(|known| known.partition);
+        self.shared.accumulator().set_partitions(topic, count, offline.collect());
         Ok(partitions)
     }
 
@@ -144,8 +145,11 @@ impl SenderTask {
             }
         }
         for (leader, batches) in by_leader {
-            let connection = self.cluster.node(leader).await;
-            self.spawn(connection, batches);
+            match self.cluster.node(leader).await {
+                Ok(connection) => self.spawn(connection, batches),
+                // The batches were not sent, so they keep their retries for the next leader.
+                Err(error) => self.complete((batches, Err(error))),
+            }
         }
     }
 
@@ -165,8 +169,7 @@ impl SenderTask {
         if self.options.idempotent {
             self.identify(&(topic.clone(), *partition)).await?;
         }
-        let leader = partitions.iter().find(|known| known.partition == *partition).map(|known| known.leader);
-        leader.ok_or_else(|| ClientError::refused(ErrorCode::UnknownTopicOrPartition))
+        leader_of(&partitions, *partition)
     }
 
     /// Sets the producer id of a partition's queue. Requests one from the cluster if there is none.
@@ -209,15 +212,12 @@ impl SenderTask {
         Some((tp, batch))
     }
 
-    fn spawn(&mut self, connection: Result<Connection, ClientError>, mut batches: Vec<(TopicPartition, Batch)>) {
+    fn spawn(&mut self, connection: Connection, mut batches: Vec<(TopicPartition, Batch)>) {
         let request = self.request(&mut batches);
         let acks = self.options.acks;
         let version_max = self.transaction.as_ref().map_or(PRODUCE_VERSION_MAX, SharedTransaction::produce_version_max);
         self.requests.spawn(async move {
-            let response = match connection {
-                Ok(connection) => send(connection, request, acks, version_max).await,
-                Err(error) => Err(error),
-            };
+            let response = send(connection, request, acks, version_max).await;
             (batches, response)
         });
     }
