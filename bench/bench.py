@@ -18,6 +18,7 @@ import figures  # noqa: E402
 import measure  # noqa: E402
 import rows  # noqa: E402
 from broker import Broker  # noqa: E402
+from clusters import Cluster  # noqa: E402
 
 # A heap of 1 GB, and G1 with the settings from Kafka's production guide. The log level is WARN.
 JVM = ["-Xmx1G", "-Xms1G", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35"]
@@ -36,13 +37,17 @@ def variants_of(row):
 
 
 def run_variant(row, variant, scale):
-    """Runs one row on one broker, in temporary directories, and returns the results."""
+    """Runs one row on one broker or cluster, in temporary directories, and returns the results."""
     kind, properties = VARIANTS[variant]
     with tempfile.TemporaryDirectory(prefix="yeoul-bench-", dir=DIRECTORY) as home:
         brokers = []
 
         def make():
-            brokers.append(Broker(Path(home) / str(len(brokers)), kind, properties, JVM))
+            place = Path(home) / str(len(brokers))
+            if rows.ROWS[row].is_cluster:
+                brokers.append(Cluster(place, kinds=[kind] * 3, properties=properties, jvm=JVM))
+            else:
+                brokers.append(Broker(place, kind, properties, JVM))
             return brokers[-1]
 
         try:

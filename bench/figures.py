@@ -89,6 +89,31 @@ FIGURES += [
     Figure("cleaner_from_start_s", "… from the start of the broker until the log is clean", "s"),
     Figure("tools_list_times", "topics --list over kafka-topics --list, seconds", "×", reach=1 / 50, absolute=True),
 ]
+for role, role_title in {"broker": "a leader", "controller": "a leader that is the active controller"}.items():
+    FIGURES += [
+        Figure(f"kill_{role}_s", f"three nodes: kill -9 of {role_title}, until all partitions acknowledge", "s", reach=1, absolute=True),
+        Figure(f"kill_{role}_max_s", "… maximum", "s"),
+        Figure(f"pause_{role}_s", f"three nodes: SIGSTOP of {role_title}, until all partitions acknowledge", "s", reach=1),
+        Figure(f"pause_{role}_max_s", "… maximum", "s")]
+FIGURES += [
+    Figure("rolling_failed", "three nodes: rolling restart, failed writes", "", reach=0, absolute=True),
+    Figure("rolling_gap_ms", "… longest time between two acknowledgements of a partition", "ms"),
+    Figure("rolling_s", "… duration", "s"),
+    Figure("cluster-produce_mb_s", "three nodes: produce, 1 KiB, 12 partitions, 3 replicas, acks=all: flushed", "MB/s", True, 1.2),
+    Figure("cluster-produce_synced_mb_s", "… until all of it is on the disk", "MB/s", True),
+    Figure("cluster-produce_cpu_s_gb", "… CPU of all brokers", "s/GB", reach=0.5),
+    Figure("cluster-produce_written", "… bytes written to the disk for each byte", ""),
+    Figure("cluster-produce_fences", "… fenced brokers", "", reach=0, absolute=True),
+    Figure("cluster-produce_leader_changes", "… leader changes", "", reach=0, absolute=True),
+    Figure("cluster-produce_isr_changes", "… ISR changes", "", reach=0, absolute=True),
+    Figure("cluster-produce_elections", "… controller elections", "", reach=0, absolute=True),
+    Figure("cluster-produce_mb_s", "… acknowledged from memory", "MB/s", True, variant=MEMORY),
+    Figure("cluster-paced_p50_ms", "three nodes: 5,000 records/s, 3 replicas, acks=all, end to end: p50", "ms"),
+    Figure("cluster-paced_p99_ms", "… p99", "ms", reach=1),
+    Figure("cluster-paced_p999_ms", "… p99.9", "ms"),
+    Figure("cluster-paced_cpu_us", "… CPU of all brokers per record", "µs"),
+    Figure("cluster-paced_p99_ms", "… acknowledged from memory, p99", "ms", variant=MEMORY),
+]
 
 TOOLS = {"yeoul": "Yeoul's", "librdkafka": "librdkafka's", "kafka": "Kafka's"}
 TOOL_LOADS = {"1k": "1 KiB", "100": "100 bytes", "lz4": "100 bytes, lz4"}
@@ -105,7 +130,7 @@ def shown(value):
     """Formats a value with three significant digits."""
     if value is None:
         return "–"
-    digits = 0 if abs(value) >= 100 else 1 if abs(value) >= 10 else 2 if abs(value) >= 1 else 3
+    digits = 0 if value == 0 or abs(value) >= 100 else 1 if abs(value) >= 10 else 2 if abs(value) >= 1 else 3
     return f"{value:,.{digits}f}"
 
 

@@ -19,6 +19,11 @@ def process_cpu_seconds(pid):
     return (int(fields[11]) + int(fields[12])) / TICKS
 
 
+def broker_cpu_seconds(broker):
+    """Returns the CPU time of a broker, or of all nodes of a cluster."""
+    return sum(process_cpu_seconds(node.pid()) for node in getattr(broker, "nodes", [broker]))
+
+
 def machine_cpu_seconds():
     """Returns the CPU time of the whole machine, without idle time and waiting for disks."""
     user, nice, system, _, _, irq, softirq = map(int, Path("/proc/stat").read_text().split("\n", 1)[0].split()[1:8])
@@ -94,9 +99,9 @@ def with_use(broker, load):
     written back, and adds the time of that, the bytes written to the disk, and the CPU time of the machine without the driver."""
     device = disk.disk_of(broker.home)
     os.sync()
-    machine, process, written = machine_cpu_seconds(), process_cpu_seconds(broker.pid()), device.written_bytes()
+    machine, process, written = machine_cpu_seconds(), broker_cpu_seconds(broker), device.written_bytes()
     result = load()
-    result["broker_cpu_seconds"] = process_cpu_seconds(broker.pid()) - process
+    result["broker_cpu_seconds"] = broker_cpu_seconds(broker) - process
     begin = time.monotonic()
     os.sync()
     result["sync_seconds"] = time.monotonic() - begin

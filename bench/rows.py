@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import measure
+import replication
 import throughput
 import tools
 from broker import wait_until
@@ -258,6 +259,7 @@ class Row:
     gigabytes: float = 1
     reserved_gb: float = 1
     from_memory: bool = False
+    is_cluster: bool = False
 
     def needed_gb(self, scale):
         return self.gigabytes * scale + self.reserved_gb
@@ -287,4 +289,9 @@ ROWS = {
     "behind": Row(behind, 5),
     "cleaner": Row(cleaner, 3),
     "tools": Row(tools.tools, 12),
+    "cluster-kill": Row(functools.partial(replication.failover, "kill"), is_cluster=True),
+    "cluster-pause": Row(functools.partial(replication.failover, "pause"), is_cluster=True),
+    "cluster-rolling": Row(replication.rolling_restart, is_cluster=True),
+    "cluster-produce": Row(replication.produce, 40, reserved_gb=3, from_memory=True, is_cluster=True),
+    "cluster-paced": Row(replication.paced, 2, reserved_gb=2, from_memory=True, is_cluster=True),
 }
