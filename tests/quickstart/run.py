@@ -16,6 +16,7 @@ sys.path[:0] = [str(Path(__file__).resolve().parent.parent)]
 from broker import START_SECONDS_MAX, STOP_SECONDS_MAX, Suite, check, default_kind, lists_a_broker, wait_until, yeoul_binary  # noqa: E402
 import addresses  # noqa: E402
 import first_minutes  # noqa: E402
+import local_cluster  # noqa: E402
 
 TOPIC = "quickstart"
 LINES = ["first line", "second line", "여울"]
@@ -115,6 +116,7 @@ def main():
             run.process.kill()
         first_minutes.run_all(suite, Path(home))
         addresses.run_all(suite, Path(home))
+        local_cluster.run_all(suite, Path(home))
     return suite.end()
 
 
