@@ -8,6 +8,8 @@ REPLACEMENTS = [
     (r"^cargo run --release -p yeoul --", "yeoul", "the program is built already"),
     (r"^python3 -m venv \.venv$", "ln -s {venv} .venv", "the suites have an environment with the same packages"),
     (r"\byeoul (topics|produce|consume)\b(?!.*--bootstrap-server)", r"yeoul \1 --bootstrap-server 127.0.0.1:9092", "the next row"),
+    (r"127\.0\.0\.1:9092,127\.0\.0\.1:9094,127\.0\.0\.1:9096", "{brokers}", "other suites run at the same time"),
+    (r"^yeoul local-cluster start$", "another_terminal yeoul local-cluster start --port {port}", "it serves until Ctrl-C"),
     (r":9092\b", ":{port}", "other suites run at the same time"),
     (r":9093\b", ":{controller_port}", "other suites run at the same time"),
     (r":9095\b", ":{http_port}", "other suites run at the same time"),
@@ -79,12 +81,13 @@ REJECTED = [
     (r"^yeoul configs .*--user alice --add-config SCRAM", "does not support", "Yeoul has no authentication yet"),
     (r"^yeoul configs .*producer_byte_rate", "does not support", "Yeoul has no quotas yet"),
     (r"^yeoul reassign-partitions .*--(execute|verify)", "roker", "there is no second broker"),
+    (r"^yeoul cluster unregister", "not currently registered", "there is no second broker"),
     (r"^yeoul log-dirs .*--broker-list 1,2", "do not exist", "there is no second broker"),
     (r"^yeoul transactions .*(list|describe |force)", "Failed to", "Yeoul has no transactions yet"),
     (r"^yeoul transactions .*abort .*--start-offset", "any open transactions", "Yeoul has no transactions yet"),
     (r"^yeoul transactions .*abort .*--producer-id", "Failed to", "Yeoul has no transactions yet"),
     (r"^yeoul producer-perf-test .*--transaction-duration-ms", "transactions", "Yeoul has no transactions yet"),
-    (r"^yeoul metadata-quorum .*add-controller", "does not support", "Yeoul has no quorum of several controllers yet"),
+    (r"^yeoul metadata-quorum .*add-controller", "does not support", "Yeoul cannot add controllers yet"),
 ]
 
 

@@ -1,6 +1,7 @@
 """A new user's terminal: a home without data, the program on the PATH, and a copy of what the documents refer to."""
 
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -11,6 +12,8 @@ from replacements import REPLACEMENTS
 
 SECONDS_MAX = 120
 PRINTED_MAX = 2000
+# Variables with a literal value stay set for the next commands.
+EXPORT = re.compile(r"^export (\w+)=([\w.:,]+)$", re.MULTILINE)
 # Where package managers keep their settings and what they downloaded.
 KEPT_IN_HOME = [".cache", ".config/go", ".config/pip", ".m2", ".npm", ".npmrc"]
 
@@ -21,11 +24,12 @@ class Terminal:
     def __init__(self, home):
         self.home = Path(home)
         self.folder = self.home / "yeoul"
-        free = free_ports(9)
-        # The controller of `yeoul server --port` uses the next port.
-        port = next(port for port in free if port + 1 in free)
+        free = free_ports(32)
+        # A local cluster uses six consecutive ports.
+        port = next(port for port in free if set(range(port, port + 6)) <= set(free))
         self.values = {
             "home": self.home, "port": port, "controller_port": port + 1, "http_port": free[-1],
+            "brokers": ",".join(f"127.0.0.1:{port + offset}" for offset in (0, 2, 4)),
             "venv": Path(os.environ["YEOUL_CACHE"]) / "venv"}
         self.link_package_managers()
         shutil.copytree(REPOSITORY / "examples", self.folder / "examples", ignore=shutil.ignore_patterns("node_modules", "target", ".venv"))
@@ -62,6 +66,7 @@ class Terminal:
     def run(self, commands):
         """Runs commands. Fails if one of them fails, or takes too long."""
         text = self.replaced(commands)
+        self.environment.update(EXPORT.findall(text))
         process = subprocess.Popen(
             ["bash", "-e", "-o", "pipefail", "-c", text], cwd=self.folder, env=self.environment, stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace", start_new_session=True)
