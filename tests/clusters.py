@@ -10,6 +10,7 @@
 """
 
 import contextlib
+import os
 import shutil
 import signal
 import tempfile
@@ -88,8 +89,9 @@ class Node(Broker):
         return storage, [*self.wrapper, *server]
 
     def pause(self):
-        """Sends SIGSTOP."""
+        """Sends SIGSTOP and waits for its effect, because threads on a busy machine can continue for a moment."""
         self.process.send_signal(signal.SIGSTOP)
+        os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
         self.is_paused = True
 
     def resume(self):
