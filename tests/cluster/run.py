@@ -18,6 +18,7 @@ import failover
 import lagging
 import mixed
 import replication
+import reports
 from broker import NIGHTLY, Suite, default_kind
 from clusters import BROKER, COMBINED, CONTROLLER, Cluster
 from replica_logs import check_equal_logs
@@ -35,6 +36,8 @@ LAYOUTS = {
     "replication": Layout(replication.SCENARIOS, SEPARATE, replication.PROPERTIES),
     "mixed, Yeoul controls": Layout(mixed.SCENARIOS + admin.MIXED_SCENARIOS, [BROKER, BROKER, COMBINED], kinds=[KAFKA, TESTED, TESTED]),
     "admin": Layout(admin.SCENARIOS, admin.ROLES, admin.PROPERTIES, configure=admin.configure),
+    # With these long sessions, only Yeoul detects a killed broker.
+    "reports": Layout(reports.SCENARIOS, SEPARATE, reports.PROPERTIES, ["yeoul"] * 4, admin.configure),
     "lagging": Layout(lagging.SCENARIOS, SEPARATE, lagging.PROPERTIES),
     "five voters": Layout(failover.QUORUM_SCENARIOS, [BROKER] + [CONTROLLER] * 5),
     "mixed, Kafka controls": Layout(mixed.SCENARIOS + admin.MIXED_SCENARIOS, [COMBINED, BROKER, BROKER], kinds=[KAFKA, TESTED, TESTED]),
