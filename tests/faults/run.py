@@ -39,6 +39,8 @@ def run_workload(suite, part, workload, title, disturb):
             suite.step(f"{part}: all records are acknowledged, and the groups read to the end", workload.finish)
             suite.step(f"{part}: all nodes stop cleanly with equal replicas", workload.compare_replicas)
             suite.step(f"{part}: the history has no anomaly", workload.check_history)
+        else:
+            suite.step(f"{part}: the incomplete history has no anomaly", workload.check_history, ["unseen record"])
     finally:
         workload.kill()
         workload.cluster.kill()

@@ -118,17 +118,18 @@ class Workload:
         """Stops the cluster and compares the replicas. The records on disk enter the history as the polls of one more group."""
         partitions = self.cluster.wait_until_in_sync()
         self.cluster.stop()
-        self.history.append(Assigned("disk", "disk"))
+        self.history.append(Assigned("disk", "disk"))  # Otherwise empty logs would have no unseen records.
         for partition in ALL_PARTITIONS:
             records = records_in(b"".join(batches_in(self.cluster[1].data / partition).values()))
             self.history += [Polled("disk", "disk", partition, record.offset, name_of(record.value)) for record in records]
         return check_equal_logs(self.cluster, partitions)
 
-    def check_history(self):
-        found = anomalies(self.history)
+    def check_history(self, expected=()):
+        """`expected` names the anomalies that do not count."""
+        found = {name: evidence for name, evidence in anomalies(self.history).items() if name not in expected}
         check(not found, "; ".join(f"{len(evidence)} × {name}: {evidence[:3]}" for name, evidence in found.items()))
         counts = Counter(map(type, self.history))
-        return f"{counts[Sent]:,} records acknowledged, {counts[Polled]:,} read, {counts[Assigned] - 1} assignments"
+        return f"{counts[Sent]:,} records acknowledged, {counts[Polled]:,} read"
 
     def kill(self):
         for actor in [*self.producers, *self.consumers]:
