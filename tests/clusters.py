@@ -197,6 +197,10 @@ class Cluster:
         for node in self.nodes:
             if node.process and node.roles == BROKER:
                 node.stop()
+        # Apache Kafka keeps waiting for its controlled shutdown if the Yeoul voters have already stopped.
+        kafka_nodes = [node for node in self.nodes if node.process and node.kind == "apache-kafka"]
+        if len(kafka_nodes) == 1:
+            kafka_nodes[0].stop()
         for node in self.signal_all(signal.SIGTERM):
             node.check_clean_exit()
 
