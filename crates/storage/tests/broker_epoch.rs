@@ -5,8 +5,8 @@ mod support;
 
 use std::path::Path;
 
-use host::Disk;
 use host::sim::{SeededRandom, SimDisk};
+use host::{Disk, OpenMode};
 use storage::{LogConfig, LogDir, LogDirOptions};
 use support::*;
 
@@ -62,4 +62,23 @@ fn the_epoch_is_lost_with_the_journal_also_for_later_starts() {
     let disk = crashed(|_| {});
     disk.remove_file(Path::new("/data/yeoul.journal/ring")).unwrap();
     assert_eq!([epoch_on(&disk), epoch_on(&disk)], [-1, -1]);
+}
+
+#[test]
+fn the_epoch_is_lost_with_a_removed_or_shortened_log_also_for_later_starts() {
+    let remove = |disk: &SimDisk| disk.remove_dir_all(Path::new("/data/t-0"));
+    let shorten =
+        |disk: &SimDisk| disk.open(Path::new("/data/t-0/00000000000000000000.log"), OpenMode::ReadWrite)?.set_len(30);
+    for end in [LogDir::close, LogDir::checkpoint] {
+        for (damage, expected) in [remove, shorten, |_: &SimDisk| Ok(())].into_iter().zip([-1, -1, 7]) {
+            let disk = crashed(|dir| {
+                let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
+                log.append(batch(0, 1, 10), info()).unwrap().position.wait().unwrap();
+                end(dir).unwrap();
+            });
+            damage(&disk).unwrap();
+            assert_eq!(epoch_on(&disk), expected);
+            assert!(epoch_on(&disk) <= expected);
+        }
+    }
 }

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use host::Disk;
 
 use super::LogDir;
+use super::open::Offsets;
 use crate::StorageError;
 use crate::files::{FileError, clean_shutdown, names, remove_if_there};
 
@@ -59,6 +60,21 @@ impl LogDir {
         }
         epoch.stored = epoch.current;
         Ok(clean_shutdown::store(&*self.context.host.disk, &file_in(&self.context.dir), epoch.current)?)
+    }
+
+    /// Forgets the epoch if a log is missing, cannot be opened, or ends below an offset in a checkpoint. Call this before the checkpoints change.
+    pub(super) fn verify_broker_epoch(&self, checkpoints: [&Offsets; 2]) -> Result<(), StorageError> {
+        let end = |partition| {
+            self.log(partition).or_else(|| self.future_log(partition)).map_or(0, |log| log.log_end_offset())
+        };
+        let mut short = checkpoints.into_iter().flatten().filter(|(partition, offset)| end(partition) < **offset);
+        // The quorum repairs the metadata log itself.
+        let has_short_log = short.any(|(partition, _)| partition.to_string() != names::METADATA_DIR);
+        if has_short_log || !self.context.unopened.read().is_empty() {
+            self.set_broker_epoch(-1);
+            remove_if_there(&*self.context.host.disk, &file_in(&self.context.dir))?;
+        }
+        Ok(())
     }
 
     /// Removes the stored epoch before a log acknowledges from memory.

@@ -144,7 +144,10 @@ impl LogDir {
             // The next start needs the recovery points to recognize the gaps of compacted logs.
             self.context.work.checkpoint_is_due();
         }
-        self.context.note_high_watermarks(self.load_offsets(offset_checkpoint::HIGH_WATERMARK)?);
+        let high_watermarks = self.load_offsets(offset_checkpoint::HIGH_WATERMARK)?;
+        self.verify_broker_epoch([&opening.recovery_points, &high_watermarks])?;
+        opening.report.broker_epoch.take_if(|epoch| *epoch != self.broker_epoch());
+        self.context.note_high_watermarks(high_watermarks);
         self.context.lower_high_watermarks()?;
         self.remove_deleted_offsets(opening.recovery_points.keys().chain(opening.log_starts.keys()))
     }
