@@ -38,7 +38,9 @@ fn a_promoted_copy_has_all_batches_epochs_and_producers_of_its_original() {
     let original = from_dir.lead_log(&id, small_segments()).unwrap();
     let produced = BatchBuilder::new(0, Compression::None).producer(9, 0, 0).append(NOW_MS, None, Some(b"x"), &[]);
     original.append(produced.clone().build(), info()).unwrap();
-    (0..20).for_each(|number| append(&original, number));
+    let next = BatchBuilder::new(0, Compression::None).producer(9, 0, 1).append(NOW_MS, None, Some(b"y"), &[]);
+    original.append(next.build(), info()).unwrap();
+    (1..20).for_each(|number| append(&original, number));
     let future = to_dir.create_future_log(&id, small_segments(), original.log_start_offset()).unwrap();
     copy(&original, &future);
     (20..25).for_each(|number| append(&original, number));

@@ -86,6 +86,15 @@ impl Log {
         if end_offset > self.durable_end_offset() { self.flush() } else { Ok(()) }
     }
 
+    /// Continues with the producer state of the copy that has become this log. A snapshot contains only the last batch of each producer,
+    /// but a producer can repeat five batches.
+    pub(crate) fn take_producers_of(&self, copy: &Log) {
+        let producers = std::mem::take(&mut copy.writer.lock().producers);
+        let mut writer = self.writer.lock();
+        writer.producers = producers;
+        self.update_last_stable_offset(&mut writer);
+    }
+
     /// Returns the end of the records that a copy has in common with this log.
     fn common_end(&self, copy: &Log) -> i64 {
         let epochs = copy.epochs.read().clone();

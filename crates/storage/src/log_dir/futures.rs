@@ -92,6 +92,7 @@ impl LogDir {
         self.checkpoint()?;
         future.finish()?;
         let log = self.rename_and_open(&future)?;
+        log.take_producers_of(&future);
         let mut logs = self.context.logs.write();
         logs.insert(partition.clone(), log.clone());
         self.context.futures.write().remove(partition);
