@@ -161,11 +161,15 @@ def directories_of(node, topic):
     return [(result["log_dir"], row["is_future_key"]) for result in results for found in result["topics"] for row in found["partitions"]]
 
 
+def move_to(node, topic, target):
+    response = node.ask("AlterReplicaLogDirs", 2, {"dirs": [{"path": target, "topics": [{"name": topic, "partitions": [0]}]}]})
+    expect(response["results"][0]["partitions"][0])
+
+
 def move(node, topic):
     """Starts to move a replica to the other log directory. Returns the condition for its arrival."""
     (target,) = set(node.extra["log.dirs"].split(",")) - {path for path, _ in directories_of(node, topic)}
-    response = node.ask("AlterReplicaLogDirs", 2, {"dirs": [{"path": target, "topics": [{"name": topic, "partitions": [0]}]}]})
-    expect(response["results"][0]["partitions"][0])
+    move_to(node, topic, target)
     return lambda: directories_of(node, topic) == [(target, False)]
 
 
@@ -182,6 +186,24 @@ def moves(cluster):
         cluster.until(lambda has_arrived=has_arrived: write() and has_arrived(), f"the replica of node {node.id} has moved")
         write()
     topic.check_values(values)
+
+
+def move_without_leader(cluster):
+    """a replica accepts records after a move and its late cancellation while the partition had no leader"""
+    topic, node = Topic(cluster, "leaderless", [3, 2], {"min.insync.replicas": 1}), cluster[2]
+    topic.write("a")
+    node.stop()
+    topic.wait_for(isr={3})
+    cluster[3].stop()
+    cluster.start(2)
+    ((source, _),), controller = directories_of(node, topic.name), cluster.active_controller()
+    offset = controller.quorum()["high_watermark"]
+    move(node, topic.name)
+    cluster.until(lambda: controller.quorum()["high_watermark"] > offset, "the controller has recorded the move")
+    move_to(node, topic.name, source)
+    cluster.start().wait_until_in_sync()
+    topic.write("b", timeout_ms=15_000)
+    topic.check_values("ab")
 
 
 def fenced_broker(cluster):
@@ -283,4 +305,4 @@ MIXED_SCENARIOS = [forwarding, own_requests, node_settings]
 SCENARIOS = [*MIXED_SCENARIOS, controller_listeners, envelopes.invalid_envelopes,
              python_clients, kafka_tools, moves, fenced_broker, controller_failover]
 if default_kind() == "yeoul":
-    SCENARIOS += [metrics, lost_quorum, envelopes.random_requests]
+    SCENARIOS += [move_without_leader, metrics, lost_quorum, envelopes.random_requests]

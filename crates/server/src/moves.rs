@@ -261,6 +261,10 @@ impl Mover {
     /// Performs the next step of a move. Returns the number of copied bytes, or none if the move is finished.
     fn advance(&self, current: &Move) -> Result<Option<usize>, MoveError> {
         let Move { partition: name, topic_id, to } = current;
+        // The previous move is committed, but the publisher waits for a leader or for space. It still needs that copy.
+        if ReplicaLog::find(&self.broker, name).is_some_and(|original| original.log.is_frozen()) {
+            return Err(StorageError::Closed.into());
+        }
         self.delete_copies(name, *to);
         let published = self.broker.published();
         let known = published.image.topics.by_id(*topic_id).and_then(|topic| topic.partition(name.partition));
