@@ -68,10 +68,10 @@ impl History {
         }
     }
 
-    /// Returns the newest epoch with a known leader, or 0.
-    pub fn leader_epoch(&self, topic: &str, partition: i32) -> i32 {
+    /// Returns the epoch and the node id of the newest known leader, or 0 and -1.
+    pub fn newest_leader(&self, topic: &str, partition: i32) -> (i32, i32) {
         let epochs = (topic.to_owned(), partition, 0)..(topic.to_owned(), partition + 1, 0);
-        self.leaders.borrow().range(epochs).next_back().map_or(0, |((.., epoch), _)| *epoch)
+        self.leaders.borrow().range(epochs).next_back().map_or((0, -1), |((.., epoch), id)| (*epoch, *id))
     }
 
     pub fn add_producer(&self, id: i64) {

@@ -19,11 +19,10 @@ use protocol::records::BatchBuilder;
 use protocol::{ErrorCode, Records};
 use tracing::debug;
 
-use super::CLIENTS;
 use super::connections::{Connections, succeeded};
 use super::groups::Groups;
-use super::layout::REPLICAS;
 use super::node::ip;
+use super::{CLIENTS, administrator};
 use crate::clients::{PARTITIONS, TOPIC, random_value};
 use crate::history::History;
 use crate::support::{fetch, produce};
@@ -45,7 +44,7 @@ pub struct Clients {
     pub history: History,
     pub phase: Cell<Phase>,
     brokers: RangeInclusive<i32>,
-    random: SeededRandom,
+    pub random: SeededRandom,
     /// The share of records that can be large enough to bypass the journal.
     large_percent: u64,
 }
@@ -53,7 +52,7 @@ pub struct Clients {
 impl Clients {
     pub fn new(brokers: RangeInclusive<i32>, seed: u64) -> Clients {
         let random = SeededRandom::new(seed);
-        let large_percent = if random.below(8) == 0 { 20 } else { 0 };
+        let large_percent = if random.below(4) == 0 { 20 } else { 0 };
         Clients { history: History::default(), phase: Cell::new(Phase::Faults), brokers, random, large_percent }
     }
 
@@ -61,7 +60,7 @@ impl Clients {
     pub async fn run(&self, network: SimulatedNetwork) {
         let (sockets, groups) = (network.host(ip(CLIENTS), uptime()), Groups::default());
         let connect = || Connections::new(self, &sockets);
-        connect().retry(create_topic).await;
+        connect().retry(async |connections| create_topic(connections, TOPIC, PARTITIONS).await).await;
         let mut clients = FuturesUnordered::new();
         for partition in 0..PARTITIONS {
             clients.push(self.produce_idempotently(connect(), partition).boxed_local());
@@ -71,6 +70,7 @@ impl Clients {
         clients.push(groups.commit_offsets(connect()).boxed_local());
         clients.push(self.produce_to_leaders_only(connect()).boxed_local());
         clients.push(self.probe_leaders(connect()).boxed_local());
+        clients.extend((self.random.below(2) == 0).then(|| administrator::run(connect()).boxed_local()));
         clients.count().await;
         self.check(&mut connect(), &groups).await;
     }
@@ -94,11 +94,7 @@ impl Clients {
     async fn wait_for_full_isr(&self, connections: &mut Connections<'_>) {
         self.phase.set(Phase::FullIsr);
         for (broker, topic) in self.brokers.clone().flat_map(|broker| [(broker, TOPIC), (broker, OFFSETS_TOPIC)]) {
-            let attempt = async |connections: &mut Connections<'_>| {
-                let partitions = connections.metadata(broker, topic).await?;
-                partitions.iter().all(|known| known.leader_id >= 0 && known.isr_nodes.len() == REPLICAS).then_some(())
-            };
-            connections.retry(attempt).await;
+            connections.retry(async |connections| connections.full_isr(broker, topic).await).await;
         }
     }
 
@@ -163,7 +159,8 @@ impl Clients {
 
     /// Asks a broker for the partitions that it leads. Only the leader of an epoch answers OffsetForLeaderEpoch without an error.
     async fn probe_leader(&self, connections: &mut Connections<'_>, broker: i32) -> Option<()> {
-        let epochs: Vec<i32> = (0..PARTITIONS).map(|partition| self.history.leader_epoch(TOPIC, partition)).collect();
+        let epochs: Vec<i32> =
+            (0..PARTITIONS).map(|partition| self.history.newest_leader(TOPIC, partition).0).collect();
         let ask = |(partition, &epoch)| OffsetForLeaderPartition {
             partition,
             current_leader_epoch: epoch,
@@ -217,7 +214,7 @@ async fn send(connections: &mut Connections<'_>, partition: i32, batch: Bytes, a
     // A deposed leader lacks the newer batches of the producer. Kafka's producers try again too.
     let is_in_order = produced.error_code != ErrorCode::OutOfOrderSequenceNumber.code();
     let history = &connections.clients.history;
-    if !is_in_order && leader.epoch < history.leader_epoch(TOPIC, partition) {
+    if !is_in_order && leader.epoch < history.newest_leader(TOPIC, partition).0 {
         return None;
     }
     assert!(
@@ -227,9 +224,8 @@ async fn send(connections: &mut Connections<'_>, partition: i32, batch: Bytes, a
     succeeded("Produce", produced.error_code).map(|()| produced.base_offset)
 }
 
-async fn create_topic(connections: &mut Connections<'_>) -> Option<()> {
-    let name = TOPIC.to_owned();
-    let topic = CreatableTopic { name, num_partitions: PARTITIONS, replication_factor: -1, ..Default::default() };
+pub async fn create_topic(connections: &mut Connections<'_>, name: &str, num_partitions: i32) -> Option<()> {
+    let topic = CreatableTopic { name: name.to_owned(), num_partitions, replication_factor: -1, ..Default::default() };
     let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 2_000, ..Default::default() };
     let error = connections.request(connections.clients.any_broker(), &request, 7).await?.topics[0].error_code;
     [0, ErrorCode::TopicAlreadyExists.code()].contains(&error).then_some(())

@@ -11,8 +11,9 @@ use protocol::{ErrorCode, Request};
 use tokio::time::timeout;
 use tracing::debug;
 
+use super::administrator::TEMPORARY_TOPIC;
 use super::clients::Clients;
-use super::layout::BROKER_PORT;
+use super::layout::{BROKER_PORT, REPLICAS};
 use super::node::ip;
 use crate::clients::{GROUP, TOPIC};
 use crate::support::Client;
@@ -92,9 +93,17 @@ impl<'a> Connections<'a> {
         for partition in &described.partitions {
             let MetadataResponsePartition { partition_index, leader_epoch, leader_id, isr_nodes, .. } = partition;
             tracing::trace!(broker, leader_id, leader_epoch, ?isr_nodes, "the metadata of {topic}-{partition_index}");
-            self.clients.history.add_leader(topic, *partition_index, *leader_epoch, *leader_id);
+            if topic != TEMPORARY_TOPIC {
+                self.clients.history.add_leader(topic, *partition_index, *leader_epoch, *leader_id);
+            }
         }
         Some(described.partitions)
+    }
+
+    /// Succeeds if the broker knows a leader and a full ISR for each partition.
+    pub async fn full_isr(&mut self, broker: i32, topic: &str) -> Option<()> {
+        let partitions = self.metadata(broker, topic).await?;
+        partitions.iter().all(|known| known.leader_id >= 0 && known.isr_nodes.len() == REPLICAS).then_some(())
     }
 
     pub async fn leader(&mut self, partition: i32) -> Option<Leader> {

@@ -9,6 +9,7 @@ use tracing::info;
 
 use super::Cluster;
 use super::node::Node;
+use crate::clients::TOPIC;
 
 #[derive(Clone, Copy, Debug)]
 pub enum Fault {
@@ -50,7 +51,7 @@ impl Cluster<'_> {
     /// Begins a random fault, and returns the time of its end.
     pub(super) fn inject_fault(&mut self) -> Duration {
         let faults: Vec<Fault> = FAULTS.iter().flat_map(|(fault, frequency)| vec![*fault; *frequency]).collect();
-        let (fault, index) = (faults[self.below(faults.len())], self.below(self.nodes.len()));
+        let (fault, index) = (faults[self.below(faults.len())], self.victim());
         let (id, until) = (self.nodes[index].id, uptime() + self.random_duration(5_000));
         info!(?fault, node = id, ?until, "a fault begins");
         match fault {
@@ -79,6 +80,13 @@ impl Cluster<'_> {
             }
         }
         until
+    }
+
+    /// Returns the index of a node. It is often the leader of the busy partition, so that several failovers follow each other.
+    fn victim(&self) -> usize {
+        let (_, leader) = self.clients.history.newest_leader(TOPIC, 0);
+        let index = self.nodes.iter().position(|node| node.id == leader).filter(|_| self.below(3) == 0);
+        index.unwrap_or_else(|| self.below(self.nodes.len()))
     }
 
     /// The other machines notice the end of their connections only when the power returns.

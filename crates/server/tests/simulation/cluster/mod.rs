@@ -1,5 +1,6 @@
 //! Three to five servers and their clients. Random faults hit the cluster. When they have ended, it must recover completely.
 
+mod administrator;
 mod clients;
 mod connections;
 mod disks;
@@ -26,7 +27,8 @@ use node::{Node, ip};
 
 /// The number of the clients' machine. The number of a server's machine is its node id.
 const CLIENTS: i32 = 100;
-const FAULTS_MAX: usize = 8;
+const FAULTS_MIN: usize = 4;
+const FAULTS_MAX: usize = 10;
 /// A cluster that needs more simulated time to recover hangs.
 const RECOVERY_MAX: Duration = Duration::from_secs(90);
 
@@ -90,7 +92,7 @@ impl<'a> Cluster<'a> {
             self.run_until("a new cluster accepts records", |cluster| cluster.clients.history.records() > 0);
         }
         let mut faults_end = uptime();
-        for _ in 0..=self.below(FAULTS_MAX) {
+        for _ in 0..FAULTS_MIN + self.below(FAULTS_MAX - FAULTS_MIN + 1) {
             let next = uptime() + self.random_duration(3_000);
             self.run_until("time passes", |_| uptime() >= next);
             self.check_quorum_leaders();

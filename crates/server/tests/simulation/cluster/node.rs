@@ -1,6 +1,7 @@
 //! A machine of the cluster, and the process of its server.
 
 use std::cell::Cell;
+use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::path::Path;
 use std::rc::Rc;
@@ -162,12 +163,17 @@ impl Node {
     pub fn fill_disk(&mut self, until: Duration) {
         self.status.may_fail.set(true);
         self.disk.set_free_bytes(Some(self.random.below(2) * self.random.below(20_000)));
+        if self.random.below(2) == 0 {
+            // A file system that copies on write also rejects writes to the journal's reserved space.
+            self.disk.fail_writes("", ErrorKind::StorageFull);
+        }
         (self.disk_fault_until, self.is_disk_full) = (Some(until), true);
     }
 
     fn repair_disk(&mut self) {
         self.disk.set_speed(random_disk_speed(&self.random));
         self.disk.set_free_bytes(None);
+        self.disk.heal();
         (self.disk_fault_until, self.is_disk_full) = (None, false);
     }
 

@@ -1,0 +1,55 @@
+//! A client that deletes records and topics. Replicas that miss a deletion must join the ISR again.
+
+use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use protocol::messages::{DeleteRecordsRequest, DeleteTopicsRequest, ProduceRequest};
+use tracing::debug;
+
+use super::clients::create_topic;
+use super::connections::{Connections, succeeded};
+use crate::support::{batch, produce};
+
+/// A topic with one partition. The history ignores it, because its offsets and epochs start again.
+pub const TEMPORARY_TOPIC: &str = "temporary";
+
+pub async fn run(mut connections: Connections<'_>) {
+    let clients = connections.clients;
+    while clients.continues_after(800).await {
+        let (leader, offset) = connections.retry(write).await;
+        match clients.random.below(6) {
+            0 => delete_topic(&mut connections).await,
+            1..=3 => delete_records(&mut connections, leader, offset + clients.random.below(2) as i64).await,
+            _ => {}
+        }
+    }
+    let is_healthy = async |connections: &mut Connections<'_>| {
+        let (leader, _) = write(connections).await?;
+        connections.full_isr(leader, TEMPORARY_TOPIC).await
+    };
+    connections.retry(is_healthy).await;
+}
+
+/// Returns the leader and the offset of a new record.
+async fn write(connections: &mut Connections<'_>) -> Option<(i32, i64)> {
+    let Some(partitions) = connections.metadata(connections.clients.any_broker(), TEMPORARY_TOPIC).await else {
+        return create_topic(connections, TEMPORARY_TOPIC, 1).await.and(None);
+    };
+    let leader = Some(partitions[0].leader_id).filter(|id| *id >= 0)?;
+    let request = ProduceRequest { timeout_ms: 1_000, ..produce(TEMPORARY_TOPIC, 0, batch("temporary", None)) };
+    let response = connections.request(leader, &request, 9).await?;
+    let produced = &response.responses[0].partition_responses[0];
+    succeeded("Produce", produced.error_code).map(|()| (leader, produced.base_offset))
+}
+
+async fn delete_topic(connections: &mut Connections<'_>) {
+    let request =
+        DeleteTopicsRequest { topic_names: vec![TEMPORARY_TOPIC.to_owned()], timeout_ms: 1_000, ..Default::default() };
+    let response = connections.request(connections.clients.any_broker(), &request, 5).await;
+    debug!(?response, "the administrator deletes the topic");
+}
+
+async fn delete_records(connections: &mut Connections<'_>, leader: i32, offset: i64) {
+    let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset }];
+    let topics = vec![DeleteRecordsTopic { name: TEMPORARY_TOPIC.to_owned(), partitions }];
+    let response = connections.request(leader, &DeleteRecordsRequest { topics, timeout_ms: 500 }, 2).await;
+    debug!(offset, ?response, "the administrator deletes records");
+}
