@@ -26,7 +26,9 @@ pub struct Groups {
 impl Groups {
     pub async fn run_member(&self, mut connections: Connections<'_>) {
         let mut member = Member { groups: self, id: String::new(), generation: None };
-        while connections.clients.continues_after(1_200).await {
+        let clients = connections.clients;
+        // A member sometimes stalls for longer than its session, and then uses its old generation.
+        while clients.continues_after(if clients.random.below(6) == 0 { 5_000 } else { 1_200 }).await {
             connections.retry(async |connections| member.poll(connections).await).await;
         }
     }
