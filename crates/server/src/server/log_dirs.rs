@@ -79,6 +79,8 @@ pub(super) fn close(directories: &Directories, broker_epoch: i64) -> Result<(), 
         if broker_epoch >= 0 {
             opened.dir.set_broker_epoch(broker_epoch);
         }
+        // A log cannot close cleanly in the middle of a truncation.
+        let _truncating = opened.truncating.lock();
         result = result.and(opened.dir.close());
     }
     result

@@ -52,7 +52,13 @@ impl Cluster<'_> {
     pub(super) fn inject_fault(&mut self) -> Duration {
         let faults: Vec<Fault> = FAULTS.iter().flat_map(|(fault, frequency)| vec![*fault; *frequency]).collect();
         let (fault, index) = (faults[self.below(faults.len())], self.victim());
-        let (id, until) = (self.nodes[index].id, uptime() + self.random_duration(5_000));
+        let duration = self.random_duration(5_000);
+        self.begin(fault, index, duration)
+    }
+
+    /// Begins a fault of the node with this index, and returns the time of its end.
+    pub(super) fn begin(&mut self, fault: Fault, index: usize, duration: Duration) -> Duration {
+        let (id, until) = (self.nodes[index].id, uptime() + duration);
         info!(?fault, node = id, ?until, "a fault begins");
         match fault {
             Fault::Kill => {
@@ -84,9 +90,13 @@ impl Cluster<'_> {
 
     /// Returns the index of a node. It is often the leader of the busy partition, so that several failovers follow each other.
     fn victim(&self) -> usize {
+        self.busy_leader().filter(|_| self.below(3) == 0).unwrap_or_else(|| self.below(self.nodes.len()))
+    }
+
+    /// Returns the index of the node that leads the busy partition, as far as the clients know.
+    pub(super) fn busy_leader(&self) -> Option<usize> {
         let (_, leader) = self.clients.history.newest_leader(TOPIC, 0);
-        let index = self.nodes.iter().position(|node| node.id == leader).filter(|_| self.below(3) == 0);
-        index.unwrap_or_else(|| self.below(self.nodes.len()))
+        self.nodes.iter().position(|node| node.id == leader)
     }
 
     /// The other machines notice the end of their connections only when the power returns.
@@ -103,7 +113,7 @@ impl Cluster<'_> {
         self.lose_power(index, until);
     }
 
-    fn restart(&mut self, index: usize) {
+    pub(super) fn restart(&mut self, index: usize) {
         self.nodes[index].terminate();
         self.run_until("a restarted node serves", |cluster| cluster.nodes[index].is_serving());
     }

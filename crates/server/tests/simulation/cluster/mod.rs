@@ -8,6 +8,7 @@ mod faults;
 mod groups;
 mod layout;
 mod node;
+mod regressions;
 mod tests;
 
 use std::collections::BTreeMap;
@@ -34,12 +35,17 @@ const RECOVERY_MAX: Duration = Duration::from_secs(90);
 
 /// Runs a cluster through its faults, and checks it. `settings` are additional settings of all nodes.
 fn simulate(seed: u64, settings: &[(&str, &str)]) -> Run {
+    simulate_faults(seed, settings, |cluster| cluster.run_faults())
+}
+
+/// Like [`simulate`], with chosen faults.
+fn simulate_faults(seed: u64, settings: &[(&str, &str)], faults: impl FnOnce(&mut Cluster<'_>)) -> Run {
     Schedule::run(seed, 16, || {
         let random = SeededRandom::new(seed);
         let layout = Layout::new(&random);
         let clients = Clients::new(layout.brokers.clone(), random.next_u64());
         let mut cluster = Cluster::new(layout, random, &clients, settings);
-        cluster.run_faults();
+        faults(&mut cluster);
         cluster.recover();
         cluster.check_disks();
         Run::new(cluster.nodes.iter().map(|node| &node.disk), &clients.history)
@@ -89,16 +95,15 @@ impl<'a> Cluster<'a> {
     fn run_faults(&mut self) {
         // In some runs, the faults already hit the first start.
         if self.below(8) > 0 {
-            self.run_until("a new cluster accepts records", |cluster| cluster.clients.history.records() > 0);
+            self.wait_for_first_record();
         }
         let mut faults_end = uptime();
         for _ in 0..FAULTS_MIN + self.below(FAULTS_MAX - FAULTS_MIN + 1) {
-            let next = uptime() + self.random_duration(3_000);
-            self.run_until("time passes", |_| uptime() >= next);
+            self.run_for(self.random_duration(3_000));
             self.check_quorum_leaders();
             faults_end = faults_end.max(self.inject_fault());
         }
-        self.run_until("time passes", |_| uptime() >= faults_end);
+        self.run_for(faults_end.saturating_sub(uptime()));
         self.nodes.iter().for_each(Node::cancel_torn_write);
     }
 
@@ -108,6 +113,15 @@ impl<'a> Cluster<'a> {
         self.clients.phase.set(Phase::LastRequests);
         self.run_until("the clients finish", |cluster| cluster.client_process.has_ended());
         self.check_quorum_leaders();
+    }
+
+    fn wait_for_first_record(&mut self) {
+        self.run_until("a new cluster accepts records", |cluster| cluster.clients.history.records() > 0);
+    }
+
+    fn run_for(&mut self, duration: Duration) {
+        let end = uptime() + duration;
+        self.run_until("time passes", |_| uptime() >= end);
     }
 
     fn run_until(&mut self, expected: &str, is_reached: impl Fn(&Cluster<'_>) -> bool) {

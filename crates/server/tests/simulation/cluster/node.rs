@@ -170,7 +170,7 @@ impl Node {
         (self.disk_fault_until, self.is_disk_full) = (Some(until), true);
     }
 
-    fn repair_disk(&mut self) {
+    pub fn repair_disk(&mut self) {
         self.disk.set_speed(random_disk_speed(&self.random));
         self.disk.set_free_bytes(None);
         self.disk.heal();
