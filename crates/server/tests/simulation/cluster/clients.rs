@@ -140,6 +140,8 @@ impl Clients {
             send(connections, self.any_partition(), batch, 1).await
         };
         while self.continues_after(800).await {
+            // Brokers can disagree, so the producer writes to old and new leaders in turn.
+            connections.forget_leaders();
             connections.retry(attempt).await;
         }
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use net::{SimulatedHost, Sockets};
 use protocol::messages::metadata_request::MetadataRequestTopic;
 use protocol::messages::metadata_response::MetadataResponsePartition;
-use protocol::messages::{FindCoordinatorRequest, MetadataRequest};
+use protocol::messages::{FindCoordinatorRequest, JoinGroupRequest, MetadataRequest};
 use protocol::{ErrorCode, Request};
 use tokio::time::timeout;
 use tracing::debug;
@@ -19,6 +19,8 @@ use crate::clients::{GROUP, TOPIC};
 use crate::support::Client;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(2_500);
+/// Most requests have this timeout, so that clients reach a new leader while the fault of the old leader lasts.
+const SHORT_TIMEOUT: Duration = Duration::from_millis(700);
 /// The errors that faults explain. Each other error fails the simulation.
 const RETRIABLE: [ErrorCode; 13] = [
     ErrorCode::UnknownTopicOrPartition,
@@ -62,13 +64,19 @@ impl<'a> Connections<'a> {
             if let Some(result) = attempt(self).await {
                 return result;
             }
-            self.leaders.clear();
-            self.coordinator = None;
+            self.forget_leaders();
             self.clients.pause(600).await;
         }
     }
 
+    pub fn forget_leaders(&mut self) {
+        self.leaders.clear();
+        self.coordinator = None;
+    }
+
     pub async fn request<R: Request>(&mut self, broker: i32, request: &R, version: i16) -> Option<R::Response> {
+        let is_patient = R::API_KEY == JoinGroupRequest::API_KEY || self.clients.random.below(4) == 0;
+        let limit = if is_patient { REQUEST_TIMEOUT } else { SHORT_TIMEOUT };
         let exchange = async {
             let mut client = match self.open.remove(&broker) {
                 Some(client) => client,
@@ -78,7 +86,7 @@ impl<'a> Connections<'a> {
             self.open.insert(broker, client);
             Some(response)
         };
-        let response = timeout(REQUEST_TIMEOUT, exchange).await.ok().flatten();
+        let response = timeout(limit, exchange).await.ok().flatten();
         if response.is_none() {
             debug!(broker, api = ?R::API_KEY, "a client receives no response");
         }

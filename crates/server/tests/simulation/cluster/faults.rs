@@ -52,7 +52,8 @@ impl Cluster<'_> {
     pub(super) fn inject_fault(&mut self) -> Duration {
         let faults: Vec<Fault> = FAULTS.iter().flat_map(|(fault, frequency)| vec![*fault; *frequency]).collect();
         let (fault, index) = (faults[self.below(faults.len())], self.victim());
-        let duration = self.random_duration(5_000);
+        // A long fault outlasts the election of new leaders.
+        let duration = Duration::from_secs(3 * self.random.below(2)) + self.random_duration(3_000);
         self.begin(fault, index, duration)
     }
 

@@ -28,8 +28,10 @@ use node::{Node, ip};
 
 /// The number of the clients' machine. The number of a server's machine is its node id.
 const CLIENTS: i32 = 100;
-const FAULTS_MIN: usize = 4;
+const FAULTS_MIN: usize = 2;
 const FAULTS_MAX: usize = 10;
+/// All faults begin within this time, unless a rolling restart delays them.
+const FAULT_PHASE_MS_MAX: u64 = 20_000;
 /// A cluster that needs more simulated time to recover hangs.
 const RECOVERY_MAX: Duration = Duration::from_secs(90);
 
@@ -98,8 +100,10 @@ impl<'a> Cluster<'a> {
             self.wait_for_first_record();
         }
         let mut faults_end = uptime();
-        for _ in 0..FAULTS_MIN + self.below(FAULTS_MAX - FAULTS_MIN + 1) {
-            self.run_for(self.random_duration(3_000));
+        // Many faults at once stop the cluster. Few faults let it continue, so that logs diverge.
+        let faults = FAULTS_MIN + self.below(FAULTS_MAX - FAULTS_MIN + 1);
+        for _ in 0..faults {
+            self.run_for(self.random_duration(FAULT_PHASE_MS_MAX / faults as u64));
             self.check_quorum_leaders();
             faults_end = faults_end.max(self.inject_fault());
         }
