@@ -1,12 +1,15 @@
 //! A client that deletes records and topics. Replicas that miss a deletion must join the ISR again.
 
+use protocol::compression::Compression;
 use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use protocol::messages::{DeleteRecordsRequest, DeleteTopicsRequest, ProduceRequest};
+use protocol::records::BatchBuilder;
 use tracing::debug;
 
 use super::clients::create_topic;
 use super::connections::{Connections, succeeded};
-use crate::support::{batch, produce};
+use crate::support::produce;
+use crate::world::STARTED_MS;
 
 /// A topic with one partition. The history ignores it, because its offsets and epochs start again.
 pub const TEMPORARY_TOPIC: &str = "temporary";
@@ -17,7 +20,7 @@ pub async fn run(mut connections: Connections<'_>) {
         let (leader, offset) = connections.retry(write).await;
         match clients.random.below(6) {
             0 => delete_topic(&mut connections).await,
-            1..=3 => delete_records(&mut connections, leader, offset + clients.random.below(2) as i64).await,
+            1..=3 => delete_records(&mut connections, leader, offset + clients.random.below(3) as i64).await,
             _ => {}
         }
     }
@@ -28,13 +31,17 @@ pub async fn run(mut connections: Connections<'_>) {
     connections.retry(is_healthy).await;
 }
 
-/// Returns the leader and the offset of a new record.
+/// Returns the leader and the first offset of a new batch.
 async fn write(connections: &mut Connections<'_>) -> Option<(i32, i64)> {
     let Some(partitions) = connections.metadata(connections.clients.any_broker(), TEMPORARY_TOPIC).await else {
         return create_topic(connections, TEMPORARY_TOPIC, 1).await.and(None);
     };
     let leader = Some(partitions[0].leader_id).filter(|id| *id >= 0)?;
-    let request = ProduceRequest { timeout_ms: 1_000, ..produce(TEMPORARY_TOPIC, 0, batch("temporary", None)) };
+    // With several records, the log can start in the middle of a batch.
+    let records = 0..=connections.clients.random.below(4);
+    let batch =
+        records.fold(BatchBuilder::new(0, Compression::None), |batch, _| batch.append(STARTED_MS, None, None, &[]));
+    let request = ProduceRequest { timeout_ms: 1_000, ..produce(TEMPORARY_TOPIC, 0, batch.build()) };
     let response = connections.request(leader, &request, 9).await?;
     let produced = &response.responses[0].partition_responses[0];
     succeeded("Produce", produced.error_code).map(|()| (leader, produced.base_offset))

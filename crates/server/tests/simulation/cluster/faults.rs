@@ -12,7 +12,7 @@ use super::node::Node;
 use crate::clients::TOPIC;
 
 #[derive(Clone, Copy, Debug)]
-pub enum Fault {
+enum Fault {
     Kill,
     PowerFailure,
     PowerFailureOfAll,
@@ -58,7 +58,7 @@ impl Cluster<'_> {
     }
 
     /// Begins a fault of the node with this index, and returns the time of its end.
-    pub(super) fn begin(&mut self, fault: Fault, index: usize, duration: Duration) -> Duration {
+    fn begin(&mut self, fault: Fault, index: usize, duration: Duration) -> Duration {
         let (id, until) = (self.nodes[index].id, uptime() + duration);
         info!(?fault, node = id, ?until, "a fault begins");
         match fault {
