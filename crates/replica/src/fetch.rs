@@ -43,6 +43,11 @@ pub enum FetchAnswer {
         /// The leader's log start offset.
         log_start: i64,
     },
+    /// The first batch begins before the fetch offset, and the follower's log contains batches. A log start offset can be within a batch.
+    OverlappingRecords {
+        /// The leader's log start offset.
+        log_start: i64,
+    },
     /// The follower has records that the leader does not have (KIP-595).
     DivergingEpoch {
         /// Where the last common epoch ends in the leader's log.
@@ -67,7 +72,7 @@ impl FetchAnswer {
         match *self {
             FetchAnswer::DivergingEpoch { leader, .. } => leader.epoch >= 0 && leader.end_offset >= 0,
             FetchAnswer::OutOfRange { log_start, log_end } => (0..=log_end.min(OFFSET_MAX)).contains(&log_start),
-            FetchAnswer::Records { .. } | FetchAnswer::Error(_) => true,
+            FetchAnswer::Records { .. } | FetchAnswer::OverlappingRecords { .. } | FetchAnswer::Error(_) => true,
         }
     }
 }

@@ -63,6 +63,12 @@ impl Follower {
                 self.leader_log_start = log_start;
                 if empty { self.continue_fetching(log, false) } else { Some(self.append()) }
             }
+            // Only a log without batches accepts such a batch. All records of this log are deleted, so it can drop them.
+            FetchAnswer::OverlappingRecords { log_start } if log_start.max(log.start) >= log.end => {
+                Some(self.start_again_at(log.end))
+            }
+            // The batch is damaged. The log rejects it with the reason.
+            FetchAnswer::OverlappingRecords { .. } => Some(self.append()),
             FetchAnswer::DivergingEpoch { leader, local } => self.diverged(log, leader, local),
             FetchAnswer::OutOfRange { log_start, log_end } => self.out_of_range(log, log_start, log_end),
             FetchAnswer::Error(_) => self.continue_fetching(log, true),

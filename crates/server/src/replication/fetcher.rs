@@ -11,8 +11,10 @@ use protocol::messages::fetch_request::ReplicaState;
 use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::{FetchRequest, FetchResponse, ListOffsetsRequest};
+use protocol::records::BatchHeader;
 use protocol::{ErrorCode, Records, Uuid};
 use replica::{EpochEnd, FetchAnswer, FetchPosition};
+use storage::Log;
 use thiserror::Error;
 use tokio::time::timeout;
 
@@ -248,9 +250,15 @@ fn answer_in(data: &PartitionData, replica: &LocalReplica) -> FetchAnswer {
         ErrorCode::None if leader.epoch >= 0 => {
             FetchAnswer::DivergingEpoch { leader, local: replica.epoch_end(leader.epoch) }
         }
+        ErrorCode::None if overlaps(&data.records, &replica.log) => FetchAnswer::OverlappingRecords { log_start },
         ErrorCode::None => FetchAnswer::Records { empty: data.records.is_empty(), high_watermark, log_start },
         error => FetchAnswer::Error(error),
     }
+}
+
+fn overlaps(records: &Records, log: &Log) -> bool {
+    let Records::Bytes(bytes) = records else { return false };
+    BatchHeader::parse(bytes).is_ok_and(|first| first.base_offset < log.log_end_offset()) && log.size_bytes() > 0
 }
 
 fn records_in(records: Records, frame_bytes: usize) -> Bytes {

@@ -215,19 +215,24 @@ impl LocalReplica {
                 state.failures = 0;
                 return Some(DiskWork::Flush(position));
             }
-            Ok(_) | Err(AppendError::Leadership(_)) => {}
+            Err(AppendError::Leadership(_)) => {}
             Err(_) if self.directory.is_full() => self.shared.withdrawals.put(self.id, ()),
-            Err(_) if state.failures != FAILURES_BEFORE_WARNING => {}
-            Err(error @ AppendError::Invalid(_)) => tracing::error!(
-                partition = %self.log.id(), offset = end, %error,
-                "the follower cannot copy a damaged batch of the leader. Stop the leader's broker, so that another in-sync replica leads"
-            ),
+            _ if state.failures != FAILURES_BEFORE_WARNING => {}
+            Ok(_) => self.report_damage("the batch is incomplete, or has a future leader epoch"),
+            Err(error @ AppendError::Invalid(_)) => self.report_damage(&error.to_string()),
             Err(error) => {
                 tracing::warn!(partition = %self.log.id(), %error, "the follower cannot append the leader's records; retrying");
             }
         }
         state.failures = state.failures.saturating_add(1);
         None
+    }
+
+    fn report_damage(&self, reason: &str) {
+        tracing::error!(
+            partition = %self.log.id(), offset = self.log.log_end_offset(), reason,
+            "the follower cannot copy a damaged batch of the leader. Stop the leader's broker, so that another in-sync replica leads"
+        );
     }
 
     pub(super) fn log_flushed(&self) {
