@@ -127,4 +127,13 @@ def idempotence(cluster):
     check(len(set(ids)) == len(ids), f"the brokers assigned the producer ids {ids}")
 
 
-SCENARIOS = [diverged_leader, behind_log_start, deleted_records, replaced_disk, compacted, recreated, idempotence]
+def idle_partition(cluster):
+    """followers receive the records and deletions of a partition that their fetch sessions have parked"""
+    idle, busy = Topic(cluster, "idle", [1, 2, 3]), Topic(cluster, "busy", [1, 2, 3])
+    for change in (lambda: idle.write(*"ab"), lambda: expect(idle.delete_records(1))):
+        busy.write(*"x" * 20)
+        change()
+    idle.check_values("b", start=1)
+
+
+SCENARIOS = [idle_partition, diverged_leader, behind_log_start, deleted_records, replaced_disk, compacted, recreated, idempotence]

@@ -238,5 +238,22 @@ def removed_coordinator(cluster):
     member.check_state(1)
 
 
-SCENARIOS = [start_within_batch, alternating_leaders, stricter_settings, uncommitted_retry, epochs_without_records, expired_log,
-             lowered_minimum, waiting_requests, new_address, uncommitted_offset, removed_coordinator]
+def diverged_within_batch(cluster):
+    """a former leader catches up if its truncated log ends within the new leader's first batch (like KAFKA-6975)"""
+    topic = Topic(cluster, "overlapping", [1, 2, 3])
+    topic.write(*"ab")
+    cluster[2].stop()
+    cluster[3].stop()
+    topic.write(*"xyz", acks=1)
+    hand_over(topic, 1, 3)
+    cluster.start(2)
+    topic.wait_for(isr={2, 3})
+    write_batch(topic, "cdef")
+    expect(topic.delete_records(4))
+    topic.restore_preferred_leader()
+    topic.write("g")
+    check_from(topic, 4, "efg")
+
+
+SCENARIOS = [start_within_batch, diverged_within_batch, alternating_leaders, stricter_settings, uncommitted_retry, epochs_without_records,
+             expired_log, lowered_minimum, waiting_requests, new_address, uncommitted_offset, removed_coordinator]

@@ -1,6 +1,8 @@
 //! Fetch sessions (KIP-227): the broker remembers what a client fetches, so that requests and responses contain only changes. Pure: the
 //! caller passes the time and random numbers.
 
+mod parking;
+
 use std::sync::Arc;
 
 use host::HashMap;
@@ -9,6 +11,8 @@ use indexmap::IndexMap;
 use protocol::messages::FetchRequest;
 use protocol::messages::fetch_request::FetchPartition;
 use protocol::{ErrorCode, Uuid};
+
+pub(crate) use self::parking::{Changes, Subscription};
 
 /// The first version that identifies topics by id.
 pub(crate) const TOPIC_IDS_SINCE: i16 = 13;
@@ -50,16 +54,22 @@ pub(crate) struct SentPartition {
     pub(crate) has_failed: bool,
 }
 
-#[derive(Debug)]
 struct Remembered {
     requested: RequestedPartition,
     high_watermark: i64,
     log_start_offset: i64,
+    /// The number of responses in a row that omitted the partition.
+    idle_responses: u8,
+    subscription: Option<Subscription>,
 }
 
 impl Remembered {
     fn new(requested: RequestedPartition) -> Remembered {
-        Remembered { requested, high_watermark: -1, log_start_offset: -1 }
+        Remembered { requested, high_watermark: -1, log_start_offset: -1, idle_responses: 0, subscription: None }
+    }
+
+    fn note_activity(&mut self) {
+        (self.idle_responses, self.subscription) = (0, None);
     }
 
     /// Stores the state that the response contains, and returns whether it differs from the last one.
@@ -72,12 +82,15 @@ impl Remembered {
         self.log_start_offset = sent.log_start_offset;
         // After an error, the next response must contain the partition.
         self.high_watermark = if failed { -1 } else { sent.high_watermark };
+        self.idle_responses = self.idle_responses.saturating_add(1);
+        if changed {
+            self.note_activity();
+        }
         changed
     }
 }
 
 /// A client's fetch session.
-#[derive(Debug)]
 pub(crate) struct Session {
     id: i32,
     /// The epoch that the next request must contain.
@@ -85,6 +98,10 @@ pub(crate) struct Session {
     uses_topic_ids: bool,
     last_used_ms: i64,
     partitions: IndexMap<PartitionKey, Remembered>,
+    /// The idle partitions of a follower. Fetches do not read them.
+    parked: HashMap<PartitionKey, Remembered>,
+    /// `None` for a consumer.
+    changes: Option<Changes>,
 }
 
 /// A request, completed from its session.
@@ -123,9 +140,8 @@ impl FetchSessions {
             self.sessions.lock().remove(&request.session_id);
             let partitions: Vec<_> = requested_partitions(request, version).collect();
             let make = request.session_epoch == INITIAL_EPOCH;
-            // A follower fetches far more often than a consumer, so it evicts any session.
-            let unused_min_ms = if follower_id(request).is_some() { -1 } else { UNUSED_MIN_MS };
-            let session = if make { self.make(&partitions, version, uptime_ms, unused_min_ms, draw) } else { None };
+            let is_follower = follower_id(request).is_some();
+            let session = if make { self.make(&partitions, version, uptime_ms, is_follower, draw) } else { None };
             let session_id = session.as_ref().map_or(0, |session| session.lock().id);
             return Ok(Plan { session, session_id, is_incremental: false, partitions });
         }
@@ -146,8 +162,9 @@ impl FetchSessions {
         session.next_epoch = epoch_after(session.next_epoch);
         session.last_used_ms = uptime_ms;
         let partitions: Vec<_> = session.partitions.iter().map(|(key, known)| (key.clone(), known.requested)).collect();
+        let is_empty = partitions.is_empty() && session.parked.is_empty();
         drop(session);
-        if partitions.is_empty() {
+        if is_empty {
             self.sessions.lock().remove(&request.session_id);
             return Ok(Plan { session: None, session_id: 0, is_incremental: false, partitions });
         }
@@ -160,10 +177,16 @@ impl FetchSessions {
         partitions: &[(PartitionKey, RequestedPartition)],
         version: i16,
         uptime_ms: i64,
-        unused_min_ms: i64,
+        is_follower: bool,
         draw: u64,
     ) -> Option<Arc<Mutex<Session>>> {
         let mut sessions = self.sessions.lock();
+        if is_follower {
+            // The sessions of a follower's earlier processes still watch their partitions.
+            sessions.retain(|_, session| !session.lock().is_abandoned(uptime_ms));
+        }
+        // A follower fetches far more often than a consumer, so it evicts any session.
+        let unused_min_ms = if is_follower { -1 } else { UNUSED_MIN_MS };
         if sessions.len() >= self.sessions_max && !evict(&mut sessions, uptime_ms, unused_min_ms) {
             return None;
         }
@@ -178,6 +201,8 @@ impl FetchSessions {
             uses_topic_ids: version >= TOPIC_IDS_SINCE,
             last_used_ms: uptime_ms,
             partitions: remembered.collect(),
+            parked: HashMap::default(),
+            changes: is_follower.then(Arc::default),
         }));
         sessions.insert(id, Arc::clone(&session));
         Some(session)
@@ -206,9 +231,15 @@ pub(crate) fn epoch_after(epoch: i32) -> i32 {
 }
 
 impl Session {
+    fn is_abandoned(&self, uptime_ms: i64) -> bool {
+        self.changes.is_some() && uptime_ms.saturating_sub(self.last_used_ms) > UNUSED_MIN_MS
+    }
+
     /// Applies the changes in a request.
     fn update(&mut self, request: &FetchRequest, version: i16) {
+        self.unpark_changed();
         for (key, requested) in requested_partitions(request, version) {
+            self.unpark(&key);
             match self.partitions.get_mut(&key) {
                 Some(known) => known.requested = requested,
                 None => drop(self.partitions.insert(key, Remembered::new(requested))),
@@ -220,6 +251,7 @@ impl Session {
         });
         let forgotten: host::HashSet<PartitionKey> = forgotten.collect();
         if !forgotten.is_empty() {
+            forgotten.iter().for_each(|key| drop(self.parked.remove(key)));
             self.partitions.retain(|key, _| !forgotten.contains(key));
         }
     }

@@ -28,6 +28,7 @@ mod directories;
 mod fetch_sessions;
 mod group_replicas;
 mod group_settings;
+mod inbox;
 mod internal_topics;
 mod journal_watch;
 mod listeners;

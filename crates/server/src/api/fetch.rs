@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::OptionFuture;
 use protocol::messages::fetch_response::{AbortedTransaction, EpochEndOffset, FetchableTopicResponse, PartitionData};
 use protocol::messages::{FetchRequest, FetchResponse};
 use protocol::records::BatchHeader;
@@ -16,7 +17,9 @@ use tokio::time::Instant;
 use self::delayed::DelayedFetch;
 use super::{Call, Handle, new_leaders};
 use crate::Broker;
-use crate::fetch_sessions::{PartitionKey, Plan, RequestedPartition, SentPartition, TopicKey, follower_id};
+use crate::fetch_sessions::{
+    Changes, PartitionKey, Plan, RequestedPartition, SentPartition, Subscription, TopicKey, follower_id,
+};
 use crate::meters::{Counted, Reader, SliceReads};
 use crate::network::{Done, FileSlice, ReadObserver, Started};
 use crate::partitions::Partition;
@@ -65,6 +68,14 @@ impl Target {
             _ => Ok(None),
         };
         Target { key, requested, partition: noted.and(found), diverging: noted.ok().flatten() }
+    }
+
+    /// Reports the changes of a partition whose follower has all records.
+    fn subscribe(&self, changes: &Changes) -> Option<Subscription> {
+        let (partition, key, changes) = (self.partition.as_ref().ok()?, self.key.clone(), Arc::clone(changes));
+        let watch = partition.log.watch(Arc::new(move || changes.put(key.clone(), ())));
+        let has_all = self.requested.fetch_offset == partition.log.acknowledged_end();
+        (has_all && partition.check_still_leads().is_ok()).then(|| Box::new(watch) as Subscription)
     }
 }
 
@@ -165,7 +176,9 @@ impl Fetch {
 
     /// Whether the response can be sent without waiting.
     fn is_complete_with(&self, reading: &Reading) -> bool {
-        self.wait_max.is_zero() || self.targets.is_empty() || reading.bytes >= self.bytes_min || reading.is_urgent()
+        // A session can consist of parked partitions only.
+        let is_empty = self.targets.is_empty() && !self.plan.is_incremental;
+        self.wait_max.is_zero() || is_empty || reading.bytes >= self.bytes_min || reading.is_urgent()
     }
 
     /// Waits until there are enough records, then responds. `read` contains the first read, if it was already done.
@@ -191,9 +204,12 @@ impl Fetch {
     async fn wait_for(&mut self, delayed: &DelayedFetch, deadline: Instant) {
         let _waiting = Counted::new(&self.broker.meters.waiting_fetches);
         let begun = Instant::now();
+        let changes = self.plan.session.as_ref().and_then(|session| session.lock().changes());
         tokio::select! {
             biased;
             () = delayed.completed() => {}
+            // The next request reads the parked partition.
+            Some(()) = OptionFuture::from(changes.as_ref().map(|changes| changes.filled())) => {}
             () = tokio::time::sleep_until(deadline) => {}
             _ = self.stopping.wait_for(|stopping| *stopping) => {}
         }
@@ -275,7 +291,9 @@ impl Fetch {
         let Some(session) = &self.plan.session else { return vec![true; self.targets.len()] };
         let sent = self.targets.iter().zip(&reading.partitions);
         let sent: Vec<_> = sent.map(|(target, read)| (target.key.clone(), sent_partition(read))).collect();
-        let changed = session.lock().note(&sent);
+        let mut session = session.lock();
+        let changed = session.note(&sent);
+        session.park_idle(sent.iter().map(|(key, _)| key), |index, changes| self.targets[index].subscribe(changes));
         if self.plan.is_incremental { changed } else { vec![true; self.targets.len()] }
     }
 }

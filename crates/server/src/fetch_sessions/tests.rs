@@ -107,3 +107,22 @@ fn the_number_of_sessions_is_limited_and_only_idle_ones_are_evicted() {
     let gone = sessions.begin(&request(77, 1, &[]), VERSION, 0, 0);
     assert_eq!(refusal(gone), Some(ErrorCode::FetchSessionIdNotFound));
 }
+
+#[test]
+fn a_followers_session_skips_an_idle_partition_until_it_changes_or_the_request_names_it() {
+    let (sessions, mut epochs) = (FetchSessions::new(10), 0..);
+    let mut fetch = |partitions: &[(i32, i64)]| {
+        let request = FetchRequest { replica_id: 2, ..request(77, epochs.next().unwrap(), partitions) };
+        let plan = sessions.begin(&request, VERSION, 0, 77).unwrap();
+        let mut session = plan.session.as_ref().unwrap().lock();
+        let keys = || plan.partitions.iter().map(|(key, _)| key);
+        session.note(&Vec::from_iter(keys().map(|key| (key.clone(), sent(5, false)))));
+        session.park_idle(keys(), |_, _| Some(Box::new(())));
+        (offsets(&plan), session.changes().unwrap())
+    };
+    let (_, changes) = fetch(&[(0, 5), (1, 5), (2, 5)]);
+    (0..=parking::IDLE_RESPONSES).for_each(|_| assert_eq!(fetch(&[]).0.len(), 3));
+    assert_eq!(fetch(&[]).0, []);
+    changes.put(key(2), ());
+    assert_eq!(fetch(&[(0, 4)]).0, [(2, 5), (0, 4)]);
+}

@@ -19,10 +19,10 @@ use thiserror::Error;
 use tokio::time::timeout;
 
 use super::fetch_plan::{FAILURES_BEFORE_WARNING, FetchPlan, NextFetch};
-use super::inbox::Inbox;
 use super::local_replica::DiskWork;
 use super::{LocalReplica, PartitionId, by_topic, truncations};
 use crate::Broker;
+use crate::inbox::Inbox;
 use crate::memory::is_small_part;
 
 /// The timestamps with which ListOffsets asks for the log start offset and the log end offset.

@@ -244,6 +244,10 @@ impl LocalReplica {
             // The log calls no watcher when it discards appends after a disk error.
             rules.log_flushed(now);
             rules.tick(now);
+            if rules.low_watermark(now.log.start).is_ok_and(|low| low < Some(now.log.start)) {
+                // Retention calls no watcher, and the followers must learn the new log start offset.
+                self.log.wake_watchers();
+            }
             // A follower withdraws only when it misses records. Otherwise its next fetch would return it to the ISR.
             if self.directory.is_full() && rules.check_leader(None).is_ok() {
                 self.shared.withdrawals.put(self.id, ());
@@ -310,7 +314,7 @@ impl LocalReplica {
 
     pub(super) fn broker_changed(&self, broker: replica::Broker) {
         self.input(|rules, now| rules.broker_changed(now, broker));
-        self.changed.notify_waiters();
+        self.wake_requests();
     }
 
     pub(super) fn isr_answered(&self, request: u64, answer: Result<AlteredIsr, ErrorCode>) {
@@ -337,6 +341,7 @@ impl LocalReplica {
 
     /// Waits until all live replicas have deleted the records below the leader's log start offset.
     pub(crate) async fn deleted_below(&self, log_start: i64, deadline: Instant) -> Result<(), ErrorCode> {
+        self.log.wake_watchers();
         self.wait_until(deadline, |rules| Ok(rules.low_watermark(log_start)? == Some(log_start))).await
     }
 

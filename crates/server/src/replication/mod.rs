@@ -13,7 +13,6 @@
 
 mod fetch_plan;
 mod fetcher;
-mod inbox;
 mod local_replica;
 mod proposals;
 mod truncations;
@@ -32,12 +31,12 @@ use storage::{LeadershipError, Log, LogDir};
 use tokio::task::JoinSet;
 
 use self::fetcher::{FetcherId, FetcherInbox};
-use self::inbox::Inbox;
 pub(crate) use self::local_replica::{LocalReplica, Role};
 use self::proposals::Proposal;
 pub(crate) use self::truncations::complete as complete_truncation;
 use crate::Broker;
 use crate::directories::OpenDirectory;
+use crate::inbox::Inbox;
 
 /// The longest interval between two checks for lagging followers.
 const TICK_MAX: Duration = Duration::from_secs(1);

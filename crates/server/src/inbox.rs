@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use host::threads::Mutex;
 use tokio::sync::Notify;
 
-pub(super) struct Inbox<K, V> {
+pub(crate) struct Inbox<K, V> {
     messages: Mutex<BTreeMap<K, V>>,
     added: Notify,
 }
@@ -17,17 +17,17 @@ impl<K, V> Default for Inbox<K, V> {
 }
 
 impl<K: Ord, V> Inbox<K, V> {
-    pub(super) fn put(&self, key: K, message: V) {
+    pub(crate) fn put(&self, key: K, message: V) {
         self.messages.lock().insert(key, message);
         self.added.notify_one();
     }
 
-    pub(super) fn take(&self) -> BTreeMap<K, V> {
+    pub(crate) fn take(&self) -> BTreeMap<K, V> {
         std::mem::take(&mut *self.messages.lock())
     }
 
     /// Waits until the inbox has a message. Only a single task may wait.
-    pub(super) async fn filled(&self) {
+    pub(crate) async fn filled(&self) {
         while self.messages.lock().is_empty() {
             self.added.notified().await;
         }
