@@ -138,6 +138,24 @@ fn an_empty_copy_survives_a_power_failure_after_an_earlier_copy_was_deleted() {
 }
 
 #[test]
+fn a_new_copy_does_not_inherit_the_recovery_point_of_a_deleted_copy() {
+    let (disk, id) = (SimDisk::new(), id("t", 0));
+    {
+        let (from_dir, to_dir) = (open_at(&disk, DIR, 1), open_at(&disk, OTHER, 2));
+        let original = from_dir.lead_log(&id, small_segments()).unwrap();
+        append(&original, 0);
+        copy(&original, &to_dir.create_future_log(&id, small_segments(), 0).unwrap());
+        to_dir.checkpoint().unwrap();
+        (1..4).for_each(|number| append(&original, number));
+        original.advance_log_start(6).unwrap();
+        to_dir.delete_future_log(&id.topic_partition()).unwrap();
+        copy(&original, &to_dir.create_future_log(&id, small_segments(), 6).unwrap());
+        disk.lose_power(&SeededRandom::new(1));
+    }
+    assert_eq!(open_at(&disk, OTHER, 3).future_log(&id.topic_partition()).unwrap().log_end_offset(), 8);
+}
+
+#[test]
 fn a_copy_has_the_log_start_offset_of_its_original() {
     let disk = SimDisk::new();
     let (from_dir, to_dir) = (open_at(&disk, DIR, 1), open_at(&disk, OTHER, 2));

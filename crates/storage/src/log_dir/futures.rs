@@ -80,6 +80,9 @@ impl LogDir {
         self.context.journal.wait_durable(deleted)?;
         self.context.futures.write().remove(partition);
         log.delete(|| self.rename_and_remove(log.dir(), Duration::ZERO))?;
+        // With the offsets of this copy, recovery would report lost records in the next copy.
+        self.context.store_recovery_points()?;
+        self.context.lower_high_watermarks()?;
         Ok(true)
     }
 
