@@ -262,7 +262,7 @@ impl Mover {
     fn advance(&self, current: &Move) -> Result<Option<usize>, MoveError> {
         let Move { partition: name, topic_id, to } = current;
         // The previous move is committed, but the publisher waits for a leader or for space. It still needs that copy.
-        if ReplicaLog::find(&self.broker, name).is_some_and(|original| original.log.is_frozen()) {
+        if ReplicaLog::find(&self.broker, name).is_some_and(|original| self.awaits_publisher(&original)) {
             return Err(StorageError::Closed.into());
         }
         self.delete_copies(name, *to);
@@ -286,6 +286,14 @@ impl Mover {
             copied @ FINAL_COPY_BYTES_MAX.. => Ok(Some(copied)),
             _ => self.switch(&original.log, &copy, to).map(|()| None),
         }
+    }
+
+    /// Whether the publisher may replace the original with a copy. After a restart, only the metadata shows this.
+    fn awaits_publisher(&self, original: &ReplicaLog) -> bool {
+        let name = original.log.id().topic_partition();
+        let mut others = self.broker.directories.online().filter(|opened| opened.id != original.directory);
+        original.log.is_frozen()
+            || others.any(|opened| opened.id == original.assigned && opened.dir.future_log(&name).is_some())
     }
 
     /// Returns the copy. Starts a new copy if the old one ends before the original's first record.

@@ -12,6 +12,8 @@ use crate::directories::OpenDirectory;
 pub(crate) struct ReplicaLog {
     pub(crate) log: Arc<Log>,
     pub(crate) directory: Uuid,
+    /// The directory in the committed metadata.
+    pub(crate) assigned: Uuid,
 }
 
 impl ReplicaLog {
@@ -20,12 +22,12 @@ impl ReplicaLog {
         let committed = broker.quorum.image();
         let topic = committed.image.topics.by_name(&name.topic)?;
         let partition = topic.partition(name.partition).filter(|known| known.replicas.contains(&broker.node_id))?;
+        let assigned = partition.directory_of(broker.node_id);
         let in_directory = |opened: &OpenDirectory| {
             let log = opened.dir.log(name).filter(|log| log.id().topic_id == topic.id)?;
-            Some(ReplicaLog { log, directory: opened.id })
+            Some(ReplicaLog { log, directory: opened.id, assigned })
         };
         // At the end of a move, two directories contain the log for a moment.
-        let assigned = partition.directory_of(broker.node_id);
         broker.directories.online().filter_map(in_directory).min_by_key(|found| found.directory != assigned)
     }
 }
