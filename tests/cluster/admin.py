@@ -301,8 +301,24 @@ def lost_quorum(cluster):
     cluster.partition("late")
 
 
+def many_changes(cluster):
+    """the active controller commits more simultaneous changes than queued.max.requests"""
+    topic, leader = Topic(cluster, "burst", [3]), cluster.active_controller()
+    connections = [leader.connect(CONTROLLER) for _ in range(5 * PROPERTIES["queued.max.requests"])]
+    for connection in connections:
+        connection.ask("ApiVersions", 0, {})
+    leader.pause()
+    for number, connection in enumerate(connections):
+        configs = [{"name": "retention.ms", "value": str(10**9 + number)}]
+        connection.send("IncrementalAlterConfigs", 1, {"resources": [{"resource_type": TOPIC, "resource_name": topic.name, "configs": configs}]})
+    leader.resume()
+    for connection in connections:
+        expect(connection.receive()["responses"][0])
+        connection.close()
+
+
 MIXED_SCENARIOS = [forwarding, own_requests, node_settings]
 SCENARIOS = [*MIXED_SCENARIOS, controller_listeners, envelopes.invalid_envelopes,
              python_clients, kafka_tools, moves, fenced_broker, controller_failover]
 if default_kind() == "yeoul":
-    SCENARIOS += [move_without_leader, metrics, lost_quorum, envelopes.random_requests]
+    SCENARIOS += [move_without_leader, metrics, many_changes, lost_quorum, envelopes.random_requests]

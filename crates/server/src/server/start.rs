@@ -132,8 +132,8 @@ impl Server {
     fn start_controller(&mut self, listeners: Vec<Bound>, advertised: Vec<Listener>) {
         self.controller_tasks.spawn(active_controller::run(Arc::clone(&self.broker)));
         self.controller_tasks.spawn(registration::register_controller(Arc::clone(&self.broker), advertised));
-        // Controllers have their own budget, so that busy clients cannot delay them.
-        let requests = Budget::new(self.broker.config().limits.queued_requests_max);
+        // Changes wait for the fetches of the voters, so a limit on requests would block their commit. The memory budget still applies.
+        let requests = Budget::new(usize::MAX);
         self.listen(listeners, self.addresses.len(), requests);
     }
 
