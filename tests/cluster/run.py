@@ -17,6 +17,7 @@ import elections
 import failover
 import lagging
 import mixed
+import outages
 import replication
 import reports
 from broker import NIGHTLY, Suite, default_kind
@@ -38,6 +39,7 @@ LAYOUTS = {
     "admin": Layout(admin.SCENARIOS, admin.ROLES, admin.PROPERTIES, configure=admin.configure),
     # With these long sessions, only Yeoul detects a killed broker.
     "reports": Layout(reports.SCENARIOS, SEPARATE, reports.PROPERTIES, ["yeoul"] * 4, admin.configure),
+    "outages": Layout(outages.SCENARIOS, SEPARATE, kinds=["yeoul"] * 4, configure=admin.configure),
     "lagging": Layout(lagging.SCENARIOS, SEPARATE, lagging.PROPERTIES),
     "five voters": Layout(failover.QUORUM_SCENARIOS, [BROKER] + [CONTROLLER] * 5),
     "mixed, Kafka controls": Layout(mixed.SCENARIOS + admin.MIXED_SCENARIOS, [COMBINED, BROKER, BROKER], kinds=[KAFKA, TESTED, TESTED]),

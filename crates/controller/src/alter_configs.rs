@@ -8,13 +8,14 @@ mod change;
 mod loggers;
 mod validate;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use config::BrokerConfig;
-use metadata::{ConfigResource, Image, ResourceType};
+use metadata::{ConfigResource, Image, ResourceType, Topic};
 use protocol::messages::{
     AlterConfigsRequest, AlterConfigsResponse, ClearElrRecord, ConfigRecord, IncrementalAlterConfigsRequest,
-    IncrementalAlterConfigsResponse, MetadataRecord, alter_configs_response, incremental_alter_configs_response,
+    IncrementalAlterConfigsResponse, MetadataRecord, PartitionChangeRecord, alter_configs_response,
+    incremental_alter_configs_response,
 };
 use protocol::{ErrorCode, Listener};
 
@@ -129,6 +130,7 @@ fn decide(
     if records.len() > RECORDS_MAX {
         return (Vec::new(), requested.iter().map(|_| Err(too_many_records())).collect());
     }
+    records.extend(restored_elrs(context.image, &records));
     (records, outcomes)
 }
 
@@ -190,6 +192,31 @@ fn cleared_elrs(records: &[MetadataRecord]) -> Vec<MetadataRecord> {
         _ => None,
     };
     records.iter().filter_map(of_min_insync_replicas).collect()
+}
+
+/// A partition without an ISR commits nothing, so its ELR stays valid. In Apache Kafka, it loses the ELR and needs an unclean election.
+fn restored_elrs(image: &Image, records: &[MetadataRecord]) -> Vec<MetadataRecord> {
+    let names = records.iter().filter_map(|record| match record {
+        MetadataRecord::ClearElr(record) => Some(record.topic_name.as_str()),
+        _ => None,
+    });
+    let names: BTreeSet<&str> = names.collect();
+    if names.contains("") {
+        return image.topics.iter().flat_map(|topic| restored_elrs_of(topic)).collect();
+    }
+    names.iter().filter_map(|name| image.topics.by_name(name)).flat_map(|topic| restored_elrs_of(topic)).collect()
+}
+
+fn restored_elrs_of(topic: &Topic) -> impl Iterator<Item = MetadataRecord> {
+    topic.partitions().filter(|(_, partition)| partition.isr.is_empty()).map(|(partition_id, partition)| {
+        MetadataRecord::from(PartitionChangeRecord {
+            topic_id: topic.id,
+            partition_id,
+            eligible_leader_replicas: Some(partition.elr.clone()),
+            last_known_elr: Some(partition.last_known_elr.clone()),
+            ..Default::default()
+        })
+    })
 }
 
 fn cleared_elr(record: &ConfigRecord) -> MetadataRecord {

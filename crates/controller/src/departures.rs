@@ -37,10 +37,13 @@ pub(crate) fn end_incarnation(context: &Context<'_>, request: &BrokerRegistratio
     let is_clean =
         context.image.cluster.broker(id).is_some_and(|known| known.broker_epoch == request.previous_broker_epoch);
     let changes = change_partitions(context, |_, partition| {
-        if is_replicated(partition) && !is_clean {
+        let lacks_directory = is_offline(partition.directory_of(id), &request.log_dirs);
+        // A broker does not create an eligible replica again, so the ISR could stay below its minimum.
+        let is_replaceable = lacks_directory && partition.isr.iter().any(|other| *other != id);
+        if is_replicated(partition) && (!is_clean || is_replaceable) {
             return partition.has_committed_records(id).then_some(Cause::UncleanShutdown(id));
         }
-        let leaves = is_replicated(partition) || is_offline(partition.directory_of(id), &request.log_dirs);
+        let leaves = is_replicated(partition) || lacks_directory;
         (leaves && partition.isr.contains(&id)).then_some(Cause::Offline(id))
     });
     changes.collect()

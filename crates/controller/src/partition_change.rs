@@ -83,7 +83,7 @@ impl<'a> TopicRules<'a> {
     fn eligible_replicas(&self, old: &Partition, new: &Partition, cause: Cause<'_>) -> Vec<i32> {
         // A partition that lost its ISR before the feature was disabled needs its ELR for the next election.
         let has_elr = self.image.features.elr_enabled() || old.isr.is_empty();
-        if !has_elr || new.isr.len() >= self.min_insync_replicas().min(new.replicas.len()) {
+        if !has_elr || self.has_min_isr(new) {
             return Vec::new();
         }
         let is_complete = |id: &i32| old.has_committed_records(*id) && cause != Cause::UncleanShutdown(*id);
@@ -93,12 +93,20 @@ impl<'a> TopicRules<'a> {
         if elr.len() == old.elr.len() && contains_all(&old.elr, &elr) { old.elr.clone() } else { elr }
     }
 
+    fn has_min_isr(&self, partition: &Partition) -> bool {
+        partition.isr.len() >= self.min_insync_replicas().min(partition.replicas.len())
+    }
+
     fn elect(&self, new: &mut Partition, cause: Cause<'_>) {
         if let Some(leader) = self.clean_leader(new, cause) {
             new.leader = leader;
             new.elr.retain(|id| *id != leader);
             if new.isr.is_empty() {
                 new.isr.push(leader);
+                // The ELR can date from a higher `min.insync.replicas`. If the leader commits alone, the other replicas fall behind.
+                if self.has_min_isr(new) {
+                    new.elr.clear();
+                }
             }
         } else if let Some(leader) = self.unclean_leader(new, cause) {
             (new.leader, new.isr, new.elr) = (leader, vec![leader], Vec::new());

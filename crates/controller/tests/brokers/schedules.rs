@@ -212,10 +212,7 @@ impl World {
 
     /// Without further faults, all replicas must return to the ISR under the preferred leader.
     fn heal(&mut self) -> Checked {
-        let partition = self.shell.partition(0);
-        // A new `min.insync.replicas` clears all candidates of a partition without a leader, as in Apache Kafka.
-        let is_cleared = partition.isr.is_empty() && partition.elr.is_empty() && partition.last_known_elr.is_empty();
-        self.allow_unclean(is_cleared);
+        self.allow_unclean(false);
         REPLICAS.into_iter().for_each(|id| self.restart(id, false, false));
         for id in REPLICAS.repeat(30) {
             self.shell.now_ms += 200;
