@@ -28,6 +28,8 @@
 //!   Kafka never responds to it.
 //! - After a failed append, all waiting requests of the partition fail, and the coordinator reloads the log. Members continue with the last
 //!   generation in the log. Kafka reverts only the one change.
+//! - OffsetFetch, DescribeGroups and ListGroups wait for earlier writes until a commit times out. After that, OffsetFetch returns the
+//!   committed offsets even with `require_stable`, and the other two can show uncommitted changes.
 //! - Consumer, share and streams groups are not supported yet. Their records are skipped.
 
 mod context;

@@ -127,6 +127,19 @@ impl ReplicatedState for GroupCoordinatorState {
         }
     }
 
+    fn inverse(&self, record: &Record) -> Record {
+        match record {
+            Record::Group { group_id, .. } => {
+                let value = self.group(group_id).and_then(|saved| saved.metadata.clone());
+                Record::Group { group_id: group_id.clone(), value }
+            }
+            Record::Offset { group_id, topic, partition, .. } => {
+                let value = self.group(group_id).and_then(|saved| saved.offsets.get(topic, *partition)).cloned();
+                Record::Offset { group_id: group_id.clone(), topic: topic.clone(), partition: *partition, value }
+            }
+        }
+    }
+
     fn lead(&self, now: Now, decision: &mut Decision<Self>) -> LiveGroups {
         let mut context = self.context(now, decision);
         let mut live = LiveGroups::default();
@@ -163,6 +176,19 @@ impl ReplicatedState for GroupCoordinatorState {
             Request::TopicsDeleted { topics } => self.delete_topic_offsets(&topics, &mut context),
         };
         context.reply(token, reply);
+    }
+
+    fn is_read(request: &Request) -> bool {
+        matches!(request, Request::OffsetFetch(_) | Request::DescribeGroup { .. } | Request::ListGroups(_))
+    }
+
+    fn read_stalled(committed: Option<&Self>, live: &LiveGroups, request: &Request) -> Option<Reply> {
+        match request {
+            Request::OffsetFetch(request) => Some(Reply::OffsetFetch(committed?.fetch_offsets(request.clone()))),
+            Request::DescribeGroup { version, group_id } => Some(live.describe(*version, group_id.clone())),
+            Request::ListGroups(request) => Some(Reply::ListGroups(live.list(request))),
+            _ => None,
+        }
     }
 
     fn expire(&self, live: &mut LiveGroups, now: Now, timer: Timer, decision: &mut Decision<Self>) {

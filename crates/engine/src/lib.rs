@@ -21,6 +21,11 @@
 //! clients never see state that may still be rolled back. (Kafka's coordinators answer some reads from the last committed snapshot instead.
 //! Waiting needs no second copy of the state, and takes only one flush.)
 //!
+//! # When commits are stalled
+//! Reads are the exception from [`Runtime::commit_timed_out`] until the next batch is committed: [`ReplicatedState::read_stalled`] answers
+//! them immediately. At the timeout, the runtime copies the state and reverts the uncommitted records in the copy. It cannot revert records
+//! that it has loaded, because the previous leader may have acknowledged them.
+//!
 //! # When an append fails
 //! The failed batch and all later decisions are rolled back. Their replies become errors, and so do the requests that the state has kept.
 //! Then the state is loaded from the log again. Earlier batches are in the log; their replies are sent when the high watermark passes them.

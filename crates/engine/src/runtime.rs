@@ -1,6 +1,6 @@
 //! Executes decisions: apply, append, wait for the commit, reply.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use protocol::ErrorCode;
 
@@ -41,6 +41,10 @@ struct Pending<S: ReplicatedState> {
     /// Offset of the last record, inclusive. `None` until the batch is appended.
     last_offset: Option<i64>,
     replies: Vec<(Token, S::Reply)>,
+    /// The requests of the replies that only read, to answer them again after a timeout.
+    reads: BTreeMap<Token, S::Request>,
+    /// The inverse of each record, in log order. `None` for loaded records, and after a timeout.
+    inverses: Option<Vec<S::Record>>,
 }
 
 /// Runs a replicated state machine on its leader; see the [crate documentation](crate).
@@ -49,6 +53,10 @@ pub struct Runtime<S: ReplicatedState> {
     /// The state that only the leader has. `None` while loading.
     live: Option<S::Live>,
     pending: VecDeque<Pending<S>>,
+    /// Whether a commit has timed out, and no batch was committed since.
+    is_stalled: bool,
+    /// A committed state that contains every acknowledged record. It exists only after a timeout.
+    committed: Option<S>,
     next_correlation: u64,
     /// The high watermark, exclusive.
     high_watermark: i64,
@@ -67,6 +75,8 @@ impl<S: ReplicatedState> Runtime<S> {
             state,
             live: None,
             pending: VecDeque::new(),
+            is_stalled: false,
+            committed: None,
             next_correlation: 0,
             high_watermark: 0,
             deadlines: Deadlines::new(),
@@ -127,6 +137,14 @@ impl<S: ReplicatedState> Runtime<S> {
             self.effects.push_back(Effect::Reply { token, reply });
             return;
         };
+        if let Some(newest) = self.pending.back_mut().filter(|_| S::is_read(&request)) {
+            if self.is_stalled
+                && let Some(reply) = S::read_stalled(self.committed.as_ref(), live, &request)
+            {
+                return self.effects.push_back(Effect::Reply { token, reply });
+            }
+            newest.reads.insert(token, request.clone());
+        }
         let mut decision = std::mem::take(&mut self.decision);
         self.state.decide(live, now, token, request, &mut decision);
         self.execute(&mut decision, i64::MIN);
@@ -159,9 +177,22 @@ impl<S: ReplicatedState> Runtime<S> {
     }
 
     /// Fails the replies that wait for a commit, because the followers take too long. The batches stay in the log and can still be committed.
+    /// Reads get the reply of [`ReplicatedState::read_stalled`] instead, if there is one.
     pub fn commit_timed_out(&mut self, error: ErrorCode) {
-        let replies = self.pending.iter_mut().flat_map(|batch| batch.replies.drain(..));
-        send(&mut self.effects, replies.map(|(token, reply)| (token, S::fail(reply, error))));
+        self.is_stalled = self.live.is_some() && !self.pending.is_empty();
+        if self.is_stalled && self.committed.is_none() {
+            self.committed = self.reverted_state();
+        }
+        for batch in &mut self.pending {
+            // A stall can last for hours, so the batch frees its memory.
+            batch.inverses = None;
+            let reads = std::mem::take(&mut batch.reads);
+            let read = |token| S::read_stalled(self.committed.as_ref(), self.live.as_ref()?, reads.get(&token)?);
+            for (token, reply) in std::mem::take(&mut batch.replies) {
+                let reply = read(token).unwrap_or_else(|| S::fail(reply, error));
+                self.effects.push_back(Effect::Reply { token, reply });
+            }
+        }
     }
 
     /// Reports that the time of [`Effect::SetTimer`] has come. Early or repeated calls are harmless.
@@ -204,18 +235,40 @@ impl<S: ReplicatedState> Runtime<S> {
     fn await_commit_of(&mut self, last_offset: i64) {
         let known = self.pending.back().and_then(|batch| batch.last_offset);
         if last_offset >= self.high_watermark && known.is_none_or(|known| known < last_offset) {
-            let last_offset = Some(last_offset);
-            self.pending.push_back(Pending { correlation: self.next_correlation, last_offset, replies: Vec::new() });
-            self.next_correlation += 1;
+            self.push_pending(Some(last_offset), None);
         }
     }
 
     fn append(&mut self, records: Vec<S::Record>) {
-        records.iter().for_each(|record| self.state.apply(record));
+        let mut inverses = Vec::with_capacity(records.len());
+        for record in &records {
+            inverses.push(self.state.inverse(record));
+            self.state.apply(record);
+        }
+        let correlation = self.push_pending(None, Some(inverses));
+        self.effects.push_back(Effect::Append { records, correlation });
+    }
+
+    /// Adds an uncommitted batch and returns its correlation id.
+    fn push_pending(&mut self, last_offset: Option<i64>, inverses: Option<Vec<S::Record>>) -> u64 {
         let correlation = self.next_correlation;
         self.next_correlation += 1;
-        self.pending.push_back(Pending { correlation, last_offset: None, replies: Vec::new() });
-        self.effects.push_back(Effect::Append { records, correlation });
+        self.pending.push_back(Pending {
+            correlation,
+            last_offset,
+            replies: Vec::new(),
+            reads: BTreeMap::new(),
+            inverses,
+        });
+        correlation
+    }
+
+    /// Returns the state without the uncommitted batches. `None` if a batch cannot be reverted.
+    fn reverted_state(&self) -> Option<S> {
+        let inverses: Vec<_> = self.pending.iter().map(|batch| batch.inverses.as_ref()).collect::<Option<_>>()?;
+        let mut state = self.state.clone();
+        inverses.into_iter().flatten().rev().for_each(|inverse| state.apply(inverse));
+        Some(state)
     }
 
     fn hold_replies(&mut self, decision: &mut Decision<S>) {
@@ -231,6 +284,11 @@ impl<S: ReplicatedState> Runtime<S> {
                 break;
             }
             let replies = self.pending.pop_front().map(|batch| batch.replies).unwrap_or_default();
+            self.is_stalled = false;
+            // The next timeout needs the copy if later batches have lost their inverses. Batches after a waiting reply still have them.
+            if !replies.is_empty() || self.pending.is_empty() {
+                self.committed = None;
+            }
             send(&mut self.effects, replies);
         }
     }
@@ -244,6 +302,9 @@ impl<S: ReplicatedState> Runtime<S> {
         if let Some(live) = self.live.take() {
             send(&mut self.effects, S::abandon(live, error));
         }
+        self.is_stalled = false;
+        self.committed = None;
+        self.pending.iter_mut().for_each(|batch| batch.inverses = None);
         self.deadlines.clear();
         self.update_timer();
     }

@@ -22,11 +22,11 @@ pub struct Token(pub u64);
 /// It has two parts. `self` follows from the log: only [`apply`](Self::apply) changes it, and decisions can only read it.
 /// [`Live`](Self::Live) is what only the leader knows, such as waiting requests and the times of heartbeats. Decisions change it, records
 /// do not, and it is lost with the leadership.
-pub trait ReplicatedState: Sized {
+pub trait ReplicatedState: Clone {
     /// A record of the log.
     type Record;
     /// A request to the leader.
-    type Request;
+    type Request: Clone;
     /// A reply of the leader.
     type Reply;
     /// Identifies a timer. Setting a timer again moves it.
@@ -36,6 +36,9 @@ pub trait ReplicatedState: Sized {
 
     /// Applies a record. Must not fail, and must not depend on anything but the state and the record.
     fn apply(&mut self, record: &Self::Record);
+
+    /// Returns the record that restores the current state after `record` is applied.
+    fn inverse(&self, record: &Self::Record) -> Self::Record;
 
     /// Starts to lead a loaded state: creates the leader's state and sets its timers.
     fn lead(&self, now: Now, decision: &mut Decision<Self>) -> Self::Live;
@@ -49,6 +52,13 @@ pub trait ReplicatedState: Sized {
         request: Self::Request,
         decision: &mut Decision<Self>,
     );
+
+    /// Whether the request changes nothing, so that [`read_stalled`](Self::read_stalled) may answer it.
+    fn is_read(request: &Self::Request) -> bool;
+
+    /// Answers a read while commits are stalled. `committed` is `None` if the runtime does not know the committed state. Returns `None` if
+    /// the request must wait.
+    fn read_stalled(committed: Option<&Self>, live: &Self::Live, request: &Self::Request) -> Option<Self::Reply>;
 
     /// Decides what to do after a timer has expired.
     fn expire(&self, live: &mut Self::Live, now: Now, timer: Self::Timer, decision: &mut Decision<Self>);

@@ -6,6 +6,9 @@ use engine::{Decision, Effect, Now, ReplicatedState, Runtime, Token};
 use proptest::prelude::*;
 use protocol::ErrorCode;
 
+/// The record that removes the last number.
+const REMOVE_LAST: u32 = u32::MAX;
+
 /// A list of numbers. A request can also wait for the next number or for a deadline.
 #[derive(Default, Clone, PartialEq, Debug)]
 struct Ledger(Vec<u32>);
@@ -32,7 +35,14 @@ impl ReplicatedState for Ledger {
     type Live = Vec<Token>;
 
     fn apply(&mut self, record: &u32) {
-        self.0.push(*record);
+        match *record {
+            REMOVE_LAST => drop(self.0.pop()),
+            number => self.0.push(number),
+        }
+    }
+
+    fn inverse(&self, _: &u32) -> u32 {
+        REMOVE_LAST
     }
 
     fn lead(&self, _: Now, _: &mut Decision<Self>) -> Vec<Token> {
@@ -65,6 +75,14 @@ impl ReplicatedState for Ledger {
         }
     }
 
+    fn is_read(request: &LedgerRequest) -> bool {
+        matches!(request, LedgerRequest::Read)
+    }
+
+    fn read_stalled(committed: Option<&Self>, _: &Vec<Token>, _: &LedgerRequest) -> Option<LedgerReply> {
+        Some(LedgerReply::List(committed?.0.clone()))
+    }
+
     fn expire(&self, live: &mut Vec<Token>, _: Now, timer: Token, decision: &mut Decision<Self>) {
         live.retain(|token| *token != timer);
         decision.reply(timer, LedgerReply::List(self.0.clone()));
@@ -90,13 +108,14 @@ enum Step {
     FailOldest,
     LoseAppended,
     Commit(usize),
+    TimeOut,
     Tick(i64),
     Load,
 }
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
     let request = prop_oneof![
-        3 => prop::collection::vec(any::<u32>(), 1..4).prop_map(LedgerRequest::Add),
+        3 => prop::collection::vec(0..REMOVE_LAST, 1..4).prop_map(LedgerRequest::Add),
         2 => Just(LedgerRequest::Read),
         1 => (0..200_i64).prop_map(|until_ms| LedgerRequest::Wait { until_ms }),
     ];
@@ -107,6 +126,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         1 => Just(Step::LoseAppended),
         4 => (0..4_usize).prop_map(Step::Commit),
         2 => (1..40_i64).prop_map(Step::Tick),
+        2 => Just(Step::TimeOut),
         3 => Just(Step::Load),
     ];
     prop::collection::vec(step, 0..120)
@@ -163,6 +183,7 @@ impl Shell {
             }
             Step::LoseAppended => self.lose_appended(),
             Step::Commit(batches) => self.commit(batches),
+            Step::TimeOut => self.runtime.commit_timed_out(ErrorCode::CoordinatorNotAvailable),
             Step::Tick(ms) => self.tick(ms),
             Step::Load => self.load(),
         }

@@ -1,4 +1,5 @@
 //! OffsetFetch: returns committed offsets. The response waits until all earlier commits are durable, which satisfies `require_stable`.
+//! After a commit has timed out, the response omits the commits that are not replicated, and does not wait.
 
 use protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use protocol::messages::offset_fetch_response::{
@@ -57,7 +58,8 @@ pub fn offset_fetch_response(version: i16, groups: Vec<OffsetFetchResponseGroup>
 fn old_topic(topic: OffsetFetchResponseTopics, group_error: i16) -> OffsetFetchResponseTopic {
     let partitions = topic.partitions.into_iter().map(|partition| OffsetFetchResponsePartition {
         partition_index: partition.partition_index,
-        committed_offset: partition.committed_offset,
+        // The reply of a failed group can contain an offset that was never committed.
+        committed_offset: if group_error == 0 { partition.committed_offset } else { NO_OFFSET },
         committed_leader_epoch: partition.committed_leader_epoch,
         metadata: partition.metadata,
         error_code: if group_error == 0 { partition.error_code } else { group_error },

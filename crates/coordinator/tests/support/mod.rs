@@ -48,7 +48,7 @@ impl TestCoordinator {
             reloads: 0,
             last_random: 0,
         };
-        group.load();
+        group.load(0);
         group
     }
 
@@ -116,19 +116,40 @@ impl TestCoordinator {
 
     /// Simulates a crash and a restart that loads the log.
     pub fn restart(&mut self) {
+        self.fail_over(self.log.len());
+    }
+
+    /// Loads the log in a new leader that knows this high watermark.
+    pub fn fail_over(&mut self, high_watermark: usize) {
         self.replies.clear();
         self.queue.clear();
         self.coordinator = Coordinator::new(GroupCoordinatorState::new(self.settings.clone()));
-        self.load();
+        self.load(high_watermark);
     }
 
     /// Writes and commits the queued appends.
     pub fn flush(&mut self) {
+        self.write();
+        self.commit_up_to(self.log.len());
+    }
+
+    /// Writes the queued appends without committing them.
+    pub fn write(&mut self) {
         while let Some((correlation, records)) = self.queue.pop_front() {
             self.log.extend(records.iter().map(|record| record.encode().unwrap()));
             self.coordinator.appended(correlation, self.log.len() as i64 - 1);
         }
-        self.coordinator.high_watermark(self.log.len() as i64);
+    }
+
+    /// Moves the high watermark.
+    pub fn commit_up_to(&mut self, high_watermark: usize) {
+        self.coordinator.high_watermark(high_watermark as i64);
+        self.run_effects();
+    }
+
+    /// Reports that the followers take too long.
+    pub fn time_out(&mut self) {
+        self.coordinator.commit_timed_out(ErrorCode::CoordinatorNotAvailable);
         self.run_effects();
     }
 
@@ -139,7 +160,7 @@ impl TestCoordinator {
         self.run_effects();
     }
 
-    fn load(&mut self) {
+    fn load(&mut self, high_watermark: usize) {
         let mut loader = Loader::new();
         for (key, value) in &self.log {
             let batch = BatchBuilder::new(0, Compression::None);
@@ -147,7 +168,7 @@ impl TestCoordinator {
             loader.feed(&mut self.coordinator, &batch).unwrap();
         }
         assert_eq!(loader.broken_records(), 0);
-        self.coordinator.high_watermark(self.log.len() as i64);
+        self.coordinator.high_watermark(high_watermark as i64);
         self.coordinator.loaded(self.now(), self.log.len() as i64);
         self.run_effects();
     }
@@ -165,7 +186,7 @@ impl TestCoordinator {
                     self.reloads += 1;
                     self.queue.clear();
                     self.coordinator.reset(GroupCoordinatorState::new(self.settings.clone()));
-                    self.load();
+                    self.load(self.log.len());
                 }
             }
         }
