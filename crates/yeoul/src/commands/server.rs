@@ -201,7 +201,7 @@ async fn finish<T>(
             signal = next_signal() => {
                 tracing::warn!(
                     signal,
-                    "the broker is still starting, and stops once it has recovered its log directories. `kill -9` ends it immediately"
+                    "the broker is still starting, and stops as soon as no log directory is in recovery. `kill -9` ends it immediately"
                 );
                 last_signal = Some(signal);
             }
@@ -285,7 +285,7 @@ fn properties(args: &ServerArgs) -> Result<Properties, String> {
     let mut properties = match &args.file {
         Some(file) => read_properties(file)
             .map_err(|error| format!("{}{}", error.into_reason(), meant_command(file).unwrap_or_default()))?,
-        None => BrokerConfig::standalone_on(args.port, &args.data.clone().map_or_else(default_data, Ok)?),
+        None => Properties::new(),
     };
     if args.environment {
         environment::apply(&mut properties);
@@ -293,7 +293,24 @@ fn properties(args: &ServerArgs) -> Result<Properties, String> {
     for pair in &args.overrides {
         properties.set_pair(pair).map_err(|error| format!("--override {pair}: {error}"))?;
     }
+    if args.file.is_none() {
+        let data = args.data.clone().map_or_else(default_data, Ok)?;
+        add_defaults(&mut properties, &BrokerConfig::standalone_on(args.port, &data));
+    }
     Ok(properties)
+}
+
+/// Adds the settings of a node without a properties file. A node of a cluster keeps Kafka's defaults for the quorum and for replication.
+fn add_defaults(properties: &mut Properties, standalone: &Properties) {
+    let is_list = |key| properties.get(key).map(|value| value.contains(','));
+    let is_in_cluster = is_list("process.roles") == Some(false)
+        || ["controller.quorum.voters", "controller.quorum.bootstrap.servers"].map(is_list).contains(&Some(true));
+    for (key, value) in standalone.iter() {
+        let needs_single_node = [".voters", ".replication.factor", ".min.isr"].iter().any(|end| key.ends_with(end));
+        if properties.get(key).is_none() && !(is_in_cluster && needs_single_node) {
+            properties.set(key, value);
+        }
+    }
 }
 
 /// Returns advice if the name of a missing file is a command, as in `yeoul server stop`.
@@ -472,6 +489,16 @@ mod tests {
         let ended = stop_within(Duration::from_millis(1), std::future::pending()).await;
         assert!(ended.is_err_and(|reason| reason.contains("No record on disk is lost")));
         assert_eq!(stop_within(STOP_MAX, async { Ok(()) }).await, Ok(()));
+    }
+
+    #[test]
+    fn a_cluster_without_properties_files_replicates_the_offsets_of_groups() {
+        let replication_factor = |voters| {
+            let mut properties = Properties::from_iter([("controller.quorum.voters", voters)]);
+            add_defaults(&mut properties, &BrokerConfig::standalone(Path::new("/data")));
+            read_config(&properties).unwrap().0.offsets_topic.replication_factor
+        };
+        assert_eq!(["1@a:9093", "1@a:9093,2@b:9093,3@c:9093"].map(replication_factor), [1, 3]);
     }
 
     #[test]

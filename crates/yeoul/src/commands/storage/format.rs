@@ -70,7 +70,9 @@ pub fn run(host: &Host, args: &FormatArgs, out: &mut impl Write) -> Result<(), F
     let done = done.map_err(|error| {
         let file = args.file.config.display();
         let hint = if is_formatted(&error) {
-            format!("\nhint: the log directories are already formatted. Start the broker: yeoul server {file}")
+            let in_cluster = "\nhint: to join a cluster with another ID, delete the log directories and their records, and format again";
+            let other = if config.node.voters.len() > 1 || !config.node.roles.controller { in_cluster } else { "" };
+            format!("\nhint: the log directories are already formatted. Start the broker: yeoul server {file}{other}")
         } else {
             String::new()
         };
