@@ -17,6 +17,8 @@ pub(crate) enum Phase {
     Disk,
     /// Waiting for the in-sync followers.
     Followers,
+    /// Waiting for the active controller on another node.
+    Controller,
     /// Waiting for earlier responses of the connection.
     ResponseQueue,
     /// Sending the response. This includes file reads and waiting for the client.
@@ -31,6 +33,7 @@ impl Phase {
             Phase::Local => "being processed",
             Phase::Disk => "waiting for the disk",
             Phase::Followers => "waiting for the followers",
+            Phase::Controller => "waiting for the active controller, which needs a majority of the controllers",
             Phase::ResponseQueue => "waiting for earlier responses of the connection",
             Phase::Send => "being sent",
         }
@@ -54,12 +57,14 @@ pub(crate) fn slowness(key: ApiKey, finish: &Finish) -> Slowness {
     let timing = &finish.timing;
     let remote = timing.remote();
     let awaited = if waits_for_members(key) { remote } else { finish.notes.awaited.min(remote) };
-    let disk = remote.saturating_sub(awaited + finish.notes.followers);
+    let controller = if finish.notes.is_forwarded { remote } else { Duration::ZERO };
+    let disk = remote.saturating_sub(awaited + finish.notes.followers + controller);
     let durations = [
         (timing.request_queue(), Phase::RequestQueue),
         (timing.local(), Phase::Local),
         (disk, Phase::Disk),
         (finish.notes.followers, Phase::Followers),
+        (controller, Phase::Controller),
         (timing.response_queue(), Phase::ResponseQueue),
         (timing.response_send(), Phase::Send),
     ];
@@ -101,11 +106,13 @@ mod tests {
     }
 
     #[test]
-    fn the_wait_for_followers_does_not_count_as_time_of_the_disk() {
+    fn the_wait_for_other_nodes_does_not_count_as_time_of_the_disk() {
         let mut replicated = finish([0, 0, 3000, 0, 0], 0);
         replicated.notes.followers = Duration::from_millis(2990);
         let found = slowness(ApiKey::PRODUCE, &replicated);
         assert_eq!((found.disk.as_millis(), found.mostly), (10, Phase::Followers));
+        replicated.notes = Notes { is_forwarded: true, ..Notes::default() };
+        assert_eq!(slowness(ApiKey::CREATE_TOPICS, &replicated).mostly, Phase::Controller);
     }
 
     #[test]

@@ -280,8 +280,10 @@ impl Call {
     where
         F: Future<Output = Done> + Send + 'static,
     {
-        let counts = broker.is_active_controller() || self.request_bytes > LARGE_REQUEST_BYTES;
-        let pending = Box::pin(answer(Arc::clone(broker), self));
+        let is_forwarded = !broker.is_active_controller();
+        let counts = !is_forwarded || self.request_bytes > LARGE_REQUEST_BYTES;
+        let answer = answer(Arc::clone(broker), self);
+        let pending = Box::pin(async move { answer.await.noting(|notes| notes.is_forwarded = is_forwarded) });
         if counts { Started::Working(pending) } else { Started::Waiting(pending) }
     }
 

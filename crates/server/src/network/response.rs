@@ -83,6 +83,8 @@ pub struct Notes {
     pub awaited: Duration,
     /// The time that a produce request waited for the followers, after the flush of the leader.
     pub followers: Duration,
+    /// Whether the request waited for the active controller on another node.
+    pub is_forwarded: bool,
     /// The throttle time of a quota.
     pub throttled: Duration,
     /// The error codes in the response, except 0.
