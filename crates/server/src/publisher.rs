@@ -307,7 +307,7 @@ impl Publisher {
         }
         let leads = known.leader == self.node_id;
         if !leads {
-            // Resign first: a coordinator must not mistake the next leader's high watermark for the commit of its own records.
+            // Resign first. Otherwise the next leader's high watermark would release the coordinator's waiting replies.
             self.stop_leading(topic, number);
         }
         let LocatedLog { log, directory, former } = self.log_of(assigned)?;
