@@ -65,6 +65,23 @@ impl NameChange {
         matches!(self, NameChange::Remove(path) | NameChange::Rename(path, _) if dir.starts_with(path))
     }
 
+    /// Moves with its directory, so that it cannot reach a new directory of the same name. Returns false if `later` removes the directory.
+    fn follow(&mut self, later: &NameChange) -> bool {
+        let NameChange::Rename(from, to) = later else {
+            return !self.directory().is_some_and(|dir| later.removes(dir));
+        };
+        let paths = match self {
+            NameChange::Add(path, _) | NameChange::Remove(path) => vec![path],
+            NameChange::Rename(old, new) => vec![old, new],
+        };
+        for path in paths.into_iter().filter(|path| *path != from) {
+            if let Ok(below) = path.strip_prefix(from) {
+                *path = to.join(below);
+            }
+        }
+        true
+    }
+
     fn apply(&self, names: &mut Names) {
         match self {
             NameChange::Add(path, node) => {
@@ -163,10 +180,14 @@ impl DiskState {
         // Changes refer to paths. The removal of an earlier directory with this path must come first, or it would remove the new files.
         let earlier = self.changes.iter().rposition(|change| change.removes(dir)).map_or(0, |at| at + 1);
         self.changes.drain(..earlier).for_each(|change| change.apply(&mut self.durable));
-        let (flushed, left) = self.changes.drain(..).partition(|change| change.directory() == Some(dir));
-        self.changes = left;
-        let flushed: Vec<NameChange> = flushed;
-        flushed.iter().for_each(|change| change.apply(&mut self.durable));
+        for change in std::mem::take(&mut self.changes) {
+            if change.directory() == Some(dir) {
+                change.apply(&mut self.durable);
+                self.changes.retain_mut(|unflushed| unflushed.follow(&change));
+            } else {
+                self.changes.push(change);
+            }
+        }
     }
 
     /// A random number of unflushed name changes survives, in their original order, as in the journal of a file system.
@@ -676,6 +697,20 @@ mod tests {
         let mut bytes = vec![0; file.len().unwrap() as usize];
         assert_eq!(file.read_at(&mut bytes, 0).unwrap(), bytes.len());
         bytes
+    }
+
+    /// Seed 71 of the simulated cluster found this: a new partition received the topic id of its deleted predecessor.
+    #[test]
+    fn an_unflushed_file_of_a_renamed_directory_never_appears_in_a_new_directory() {
+        let [root, dir, file, renamed] = ["/d", "/d/t", "/d/t/old", "/d/renamed"].map(Path::new);
+        for seed in 0..20 {
+            let disk = SimDisk::new();
+            disk.create_dir_all(dir).and_then(|()| disk.open(file, OpenMode::ReadWrite)).unwrap();
+            disk.rename(dir, renamed).and_then(|()| disk.create_dir_all(dir)).unwrap();
+            disk.sync_dir(root).unwrap();
+            disk.lose_power(&SeededRandom::new(seed));
+            assert!(!disk.exists(file), "seed {seed}");
+        }
     }
 
     #[test]
