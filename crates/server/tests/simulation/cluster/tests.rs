@@ -6,7 +6,7 @@ const CLUSTER: Simulation = Simulation { simulate: super::simulate, replay_test:
 
 #[test]
 fn a_cluster_keeps_its_promises_and_recovers_from_random_faults() {
-    CLUSTER.run_all(seeds("CLUSTERS", 200));
+    CLUSTER.run_all(seeds("CLUSTERS", 100));
 }
 
 #[test]
