@@ -334,6 +334,9 @@ impl Publisher {
             log.become_leader(known.leader_epoch)?;
             return Ok(None);
         }
+        if known.leader == self.node_id {
+            log.recall_uncommitted_batches()?;
+        }
         let role = Role::of(&committed.image, known, settings, &self.config.load().replication);
         Ok(Some(self.replicas.assign((topic.id, number), log, directory, &role)?))
     }

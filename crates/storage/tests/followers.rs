@@ -402,3 +402,19 @@ fn a_checkpoint_evicts_the_batches_of_a_follower_from_memory() {
     assert!(log.is_cold(2));
     assert_eq!(stored(&log), batches);
 }
+
+#[test]
+fn a_restarted_leader_recognizes_the_retries_of_all_uncommitted_batches() {
+    let disk = SimDisk::new();
+    let (dir, _) = open(&disk, 1).unwrap();
+    let batches = [0, 1, 2].map(|number| fetched(number, number as i64 * 2, 1));
+    follower(&dir, 5).append_fetched(batches.concat().into(), 5).unwrap().wait().unwrap();
+    dir.close().unwrap();
+    let (dir, _) = open(&disk, 2).unwrap();
+    let log = follower(&dir, 5);
+    log.lead_followers(6).unwrap();
+    let retry = || log.append(fetched(1, 0, -1), AppendInfo { leader_epoch: 6, ..info() });
+    assert_eq!(retry().unwrap_err().code(), ErrorCode::OutOfOrderSequenceNumber);
+    log.recall_uncommitted_batches().unwrap();
+    assert_eq!(retry().unwrap().base_offset, 2);
+}

@@ -99,6 +99,8 @@ pub struct Producers {
     // Boxed so that the table of a partition with one producer stays small.
     states: HashMap<i64, Box<ProducerState>>,
     transactions: Transactions,
+    /// Below this offset, the state contains only the last batch of each producer, because it comes from a snapshot.
+    snapshot_end: i64,
 }
 
 impl Producers {
@@ -110,10 +112,24 @@ impl Producers {
             if let Some(first_offset) = state.transaction() {
                 producers.transactions.begin(first_offset, entry.producer_id);
             }
+            producers.snapshot_end = producers.snapshot_end.max(entry.last_offset);
             producers.states.insert(entry.producer_id, Box::new(state));
         }
         producers.expire(now_ms, expiration_ms);
         producers
+    }
+
+    /// Returns whether a snapshot may have omitted batches at or after this offset.
+    pub fn lacks_batches_from(&self, offset: i64) -> bool {
+        offset < self.snapshot_end
+    }
+
+    /// Adds the batches that a snapshot has omitted. `recent` has recorded the last batches of the log.
+    pub fn recall(&mut self, recent: &Producers) {
+        for (id, state) in &mut self.states {
+            recent.states.get(id).inspect(|recent| state.recall(recent));
+        }
+        self.snapshot_end = 0;
     }
 
     /// Returns the entries of a snapshot, sorted by producer id.

@@ -109,6 +109,13 @@ impl ProducerState {
         }
     }
 
+    /// Takes the batches of another state with the same end, if it has more.
+    pub(super) fn recall(&mut self, other: &ProducerState) {
+        if other.last_record() == self.last_record() && other.batches_len > self.batches_len {
+            (self.batches, self.batches_len) = (other.batches, other.batches_len);
+        }
+    }
+
     pub(super) fn last_record(&self) -> LastRecord {
         LastRecord { data_offset: self.last().map(|batch| batch.last_offset), epoch: self.epoch }
     }
