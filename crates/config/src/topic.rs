@@ -58,8 +58,6 @@ pub struct TopicConfig {
     pub segment_jitter_ms: i64,
     /// `segment.ms`.
     pub segment_ms: i64,
-    /// `unclean.leader.election.enable`.
-    pub unclean_leader_election: bool,
     /// `yeoul.acks.flush`: whether records are flushed before they are acknowledged.
     pub acks_flush: bool,
 }
@@ -122,7 +120,6 @@ impl TopicConfig {
             segment_index_bytes: topic.size("segment.index.bytes"),
             segment_jitter_ms: topic.long("segment.jitter.ms"),
             segment_ms: topic.long("segment.ms"),
-            unclean_leader_election: topic.boolean("unclean.leader.election.enable"),
             acks_flush: topic.boolean("yeoul.acks.flush"),
         }
     }
