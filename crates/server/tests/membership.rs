@@ -10,7 +10,7 @@ use std::time::Duration;
 use config::{BrokerConfig, Properties};
 use futures::future::{join, join_all};
 use host::Host;
-use host::sim::{ScheduleClock, SeededRandom, SimDisk};
+use host::sim::{DiskSpeed, ScheduleClock, SeededRandom, SimDisk};
 use host::threads::uptime;
 use net::{Link, SimulatedNetwork, Sockets};
 use protocol::Uuid;
@@ -266,4 +266,14 @@ fn brokers_and_further_controllers_find_the_voters_through_bootstrap_servers() {
             }
         });
     }
+}
+
+#[test]
+fn the_only_voter_reports_no_wait_for_other_nodes_on_a_slow_disk() {
+    simulate(async |network| {
+        let machine = Machine::new(network, 1, COMBINED, 1);
+        machine.disk.set_speed(DiskSpeed { write_bytes_per_second: None, flush: 2 * SECOND });
+        let options = ServerOptions { on_wait: Some(|status| panic!("{status}")), ..ServerOptions::default() };
+        machine.try_start(options).await.unwrap().stop().await.unwrap();
+    });
 }

@@ -110,11 +110,13 @@ impl Server {
     }
 
     async fn catch_up(&self, clients: &mut [Bound], options: &ServerOptions) -> Result<(), StartError> {
+        // The only voter waits for its own disk. `--daemon` must not return during that wait.
+        let has_peers = !self.broker.quorum.is_only_voter();
         tokio::select! {
             biased;
             loaded = self.load_metadata() => loaded,
             () = options.interrupt.notified() => Err(StartError::Interrupted),
-            reason = voters::explain_wait(&self.broker, options.on_wait) => Err(StartError::Join(reason)),
+            reason = voters::explain_wait(&self.broker, options.on_wait), if has_peers => Err(StartError::Join(reason)),
             never = close_connections(clients) => match never {},
         }
     }
