@@ -7,6 +7,7 @@ mod watchdog;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use config::{BrokerConfig, ConfigError, HostPort, Listener, Notice, Properties};
@@ -130,10 +131,7 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
         if is_standalone && early_signal.is_none() {
             greet(&server, args.environment, &listed(&log_dirs));
         }
-        if let Err(error) = sd_notify::notify(&[NotifyState::Ready, NotifyState::Status("")])
-// `--daemon` has removed its socket if the node waited for other nodes.
-&& error.kind() != std::io::ErrorKind::NotFound
-        {
+        if let Err(error) = report_ready() {
             tracing::warn!(%error, "cannot report the state to systemd");
         }
         watchdog::start();
@@ -241,8 +239,24 @@ fn options(args: &ServerArgs, loggers: Loggers) -> ServerOptions {
     ServerOptions { destage, loggers: Some(loggers), on_wait: Some(report_wait), ..Default::default() }
 }
 
+/// Whether the start has reported a wait for other nodes.
+static HAS_WAITED: AtomicBool = AtomicBool::new(false);
+
+/// Tells systemd or `--daemon` that the node serves clients, and clears the status of a wait.
+fn report_ready() -> std::io::Result<()> {
+    if !HAS_WAITED.load(Ordering::Relaxed) {
+        return sd_notify::notify(&[NotifyState::Ready]);
+    }
+    match sd_notify::notify(&[NotifyState::Ready, NotifyState::Status("")]) {
+        // `--daemon` has returned and removed its socket.
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+        result => result,
+    }
+}
+
 /// Tells systemd or `--daemon` that the node waits for other nodes. systemd would otherwise end the start after 90 s.
 fn report_wait(status: &str) {
+    HAS_WAITED.store(true, Ordering::Relaxed);
     let _ = sd_notify::notify(&[NotifyState::Status(status), NotifyState::ExtendTimeoutUsec(60_000_000)]);
 }
 
