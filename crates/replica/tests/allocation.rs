@@ -1,4 +1,4 @@
-//! Memory of the most frequent input.
+//! A fetch that changes nothing allocates no memory. It is the most frequent input.
 
 use peak_alloc::PeakAlloc;
 use replica::{Broker, FetchPosition, FollowerFetch, LogOffsets, Now, PartitionState, Replica, Settings};
@@ -15,8 +15,7 @@ fn fetch(broker_id: i32) -> FollowerFetch {
     FollowerFetch { broker_id, broker_epoch: 1, position }
 }
 
-#[test]
-fn a_fetch_that_changes_nothing_allocates_no_memory() {
+fn main() {
     let broker = |id| Broker { id, epoch: 1, fenced: false, shutting_down: false };
     let replicas = [1, 2, 3].map(broker).to_vec();
     let partition =
