@@ -188,6 +188,16 @@ class Cluster:
         self.until(lambda: self.brokers_are_listed() and all(node.answers() for node in nodes), "the nodes have started", START_SECONDS_MAX)
         return self
 
+    def add(self, roles=BROKER, kind=None, extra=None):
+        """Adds a node with the next id and the settings `extra`, and returns it. The node is down until `start(node.id)`."""
+        node = Node(self, len(self.nodes) + 1, roles, kind or self.nodes[-1].kind)
+        node.format_flags, node.extra = self.nodes[-1].format_flags, extra or {}
+        self.nodes.append(node)
+        for role, nodes in ((BROKER, self.brokers), (CONTROLLER, self.controllers)):
+            if role in roles:
+                nodes.append(node)
+        return node
+
     def brokers_are_listed(self):
         brokers = self.running_brokers()
         return all(node.broker_ids() >= {other.id for other in brokers} for node in brokers)
@@ -267,6 +277,13 @@ class Cluster:
         (result,) = self.running_brokers()[0].ask("CreateTopics", 7, {"topics": [topic]})["topics"]
         check(result["error_code"] == 0, f"CreateTopics of {name} failed with {error_of(result)}: {result['error_message']}")
         self.partition(name)
+
+    def reassign(self, topic, targets, **fields):
+        """Starts reassignments. `targets` is {index: node ids}, with None to cancel. Returns {index: name of the error}."""
+        partitions = [{"partition_index": index, "replicas": ids} for index, ids in targets.items()]
+        response = self.running_brokers()[0].ask("AlterPartitionReassignments", 1, {"topics": [{"name": topic, "partitions": partitions}], **fields})
+        check(response["error_code"] == 0, f"AlterPartitionReassignments of {topic} failed with {error_of(response)}")
+        return {row["partition_index"]: error_of(row) for row in response["responses"][0]["partitions"]}
 
     def last_words(self):
         """The last lines of the log of each node."""
