@@ -17,6 +17,7 @@ import elections
 import failover
 import lagging
 import mixed
+import nearest
 import outages
 import replication
 import reports
@@ -40,6 +41,8 @@ LAYOUTS = {
     # With these long sessions, only Yeoul detects a killed broker.
     "reports": Layout(reports.SCENARIOS, SEPARATE, reports.PROPERTIES, ["yeoul"] * 4, admin.configure),
     "outages": Layout(outages.SCENARIOS, SEPARATE, kinds=["yeoul"] * 4, configure=admin.configure),
+    "nearest": Layout(nearest.SCENARIOS, SEPARATE, nearest.PROPERTIES, configure=admin.configure),
+    "nearest, long fetches": Layout([nearest.prompt_high_watermark], SEPARATE, nearest.LONG_FETCHES, ["yeoul"] * 4),
     "lagging": Layout(lagging.SCENARIOS, SEPARATE, lagging.PROPERTIES),
     "five voters": Layout(failover.QUORUM_SCENARIOS, [BROKER] + [CONTROLLER] * 5),
     "mixed, Kafka controls": Layout(mixed.SCENARIOS + admin.MIXED_SCENARIOS, [COMBINED, BROKER, BROKER], kinds=[KAFKA, TESTED, TESTED]),

@@ -6,6 +6,7 @@ mod fetch_session;
 mod fetched;
 mod group;
 mod offsets;
+mod read_replicas;
 mod subscription;
 
 use std::collections::BTreeMap;
@@ -60,6 +61,8 @@ pub struct ConsumerOptions {
     pub poll_records_max: usize,
     /// The reset policy, for positions outside of the log and for groups without a committed offset.
     pub reset: Start,
+    /// The consumer's rack, or an empty string. Leaders can redirect the consumer to a follower in this rack (KIP-392).
+    pub rack: String,
 }
 
 impl Default for ConsumerOptions {
@@ -71,6 +74,7 @@ impl Default for ConsumerOptions {
             partition_bytes_max: 1 << 20,
             poll_records_max: 500,
             reset: Start::Latest,
+            rack: String::new(),
         }
     }
 }

@@ -13,7 +13,7 @@ mod zookeeper;
 pub use monitoring::{Monitoring, TracesEndpoint};
 pub use network::Network;
 pub use node::{Node, Roles, Voter};
-pub use replication::Replication;
+pub use replication::{ReplicaSelector, Replication};
 pub use sections::{Groups, Limits, LogCleaner, Logs, OffsetsTopic, Topics};
 
 pub(crate) use consistency::check as check_consistency;

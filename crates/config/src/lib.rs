@@ -19,8 +19,8 @@ mod topic;
 mod value;
 
 pub use broker::{
-    BrokerConfig, Groups, Limits, Logs, Monitoring, Network, Node, OffsetsTopic, Replication, Roles, Topics,
-    TracesEndpoint, Voter,
+    BrokerConfig, Groups, Limits, Logs, Monitoring, Network, Node, OffsetsTopic, ReplicaSelector, Replication, Roles,
+    Topics, TracesEndpoint, Voter,
 };
 pub use client_metrics::{
     ClientAttribute, ClientMetricsConfig, Fault, PUSH_INTERVAL_DEFAULT_MS, validate_client_metrics,

@@ -159,7 +159,9 @@ impl Leader {
 
     /// Returns the in-sync followers that have the record at an offset (KIP-392).
     pub(crate) fn followers_with(&self, offset: i64) -> impl Iterator<Item = i32> {
-        let in_sync = |follower: &&RemoteReplica| self.isr.committed().contains(&follower.broker.id);
+        let in_sync = |follower: &&RemoteReplica| {
+            follower.broker.may_join_isr() && self.isr.committed().contains(&follower.broker.id)
+        };
         let has_offset = move |follower: &&RemoteReplica| {
             follower.log_start().is_some_and(|start| start <= offset) && follower.end_offset() >= Some(offset)
         };

@@ -29,6 +29,8 @@ pub struct Replica {
     pub(crate) settings: Settings,
     pub(crate) leader_epoch: i32,
     partition_epoch: i32,
+    /// Whether the ISR in the metadata contains this replica.
+    pub(crate) is_in_sync: bool,
     /// Exclusive.
     pub(crate) high_watermark: i64,
     pub(crate) role: Role,
@@ -46,6 +48,7 @@ impl Replica {
             settings,
             leader_epoch: -1,
             partition_epoch: -1,
+            is_in_sync: false,
             high_watermark,
             role: Role::Idle,
             last_request: 0,
@@ -77,6 +80,7 @@ impl Replica {
         };
         self.leader_epoch = partition.leader_epoch;
         self.partition_epoch = partition.partition_epoch;
+        self.is_in_sync = partition.isr.contains(&self.broker_id);
         self.leader_changed(now, false);
     }
 

@@ -46,6 +46,13 @@ impl Replica {
         self.leader().map(drop)
     }
 
+    /// Whether consumers can read up to the high watermark in this leader epoch (KIP-392).
+    ///
+    /// Unlike in Apache Kafka, a follower outside the ISR serves no consumers. They would receive no new records for minutes.
+    pub fn is_readable(&self, leader_epoch: i32) -> bool {
+        self.is_in_sync && self.check_leader_epoch(Some(leader_epoch)).is_ok()
+    }
+
     /// Checks a produce request with acks=all before the append. Other requests need only [`Replica::check_leader`].
     ///
     /// # Errors

@@ -88,6 +88,7 @@ pub(crate) async fn view(serving: &Arc<Serving>) -> CacheView {
 
 fn partitions(broker: &Broker) -> Vec<PartitionView> {
     let mut all = broker.partitions.all();
+    all.retain(|partition| partition.leads || partition.log.has_consumers());
     all.sort_by_cached_key(|partition| (Arc::clone(&partition.log.id().topic), partition.log.id().partition));
     let segments: Vec<Vec<(i64, u64)>> = all.iter().map(|partition| partition.log.segment_sizes()).collect();
     let mut files = Vec::new();

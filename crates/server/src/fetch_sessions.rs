@@ -42,6 +42,15 @@ pub(crate) struct RequestedPartition {
     pub(crate) last_fetched_epoch: i32,
     /// The log start offset of a follower.
     pub(crate) log_start_offset: i64,
+    /// The high watermark of a follower that waits for a higher value (KIP-1166). Otherwise `i64::MAX`.
+    pub(crate) high_watermark: i64,
+}
+
+impl RequestedPartition {
+    /// Whether this high watermark lets the follower serve more of its records to consumers.
+    pub(crate) fn awaits(&self, high_watermark: i64) -> bool {
+        high_watermark.min(self.fetch_offset) > self.high_watermark
+    }
 }
 
 /// The state of a partition that the last response contained.
@@ -50,7 +59,7 @@ pub(crate) struct SentPartition {
     pub(crate) high_watermark: i64,
     pub(crate) log_start_offset: i64,
     pub(crate) has_records: bool,
-    /// Whether the client cannot continue from its offset, because of an error or a diverging epoch.
+    /// Whether the client cannot continue here, because of an error, a diverging epoch or a preferred read replica.
     pub(crate) has_failed: bool,
 }
 
@@ -307,6 +316,7 @@ fn requested(partition: &FetchPartition) -> RequestedPartition {
         current_leader_epoch: partition.current_leader_epoch,
         last_fetched_epoch: partition.last_fetched_epoch,
         log_start_offset: partition.log_start_offset,
+        high_watermark: partition.high_watermark,
     }
 }
 

@@ -1,4 +1,4 @@
-//! The partitions that this broker leads, and their logs.
+//! The partitions that this broker leads or follows, and their logs.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,8 +13,11 @@ use crate::acknowledgements::Acknowledgements;
 use crate::meters::{PartitionCounts, PartitionMeter};
 use crate::replication::LocalReplica;
 
-/// A partition that this broker leads.
+/// A partition that this broker leads or follows.
+#[derive(Clone)]
 pub(crate) struct Partition {
+    /// A follower serves only the fetches of consumers (KIP-392).
+    pub(crate) leads: bool,
     pub(crate) log: Arc<Log>,
     /// The log directory that contains the log.
     pub(crate) log_dir: Arc<LogDir>,
@@ -42,12 +45,18 @@ impl Partition {
         self.check(|rules| rules.check_leader(Some(self.leader_epoch)).map_err(|_| ErrorCode::NotLeaderOrFollower))
     }
 
+    /// Fails if the leader epoch has ended since the request found the partition, or if this follower is not in sync.
+    pub(crate) fn check_readable(&self) -> Result<(), ErrorCode> {
+        let is_readable = self.replica.as_ref().map_or(self.leads, |replica| replica.is_readable(self.leader_epoch));
+        is_readable.then_some(()).ok_or(ErrorCode::NotLeaderOrFollower)
+    }
+
     /// Whether acks=all requests are accepted.
     pub(crate) fn has_enough_in_sync(&self) -> bool {
         self.in_sync >= self.in_sync_min
     }
 
-    /// Returns the counts since this broker became the leader.
+    /// Returns the counts since this broker began to serve the partition.
     pub(crate) fn counts(&self) -> PartitionCounts {
         self.meter.read(&self.log)
     }
@@ -72,7 +81,7 @@ impl Partition {
 #[derive(Default)]
 pub(crate) struct Partitions {
     topics: RwLock<HashMap<Uuid, Vec<Option<Arc<Partition>>>>>,
-    /// The counts of partitions that this broker no longer leads, so that the broker's totals never decrease.
+    /// The counts of partitions that this broker no longer serves, so that the broker's totals never decrease.
     past: Mutex<PartitionCounts>,
     pub(crate) isr_changes: IsrChanges,
 }
@@ -92,7 +101,12 @@ impl IsrChanges {
 }
 
 impl Partitions {
+    /// Returns a partition that this broker leads.
     pub(crate) fn get(&self, topic_id: Uuid, number: i32) -> Option<Arc<Partition>> {
+        self.in_any_role(topic_id, number).filter(|partition| partition.leads)
+    }
+
+    pub(crate) fn in_any_role(&self, topic_id: Uuid, number: i32) -> Option<Arc<Partition>> {
         let topics = self.topics.read();
         topics.get(&topic_id)?.get(usize::try_from(number).ok()?)?.clone()
     }
@@ -104,8 +118,18 @@ impl Partitions {
         if topic.len() <= index {
             topic.resize(index + 1, None);
         }
-        topic[index].iter().for_each(|before| self.isr_changes.note(before, &partition));
+        topic[index]
+            .iter()
+            .filter(|before| before.leads && partition.leads)
+            .for_each(|before| self.isr_changes.note(before, &partition));
         topic[index] = Some(partition);
+    }
+
+    /// Rejects the requests that need the leader from now on.
+    pub(crate) fn stop_leading(&self, topic_id: Uuid, number: i32) {
+        if let Some(led) = self.get(topic_id, number) {
+            self.put(topic_id, number, Arc::new(Partition { leads: false, ..Partition::clone(&led) }));
+        }
     }
 
     pub(crate) fn remove(&self, topic_id: Uuid, number: i32) {
@@ -121,9 +145,9 @@ impl Partitions {
         partitions.into_iter().for_each(|partition| *past += partition.counts());
     }
 
-    /// Returns the meter of a partition. The meter is kept while this broker leads the partition.
+    /// Returns the meter of a partition. The meter is kept while this broker serves the partition.
     pub(crate) fn meter(&self, topic_id: Uuid, number: i32) -> Arc<PartitionMeter> {
-        self.get(topic_id, number).map_or_else(Arc::default, |known| Arc::clone(&known.meter))
+        self.in_any_role(topic_id, number).map_or_else(Arc::default, |known| Arc::clone(&known.meter))
     }
 
     /// Returns all partitions, in no particular order.
@@ -131,7 +155,7 @@ impl Partitions {
         self.topics.read().values().flatten().flatten().cloned().collect()
     }
 
-    /// Returns all partitions, and the counts of the partitions that this broker no longer leads.
+    /// Returns all partitions, and the counts of the partitions that this broker no longer serves.
     pub(crate) fn all_and_past(&self) -> (Vec<Arc<Partition>>, PartitionCounts) {
         let topics = self.topics.read();
         let all = topics.values().flatten().flatten().cloned().collect();

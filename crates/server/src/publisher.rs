@@ -305,16 +305,13 @@ impl Publisher {
             // A request may still hold the log.
             return Ok(self.end_role(topic, number).map_or(Ok(()), |log| log.become_follower(known.leader_epoch))?);
         }
-        let leads = known.leader == self.node_id;
-        if !leads {
+        if known.leader != self.node_id {
             // Resign first. Otherwise the next leader's high watermark would release the coordinator's waiting replies.
             self.stop_leading(topic, number);
         }
         let LocatedLog { log, directory, former } = self.log_of(assigned)?;
         let (name, replica) = (log.id().topic_partition(), self.begin_role(assigned, &log, &directory)?);
-        if leads {
-            self.lead(assigned, log, directory, replica);
-        }
+        self.serve(assigned, log, directory, replica);
         // No reader uses the former directory any more.
         former.iter().for_each(|former| delete_former(former, &name));
         Ok(())
@@ -342,7 +339,7 @@ impl Publisher {
     }
 
     /// Serves the clients of a partition.
-    fn lead(
+    fn serve(
         &self,
         assigned: &Assigned<'_>,
         log: Arc<Log>,
@@ -350,7 +347,9 @@ impl Publisher {
         replica: Option<Arc<LocalReplica>>,
     ) {
         let Assigned { topic, settings, number, known, .. } = *assigned;
+        let leads = known.leader == self.node_id;
         let partition = Partition {
+            leads,
             log: Arc::clone(&log),
             log_dir: directory.dir,
             acknowledgements: directory.acknowledgements,
@@ -361,21 +360,22 @@ impl Publisher {
             meter: self.partitions.meter(topic.id, number),
         };
         self.partitions.put(topic.id, number, Arc::new(partition));
-        if &*topic.name == CONSUMER_OFFSETS {
+        if leads && &*topic.name == CONSUMER_OFFSETS {
             self.groups.lead(number, known.leader_epoch, log);
         }
     }
 
     fn stop_leading(&self, topic: &Topic, number: i32) {
-        self.partitions.remove(topic.id, number);
+        self.partitions.stop_leading(topic.id, number);
         self.resign(&topic.name, number);
     }
 
     /// Stops to lead or to follow. Returns the log if it had a role.
     fn end_role(&self, topic: &Topic, number: i32) -> Option<Arc<Log>> {
-        let led = self.partitions.get(topic.id, number).map(|partition| Arc::clone(&partition.log));
-        self.stop_leading(topic, number);
-        self.replicas.remove((topic.id, number)).map(|replica| Arc::clone(&replica.log)).or(led)
+        let served = self.partitions.in_any_role(topic.id, number).map(|partition| Arc::clone(&partition.log));
+        self.partitions.remove(topic.id, number);
+        self.resign(&topic.name, number);
+        self.replicas.remove((topic.id, number)).map(|replica| Arc::clone(&replica.log)).or(served)
     }
 
     fn resign(&self, topic: &str, number: i32) {

@@ -1,4 +1,4 @@
-//! Fetches records ahead of the caller, with one outstanding request for each leader.
+//! Fetches records ahead of the caller, with one outstanding request for each broker.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::time::Duration;
@@ -10,6 +10,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::fetch_session::{FetchSession, Wanted};
 use super::fetched::Fetched;
+use super::read_replicas::ReadReplicas;
 use super::{ConsumerOptions, ConsumerRecord, Position, Start, TopicPartition};
 use crate::cluster::{Cluster, Partition, millis};
 use crate::connection::Connection;
@@ -20,16 +21,19 @@ const FETCH_VERSION_MAX: i16 = 12;
 /// How much longer than `wait_max` to wait for a response in one call.
 const EXTRA_WAIT: Duration = Duration::from_millis(100);
 
+/// A redirection lasts at least this long, so that the consumer reads from the follower even with `metadata.max.age.ms=0`.
+const REDIRECTION_MIN: Duration = Duration::from_secs(1);
+
 /// Timeout for closing a fetch session. Without the request, the broker removes the session later.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The partitions of a fetch request with their fetch offsets.
 type RequestedOffsets = Vec<(TopicPartition, i64)>;
 
-/// The response of a leader and the request that it belongs to.
+/// The response of a broker and the request that it belongs to.
 #[derive(Debug)]
 struct FetchResult {
-    leader: i32,
+    broker: i32,
     requested: RequestedOffsets,
     response: Result<FetchResponse, ClientError>,
 }
@@ -41,10 +45,11 @@ pub(super) struct Fetcher {
     connections: HashMap<i32, Connection>,
     sessions: HashMap<i32, FetchSession>,
     requests: JoinSet<FetchResult>,
-    /// Leaders with an outstanding request.
+    /// Brokers with an outstanding request.
     outstanding: Vec<i32>,
-    /// Number of leaders of the assigned partitions.
-    leaders: usize,
+    /// Number of brokers that serve the assigned partitions.
+    brokers: usize,
+    read_replicas: ReadReplicas,
     /// Fetched records, in the order in which they are returned. Records that do not start at the position of their partition are
     /// discarded.
     fetched: VecDeque<Fetched>,
@@ -78,82 +83,88 @@ impl Fetcher {
         self.take_records(options, positions)
     }
 
-    /// Sends fetch requests to all leaders without an outstanding request. An unreachable leader is an error only if no other leader remains.
+    /// Sends fetch requests to all brokers without an outstanding request. An unreachable broker is an error only if no other broker remains.
     async fn send_requests(
         &mut self,
         cluster: &mut Cluster,
         options: &ConsumerOptions,
         positions: &BTreeMap<TopicPartition, Position>,
     ) -> Result<(), ClientError> {
-        if !self.outstanding.is_empty() && self.outstanding.len() >= self.leaders {
+        if !self.outstanding.is_empty() && self.outstanding.len() >= self.brokers {
             return Ok(());
         }
         let mut unreachable = None;
-        for (leader, wanted) in self.wanted(cluster, options, positions).await? {
-            let connection = match self.connection(cluster, leader).await {
+        for (broker, wanted) in self.wanted(cluster, options, positions).await? {
+            let connection = match self.connection(cluster, broker).await {
                 Ok(connection) => connection,
                 Err(error) if error.is_retriable() => {
                     wanted.keys().for_each(|(topic, _)| cluster.forget(topic));
+                    self.read_replicas.remove_broker(broker);
                     cluster.warn(unreachable.insert(error));
                     continue;
                 }
                 Err(error) => return Err(error),
             };
             let requested = wanted.iter().map(|(tp, wanted)| (tp.clone(), wanted.from)).collect();
-            let session = self.sessions.entry(leader).or_default();
+            let session = self.sessions.entry(broker).or_default();
             let request = request(options, session.next(wanted, options.partition_bytes_max));
-            self.outstanding.push(leader);
+            self.outstanding.push(broker);
             self.requests.spawn(async move {
                 let response = connection.call_up_to(&request, FETCH_VERSION_MAX).await;
-                FetchResult { leader, requested, response }
+                FetchResult { broker, requested, response }
             });
         }
         unreachable.filter(|_| self.outstanding.is_empty()).map_or(Ok(()), Err)
     }
 
-    /// Returns the partitions to fetch from each leader. Skips partitions with enough fetched records.
+    /// Returns the partitions to fetch from each broker. Skips partitions with enough fetched records.
     async fn wanted(
         &mut self,
         cluster: &mut Cluster,
         options: &ConsumerOptions,
         positions: &BTreeMap<TopicPartition, Position>,
     ) -> Result<BTreeMap<i32, BTreeMap<TopicPartition, Wanted>>, ClientError> {
+        self.read_replicas.expire(
+            Instant::now(),
+            cluster.options().metadata_age_max.max(REDIRECTION_MIN),
+            &self.outstanding,
+        );
         let ahead = Ahead::of(&self.fetched, positions);
-        let mut leaders = BTreeMap::<i32, BTreeMap<TopicPartition, Wanted>>::new();
+        let mut brokers = BTreeMap::<i32, BTreeMap<TopicPartition, Wanted>>::new();
         let mut known: (&str, Vec<Partition>) = ("", Vec::new());
         for (tp, position) in positions {
             let Position::At(position) = *position else { continue };
             if known.0 != tp.0 {
                 known = (&tp.0, cluster.partitions(&tp.0, true).await?);
             }
-            let leader = known.1.iter().find(|known| known.partition == tp.1);
-            let leader = leader.ok_or_else(|| ClientError::refused(ErrorCode::UnknownTopicOrPartition))?;
-            let wanted = leaders.entry(leader.leader).or_default();
+            let partition = known.1.iter().find(|known| known.partition == tp.1);
+            let partition = partition.ok_or_else(|| ClientError::refused(ErrorCode::UnknownTopicOrPartition))?;
+            let wanted = brokers.entry(self.read_replicas.get(tp).unwrap_or(partition.leader)).or_default();
             if let Some(from) = ahead.next(tp, position, options) {
-                wanted.insert(tp.clone(), Wanted { from, leader_epoch: leader.leader_epoch });
+                wanted.insert(tp.clone(), Wanted { from, leader_epoch: partition.leader_epoch });
             }
         }
-        self.leaders = leaders.len();
-        leaders.retain(|leader, wanted| !wanted.is_empty() && !self.outstanding.contains(leader));
-        Ok(leaders)
+        self.brokers = brokers.len();
+        brokers.retain(|broker, wanted| !wanted.is_empty() && !self.outstanding.contains(broker));
+        Ok(brokers)
     }
 
-    /// Closes the fetch sessions with all connected leaders.
+    /// Closes the fetch sessions with all connected brokers.
     pub(super) async fn close(&mut self, cluster: &mut Cluster) {
-        for (leader, session) in std::mem::take(&mut self.sessions) {
-            let is_reached = self.connections.get(&leader).is_some_and(Connection::is_open);
+        for (broker, session) in std::mem::take(&mut self.sessions) {
+            let is_reached = self.connections.get(&broker).is_some_and(Connection::is_open);
             if let Some(last) = session.end().filter(|_| is_reached) {
-                let _ = timeout(CLOSE_TIMEOUT, end(cluster, leader, &last)).await;
+                let _ = timeout(CLOSE_TIMEOUT, end(cluster, broker, &last)).await;
             }
         }
     }
 
-    async fn connection(&mut self, cluster: &mut Cluster, leader: i32) -> Result<Connection, ClientError> {
-        if let Some(open) = self.connections.get(&leader).filter(|connection| connection.is_open()) {
+    async fn connection(&mut self, cluster: &mut Cluster, broker: i32) -> Result<Connection, ClientError> {
+        if let Some(open) = self.connections.get(&broker).filter(|connection| connection.is_open()) {
             return Ok(open.clone());
         }
-        let connection = cluster.connect_separately(leader).await?;
-        self.connections.insert(leader, connection.clone());
+        let connection = cluster.connect_separately(broker).await?;
+        self.connections.insert(broker, connection.clone());
         Ok(connection)
     }
 
@@ -165,17 +176,20 @@ impl Fetcher {
         positions: &mut BTreeMap<TopicPartition, Position>,
         result: Option<FetchResult>,
     ) -> Result<(), ClientError> {
-        let Some(FetchResult { leader, requested, response }) = result else {
+        let Some(FetchResult { broker, requested, response }) = result else {
             self.outstanding.clear();
             self.sessions.values_mut().for_each(FetchSession::restart);
             return Err(ClientError::refused(ErrorCode::UnknownServerError));
         };
-        self.outstanding.retain(|other| *other != leader);
+        self.outstanding.retain(|other| *other != broker);
+        if response.is_err() {
+            self.read_replicas.remove_broker(broker);
+        }
         if matches!(response, Err(ClientError::TimedOut { .. })) {
             // Otherwise the request for the new leader could wait for the same broker.
-            cluster.disconnect(leader);
+            cluster.disconnect(broker);
         }
-        let response = self.sessions.entry(leader).or_default().on_response(response);
+        let response = self.sessions.entry(broker).or_default().on_response(response);
         let taken = response.and_then(|response| self.on_response(options, positions, &requested, response));
         if taken.is_err() && !self.fetched.is_empty() {
             positions.keys().for_each(|(topic, _)| cluster.forget(topic));
@@ -199,9 +213,16 @@ impl Fetcher {
                 let tp = (topic.topic.clone(), data.partition_index);
                 let Some(from) = requested.get(&tp).copied() else { continue };
                 match ErrorCode::from(data.error_code) {
+                    ErrorCode::None if data.preferred_read_replica >= 0 => {
+                        self.read_replicas.redirect(tp, data.preferred_read_replica, Instant::now());
+                    }
                     ErrorCode::None => {
                         let fetched = Fetched::new(tp, from, options.read_committed, data);
                         self.fetched.extend((!fetched.is_empty()).then_some(fetched));
+                    }
+                    // Only the leader decides whether the position must be reset.
+                    _ if self.read_replicas.remove(&tp) => {
+                        result = result.and(Err(ClientError::refused(ErrorCode::NotLeaderOrFollower)))
                     }
                     ErrorCode::OffsetOutOfRange => {
                         let here = positions.get_mut(&tp).filter(|here| **here == Position::At(from));
@@ -267,7 +288,7 @@ impl<'a> Ahead<'a> {
     }
 
     /// Returns the next fetch offset of a partition, or `None` while enough records are buffered. Enough is more than `partition_bytes_max`
-    /// for the partition, or more than half of `fetch_bytes_max` in total. This way the leader prepares the next response while the caller
+    /// for the partition, or more than half of `fetch_bytes_max` in total. This way the broker prepares the next response while the caller
     /// reads this one.
     fn next(&self, tp: &TopicPartition, position: i64, options: &ConsumerOptions) -> Option<i64> {
         let (end, bytes) = self.by_partition.get(tp).copied().unwrap_or((position, 0));
@@ -278,8 +299,8 @@ impl<'a> Ahead<'a> {
 }
 
 /// Closes a session on the shared connection: the connection for fetches may wait for records.
-async fn end(cluster: &mut Cluster, leader: i32, last: &FetchRequest) -> Result<(), ClientError> {
-    let connection = cluster.node(leader).await?;
+async fn end(cluster: &mut Cluster, broker: i32, last: &FetchRequest) -> Result<(), ClientError> {
+    let connection = cluster.node(broker).await?;
     connection.call_up_to(last, FETCH_VERSION_MAX).await.map(drop)
 }
 
@@ -289,6 +310,7 @@ fn request(options: &ConsumerOptions, partitions: FetchRequest) -> FetchRequest 
         min_bytes: 1,
         max_bytes: options.fetch_bytes_max,
         isolation_level: i8::from(options.read_committed),
+        rack_id: options.rack.clone(),
         ..partitions
     }
 }
@@ -335,6 +357,11 @@ mod tests {
         BatchBuilder::new(offset, Compression::None).append(1, None, Some(&vec![0; bytes]), &[]).build()
     }
 
+    fn response(partitions: Vec<PartitionData>) -> FetchResponse {
+        let topic = FetchableTopicResponse { topic: "t".to_owned(), partitions, ..Default::default() };
+        FetchResponse { responses: vec![topic], ..FetchResponse::default() }
+    }
+
     /// Returns a fetcher after a response with these partitions.
     fn answered(
         requested: &[(i32, i64)],
@@ -343,9 +370,7 @@ mod tests {
     ) -> (Fetcher, Result<(), ClientError>) {
         let mut fetcher = Fetcher::default();
         let requested = requested.iter().map(|(partition, from)| (tp(*partition), *from)).collect();
-        let topic = FetchableTopicResponse { topic: "t".to_owned(), partitions, ..Default::default() };
-        let response = FetchResponse { responses: vec![topic], ..FetchResponse::default() };
-        let taken = fetcher.on_response(&ConsumerOptions::default(), positions, &requested, response);
+        let taken = fetcher.on_response(&ConsumerOptions::default(), positions, &requested, response(partitions));
         (fetcher, taken)
     }
 
@@ -375,6 +400,18 @@ mod tests {
         assert!(taken.is_ok());
         assert_eq!(positions[&tp(0)], Position::Unresolved(Start::Latest));
         assert_eq!(positions[&tp(1)], Position::At(8));
+    }
+
+    #[test]
+    fn an_offset_out_of_range_at_a_follower_returns_the_consumer_to_the_leader() {
+        let mut positions = BTreeMap::from([(tp(0), Position::At(5))]);
+        let redirected = PartitionData { preferred_read_replica: 2, ..data(0, ErrorCode::None, Bytes::new()) };
+        let (mut fetcher, _) = answered(&[(0, 5)], vec![redirected], &mut positions);
+        assert_eq!(fetcher.read_replicas.get(&tp(0)), Some(2));
+        let outside = response(vec![data(0, ErrorCode::OffsetOutOfRange, Bytes::new())]);
+        let taken = fetcher.on_response(&ConsumerOptions::default(), &mut positions, &vec![(tp(0), 5)], outside);
+        assert!(taken.unwrap_err().is_retriable());
+        assert_eq!((fetcher.read_replicas.get(&tp(0)), positions[&tp(0)]), (None, Position::At(5)));
     }
 
     #[test]

@@ -4,11 +4,45 @@ use std::time::Duration;
 
 use crate::layers::Layers;
 
+/// The only value of `replica.selector.class` that Apache Kafka includes.
+const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
+
+/// The replica from which a consumer reads (KIP-392).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ReplicaSelector {
+    /// Always the leader.
+    Leader,
+    /// An in-sync replica in the consumer's `client.rack`, if the partition has such a replica.
+    RackAware,
+    /// A Java class that Yeoul cannot call. Consumers read from the leader.
+    Unknown(String),
+}
+
+impl ReplicaSelector {
+    fn read(layers: &Layers) -> ReplicaSelector {
+        match layers.text("replica.selector.class").unwrap_or_default().trim() {
+            "" => ReplicaSelector::Leader,
+            RACK_AWARE_SELECTOR => ReplicaSelector::RackAware,
+            class => ReplicaSelector::Unknown(class.to_owned()),
+        }
+    }
+
+    /// Returns a warning if Yeoul cannot follow the setting.
+    pub fn warning(&self) -> Option<String> {
+        let ReplicaSelector::Unknown(class) = self else { return None };
+        Some(format!(
+            "consumers read from the leaders, because Yeoul cannot call {class}. Set replica.selector.class={RACK_AWARE_SELECTOR}"
+        ))
+    }
+}
+
 /// The settings of leaders and followers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Replication {
     /// `replica.lag.time.max.ms`: a follower that stays behind for this long leaves the in-sync replicas.
     pub lag_time_max: Duration,
+    /// `replica.selector.class`.
+    pub selector: ReplicaSelector,
     /// `num.replica.fetchers`: connections for each leader and log directory.
     pub fetchers: u32,
     /// `replica.fetch.backoff.ms`: the longest delay after a failed fetch.
@@ -32,6 +66,7 @@ impl Replication {
         let duration = |name: &str| Duration::from_millis(u64::try_from(layers.long(name)).unwrap_or(0));
         Replication {
             lag_time_max: duration("replica.lag.time.max.ms"),
+            selector: ReplicaSelector::read(layers),
             fetchers: layers.int("num.replica.fetchers").unsigned_abs(),
             fetch_backoff: duration("replica.fetch.backoff.ms"),
             fetch_wait_max: duration("replica.fetch.wait.max.ms"),

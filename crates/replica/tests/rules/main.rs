@@ -436,3 +436,11 @@ fn the_followers_of_all_unanswered_requests_count() {
     leader.configure(now(2, 12), Settings { min_insync_replicas: 1, ..SETTINGS });
     assert_eq!(effects(&mut leader), [Effect::RaiseHighWatermark { offset: 10 }]);
 }
+
+#[test]
+fn a_follower_serves_consumers_only_in_its_leader_epoch_and_in_the_isr() {
+    let mut replica = follower();
+    assert_eq!([4, 5, 6].map(|epoch| replica.is_readable(epoch)), [false, true, false]);
+    replica.role_changed(now(0, 10), &PartitionState { partition_epoch: 8, ..partition(&[1, 3]) });
+    assert!(!replica.is_readable(5));
+}

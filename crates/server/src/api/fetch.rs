@@ -1,4 +1,4 @@
-//! Fetch (KIP-227, KIP-320, KIP-516, KIP-951): responds when enough records are available or the maximum wait time has passed.
+//! Fetch (KIP-227, KIP-320, KIP-392, KIP-516, KIP-951): responds when enough records are available or the maximum wait time has passed.
 
 use std::io;
 use std::sync::Arc;
@@ -25,6 +25,7 @@ use crate::network::{Done, FileSlice, ReadObserver, Started};
 use crate::partitions::Partition;
 
 mod delayed;
+mod nearest;
 
 const READ_COMMITTED: i8 = 1;
 /// The number of threads that look up the partitions of one fetch in files.
@@ -57,17 +58,30 @@ struct Target {
     partition: Result<Arc<Partition>, ErrorCode>,
     /// The end of the last common epoch, if a follower must truncate its log.
     diverging: Option<EpochEnd>,
+    /// The follower from which a consumer should read instead.
+    preferred_replica: Option<i32>,
 }
 
 impl Target {
     /// Finds the partition. The request of a follower also tells the leader which records the follower has.
-    fn new(broker: &Broker, request: &FetchRequest, key: PartitionKey, requested: RequestedPartition) -> Target {
-        let found = find(broker, &key, &requested);
+    fn new(
+        broker: &Broker,
+        call: &Call,
+        request: &FetchRequest,
+        key: PartitionKey,
+        requested: RequestedPartition,
+    ) -> Target {
+        let is_nearest_allowed = nearest::is_allowed(call, request);
+        let found = find(broker, &key, &requested, is_nearest_allowed);
         let noted = match (&found, follower_id(request)) {
             (Ok(partition), Some(id)) => note_follower(partition, id, request.replica_state.replica_epoch, &requested),
             _ => Ok(None),
         };
-        Target { key, requested, partition: noted.and(found), diverging: noted.ok().flatten() }
+        let preferred = |partition: &Arc<Partition>| {
+            nearest::preferred_replica(broker, call, &request.rack_id, partition, requested.fetch_offset)
+        };
+        let preferred_replica = found.as_ref().ok().filter(|_| is_nearest_allowed).and_then(preferred);
+        Target { key, requested, partition: noted.and(found), diverging: noted.ok().flatten(), preferred_replica }
     }
 
     /// Reports the changes of a partition whose follower has all records.
@@ -75,7 +89,7 @@ impl Target {
         let (partition, key, changes) = (self.partition.as_ref().ok()?, self.key.clone(), Arc::clone(changes));
         let watch = partition.log.watch(Arc::new(move || changes.put(key.clone(), ())));
         let has_all = self.requested.fetch_offset == partition.log.acknowledged_end();
-        (has_all && partition.check_still_leads().is_ok()).then(|| Box::new(watch) as Subscription)
+        (has_all && partition.check_readable().is_ok()).then(|| Box::new(watch) as Subscription)
     }
 }
 
@@ -126,6 +140,14 @@ struct Read {
     slice: LogSlice,
     aborted: Option<Vec<AbortedTransaction>>,
     diverging: Option<EpochEndOffset>,
+    preferred_replica: Option<i32>,
+}
+
+impl Read {
+    /// Whether the client must continue at another offset or at another broker.
+    fn redirects(&self) -> bool {
+        self.diverging.is_some() || self.preferred_replica.is_some()
+    }
 }
 
 /// The results of reading all partitions.
@@ -136,20 +158,16 @@ struct Reading {
 }
 
 impl Reading {
-    /// Whether the response must be sent at once, because of an error or a diverging epoch.
+    /// Whether the response must be sent at once, because of an error or a redirection.
     fn is_urgent(&self) -> bool {
-        let is_urgent = |read: &Result<Read, ErrorCode>| match read {
-            Ok(read) => read.diverging.is_some(),
-            Err(_) => true,
-        };
-        self.partitions.iter().any(is_urgent)
+        self.partitions.iter().any(|read| read.as_ref().map_or(true, Read::redirects))
     }
 }
 
 impl Fetch {
     fn new(broker: &Arc<Broker>, call: Call, request: &FetchRequest, mut plan: Plan) -> Fetch {
         let partitions = std::mem::take(&mut plan.partitions).into_iter();
-        let targets = partitions.map(|(key, requested)| Target::new(broker, request, key, requested));
+        let targets = partitions.map(|(key, requested)| Target::new(broker, &call, request, key, requested));
         let size = |bytes: i32| usize::try_from(bytes).unwrap_or(0);
         let up_to = match follower_id(request) {
             Some(_) => ReadLimit::Acknowledged,
@@ -300,12 +318,17 @@ impl Fetch {
 
 fn find(
     broker: &Broker,
-    (topic, number): &PartitionKey,
+    key @ (topic, number): &PartitionKey,
     requested: &RequestedPartition,
+    is_nearest_allowed: bool,
 ) -> Result<Arc<Partition>, ErrorCode> {
-    let partition = match topic {
+    let led = match topic {
         TopicKey::Name(name) => broker.partition_by_name(name, *number),
         TopicKey::Id(id) => broker.partition_by_id(*id, *number),
+    };
+    let partition = match led {
+        Err(ErrorCode::NotLeaderOrFollower) if is_nearest_allowed => nearest::follower(broker, key),
+        led => led,
     }?;
     partition.check_leader_epoch(requested.current_leader_epoch)?;
     Ok(partition)
@@ -362,7 +385,7 @@ fn read_one(target: &Target, bounds: Bounds, bytes_before: usize) -> Result<Read
     if partition.log.is_deleted() {
         return Err(ErrorCode::UnknownTopicOrPartition);
     }
-    partition.check_still_leads().and(read)
+    partition.check_readable().and(read)
 }
 
 fn read_log(log: &Log, target: &Target, bounds: Bounds, bytes_before: usize) -> Result<Read, ErrorCode> {
@@ -370,18 +393,21 @@ fn read_log(log: &Log, target: &Target, bounds: Bounds, bytes_before: usize) -> 
     let left = bounds.bytes_max.saturating_sub(bytes_before);
     let diverging = match target.diverging {
         Some(EpochEnd { epoch, end_offset }) => Some(EpochEndOffset { epoch, end_offset }),
+        // The rules of the replica have already checked a follower's position.
+        None if bounds.up_to == ReadLimit::Acknowledged => None,
         None => diverging(log, last_fetched_epoch, offset)?,
     };
-    // A diverging reader must truncate first, so read no records for it.
-    let max_bytes = if diverging.is_some() { 0 } else { bytes_max.min(left) };
+    // A diverging reader must truncate first, and a redirected consumer reads from the follower.
+    let needs_records = diverging.is_none() && target.preferred_replica.is_none();
+    let max_bytes = if needs_records { bytes_max.min(left) } else { 0 };
     let offset = diverging.as_ref().map_or(offset, |diverging| diverging.end_offset);
     // The first batch is always returned as a whole, so that readers with small limits make progress.
-    let min_one_batch = bytes_before == 0 && diverging.is_none();
+    let min_one_batch = bytes_before == 0 && needs_records;
     let request = ReadRequest { offset, max_bytes, min_one_batch, up_to: bounds.up_to };
     let slice = log.read(request).map_err(|error| error.code())?;
     let committed = bounds.up_to == ReadLimit::LastStable;
     let aborted = if committed { Some(aborted(log, offset, &slice)?) } else { None };
-    Ok(Read { slice, aborted, diverging })
+    Ok(Read { slice, aborted, diverging, preferred_replica: target.preferred_replica })
 }
 
 /// Returns the end of the reader's last epoch, if the reader has read past it: it then has records that this log does not contain
@@ -420,11 +446,11 @@ fn end_offset(slice: &LogSlice) -> Option<i64> {
 
 fn sent_partition(read: &Result<Read, ErrorCode>) -> SentPartition {
     match read {
-        Ok(Read { slice, diverging, .. }) => SentPartition {
+        Ok(read @ Read { slice, .. }) => SentPartition {
             high_watermark: slice.high_watermark,
             log_start_offset: slice.log_start_offset,
             has_records: !slice.data.is_empty(),
-            has_failed: diverging.is_some(),
+            has_failed: read.redirects(),
         },
         Err(_) => SentPartition { high_watermark: -1, log_start_offset: -1, has_records: false, has_failed: true },
     }
@@ -487,7 +513,7 @@ fn partition_data(
     file_options: FileOptions,
     files: &mut Vec<FileSlice>,
 ) -> PartitionData {
-    let Read { slice, aborted, diverging } = read;
+    let Read { slice, aborted, diverging, preferred_replica } = read;
     PartitionData {
         partition_index,
         high_watermark: slice.high_watermark,
@@ -495,6 +521,7 @@ fn partition_data(
         log_start_offset: slice.log_start_offset,
         diverging_epoch: diverging.unwrap_or_default(),
         aborted_transactions: aborted,
+        preferred_read_replica: preferred_replica.unwrap_or(-1),
         records: records(slice.data, file_options, files),
         ..Default::default()
     }

@@ -46,7 +46,7 @@ pub(super) fn add_to_fetch(broker: &Broker, call: &Call, response: &mut FetchRes
 }
 
 fn has_moved(error_code: i16) -> bool {
-    error_code == ErrorCode::NotLeaderOrFollower.code()
+    matches!(ErrorCode::from(error_code), ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch)
 }
 
 fn find(broker: &Broker, call: &Call, topic: (&str, Uuid), number: i32) -> Option<Leader> {

@@ -9,7 +9,7 @@ use storage::Log;
 
 use super::readers::Sources;
 
-/// The counters of a partition since this broker became its leader, except those that its log maintains.
+/// The counters of a partition since this broker began to serve it, except those that its log maintains.
 #[derive(Default)]
 pub(crate) struct PartitionMeter {
     produce_requests: AtomicU64,

@@ -62,6 +62,7 @@ pub(super) fn of_partitions(broker: &Broker) -> Vec<Family> {
     };
     partitions.sort_by_cached_key(name);
     let mut families = of_topics(&partitions, past);
+    partitions.retain(|partition| partition.leads);
     let logs = logs(broker);
     families.extend(of_logs(&logs));
     families.extend(of_in_sync_replicas(broker, &partitions));

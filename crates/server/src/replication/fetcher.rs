@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use client::{ClientError, Connection};
-use protocol::messages::fetch_request::ReplicaState;
+use protocol::messages::fetch_request::{FetchPartition, ReplicaState};
 use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::{FetchRequest, FetchResponse, ListOffsetsRequest};
@@ -153,7 +153,7 @@ impl Fetcher {
         for topic in &mut request.topics {
             for partition in &mut topic.partitions {
                 let replica = self.broker.replicas.get((topic.topic_id, partition.partition));
-                replica.inspect(|replica| partition.log_start_offset = replica.log.log_start_offset());
+                replica.inspect(|replica| add_offsets(partition, &replica.log));
             }
         }
         Ok(())
@@ -240,6 +240,14 @@ impl Fetcher {
             offsets.extend(found.map(|found| ((topic.name.clone(), found.partition_index), found.offset)));
         }
         offsets
+    }
+}
+
+fn add_offsets(partition: &mut FetchPartition, log: &Log) {
+    partition.log_start_offset = log.log_start_offset();
+    // The leader then reports each new high watermark at once. Only followers with consumers need this additional round trip.
+    if log.has_consumers() {
+        partition.high_watermark = log.high_watermark();
     }
 }
 

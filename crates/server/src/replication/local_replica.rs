@@ -255,6 +255,10 @@ impl LocalReplica {
         });
     }
 
+    pub(crate) fn is_readable(&self, leader_epoch: i32) -> bool {
+        self.state.lock().rules.is_readable(leader_epoch)
+    }
+
     /// Returns the end of a leader epoch in the records that this replica has stored.
     pub(super) fn epoch_end(&self, epoch: i32) -> Option<EpochEnd> {
         let (epoch, end_offset) = self.log.end_offset_for_epoch(epoch)?;

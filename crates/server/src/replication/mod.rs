@@ -138,6 +138,7 @@ impl Replicas {
 
 /// Runs the tasks of the replication until the broker stops.
 pub(crate) fn start(broker: &Arc<Broker>) {
+    broker.config().replication.selector.warning().inspect(|warning| tracing::warn!("{warning}"));
     let (broker, mut stopping) = (Arc::clone(broker), broker.stopping.clone());
     tokio::spawn(async move {
         let requests = join3(start_fetchers(&broker), proposals::run(&broker), withdrawals::run(&broker));

@@ -146,6 +146,8 @@ pub struct Log {
     dirty: AtomicBool,
     /// Watchers will be called soon.
     notifying: AtomicBool,
+    /// Whether a consumer has read from this follower in its leader epoch.
+    has_consumers: AtomicBool,
     /// Appends were lost. The log must be truncated to its durable end before it accepts more.
     broken: AtomicBool,
     closed: AtomicBool,

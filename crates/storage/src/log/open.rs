@@ -407,6 +407,7 @@ impl Log {
             queued: AtomicBool::new(false),
             dirty: AtomicBool::new(false),
             notifying: AtomicBool::new(false),
+            has_consumers: AtomicBool::new(false),
             broken: AtomicBool::new(false),
             closed: AtomicBool::new(false),
             deleted: AtomicBool::new(false),

@@ -51,7 +51,18 @@ impl Log {
         let high_watermark = self.high_watermark_of(&writer);
         writer.leadership.begin(Role::Follower, leader_epoch)?;
         self.replicated_end.store(high_watermark, Ordering::Release);
+        self.has_consumers.store(false, Ordering::Relaxed);
         Ok(())
+    }
+
+    /// Lets a follower keep its newest batches in memory like a leader, until its leader epoch ends.
+    pub fn note_consumer(&self) {
+        self.has_consumers.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether a consumer has read from this follower in its leader epoch (KIP-392).
+    pub fn has_consumers(&self) -> bool {
+        self.has_consumers.load(Ordering::Relaxed)
     }
 
     /// The metadata log does not count, because its own node reads it in each role.

@@ -37,9 +37,9 @@ impl Context {
         done
     }
 
-    /// No client reads from a follower, so its flushed batches leave the memory to the leaders at once.
+    /// A follower without consumers evicts its flushed batches at once, which leaves the memory to the other logs.
     fn release_tail(&self, log: &Arc<Log>) {
-        if log.is_follower() {
+        if log.is_follower() && !log.has_consumers() {
             log.evict_below(log.recovery_point());
         } else {
             self.budget.may_evict(log, log.recovery_point());

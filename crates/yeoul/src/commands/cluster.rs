@@ -19,10 +19,9 @@ use crate::progress::waiting;
 const CONNECT_FOR: Duration = Duration::from_secs(3);
 
 /// Client settings that Yeoul's client accepts and ignores without a warning.
-const IGNORED: [&str; 11] = [
+const IGNORED: [&str; 10] = [
     "bootstrap.servers",
     "client.dns.lookup",
-    "client.rack",
     "enable.metrics.push",
     "key.deserializer",
     "key.serializer",
@@ -45,6 +44,7 @@ const SUPPORTED: &[&str] = &[
     "batch.size",
     "buffer.memory",
     "client.id",
+    "client.rack",
     "compression.type",
     "connections.max.idle.ms",
     "default.api.timeout.ms",

@@ -10,6 +10,7 @@ use storage::{ReadLimit, Watch};
 use tokio::sync::Notify;
 
 use super::{Read, Reading, Target, end_offset};
+use crate::fetch_sessions::RequestedPartition;
 use crate::partitions::Partition;
 
 /// The state of a waiting fetch.
@@ -23,7 +24,8 @@ pub(super) struct DelayedFetch {
 }
 
 struct AwaitedPartition {
-    led: Arc<Partition>,
+    partition: Arc<Partition>,
+    requested: RequestedPartition,
     first_read: FirstRead,
     available_bytes: AtomicUsize,
 }
@@ -60,24 +62,30 @@ impl FirstRead {
 }
 
 impl AwaitedPartition {
-    fn new(led: &Arc<Partition>, read: &Read, bytes_max: usize) -> AwaitedPartition {
-        let (slice, end) = (&read.slice, read.slice.readable_end);
+    fn new(partition: &Arc<Partition>, read: &Read, requested: RequestedPartition) -> AwaitedPartition {
+        let (slice, end, bytes_max) = (&read.slice, read.slice.readable_end, requested.bytes_max);
         // A slice that ends earlier is full, because the next batch does not fit.
         let is_full = end_offset(slice).is_some_and(|slice_end| slice_end < end);
         let bytes = if is_full { bytes_max.max(slice.data.len()) } else { slice.data.len() };
-        let end = ReadableEnd { offset: end, position: led.log.bytes_before(end) };
+        let end = ReadableEnd { offset: end, position: partition.log.bytes_before(end) };
         let first_read = FirstRead { end, bytes, bytes_max };
-        AwaitedPartition { led: Arc::clone(led), first_read, available_bytes: AtomicUsize::new(bytes) }
+        AwaitedPartition {
+            partition: Arc::clone(partition),
+            requested,
+            first_read,
+            available_bytes: AtomicUsize::new(bytes),
+        }
     }
 
     /// Returns how many bytes became available since the last call, or `None` if the fetch must read again to find out.
     fn new_bytes(&self, up_to: ReadLimit) -> Option<usize> {
-        if self.led.log.is_deleted() || self.led.check_still_leads().is_err() {
+        let log = &self.partition.log;
+        if log.is_deleted() || self.partition.check_readable().is_err() || self.requested.awaits(log.high_watermark()) {
             return None;
         }
-        let offset = self.led.log.readable_end(up_to);
+        let offset = log.readable_end(up_to);
         let is_new = offset != self.first_read.end.offset;
-        let end = ReadableEnd { offset, position: if is_new { self.led.log.bytes_before(offset) } else { None } };
+        let end = ReadableEnd { offset, position: if is_new { log.bytes_before(offset) } else { None } };
         let available = self.first_read.available_bytes(end)?;
         // Several threads can report the same log, not necessarily in order.
         Some(available.saturating_sub(self.available_bytes.fetch_max(available, Ordering::AcqRel)))
@@ -88,11 +96,7 @@ impl DelayedFetch {
     /// Begins to wait after a first read that found no errors and fewer than `bytes_min` bytes.
     pub(super) fn new(targets: &[Target], up_to: ReadLimit, bytes_min: usize, reading: &Reading) -> DelayedFetch {
         let partitions = targets.iter().zip(&reading.partitions).filter_map(|(target, read)| {
-            Some(AwaitedPartition::new(
-                target.partition.as_ref().ok()?,
-                read.as_ref().ok()?,
-                target.requested.bytes_max,
-            ))
+            Some(AwaitedPartition::new(target.partition.as_ref().ok()?, read.as_ref().ok()?, target.requested))
         });
         let partitions: Vec<AwaitedPartition> = partitions.collect();
         let bytes = partitions.iter().map(|partition| partition.first_read.bytes).sum();
@@ -109,7 +113,7 @@ impl DelayedFetch {
     pub(super) fn watch(self: &Arc<Self>) -> Vec<Watch> {
         let watch = |index: usize| {
             let this = Arc::clone(self);
-            let watch = self.partitions[index].led.log.watch(Arc::new(move || this.note_change(index)));
+            let watch = self.partitions[index].partition.log.watch(Arc::new(move || this.note_change(index)));
             // The log may have changed since the first read.
             self.note_change(index);
             watch

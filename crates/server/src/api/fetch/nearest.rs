@@ -1,0 +1,52 @@
+//! Lets consumers read from the nearest replica (KIP-392). The leader names a follower in the consumer's rack instead of sending records.
+
+use std::sync::Arc;
+
+use config::ReplicaSelector;
+use protocol::ErrorCode;
+use protocol::messages::FetchRequest;
+
+use crate::Broker;
+use crate::api::Call;
+use crate::fetch_sessions::{PartitionKey, TopicKey, follower_id};
+use crate::partitions::Partition;
+
+/// The first version of Fetch with the consumer's rack.
+const RACKS_SINCE: i16 = 11;
+
+/// Whether a follower may answer this request. As in Kafka, this does not depend on `replica.selector.class`.
+pub(super) fn is_allowed(call: &Call, request: &FetchRequest) -> bool {
+    call.version >= RACKS_SINCE && follower_id(request).is_none()
+}
+
+/// Returns a partition that this broker follows, and notes that it has a consumer.
+pub(super) fn follower(broker: &Broker, (topic, number): &PartitionKey) -> Result<Arc<Partition>, ErrorCode> {
+    let topic_id = match topic {
+        TopicKey::Name(name) => broker.published().image.topics.by_name(name).map(|topic| topic.id),
+        TopicKey::Id(id) => Some(*id),
+    };
+    let partition = topic_id.and_then(|id| broker.partitions.in_any_role(id, *number));
+    partition.inspect(|partition| partition.log.note_consumer()).ok_or(ErrorCode::NotLeaderOrFollower)
+}
+
+/// Returns the follower from which a consumer in this rack should read an offset. `None` if this broker should serve the consumer.
+///
+/// All consumers in a rack receive the same follower, so that only a single cache in the rack holds the partition.
+pub(super) fn preferred_replica(
+    broker: &Broker,
+    call: &Call,
+    rack: &str,
+    partition: &Partition,
+    offset: i64,
+) -> Option<i32> {
+    if rack.is_empty() || broker.config().replication.selector != ReplicaSelector::RackAware {
+        return None;
+    }
+    let published = broker.published();
+    let is_near = |id: &i32| {
+        let in_rack = published.image.cluster.broker(*id).filter(|known| known.rack.as_deref() == Some(rack));
+        in_rack.is_some_and(|known| broker.endpoint_of(known, call.peer.listener).is_some())
+    };
+    let replica = partition.replica.as_ref().filter(|_| !is_near(&broker.node_id))?;
+    replica.check(|rules| Ok(rules.followers_with(offset).find(is_near))).ok()?
+}
