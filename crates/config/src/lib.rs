@@ -15,6 +15,7 @@ mod logger;
 mod properties;
 mod reference;
 mod setting;
+mod throttled_replicas;
 mod topic;
 mod value;
 
@@ -38,6 +39,7 @@ pub use logger::{LOGGERS, LogLevel, LogLevels, ROOT_LOGGER, is_logger};
 pub use properties::{Properties, PropertiesError};
 pub use reference::reference_page;
 pub use setting::{Bounds, Importance, Kind, Preset, Scope, Setting, Update, nearest, setting, settings};
+pub use throttled_replicas::ThrottledReplicas;
 pub use topic::{
     CleanupPolicy, CompressionType, TimestampType, TopicConfig, validate_topic_config, validate_topic_configs,
 };

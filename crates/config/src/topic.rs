@@ -3,6 +3,7 @@
 use crate::BrokerConfig;
 use crate::layers::{Layers, Overrides};
 use crate::setting::{Scope, Setting, setting};
+use crate::throttled_replicas::ThrottledReplicas;
 use crate::value::{Value, parse};
 
 /// The effective settings of a topic. Sizes are in bytes, times in milliseconds.
@@ -26,8 +27,12 @@ pub struct TopicConfig {
     pub flush_messages: i64,
     /// `flush.ms`.
     pub flush_ms: i64,
+    /// `follower.replication.throttled.replicas`.
+    pub follower_throttled_replicas: ThrottledReplicas,
     /// `index.interval.bytes`.
     pub index_interval_bytes: u32,
+    /// `leader.replication.throttled.replicas`.
+    pub leader_throttled_replicas: ThrottledReplicas,
     /// `max.compaction.lag.ms`.
     pub max_compaction_lag_ms: i64,
     /// `max.message.bytes`: size of a batch after compression.
@@ -104,7 +109,9 @@ impl TopicConfig {
             file_delete_delay_ms: topic.long("file.delete.delay.ms"),
             flush_messages: topic.long("flush.messages"),
             flush_ms: topic.long("flush.ms"),
+            follower_throttled_replicas: topic.replicas("follower.replication.throttled.replicas"),
             index_interval_bytes: topic.size("index.interval.bytes"),
+            leader_throttled_replicas: topic.replicas("leader.replication.throttled.replicas"),
             max_compaction_lag_ms: topic.long("max.compaction.lag.ms"),
             max_message_bytes: topic.size("max.message.bytes"),
             message_timestamp_after_max_ms: topic.long("message.timestamp.after.max.ms"),
@@ -195,6 +202,13 @@ impl Resolver<'_> {
 
     fn size(&self, name: &str) -> u32 {
         u32::try_from(self.long(name).max(0)).unwrap_or(u32::MAX)
+    }
+
+    fn replicas(&self, name: &str) -> ThrottledReplicas {
+        match self.value(name) {
+            Some(Value::List(words)) => ThrottledReplicas::parse(&words),
+            _ => ThrottledReplicas::parse(&[]),
+        }
     }
 
     fn double(&self, name: &str) -> f64 {

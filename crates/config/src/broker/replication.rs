@@ -59,11 +59,16 @@ pub struct Replication {
     pub socket_timeout: Duration,
     /// `replica.high.watermark.checkpoint.interval.ms`.
     pub high_watermark_checkpoint_interval: Duration,
+    /// `leader.replication.throttled.rate`: bytes per second; `None` for no limit.
+    pub leader_throttled_rate: Option<u64>,
+    /// `follower.replication.throttled.rate`: bytes per second; `None` for no limit.
+    pub follower_throttled_rate: Option<u64>,
 }
 
 impl Replication {
     pub(super) fn read(layers: &Layers) -> Replication {
         let duration = |name: &str| Duration::from_millis(u64::try_from(layers.long(name)).unwrap_or(0));
+        let rate = |name: &str| layers.opt_number(name).map(i64::unsigned_abs);
         Replication {
             lag_time_max: duration("replica.lag.time.max.ms"),
             selector: ReplicaSelector::read(layers),
@@ -75,6 +80,8 @@ impl Replication {
             fetch_response_bytes_max: layers.int("replica.fetch.response.max.bytes"),
             socket_timeout: duration("replica.socket.timeout.ms"),
             high_watermark_checkpoint_interval: duration("replica.high.watermark.checkpoint.interval.ms"),
+            leader_throttled_rate: rate("leader.replication.throttled.rate"),
+            follower_throttled_rate: rate("follower.replication.throttled.rate"),
         }
     }
 }
