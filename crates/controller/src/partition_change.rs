@@ -10,6 +10,7 @@ use protocol::Uuid;
 use protocol::messages::{MetadataRecord, PartitionChangeRecord};
 
 use crate::Context;
+use crate::placement::default_directory;
 
 pub(crate) const NO_LEADER: i32 = -1;
 
@@ -30,8 +31,10 @@ pub(crate) enum Cause<'a> {
     UncleanElection,
     /// The replica on this broker is in this log directory.
     Directory(i32, Uuid),
-    /// Only these replicas remain, in this order.
-    Replicas(&'a [i32]),
+    /// The partition should have these replicas, in this order.
+    Reassignment(&'a [i32]),
+    /// The reassignment ends without its new replicas.
+    Cancellation,
 }
 
 /// Changes all partitions for which `cause_of` returns a cause. The time grows with the number of partitions in the cluster.
@@ -69,12 +72,13 @@ impl<'a> TopicRules<'a> {
 
     /// Returns the record that changes a partition, or `None` if the partition stays as it is.
     pub(crate) fn change(&self, number: i32, old: &Partition, cause: Cause<'_>) -> Option<PartitionChangeRecord> {
-        let mut new = requested(old, cause);
+        let mut new = requested(self.image, old, cause);
         if !matches!(cause, Cause::Directory(..)) {
             complete_reassignment(&mut new);
             new.elr = self.eligible_replicas(old, &new, cause);
             self.elect(&mut new, cause);
             self.remember_last_leader(old, &mut new);
+            replace_removed_last_leader(&mut new);
             debug_assert!(new.leader == NO_LEADER || new.isr.contains(&new.leader), "the leader is in sync");
         }
         (new != *old).then(|| self.record(number, old, new))
@@ -130,7 +134,7 @@ impl<'a> TopicRules<'a> {
         let is_last_leader = |id: &i32| new.isr.is_empty() && new.elr.is_empty() && new.last_known_elr == [*id];
         let is_allowed = match cause {
             Cause::UncleanElection => true,
-            Cause::PreferredElection | Cause::Replicas(_) => false,
+            Cause::PreferredElection | Cause::Reassignment(_) => false,
             _ => self.allows_unclean_election(),
         };
         available.clone().find(is_last_leader).or_else(|| available.next().filter(|_| is_allowed))
@@ -199,7 +203,7 @@ impl<'a> TopicRules<'a> {
 }
 
 /// Returns the partition with the direct effect of the cause, before any election.
-fn requested(old: &Partition, cause: Cause<'_>) -> Partition {
+fn requested(image: &Image, old: &Partition, cause: Cause<'_>) -> Partition {
     let mut new = old.clone();
     match cause {
         Cause::Offline(broker_id) | Cause::UncleanShutdown(broker_id) => new.isr.retain(|id| *id != broker_id),
@@ -208,21 +212,50 @@ fn requested(old: &Partition, cause: Cause<'_>) -> Partition {
             let of_replica = |id: &i32| if *id == broker_id { directory } else { old.directory_of(*id) };
             new.directories = old.replicas.iter().map(of_replica).collect();
         }
-        Cause::Replicas(replicas) => keep_replicas(&mut new, replicas.to_vec()),
+        Cause::Reassignment(target) => start_reassignment(image, old, &mut new, target),
+        Cause::Cancellation => keep_replicas(&mut new, old.original_replicas()),
         Cause::Unfenced(_) | Cause::PreferredElection | Cause::UncleanElection => {}
     }
     new
 }
 
+/// Adds the new replicas, and puts the replicas to remove at the end. The target replaces that of a running reassignment.
+fn start_reassignment(image: &Image, old: &Partition, new: &mut Partition, target: &[i32]) {
+    new.removing_replicas = sorted_difference(&old.replicas, target);
+    new.adding_replicas = sorted_difference(target, &old.replicas);
+    if new.adding_replicas.is_empty() {
+        new.adding_replicas = sorted_difference(&old.adding_replicas, &new.removing_replicas);
+    }
+    new.replicas = [target, &new.removing_replicas].concat();
+    if image.features.metadata_version().has_directories() {
+        let of_replica =
+            |&id| if old.replicas.contains(&id) { old.directory_of(id) } else { default_directory(image, id) };
+        new.directories = new.replicas.iter().map(of_replica).collect();
+    }
+    if !is_replicated(old) {
+        // Only a partition with one replica keeps an absent broker in its ISR.
+        new.isr.retain(|id| image.cluster.is_replica_online(old, *id));
+    }
+}
+
+/// An unclean cancellation can remove the last leader while all other replicas are offline. The partition then waits for its first replica.
+fn replace_removed_last_leader(new: &mut Partition) {
+    for awaited in [&mut new.isr, &mut new.last_known_elr] {
+        if !contains_all(&new.replicas, awaited) {
+            *awaited = Vec::from_iter(new.replicas.first().copied());
+        }
+    }
+}
+
 /// Ends a reassignment when its new replicas are in sync (KIP-455).
 fn complete_reassignment(new: &mut Partition) {
-    if new.adding_replicas.is_empty() && new.removing_replicas.is_empty() {
+    if !new.is_reassigning() {
         return;
     }
-    let remaining: Vec<i32> = new.replicas.iter().copied().filter(|id| !new.removing_replicas.contains(id)).collect();
+    let remaining = new.target_replicas();
     let awaited =
         if new.removing_replicas.len() > new.adding_replicas.len() { &remaining } else { &new.adding_replicas };
-    if !remaining.is_empty() && contains_all(&new.isr, awaited) {
+    if remaining.iter().any(|id| new.isr.contains(id)) && contains_all(&new.isr, awaited) {
         keep_replicas(new, remaining);
     }
 }
@@ -237,6 +270,12 @@ fn keep_replicas(new: &mut Partition, replicas: Vec<i32>) {
 
 pub(crate) fn is_replicated(partition: &Partition) -> bool {
     partition.replicas.len() > 1
+}
+
+fn sorted_difference(ids: &[i32], excluded: &[i32]) -> Vec<i32> {
+    let mut difference: Vec<i32> = ids.iter().copied().filter(|id| !excluded.contains(id)).collect();
+    difference.sort_unstable();
+    difference
 }
 
 fn contains_all(ids: &[i32], wanted: &[i32]) -> bool {

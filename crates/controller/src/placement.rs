@@ -81,6 +81,11 @@ pub(crate) fn check_manual(image: &Image, replicas: &[i32], replication_factor: 
             "The manual partition assignment includes broker {unknown}, but no such broker is registered."
         ));
     }
+    if let Some(cordoned) = sorted.iter().find(|id| !image.cluster.accepts_replicas(**id)) {
+        return refused(format!(
+            "The manual partition assignment includes broker {cordoned}, but all its log directories are cordoned."
+        ));
+    }
     if let Some(pair) = sorted.windows(2).find(|pair| pair[0] == pair[1]) {
         return refused(format!("The manual partition assignment includes the broker {} more than once.", pair[0]));
     }
@@ -118,7 +123,7 @@ pub(crate) fn new_partition(image: &Image, replicas: Vec<i32>) -> Option<Partiti
 }
 
 /// The log directory of a new replica. A broker with several directories chooses one itself and reports it (KIP-858).
-fn default_directory(image: &Image, broker_id: i32) -> Uuid {
+pub(crate) fn default_directory(image: &Image, broker_id: i32) -> Uuid {
     match image.cluster.broker(broker_id).map(|broker| broker.log_dirs.as_slice()) {
         Some([only]) => *only,
         Some([]) | None => DirectoryId::MIGRATING,

@@ -1,5 +1,7 @@
-//! AlterPartitionReassignments and ListPartitionReassignments (KIP-455, KIP-860). Yeoul cannot add replicas to a partition yet, so a
-//! reassignment either completes immediately or is rejected.
+//! AlterPartitionReassignments and ListPartitionReassignments (KIP-455, KIP-860).
+//!
+//! During a reassignment, a partition has its old and its new replicas. The change of the ISR that adds the last new replica also removes
+//! the old replicas.
 
 use metadata::{Image, Partition, Topic};
 use protocol::ErrorCode;
@@ -12,23 +14,29 @@ use protocol::messages::list_partition_reassignments_response::{
 };
 use protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ListPartitionReassignmentsRequest,
-    ListPartitionReassignmentsResponse, MetadataRecord,
+    ListPartitionReassignmentsResponse, PartitionChangeRecord,
 };
 
+use crate::draft::Draft;
 use crate::partition_change::{Cause, TopicRules};
 use crate::placement::check_manual;
-use crate::{Context, Decision, Refusal};
+use crate::{Context, Decision, RECORDS_MAX, Refusal};
 
 /// Decides a request for reassignments. Each partition has its own result.
 pub fn alter_partition_reassignments(
     context: &Context<'_>,
     request: &AlterPartitionReassignmentsRequest,
 ) -> Decision<AlterPartitionReassignmentsResponse> {
-    let mut records = Vec::new();
+    // A request can contain a partition twice. The second entry must see the replicas of the first.
+    let mut draft = Draft::new(context);
     let may_change_factor = request.allow_replication_factor_change;
     let mut partition = |topic: &str, requested: &ReassignablePartition| {
-        let decided = reassign(context, topic, requested, may_change_factor);
-        let refusal = decided.map(|record| records.extend(record)).err();
+        let size = check_size(draft.record_count());
+        let refusal =
+            draft.step(|context| match size.and_then(|()| decide(context, topic, requested, may_change_factor)) {
+                Ok(change) => Decision { records: Vec::from_iter(change.map(Into::into)), reply: None },
+                Err(refusal) => Decision::unchanged(Some(refusal)),
+            });
         ReassignablePartitionResponse {
             partition_index: requested.partition_index,
             error_code: refusal.as_ref().map_or(0, |refusal| refusal.error.code()),
@@ -46,56 +54,60 @@ pub fn alter_partition_reassignments(
         responses,
         ..Default::default()
     };
-    Decision { records, reply }
+    draft.finish(reply)
 }
 
-fn reassign(
+/// The changes of a request form a single batch of the metadata log.
+fn check_size(changes: usize) -> Result<(), Refusal> {
+    if changes < RECORDS_MAX {
+        return Ok(());
+    }
+    let message = format!("A request can reassign at most {RECORDS_MAX} partitions.");
+    Err(Refusal::new(ErrorCode::PolicyViolation, message))
+}
+
+/// Starts, replaces or cancels a reassignment. Returns no record if nothing changes.
+fn decide(
     context: &Context<'_>,
     topic: &str,
     requested: &ReassignablePartition,
     may_change_factor: bool,
-) -> Result<Option<MetadataRecord>, Refusal> {
+) -> Result<Option<PartitionChangeRecord>, Refusal> {
     let (image, number) = (context.image, requested.partition_index);
     let unknown = |message: String| Refusal::new(ErrorCode::UnknownTopicOrPartition, message);
     let known = image.topics.by_name(topic).ok_or_else(|| unknown(format!("Unable to find a topic named {topic}.")))?;
     let partition =
         known.partition(number).ok_or_else(|| unknown(format!("Unable to find partition {topic}:{number}.")))?;
+    let rules = TopicRules::new(context, known);
     let Some(target) = &requested.replicas else {
-        return Err(Refusal::new(ErrorCode::NoReassignmentInProgress, ""));
+        check_cancellation(&rules, topic, number, partition)?;
+        return Ok(rules.change(number, partition, Cause::Cancellation));
     };
     check_manual(image, target, None)?;
-    if !may_change_factor && target.len() != partition.replicas.len() {
-        let message =
-            format!("The replication factor is changed from {} to {}", partition.replicas.len(), target.len());
+    let current = partition.target_replicas();
+    if !may_change_factor && target.len() != current.len() {
+        let message = format!("The replication factor is changed from {} to {}", current.len(), target.len());
         return Err(Refusal::new(ErrorCode::InvalidReplicationFactor, message));
     }
-    if let Some(other) = target.iter().find(|id| !partition.replicas.contains(id)) {
-        let message = format!(
-            "Partition {topic}:{number} cannot be copied to broker {other}: Yeoul cannot add replicas to a partition yet."
-        );
-        return Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, message));
-    }
-    shrink(&TopicRules::new(context, known), number, partition, target)
+    Ok(if *target == current { None } else { rules.change(number, partition, Cause::Reassignment(target)) })
 }
 
-/// Removes replicas from a partition and changes their order. Returns no record if nothing changes.
-fn shrink(
-    rules: &TopicRules<'_>,
-    partition_id: i32,
-    partition: &Partition,
-    target: &[i32],
-) -> Result<Option<MetadataRecord>, Refusal> {
-    if partition.replicas == target {
-        return Ok(None);
+/// If only new replicas are in sync, a cancellation can lose committed records.
+fn check_cancellation(rules: &TopicRules<'_>, topic: &str, number: i32, partition: &Partition) -> Result<(), Refusal> {
+    if !partition.is_reassigning() {
+        return Err(Refusal::new(ErrorCode::NoReassignmentInProgress, ""));
     }
-    if !target.iter().any(|id| partition.isr.contains(id)) {
-        let message = "None of the remaining replicas is in sync.";
-        return Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, message));
+    let original = partition.original_replicas();
+    if original.iter().any(|id| partition.isr.contains(id) || rules.allows_unclean_election()) {
+        return Ok(());
     }
-    Ok(rules.change(partition_id, partition, Cause::Replicas(target)).map(Into::into))
+    let message = format!(
+        "Unable to revert partition assignment for {topic}:{number} because it would require an unclean leader election."
+    );
+    Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, message))
 }
 
-/// Lists the reassignments in progress. They can exist only in a metadata log that Apache Kafka wrote.
+/// Lists the reassignments in progress.
 pub fn list_partition_reassignments(
     image: &Image,
     request: &ListPartitionReassignmentsRequest,

@@ -116,6 +116,26 @@ impl Partition {
         index.and_then(|index| self.directories.get(index)).copied().unwrap_or(DirectoryId::MIGRATING)
     }
 
+    /// Whether a reassignment is in progress.
+    pub fn is_reassigning(&self) -> bool {
+        !self.adding_replicas.is_empty() || !self.removing_replicas.is_empty()
+    }
+
+    /// Returns the replicas that remain when the reassignment completes.
+    pub fn target_replicas(&self) -> Vec<i32> {
+        self.replicas.iter().copied().filter(|id| !self.removing_replicas.contains(id)).collect()
+    }
+
+    /// Returns the replicas that remain if the reassignment is canceled.
+    pub fn original_replicas(&self) -> Vec<i32> {
+        self.replicas.iter().copied().filter(|id| !self.adding_replicas.contains(id)).collect()
+    }
+
+    /// Returns the number of replicas that a reassignment adds and that still lack committed records.
+    pub fn incomplete_new_replicas(&self) -> usize {
+        self.adding_replicas.iter().filter(|id| !self.has_committed_records(**id)).count()
+    }
+
     /// Returns the record that creates this partition.
     pub fn to_record(&self, topic_id: Uuid, partition_id: i32) -> PartitionRecord {
         let unless_empty = |ids: &Vec<i32>| (!ids.is_empty()).then(|| ids.clone());
