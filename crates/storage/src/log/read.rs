@@ -32,7 +32,9 @@ impl Log {
             ReadLimit::HighWatermark => high_watermark,
             ReadLimit::LastStable => last_stable_offset,
         };
-        let data = if offset < limit { self.read_below(&request, limit) } else { Ok(SliceData::Empty) };
+        let wants_records = request.max_bytes > 0 || request.min_one_batch;
+        let data =
+            if offset < limit && wants_records { self.read_below(&request, limit) } else { Ok(SliceData::Empty) };
         // The segment may have been deleted during the read. Then the result can be empty or from a later segment.
         let log_start_offset = self.log_start_offset();
         if offset < log_start_offset {
