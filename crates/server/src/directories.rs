@@ -222,6 +222,6 @@ fn has_complete_copy(directory: &OpenDirectory, original: Option<&OpenDirectory>
 }
 
 fn partition_count(opened: &OpenDirectory) -> usize {
-    let logs = opened.dir.logs();
-    logs.iter().filter(|log| &*log.id().topic != METADATA).count() + opened.dir.future_logs().len()
+    let has_metadata_log = opened.dir.log(&TopicPartition::new(METADATA, 0)).is_some();
+    opened.dir.log_count() - usize::from(has_metadata_log)
 }

@@ -442,6 +442,7 @@ impl Owner for Log {
         let is_broken = self.broken.load(Ordering::Acquire) || self.is_truncating();
         self.raise_start(if is_broken { offset.min(self.durable_end_offset()) } else { offset });
         self.mark_dirty();
+        self.queue_watchers();
         self.context.work.disk_may_have_space();
     }
 

@@ -16,8 +16,7 @@ impl LogDir {
         // The lock keeps a shutdown from releasing the directory in between.
         let lock = self.lock.lock();
         let is_open = lock.is_some() && !self.context.has_stopped();
-        let has_changed = || self.context.high_watermarks() != **self.context.stored_high_watermarks.load();
-        if is_open && has_changed() { self.context.store_high_watermarks() } else { Ok(()) }
+        if is_open { self.context.store_high_watermarks_if(|stored, current| stored != current) } else { Ok(()) }
     }
 }
 
@@ -40,8 +39,16 @@ impl Context {
     }
 
     pub(super) fn store_high_watermarks(&self) -> Result<(), StorageError> {
+        self.store_high_watermarks_if(|_, _| true)
+    }
+
+    /// `is_outdated` compares the stored offsets with the current offsets.
+    fn store_high_watermarks_if(&self, is_outdated: fn(&Offsets, &Offsets) -> bool) -> Result<(), StorageError> {
         let _guard = self.storing_high_watermarks.lock();
         let current = self.high_watermarks();
+        if !is_outdated(&self.stored_high_watermarks.load(), &current) {
+            return Ok(());
+        }
         let of = |log: &crate::Log| current.get(&log.id().topic_partition()).copied().unwrap_or(0);
         self.store_offsets(offset_checkpoint::HIGH_WATERMARK, of, |_| true)?;
         self.note_high_watermarks(current);
@@ -50,11 +57,17 @@ impl Context {
 
     /// Corrects the file after logs were truncated or deleted, before new records receive the same offsets.
     pub(super) fn lower_high_watermarks(&self) -> Result<(), StorageError> {
-        let is_too_high = {
-            let _guard = self.storing_high_watermarks.lock();
-            let (stored, current) = (self.stored_high_watermarks.load_full(), self.high_watermarks());
+        if !self.has_stored_high_watermarks() {
+            return Ok(());
+        }
+        self.store_high_watermarks_if(|stored, current| {
             stored.iter().any(|(partition, offset)| current.get(partition) < Some(offset))
-        };
-        if is_too_high { self.store_high_watermarks() } else { Ok(()) }
+        })
+    }
+
+    fn has_stored_high_watermarks(&self) -> bool {
+        // Another thread may be writing the first offsets.
+        let _guard = self.storing_high_watermarks.lock();
+        !self.stored_high_watermarks.load().is_empty()
     }
 }

@@ -91,6 +91,11 @@ impl LogDir {
         self.context.logs.read().values().cloned().collect()
     }
 
+    /// Returns the number of logs, including incomplete copies.
+    pub fn log_count(&self) -> usize {
+        self.context.logs.read().len() + self.context.futures.read().len()
+    }
+
     /// Returns the log of a partition with the given settings, and creates it if it does not exist. The new directory is not flushed: the
     /// metadata log lists all partitions, and the journal holds all appended records.
     pub fn create_log(&self, id: &TopicIdPartition, config: LogConfig) -> Result<Arc<Log>, StorageError> {
