@@ -3,7 +3,7 @@
 //! Each departure ends the leaderships of the broker, so that two processes never lead in the same leader epoch. A partition with one
 //! replica has no follower that could diverge. It keeps its leader and epoch while its broker is away.
 
-use metadata::Image;
+use metadata::{Image, Index};
 use protocol::ErrorCode;
 use protocol::messages::{
     BrokerRegistrationChangeRecord, BrokerRegistrationRequest, MetadataRecord, RegisterBrokerRecord,
@@ -27,8 +27,8 @@ pub(crate) fn start_shutdown(context: &Context<'_>, broker: &RegisterBrokerRecor
 
 /// Whether a controlled shutdown would change the leader of a partition.
 pub(crate) fn leads_followers(image: &Image, broker_id: i32) -> bool {
-    let mut partitions = image.topics.iter().flat_map(|topic| topic.partitions());
-    partitions.any(|(_, partition)| partition.leader == broker_id && is_replicated(partition))
+    let mut partitions = image.topics.indexed(Index::Broker(broker_id));
+    partitions.any(|(_, _, partition)| partition.leader == broker_id && is_replicated(partition))
 }
 
 /// Removes the previous incarnation from its partitions. Its replicas stay eligible only if the request names its epoch.
@@ -36,7 +36,7 @@ pub(crate) fn end_incarnation(context: &Context<'_>, request: &BrokerRegistratio
     let id = request.broker_id;
     let is_clean =
         context.image.cluster.broker(id).is_some_and(|known| known.broker_epoch == request.previous_broker_epoch);
-    let changes = change_partitions(context, |_, partition| {
+    let changes = change_partitions(context, Index::Broker(id), |_, partition| {
         let lacks_directory = is_offline(partition.directory_of(id), &request.log_dirs);
         // A broker does not create an eligible replica again, so the ISR could stay below its minimum.
         let is_replaceable = lacks_directory && partition.isr.iter().any(|other| *other != id);
@@ -61,15 +61,16 @@ pub fn unregister_broker(
         return Decision::unchanged(UnregisterBrokerResponse { error_code, error_message, ..Default::default() });
     };
     let cause = Cause::Offline(broker_id);
-    let changes =
-        change_partitions(context, |_, partition| partition.has_committed_records(broker_id).then_some(cause));
+    let changes = change_partitions(context, Index::Broker(broker_id), |_, partition| {
+        partition.has_committed_records(broker_id).then_some(cause)
+    });
     let record = UnregisterBrokerRecord { broker_id, broker_epoch: broker.broker_epoch };
     let reply = UnregisterBrokerResponse { error_message: Some(String::new()), ..Default::default() };
     Decision { records: changes.chain([record.into()]).collect(), reply }
 }
 
 fn leave_isrs(context: &Context<'_>, broker_id: i32) -> impl Iterator<Item = MetadataRecord> {
-    change_partitions(context, move |_, partition| {
+    change_partitions(context, Index::Broker(broker_id), move |_, partition| {
         (is_replicated(partition) && partition.isr.contains(&broker_id)).then_some(Cause::Offline(broker_id))
     })
 }

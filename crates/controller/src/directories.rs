@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use metadata::{DirectoryId, Image, Partition};
+use metadata::{DirectoryId, Image, Index, Partition};
 use protocol::messages::assign_replicas_to_dirs_response::{DirectoryData, PartitionData, TopicData};
 use protocol::messages::{
     AssignReplicasToDirsRequest, AssignReplicasToDirsResponse, BrokerRegistrationChangeRecord, MetadataRecord,
@@ -131,7 +131,7 @@ pub fn set_online_directories(
 /// Takes all directories except `online` offline. Replies with the number of changed partitions.
 pub(crate) fn take_offline(context: &Context<'_>, broker: &RegisterBrokerRecord, online: &[Uuid]) -> Decision<usize> {
     let id = broker.broker_id;
-    let changes = change_partitions(context, |_, partition| {
+    let changes = change_partitions(context, Index::Broker(id), |_, partition| {
         (is_offline(partition.directory_of(id), online) && partition.isr.contains(&id)).then_some(Cause::Offline(id))
     });
     let mut records: Vec<_> = changes.collect();

@@ -1,6 +1,6 @@
 //! The occasions for elections: an unfenced broker, a timer, and ElectLeaders (KIP-183, KIP-460).
 
-use metadata::{Partition, Topic};
+use metadata::{Index, Topic};
 use protocol::ErrorCode;
 use protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, MetadataRecord, PartitionChangeRecord};
@@ -10,25 +10,19 @@ use crate::{Context, Decision, Refusal};
 
 /// Elects leaders for partitions that have none, with a broker that the same decision unfences.
 pub(crate) fn elections_after_unfence(context: &Context<'_>, broker_id: i32) -> impl Iterator<Item = MetadataRecord> {
-    change_partitions(context, move |_, partition| {
-        (partition.leader == NO_LEADER).then_some(Cause::Unfenced(broker_id))
-    })
+    change_partitions(context, Index::Leaderless, move |_, _| Some(Cause::Unfenced(broker_id)))
 }
 
 /// Returns the leadership to the first replica wherever that replica can lead.
 pub(crate) fn preferred_elections(context: &Context<'_>) -> impl Iterator<Item = MetadataRecord> {
-    change_partitions(context, |_, partition| (!has_preferred_leader(partition)).then_some(Cause::PreferredElection))
+    change_partitions(context, Index::NonPreferredLeader, |_, _| Some(Cause::PreferredElection))
 }
 
 /// Elects leaders for partitions that have none, in topics with `unclean.leader.election.enable`.
 pub(crate) fn unclean_elections(context: &Context<'_>) -> impl Iterator<Item = MetadataRecord> {
-    change_partitions(context, |rules, partition| {
-        (partition.leader == NO_LEADER && rules.allows_unclean_election()).then_some(Cause::UncleanElection)
+    change_partitions(context, Index::Leaderless, |rules, _| {
+        rules.allows_unclean_election().then_some(Cause::UncleanElection)
     })
-}
-
-fn has_preferred_leader(partition: &Partition) -> bool {
-    partition.replicas.first() == Some(&partition.leader)
 }
 
 /// Decides a request for elections. Returns an error if the election type is unknown.
@@ -93,7 +87,7 @@ fn elect_leader(
     // A partition with one replica keeps its fenced leader, but clients see no leader.
     let is_away = !is_replicated(partition) && !context.image.cluster.is_active(partition.leader);
     let is_led = partition.leader != NO_LEADER && !is_away;
-    if is_led && (!is_preferred || has_preferred_leader(partition)) {
+    if is_led && (!is_preferred || !Index::NonPreferredLeader.contains(partition)) {
         let message = "Leader election not needed for topic partition.";
         return Err(Refusal::new(ErrorCode::ElectionNotNeeded, message));
     }

@@ -5,7 +5,7 @@
 
 use std::cell::OnceCell;
 
-use metadata::{ConfigResource, Image, LeaderRecovery, Partition, Topic};
+use metadata::{ConfigResource, Image, Index, LeaderRecovery, Partition, Topic};
 use protocol::Uuid;
 use protocol::messages::{MetadataRecord, PartitionChangeRecord};
 
@@ -37,15 +37,17 @@ pub(crate) enum Cause<'a> {
     Cancellation,
 }
 
-/// Changes all partitions for which `cause_of` returns a cause. The time grows with the number of partitions in the cluster.
+/// Changes the partitions of an index for which `cause_of` returns a cause.
 pub(crate) fn change_partitions<'a>(
     context: &'a Context<'_>,
-    cause_of: impl Fn(&TopicRules<'_>, &Partition) -> Option<Cause<'static>> + Copy + 'a,
+    index: Index,
+    cause_of: impl Fn(&TopicRules<'_>, &Partition) -> Option<Cause<'static>> + 'a,
 ) -> impl Iterator<Item = MetadataRecord> {
-    context.image.topics.iter().flat_map(move |topic| {
-        let rules = TopicRules::new(context, topic);
-        let partitions = topic.partitions();
-        partitions.filter_map(move |(number, old)| rules.change(number, old, cause_of(&rules, old)?).map(Into::into))
+    let mut current: Option<TopicRules<'a>> = None;
+    context.image.topics.indexed(index).filter_map(move |(topic, number, old)| {
+        current.take_if(|rules| rules.topic.id != topic.id);
+        let rules = current.get_or_insert_with(|| TopicRules::new(context, topic));
+        rules.change(number, old, cause_of(rules, old)?).map(Into::into)
     })
 }
 

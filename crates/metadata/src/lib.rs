@@ -4,6 +4,7 @@
 //! for its differences from the previous one. [`Loader`] applies records, handles metadata transactions, and returns the changes as a
 //! [`Delta`]. This crate does no I/O and does not use the clock.
 
+mod chunked_set;
 mod cluster;
 mod configs;
 mod delta;
@@ -11,6 +12,7 @@ mod directory_id;
 mod error;
 mod features;
 mod image;
+mod indexes;
 mod loader;
 mod security;
 mod snapshot;
@@ -24,6 +26,7 @@ pub use directory_id::DirectoryId;
 pub use error::ApplyError;
 pub use features::{ELIGIBLE_LEADER_REPLICAS, Features, METADATA_VERSION, MetadataVersion};
 pub use image::{Image, ProducerIds};
+pub use indexes::Index;
 pub use loader::Loader;
 pub use security::{ClientQuotas, QuotaEntity, Security};
 pub use supported::{

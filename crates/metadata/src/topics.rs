@@ -6,7 +6,8 @@ use protocol::Uuid;
 use protocol::messages::{MetadataRecord, PartitionChangeRecord, PartitionRecord, TopicRecord};
 use rpds::RedBlackTreeMapSync;
 
-use crate::{ApplyError, DirectoryId};
+use crate::indexes::Indexes;
+use crate::{ApplyError, DirectoryId, Index};
 
 /// The value of `leader` in a change record that keeps the leader.
 const NO_LEADER_CHANGE: i32 = -2;
@@ -194,6 +195,7 @@ impl Topic {
 pub struct Topics {
     by_id: RedBlackTreeMapSync<Uuid, Arc<Topic>>,
     by_name: RedBlackTreeMapSync<Arc<str>, Uuid>,
+    indexes: Indexes,
 }
 
 impl Topics {
@@ -210,6 +212,14 @@ impl Topics {
     /// Returns all topics, ordered by name.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<Topic>> {
         self.by_name.values().filter_map(|id| self.by_id.get(id))
+    }
+
+    /// Returns the partitions in an index with their topics and numbers, ordered by topic id and number.
+    pub fn indexed(&self, index: Index) -> impl Iterator<Item = (&Arc<Topic>, i32, &Arc<Partition>)> {
+        self.indexes.get(index).filter_map(|(topic_id, number)| {
+            let topic = self.by_id(topic_id)?;
+            Some((topic, number, topic.partition(number)?))
+        })
     }
 
     /// Returns the number of topics.
@@ -238,22 +248,24 @@ impl Topics {
         let topic = self.expect("RemoveTopicRecord", topic_id)?.clone();
         self.by_id.remove_mut(&topic_id);
         self.by_name.remove_mut(&topic.name);
+        topic
+            .partitions()
+            .for_each(|(number, partition)| self.indexes.update((topic_id, number), Some(partition), None));
         Ok(topic)
     }
 
     pub(crate) fn add_partition(&mut self, record: &PartitionRecord) -> Result<(), ApplyError> {
-        let topic = self.expect("PartitionRecord", record.topic_id)?.clone();
-        let partition = Partition::from_record(record)?;
-        self.put(topic, record.partition_id, partition);
+        self.expect("PartitionRecord", record.topic_id)?;
+        self.put(record.topic_id, record.partition_id, Partition::from_record(record)?);
         Ok(())
     }
 
     pub(crate) fn change_partition(&mut self, record: &PartitionChangeRecord) -> Result<(), ApplyError> {
         let (topic_id, partition) = (record.topic_id, record.partition_id);
-        let topic = self.expect("PartitionChangeRecord", topic_id)?.clone();
+        let topic = self.expect("PartitionChangeRecord", topic_id)?;
         let before = topic.partition(partition).ok_or(ApplyError::UnknownPartition { topic_id, partition })?;
         let merged = before.merge(record)?;
-        self.put(topic, partition, merged);
+        self.put(topic_id, partition, merged);
         Ok(())
     }
 
@@ -273,7 +285,6 @@ impl Topics {
     fn clear_elr_of(&mut self, topic: Arc<Topic>) -> Vec<(Uuid, i32)> {
         let has_elr = |partition: &Partition| !(partition.elr.is_empty() && partition.last_known_elr.is_empty());
         let changed: Vec<_> = topic.partitions().filter(|(_, partition)| has_elr(partition)).collect();
-        let mut cleared = topic.as_ref().clone();
         for (number, partition) in &changed {
             let partition_epoch = partition.partition_epoch.saturating_add(1);
             let partition = Partition {
@@ -282,27 +293,26 @@ impl Topics {
                 partition_epoch,
                 ..partition.as_ref().clone()
             };
-            cleared.partitions.insert_mut(*number, Arc::new(partition));
+            self.put(topic.id, *number, partition);
         }
-        let changed = changed.into_iter().map(|(number, _)| (topic.id, number)).collect();
-        self.by_id.insert_mut(topic.id, Arc::new(cleared));
-        changed
+        changed.into_iter().map(|(number, _)| (topic.id, number)).collect()
     }
 
-    fn put(&mut self, mut topic: Arc<Topic>, number: i32, partition: Partition) {
-        Arc::make_mut(&mut topic).partitions.insert_mut(number, Arc::new(partition));
-        self.by_id.insert_mut(topic.id, topic);
+    /// Copies only the parts of the trees that another image shares.
+    fn put(&mut self, topic_id: Uuid, number: i32, partition: Partition) {
+        let topic = self.by_id.get_mut(&topic_id).expect("the caller has found the topic");
+        self.indexes.update((topic_id, number), topic.partition(number).map(Arc::as_ref), Some(&partition));
+        Arc::make_mut(topic).partitions.insert_mut(number, Arc::new(partition));
     }
 
     fn expect(&self, record: &'static str, topic_id: Uuid) -> Result<&Arc<Topic>, ApplyError> {
         self.by_id.get(&topic_id).ok_or(ApplyError::UnknownTopic { record, topic_id })
     }
 
-    pub(crate) fn write(&self, records: &mut Vec<MetadataRecord>) {
-        for topic in self.by_id.values() {
-            records.push(TopicRecord { name: topic.name.to_string(), topic_id: topic.id }.into());
-            let partitions = topic.partitions();
-            records.extend(partitions.map(|(number, partition)| partition.to_record(topic.id, number).into()));
-        }
+    pub(crate) fn records(&self) -> impl Iterator<Item = MetadataRecord> {
+        self.by_id.values().flat_map(|topic| {
+            let partitions = topic.partitions().map(|(number, partition)| partition.to_record(topic.id, number).into());
+            std::iter::once(TopicRecord { name: topic.name.to_string(), topic_id: topic.id }.into()).chain(partitions)
+        })
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use metadata::{Image, Loader, MetadataVersion};
+use metadata::{Image, Index, Loader, MetadataVersion};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use protocol::messages::client_quota_record::EntityData;
@@ -41,9 +41,10 @@ fn topics() -> BoxedStrategy<MetadataRecord> {
             .into()
         },
     );
-    let change = (id(), 0..4, prop::option::of(ids()), -2..3, prop::option::of(ids())).prop_map(
-        |(topic_id, partition_id, isr, leader, last_known_elr)| {
-            PartitionChangeRecord { topic_id, partition_id, isr, leader, last_known_elr, ..Default::default() }.into()
+    let change = (id(), 0..4, -2..3, prop::array::uniform4(prop::option::of(ids()))).prop_map(
+        |(topic_id, partition_id, leader, [isr, last_known_elr, replicas, adding_replicas])| {
+            let change = PartitionChangeRecord { topic_id, partition_id, leader, ..Default::default() };
+            PartitionChangeRecord { isr, last_known_elr, replicas, adding_replicas, ..change }.into()
         },
     );
     prop_oneof![
@@ -139,6 +140,17 @@ proptest! {
             loader.apply(&metadata_record::decode(&value).unwrap()).unwrap();
         }
         prop_assert_eq!(loader.image(), &image);
+    }
+
+    #[test]
+    fn each_index_agrees_with_a_scan(records in vec(topics(), 0..80)) {
+        let topics = image_of(&records).topics;
+        for index in (0..4).map(Index::Broker).chain([Index::Reassigning, Index::Leaderless, Index::NonPreferredLeader]) {
+            let scanned = topics.iter().flat_map(|topic| {
+                topic.partitions().filter(|(_, partition)| index.contains(partition)).map(|(number, _)| (topic.id, number))
+            });
+            prop_assert!(topics.indexed(index).map(|(topic, number, _)| (topic.id, number)).eq(BTreeSet::from_iter(scanned)));
+        }
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! Metrics of the process, of the cluster as this node knows it, and of the metadata.
 
+use metadata::{Image, Index};
+
 use super::family::{Family, Value};
 use crate::Broker;
 use crate::loggers::Loggers;
@@ -44,7 +46,7 @@ pub(super) fn of_process(status: &BrokerStatus) -> Vec<Family> {
 pub(super) fn of_cluster(broker: &Broker) -> Vec<Family> {
     let published = broker.published();
     let (topics, cluster) = (&published.image.topics, &published.image.cluster);
-    let partitions = || topics.iter().flat_map(|topic| topic.partitions().map(|(_, partition)| partition));
+    let partition_count = topics.iter().map(|topic| topic.partition_count()).sum();
     let registered = cluster.brokers().count();
     let active = cluster.brokers().filter(|known| !known.fenced).count();
     let counts: [(&'static str, &'static str, usize); 7] = [
@@ -56,16 +58,16 @@ pub(super) fn of_cluster(broker: &Broker) -> Vec<Family> {
         ("kafka_controller_kafkacontroller_activebrokercount", "Active brokers", active),
         ("kafka_controller_kafkacontroller_fencedbrokercount", "Fenced brokers", registered - active),
         ("kafka_controller_kafkacontroller_globaltopiccount", "Topics in the cluster", topics.len()),
-        ("kafka_controller_kafkacontroller_globalpartitioncount", "Partitions in the cluster", partitions().count()),
+        ("kafka_controller_kafkacontroller_globalpartitioncount", "Partitions in the cluster", partition_count),
         (
             "kafka_controller_kafkacontroller_offlinepartitionscount",
             "Partitions without a leader",
-            partitions().filter(|partition| !cluster.is_active(partition.leader)).count(),
+            offline_partition_count(&published.image),
         ),
         (
             "kafka_controller_kafkacontroller_preferredreplicaimbalancecount",
             "Partitions whose leader is not their first replica",
-            partitions().filter(|partition| partition.replicas.first() != Some(&partition.leader)).count(),
+            topics.indexed(Index::NonPreferredLeader).count(),
         ),
     ];
     let family = |(name, help, count)| Family::gauge(name, help).with(Vec::new(), Value::whole(count));
@@ -85,6 +87,13 @@ pub(super) fn of_cluster(broker: &Broker) -> Vec<Family> {
             lost.with(Vec::new(), Value::Counter(lost_lines)),
         ])
         .collect()
+}
+
+/// A partition with a single replica keeps its leader while the broker is away.
+fn offline_partition_count(image: &Image) -> usize {
+    let inactive = image.cluster.brokers().map(|known| known.broker_id).filter(|id| !image.cluster.is_active(*id));
+    let led_by = |id| image.topics.indexed(Index::Broker(id)).filter(move |(_, _, partition)| partition.leader == id);
+    image.topics.indexed(Index::Leaderless).chain(inactive.flat_map(led_by)).count()
 }
 
 /// Returns the state of this node in the metadata quorum.

@@ -162,9 +162,8 @@ fn of_replicas(broker: &Broker, partitions: &[Arc<Partition>], log_count: usize)
     let assigned: Vec<_> = published
         .image
         .topics
-        .iter()
-        .flat_map(|topic| topic.partitions().map(|(_, partition)| partition))
-        .filter(|partition| partition.replicas.contains(&broker.node_id))
+        .indexed(metadata::Index::Broker(broker.node_id))
+        .map(|(_, _, partition)| partition)
         .collect();
     let count_where =
         |wanted: &dyn Fn(&Partition) -> bool| partitions.iter().filter(|partition| wanted(partition)).count();

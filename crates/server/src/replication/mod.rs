@@ -25,7 +25,7 @@ use std::time::Duration;
 use futures::future::join3;
 use host::Clock;
 use host::threads::{Mutex, RwLock};
-use metadata::Image;
+use metadata::{Image, Index};
 use protocol::Uuid;
 use storage::{LeadershipError, Log, LogDir};
 use tokio::task::JoinSet;
@@ -131,7 +131,9 @@ impl Replicas {
     /// Informs the leaders about brokers that were registered, fenced or unfenced.
     pub(crate) fn brokers_changed(&self, image: &Image, broker_ids: &BTreeSet<i32>) {
         for broker in broker_ids.iter().map(|id| local_replica::broker_in(image, *id)) {
-            self.all().iter().for_each(|replica| replica.broker_changed(broker));
+            let partitions = image.topics.indexed(Index::Broker(broker.id));
+            let replicas = partitions.filter_map(|(topic, number, _)| self.get((topic.id, number)));
+            replicas.for_each(|replica| replica.broker_changed(broker));
         }
     }
 }
