@@ -262,6 +262,13 @@ impl PendingChanges {
         notify(self.in_flight.take(), &Ok(()));
     }
 
+    /// Continues from the committed metadata if no change is pending. The active controller would otherwise keep each partition twice.
+    pub(crate) fn share_memory_with(&mut self, committed: &Loader) {
+        if self.is_active && self.batches.is_empty() && self.in_flight.is_none() {
+            self.metadata = committed.clone();
+        }
+    }
+
     /// Reports that the taken batch cannot be committed. All pending changes fail, because they depend on it.
     pub(crate) fn failed(&mut self, error: QuorumError, committed: Loader, next_offset: i64) {
         self.fail_all(error.clone());

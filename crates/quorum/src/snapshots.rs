@@ -79,7 +79,7 @@ fn write(shared: &Shared, new: &NewSnapshot) -> Result<(), QuorumError> {
     let mut writer = SnapshotWriter::new(new.id.epoch, new.last_timestamp_ms, now_ms, new.voters.clone())?;
     let image = &new.image.image;
     let version = image.features.metadata_version();
-    for record in image.to_records() {
+    for record in image.records() {
         writer.push(&metadata_record::encode(&record, version.record_version(&record))?);
     }
     let path = path_of(shared, new.id);

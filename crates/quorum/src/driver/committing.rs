@@ -28,7 +28,9 @@ impl Driver {
         // A caller must find its change in the listener.
         self.finish_catching_up();
         if self.is_everything_applied() {
-            self.shared.pending.lock().committed();
+            let mut pending = self.shared.pending.lock();
+            pending.committed();
+            pending.share_memory_with(&self.applied.loader);
         }
         self.write_snapshot_if_due(image);
         Ok(())
