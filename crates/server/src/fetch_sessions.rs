@@ -21,7 +21,7 @@ pub(crate) const INITIAL_EPOCH: i32 = 0;
 /// Closes the session in the request. No new one is created.
 const FINAL_EPOCH: i32 = -1;
 /// `min.incremental.fetch.session.eviction.ms`: a session that was used more recently is not evicted.
-const UNUSED_MIN_MS: i64 = 120_000;
+pub(crate) const UNUSED_MIN_MS: i64 = 120_000;
 
 /// A topic, identified as in the request.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -105,12 +105,12 @@ pub(crate) struct Session {
     /// The epoch that the next request must contain.
     next_epoch: i32,
     uses_topic_ids: bool,
+    is_follower: bool,
     last_used_ms: i64,
     partitions: IndexMap<PartitionKey, Remembered>,
-    /// The idle partitions of a follower. Fetches do not read them.
+    /// The idle partitions. Fetches do not read them.
     parked: HashMap<PartitionKey, Remembered>,
-    /// `None` for a consumer.
-    changes: Option<Changes>,
+    changes: Changes,
 }
 
 /// A request, completed from its session.
@@ -157,6 +157,18 @@ impl FetchSessions {
         self.resume(request, version, uptime_ms)
     }
 
+    /// Ends the watches of unused sessions, which slow down appends and keep deleted logs in memory. A consumer can still continue.
+    pub(crate) fn release_unused(&self, uptime_ms: i64) {
+        self.sessions.lock().retain(|_, session| {
+            let mut session = session.lock();
+            let is_unused = uptime_ms.saturating_sub(session.last_used_ms) > UNUSED_MIN_MS;
+            if is_unused {
+                session.unpark_all();
+            }
+            !(is_unused && session.is_follower)
+        });
+    }
+
     fn resume(&self, request: &FetchRequest, version: i16, uptime_ms: i64) -> Result<Plan, ErrorCode> {
         let known = self.sessions.lock().get(&request.session_id).cloned();
         let shared = known.ok_or(ErrorCode::FetchSessionIdNotFound)?;
@@ -190,10 +202,6 @@ impl FetchSessions {
         draw: u64,
     ) -> Option<Arc<Mutex<Session>>> {
         let mut sessions = self.sessions.lock();
-        if is_follower {
-            // The sessions of a follower's earlier processes still watch their partitions.
-            sessions.retain(|_, session| !session.lock().is_abandoned(uptime_ms));
-        }
         // A follower fetches far more often than a consumer, so it evicts any session.
         let unused_min_ms = if is_follower { -1 } else { UNUSED_MIN_MS };
         if sessions.len() >= self.sessions_max && !evict(&mut sessions, uptime_ms, unused_min_ms) {
@@ -208,10 +216,11 @@ impl FetchSessions {
             id,
             next_epoch: 1,
             uses_topic_ids: version >= TOPIC_IDS_SINCE,
+            is_follower,
             last_used_ms: uptime_ms,
             partitions: remembered.collect(),
             parked: HashMap::default(),
-            changes: is_follower.then(Arc::default),
+            changes: Changes::default(),
         }));
         sessions.insert(id, Arc::clone(&session));
         Some(session)
@@ -240,10 +249,6 @@ pub(crate) fn epoch_after(epoch: i32) -> i32 {
 }
 
 impl Session {
-    fn is_abandoned(&self, uptime_ms: i64) -> bool {
-        self.changes.is_some() && uptime_ms.saturating_sub(self.last_used_ms) > UNUSED_MIN_MS
-    }
-
     /// Applies the changes in a request.
     fn update(&mut self, request: &FetchRequest, version: i16) {
         self.unpark_changed();
@@ -269,27 +274,20 @@ impl Session {
     ///
     /// Moves partitions with records to the end, so that the next fetch reads the others first.
     pub(crate) fn note(&mut self, sent: &[(PartitionKey, SentPartition)]) -> Vec<bool> {
-        let mut with_records = Vec::new();
+        let mut with_records = host::HashSet::default();
         let changed = sent.iter().map(|(key, sent)| {
             let Some(known) = self.partitions.get_mut(key) else { return true };
             if sent.has_records {
-                with_records.push(key);
+                with_records.insert(key);
             }
             known.note(sent)
         });
         let changed = changed.collect();
-        if with_records.len() < self.partitions.len() {
-            self.move_to_end(&with_records);
+        if (1..self.partitions.len()).contains(&with_records.len()) {
+            let moved: Vec<_> = self.partitions.extract_if(.., |key, _| with_records.contains(key)).collect();
+            self.partitions.extend(moved);
         }
         changed
-    }
-
-    fn move_to_end(&mut self, keys: &[&PartitionKey]) {
-        for key in keys {
-            if let Some((key, known)) = self.partitions.shift_remove_entry(*key) {
-                self.partitions.insert(key, known);
-            }
-        }
     }
 }
 

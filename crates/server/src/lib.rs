@@ -25,6 +25,7 @@ mod client_metrics;
 mod connection_limits;
 mod controller_channel;
 mod directories;
+mod fetch_session_expiry;
 mod fetch_sessions;
 mod group_replicas;
 mod group_settings;

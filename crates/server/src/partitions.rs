@@ -78,6 +78,8 @@ impl Partition {
 }
 
 /// The partitions by topic and number. The lock for reading is never held during disk access.
+///
+/// A change of an entry wakes the watchers of its log, because a fetch session does not look up its parked partitions.
 #[derive(Default)]
 pub(crate) struct Partitions {
     topics: RwLock<HashMap<Uuid, Vec<Option<Arc<Partition>>>>>,
@@ -118,11 +120,12 @@ impl Partitions {
         if topic.len() <= index {
             topic.resize(index + 1, None);
         }
-        topic[index]
-            .iter()
-            .filter(|before| before.leads && partition.leads)
-            .for_each(|before| self.isr_changes.note(before, &partition));
-        topic[index] = Some(partition);
+        let Some(before) = topic[index].replace(Arc::clone(&partition)) else { return };
+        drop(topics);
+        if before.leads && partition.leads {
+            self.isr_changes.note(&before, &partition);
+        }
+        before.log.wake_watchers();
     }
 
     /// Rejects the requests that need the leader from now on.
@@ -133,11 +136,12 @@ impl Partitions {
     }
 
     pub(crate) fn remove(&self, topic_id: Uuid, number: i32) {
-        if let Ok(index) = usize::try_from(number)
-            && let Some(slot) = self.topics.write().get_mut(&topic_id).and_then(|topic| topic.get_mut(index))
-        {
-            self.keep_counts(slot.take().as_deref());
-        }
+        let Ok(index) = usize::try_from(number) else { return };
+        let mut topics = self.topics.write();
+        let Some(removed) = topics.get_mut(&topic_id).and_then(|topic| topic.get_mut(index)?.take()) else { return };
+        self.keep_counts([&*removed]);
+        drop(topics);
+        removed.log.wake_watchers();
     }
 
     fn keep_counts<'a>(&self, partitions: impl IntoIterator<Item = &'a Partition>) {
@@ -172,6 +176,7 @@ impl Partitions {
         let removed: Vec<_> = slots.filter(is_there).filter_map(Option::take).collect();
         drop(topics);
         self.keep_counts(removed.iter().map(|partition| &**partition));
+        removed.iter().for_each(|partition| partition.log.wake_watchers());
         removed
     }
 

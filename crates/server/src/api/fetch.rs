@@ -41,7 +41,7 @@ impl Handle for FetchRequest {
                 return call.done(&FetchResponse { error_code: error.code(), ..Default::default() });
             }
         };
-        let fetch = Fetch::new(broker, call, &self, plan);
+        let fetch = Fetch::new(broker, call, self, plan);
         let read = (!is_cold(&fetch.targets)).then(|| read_all(&fetch.targets, fetch.bounds));
         match read {
             Some(reading) if fetch.is_complete_with(&reading) => Started::Done(fetch.respond(reading)),
@@ -84,11 +84,13 @@ impl Target {
         Target { key, requested, partition: noted.and(found), diverging: noted.ok().flatten(), preferred_replica }
     }
 
-    /// Reports the changes of a partition whose follower has all records.
-    fn subscribe(&self, changes: &Changes) -> Option<Subscription> {
+    /// Reports the changes of a partition whose reader has all records.
+    fn subscribe(&self, changes: &Changes, up_to: ReadLimit) -> Option<Subscription> {
         let (partition, key, changes) = (self.partition.as_ref().ok()?, self.key.clone(), Arc::clone(changes));
         let watch = partition.log.watch(Arc::new(move || changes.put(key.clone(), ())));
-        let has_all = self.requested.fetch_offset == partition.log.acknowledged_end();
+        // The next request of the session can have another isolation level.
+        let has_all =
+            self.requested.fetch_offset == partition.log.readable_end(up_to).max(partition.log.high_watermark());
         (has_all && partition.check_readable().is_ok()).then(|| Box::new(watch) as Subscription)
     }
 }
@@ -118,6 +120,8 @@ fn note_follower(
 struct Fetch {
     broker: Arc<Broker>,
     call: Call,
+    /// The request without its partitions.
+    request: FetchRequest,
     plan: Plan,
     targets: Arc<Vec<Target>>,
     bounds: Bounds,
@@ -126,6 +130,15 @@ struct Fetch {
     stopping: watch::Receiver<bool>,
     /// The time that the fetch has waited for records.
     awaited: Duration,
+}
+
+/// The reason why a waiting fetch continues.
+#[derive(PartialEq, Eq)]
+enum Wakeup {
+    /// The fetch has enough records, its time has passed, or the broker is stopping.
+    Respond,
+    /// An idle partition of the session has changed.
+    IdlePartition,
 }
 
 /// The limits for reads.
@@ -165,11 +178,11 @@ impl Reading {
 }
 
 impl Fetch {
-    fn new(broker: &Arc<Broker>, call: Call, request: &FetchRequest, mut plan: Plan) -> Fetch {
+    fn new(broker: &Arc<Broker>, call: Call, request: FetchRequest, mut plan: Plan) -> Fetch {
         let partitions = std::mem::take(&mut plan.partitions).into_iter();
-        let targets = partitions.map(|(key, requested)| Target::new(broker, &call, request, key, requested));
+        let targets = partitions.map(|(key, requested)| Target::new(broker, &call, &request, key, requested));
         let size = |bytes: i32| usize::try_from(bytes).unwrap_or(0);
-        let up_to = match follower_id(request) {
+        let up_to = match follower_id(&request) {
             Some(_) => ReadLimit::Acknowledged,
             None if request.isolation_level == READ_COMMITTED => ReadLimit::LastStable,
             None => ReadLimit::HighWatermark,
@@ -185,6 +198,7 @@ impl Fetch {
             stopping: broker.stopping.clone(),
             awaited: Duration::ZERO,
             broker: Arc::clone(broker),
+            request: FetchRequest { topics: Vec::new(), forgotten_topics_data: Vec::new(), ..request },
         }
     }
 
@@ -207,31 +221,46 @@ impl Fetch {
             None => read_anywhere(&self.targets, self.bounds).await,
         };
         if !self.is_complete_with(&reading) {
-            let delayed = Arc::new(DelayedFetch::new(&self.targets, self.bounds.up_to, self.bytes_min, &reading));
-            // The client may wait for minutes. Release the records in the meantime.
-            drop(reading);
-            let watches = delayed.watch();
-            self.wait_for(&delayed, deadline).await;
-            drop(watches);
+            self.wait(reading, deadline).await;
             reading = read_anywhere(&self.targets, self.bounds).await;
         }
         self.respond(reading)
     }
 
-    /// Waits until the fetch must respond: also if the time has passed or the broker is stopping.
-    async fn wait_for(&mut self, delayed: &DelayedFetch, deadline: Instant) {
+    /// Waits until the fetch must respond. The parked partitions of a consumer join the fetch when they change.
+    async fn wait(&mut self, reading: Reading, deadline: Instant) {
+        let delayed = DelayedFetch::new(self.bounds.up_to, self.bytes_min);
+        let mut watches = delayed.watch(&self.targets, reading);
+        // A follower must send a new request. Its old position could return it to the ISR after its disk has failed.
+        while self.wait_for(&delayed, deadline).await == Wakeup::IdlePartition && follower_id(&self.request).is_none() {
+            let unparked = Arc::new(self.unpark_changed());
+            let reading = read_anywhere(&unparked, self.bounds).await;
+            Arc::make_mut(&mut self.targets).extend_from_slice(&unparked);
+            if reading.is_urgent() {
+                return;
+            }
+            watches.extend(delayed.watch(&unparked, reading));
+        }
+    }
+
+    fn unpark_changed(&self) -> Vec<Target> {
+        let unparked = self.plan.session.iter().flat_map(|session| session.lock().unpark_changed());
+        unparked.map(|(key, requested)| Target::new(&self.broker, &self.call, &self.request, key, requested)).collect()
+    }
+
+    async fn wait_for(&mut self, delayed: &DelayedFetch, deadline: Instant) -> Wakeup {
         let _waiting = Counted::new(&self.broker.meters.waiting_fetches);
         let begun = Instant::now();
-        let changes = self.plan.session.as_ref().and_then(|session| session.lock().changes());
-        tokio::select! {
+        let changes = self.plan.session.as_ref().map(|session| session.lock().changes());
+        let wakeup = tokio::select! {
             biased;
-            () = delayed.completed() => {}
-            // The next request reads the parked partition.
-            Some(()) = OptionFuture::from(changes.as_ref().map(|changes| changes.filled())) => {}
-            () = tokio::time::sleep_until(deadline) => {}
-            _ = self.stopping.wait_for(|stopping| *stopping) => {}
-        }
+            () = delayed.completed() => Wakeup::Respond,
+            () = tokio::time::sleep_until(deadline) => Wakeup::Respond,
+            _ = self.stopping.wait_for(|stopping| *stopping) => Wakeup::Respond,
+            Some(()) = OptionFuture::from(changes.as_ref().map(|changes| changes.filled())) => Wakeup::IdlePartition,
+        };
         self.awaited += begun.elapsed();
+        wakeup
     }
 
     fn respond(&self, reading: Reading) -> Done {
@@ -311,7 +340,9 @@ impl Fetch {
         let sent: Vec<_> = sent.map(|(target, read)| (target.key.clone(), sent_partition(read))).collect();
         let mut session = session.lock();
         let changed = session.note(&sent);
-        session.park_idle(sent.iter().map(|(key, _)| key), |index, changes| self.targets[index].subscribe(changes));
+        session.park_idle(sent.iter().map(|(key, _)| key), |index, changes| {
+            self.targets[index].subscribe(changes, self.bounds.up_to)
+        });
         if self.plan.is_incremental { changed } else { vec![true; self.targets.len()] }
     }
 }

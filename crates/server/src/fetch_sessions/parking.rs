@@ -1,15 +1,17 @@
-//! A follower's session skips its idle partitions, so that the cost of a fetch does not grow with their number.
+//! A session skips its idle partitions, so that the cost of a fetch does not grow with their number.
 //!
 //! After some responses without a change, the session watches a partition. It parks the partition one response later, because that read
 //! began after the watch. No change can then fall between the last read and the watch.
 
 use std::sync::Arc;
 
-use super::{PartitionKey, Session};
+use super::{PartitionKey, Remembered, RequestedPartition, Session};
 use crate::inbox::Inbox;
 
-/// The first record of a parked partition costs an additional round trip, so busy partitions must not be parked.
+/// The first record of a parked partition costs a follower an additional round trip, so busy partitions must not be parked.
 pub(super) const IDLE_RESPONSES: u8 = 16;
+/// Shrinking a smaller map saves no time.
+const CAPACITY_MIN: usize = 16;
 
 /// The watched partitions that have changed.
 pub(crate) type Changes = Arc<Inbox<PartitionKey, ()>>;
@@ -25,29 +27,40 @@ impl Session {
         keys: impl Iterator<Item = &'a PartitionKey>,
         watch: impl Fn(usize, &Changes) -> Option<Subscription>,
     ) {
-        let Some(changes) = &self.changes else { return };
         self.parked.extend(self.partitions.extract_if(.., |_, known| known.subscription.is_some()));
+        // Some operations of the map take time in proportion to its capacity.
+        if self.partitions.capacity() > 4 * self.partitions.len().max(CAPACITY_MIN) {
+            self.partitions.shrink_to_fit();
+        }
         for (index, key) in keys.enumerate() {
             if let Some(known) = self.partitions.get_mut(key).filter(|known| known.idle_responses >= IDLE_RESPONSES) {
-                known.subscription = watch(index, changes);
+                known.subscription = watch(index, &self.changes);
             }
         }
     }
 
-    /// Returns the changes that must end the wait of a fetch. `None` for a consumer.
-    pub(crate) fn changes(&self) -> Option<Changes> {
-        self.changes.clone()
+    /// Returns the changes for which a fetch also waits.
+    pub(crate) fn changes(&self) -> Changes {
+        Arc::clone(&self.changes)
     }
 
-    pub(super) fn unpark_changed(&mut self) {
-        let changed = self.changes.as_ref().map(|changes| changes.take()).unwrap_or_default();
-        changed.keys().for_each(|key| self.unpark(key));
+    /// Ends the watches of the changed partitions. Returns the partitions that were parked.
+    pub(crate) fn unpark_changed(&mut self) -> Vec<(PartitionKey, RequestedPartition)> {
+        let changed = self.changes.take().into_keys();
+        changed.filter_map(|key| self.unpark(&key).map(|requested| (key, requested))).collect()
     }
 
-    pub(super) fn unpark(&mut self, key: &PartitionKey) {
-        self.partitions.extend(self.parked.remove_entry(key));
-        if let Some(known) = self.partitions.get_mut(key) {
-            known.note_activity();
-        }
+    /// Ends the watch of a partition. Returns its request if it was parked.
+    pub(super) fn unpark(&mut self, key: &PartitionKey) -> Option<RequestedPartition> {
+        let parked = self.parked.remove_entry(key);
+        let requested = parked.as_ref().map(|(_, known)| known.requested);
+        self.partitions.extend(parked);
+        self.partitions.get_mut(key)?.note_activity();
+        requested
+    }
+
+    pub(super) fn unpark_all(&mut self) {
+        self.partitions.extend(std::mem::take(&mut self.parked));
+        self.partitions.values_mut().for_each(Remembered::note_activity);
     }
 }

@@ -108,21 +108,38 @@ fn the_number_of_sessions_is_limited_and_only_idle_ones_are_evicted() {
     assert_eq!(refusal(gone), Some(ErrorCode::FetchSessionIdNotFound));
 }
 
+/// Plans and answers a fetch in which no partition has records. Each subscription holds a clone of `watches`.
+fn fetch_idle(sessions: &FetchSessions, request: &FetchRequest, watches: &Arc<()>) -> Plan {
+    let plan = sessions.begin(request, VERSION, 0, 77).unwrap();
+    let mut session = plan.session.as_ref().unwrap().lock();
+    let keys = || plan.partitions.iter().map(|(key, _)| key);
+    session.note(&Vec::from_iter(keys().map(|key| (key.clone(), sent(5, false)))));
+    session.park_idle(keys(), |_, _| Some(Box::new(Arc::clone(watches))));
+    drop(session);
+    plan
+}
+
 #[test]
-fn a_followers_session_skips_an_idle_partition_until_it_changes_or_the_request_names_it() {
-    let (sessions, mut epochs) = (FetchSessions::new(10), 0..);
-    let mut fetch = |partitions: &[(i32, i64)]| {
-        let request = FetchRequest { replica_id: 2, ..request(77, epochs.next().unwrap(), partitions) };
-        let plan = sessions.begin(&request, VERSION, 0, 77).unwrap();
-        let mut session = plan.session.as_ref().unwrap().lock();
-        let keys = || plan.partitions.iter().map(|(key, _)| key);
-        session.note(&Vec::from_iter(keys().map(|key| (key.clone(), sent(5, false)))));
-        session.park_idle(keys(), |_, _| Some(Box::new(())));
-        (offsets(&plan), session.changes().unwrap())
-    };
-    let (_, changes) = fetch(&[(0, 5), (1, 5), (2, 5)]);
-    (0..=parking::IDLE_RESPONSES).for_each(|_| assert_eq!(fetch(&[]).0.len(), 3));
-    assert_eq!(fetch(&[]).0, []);
+fn a_session_skips_an_idle_partition_until_it_changes_or_the_request_names_it() {
+    let (sessions, mut epochs, watches) = (FetchSessions::new(10), 0.., Arc::new(()));
+    let mut fetch = |partitions| fetch_idle(&sessions, &request(77, epochs.next().unwrap(), partitions), &watches);
+    let changes = fetch(&[(0, 5), (1, 5), (2, 5)]).session.unwrap().lock().changes();
+    (0..=parking::IDLE_RESPONSES).for_each(|_| assert_eq!(fetch(&[]).partitions.len(), 3));
+    assert_eq!(offsets(&fetch(&[])), []);
     changes.put(key(2), ());
-    assert_eq!(fetch(&[(0, 4)]).0, [(2, 5), (0, 4)]);
+    assert_eq!(offsets(&fetch(&[(0, 4)])), [(2, 5), (0, 4)]);
+}
+
+#[test]
+fn an_unused_session_ends_its_watches_and_only_a_consumer_can_continue() {
+    for (replica_id, expected) in [(-1, Ok(vec![(0, 5)])), (2, Err(ErrorCode::FetchSessionIdNotFound))] {
+        let (sessions, watches) = (FetchSessions::new(10), Arc::new(()));
+        fetch_idle(&sessions, &FetchRequest { replica_id, ..request(0, 0, &[(0, 5)]) }, &watches);
+        (1..30).for_each(|epoch| drop(fetch_idle(&sessions, &request(77, epoch, &[]), &watches)));
+        sessions.release_unused(UNUSED_MIN_MS);
+        assert_eq!(Arc::strong_count(&watches), 2);
+        sessions.release_unused(UNUSED_MIN_MS + 1);
+        assert_eq!(Arc::strong_count(&watches), 1);
+        assert_eq!(sessions.begin(&request(77, 30, &[]), VERSION, 0, 0).map(|plan| offsets(&plan)), expected);
+    }
 }

@@ -31,6 +31,8 @@ pub(super) struct FetchPlan {
     positions: BTreeMap<PartitionId, FetchPosition>,
     /// The partitions that wait after a failure, and the end of their delay.
     delayed: BTreeMap<PartitionId, (Duration, FetchPosition)>,
+    /// The same partitions, ordered by the end of their delay.
+    retries: BTreeSet<(Duration, PartitionId)>,
     /// The partitions that were added, changed or removed since the last request.
     changed: BTreeSet<PartitionId>,
     session_id: i32,
@@ -41,8 +43,17 @@ pub(super) struct FetchPlan {
 
 impl FetchPlan {
     pub(super) fn new(config: Replication) -> FetchPlan {
-        let (positions, delayed, changed) = Default::default();
-        FetchPlan { config, positions, delayed, changed, session_id: 0, session_epoch: INITIAL_EPOCH, full_requests: 0 }
+        let (positions, delayed, retries, changed) = Default::default();
+        FetchPlan {
+            config,
+            positions,
+            delayed,
+            retries,
+            changed,
+            session_id: 0,
+            session_epoch: INITIAL_EPOCH,
+            full_requests: 0,
+        }
     }
 
     /// Returns the delay after some failures in a row. It doubles up to `replica.fetch.backoff.ms`.
@@ -57,12 +68,16 @@ impl FetchPlan {
             self.positions.insert(id, next.position);
             self.changed.insert(id);
         } else {
-            self.delayed.insert(id, (now + self.backoff(next.failures), next.position));
+            let until = now + self.backoff(next.failures);
+            self.delayed.insert(id, (until, next.position));
+            self.retries.insert((until, id));
         }
     }
 
     pub(super) fn remove(&mut self, id: PartitionId) {
-        self.delayed.remove(&id);
+        if let Some((until, _)) = self.delayed.remove(&id) {
+            self.retries.remove(&(until, id));
+        }
         self.take_answered(id);
     }
 
@@ -75,14 +90,13 @@ impl FetchPlan {
 
     /// Returns the time until the first delay ends.
     pub(super) fn delay(&self, now: Duration) -> Option<Duration> {
-        self.delayed.values().map(|(until, _)| until.saturating_sub(now)).min()
+        self.retries.first().map(|(until, _)| until.saturating_sub(now))
     }
 
     /// Returns the next request without the follower's id, or `None` if there is nothing to fetch now.
     pub(super) fn next_request(&mut self, now: Duration) -> Option<FetchRequest> {
-        for (id, (_, position)) in self.delayed.extract_if(.., |_, (until, _)| *until <= now) {
-            self.positions.insert(id, position);
-            self.changed.insert(id);
+        while let Some(&(_, id)) = self.retries.first().filter(|(until, _)| *until <= now) {
+            self.insert(id, NextFetch { position: self.delayed[&id].1, failures: 0 }, now);
         }
         if self.positions.is_empty() {
             return None;

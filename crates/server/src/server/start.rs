@@ -22,7 +22,8 @@ use crate::moves::Mover;
 use crate::network::Limits;
 use crate::status::{BrokerStatus, Serving, Stage};
 use crate::{
-    connection_limits, group_replicas, journal_watch, log_settings, producer_expiry, replication, retention, unenforced,
+    connection_limits, fetch_session_expiry, group_replicas, journal_watch, log_settings, producer_expiry, replication,
+    retention, unenforced,
 };
 
 /// The time for which clients can wait in the listen backlog while the node waits for the quorum.
@@ -149,6 +150,7 @@ impl Server {
         self.movers = Mover::start(&broker)?;
         self.retention = Some(retention::spawn(self.log_dirs(), &broker.config().logs, broker.stopping.clone()));
         producer_expiry::start(&broker);
+        fetch_session_expiry::start(&broker);
         replication::start(&broker);
         self.listen(listeners, 0, Arc::clone(&broker.meters.at_work));
         // Compaction needs the topic configurations, which are known only now.

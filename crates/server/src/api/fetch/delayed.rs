@@ -17,7 +17,6 @@ use crate::partitions::Partition;
 pub(super) struct DelayedFetch {
     up_to: ReadLimit,
     bytes_min: usize,
-    partitions: Vec<AwaitedPartition>,
     /// The bytes that the response would contain: the sum for all partitions.
     available_bytes: AtomicUsize,
     completed: Notify,
@@ -93,32 +92,26 @@ impl AwaitedPartition {
 }
 
 impl DelayedFetch {
-    /// Begins to wait after a first read that found no errors and fewer than `bytes_min` bytes.
-    pub(super) fn new(targets: &[Target], up_to: ReadLimit, bytes_min: usize, reading: &Reading) -> DelayedFetch {
+    pub(super) fn new(up_to: ReadLimit, bytes_min: usize) -> Arc<DelayedFetch> {
+        Arc::new(DelayedFetch { up_to, bytes_min, available_bytes: AtomicUsize::new(0), completed: Notify::new() })
+    }
+
+    /// Follows some logs after their first read, until the result is dropped. Releases the records, because a client may wait for minutes.
+    pub(super) fn watch(self: &Arc<Self>, targets: &[Target], reading: Reading) -> Vec<Watch> {
         let partitions = targets.iter().zip(&reading.partitions).filter_map(|(target, read)| {
             Some(AwaitedPartition::new(target.partition.as_ref().ok()?, read.as_ref().ok()?, target.requested))
         });
-        let partitions: Vec<AwaitedPartition> = partitions.collect();
-        let bytes = partitions.iter().map(|partition| partition.first_read.bytes).sum();
-        DelayedFetch {
-            up_to,
-            bytes_min,
-            partitions,
-            available_bytes: AtomicUsize::new(bytes),
-            completed: Notify::new(),
-        }
+        partitions.map(|partition| self.watch_partition(partition)).collect()
     }
 
-    /// Follows the logs until the result is dropped.
-    pub(super) fn watch(self: &Arc<Self>) -> Vec<Watch> {
-        let watch = |index: usize| {
-            let this = Arc::clone(self);
-            let watch = self.partitions[index].partition.log.watch(Arc::new(move || this.note_change(index)));
-            // The log may have changed since the first read.
-            self.note_change(index);
-            watch
-        };
-        (0..self.partitions.len()).map(watch).collect()
+    fn watch_partition(self: &Arc<Self>, awaited: AwaitedPartition) -> Watch {
+        self.available_bytes.fetch_add(awaited.first_read.bytes, Ordering::AcqRel);
+        let (this, log) = (Arc::clone(self), Arc::clone(&awaited.partition.log));
+        let note_change = Arc::new(move || this.note_change(&awaited));
+        let watch = log.watch(note_change.clone());
+        // The log may have changed since the first read.
+        note_change();
+        watch
     }
 
     /// Waits until the response can be sent.
@@ -126,8 +119,8 @@ impl DelayedFetch {
         self.completed.notified().await;
     }
 
-    fn note_change(&self, index: usize) {
-        let is_complete = match self.partitions[index].new_bytes(self.up_to) {
+    fn note_change(&self, partition: &AwaitedPartition) {
+        let is_complete = match partition.new_bytes(self.up_to) {
             Some(new) => self.available_bytes.fetch_add(new, Ordering::AcqRel) + new >= self.bytes_min,
             None => true,
         };
