@@ -18,7 +18,7 @@ import figures  # noqa: E402
 import measure  # noqa: E402
 import rows  # noqa: E402
 from broker import Broker  # noqa: E402
-from clusters import Cluster  # noqa: E402
+from clusters import COMBINED, Cluster  # noqa: E402
 
 # A heap of 1 GB, and G1 with the settings from Kafka's production guide. The log level is WARN.
 JVM = ["-Xmx1G", "-Xms1G", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35"]
@@ -33,7 +33,8 @@ VARIANTS = {
 def variants_of(row):
     """Returns the variants for a row; the environment variable VARIANTS selects some of them."""
     wanted = os.environ.get("VARIANTS", ",".join(VARIANTS)).split(",")
-    return [name for name in VARIANTS if name in wanted and (name != figures.MEMORY or rows.ROWS[row].from_memory)]
+    is_possible = {"apache-kafka": rows.ROWS[row].with_kafka, "yeoul": True, figures.MEMORY: rows.ROWS[row].from_memory}
+    return [name for name in VARIANTS if name in wanted and is_possible[name]]
 
 
 def run_variant(row, variant, scale):
@@ -42,10 +43,10 @@ def run_variant(row, variant, scale):
     with tempfile.TemporaryDirectory(prefix="yeoul-bench-", dir=DIRECTORY) as home:
         brokers = []
 
-        def make():
+        def make(roles=(COMBINED,) * 3):
             place = Path(home) / str(len(brokers))
             if rows.ROWS[row].is_cluster:
-                brokers.append(Cluster(place, kinds=[kind] * 3, properties=properties, jvm=JVM))
+                brokers.append(Cluster(place, roles, [kind] * len(roles), properties=properties, jvm=JVM))
             else:
                 brokers.append(Broker(place, kind, properties, JVM))
             return brokers[-1]

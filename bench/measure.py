@@ -44,6 +44,18 @@ def resident_bytes(pid):
     raise ValueError("no Rss")
 
 
+def peak_resident_bytes(pid):
+    """Returns the highest resident memory since the start of a process."""
+    return int(Path(f"/proc/{pid}/status").read_text().split("VmHWM:")[1].split()[0]) * 1024
+
+
+def seconds_of(action, *arguments):
+    """Returns the duration of a call."""
+    started = time.monotonic()
+    action(*arguments)
+    return time.monotonic() - started
+
+
 def settled_resident_bytes(pid, seconds):
     """Returns the minimum resident memory within this time. After a start or a load, a process releases some memory."""
     deadline = time.monotonic() + seconds

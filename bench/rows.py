@@ -10,6 +10,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
+import large_cluster
+import many_partitions
 import measure
 import replication
 import throughput
@@ -260,6 +262,7 @@ class Row:
     reserved_gb: float = 1
     from_memory: bool = False
     is_cluster: bool = False
+    with_kafka: bool = True
 
     def needed_gb(self, scale):
         return self.gigabytes * scale + self.reserved_gb
@@ -291,6 +294,8 @@ ROWS = {
     "tools": Row(tools.tools, 12),
     "cluster-kill": Row(functools.partial(replication.failover, "kill"), is_cluster=True),
     "cluster-pause": Row(functools.partial(replication.failover, "pause"), is_cluster=True),
+    "cluster-partitions": Row(many_partitions.run, 2, is_cluster=True),
+    "cluster-million": Row(large_cluster.run, 3, is_cluster=True, with_kafka=False),
     "cluster-rolling": Row(replication.rolling_restart, is_cluster=True),
     "cluster-produce": Row(replication.produce, 40, reserved_gb=3, from_memory=True, is_cluster=True),
     "cluster-paced": Row(replication.paced, 2, reserved_gb=2, from_memory=True, is_cluster=True),
