@@ -53,6 +53,20 @@ struct PartitionBatch {
     state: BatchState,
 }
 
+impl PartitionBatch {
+    fn append_if_ready(&mut self, turn: Option<&Turn>, now_ms: i64) {
+        let is_ready =
+            |dir: &Arc<LogDir>| turn.is_some_and(|turn| Arc::ptr_eq(&turn.log_dir, dir)) || !dir.journal().is_busy();
+        self.state = match std::mem::replace(&mut self.state, BatchState::Refused(PartitionProduceResponse::default()))
+        {
+            BatchState::Waiting(partition, records) if is_ready(&partition.log_dir) => {
+                append(partition, records, self.index, now_ms)
+            }
+            unchanged => unchanged,
+        };
+    }
+}
+
 enum BatchState {
     /// The batch waits: the journal is busy, or the log is moving to another log directory.
     Waiting(Arc<Partition>, BytesMut),
@@ -96,21 +110,15 @@ impl Work {
     fn append(&mut self, turn: Option<Turn>) {
         let clock = &self.broker.host.clock;
         let (now_ms, begun) = (clock.now_ms(), clock.monotonic());
-        for batch in &mut self.batches {
-            let held = std::mem::replace(&mut batch.state, BatchState::Refused(PartitionProduceResponse::default()));
-            batch.state = match held {
-                BatchState::Waiting(partition, records) => {
-                    let has_turn = turn.as_ref().is_some_and(|turn| Arc::ptr_eq(&turn.log_dir, &partition.log_dir));
-                    if !has_turn && partition.log_dir.journal().is_busy() {
-                        batch.state = BatchState::Waiting(partition, records);
-                        continue;
-                    }
-                    let append = || append(partition, records, batch.index, now_ms);
-                    // Decompressing a batch of some kilobytes can produce hundreds of megabytes.
-                    if clock.monotonic() - begun > TURN_MAX { long_work::run_blocking(append) } else { append() }
-                }
-                settled => settled,
-            };
+        let mut batches = self.batches.iter_mut();
+        while let Some(batch) = batches.next() {
+            batch.append_if_ready(turn.as_ref(), now_ms);
+            // Decompressing a batch of some kilobytes can produce hundreds of megabytes.
+            if batches.len() > 0 && clock.monotonic() - begun > TURN_MAX {
+                return long_work::run_blocking(|| {
+                    batches.for_each(|batch| batch.append_if_ready(turn.as_ref(), now_ms))
+                });
+            }
         }
     }
 
