@@ -18,6 +18,7 @@ mod security;
 mod snapshot;
 mod supported;
 mod topics;
+mod visits;
 
 pub use cluster::Cluster;
 pub use configs::{ConfigResource, Configs, ResourceType};
@@ -34,3 +35,4 @@ pub use supported::{
     served_features, served_level,
 };
 pub use topics::{LeaderRecovery, Partition, Topic, Topics};
+pub use visits::partition_visits;

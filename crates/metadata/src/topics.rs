@@ -7,6 +7,7 @@ use protocol::messages::{MetadataRecord, PartitionChangeRecord, PartitionRecord,
 use rpds::RedBlackTreeMapSync;
 
 use crate::indexes::Indexes;
+use crate::visits::count_visit;
 use crate::{ApplyError, DirectoryId, Index};
 
 /// The value of `leader` in a change record that keeps the leader.
@@ -176,12 +177,13 @@ pub struct Topic {
 impl Topic {
     /// Returns a partition by its number.
     pub fn partition(&self, number: i32) -> Option<&Arc<Partition>> {
+        count_visit();
         self.partitions.get(&number)
     }
 
     /// Returns the partitions and their numbers in ascending order.
     pub fn partitions(&self) -> impl Iterator<Item = (i32, &Arc<Partition>)> {
-        self.partitions.iter().map(|(number, partition)| (*number, partition))
+        self.partitions.iter().inspect(|_| count_visit()).map(|(number, partition)| (*number, partition))
     }
 
     /// Returns the number of partitions.
