@@ -299,7 +299,7 @@ impl Connection {
 }
 
 /// The ApiVersions request, with the name and version of this client (KIP-511).
-pub(crate) fn api_versions_request() -> ApiVersionsRequest {
+pub fn api_versions_request() -> ApiVersionsRequest {
     ApiVersionsRequest {
         client_software_name: "yeoul".to_owned(),
         client_software_version: env!("CARGO_PKG_VERSION").to_owned(),

@@ -23,7 +23,7 @@ pub use admin::{
 };
 pub use backoff::Backoff;
 pub use cluster::{ClientOptions, Cluster, Coordinator, CoordinatorType, Partition};
-pub use connection::Connection;
+pub use connection::{Connection, api_versions_request};
 pub use consumer::{
     AssignmentChange, Assignor, CommittedOffset, Consumer, ConsumerOptions, ConsumerRecord, GroupOptions,
     GroupProtocol, Start, TopicPartition, Topics,

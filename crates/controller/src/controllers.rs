@@ -5,11 +5,12 @@ use protocol::messages::controller_registration_request::{Feature, Listener};
 use protocol::messages::register_controller_record::{ControllerEndpoint, ControllerFeature};
 use protocol::messages::{
     ControllerRegistrationRequest, ControllerRegistrationResponse, MetadataRecord, RegisterControllerRecord,
+    UnregisterControllerRecord, UnregisterControllerResponse,
 };
 use protocol::{ErrorCode, Uuid};
 
 use crate::brokers::check_security_protocol;
-use crate::{Decision, Refusal};
+use crate::{Context, Decision, Refusal};
 
 /// Decides the registration of a controller. Returns no record if the registration is unchanged.
 pub fn controller_registration(
@@ -42,6 +43,36 @@ pub fn register_controller(
     let features = metadata::readable_features().map(feature).collect();
     let record = RegisterControllerRecord { controller_id, incarnation_id, end_points, features, ..Default::default() };
     Decision { records: unless_known(image, record), reply: () }
+}
+
+/// Removes the registration of a controller, so that its supported feature levels no longer limit upgrades.
+pub fn unregister_controller(context: &Context<'_>, controller_id: i32) -> Decision<UnregisterControllerResponse> {
+    let response = |error: ErrorCode, message| UnregisterControllerResponse {
+        error_code: error.code(),
+        error_message: Some(message),
+        throttle_time_ms: 0,
+    };
+    match check_unregistration(context, controller_id) {
+        Ok(()) => Decision {
+            records: vec![UnregisterControllerRecord { controller_id }.into()],
+            reply: response(ErrorCode::None, String::new()),
+        },
+        Err(Refusal { error, message }) => Decision::unchanged(response(error, message)),
+    }
+}
+
+fn check_unregistration(context: &Context<'_>, id: i32) -> Result<(), Refusal> {
+    if id == context.config.node.id {
+        return Err(Refusal::new(ErrorCode::InvalidRequest, "Controller cannot unregister itself while it is active."));
+    }
+    if !context.image.features.metadata_version().can_unregister_controllers() {
+        let message = "Controllers can be unregistered only with metadata.version 4.4-IV2 or later.";
+        return Err(Refusal::new(ErrorCode::UnsupportedVersion, message));
+    }
+    let unknown = || {
+        Refusal::new(ErrorCode::ControllerIdNotRegistered, format!("Controller ID {id} is not currently registered."))
+    };
+    context.image.cluster.controller(id).map(drop).ok_or_else(unknown)
 }
 
 fn check(image: &Image, request: &ControllerRegistrationRequest) -> Result<(), Refusal> {

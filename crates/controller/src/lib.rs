@@ -75,7 +75,7 @@ pub use alter_configs::{
 pub use alter_partition::{alter_partition, withdrawal};
 pub use bootstrap::bootstrap;
 pub use brokers::{Registration, fence_broker, register_broker, unfence_broker};
-pub use controllers::{controller_registration, register_controller};
+pub use controllers::{controller_registration, register_controller, unregister_controller};
 pub use create_partitions::create_partitions;
 pub use create_topics::create_topics;
 pub use delete_topics::delete_topics;

@@ -120,6 +120,10 @@ fn decide(context: &Context<'_>, update: &Update<'_>, kraft_version: i16) -> Res
         return Err(update.refused("A feature version cannot be less than 0."));
     }
     check_support(context, update)?;
+    // In a dynamic quorum, the settings can name voters that have left.
+    if kraft_version == 0 {
+        check_voters_registered(context, update)?;
+    }
     if update.level < current && upgrade_type == UpgradeType::Upgrade {
         return Err(update.refused(
             "Can't downgrade the version of this feature without setting the upgrade type to either safe or unsafe downgrade.",
@@ -159,7 +163,7 @@ fn check_support(context: &Context<'_>, update: &Update<'_>) -> Result<(), Refus
         let range = feature.map_or((0, 0), |known| (known.min_supported_version, known.max_supported_version));
         check(&format!("Controller {}", controller.controller_id), range)?;
     }
-    check_voters_registered(context, update)
+    Ok(())
 }
 
 /// A voter that has not registered may be unable to read the new level (KIP-919).

@@ -38,7 +38,7 @@
 //!                       unattached <───────────────────────── election timeout, in a new epoch ───────────────────────────── resigned
 //! ```
 //!
-//! Each node that hears of a newer epoch enters it: as a follower if it knows the leader, otherwise unattached. Observers are only unattached
+//! Each node that hears of a newer epoch enters it: as a follower if it knows the leader, otherwise unattached. Observers are normally unattached
 //! or followers. A node is a voter if the newest voter set in its log contains it, even before this set is committed.
 //!
 //! # Rules
@@ -55,6 +55,8 @@
 //! # Differences from Apache Kafka
 //!
 //! - A voter whose removal is not committed can still become the leader. Otherwise two voters can block each other for ever.
+//! - An observer starts an election if a nominee needs its vote but has an older log. It leads only until its log is committed.
+//! - A node asks the voters in its log for the leader, in addition to its bootstrap servers.
 //! - A leader that is no longer a voter resigns even if the request to remove it has timed out.
 //! - A follower grants pre-votes as soon as its leader has resigned, as KAFKA-20895 proposes.
 //! - A voter does not wait for its fetch timeout after two requests to its leader have failed in a row.
@@ -89,6 +91,7 @@ mod simulation;
 mod snapshots;
 mod unattached;
 mod voter_changes;
+mod voter_checks;
 mod voters;
 mod votes;
 
@@ -99,4 +102,5 @@ pub use log::EpochStart;
 pub use machine::{Loaded, Machine};
 pub use replica::{OffsetAndEpoch, ReplicaKey};
 pub use settings::Settings;
+pub use voter_checks::VoterRefusal;
 pub use voters::{KRaftVersions, Listener, Voter, VoterSet};

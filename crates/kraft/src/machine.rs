@@ -66,6 +66,8 @@ pub struct Machine {
     pub(crate) high_watermark: i64,
     /// Whether the shell is replacing the log by a snapshot.
     pub(crate) is_installing: bool,
+    /// Whether a nominee with an older log needs the vote of this observer. Ends when this node hears from a leader, or leads.
+    pub(crate) blocks_election: bool,
     pub(crate) connections: Connections,
     pub(crate) effects: EffectQueue,
     pub(crate) fault: Option<Fault>,
@@ -87,6 +89,7 @@ impl Machine {
             log,
             voters: VoterHistory::new(settings.voters.clone(), loaded.voters),
             is_installing: false,
+            blocks_election: false,
             connections: Connections::default(),
             effects: EffectQueue::default(),
             fault: None,

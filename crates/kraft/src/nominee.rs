@@ -50,9 +50,11 @@ impl Machine {
     /// Whether this node takes part in elections: it is a voter, or its removal is not committed yet. In the second case, the voters may
     /// need its log. For example, a leader of two voters removed itself and crashed before the other voter had the record. Then the other
     /// voter still needs its vote, but does not get it, because its log is older. Apache Kafka does not recover from this.
+    ///
+    /// An observer that blocks an election takes part for the same reason. This is safe, because its own vote does not count.
     pub(crate) fn is_electable(&self) -> bool {
         let is_uncommitted = self.voters.latest_offset().is_some_and(|offset| offset >= self.high_watermark);
-        self.is_voter() || is_uncommitted && self.voters.previous().contains(&self.key())
+        self.is_voter() || self.blocks_election || is_uncommitted && self.voters.previous().contains(&self.key())
     }
 
     pub(crate) fn new_ballot(&mut self) -> Ballot {

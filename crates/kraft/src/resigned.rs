@@ -41,6 +41,10 @@ impl Machine {
         let uninformed = resigned.uninformed.iter().map(|voter| Destination::Node(*voter));
         let ready: Vec<_> = uninformed.filter(|voter| self.connections.is_ready(*voter, self.now_ms)).collect();
         ready.into_iter().for_each(|voter| self.send(voter, Request::EndQuorumEpoch(request.clone())));
+        // The successor announces itself only to voters.
+        if !self.is_voter() && self.log.is_flushed() {
+            self.fetch_from_any_server();
+        }
     }
 
     pub(crate) fn resignation_acknowledged(&mut self, from: Destination) -> bool {

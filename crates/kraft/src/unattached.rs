@@ -44,14 +44,22 @@ impl Machine {
 
     /// Asks a random server, because any of them may know the leader.
     pub(crate) fn fetch_from_any_server(&mut self) {
-        let servers = self.settings.bootstrap_servers;
         if self.connections.is_any_waiting(self.now_ms) {
             return;
         }
-        let first = self.random.below(servers as u64) as usize;
-        let mut servers = (0..servers).map(|index| Destination::BootstrapServer((first + index) % servers));
-        if let Some(server) = servers.find(|server| self.connections.is_ready(*server, self.now_ms)) {
+        let mut servers: Vec<_> = self.servers().collect();
+        let first = self.random.below(servers.len() as u64) as usize;
+        servers.rotate_left(first);
+        if let Some(server) = servers.into_iter().find(|server| self.connections.is_ready(*server, self.now_ms)) {
             self.send_fetch(server);
         }
+    }
+
+    /// The bootstrap servers and the other voters in the log. All bootstrap servers may have left the quorum.
+    pub(crate) fn servers(&self) -> impl Iterator<Item = Destination> {
+        let logged =
+            self.voters.latest().iter().filter(|voter| self.kraft_version() > 0 && voter.key.id != self.key().id);
+        let configured = (0..self.settings.bootstrap_servers).map(Destination::BootstrapServer);
+        configured.chain(logged.map(|voter| Destination::Node(voter.key.id)))
     }
 }

@@ -2,15 +2,12 @@
 
 use protocol::ErrorCode;
 
-use crate::fault::Fault;
 use crate::machine::{Machine, Role};
 use crate::messages::{AddVoterRequest, Request, ResponseBody, UpdateVoterRequest};
-use crate::{Content, Destination, KRaftVersions, ReplicaKey, Token, Voter, VoterSet};
+use crate::{Content, Destination, KRaftVersions, Listener, ReplicaKey, Token, Voter, VoterRefusal, VoterSet};
 
 /// The level of `kraft.version` that has the voters in the log.
 const VOTERS_IN_LOG: i16 = 1;
-/// Time since the last fetch within which a new voter counts as caught up, as in Kafka.
-const CAUGHT_UP_MS: u64 = 3_600_000;
 
 /// A change that is not finished.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -31,35 +28,30 @@ enum Stage {
 }
 
 impl Machine {
-    /// Returns the voters if the leader can change them now.
-    fn changeable_voters(&self) -> Result<&VoterSet, ErrorCode> {
-        let Role::Leader(leader) = &self.role else { return Err(ErrorCode::NotLeaderOrFollower) };
-        let can_overlap = self.has(Fault::OverlapsVoterChanges);
-        let high_watermark = leader.high_watermark.filter(|_| leader.change.is_none() || can_overlap);
-        match (high_watermark, self.voters.latest_offset()) {
-            // Changes of previous leaders could still be committed, or another change is in progress.
-            (None, _) => Err(ErrorCode::RequestTimedOut),
-            (_, None) => Err(ErrorCode::UnsupportedVersion),
-            (Some(committed), Some(latest)) if latest >= committed && !can_overlap => Err(ErrorCode::RequestTimedOut),
-            _ => Ok(self.voters.latest()),
-        }
+    /// The listeners of a voter, also while the leader adds or removes it. Empty for an unknown node.
+    pub fn listeners_of(&self, id: i32) -> &[Listener] {
+        let outside = [self.joining_voter(), Some(&self.settings.node).filter(|_| !self.is_voter())];
+        let mut known =
+            outside.into_iter().flatten().chain(self.voters.latest().iter()).chain(self.voters.previous().iter());
+        known.find(|voter| voter.key.id == id).map_or(&[], |voter| &voter.listeners)
+    }
+
+    fn joining_voter(&self) -> Option<&Voter> {
+        let Role::Leader(leader) = &self.role else { return None };
+        let Stage::Asking(request) = &leader.change.as_ref()?.stage else { return None };
+        Some(&request.voter)
     }
 
     pub(crate) fn add_voter_requested(&mut self, token: Token, request: AddVoterRequest) {
         let key = request.voter.key;
         let to = Destination::Node(key.id);
-        let checked = self.changeable_voters().and_then(|voters| match voters.voter(key.id) {
-            _ if key.directory_id.is_zero() || key.id < 0 => Err(ErrorCode::InvalidRequest),
-            Some(_) => Err(ErrorCode::DuplicateVoter),
-            None if !self.connections.is_ready(to, self.now_ms) => Err(ErrorCode::RequestTimedOut),
-            None => Ok(()),
-        });
-        match checked {
+        let ready = self.connections.is_ready(to, self.now_ms).then_some(()).ok_or(VoterRefusal::Busy);
+        match self.check_new_voter(&key).and(ready) {
             Ok(()) => {
                 self.begin_voter_change(token, ResponseBody::AddVoter, Stage::Asking(request));
                 self.send(to, Request::ApiVersions);
             }
-            Err(error) => self.respond(token, error, ResponseBody::AddVoter),
+            Err(refusal) => self.respond(token, refusal.code(), ResponseBody::AddVoter),
         }
     }
 
@@ -100,14 +92,6 @@ impl Machine {
         !error.is_error()
     }
 
-    /// Whether a new voter has the log. Otherwise the high watermark would stop until it has.
-    fn has_caught_up(&self, key: &ReplicaKey) -> bool {
-        let Role::Leader(leader) = &self.role else { return false };
-        leader.replicas.get(key).is_some_and(|replica| {
-            replica.last_caught_up_ms.is_some() && self.now_ms - replica.last_fetch_ms < CAUGHT_UP_MS
-        })
-    }
-
     /// Appends the new voters, which count at once. The response may wait until they are committed.
     fn append_voters(&mut self, token: Token, voters: VoterSet, response: ResponseBody, wait: bool) {
         let offset = self.append_batch(Content::Voters(voters));
@@ -119,13 +103,9 @@ impl Machine {
     }
 
     pub(crate) fn remove_voter_requested(&mut self, token: Token, key: ReplicaKey) {
-        let remove = |voters: &VoterSet| match key.directory_id.is_zero() {
-            true => Err(ErrorCode::InvalidRequest),
-            false => voters.without(&key).ok_or(ErrorCode::VoterNotFound),
-        };
-        match self.changeable_voters().and_then(remove) {
+        match self.voters_without(&key) {
             Ok(voters) => self.append_voters(token, voters, ResponseBody::RemoveVoter, true),
-            Err(error) => self.respond(token, error, ResponseBody::RemoveVoter),
+            Err(refusal) => self.respond(token, refusal.code(), ResponseBody::RemoveVoter),
         }
     }
 
@@ -139,7 +119,7 @@ impl Machine {
             self.describe_voter(voter);
             return self.respond(token, ErrorCode::None, ResponseBody::UpdateVoter);
         }
-        let voters = checked.and_then(|()| match self.changeable_voters()? {
+        let voters = checked.and_then(|()| match self.changeable_voters(&voter.key).map_err(VoterRefusal::code)? {
             _ if !voter.kraft_versions.contain(VOTERS_IN_LOG) => Err(ErrorCode::InvalidRequest),
             voters => voters.updated(&voter).ok_or(ErrorCode::VoterNotFound),
         });
@@ -161,7 +141,7 @@ impl Machine {
     /// know that yet.
     pub fn log_voters(&mut self, now_ms: u64) -> Result<i64, ErrorCode> {
         self.now_ms = self.now_ms.max(now_ms);
-        let Role::Leader(leader) = &self.role else { return Err(ErrorCode::NotLeaderOrFollower) };
+        let Role::Leader(leader) = &mut self.role else { return Err(ErrorCode::NotLeaderOrFollower) };
         let configured = self.voters.latest();
         let described = configured.iter().filter_map(|voter| leader.described_voters.get(&voter.key.id));
         let voters: VoterSet = described.cloned().collect();
@@ -172,6 +152,8 @@ impl Machine {
         } else if !voters.iter().all(|voter| voter.kraft_versions.contain(VOTERS_IN_LOG)) {
             return Err(ErrorCode::UnsupportedVersion);
         }
+        // From now on, the voters have keys with directory ids. Their previous keys would appear as observers.
+        leader.replicas.retain(|key, _| !configured.contains(key));
         Ok(self.append_batch(Content::KRaftVersion(voters)))
     }
 

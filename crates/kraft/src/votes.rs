@@ -28,11 +28,18 @@ impl Machine {
         if !self.is_receiver(request.voter) {
             return Err(ErrorCode::InvalidVoterKey);
         }
+        self.blocks_election |= self.blocks_as_observer(request);
         let is_granted = self.can_vote_for(request);
         if is_granted && !request.pre_vote {
             self.vote_for(request.candidate);
         }
         Ok(is_granted)
+    }
+
+    /// Whether this node is a voter only in the nominee's log, which is too old for its vote. The nominee may in turn block all other voters.
+    fn blocks_as_observer(&self, request: &VoteRequest) -> bool {
+        let is_observer = self.kraft_version() > 0 && !self.is_voter();
+        is_observer && request.voter == Some(self.key()) && request.last < self.log.last()
     }
 
     fn can_vote_for(&self, request: &VoteRequest) -> bool {

@@ -23,6 +23,7 @@ impl MetadataVersion {
     const V3_7_IV0: MetadataVersion = MetadataVersion(15);
     const V3_7_IV2: MetadataVersion = MetadataVersion(17);
     const V4_3_IV0: MetadataVersion = MetadataVersion(30);
+    const V4_4_IV2: MetadataVersion = MetadataVersion(33);
     pub(crate) const V4_0_IV1: MetadataVersion = MetadataVersion(23);
 
     /// Returns the name of the level, for 3.3-IV3 and later.
@@ -46,6 +47,11 @@ impl MetadataVersion {
     /// Whether controllers register (KIP-919).
     pub fn has_controller_registrations(self) -> bool {
         self >= MetadataVersion::V3_7_IV0
+    }
+
+    /// Whether an operator can remove the registration of a controller.
+    pub fn can_unregister_controllers(self) -> bool {
+        self >= MetadataVersion::V4_4_IV2
     }
 
     /// Whether partition records contain the log directories of the replicas (KIP-858).

@@ -14,7 +14,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kraft::{Destination, Effect, ElectionState, Input, Machine, Token};
+use kraft::{Destination, Effect, ElectionState, Input, Machine, Token, VoterSet};
 use metadata::Loader;
 use protocol::messages::MetadataRecord;
 use tokio::sync::mpsc::{Receiver, UnboundedReceiver};
@@ -29,8 +29,9 @@ use crate::network::Addresses;
 use crate::peers::Peers;
 use crate::shared::{Phase, Shared};
 use crate::snapshots::SnapshotRules;
+use crate::voter_changes::describe_voters;
 use crate::wire::Reply;
-use crate::{Leadership, MetadataListener, QuorumError, election};
+use crate::{Leadership, MetadataListener, QuorumError, VoterStatus, election};
 
 /// The token of requests that this node sends to itself. Nobody waits for their responses.
 const OWN_REQUEST: Token = Token(0);
@@ -42,6 +43,8 @@ pub(crate) type Bootstrap = Box<dyn Fn() -> Vec<MetadataRecord> + Send>;
 pub(crate) struct Driver {
     shared: Arc<Shared>,
     machine: Machine,
+    /// The voters that this task published last.
+    voters: VoterSet,
     events: Events,
     arrived: UnboundedReceiver<Event>,
     writer: LogWriter,
@@ -83,9 +86,12 @@ impl Driver {
         let Shared { host, settings, network, .. } = &*shared;
         let (events, arrived) = Events::new();
         let uptime_ms = host.clock.uptime_ms().unsigned_abs();
+        let peers = Peers::new(network, settings, machine_settings.node.listeners.clone());
+        let machine = Machine::new(machine_settings, loaded.log, uptime_ms, host.random.next_u64());
         Driver {
-            peers: Peers::new(network, settings, machine_settings.node.listeners.clone()),
-            machine: Machine::new(machine_settings, loaded.log, uptime_ms, host.random.next_u64()),
+            peers,
+            voters: machine.voters().clone(),
+            machine,
             writer: LogWriter::new(shared.clone(), events.clone()),
             events,
             arrived,
@@ -162,6 +168,7 @@ impl Driver {
                 self.execute(effect).await?;
             }
             self.activate_if_ready()?;
+            self.publish_voters();
             self.publish_leadership();
             self.finish_catching_up();
             if !self.append_next_changes() {
@@ -266,6 +273,15 @@ impl Driver {
     /// The leader of the epoch, unless it is this node and has resigned.
     fn leader_id(&self) -> Option<i32> {
         self.machine.election().leader_id.filter(|id| *id != self.shared.settings.node_id || self.machine.is_leader())
+    }
+
+    fn publish_voters(&mut self) {
+        if self.voters == *self.machine.voters() {
+            return;
+        }
+        self.voters = self.machine.voters().clone();
+        self.shared.voter_status.send_replace(VoterStatus::of(&self.shared.settings, Some(&self.voters)));
+        tracing::info!(voters = describe_voters(&self.voters), "the voters of the metadata quorum have changed");
     }
 
     fn publish_leadership(&self) {

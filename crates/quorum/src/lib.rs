@@ -15,7 +15,7 @@
 //! | notice a failure | [`Quorum::ended`] | the same |
 //! | stop | [`Quorum::stop`], then close the controller listener | [`Quorum::stop`] |
 //!
-//! `examples/quorum_node` is such a server. [`Quorum::start`] starts a single voter without a network. [`Quorum`] does not add or remove voters yet.
+//! `examples/quorum_node` is such a server. [`Quorum::start`] starts a single voter without a network.
 //!
 //! # Effects
 //!
@@ -71,6 +71,7 @@ mod requests;
 mod settings;
 mod shared;
 mod snapshots;
+mod voter_changes;
 mod voters;
 pub mod watch;
 mod wire;
@@ -87,3 +88,4 @@ pub use listener::{CommittedImage, MetadataListener};
 pub use network::{Address, QuorumNetwork};
 pub use requests::RequestContext;
 pub use settings::QuorumSettings;
+pub use voters::VoterStatus;

@@ -105,8 +105,7 @@ impl Addresses {
 
     /// `controller.quorum.voters` overrides an announcement, and an announcement overrides the voters in the log.
     pub(crate) fn of_listener(&self, machine: &Machine, id: i32, name: &str) -> Option<Address> {
-        let listeners = machine.voters().voter(id).map_or(&[][..], |voter| &voter.listeners);
-        let listener = listeners.iter().find(|listener| listener.name == name).cloned();
+        let listener = machine.listeners_of(id).iter().find(|listener| listener.name == name).cloned();
         let of_voter = listener.map(|Listener { host, port, .. }| Address { host, port });
         let applies =
             |known: &Announcement| known.leader_id == id && name == self.listener_name && is_current(known, machine);

@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::{ClientError, ClientOptions, Connection};
+use client::{ClientError, ClientOptions, Connection, api_versions_request};
 use kraft::messages::{Request, ResponseBody};
-use kraft::{Listener, RequestId};
+use kraft::{KRaftVersions, Listener, RequestId};
+use metadata::KRAFT_VERSION;
 use protocol::ErrorCode;
 use protocol::messages::{
-    BeginQuorumEpochRequest, EndQuorumEpochRequest, FetchRequest, FetchSnapshotRequest, UpdateRaftVoterRequest,
-    VoteRequest,
+    AddRaftVoterRequest, BeginQuorumEpochRequest, EndQuorumEpochRequest, FetchRequest, FetchSnapshotRequest,
+    RemoveRaftVoterRequest, UpdateRaftVoterRequest, VoteRequest,
 };
 use thiserror::Error;
 use tokio::task::JoinSet;
@@ -123,10 +124,20 @@ async fn exchange(connection: &Connection, sender: &Sender, request: &Request) -
         Request::EndQuorumEpoch(end) => call::<EndQuorumEpochRequest>(connection, sender, end).await?,
         Request::Fetch(fetch) => call::<FetchRequest>(connection, sender, fetch).await?,
         Request::FetchSnapshot(fetch) => call::<FetchSnapshotRequest>(connection, sender, fetch).await?,
-        // The machine sends these only to add or remove a voter, which this crate never requests.
-        Request::ApiVersions | Request::AddVoter(_) | Request::RemoveVoter(_) => None,
+        Request::AddVoter(add) => call::<AddRaftVoterRequest>(connection, sender, add).await?,
+        Request::RemoveVoter(key) => call::<RemoveRaftVoterRequest>(connection, sender, key).await?,
+        Request::ApiVersions => Some(kraft_versions(connection).await?),
     };
     reply.ok_or(Failure::Response(ErrorCode::UnsupportedVersion))
+}
+
+/// Asks a future voter for its levels of `kraft.version`. A broker reports levels too, but cannot vote.
+async fn kraft_versions(connection: &Connection) -> Result<Reply, Failure> {
+    let response = connection.call(&api_versions_request()).await?;
+    let can_vote = connection.version::<VoteRequest>(i16::MAX).is_ok();
+    let feature = response.supported_features.iter().find(|feature| can_vote && feature.name == KRAFT_VERSION);
+    let versions = feature.map(|feature| KRaftVersions { min: feature.min_version, max: feature.max_version });
+    Ok(Reply::new(response.error_code, -1, -1, ResponseBody::ApiVersions(versions)))
 }
 
 /// Sends a request in the newest common version. Returns `None` if no common version can express it.

@@ -8,8 +8,8 @@ use config::Voter;
 use host::Host;
 use host::threads::Mutex;
 use metadata::Image;
+use protocol::Uuid;
 use protocol::messages::MetadataRecord;
-use protocol::{ErrorCode, Uuid};
 use storage::{Log, LogDir, TopicIdPartition};
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinHandle;
@@ -21,7 +21,7 @@ use crate::events::Call;
 use crate::format::voter_record;
 use crate::load::{self, Loaded};
 use crate::shared::{Phase, Shared};
-use crate::voters::{is_only_voter, machine_settings, reject_other_voters, voter};
+use crate::voters::{VoterStatus, machine_settings, reject_other_voters, voter};
 use crate::wire::METADATA_TOPIC;
 use crate::{Address, CommittedImage, Endpoint, MetadataListener, QuorumError, QuorumNetwork, QuorumSettings, watch};
 
@@ -63,7 +63,6 @@ pub struct Changed<R> {
 pub struct Quorum {
     pub(crate) shared: Arc<Shared>,
     pub(crate) calls: mpsc::Sender<Call>,
-    is_only_voter: bool,
     /// The task of the quorum, until it has ended.
     driver: tokio::sync::Mutex<Option<JoinHandle<()>>>,
 }
@@ -81,6 +80,7 @@ async fn open(
         let loaded = load::load(&host, &log_dir, &log, &settings)?;
         let has_voters = loaded.log.voters.iter().any(|(offset, _)| *offset < loaded.applied.end_offset);
         let shared = Shared {
+            voter_status: watch::channel(VoterStatus::of(&settings, loaded.voters())).0,
             host,
             log_dir,
             log,
@@ -146,13 +146,12 @@ impl Quorum {
         listener: Arc<dyn MetadataListener>,
     ) -> Result<Arc<Quorum>, QuorumError> {
         let machine_settings = machine_settings(&shared.settings, &shared.network, loaded.voters())?;
-        let is_only_voter = is_only_voter(&shared.settings, loaded.voters());
         let formatted = std::mem::take(&mut loaded.formatted);
         let bootstrap = Box::new(move || bootstrap(formatted.clone()));
         let (calls, called) = mpsc::channel(CALLS_MAX);
         let driver = Driver::new(shared.clone(), machine_settings, loaded, bootstrap, listener, called);
         let driver = tokio::sync::Mutex::new(Some(tokio::spawn(driver.run())));
-        Ok(Arc::new(Quorum { shared, calls, is_only_voter, driver }))
+        Ok(Arc::new(Quorum { shared, calls, driver }))
     }
 
     /// Waits until this node has applied the records up to a leader's high watermark, and has called [`MetadataListener::loaded`]. Waits for
@@ -186,9 +185,14 @@ impl Quorum {
         self.shared.leadership.subscribe()
     }
 
-    /// Whether this node was the only voter at its start. Then it needs no other node to catch up.
+    /// Whether this node is the only voter. Then it needs no other node to catch up.
     pub fn is_only_voter(&self) -> bool {
-        self.is_only_voter
+        self.shared.voter_status.get() == VoterStatus::OnlyVoter
+    }
+
+    /// Watches whether this node is a voter.
+    pub fn voter_status(&self) -> watch::Receiver<VoterStatus> {
+        self.shared.voter_status.subscribe()
     }
 
     /// Returns the voters except this node.
@@ -270,17 +274,6 @@ impl Quorum {
             Some(outcome) => outcome.await.unwrap_or(Err(QuorumError::Stopped)),
             None => Ok(()),
         }
-    }
-
-    /// Fails unless all voters have reported that they support `kraft.version` 1. A copy of the machine tries the change.
-    async fn check_other_voters(&self) -> Result<(), QuorumError> {
-        let reason = match self.inspect(|machine| machine.clone().log_voters(0)).await? {
-            Err(ErrorCode::NotLeaderOrFollower) => return Err(QuorumError::NotController),
-            Err(ErrorCode::RequestTimedOut) => "a voter has not reported its versions to the leader yet",
-            Err(ErrorCode::UnsupportedVersion) => "a voter does not support it",
-            _ => return Ok(()),
-        };
-        Err(QuorumError::Voters(format!("cannot raise kraft.version to 1: {reason}")))
     }
 
     /// The offset after the last committed record.

@@ -92,7 +92,11 @@ impl Quorum {
         Ok(described.unwrap_or_else(|| describe_quorum::rejection(request, ErrorCode::NotLeaderOrFollower)))
     }
 
-    async fn answer<A: Api>(&self, request: &A, context: RequestContext<'_>) -> Result<A::Response, QuorumError> {
+    pub(crate) async fn answer<A: Api>(
+        &self,
+        request: &A,
+        context: RequestContext<'_>,
+    ) -> Result<A::Response, QuorumError> {
         let network = &self.shared.network;
         let incoming = match wire::admit(request, &network.cluster_id, &network.listener_name) {
             Ok(incoming) => incoming,

@@ -14,6 +14,8 @@ pub struct QuorumSettings {
     pub directory_id: Uuid,
     /// `controller.quorum.voters`; empty if the voters are in the log.
     pub voters: Vec<Voter>,
+    /// `controller.quorum.auto.join.enable`: a controller that is an observer adds itself to the voters.
+    pub auto_join: bool,
     /// The settings of the log, such as `metadata.log.segment.bytes`.
     pub log_config: LogConfig,
     /// `metadata.log.max.record.bytes.between.snapshots`: bytes of new records after which a snapshot is written.
@@ -47,6 +49,7 @@ impl QuorumSettings {
             node_id,
             directory_id,
             voters,
+            auto_join: false,
             // The log is deleted with its snapshots instead.
             log_config: LogConfig { retention: RetentionRules::KEEP, ..LogConfig::default() },
             snapshot_bytes: 20 * 1024 * 1024,
@@ -72,6 +75,7 @@ impl QuorumSettings {
         let values = config.values();
         let defaults = QuorumSettings::new(config.node.id, directory_id, config.node.voters.clone());
         QuorumSettings {
+            auto_join: values.boolean("controller.quorum.auto.join.enable"),
             log_config: LogConfig {
                 segment_bytes: u32::try_from(values.long("metadata.log.segment.bytes"))
                     .unwrap_or(defaults.log_config.segment_bytes),

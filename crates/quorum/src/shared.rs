@@ -13,7 +13,7 @@ use tokio::time::sleep;
 
 use crate::blocking::spawn_blocking;
 use crate::changes::{DiskFull, PendingChanges};
-use crate::{CommittedImage, Leadership, QuorumError, QuorumNetwork, QuorumSettings, watch};
+use crate::{CommittedImage, Leadership, QuorumError, QuorumNetwork, QuorumSettings, VoterStatus, watch};
 
 /// Interval at which a full disk is checked for free space.
 pub(crate) const RETRY: Duration = Duration::from_millis(100);
@@ -34,6 +34,7 @@ pub(crate) struct Shared {
     pub(crate) settings: QuorumSettings,
     pub(crate) network: QuorumNetwork,
     pub(crate) leadership: watch::Sender<Leadership>,
+    pub(crate) voter_status: watch::Sender<VoterStatus>,
     pub(crate) phase: watch::Sender<Phase>,
     /// Held while a thread adds or removes snapshots, and moves the start of the log.
     pub(crate) snapshot_files: Mutex<()>,

@@ -17,6 +17,27 @@ const VOTERS_IN_LOG: i16 = 1;
 /// Maximum size of a decompressed control batch.
 const CONTROL_BYTES_MAX: usize = 8 * 1024 * 1024;
 
+/// The part of this node in the newest voter set of its log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum VoterStatus {
+    /// This node needs no other node to commit records.
+    OnlyVoter,
+    /// This node is one of several voters.
+    Voter,
+    /// This node only copies the log.
+    Observer,
+}
+
+impl VoterStatus {
+    pub(crate) fn of(settings: &QuorumSettings, logged: Option<&VoterSet>) -> VoterStatus {
+        match logged.unwrap_or(&configured_voters(settings, "")) {
+            voters if !voters.contains(&settings.key()) => VoterStatus::Observer,
+            voters if voters.len() == 1 => VoterStatus::OnlyVoter,
+            _ => VoterStatus::Voter,
+        }
+    }
+}
+
 /// Describes the quorum to the machine. `logged` are the newest voters in the log. Without them, the voters are in the settings.
 pub(crate) fn machine_settings(
     settings: &QuorumSettings,
@@ -34,6 +55,7 @@ pub(crate) fn machine_settings(
     // An idle leader must respond well before any timeout.
     let wait_ms_max = settings.fetch_timeout_ms.min(settings.request_timeout_ms) / 4;
     Ok(Settings {
+        auto_join: settings.auto_join && !network.endpoints.is_empty(),
         election_timeout_ms: settings.election_timeout_ms,
         election_backoff_max_ms: settings.election_backoff_max_ms,
         fetch_timeout_ms: settings.fetch_timeout_ms.max(1),
@@ -55,7 +77,8 @@ fn configured_voters(settings: &QuorumSettings, listener_name: &str) -> VoterSet
 fn check_voters(settings: &QuorumSettings, voters: &VoterSet, bootstrap_servers: usize) -> Result<(), QuorumError> {
     let QuorumSettings { node_id, directory_id, .. } = *settings;
     match voters.voter(node_id) {
-        Some(other) if voters.len() == 1 && !other.key.matches(&settings.key()) => Err(QuorumError::Voters(format!(
+        // With further servers, the quorum may have grown after the end of this log.
+        Some(other) if voters.len() == 1 && bootstrap_servers <= 1 && !other.key.matches(&settings.key()) => Err(QuorumError::Voters(format!(
             "node {node_id} is a voter with directory {}, but its metadata log directory is {directory_id}: restore the original directory",
             other.key.directory_id
         ))),
@@ -71,7 +94,7 @@ fn voter_ids(settings: &QuorumSettings, logged: Option<&VoterSet>) -> Vec<i32> {
 }
 
 pub(crate) fn is_only_voter(settings: &QuorumSettings, logged: Option<&VoterSet>) -> bool {
-    voter_ids(settings, logged) == [settings.node_id]
+    VoterStatus::of(settings, logged) == VoterStatus::OnlyVoter
 }
 
 /// Fails if another node is a voter.

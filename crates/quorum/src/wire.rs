@@ -1,10 +1,12 @@
 //! Translates between Kafka's messages and the messages of the machine (pure). Each API has a file, with both directions.
 
+mod add_raft_voter;
 mod begin_quorum_epoch;
 pub(crate) mod describe_quorum;
 mod end_quorum_epoch;
 mod fetch;
 mod fetch_snapshot;
+mod remove_raft_voter;
 #[cfg(test)]
 mod tests;
 mod update_raft_voter;

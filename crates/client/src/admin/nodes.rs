@@ -4,8 +4,9 @@ use config::HostPort;
 use protocol::messages::api_versions_response::ApiVersion;
 use protocol::messages::{
     ApiVersionsResponse, DescribeClusterRequest, DescribeClusterResponse, MetadataRequest, UnregisterBrokerRequest,
+    UnregisterControllerRequest,
 };
-use protocol::{ErrorCode, Request};
+use protocol::{ErrorCode, Request, Struct};
 
 use crate::cluster::Cluster;
 use crate::connection::{Connection, api_versions_request};
@@ -41,6 +42,7 @@ impl Cluster {
             };
             match response {
                 Err(error) if error.is_retriable() && self.pause(deadline).await => {}
+                Ok(response) if is_from_follower(&response) && self.pause(deadline).await => {}
                 response => return response,
             }
         }
@@ -71,6 +73,12 @@ impl Cluster {
         check(response.error_code, response.error_message.as_deref())
     }
 
+    /// Removes a controller from the cluster metadata. This does not change the voters.
+    pub async fn unregister_controller(&mut self, controller_id: i32) -> Result<(), ClientError> {
+        let response = self.call_controller(&UnregisterControllerRequest { controller_id }).await?;
+        check(response.error_code, response.error_message.as_deref())
+    }
+
     /// Returns the API versions of a node, sorted by API key.
     pub async fn api_versions(&mut self, node: i32) -> Result<Vec<ApiVersion>, ClientError> {
         let response = self.node(node).await?.call(&api_versions_request()).await?;
@@ -86,4 +94,13 @@ impl Cluster {
         check(response.error_code, None)?;
         Ok(response)
     }
+}
+
+/// Whether the responding controller does not lead. During an election, the other controllers can still name it as the leader.
+fn is_from_follower(response: &impl Struct) -> bool {
+    let mut is_found = false;
+    response.visit_errors(&mut |code| {
+        is_found |= matches!(code.into(), ErrorCode::NotController | ErrorCode::NotLeaderOrFollower)
+    });
+    is_found
 }

@@ -46,6 +46,7 @@ impl Cluster {
         listeners: &[Listener],
     ) -> Result<(), ClientError> {
         let request = AddRaftVoterRequest {
+            cluster_id: None,
             timeout_ms: millis(self.options().request_timeout),
             voter_id: id,
             voter_directory_id: directory,

@@ -18,7 +18,7 @@ pub type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 pub const NAME: &str = "CONTROLLER";
 const REQUEST_BYTES_MAX: usize = 1 << 20;
-const APIS: [ApiKey; 9] = [
+const APIS: [ApiKey; 11] = [
     ApiKey::API_VERSIONS,
     ApiKey::DESCRIBE_CLUSTER,
     ApiKey::VOTE,
@@ -26,6 +26,8 @@ const APIS: [ApiKey; 9] = [
     ApiKey::END_QUORUM_EPOCH,
     ApiKey::FETCH,
     ApiKey::FETCH_SNAPSHOT,
+    ApiKey::ADD_RAFT_VOTER,
+    ApiKey::REMOVE_RAFT_VOTER,
     ApiKey::UPDATE_RAFT_VOTER,
     ApiKey::DESCRIBE_QUORUM,
 ];
@@ -79,6 +81,8 @@ impl ControllerListener {
             ApiKey::END_QUORUM_EPOCH => call!(end_quorum_epoch),
             ApiKey::FETCH => call!(fetch),
             ApiKey::FETCH_SNAPSHOT => call!(fetch_snapshot),
+            ApiKey::ADD_RAFT_VOTER => call!(add_raft_voter),
+            ApiKey::REMOVE_RAFT_VOTER => call!(remove_raft_voter),
             ApiKey::UPDATE_RAFT_VOTER => call!(update_raft_voter),
             ApiKey::DESCRIBE_QUORUM => call!(describe_quorum),
             _ => return Err(format!("this listener does not serve {}", api.name()).into()),

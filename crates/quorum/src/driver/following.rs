@@ -11,7 +11,14 @@ use crate::{QuorumError, snapshots};
 
 impl Driver {
     pub(super) fn answered(&mut self, id: RequestId, reply: Option<Reply>) {
-        self.input(Input::Answered(id, reply.as_ref().map(|reply| reply.response.clone())));
+        let response = reply.as_ref().map(|reply| reply.response.clone());
+        match response {
+            // This response completes the addition of a voter.
+            Some(Response { body: ResponseBody::ApiVersions(_), .. }) => {
+                self.input_between_changes(Input::Answered(id, response))
+            }
+            _ => self.input(Input::Answered(id, response)),
+        }
         if let Some(reply) = &reply {
             self.addresses.learn(&self.machine, reply.announcement());
             self.note_high_watermark(&reply.response);

@@ -29,7 +29,9 @@ impl Driver {
         self.last_token.0 += 1;
         self.callers.insert(self.last_token, caller);
         match request {
-            Request::UpdateVoter(_) => self.input_between_changes(Input::Received(self.last_token, request)),
+            Request::AddVoter(_) | Request::RemoveVoter(_) | Request::UpdateVoter(_) => {
+                self.input_between_changes(Input::Received(self.last_token, request))
+            }
             _ => self.input(Input::Received(self.last_token, request)),
         }
         self.addresses.learn(&self.machine, announcement);

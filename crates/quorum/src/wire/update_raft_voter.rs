@@ -69,7 +69,7 @@ impl Api for UpdateRaftVoterRequest {
     }
 }
 
-fn is_valid(Voter { key, listeners, kraft_versions }: &Voter, listener_name: &str) -> bool {
+pub(super) fn is_valid(Voter { key, listeners, kraft_versions }: &Voter, listener_name: &str) -> bool {
     let is_short = |listener: &Listener| listener.name.len().max(listener.host.len()) <= NAME_BYTES_MAX;
     let fits = listeners.len() <= LISTENERS_MAX && listeners.iter().all(is_short);
     let is_reachable = listeners.iter().any(|listener| listener.name == listener_name);

@@ -61,7 +61,8 @@ fn decode_address(bytes: &[u8]) -> Option<IpAddr> {
 fn enclose(key: ApiKey, done: Done) -> EnvelopeResponse {
     let Done::Response(response) = done else { return refused(ErrorCode::UnknownServerError) };
     let has = |error: ErrorCode| response.notes.errors.contains(&error.code());
-    if has(ErrorCode::NotController) || (key == ApiKey::DESCRIBE_QUORUM && has(ErrorCode::NotLeaderOrFollower)) {
+    let is_of_quorum = matches!(key, ApiKey::DESCRIBE_QUORUM | ApiKey::ADD_RAFT_VOTER | ApiKey::REMOVE_RAFT_VOTER);
+    if has(ErrorCode::NotController) || (is_of_quorum && has(ErrorCode::NotLeaderOrFollower)) {
         return refused(ErrorCode::NotController);
     }
     EnvelopeResponse { response_data: Some(without_length(&response)), ..Default::default() }

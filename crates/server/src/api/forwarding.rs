@@ -67,6 +67,16 @@ pub(super) async fn forward<R: Forwardable>(request: &R, broker: &Broker, call: 
     envelope::send(request, broker, call).await.unwrap_or_else(|error| failed(request, call, &error))
 }
 
+/// Forwards a request of the quorum. On a controller listener, the quorum answers itself: a follower reports NOT_LEADER_OR_FOLLOWER.
+pub(super) async fn forward_to_leader<R: Forwardable>(request: &R, broker: &Broker, call: &Call) -> R::Response {
+    if call.listener == Listener::Controller
+        && let Ok(response) = request.decide(broker, call).await
+    {
+        return response;
+    }
+    forward(request, broker, call).await
+}
+
 fn failed<R: Forwardable>(request: &R, call: &Call, error: &ChangeError) -> R::Response {
     request.refused(call.version, error.code(), Some(error.to_string()))
 }

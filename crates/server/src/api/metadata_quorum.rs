@@ -13,13 +13,18 @@ use super::{Call, Handle};
 use crate::Broker;
 use crate::network::{Done, Started};
 
+impl Call {
+    pub(super) fn quorum_context<'a>(&self, broker: &'a Broker) -> RequestContext<'a> {
+        RequestContext { version: self.version, listener_name: broker.listener_name(self.peer.listener) }
+    }
+}
+
 /// Passes a request to a method of the quorum. The connection closes if the quorum has stopped.
 macro_rules! answer {
     ($broker:ident, $call:ident, $method:ident, $request:ident) => {{
         let broker = Arc::clone($broker);
         Box::pin(async move {
-            let listener_name = broker.listener_name($call.peer.listener);
-            match broker.quorum.$method(&$request, RequestContext { version: $call.version, listener_name }).await {
+            match broker.quorum.$method(&$request, $call.quorum_context(&broker)).await {
                 Ok(response) => $call.respond(&response),
                 Err(error) => Done::Close(error.into()),
             }

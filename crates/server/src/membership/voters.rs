@@ -1,13 +1,14 @@
 //! Checks whether the other controllers run. The results shorten waits and explain them; the safety of the quorum does not depend on them.
 
 use std::io::ErrorKind;
+use std::sync::Arc;
 use std::time::Duration;
 
 use client::{ClientError, Connection};
 use futures::future::join_all;
 use protocol::messages::DescribeClusterRequest;
-use quorum::{Address, OtherVoters};
-use tokio::time::sleep;
+use quorum::{Address, OtherVoters, VoterStatus};
+use tokio::time::{sleep, timeout};
 
 use crate::Broker;
 
@@ -17,6 +18,9 @@ const STOP_INTERVAL: Duration = Duration::from_millis(200);
 /// The time before the first report that this node waits for the quorum.
 const FIRST_REPORT: Duration = Duration::from_secs(1);
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+/// The time in which a new controller can join the voters without a warning.
+const OBSERVER_QUIET: Duration = Duration::from_secs(10);
+const OBSERVER_WARNING_INTERVAL: Duration = Duration::from_secs(600);
 /// The endpoint type of controllers in DescribeCluster.
 const CONTROLLERS: i8 = 2;
 
@@ -57,6 +61,22 @@ pub(crate) async fn explain_wait(broker: &Broker, on_wait: Option<fn(&str)>) -> 
         tracing::info!("{status}");
         on_wait.into_iter().for_each(|report| report(&status));
         sleep(REPORT_INTERVAL).await;
+    }
+}
+
+/// Warns periodically while this controller is an observer, because its operator may rely on its vote.
+pub(crate) async fn warn_while_observer(broker: Arc<Broker>) {
+    let _ = broker.quorum.caught_up().await;
+    let mut status = broker.quorum.voter_status();
+    while status.wait_for(|status| *status == VoterStatus::Observer).await.is_ok() {
+        let mut pause = OBSERVER_QUIET;
+        while timeout(pause, status.wait_for(|status| *status != VoterStatus::Observer)).await.is_err() {
+            tracing::warn!(
+                hint = "add it with `yeoul metadata-quorum add-controller`. If it replaces a failed controller, restart it with --replace",
+                "this controller is only an observer: it does not vote, and cannot take over from a failed controller"
+            );
+            pause = OBSERVER_WARNING_INTERVAL;
+        }
     }
 }
 

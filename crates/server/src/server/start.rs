@@ -135,6 +135,7 @@ impl Server {
     fn start_controller(&mut self, listeners: Vec<Bound>, advertised: Vec<Listener>) {
         self.controller_tasks.spawn(active_controller::run(Arc::clone(&self.broker)));
         self.controller_tasks.spawn(registration::register_controller(Arc::clone(&self.broker), advertised));
+        self.controller_tasks.spawn(voters::warn_while_observer(Arc::clone(&self.broker)));
         // Changes wait for the fetches of the voters, so a limit on requests would block their commit. The memory budget still applies.
         let requests = Budget::new(usize::MAX);
         self.listen(listeners, self.addresses.len(), requests);

@@ -19,7 +19,7 @@ const EXAMPLES: &str = "\
   yeoul cluster api-versions --bootstrap-controller 127.0.0.1:9093
   yeoul cluster unregister --bootstrap-server 127.0.0.1:9092 --id 3";
 
-/// Shows the cluster ID and endpoints, and unregisters brokers.
+/// Shows the cluster ID and endpoints, and unregisters nodes.
 #[derive(Args, Debug)]
 #[command(help_template = HELP, before_help = EXAMPLES)]
 #[command(
@@ -58,6 +58,13 @@ enum Action {
         #[arg(long, short)]
         id: i32,
     },
+    /// Unregister a controller that was shut down permanently
+    #[command(help_template = HELP, before_help = "yeoul cluster unregister-controller --bootstrap-server 127.0.0.1:9092 --id 3")]
+    UnregisterController {
+        /// The ID of the controller
+        #[arg(long, short)]
+        id: i32,
+    },
 }
 
 /// Runs the command.
@@ -90,14 +97,23 @@ pub fn run(args: &ClusterToolArgs) -> Result<(), Failure> {
         }),
         Action::ApiVersions(form) => broker_api_versions::print_versions(&args.nodes, form.output),
         Action::Unregister { id } => block_on(async {
-            match args.nodes.connect().await?.unregister_broker(id).await {
-                // Kafka's tool returns 0 in this case.
-                Err(ClientError::UnsupportedApi(_)) => {
-                    Ok(writeln!(out, "The target cluster does not support the broker unregistration API.")?)
-                }
-                done => Ok(done.map(|()| writeln!(out, "Broker {id} is no longer registered."))??),
-            }
+            let result = args.nodes.connect().await?.unregister_broker(id).await;
+            Ok(writeln!(out, "{}", unregistered("Broker", id, result)?)?)
         }),
+        Action::UnregisterController { id } => block_on(async {
+            let result = args.nodes.connect().await?.unregister_controller(id).await;
+            Ok(writeln!(out, "{}", unregistered("Controller", id, result)?)?)
+        }),
+    }
+}
+
+fn unregistered(role: &str, id: i32, result: Result<(), ClientError>) -> Result<String, ClientError> {
+    match result {
+        // Kafka's tool returns 0 in this case.
+        Err(ClientError::UnsupportedApi(_)) => {
+            Ok(format!("The target cluster does not support the {} unregistration API.", role.to_lowercase()))
+        }
+        result => result.map(|()| format!("{role} {id} is no longer registered.")),
     }
 }
 

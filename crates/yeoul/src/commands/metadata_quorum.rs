@@ -73,6 +73,9 @@ enum Action {
         /// ID of the controller's metadata log directory
         #[arg(long, short = 'd', value_name = "UUID", allow_hyphen_values = true)]
         controller_directory_id: String,
+        /// Also remove the registration of the controller
+        #[arg(long)]
+        unregister: bool,
         /// Validate the change without applying it
         #[arg(long)]
         dry_run: bool,
@@ -103,8 +106,9 @@ pub fn run(args: &MetadataQuorumArgs) -> Result<(), Failure> {
             })
         }
         Action::AddController { dry_run } => add(&args.nodes, *dry_run, &mut out),
-        Action::RemoveController { controller_id, controller_directory_id, dry_run } => {
-            remove(&args.nodes, *controller_id, controller_directory_id, *dry_run, &mut out)
+        Action::RemoveController { controller_id, controller_directory_id, unregister: unregisters, dry_run } => {
+            remove(&args.nodes, *controller_id, controller_directory_id, *dry_run, &mut out)?;
+            if *unregisters { unregister(&args.nodes, *controller_id, *dry_run, &mut out) } else { Ok(()) }
         }
     }
 }
@@ -156,6 +160,18 @@ fn remove(nodes: &Nodes, id: i32, directory: &str, dry_run: bool, out: &mut impl
     block_on(async {
         nodes.connect().await?.remove_raft_voter(id, directory).await?;
         Ok(writeln!(out, "Removed {controller}")?)
+    })
+}
+
+fn unregister(nodes: &Nodes, id: i32, dry_run: bool, out: &mut impl Write) -> Result<(), Failure> {
+    if dry_run {
+        return Ok(writeln!(out, "DRY RUN of unregistering KRaft controller {id}")?);
+    }
+    let retry = format!("To try again, run `yeoul cluster unregister-controller --id {id}`");
+    block_on(async {
+        let result = nodes.connect().await?.unregister_controller(id).await;
+        result.map_err(|error| Failure::Failed(format!("Failed to unregister controller {id}: {error}\n{retry}")))?;
+        Ok(writeln!(out, "Unregistered KRaft controller {id}")?)
     })
 }
 
