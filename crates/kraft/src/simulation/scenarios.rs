@@ -3,16 +3,23 @@
 use super::cluster::Cluster;
 use super::disk::Disk;
 use super::node::{Node, voter};
+use crate::messages::{AddVoterRequest, Request};
 use crate::random::Random;
 use crate::{Input, Settings, VoterSet};
 
+const FOR_EVER_MS: u64 = u32::MAX as u64;
+
 fn cluster() -> Cluster {
+    cluster_with_observers(0)
+}
+
+fn cluster_with_observers(observers: usize) -> Cluster {
     let voters: VoterSet = (0..3).map(voter).collect();
     let create = |index, now_ms, seed| {
         let settings = Settings::new(voter(index as i32), VoterSet::default(), 3);
         Node::new(settings, Disk::new(Some(voters.clone())), now_ms, seed)
     };
-    Cluster::new(3, Random::new(5), false, create)
+    Cluster::new(3 + observers, Random::new(5), false, create)
 }
 
 /// Waits until a record is committed. Returns the leader and the waiting time in milliseconds.
@@ -42,7 +49,7 @@ fn a_voter_that_loses_its_leader_does_not_depose_it() {
 fn a_dead_leader_has_a_successor_within_six_seconds() {
     let mut cluster = cluster();
     let (leader, _) = commit(&mut cluster);
-    cluster.crash(leader, u64::from(u32::MAX));
+    cluster.crash(leader, FOR_EVER_MS);
     let (successor, waiting_ms) = commit(&mut cluster);
     assert_ne!(successor, leader);
     assert!(waiting_ms < 6_000, "{waiting_ms} ms");
@@ -57,4 +64,42 @@ fn a_leader_that_resigns_has_a_successor_at_once() {
     let (successor, waiting_ms) = commit(&mut cluster);
     assert_ne!(successor, leader);
     assert!(waiting_ms < 200, "{waiting_ms} ms");
+}
+
+fn until(cluster: &mut Cluster, is_reached: impl Fn(&mut Cluster) -> bool) {
+    let deadline_ms = cluster.now_ms + 60_000;
+    while !is_reached(cluster) {
+        assert!(cluster.now_ms < deadline_ms, "the cluster does not reach the next step");
+        cluster.run_until(cluster.now_ms + 1);
+    }
+}
+
+#[test]
+fn an_observer_with_the_newest_log_ends_the_deadlock_after_its_uncommitted_addition() {
+    const OBSERVER: usize = 3;
+    let mut cluster = cluster_with_observers(1);
+    let (first, _) = commit(&mut cluster);
+    cluster.run_until(cluster.now_ms + 1_000);
+
+    // Only the first leader has the record that adds the observer.
+    cluster
+        .request(first, Request::AddVoter(AddVoterRequest { voter: voter(OBSERVER as i32), ack_when_committed: true }));
+    cluster.blocked = (0..=OBSERVER).map(|to| (first, to)).collect();
+    until(&mut cluster, |cluster| cluster.nodes[first].machine.voters().len() == 4);
+    cluster.run_until(cluster.now_ms + 100);
+    cluster.crash(first, FOR_EVER_MS);
+    cluster.blocked.clear();
+
+    // Only the observer receives the record of the second leader.
+    until(&mut cluster, |cluster| cluster.any_leader().is_some());
+    let second = cluster.any_leader().expect("a node leads");
+    cluster.blocked = vec![(second, 3 - first - second)];
+    until(&mut cluster, |cluster| cluster.nodes[OBSERVER].machine.log_end() == cluster.nodes[second].machine.log_end());
+    cluster.crash(second, FOR_EVER_MS);
+
+    // The third voter needs the vote of the first leader, which needs the vote of the observer. Each log is older than the next.
+    cluster.restart(first);
+    until(&mut cluster, |cluster| cluster.any_leader().is_some_and(|leader| leader != OBSERVER));
+    let (leader, _) = commit(&mut cluster);
+    assert_eq!(cluster.nodes[leader].machine.voters().len(), 3);
 }

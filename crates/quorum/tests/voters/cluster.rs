@@ -89,7 +89,7 @@ pub struct Node {
     process: Option<Process>,
 }
 
-/// The index of a node is its node id. The last node is the observer.
+/// The index of a node is its node id. The initial voters are first, and the observer follows them.
 pub struct Cluster {
     pub nodes: Vec<Node>,
     pub random: SeededRandom,
@@ -122,7 +122,7 @@ fn format_directory(host: &Host, id: usize, voters: usize, kraft_version: i16) -
     let initial = |id| InitialVoter { id: id as i32, directory_id: Uuid([id as u8 + 1; 16]), endpoint: endpoint(id) };
     let voters = match kraft_version {
         0 => VoterSet::Static,
-        _ if id == voters => VoterSet::NoInitialControllers,
+        _ if id >= voters => VoterSet::NoInitialControllers,
         _ => VoterSet::Initial((0..voters).map(initial).collect()),
     };
     let (dir, node_id) = (Path::new(DIR), id as i32);
@@ -149,11 +149,31 @@ impl Cluster {
             sockets: Arc::new(sockets.clone()),
             cluster_id: CLUSTER.to_owned(),
             listener_name: listener::NAME.to_owned(),
-            endpoints: (id < voters).then(|| endpoint(id)).into_iter().collect(),
+            endpoints: (id != voters).then(|| endpoint(id)).into_iter().collect(),
             bootstrap_servers: (0..voters).filter(|_| kraft_version > 0).map(address).collect(),
         };
         let settings = QuorumSettings::new(id as i32, directory_id, configured);
         Node { disk, settings, network, options: small_options(), is_old: false, sockets, process: None }
+    }
+
+    /// Formats further controllers. They know only the addresses of the initial voters.
+    pub fn add_controllers(&mut self, count: usize) {
+        let voters = self.observer();
+        for id in self.nodes.len()..self.nodes.len() + count {
+            self.nodes.push(self.new_node(id, voters, 1));
+        }
+    }
+
+    /// The node that has no controller listener.
+    pub fn observer(&self) -> usize {
+        self.nodes.iter().position(|node| node.network.endpoints.is_empty()).expect("each cluster has an observer")
+    }
+
+    /// Gives a stopped node an empty directory with a new id.
+    pub fn replace_disk(&mut self, id: usize) {
+        let node = &mut self.nodes[id];
+        node.disk = SimDisk::new();
+        node.settings.directory_id = format_directory(&host(&node.disk, &self.random), id, 0, 1);
     }
 
     /// Lets all nodes keep only the records after their newest snapshot, and fetch in small parts.

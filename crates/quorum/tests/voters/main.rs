@@ -8,6 +8,7 @@ mod listener;
 mod scenarios;
 #[path = "../support/mod.rs"]
 mod support;
+mod voter_changes;
 
 use std::io::ErrorKind;
 use std::time::Duration;
@@ -47,10 +48,17 @@ fn simulate(seed: u64, voters: usize, kraft_version: i16, test: impl AsyncFnOnce
 fn random_faults(seed: u64) -> Run {
     let (voters, kraft_version) = ([3, 5][seed as usize % 2], (seed / 2 % 2) as i16);
     let test = async |cluster: &mut Cluster| {
+        let changes_voters = seed % 3 != 1;
+        if changes_voters {
+            voter_changes::prepare_random_changes(cluster);
+        }
         cluster.snapshot_after(300 << cluster.random.below(6));
         cluster.start_all().await;
         for _ in 0..FAULTS {
             submit_changes(cluster, cluster.random.below(20)).await;
+            if changes_voters {
+                voter_changes::submit_random_change(cluster).await;
+            }
             inject_fault(cluster).await;
         }
     };
