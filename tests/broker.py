@@ -170,12 +170,12 @@ class Broker:
             stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=START_SECONDS_MAX)
         check(done.returncode == 0, f"format exited with {done.returncode}: {done.stdout}{done.stderr}")
 
-    def spawn(self):
+    def spawn(self, *flags):
         """Starts the process without waiting for it."""
         path = self.write_properties()
         with open(self.log, "ab") as log:
             self.process = subprocess.Popen(
-                [*self.commands()[1], path], stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+                [*self.commands()[1], path, *flags], stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
     def start(self):
         """Formats the directory if necessary, starts the broker, and waits until it responds to clients."""

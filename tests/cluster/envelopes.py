@@ -12,8 +12,8 @@ from topics import expect
 
 ANONYMOUS = b"\0\0\x05User\x0aANONYMOUS\0\0"
 ROUNDS = 3
-# A valid request of these APIs would remove a broker, or a changed byte could create thousands of partitions.
-DESTRUCTIVE = {"UnregisterBroker", "CreateTopics", "CreatePartitions"}
+# A valid request of these APIs would remove a node, or a changed byte could create thousands of partitions.
+DESTRUCTIVE = {"UnregisterBroker", "UnregisterController", "CreateTopics", "CreatePartitions"}
 
 
 def encoded(api, version, fields):

@@ -21,6 +21,7 @@ import nearest
 import outages
 import replication
 import reports
+import voters
 from broker import NIGHTLY, Suite, default_kind
 from clusters import BROKER, COMBINED, CONTROLLER, Cluster
 from replica_logs import check_equal_logs
@@ -44,6 +45,9 @@ LAYOUTS = {
     "nearest": Layout(nearest.SCENARIOS, SEPARATE, nearest.PROPERTIES, configure=admin.configure),
     "nearest, long fetches": Layout([nearest.prompt_high_watermark], SEPARATE, nearest.LONG_FETCHES, ["yeoul"] * 4),
     "lagging": Layout(lagging.SCENARIOS, SEPARATE, lagging.PROPERTIES),
+    "voters, growth": Layout([voters.grow_and_shrink], [COMBINED], voters.PROPERTIES, ["yeoul"]),
+    "voters, replaced": Layout([voters.static_voter, voters.dynamic_voter], [COMBINED] * 3, voters.PROPERTIES, ["yeoul"] * 3),
+    "voters, separate roles": Layout([voters.refusals, voters.separate_controller], [BROKER] * 2 + [CONTROLLER] * 3, {}, ["yeoul"] * 5, voters.format_dynamic),
     "five voters": Layout(failover.QUORUM_SCENARIOS, [BROKER] + [CONTROLLER] * 5),
     "mixed, Kafka controls": Layout(mixed.SCENARIOS + admin.MIXED_SCENARIOS, [COMBINED, BROKER, BROKER], kinds=[KAFKA, TESTED, TESTED]),
 }
@@ -51,6 +55,7 @@ LONG_LAYOUTS = {
     f"{name}, {label}": LAYOUTS[name]._replace(kinds=kinds[:len(LAYOUTS[name].roles)])
     for name in ("elections", "failover", "replication", "lagging")
     for label, kinds in [("Kafka first", [KAFKA, TESTED, TESTED, TESTED]), ("Yeoul first", [TESTED, KAFKA, TESTED, KAFKA])]}
+LONG_LAYOUTS["voters, mixed"] = Layout([voters.kafka_joins_and_leaves], [COMBINED], voters.PROPERTIES, ["yeoul"])
 
 
 def play(cluster, scenario):

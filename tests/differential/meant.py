@@ -37,6 +37,7 @@ def not_served(kafka, yeoul):
 MEANT = [
     Allowed(ANY, ANY, r"(.*\.)?error_message", "Yeoul adds an error message where Apache Kafka returns only an error code", says_more),
     Allowed(ANY, ANY, r"(.*\.)?error_message", "The general message for an error code has other words", in_our_words),
+    Allowed("(Add|Remove)RaftVoter", ANY, "error_message", "The reason for a rejected change of the voters has other words, with advice"),
     Allowed("Produce", "times too far .*", r".*batch_index_error_message",
             "The error message for an invalid timestamp contains the permitted range, which depends on the current time", at_another_moment),
     Allowed("Produce", "offsets with gaps", ".*",

@@ -20,12 +20,13 @@ SUITES = {
     "IncrementalAlterConfigs": "settings", "DescribeQuorum": "settings", "UpdateFeatures": "settings",
     "UnregisterBroker": "commands", "ListConfigResources": "settings", "CreatePartitions": "commands", "DescribeLogDirs": "commands, directories",
     "AlterReplicaLogDirs": "commands, directories", "AlterPartitionReassignments": "commands, directories",
+    "AddRaftVoter": "cluster", "RemoveRaftVoter": "cluster", "UnregisterController": "cluster, commands",
     "ListPartitionReassignments": "commands", "GetTelemetrySubscriptions": "settings",
 }
 # The missing feature of each unsupported API.
 MISSING_FEATURES = {
     "security": {17, 36, 38, 39, 40, 41, 50, 51}, "transactions": {24, 25, 26, 27, 28, 65, 66}, "quotas": {48, 49},
-    "changes of voters": {80, 81, 94}, "the new consumer group protocol": {69},
+    "the new consumer group protocol": {69},
     "share groups": {76, 77, 78, 79, 83, 84, 85, 86, 87, 90, 91, 92}, "streams groups": {88, 89, 93},
 }
 # Yeoul responds to these APIs, but neither broker advertises them without a metrics receiver.

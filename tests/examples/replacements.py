@@ -81,13 +81,13 @@ REJECTED = [
     (r"^yeoul configs .*--user alice --add-config SCRAM", "does not support", "Yeoul has no authentication yet"),
     (r"^yeoul configs .*producer_byte_rate", "does not support", "Yeoul has no quotas yet"),
     (r"^yeoul reassign-partitions .*--(execute|verify)", "roker", "there is no second broker"),
-    (r"^yeoul cluster unregister", "not currently registered", "there is no second broker"),
+    (r"^yeoul cluster unregister", "not currently registered", "there is no second node"),
     (r"^yeoul log-dirs .*--broker-list 1,2", "do not exist", "there is no second broker"),
     (r"^yeoul transactions .*(list|describe |force)", "Failed to", "Yeoul has no transactions yet"),
     (r"^yeoul transactions .*abort .*--start-offset", "any open transactions", "Yeoul has no transactions yet"),
     (r"^yeoul transactions .*abort .*--producer-id", "Failed to", "Yeoul has no transactions yet"),
     (r"^yeoul producer-perf-test .*--transaction-duration-ms", "transactions", "Yeoul has no transactions yet"),
-    (r"^yeoul metadata-quorum .*add-controller", "does not support", "Yeoul cannot add controllers yet"),
+    (r"^yeoul metadata-quorum .*add-controller", "kraft.version", "the quorum is static"),
 ]
 
 

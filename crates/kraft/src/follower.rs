@@ -77,7 +77,7 @@ impl Machine {
     /// Fetches from the leader. If it did not respond, another node may know a newer leader.
     fn fetch_from_leader(&mut self) {
         let Some(leader) = self.election.leader_id.map(Destination::Node) else { return };
-        if self.connections.has_failed(leader, self.now_ms) && self.servers().next().is_some() {
+        if self.connections.has_failed(leader, self.now_ms) && self.settings.bootstrap_servers > 0 {
             self.fetch_from_any_server();
         } else if !self.connections.is_any_waiting(self.now_ms) && self.connections.is_ready(leader, self.now_ms) {
             match &self.role {

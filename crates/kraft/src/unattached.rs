@@ -56,10 +56,11 @@ impl Machine {
     }
 
     /// The bootstrap servers and the other voters in the log. All bootstrap servers may have left the quorum.
-    pub(crate) fn servers(&self) -> impl Iterator<Item = Destination> {
-        let logged =
-            self.voters.latest().iter().filter(|voter| self.kraft_version() > 0 && voter.key.id != self.key().id);
-        let configured = (0..self.settings.bootstrap_servers).map(Destination::BootstrapServer);
-        configured.chain(logged.map(|voter| Destination::Node(voter.key.id)))
+    fn servers(&self) -> impl Iterator<Item = Destination> {
+        // A follower asks other nodes only after a request to its leader has failed.
+        let failed = self.election.leader_id.filter(|_| matches!(self.role, Role::Follower(_)));
+        let logged = self.voters.latest().iter().map(|voter| voter.key.id).filter(|_| self.kraft_version() > 0);
+        let others = logged.filter(move |id| *id != self.key().id && Some(*id) != failed).map(Destination::Node);
+        (0..self.settings.bootstrap_servers).map(Destination::BootstrapServer).chain(others)
     }
 }

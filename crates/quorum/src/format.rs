@@ -52,6 +52,13 @@ impl Formatting {
             voters: VoterSet::Static,
         }
     }
+
+    /// Returns the ids of the directories that are formatted already. Fails if they belong to another node or cluster.
+    pub fn formatted_directory_ids(&self, host: &Host) -> Result<Vec<Uuid>, VerifyError> {
+        let formatted = Found::scan(&*host.disk, self).formatted;
+        directories::verify(&formatted, Some(&self.cluster_id), self.node_id)?;
+        Ok(formatted.iter().filter_map(|(_, properties)| properties.directory_id).collect())
+    }
 }
 
 /// The source of the voters of the metadata quorum.

@@ -66,7 +66,7 @@ impl QuorumNetwork {
     }
 
     /// The addresses that this node asks for the leader.
-    pub(crate) fn servers_to_ask(&self, settings: &QuorumSettings) -> Vec<Address> {
+    pub fn servers_to_ask(&self, settings: &QuorumSettings) -> Vec<Address> {
         if !self.bootstrap_servers.is_empty() {
             return self.bootstrap_servers.clone();
         }

@@ -56,6 +56,7 @@ impl ChangeError {
             ChangeError::Quorum(QuorumError::NotController | QuorumError::Stopped) | ChangeError::Stopping => {
                 ErrorCode::NotController
             }
+            ChangeError::Quorum(QuorumError::Voters(_)) => ErrorCode::InvalidUpdateVersion,
             ChangeError::Quorum(_) => ErrorCode::KafkaStorageError,
             ChangeError::Unanswered(_) => ErrorCode::RequestTimedOut,
             ChangeError::Rejected(ErrorCode::UnsupportedVersion) => ErrorCode::UnsupportedVersion,

@@ -120,8 +120,7 @@ impl Broker {
 
     /// Waits until this broker has applied all changes that were committed before this call.
     pub(crate) async fn catch_up(&self) -> Result<(), ChangeError> {
-        let topic = TopicData { topic_name: METADATA.to_owned(), partitions: vec![PartitionData::default()] };
-        let response = self.ask_controller(&DescribeQuorumRequest { topics: vec![topic] }).await?;
+        let response = self.ask_controller(&describe_quorum_request()).await?;
         let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
         let described = partitions.find(|partition| partition.error_code == 0 && partition.high_watermark >= 0);
         let (offset, mut stopping) =
@@ -188,6 +187,11 @@ impl Exchange<'_> {
         self.pool.idle.lock().push((leader.clone(), connection));
         Ok(response)
     }
+}
+
+pub(crate) fn describe_quorum_request() -> DescribeQuorumRequest {
+    let topic = TopicData { topic_name: METADATA.to_owned(), partitions: vec![PartitionData::default()] };
+    DescribeQuorumRequest { topics: vec![topic] }
 }
 
 /// Whether any part of a response has this error code.

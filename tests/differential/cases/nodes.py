@@ -52,11 +52,22 @@ def reassigned(*partitions, topic="placed"):
     return Ask("ListPartitionReassignments", {"topics": [{"name": topic, "partition_indexes": list(partitions)}]})
 
 
+def voter_change(api, **fields):
+    """An AddRaftVoter or RemoveRaftVoter request for node 7."""
+    return Ask(api, {"cluster_id": None, "voter_id": 7, "voter_directory_id": NOBODYS_ID, **fields})
+
+
+VOTER_LISTENERS = [{"name": "CONTROLLER", "host": "localhost", "port": 1}]
 CASES = [
     Case("DescribeQuorum", "the quorum", quorum(0)),
     Case("DescribeQuorum", "topics without a quorum", quorum(1), quorum(0, topic="nobody"), quorum(),
          Ask("DescribeQuorum", {"topics": []})),
     Case("UnregisterBroker", "unknown brokers", Ask("UnregisterBroker", {"broker_id": 7}), Ask("UnregisterBroker", {"broker_id": -1})),
+    Case("UnregisterController", "unknown and active controllers", *(Ask("UnregisterController", {"controller_id": it}) for it in (7, -1, 1))),
+    Case("AddRaftVoter", "rejected requests", voter_change("AddRaftVoter", listeners=VOTER_LISTENERS), voter_change("AddRaftVoter"),
+         voter_change("AddRaftVoter", listeners=VOTER_LISTENERS, voter_directory_id=ZERO), voter_change("AddRaftVoter", cluster_id="other")),
+    Case("RemoveRaftVoter", "rejected requests", voter_change("RemoveRaftVoter"), voter_change("RemoveRaftVoter", voter_directory_id=ZERO),
+         voter_change("RemoveRaftVoter", cluster_id="other")),
     Case("UpdateFeatures", "rejected requests", features(("no.such", 1, 1)), features(("metadata.version", 0, 1)),
          features(("metadata.version", 999, 1)), features(("metadata.version", 7, 1)), features(("metadata.version", 7, 2)),
          features(("group.version", 99, 1)), features(("group.version", -1, 1)), features(("group.version", 1, 9)), features(("", 1, 1)),

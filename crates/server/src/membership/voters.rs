@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::{ClientError, Connection};
+use client::{ClientError, ClientOptions, Connection};
 use futures::future::join_all;
 use protocol::messages::DescribeClusterRequest;
 use quorum::{Address, OtherVoters, VoterStatus};
@@ -24,13 +24,13 @@ const OBSERVER_WARNING_INTERVAL: Duration = Duration::from_secs(600);
 /// The endpoint type of controllers in DescribeCluster.
 const CONTROLLERS: i8 = 2;
 
-async fn connect(broker: &Broker, address: &Address) -> Result<Connection, ClientError> {
-    Connection::open(&address.to_string(), broker.client_options(broker.node_id.to_string(), PROBE_TIMEOUT)).await
+fn probe_options(broker: &Broker) -> ClientOptions {
+    broker.client_options(broker.node_id.to_string(), PROBE_TIMEOUT)
 }
 
 /// Whether no process serves a controller's address. Silence is no evidence. A proxy accepts the connection and then closes it.
 pub(super) async fn has_ended(broker: &Broker, address: &Address) -> bool {
-    match connect(broker, address).await {
+    match Connection::open(&address.to_string(), probe_options(broker)).await {
         Err(ClientError::Connect { source, .. }) => source.kind() == ErrorKind::ConnectionRefused,
         result => matches!(result, Err(ClientError::Disconnected(_))),
     }
@@ -53,7 +53,8 @@ pub(crate) async fn explain_wait(broker: &Broker, on_wait: Option<fn(&str)>) -> 
     sleep(FIRST_REPORT).await;
     loop {
         let voters = broker.quorum.other_voters().await.unwrap_or_default();
-        let cluster_ids = join_all(voters.nodes.iter().map(|(_, address)| cluster_id_at(broker, address))).await;
+        let cluster_ids =
+            join_all(voters.nodes.iter().map(|(_, address)| cluster_id_at(address, probe_options(broker)))).await;
         let status = match diagnose(&broker.cluster_id, &voters, &cluster_ids) {
             Ok(status) => status,
             Err(reason) => return reason,
@@ -80,9 +81,10 @@ pub(crate) async fn warn_while_observer(broker: Arc<Broker>) {
     }
 }
 
-async fn cluster_id_at(broker: &Broker, address: &Address) -> Option<String> {
+/// Returns the cluster id of a controller that responds.
+pub(crate) async fn cluster_id_at(address: &Address, options: ClientOptions) -> Option<String> {
     let request = DescribeClusterRequest { endpoint_type: CONTROLLERS, ..Default::default() };
-    let response = connect(broker, address).await.ok()?.call(&request).await.ok()?;
+    let response = Connection::open(&address.to_string(), options).await.ok()?.call(&request).await.ok()?;
     (response.error_code == 0).then_some(response.cluster_id)
 }
 

@@ -24,7 +24,7 @@ use crate::membership::heartbeats::Heartbeats;
 use crate::network::Network;
 use crate::publisher::Queue;
 use crate::status::BrokerStatus;
-use crate::{Broker, api, assignments};
+use crate::{Broker, Replacement, api, assignments};
 
 /// Options of a broker that are not part of its configuration.
 #[derive(Clone, Debug, Default)]
@@ -37,6 +37,8 @@ pub struct ServerOptions {
     pub interrupt: Arc<Notify>,
     /// Receives a description about every 10 seconds while the start waits for the metadata quorum.
     pub on_wait: Option<fn(&str)>,
+    /// If set, the node takes the place of a dead node with the same node id, and formats its new log directories itself.
+    pub replacement: Option<Replacement>,
 }
 
 /// A running node.

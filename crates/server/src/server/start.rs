@@ -20,6 +20,7 @@ use crate::membership::{active_controller, registration, single_node, stored_epo
 use crate::memory::MemoryShares;
 use crate::moves::Mover;
 use crate::network::Limits;
+use crate::replacement::{self, Preparation};
 use crate::status::{BrokerStatus, Serving, Stage};
 use crate::{
     connection_limits, fetch_session_expiry, group_replicas, journal_watch, log_settings, producer_expiry, replication,
@@ -39,6 +40,11 @@ impl Server {
         config: BrokerConfig,
         options: ServerOptions,
     ) -> Result<Server, StartError> {
+        if let Some(replacement) = options.replacement {
+            Preparation { host: &host, sockets: &sockets, config: &config, options: &options, replacement }
+                .run()
+                .await?;
+        }
         let loaded =
             quorum::load_directories(&host, &config.node.log_dirs, &config.node.metadata_log_dir, config.node.id)?;
         // Bind first: a port conflict must not leave changes on disk.
@@ -78,13 +84,16 @@ impl Server {
         }
         connection_limits::follow(&broker, self.network.bounds()).await;
         if roles.controller {
-            self.start_controller(listeners.controllers, listeners.advertised_controllers);
+            self.start_controller(listeners.controllers, listeners.advertised_controllers.clone());
         }
         self.catch_up(&mut listeners.clients, options).await?;
         if roles.broker {
             self.heartbeats = Some(Heartbeats::start(&broker, registration));
             self.wait_until_unfenced(options).await?;
             self.start_broker(listeners.clients, options.destage).map_err(StartError::Thread)?;
+        }
+        if options.replacement.is_some() {
+            self.controller_tasks.spawn(replacement::complete(Arc::clone(&broker), listeners.advertised_controllers));
         }
         drop(tokio::spawn(assignments::run(Arc::clone(&broker), events)));
         self.status.advance(Stage::Serving(Arc::new(Serving { broker, log_dirs: self.log_dirs() })));

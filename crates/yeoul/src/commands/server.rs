@@ -16,7 +16,7 @@ use net::TcpSockets;
 use protocol::Uuid;
 use quorum::Formatting;
 use sd_notify::NotifyState;
-use server::{Loggers, Server, ServerOptions, StartError};
+use server::{Loggers, Replacement, Server, ServerOptions, StartError};
 use storage::StorageError;
 use tokio::task::JoinHandle;
 
@@ -63,6 +63,12 @@ pub struct ServerArgs {
     /// Run in the background, with the log in `$LOG_DIR/kafkaServer.out`; returns when the broker is ready
     #[arg(long)]
     daemon: bool,
+    /// Take the place of a dead node with the same `node.id`: format the empty log directories, and copy the data from the cluster
+    #[arg(long)]
+    replace: bool,
+    /// With --replace, continue even if only the dead node had all records of some partitions
+    #[arg(long, requires = "replace")]
+    accept_data_loss: bool,
     /// How the broker writes segments; for benchmarks
     #[arg(long, value_enum, default_value_t = Destage::Direct, hide = true)]
     destage: Destage,
@@ -114,7 +120,7 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
     let host = Host::real();
     let log_dirs = config.node.log_dirs.clone();
     let is_standalone = args.file.is_none();
-    if is_standalone {
+    if is_standalone && !args.replace {
         format_standalone(&host, &config, args.environment.then(environment::cluster_id).flatten())
             .map_err(|reason| format!("{}: {reason}{}", listed(&log_dirs), denied_hint(&log_dirs)))?;
     }
@@ -236,7 +242,8 @@ fn options(args: &ServerArgs, loggers: Loggers) -> ServerOptions {
         Destage::Direct => storage::DestageMode::Direct,
         Destage::Buffered => storage::DestageMode::Buffered,
     };
-    ServerOptions { destage, loggers: Some(loggers), on_wait: Some(report_wait), ..Default::default() }
+    let replacement = args.replace.then_some(Replacement { accepts_data_loss: args.accept_data_loss });
+    ServerOptions { destage, replacement, loggers: Some(loggers), on_wait: Some(report_wait), ..Default::default() }
 }
 
 /// Whether the start has reported a wait for other nodes.

@@ -8,6 +8,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 
 use config::{BrokerConfig, HostPort, Listener};
 use serde::{Deserialize, Serialize};
+use storage::files::meta_properties;
 
 use super::control::Operation;
 use super::directory::{PROPERTIES, Root};
@@ -90,6 +91,7 @@ pub struct Node<'a> {
     root: &'a Root,
     overrides: &'a [String],
     child: Option<Child>,
+    has_run: bool,
     /// The status at the last call of [`refresh`](Node::refresh).
     pub status: NodeStatus,
 }
@@ -97,7 +99,7 @@ pub struct Node<'a> {
 impl<'a> Node<'a> {
     /// Creates a stopped node.
     pub fn new(root: &'a Root, overrides: &'a [String], id: i32, config: &BrokerConfig) -> Result<Node<'a>, Failure> {
-        Ok(Node { root, overrides, child: None, status: NodeStatus::stopped(id, config)? })
+        Ok(Node { root, overrides, child: None, has_run: false, status: NodeStatus::stopped(id, config)? })
     }
 
     /// Starts the process or sends a signal to it, without waiting for the effect.
@@ -127,19 +129,26 @@ impl<'a> Node<'a> {
         // The user may have changed the file or deleted the data.
         let config = self.root.config(id, self.overrides)?;
         let status = NodeStatus::stopped(id, &config)?;
-        self.root.format(id, &config)?;
-        let child = self.spawn().map_err(|error| Failure::failed(format_args!("cannot start node {id}: {error}")))?;
+        let is_formatted = self.root.node(id).join(&config.node.metadata_log_dir).join(meta_properties::NAME).exists();
+        let is_replacement = self.has_run && !is_formatted;
+        if !is_replacement {
+            self.root.format(id, &config)?;
+        }
+        let child = self
+            .spawn(is_replacement)
+            .map_err(|error| Failure::failed(format_args!("cannot start node {id}: {error}")))?;
         self.status = NodeStatus { process: Some(child.id().cast_signed()), state: State::Running, ..status };
-        self.child = Some(child);
+        (self.child, self.has_run) = (Some(child), true);
         Ok(())
     }
 
     /// Linux kills the child when the calling thread ends, so only the main thread may call this function.
-    fn spawn(&self) -> io::Result<Child> {
+    fn spawn(&self, is_replacement: bool) -> io::Result<Child> {
         let log = File::options().create(true).append(true).open(self.root.log(self.status.id))?;
         Command::new(host::own_program()?)
             .args(["server", PROPERTIES, "--parent", &std::process::id().to_string()])
             .args(self.overrides.iter().flat_map(|pair| ["--override", pair]))
+            .args(["--replace", "--accept-data-loss"].iter().filter(|_| is_replacement))
             .current_dir(self.root.node(self.status.id))
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
