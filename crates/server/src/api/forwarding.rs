@@ -64,6 +64,11 @@ pub(super) async fn forward<R: Forwardable>(request: &R, broker: &Broker, call: 
     if call.listener == Listener::Controller {
         return request.refused(call.version, ErrorCode::NotController, Some(active_controller_hint(broker)));
     }
+    relay(request, broker, call).await
+}
+
+/// Forwards a request of any listener.
+pub(super) async fn relay<R: Forwardable>(request: &R, broker: &Broker, call: &Call) -> R::Response {
     envelope::send(request, broker, call).await.unwrap_or_else(|error| failed(request, call, &error))
 }
 

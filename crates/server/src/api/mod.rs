@@ -225,6 +225,8 @@ pub(crate) struct Call {
     pub(crate) peer: Arc<Peer>,
     /// The kind of listener that received the request.
     pub(crate) listener: Listener,
+    /// Whether another node has forwarded the request.
+    is_in_envelope: bool,
     correlation_id: i32,
     request_bytes: usize,
 }
@@ -233,7 +235,7 @@ impl Call {
     fn new(header: RequestHeader, peer: Arc<Peer>, listener: Listener, request_bytes: usize) -> Call {
         let RequestHeader { request_api_key, request_api_version: version, correlation_id, client_id } = header;
         let (key, client_id) = (ApiKey(request_api_key), client_id.unwrap_or_default().into());
-        Call { key, version, client_id, peer, listener, correlation_id, request_bytes }
+        Call { key, version, client_id, peer, listener, is_in_envelope: false, correlation_id, request_bytes }
     }
 
     /// Returns the client's attributes for matching client metrics subscriptions.

@@ -70,7 +70,7 @@ impl Assembly<'_> {
             stopping,
             retention: None,
             heartbeats: None,
-            controller_tasks: JoinSet::new(),
+            membership_tasks: JoinSet::new(),
             addresses: listeners.clients.iter().map(|bound| (bound.listener.name.clone(), bound.address)).collect(),
             advertised: listeners.advertised.clone(),
             status,

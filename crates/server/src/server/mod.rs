@@ -52,7 +52,7 @@ pub struct Server {
     stopping: watch::Sender<bool>,
     retention: Option<JoinTask<()>>,
     heartbeats: Option<Heartbeats>,
-    controller_tasks: JoinSet<()>,
+    membership_tasks: JoinSet<()>,
     addresses: Vec<(String, SocketAddr)>,
     advertised: Vec<Listener>,
     status: Arc<BrokerStatus>,

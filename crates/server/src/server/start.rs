@@ -93,7 +93,7 @@ impl Server {
             self.start_broker(listeners.clients, options.destage).map_err(StartError::Thread)?;
         }
         if options.replacement.is_some() {
-            self.controller_tasks.spawn(replacement::complete(Arc::clone(&broker), listeners.advertised_controllers));
+            self.membership_tasks.spawn(replacement::complete(Arc::clone(&broker), listeners.advertised_controllers));
         }
         drop(tokio::spawn(assignments::run(Arc::clone(&broker), events)));
         self.status.advance(Stage::Serving(Arc::new(Serving { broker, log_dirs: self.log_dirs() })));
@@ -142,9 +142,9 @@ impl Server {
     }
 
     fn start_controller(&mut self, listeners: Vec<Bound>, advertised: Vec<Listener>) {
-        self.controller_tasks.spawn(active_controller::run(Arc::clone(&self.broker)));
-        self.controller_tasks.spawn(registration::register_controller(Arc::clone(&self.broker), advertised));
-        self.controller_tasks.spawn(voters::warn_while_observer(Arc::clone(&self.broker)));
+        self.membership_tasks.spawn(active_controller::run(Arc::clone(&self.broker)));
+        self.membership_tasks.spawn(registration::register_controller(Arc::clone(&self.broker), advertised));
+        self.membership_tasks.spawn(voters::warn_while_observer(Arc::clone(&self.broker)));
         // Changes wait for the fetches of the voters, so a limit on requests would block their commit. The memory budget still applies.
         let requests = Budget::new(usize::MAX);
         self.listen(listeners, self.addresses.len(), requests);

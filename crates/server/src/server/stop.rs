@@ -18,7 +18,7 @@ impl Server {
     pub async fn stop(mut self) -> Result<(), StorageError> {
         self.status.advance(Stage::Stopping);
         self.stop_broker().await;
-        self.controller_tasks.shutdown().await;
+        self.membership_tasks.shutdown().await;
         let Server { broker, network, cleaner, queue, publisher, http, .. } = self;
         stop_quorum(&broker).await;
         network.stop(STOP_TIMEOUT).await;
