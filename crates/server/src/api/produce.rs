@@ -40,7 +40,7 @@ pub(super) fn start(broker: &Arc<Broker>, call: Call, reader: Reader) -> Started
     }
     match work.into_outcome() {
         outcome if outcome.unacknowledged.is_empty() => Started::Done(outcome.finish(&call)),
-        outcome if outcome.uncommitted.is_empty() => Started::Settling(Box::pin(outcome.settle(call))),
+        outcome if !outcome.has_followers() => Started::Settling(Box::pin(outcome.settle(call))),
         outcome => Started::Done(outcome.replicate(call)),
     }
 }
@@ -134,7 +134,7 @@ impl Work {
             self.append(turn);
         }
         let outcome = self.into_outcome();
-        if outcome.uncommitted.is_empty() { outcome.settle(call).await } else { outcome.replicate(call) }
+        if outcome.has_followers() { outcome.replicate(call) } else { outcome.settle(call).await }
     }
 
     /// Looks up logs that have moved to another directory in the meantime.
@@ -183,11 +183,9 @@ impl Work {
             let response = match batch.state {
                 BatchState::Appended(partition, appended) => {
                     unacknowledged.add(self.acks, &partition, &appended);
-                    let replica = partition.replica.clone().filter(|_| self.acks == ACKS_ALL);
-                    uncommitted.extend(replica.map(|replica| Uncommitted {
+                    uncommitted.extend((self.acks == ACKS_ALL).then(|| Uncommitted {
                         place: (batch.topic, responses[batch.topic].partition_responses.len()),
-                        replica,
-                        leader_epoch: partition.leader_epoch,
+                        partition,
                         end_offset: appended.last_offset + 1,
                         bytes: batch.bytes,
                     }));
@@ -350,14 +348,35 @@ impl Unacknowledged {
     }
 }
 
-/// A batch that must reach the followers.
+/// A batch that must reach all in-sync replicas.
 struct Uncommitted {
     /// The indexes of the topic and the partition in the response.
     place: (usize, usize),
-    replica: Arc<LocalReplica>,
-    leader_epoch: i32,
+    partition: Arc<Partition>,
     end_offset: i64,
     bytes: usize,
+}
+
+impl Uncommitted {
+    /// Waits for the followers, after the leader has flushed the batch.
+    async fn committed(&self, broker: &Broker, deadline: Instant) -> Result<(), ErrorCode> {
+        match self.replica(broker)? {
+            Some(replica) => replica.committed(self.partition.leader_epoch, self.end_offset, deadline).await,
+            None => Ok(()),
+        }
+    }
+
+    /// A reassignment can add followers to a single replica during the flush. They can join the ISR and lead without the batch.
+    fn replica(&self, broker: &Broker) -> Result<Option<Arc<LocalReplica>>, ErrorCode> {
+        if self.partition.replica.is_some() {
+            return Ok(self.partition.replica.clone());
+        }
+        let id = self.partition.log.id();
+        match broker.partitions.get(id.topic_id, id.partition) {
+            Some(current) if current.leader_epoch == self.partition.leader_epoch => Ok(current.replica.clone()),
+            _ => Err(ErrorCode::NotLeaderOrFollower),
+        }
+    }
 }
 
 /// A request whose batches are appended or rejected.
@@ -372,6 +391,10 @@ struct Outcome {
 }
 
 impl Outcome {
+    fn has_followers(&self) -> bool {
+        self.uncommitted.iter().any(|batch| batch.partition.replica.is_some())
+    }
+
     fn replicate(self, call: Call) -> Done {
         let appended_bytes = self.uncommitted.iter().map(|batch| batch.bytes).sum();
         Done::Replicating(Replicating { appended_bytes, response: Box::pin(self.settle(call)) })
@@ -384,17 +407,19 @@ impl Outcome {
             for partition in partitions.filter(|partition| partition.error_code == 0) {
                 *partition = refused(partition.index, ErrorCode::KafkaStorageError);
             }
-        } else if !self.uncommitted.is_empty() {
+        } else if self.has_followers() {
             let flushed = Instant::now();
             self.await_followers().await;
             return self.finish(&call).noting(|notes| notes.followers = flushed.elapsed());
+        } else {
+            self.await_followers().await;
         }
         self.finish(&call)
     }
 
     async fn await_followers(&mut self) {
-        for Uncommitted { place, replica, leader_epoch, end_offset, .. } in &self.uncommitted {
-            if let Err(error) = replica.committed(*leader_epoch, *end_offset, self.deadline).await {
+        for batch @ Uncommitted { place, .. } in &self.uncommitted {
+            if let Err(error) = batch.committed(&self.broker, self.deadline).await {
                 self.response.responses[place.0].partition_responses[place.1].error_code = error.code();
             }
         }
