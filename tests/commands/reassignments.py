@@ -1,7 +1,6 @@
 """Compares the tools for partition reassignments, each with its own topics.
 
-Replicas move between log directories on the tested broker. They move between brokers on two Apache Kafka brokers, because Yeoul supports
-only one.
+Replicas move between two log directories, and between two brokers.
 """
 
 import json
@@ -73,6 +72,14 @@ class Moves:
 
         for me in TOOLS:
             wait_until(lambda topic=me: is_done(topic), SECONDS_MAX, f"the plan for {me} has completed", pause=0.2)
+
+    def describe(self):
+        """Compares the descriptions of a topic."""
+        for flags in ([], ["--under-replicated-partitions"]):
+            words = ["--describe", "--topic", "moved-yeoul", *flags]
+            _, expected, _ = self.kafka.call("topics", ["--bootstrap-server", self.broker.bootstrap, *words], "")
+            found = self.run_yeoul("topics", *words)
+            check(found == expected, f"Kafka: {expected}, Yeoul: {found}")
 
     def settings(self, *words):
         """Compares the settings of both topics, and checks some settings of a broker."""
@@ -181,6 +188,7 @@ def between_brokers(suite, moves):
     step("the moves in progress, from a controller", "--list --bootstrap-controller {controller}")
     suite.step(f"{TOOL}, two brokers: the throttles", moves.settings,
                "leader.replication.throttled.replicas=0:1,1:1", "follower.replication.throttled.replicas=0:2,1:2")
+    suite.step(f"{TOOL}, two brokers: topics --describe shows the moves", moves.describe)
     step("another plan during the moves", "--execute " + WITH_PLAN)
     step("the same plan again", "--execute " + slowly, apart)
     step("the progress", "--verify " + WITH_PLAN, apart)
@@ -201,7 +209,7 @@ def second(first, home):
     """A broker that joins the cluster of another."""
     more = {"process.roles": "broker", "node.id": "2", "broker.rack": "b",
             "controller.quorum.voters": f"1@127.0.0.1:{first.controller_port}"}
-    broker = Broker(home, "apache-kafka", more)
+    broker = Broker(home, first.kind, more)
     broker.extra["listeners"] = f"PLAINTEXT://127.0.0.1:{broker.port}"
     return broker
 
@@ -214,8 +222,8 @@ def run(suite, home, kafka):
 
 
 def run_between_brokers(suite, home, kafka):
-    """Moves between two brokers of Apache Kafka."""
-    with Broker(home / "first", "apache-kafka", {"broker.rack": "a"}) as first, second(first, home / "second") as joined:
+    """Moves between two brokers."""
+    with Broker(home / "first", properties={"broker.rack": "a"}) as first, second(first, home / "second") as joined:
         wait_until(lambda: lists_a_broker(first.port, 2), SECONDS_MAX, "both brokers are in the cluster")
         between_brokers(suite, Moves(first, home / "brokers", kafka))
         suite.last_words_of(joined)

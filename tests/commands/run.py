@@ -444,7 +444,6 @@ class Reader:
 
 def on_apache_kafka(suite, home, kafka):
     """Our commands for features that Yeoul does not serve yet, on brokers of Apache Kafka."""
-    reassignments.run_between_brokers(suite, home, kafka)
     with apache.ApacheKafka(home / "apache") as other:
         apache.run(Commands(other, home, kafka), suite)
         with apache.Observer(home / "observer", other) as observer:
@@ -483,6 +482,7 @@ def main(words):
             perf.run(commands, suite)
             transactions.run(commands, suite)
             reassignments.run(suite, Path(home), kafka)
+            reassignments.run_between_brokers(suite, Path(home), kafka)
             for name in ("static", "scram", "voter", "observer"):
                 suite.step(f"storage: records from formatting as {name}", commands.formatted_alike, name)
             suite.step("storage: a random uuid", commands.random_uuid)

@@ -3,10 +3,11 @@
 mod arguments;
 mod describe;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
+use std::time::Duration;
 
-use client::{ClientError, Cluster, DescribedTopic, NewTopic};
+use client::{ClientError, Cluster, DescribedTopic, NewTopic, PartitionReassignment};
 use protocol::ErrorCode;
 use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use serde_json::{Value, json};
@@ -25,6 +26,8 @@ use crate::topic_filter::TopicFilter;
 
 /// The source of a config with its default value.
 const DEFAULT_CONFIG: i8 = 5;
+/// The time for which `--describe` waits for the active controller.
+const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Runs the command. Under the name of Kafka's script, it also prints errors on standard output.
 pub fn run(args: TopicsArgs) -> Result<(), Failure> {
@@ -114,9 +117,11 @@ async fn describe(cluster: &mut Cluster, args: &TopicsArgs, out: &mut impl Write
     let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
     let configs = configs(cluster, &names).await?;
     let live = live_brokers(cluster).await?;
+    let mut reassignments = reassignments(cluster).await;
     let mut described_topics = Vec::new();
     for (described, configs) in topics.into_iter().zip(configs) {
-        let topic = topic(described, configs);
+        let reassignments = reassignments.remove(&described.name).unwrap_or_default();
+        let topic = topic(described, configs, reassignments);
         match args.form.output {
             Output::Text => {
                 describe::lines(&topic, args.selection(), &live).iter().try_for_each(|line| writeln!(out, "{line}"))?
@@ -137,18 +142,33 @@ async fn configs(
     if names.is_empty() { Ok(Vec::new()) } else { cluster.topic_configs(names).await }
 }
 
+/// Returns the reassignments by topic and partition. Returns none after an error, because operators need `--describe` during an outage.
+async fn reassignments(cluster: &mut Cluster) -> BTreeMap<String, BTreeMap<i32, PartitionReassignment>> {
+    let mut topics: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
+    if let Ok(Ok(ongoing)) = tokio::time::timeout(CONTROLLER_TIMEOUT, cluster.partition_reassignments(None)).await {
+        for ((topic, number), reassignment) in ongoing {
+            topics.entry(topic).or_default().insert(number, reassignment);
+        }
+    }
+    topics
+}
+
 async fn live_brokers(cluster: &mut Cluster) -> Result<Vec<i32>, ClientError> {
     let metadata = cluster.metadata(Some(&[]), false).await?;
     Ok(metadata.brokers.iter().map(|broker| broker.node_id).collect())
 }
 
-fn topic(described: DescribedTopic, mut configs: Vec<DescribeConfigsResourceResult>) -> Topic {
+fn topic(
+    described: DescribedTopic,
+    mut configs: Vec<DescribeConfigsResourceResult>,
+    reassignments: BTreeMap<i32, PartitionReassignment>,
+) -> Topic {
     sort_as_java_map(&mut configs, DEFAULT_CAPACITY, |config| name_hash(&config.name));
     let min_isr = configs.iter().find(|config| config.name == "min.insync.replicas");
     let min_isr = min_isr.and_then(|config| config.value.as_ref()?.parse().ok()).unwrap_or(1);
     let own = configs.into_iter().filter(|config| config.config_source != DEFAULT_CONFIG);
     let configs = own.map(|config| (config.name, config.value.unwrap_or("null".to_owned()))).collect();
-    Topic { described, configs, min_isr }
+    Topic { described, configs, min_isr, reassignments }
 }
 
 /// Returns the selected topics. Fails if there are none, unless `--if-exists` is set.

@@ -1,6 +1,8 @@
 //! Formats the output of `--describe`.
 
-use client::{DescribedPartition, DescribedTopic};
+use std::collections::BTreeMap;
+
+use client::{DescribedPartition, DescribedTopic, PartitionReassignment};
 use serde_json::{Map, Value, json};
 
 /// The filters for topics and partitions.
@@ -27,6 +29,16 @@ pub struct Topic {
     pub configs: Vec<(String, String)>,
     /// `min.insync.replicas`.
     pub min_isr: usize,
+    /// The reassignments in progress, by partition number.
+    pub reassignments: BTreeMap<i32, PartitionReassignment>,
+}
+
+impl Topic {
+    /// Omits the replicas that a reassignment adds.
+    fn replication_factor(&self, partition: &DescribedPartition) -> usize {
+        let adding = self.reassignments.get(&partition.partition).map_or(&[][..], |ongoing| &ongoing.adding_replicas);
+        partition.replicas.iter().filter(|id| !adding.contains(id)).count()
+    }
 }
 
 impl Selection {
@@ -42,13 +54,13 @@ impl Selection {
     /// Returns the partitions of the topic that pass the filters.
     fn partitions<'a>(self, topic: &'a Topic, live: &'a [i32]) -> impl Iterator<Item = &'a DescribedPartition> {
         let partitions = topic.described.partitions.iter().filter(move |_| !self.with_overrides);
-        partitions.filter(move |partition| self.includes(partition, topic.min_isr, live))
+        partitions.filter(move |partition| self.includes(topic, partition, live))
     }
 
-    fn includes(self, partition: &DescribedPartition, min_isr: usize, live: &[i32]) -> bool {
-        let in_sync = partition.isr.len();
+    fn includes(self, topic: &Topic, partition: &DescribedPartition, live: &[i32]) -> bool {
+        let (in_sync, min_isr) = (partition.isr.len(), topic.min_isr);
         !self.is_about_partitions()
-            || self.under_replicated && in_sync < partition.replicas.len()
+            || self.under_replicated && in_sync < topic.replication_factor(partition)
             || self.unavailable && !live.contains(&partition.leader)
             || self.under_min_isr && (partition.leader < 0 || in_sync < min_isr)
             || self.at_min_isr && in_sync == min_isr
@@ -61,7 +73,7 @@ pub fn lines(topic: &Topic, selection: Selection, live: &[i32]) -> Vec<String> {
     if selection.has_header(topic) {
         lines.push(header(topic));
     }
-    lines.extend(selection.partitions(topic, live).map(|partition| row(&topic.described.name, partition)));
+    lines.extend(selection.partitions(topic, live).map(|partition| row(topic, partition)));
     lines
 }
 
@@ -75,7 +87,7 @@ pub fn json(topic: &Topic, selection: Selection, live: &[i32]) -> Option<Value> 
             "topic": name,
             "topicId": (!topic_id.is_zero()).then(|| topic_id.to_string()),
             "partitionCount": all.len(),
-            "replicationFactor": all.first().map_or(0, |partition| partition.replicas.len()),
+            "replicationFactor": all.first().map_or(0, |partition| topic.replication_factor(partition)),
             "configs": configs,
             "partitions": (!selection.with_overrides).then_some(partitions),
         })
@@ -96,7 +108,7 @@ fn partition_json(partition: &DescribedPartition) -> Value {
 fn header(topic: &Topic) -> String {
     let DescribedTopic { name, topic_id, partitions } = &topic.described;
     let id = if topic_id.is_zero() { String::new() } else { format!("\tTopicId: {topic_id}") };
-    let replicas = partitions.first().map_or(0, |partition| partition.replicas.len());
+    let replicas = partitions.first().map_or(0, |partition| topic.replication_factor(partition));
     let configs: Vec<String> = topic.configs.iter().map(|(key, value)| format!("{key}={value}")).collect();
     format!(
         "Topic: {name}{id}\tPartitionCount: {}\tReplicationFactor: {replicas}\tConfigs: {}",
@@ -105,11 +117,16 @@ fn header(topic: &Topic) -> String {
     )
 }
 
-fn row(topic: &str, partition: &DescribedPartition) -> String {
+fn row(topic: &Topic, partition: &DescribedPartition) -> String {
+    let name = &topic.described.name;
+    let moving = topic.reassignments.get(&partition.partition).map_or_else(String::new, |ongoing| {
+        let (adding, removing) = (list(&ongoing.adding_replicas), list(&ongoing.removing_replicas));
+        format!("\tAdding Replicas: {adding}\tRemoving Replicas: {removing}")
+    });
     let leader = if partition.leader < 0 { "none".to_owned() } else { partition.leader.to_string() };
     let known = |nodes: &Option<Vec<i32>>| nodes.as_ref().map_or("N/A".to_owned(), |nodes| list(nodes));
     format!(
-        "\tTopic: {topic}\tPartition: {}\tLeader: {leader}\tReplicas: {}\tIsr: {}\tElr: {}\tLastKnownElr: {}",
+        "\tTopic: {name}\tPartition: {}\tLeader: {leader}\tReplicas: {}\tIsr: {}{moving}\tElr: {}\tLastKnownElr: {}",
         partition.partition,
         list(&partition.replicas),
         list(&partition.isr),
@@ -148,6 +165,7 @@ mod tests {
                 ("cleanup.policy".to_owned(), "compact,delete".to_owned()),
             ],
             min_isr: 1,
+            reassignments: BTreeMap::new(),
         }
     }
 
