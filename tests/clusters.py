@@ -285,6 +285,13 @@ class Cluster:
         check(response["error_code"] == 0, f"AlterPartitionReassignments of {topic} failed with {error_of(response)}")
         return {row["partition_index"]: error_of(row) for row in response["responses"][0]["partitions"]}
 
+    def reassignments(self):
+        """{(topic, index): (replicas, adding, removing)} of the reassignments in progress."""
+        response = self.running_brokers()[0].ask("ListPartitionReassignments", 0, {"topics": None})
+        check(response["error_code"] == 0, f"ListPartitionReassignments failed with {error_of(response)}")
+        return {(topic["name"], row["partition_index"]): (row["replicas"], row["adding_replicas"], row["removing_replicas"])
+                for topic in response["topics"] for row in topic["partitions"]}
+
     def last_words(self):
         """The last lines of the log of each node."""
         return "\n".join(f"-- node {node.id} ({node.kind}, {node.roles}):\n{node.last_words()}" for node in self.nodes if node.log.exists())

@@ -19,6 +19,7 @@ import lagging
 import mixed
 import nearest
 import outages
+import reassignments
 import replication
 import reports
 import voters
@@ -44,6 +45,7 @@ LAYOUTS = {
     "outages": Layout(outages.SCENARIOS, SEPARATE, kinds=["yeoul"] * 4, configure=admin.configure),
     "nearest": Layout(nearest.SCENARIOS, SEPARATE, nearest.PROPERTIES, configure=admin.configure),
     "nearest, long fetches": Layout([nearest.prompt_high_watermark], SEPARATE, nearest.LONG_FETCHES, ["yeoul"] * 4),
+    "reassignments": Layout(reassignments.SCENARIOS, SEPARATE, reassignments.PROPERTIES, configure=admin.configure),
     "lagging": Layout(lagging.SCENARIOS, SEPARATE, lagging.PROPERTIES),
     "voters, growth": Layout([voters.grow_and_shrink], [COMBINED], voters.PROPERTIES, ["yeoul"]),
     "voters, replaced": Layout([voters.static_voter, voters.dynamic_voter], [COMBINED] * 3, voters.PROPERTIES, ["yeoul"] * 3),

@@ -18,6 +18,8 @@ pub(crate) struct Leader {
     log_end: i64,
     followers: Vec<RemoteReplica>,
     pub(crate) isr: Isr,
+    /// As in the metadata. 0 while the ISR is newer than the metadata, because a new replica may have become eligible since.
+    pub(crate) incomplete_new_replicas: usize,
 }
 
 impl Leader {
@@ -33,6 +35,7 @@ impl Leader {
             log_end: now.log.end,
             followers: brokers.map(follower).collect(),
             isr: Isr::new(partition.isr.clone()),
+            incomplete_new_replicas: partition.incomplete_new_replicas,
         }
     }
 
@@ -126,24 +129,33 @@ impl Leader {
         if self.is_under_min_isr(settings) {
             return None;
         }
-        let counts = |follower: &&RemoteReplica| {
-            let joining = || follower.is_joining(now, settings.replica_lag_time_max_ms);
-            self.isr.may_contain(follower.broker.id) || joining()
-        };
-        let mut ends = self.followers.iter().filter(counts).map(RemoteReplica::end_offset);
+        let mut ends = self.awaited_followers(now, settings).map(RemoteReplica::end_offset);
         ends.try_fold(now.log.flushed, |lowest, end| Some(lowest.min(end?)))
+    }
+
+    /// Returns the followers for which the high watermark waits.
+    pub(crate) fn awaited_followers(&self, now: Now, settings: &Settings) -> impl Iterator<Item = &RemoteReplica> {
+        self.followers.iter().filter(move |follower| {
+            self.isr.may_contain(follower.broker.id) || follower.is_joining(now, settings.replica_lag_time_max_ms)
+        })
+    }
+
+    /// A partition with fewer replicas than `min.insync.replicas` must stay writable while it moves. If all other replicas are in sync, no
+    /// eligible replica can fall behind.
+    fn min_isr(&self, settings: &Settings) -> usize {
+        settings.min_isr((self.followers.len() + 1).saturating_sub(self.incomplete_new_replicas))
     }
 
     /// Whether the ISR has fewer members than `min.insync.replicas` requires.
     pub(crate) fn is_under_min_isr(&self, settings: &Settings) -> bool {
         let followers = self.followers.iter().filter(|follower| self.isr.committed().contains(&follower.broker.id));
-        followers.count() + 1 < settings.min_isr(self.followers.len() + 1)
+        followers.count() + 1 < self.min_isr(settings)
     }
 
     /// Whether the ISR stays smaller than `min.insync.replicas` even if the controller accepts the proposal.
     pub(crate) fn lost_min_isr(&self, settings: &Settings) -> bool {
         let followers = self.followers.iter().filter(|follower| self.isr.may_contain(follower.broker.id));
-        followers.count() + 1 < settings.min_isr(self.followers.len() + 1)
+        followers.count() + 1 < self.min_isr(settings)
     }
 
     /// Returns the smallest log start offset of all live replicas. `None` if it is not known yet.

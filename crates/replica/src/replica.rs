@@ -88,6 +88,7 @@ impl Replica {
         match role {
             Role::Leader(mut leader) if partition.leader_epoch == self.leader_epoch => {
                 leader.set_replicas(&partition.replicas);
+                leader.incomplete_new_replicas = partition.incomplete_new_replicas;
                 // An answer of the controller has already brought this ISR. Another proposal may be on its way.
                 if partition.partition_epoch > self.partition_epoch {
                     leader.set_isr(&partition.isr);
@@ -172,6 +173,7 @@ impl Replica {
             Ok(altered) if altered.partition_epoch > self.partition_epoch => {
                 self.partition_epoch = altered.partition_epoch;
                 leader.isr = Isr::new(altered.isr);
+                leader.incomplete_new_replicas = 0;
             }
             // The controller already had the proposed ISR, and changed nothing.
             Ok(altered) if awaited && altered.partition_epoch == self.partition_epoch => {

@@ -2,9 +2,9 @@
 
 use protocol::ErrorCode;
 
-use crate::Replica;
 use crate::leader::Leader;
 use crate::replica::Role;
+use crate::{Now, Replica};
 
 impl Replica {
     /// Returns the high watermark, exclusive.
@@ -101,6 +101,13 @@ impl Replica {
     /// Returns the broker ids of the in-sync followers from which a consumer can read this offset (KIP-392). Empty on followers.
     pub fn followers_with(&self, offset: i64) -> impl Iterator<Item = i32> {
         self.leader().into_iter().flat_map(move |leader| leader.followers_with(offset))
+    }
+
+    /// Whether this leader can throttle a follower without delaying producers (KIP-73).
+    pub fn is_catching_up(&self, now: Now, follower: i32) -> bool {
+        self.leader().is_ok_and(|leader| {
+            leader.awaited_followers(now, &self.settings).all(|awaited| awaited.broker.id != follower)
+        })
     }
 
     fn leader(&self) -> Result<&Leader, ErrorCode> {

@@ -18,8 +18,14 @@ fn fetch(broker_id: i32) -> FollowerFetch {
 fn main() {
     let broker = |id| Broker { id, epoch: 1, fenced: false, shutting_down: false };
     let replicas = [1, 2, 3].map(broker).to_vec();
-    let partition =
-        PartitionState { leader: Some(1), leader_epoch: 5, partition_epoch: 7, replicas, isr: vec![1, 2, 3] };
+    let partition = PartitionState {
+        leader: Some(1),
+        leader_epoch: 5,
+        partition_epoch: 7,
+        replicas,
+        isr: vec![1, 2, 3],
+        incomplete_new_replicas: 0,
+    };
     let mut leader = Replica::new(1, Settings { min_insync_replicas: 2, replica_lag_time_max_ms: 30_000 }, 10);
     leader.role_changed(now(0), &partition);
     let mut fetch_all = |uptime_ms| [2, 3].map(|id| leader.follower_fetched(now(uptime_ms), &fetch(id), None));

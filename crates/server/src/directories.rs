@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use host::HashMap;
 use host::threads::Mutex;
 use metadata::DirectoryId;
 use protocol::Uuid;
@@ -75,6 +76,8 @@ pub(crate) enum MissingRecords {
     None,
     /// Another broker leads the partition, and this broker can fetch the records again.
     AtLeader,
+    /// Like `AtLeader`, for a replica that a reassignment adds. Without an assigned directory, it has no log in an offline directory.
+    NotCopied,
     /// This broker may have had the only copy.
     Unknown,
 }
@@ -83,11 +86,13 @@ pub(crate) enum MissingRecords {
 pub(crate) struct Directories {
     configured: Vec<ConfiguredDirectory>,
     metadata: OpenDirectory,
+    /// The directories that AlterReplicaLogDirs has named for replicas that this broker does not have yet (KIP-113).
+    preferred: Mutex<HashMap<TopicPartition, Uuid>>,
 }
 
 impl Directories {
     pub(crate) fn new(configured: Vec<ConfiguredDirectory>, metadata: OpenDirectory) -> Directories {
-        Directories { configured, metadata }
+        Directories { configured, metadata, preferred: Mutex::default() }
     }
 
     /// Returns the directories in `log.dirs`. They include the directory of the metadata log only if it is listed there.
@@ -143,9 +148,11 @@ impl Directories {
     /// Returns the location of a partition's log, or the directory in which to create it.
     ///
     /// An existing log takes precedence over the directory that the metadata assigns, unless several directories contain a log. A new log is
-    /// created in the assigned directory. If none is assigned, it is created in the directory with the fewest partitions. If the log may be
-    /// in a directory that is offline or missing, the result is an error: an empty log elsewhere would hide its records. Only a
-    /// follower starts again after its disk was replaced.
+    /// created in the assigned directory. If none is assigned, it is created in the preferred directory, or in the directory with the fewest
+    /// partitions.
+    ///
+    /// If the log may be in a directory that is offline or missing, the result is an error: an empty log elsewhere would hide its records.
+    /// Only a follower starts again after its disk was replaced.
     pub(crate) fn locate(
         &self,
         partition: &TopicPartition,
@@ -177,7 +184,19 @@ impl Directories {
             return Ok(LogLocation::New(unopened));
         }
         self.check_cannot_exist(assigned, missing)?;
-        self.least_loaded(cordoned).map(LogLocation::New).ok_or(StorageError::Closed)
+        let preferred = self.preferred.lock().remove(partition).filter(|id| !cordoned.contains(id));
+        let preferred = preferred.and_then(|id| self.online().find(|opened| opened.id == id));
+        preferred.or_else(|| self.least_loaded(cordoned)).map(LogLocation::New).ok_or(StorageError::Closed)
+    }
+
+    /// Selects the directory for a replica that a reassignment will add.
+    pub(crate) fn prefer(&self, partition: TopicPartition, directory: Uuid) {
+        self.preferred.lock().insert(partition, directory);
+    }
+
+    /// Forgets the preferred directories of a deleted topic.
+    pub(crate) fn forget_preferences(&self, topic: &str) {
+        self.preferred.lock().retain(|partition, _| &*partition.topic != topic);
     }
 
     fn check_cannot_exist(&self, assigned: Uuid, missing: MissingRecords) -> Result<(), StorageError> {
@@ -186,8 +205,10 @@ impl Directories {
             true => directory.id == Some(assigned),
             false => directory.online().is_none(),
         });
-        let is_replaced = missing == MissingRecords::AtLeader && self.online().count() == self.configured.len();
-        if is_replaced || (!is_assigned && (missing == MissingRecords::None || offline.is_none())) {
+        let is_new = matches!(missing, MissingRecords::None | MissingRecords::NotCopied);
+        let is_at_leader = matches!(missing, MissingRecords::AtLeader | MissingRecords::NotCopied);
+        let is_replaced = is_at_leader && self.online().count() == self.configured.len();
+        if is_replaced || (!is_assigned && (is_new || offline.is_none())) {
             return Ok(());
         }
         let dir = offline.map_or_else(PathBuf::new, |directory| directory.path.clone());

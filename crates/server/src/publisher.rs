@@ -228,6 +228,7 @@ impl Publisher {
         for topic in delta.deleted_topics.values() {
             topic.partitions().for_each(|(number, _)| deleted.extend(self.remove_replica(topic, number)));
             self.partitions.remove_topic(topic.id);
+            self.directories.forget_preferences(&topic.name);
         }
         let names: Vec<String> = delta.deleted_topics.values().map(|topic| topic.name.to_string()).collect();
         if !names.is_empty() {
@@ -334,7 +335,7 @@ impl Publisher {
         if known.leader == self.node_id {
             log.recall_uncommitted_batches()?;
         }
-        let role = Role::of(&committed.image, known, settings, &self.config.load().replication);
+        let role = Role::of(&committed.image, number, known, settings, &self.config.load());
         Ok(Some(self.replicas.assign((topic.id, number), log, directory, &role)?))
     }
 
@@ -356,7 +357,7 @@ impl Publisher {
             leader_epoch: known.leader_epoch,
             replica,
             in_sync: known.isr.len(),
-            in_sync_min: in_sync_min(settings, known.replicas.len()),
+            in_sync_min: in_sync_min(settings, known.replicas.len().saturating_sub(known.incomplete_new_replicas())),
             meter: self.partitions.meter(topic.id, number),
         };
         self.partitions.put(topic.id, number, Arc::new(partition));
@@ -476,6 +477,7 @@ impl Assigned<'_> {
         match self.known.has_committed_records(node_id) {
             _ if self.is_new => MissingRecords::None,
             true => MissingRecords::Unknown,
+            false if self.known.adding_replicas.contains(&node_id) => MissingRecords::NotCopied,
             false => MissingRecords::AtLeader,
         }
     }

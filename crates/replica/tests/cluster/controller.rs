@@ -23,6 +23,7 @@ impl Controller {
             partition_epoch: 0,
             replicas: (0..replicas).map(broker).collect(),
             isr: (0..replicas).collect(),
+            incomplete_new_replicas: 0,
         };
         Controller { partition, elr: Vec::new(), min_insync_replicas, last_broker_epoch: i64::from(replicas) }
     }

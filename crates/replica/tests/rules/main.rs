@@ -1,6 +1,7 @@
 //! Single rules, each with a leader or follower of a partition with three replicas.
 
 mod hostile;
+mod reassignments;
 mod reports;
 
 use protocol::ErrorCode;
@@ -26,7 +27,14 @@ fn broker(id: i32) -> Broker {
 /// Broker 1 leads in leader epoch 5.
 fn partition(isr: &[i32]) -> PartitionState {
     let replicas = [1, 2, 3].map(broker).to_vec();
-    PartitionState { leader: Some(1), leader_epoch: 5, partition_epoch: 7, replicas, isr: isr.to_vec() }
+    PartitionState {
+        leader: Some(1),
+        leader_epoch: 5,
+        partition_epoch: 7,
+        replicas,
+        isr: isr.to_vec(),
+        incomplete_new_replicas: 0,
+    }
 }
 
 /// Returns broker 1 as leader with a log of 10 records.

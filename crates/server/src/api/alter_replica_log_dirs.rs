@@ -61,10 +61,14 @@ fn begin(broker: &Broker, path: &str, topic: &str, partition: i32) -> Result<(),
     if directories.ids_of(&broker.config().logs.cordoned_dirs).contains(&to.id) {
         return Err(ErrorCode::InvalidReplicaAssignment);
     }
-    match ReplicaLog::find(broker, &TopicPartition { topic: topic.into(), partition }) {
+    let name = TopicPartition { topic: topic.into(), partition };
+    match ReplicaLog::find(broker, &name) {
         Some(original) => moves::begin(broker, &original, to),
         None => Err(match broker.partition_by_name(topic, partition) {
-            Ok(_) | Err(ErrorCode::NotLeaderOrFollower) => ErrorCode::ReplicaNotAvailable,
+            Ok(_) | Err(ErrorCode::NotLeaderOrFollower) => {
+                directories.prefer(name, to.id);
+                ErrorCode::ReplicaNotAvailable
+            }
             Err(error) => error,
         }),
     }

@@ -15,6 +15,7 @@ use storage::{Log, LogSlice, ReadLimit, ReadRequest, SliceData};
 use tokio::time::Instant;
 
 use self::delayed::DelayedFetch;
+use self::throttle::Throttled;
 use super::{Call, Handle, new_leaders};
 use crate::Broker;
 use crate::fetch_sessions::{
@@ -26,6 +27,7 @@ use crate::partitions::Partition;
 
 mod delayed;
 mod nearest;
+mod throttle;
 
 const READ_COMMITTED: i8 = 1;
 /// The number of threads that look up the partitions of one fetch in files.
@@ -60,6 +62,8 @@ struct Target {
     diverging: Option<EpochEnd>,
     /// The follower from which a consumer should read instead.
     preferred_replica: Option<i32>,
+    /// Whether the throttle keeps the records out of this response.
+    is_withheld: bool,
 }
 
 impl Target {
@@ -81,7 +85,14 @@ impl Target {
             nearest::preferred_replica(broker, call, &request.rack_id, partition, requested.fetch_offset)
         };
         let preferred_replica = found.as_ref().ok().filter(|_| is_nearest_allowed).and_then(preferred);
-        Target { key, requested, partition: noted.and(found), diverging: noted.ok().flatten(), preferred_replica }
+        Target {
+            key,
+            requested,
+            partition: noted.and(found),
+            diverging: noted.ok().flatten(),
+            preferred_replica,
+            is_withheld: false,
+        }
     }
 
     /// Reports the changes of a partition whose reader has all records.
@@ -124,6 +135,7 @@ struct Fetch {
     request: FetchRequest,
     plan: Plan,
     targets: Arc<Vec<Target>>,
+    throttled: Option<Throttled>,
     bounds: Bounds,
     bytes_min: usize,
     wait_max: Duration,
@@ -146,6 +158,13 @@ enum Wakeup {
 struct Bounds {
     bytes_max: usize,
     up_to: ReadLimit,
+}
+
+impl Bounds {
+    /// Whether the response for a follower is full enough. Searching the files of all partitions for a batch that fits would only delay it.
+    fn is_nearly_reached(self, bytes: usize, partition_bytes_max: usize) -> bool {
+        self.up_to == ReadLimit::Acknowledged && self.bytes_max.saturating_sub(bytes) < bytes.min(partition_bytes_max)
+    }
 }
 
 /// The result of reading one partition.
@@ -181,6 +200,9 @@ impl Fetch {
     fn new(broker: &Arc<Broker>, call: Call, request: FetchRequest, mut plan: Plan) -> Fetch {
         let partitions = std::mem::take(&mut plan.partitions).into_iter();
         let targets = partitions.map(|(key, requested)| Target::new(broker, &call, &request, key, requested));
+        let mut targets: Vec<Target> = targets.collect();
+        let throttled = follower_id(&request).and_then(|follower| Throttled::apply(broker, follower, &mut targets));
+        let delay = throttled.as_ref().and_then(|throttled| throttled.delay).unwrap_or(Duration::MAX);
         let size = |bytes: i32| usize::try_from(bytes).unwrap_or(0);
         let up_to = match follower_id(&request) {
             Some(_) => ReadLimit::Acknowledged,
@@ -189,12 +211,13 @@ impl Fetch {
         };
         let bytes_max = size(request.max_bytes).min(broker.config().limits.fetch_bytes_max);
         Fetch {
-            targets: Arc::new(targets.collect()),
+            targets: Arc::new(targets),
+            throttled,
             call,
             plan,
             bounds: Bounds { bytes_max, up_to },
             bytes_min: size(request.min_bytes).min(bytes_max),
-            wait_max: Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)),
+            wait_max: Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)).min(delay),
             stopping: broker.stopping.clone(),
             awaited: Duration::ZERO,
             broker: Arc::clone(broker),
@@ -264,6 +287,7 @@ impl Fetch {
     }
 
     fn respond(&self, reading: Reading) -> Done {
+        self.throttled.iter().for_each(|throttled| throttled.record(&self.broker, &reading));
         let mut files = Vec::new();
         let mut response = FetchResponse { session_id: self.plan.session_id, ..Default::default() };
         let changed = self.changed(&reading);
@@ -371,7 +395,9 @@ fn logs(targets: &[Target]) -> impl Iterator<Item = (&Arc<Log>, &RequestedPartit
 
 /// Whether reading may wait for the disk.
 fn is_cold(targets: &[Target]) -> bool {
-    logs(targets).any(|(log, requested)| log.is_cold(requested.fetch_offset))
+    let is_cold =
+        |target: &Target| target.partition.as_ref().is_ok_and(|found| found.log.is_cold(target.requested.fetch_offset));
+    targets.iter().any(|target| !target.is_withheld && is_cold(target))
 }
 
 /// Reads all partitions, on blocking threads if the disk may be needed.
@@ -399,12 +425,15 @@ async fn read_anywhere(targets: &Arc<Vec<Target>>, bounds: Bounds) -> Reading {
 }
 
 /// Reads the partitions in order until the response is full.
-fn read_all(targets: &[Target], bounds: Bounds) -> Reading {
+fn read_all(targets: &[Target], mut bounds: Bounds) -> Reading {
     let mut reading = Reading { partitions: Vec::with_capacity(targets.len()), bytes: 0 };
     for target in targets {
         let read = read_one(target, bounds, reading.bytes);
         reading.bytes += read.as_ref().map_or(0, |read| read.slice.data.len());
         reading.partitions.push(read);
+        if bounds.is_nearly_reached(reading.bytes, target.requested.bytes_max) {
+            bounds.bytes_max = reading.bytes;
+        }
     }
     reading
 }
@@ -429,7 +458,7 @@ fn read_log(log: &Log, target: &Target, bounds: Bounds, bytes_before: usize) -> 
         None => diverging(log, last_fetched_epoch, offset)?,
     };
     // A diverging reader must truncate first, and a redirected consumer reads from the follower.
-    let needs_records = diverging.is_none() && target.preferred_replica.is_none();
+    let needs_records = diverging.is_none() && target.preferred_replica.is_none() && !target.is_withheld;
     let max_bytes = if needs_records { bytes_max.min(left) } else { 0 };
     let offset = diverging.as_ref().map_or(offset, |diverging| diverging.end_offset);
     // The first batch is always returned as a whole, so that readers with small limits make progress.

@@ -143,6 +143,19 @@ fn of_in_sync_replicas(broker: &Broker, partitions: &[Arc<Partition>]) -> [Famil
     ]
 }
 
+fn of_throttles(broker: &Broker) -> [Family; 2] {
+    let (sent, received) = broker.replicas.throttled_bytes();
+    let counter = |name, help, bytes| Family::counter(name, help).with(Vec::new(), Value::Counter(bytes));
+    [
+        counter("yeoul_replication_throttled_sent_bytes", "Bytes sent under leader.replication.throttled.rate", sent),
+        counter(
+            "yeoul_replication_throttled_received_bytes",
+            "Bytes received under follower.replication.throttled.rate",
+            received,
+        ),
+    ]
+}
+
 fn of_logs(logs: &[Arc<Log>]) -> Vec<Family> {
     let family = |(name, help, of): &LogMetric| {
         let mut family = Family::gauge(name, help);
@@ -167,11 +180,16 @@ fn of_replicas(broker: &Broker, partitions: &[Arc<Partition>], log_count: usize)
         .collect();
     let count_where =
         |wanted: &dyn Fn(&Partition) -> bool| partitions.iter().filter(|partition| wanted(partition)).count();
-    let under_replicated = assigned
-        .iter()
-        .filter(|partition| partition.leader == broker.node_id && partition.isr.len() < partition.replicas.len())
+    let led = || assigned.iter().filter(|partition| partition.leader == broker.node_id);
+    let under_replicated = led()
+        .filter(|partition| partition.isr.len() + partition.adding_replicas.len() < partition.replicas.len())
         .count();
-    let counts: [(&'static str, &'static str, usize); 6] = [
+    let counts = [
+        (
+            "kafka_server_replicamanager_reassigningpartitions",
+            "Partitions led by this broker with a reassignment in progress",
+            led().filter(|partition| partition.is_reassigning()).count(),
+        ),
         ("kafka_server_replicamanager_partitioncount", "Replicas on this broker", assigned.len()),
         ("kafka_server_replicamanager_leadercount", "Partitions that this broker leads", partitions.len()),
         (
@@ -196,5 +214,5 @@ fn of_replicas(broker: &Broker, partitions: &[Arc<Partition>], log_count: usize)
         ),
     ];
     let family = |(name, help, count)| Family::gauge(name, help).with(Vec::new(), Value::whole(count));
-    counts.into_iter().map(family).collect()
+    counts.into_iter().map(family).chain(of_throttles(broker)).collect()
 }

@@ -22,6 +22,8 @@ pub(super) struct NextFetch {
     pub(super) position: FetchPosition,
     /// The number of fetches that failed in a row.
     pub(super) failures: u32,
+    /// Whether the replica needs larger responses to catch up with the producers.
+    pub(super) is_slow: bool,
 }
 
 /// All times are those of the monotonic clock.
@@ -93,10 +95,10 @@ impl FetchPlan {
         self.retries.first().map(|(until, _)| until.saturating_sub(now))
     }
 
-    /// Returns the next request without the follower's id, or `None` if there is nothing to fetch now.
+    /// Returns the next request without the follower's id and the size of the response, or `None` if there is nothing to fetch now.
     pub(super) fn next_request(&mut self, now: Duration) -> Option<FetchRequest> {
         while let Some(&(_, id)) = self.retries.first().filter(|(until, _)| *until <= now) {
-            self.insert(id, NextFetch { position: self.delayed[&id].1, failures: 0 }, now);
+            self.insert(id, NextFetch { position: self.delayed[&id].1, failures: 0, is_slow: false }, now);
         }
         if self.positions.is_empty() {
             return None;
@@ -109,7 +111,6 @@ impl FetchPlan {
         Some(FetchRequest {
             max_wait_ms: i32::try_from(wait.as_micros().div_ceil(1_000)).unwrap_or(i32::MAX),
             min_bytes: self.config.fetch_bytes_min,
-            max_bytes: self.config.fetch_response_bytes_max,
             session_id: self.session_id,
             session_epoch: self.session_epoch,
             topics: by_topic(sent, topic),
@@ -170,6 +171,7 @@ mod tests {
         NextFetch {
             position: FetchPosition { leader_epoch: 1, offset, last_fetched_epoch: None, log_start: 0 },
             failures,
+            is_slow: false,
         }
     }
 

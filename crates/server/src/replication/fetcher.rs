@@ -1,9 +1,10 @@
-//! Fetches the records of all partitions that have the same leader and the same log directory.
+//! Fetches the records of all partitions that have the same leader, log directory and [`Lane`].
 //!
 //! The fetcher sends its next request only when the disk has the last response, so a slow disk delays only its own partitions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use client::{ClientError, Connection};
@@ -13,12 +14,13 @@ use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsets
 use protocol::messages::{FetchRequest, FetchResponse, ListOffsetsRequest};
 use protocol::records::BatchHeader;
 use protocol::{ErrorCode, Records, Uuid};
-use replica::{EpochEnd, FetchAnswer, FetchPosition};
+use replica::{Allowance, EpochEnd, FetchAnswer, FetchPosition};
 use storage::Log;
 use thiserror::Error;
 use tokio::time::timeout;
 
 use super::fetch_plan::{FAILURES_BEFORE_WARNING, FetchPlan, NextFetch};
+use super::lanes::Lane;
 use super::local_replica::DiskWork;
 use super::{LocalReplica, PartitionId, by_topic, truncations};
 use crate::Broker;
@@ -28,6 +30,8 @@ use crate::memory::is_small_part;
 /// The timestamps with which ListOffsets asks for the log start offset and the log end offset.
 const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;
+/// A throttled fetcher notices a new rate after this time.
+const RATE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// New positions. `None` removes the partition from the fetcher.
 pub(super) type FetcherInbox = Inbox<PartitionId, Option<NextFetch>>;
@@ -38,13 +42,24 @@ pub(super) struct FetcherId {
     directory: Uuid,
     /// Below `num.replica.fetchers`.
     number: u32,
+    pub(super) lane: Lane,
 }
 
 impl FetcherId {
-    pub(super) fn of((topic_id, partition): PartitionId, leader: i32, directory: Uuid, fetchers: u32) -> FetcherId {
+    pub(super) fn of(
+        (topic_id, partition): PartitionId,
+        leader: i32,
+        directory: Uuid,
+        fetchers: u32,
+        lane: Lane,
+    ) -> FetcherId {
         // A leader often has every third partition, so the partition number alone could always select the same fetcher.
         let hash = crc32c::crc32c_append(partition.unsigned_abs(), &topic_id.0);
-        FetcherId { leader, directory, number: hash % fetchers.max(1) }
+        FetcherId { leader, directory, number: hash % fetchers.max(1), lane }
+    }
+
+    pub(super) fn in_lane(self, lane: Lane) -> FetcherId {
+        FetcherId { lane, ..self }
     }
 }
 
@@ -110,15 +125,17 @@ impl Fetcher {
     /// Waits until there is a partition to fetch.
     async fn next_request(&mut self, inbox: &FetcherInbox) -> FetchRequest {
         loop {
-            let now = self.broker.host.clock.monotonic();
-            for (id, next) in inbox.take() {
+            let allowed_bytes = self.wait_for_quota().await;
+            let (now, changes) = (self.broker.host.clock.monotonic(), inbox.take());
+            let is_slow = changes.values().flatten().any(|next| next.is_slow);
+            for (id, next) in changes {
                 match next {
                     Some(next) => self.plan.insert(id, next, now),
                     None => self.plan.remove(id),
                 }
             }
             if let Some(request) = self.plan.next_request(now) {
-                return request;
+                return FetchRequest { max_bytes: allowed_bytes.min(self.response_bytes_max(is_slow)), ..request };
             }
             match self.plan.delay(now) {
                 Some(delay) => timeout(delay, inbox.filled()).await.unwrap_or_default(),
@@ -129,6 +146,29 @@ impl Fetcher {
                 }
             }
         }
+    }
+
+    fn response_bytes_max(&self, has_slow_replica: bool) -> i32 {
+        let config = &self.broker.config().replication;
+        let is_small = matches!(self.id.lane, Lane::Reassignment | Lane::Throttled) && !has_slow_replica;
+        config.fetch_response_bytes_max.min(if is_small { config.fetch_partition_bytes_max } else { i32::MAX })
+    }
+
+    fn throttled_rate(&self) -> Option<u64> {
+        (self.id.lane == Lane::Throttled).then(|| self.broker.config().replication.follower_throttled_rate)?
+    }
+
+    /// Returns the bytes that the throttle allows for the next response.
+    async fn wait_for_quota(&self) -> i32 {
+        while let Some(rate) = self.throttled_rate() {
+            let now = self.broker.host.clock.monotonic();
+            let allowance = self.broker.replicas.follower_quota.lock().allowance(self.id, now, rate);
+            match allowance {
+                Allowance::Bytes(bytes) => return i32::try_from(bytes).unwrap_or(i32::MAX),
+                Allowance::After(delay) => tokio::time::sleep(delay.min(RATE_CHECK_INTERVAL)).await,
+            }
+        }
+        i32::MAX
     }
 
     /// Canceling this closes the connection.
@@ -188,6 +228,10 @@ impl Fetcher {
         self.plan.continue_session(response.session_id);
         let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
         let frame_bytes = partitions.map(|data| data.records.len()).sum();
+        if let Some(rate) = self.throttled_rate() {
+            let now = self.broker.host.clock.monotonic();
+            self.broker.replicas.follower_quota.lock().record(self.id, now, rate, frame_bytes);
+        }
         let mut answers = Vec::new();
         for topic in response.responses {
             answers.extend(topic.partitions.into_iter().filter_map(|data| {

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use config::{Replication, TopicConfig};
+use config::{BrokerConfig, TopicConfig};
 use host::threads::Mutex;
 use metadata::Image;
 use protocol::ErrorCode;
@@ -15,8 +15,9 @@ use storage::{AppendError, LeadershipError, Log, Lsn, Position, Watch};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
-use super::fetch_plan::{FAILURES_BEFORE_WARNING, NextFetch};
-use super::fetcher::{FetcherId, FetcherInbox};
+use super::fetch_plan::FAILURES_BEFORE_WARNING;
+use super::fetcher::FetcherId;
+use super::lanes::{FetcherLink, Lane};
 use super::proposals::Proposal;
 use super::truncations::Truncation;
 use super::{PartitionId, Shared};
@@ -28,22 +29,36 @@ pub(crate) struct Role {
     pub(super) settings: Settings,
     /// `num.replica.fetchers`
     fetchers: u32,
+    lane: Lane,
+    /// Whether `leader.replication.throttled.replicas` contains this replica.
+    throttles_followers: bool,
 }
 
 impl Role {
-    pub(crate) fn of(image: &Image, known: &metadata::Partition, topic: &TopicConfig, config: &Replication) -> Role {
+    pub(crate) fn of(
+        image: &Image,
+        number: i32,
+        known: &metadata::Partition,
+        topic: &TopicConfig,
+        broker: &BrokerConfig,
+    ) -> Role {
+        let (node_id, config) = (broker.node.id, &broker.replication);
         let partition = PartitionState {
             leader: (known.leader >= 0).then_some(known.leader),
             leader_epoch: known.leader_epoch,
             partition_epoch: known.partition_epoch,
             replicas: known.replicas.iter().map(|id| broker_in(image, *id)).collect(),
             isr: known.isr.clone(),
+            incomplete_new_replicas: known.incomplete_new_replicas(),
         };
         let settings = Settings {
             min_insync_replicas: usize::try_from(topic.min_insync_replicas).unwrap_or(0),
             replica_lag_time_max_ms: i64::try_from(config.lag_time_max.as_millis()).unwrap_or(i64::MAX),
         };
-        Role { partition, settings, fetchers: config.fetchers }
+        let is_listed = topic.follower_throttled_replicas.contains(number, node_id);
+        let lane = Lane::of(known, node_id, is_listed && config.follower_throttled_rate.is_some());
+        let throttles_followers = topic.leader_throttled_replicas.contains(number, node_id);
+        Role { partition, settings, fetchers: config.fetchers, lane, throttles_followers }
     }
 }
 
@@ -73,8 +88,9 @@ pub(crate) struct LocalReplica {
 struct State {
     rules: Replica,
     leads: bool,
+    throttles_followers: bool,
     /// The fetcher of a follower in this leader epoch.
-    fetcher: Option<Arc<FetcherInbox>>,
+    fetcher: Option<FetcherLink>,
     /// The number of fetches that failed in a row.
     failures: u32,
     /// The journal entry of a new log start offset. The next fetch request waits for it.
@@ -104,7 +120,14 @@ impl LocalReplica {
                 log: Arc::clone(log),
                 directory: directory.clone(),
                 shared: Arc::clone(shared),
-                state: Mutex::new(State { rules, leads: false, fetcher: None, failures: 0, new_log_start: None }),
+                state: Mutex::new(State {
+                    rules,
+                    leads: false,
+                    throttles_followers: false,
+                    fetcher: None,
+                    failures: 0,
+                    new_log_start: None,
+                }),
                 changed: Notify::new(),
                 _flushes: log.watch(Arc::new(move || this.upgrade().iter().for_each(|this| this.log_flushed()))),
             }
@@ -118,6 +141,8 @@ impl LocalReplica {
         if is_new_epoch {
             self.begin_epoch(&mut state, role)?;
         }
+        state.throttles_followers = role.throttles_followers;
+        state.fetcher.iter_mut().for_each(|fetcher| fetcher.assign(&self.shared, role.lane));
         let now = self.now(&state);
         state.rules.role_changed(now, &role.partition);
         state.rules.configure(now, role.settings);
@@ -133,8 +158,8 @@ impl LocalReplica {
         let PartitionState { leader, leader_epoch, .. } = role.partition;
         let leads = leader == Some(self.shared.node_id);
         if leads { self.log.lead_followers(leader_epoch) } else { self.log.become_follower(leader_epoch) }?;
-        self.leave_fetcher(state);
-        let fetcher = |leader| self.shared.fetcher(FetcherId::of(self.id, leader, self.directory.id, role.fetchers));
+        let id = |leader| FetcherId::of(self.id, leader, self.directory.id, role.fetchers, role.lane);
+        let fetcher = |leader| FetcherLink::new(&self.shared, self.id, id(leader));
         (state.leads, state.failures, state.fetcher) = (leads, 0, leader.filter(|_| !leads).map(fetcher));
         Ok(())
     }
@@ -143,12 +168,8 @@ impl LocalReplica {
     pub(super) fn retire(&self) {
         let mut state = self.state.lock();
         state.rules.directory_failed();
-        self.leave_fetcher(&mut state);
+        state.fetcher = None;
         self.wake_requests();
-    }
-
-    fn leave_fetcher(&self, state: &mut State) {
-        state.fetcher.take().inspect(|fetcher| fetcher.put(self.id, None));
     }
 
     fn wake_requests(&self) {
@@ -184,8 +205,7 @@ impl LocalReplica {
             match effect {
                 Effect::Fetch { position, backoff, .. } => {
                     state.failures = state.failures.saturating_add(u32::from(backoff));
-                    let next = NextFetch { position, failures: state.failures };
-                    state.fetcher.iter().for_each(|fetcher| fetcher.put(self.id, Some(next)));
+                    state.fetcher.iter_mut().for_each(|fetcher| fetcher.fetch(&self.shared, position, state.failures));
                 }
                 Effect::AppendFetched { leader_epoch } => work = self.append(state, records, leader_epoch),
                 Effect::Truncate { offset, leader_epoch } | Effect::StartAgainAt { offset, leader_epoch } => {
@@ -284,6 +304,7 @@ impl LocalReplica {
             _ => {}
         }
         let now = self.now(&state);
+        state.fetcher.iter_mut().for_each(|fetcher| fetcher.answered(position, answer));
         state.rules.fetch_answered(now, position, answer);
         self.execute(&mut state, records)
     }
@@ -314,6 +335,12 @@ impl LocalReplica {
             }
             diverging
         })
+    }
+
+    /// Whether `leader.replication.throttled.rate` applies to a follower now.
+    pub(crate) fn throttles(&self, follower: i32) -> bool {
+        let state = self.state.lock();
+        state.throttles_followers && state.rules.is_catching_up(self.now(&state), follower)
     }
 
     pub(super) fn broker_changed(&self, broker: replica::Broker) {

@@ -3,7 +3,8 @@
 //! | module | task |
 //! |---|---|
 //! | `local_replica` | connects the rules of a partition's replica with its log |
-//! | `fetcher` | a task for each leader and log directory: fetches records, appends them, and waits for the flush |
+//! | `fetcher` | a task for each leader, log directory and lane: fetches records, appends them, and waits for the flush |
+//! | `lanes` | separates the fetchers of in-sync replicas from those of replicas that catch up |
 //! | `fetch_plan` | the next request of a fetcher (pure) |
 //! | `truncations` | removes the records that the leader does not have |
 //! | `proposals` | a task that sends changes of the in-sync replicas (ISR) to the controller |
@@ -13,6 +14,7 @@
 
 mod fetch_plan;
 mod fetcher;
+mod lanes;
 mod local_replica;
 mod proposals;
 mod truncations;
@@ -27,6 +29,7 @@ use host::Clock;
 use host::threads::{Mutex, RwLock};
 use metadata::{Image, Index};
 use protocol::Uuid;
+use replica::Quota;
 use storage::{LeadershipError, Log, LogDir};
 use tokio::task::JoinSet;
 
@@ -50,6 +53,10 @@ pub(crate) type PartitionId = (Uuid, i32);
 pub(crate) struct Replicas {
     by_id: RwLock<BTreeMap<PartitionId, Arc<LocalReplica>>>,
     shared: Arc<Shared>,
+    /// `leader.replication.throttled.rate`, which the followers share.
+    pub(crate) leader_quota: Mutex<Quota<i32>>,
+    /// `follower.replication.throttled.rate`, which the fetchers share.
+    follower_quota: Mutex<Quota<FetcherId>>,
 }
 
 /// The parts that all replicas share. The inboxes pass effects to the tasks that use the network.
@@ -78,7 +85,12 @@ impl Replicas {
     pub(crate) fn new(node_id: i32, clock: Arc<dyn Clock>) -> Arc<Replicas> {
         let (fetchers, new_fetchers, proposals, withdrawals) = Default::default();
         let shared = Arc::new(Shared { node_id, clock, fetchers, new_fetchers, proposals, withdrawals });
-        Arc::new(Replicas { by_id: RwLock::default(), shared })
+        Arc::new(Replicas {
+            by_id: RwLock::default(),
+            shared,
+            leader_quota: Mutex::default(),
+            follower_quota: Mutex::default(),
+        })
     }
 
     fn get(&self, id: PartitionId) -> Option<Arc<LocalReplica>> {
@@ -87,6 +99,12 @@ impl Replicas {
 
     fn all(&self) -> Vec<Arc<LocalReplica>> {
         self.by_id.read().values().cloned().collect()
+    }
+
+    /// Returns the bytes that this broker has sent and received under a throttle.
+    pub(crate) fn throttled_bytes(&self) -> (u64, u64) {
+        let sent = self.leader_quota.lock().copied_bytes();
+        (sent, self.follower_quota.lock().copied_bytes())
     }
 
     /// Lets a log lead or follow. The caller has called [`complete_truncation`].

@@ -98,7 +98,8 @@ impl DelayedFetch {
 
     /// Follows some logs after their first read, until the result is dropped. Releases the records, because a client may wait for minutes.
     pub(super) fn watch(self: &Arc<Self>, targets: &[Target], reading: Reading) -> Vec<Watch> {
-        let partitions = targets.iter().zip(&reading.partitions).filter_map(|(target, read)| {
+        let awaited = targets.iter().zip(&reading.partitions).filter(|(target, _)| !target.is_withheld);
+        let partitions = awaited.filter_map(|(target, read)| {
             Some(AwaitedPartition::new(target.partition.as_ref().ok()?, read.as_ref().ok()?, target.requested))
         });
         partitions.map(|partition| self.watch_partition(partition)).collect()
