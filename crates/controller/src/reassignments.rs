@@ -3,7 +3,9 @@
 //! During a reassignment, a partition has its old and its new replicas. The change of the ISR that adds the last new replica also removes
 //! the old replicas.
 
-use metadata::{Image, Partition, Topic};
+use std::collections::{BTreeMap, BTreeSet};
+
+use metadata::{Image, Index, Partition};
 use protocol::ErrorCode;
 use protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use protocol::messages::alter_partition_reassignments_response::{
@@ -107,35 +109,30 @@ fn check_cancellation(rules: &TopicRules<'_>, topic: &str, number: i32, partitio
     Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, message))
 }
 
-/// Lists the reassignments in progress.
+/// Lists the reassignments in progress, each at most once.
 pub fn list_partition_reassignments(
     image: &Image,
     request: &ListPartitionReassignmentsRequest,
 ) -> ListPartitionReassignmentsResponse {
-    let topics = match &request.topics {
-        None => image.topics.iter().filter_map(|topic| ongoing(topic, None)).collect(),
-        Some(requested) => requested
-            .iter()
-            .filter_map(|requested| ongoing(image.topics.by_name(&requested.name)?, Some(&requested.partition_indexes)))
-            .collect(),
-    };
-    ListPartitionReassignmentsResponse { error_message: None, topics, ..Default::default() }
+    let mut wanted: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
+    for topic in request.topics.iter().flatten() {
+        wanted.entry(&topic.name).or_default().extend(&topic.partition_indexes);
+    }
+    let mut found: BTreeMap<&str, Vec<_>> = BTreeMap::new();
+    for (topic, number, partition) in image.topics.indexed(Index::Reassigning) {
+        if request.topics.is_none() || wanted.get(&*topic.name).is_some_and(|numbers| numbers.contains(&number)) {
+            found.entry(&topic.name).or_default().push(ongoing(number, partition));
+        }
+    }
+    let topics = found.into_iter().map(|(name, partitions)| OngoingTopicReassignment { name: name.into(), partitions });
+    ListPartitionReassignmentsResponse { error_message: None, topics: topics.collect(), ..Default::default() }
 }
 
-fn ongoing(topic: &Topic, wanted: Option<&[i32]>) -> Option<OngoingTopicReassignment> {
-    let is_ongoing = |number: i32, partition: &Partition| {
-        let changes = !partition.adding_replicas.is_empty() || !partition.removing_replicas.is_empty();
-        changes && wanted.is_none_or(|wanted| wanted.contains(&number))
-    };
-    let partitions: Vec<OngoingPartitionReassignment> = topic
-        .partitions()
-        .filter(|(number, partition)| is_ongoing(*number, partition))
-        .map(|(partition_index, partition)| OngoingPartitionReassignment {
-            partition_index,
-            replicas: partition.replicas.clone(),
-            adding_replicas: partition.adding_replicas.clone(),
-            removing_replicas: partition.removing_replicas.clone(),
-        })
-        .collect();
-    (!partitions.is_empty()).then(|| OngoingTopicReassignment { name: topic.name.to_string(), partitions })
+fn ongoing(partition_index: i32, partition: &Partition) -> OngoingPartitionReassignment {
+    OngoingPartitionReassignment {
+        partition_index,
+        replicas: partition.replicas.clone(),
+        adding_replicas: partition.adding_replicas.clone(),
+        removing_replicas: partition.removing_replicas.clone(),
+    }
 }

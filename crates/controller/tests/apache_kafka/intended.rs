@@ -24,6 +24,11 @@ pub const DIFFERENCES: &[&str] = &[
     "the last directory fails",
     // Apache Kafka adds the removed replica to the ELR, although its broker deletes the log.
     "the ISR [1, 4] on the way to [2, 3, 4]",
+    // Yeoul marks the leader as recovering, as after any unclean election.
+    "an unclean cancellation",
+    // Apache Kafka keeps the lists of the replaced reassignment. It then removes a replica of the target, or never completes.
+    "a target keeps the replica to remove",
+    "a target omits the replica to add",
     // A partition with one replica keeps its leader and its epoch.
     "the only replica stops",
     "the only replica had an unclean shutdown",

@@ -86,6 +86,10 @@ fn request(
         "AllocateProducerIds" => compare(words, |request| allocate_producer_ids(context.image, request)),
         "AssignReplicasToDirs" => compare(words, |request| assign_replicas_to_dirs(context, request)),
         "AlterPartition" => compare(words, |request| alter_partition(context, request)),
+        "AlterPartitionReassignments" => compare(words, |request| alter_partition_reassignments(context, request)),
+        "ListPartitionReassignments" => {
+            compare(words, |request| Decision::unchanged(list_partition_reassignments(context.image, request)))
+        }
         "ElectLeaders" => {
             compare(words, |request| elect_leaders(context, request).expect("the election type is known"))
         }

@@ -199,9 +199,9 @@ class Brokers(Recorder):
     def delete(self, name):
         self.given(f"topic {name} is deleted", "DeleteTopics", 5, {"topic_names": [name]})
 
-    def reassign(self, name, replicas):
+    def reassign(self, title, name, replicas, **fields):
         topic = {"name": name, "partitions": [{"partition_index": 0, "replicas": replicas}]}
-        self.given(f"{name}-0 moves to {replicas}", "AlterPartitionReassignments", 0, {"topics": [topic]})
+        self.ask(title, "AlterPartitionReassignments", 1, {"topics": [topic], **fields})
 
     def configure(self, topic, name, value):
         config = {"name": name, "config_operation": int(value is None), "value": value}
@@ -368,10 +368,36 @@ def reassignments(play):
     for target, proposals in (([2, 3, 4], [[1, 4], [1, 2, 4], [1, 2, 3, 4]]), ([3, 4], [[1, 4], [1, 2, 4], [1, 3, 4]]),
                               ([1, 2, 3, 4], [[1, 2], [1, 4]]), ([1, 2, 4], [[1, 3, 4], [1, 2, 4]])):
         play.create("r", [[1, 2, 3]], 2)
-        play.reassign("r", target)
+        play.reassign(f"r-0 moves to {target}", "r", target)
         for isr in proposals:
             play.alter(f"the ISR {isr} on the way to {target}", "r", isr)
         play.delete("r")
+
+
+def changed_reassignments(play):
+    play.create("r", [[1, 2]], 1)
+    for target in (None, [], [1, 1], [9], [1, 2], [2, 1], [4, 3, 1], [2, 1], [3, 1], [3, 1]):
+        play.reassign(f"the target {target} keeps the replication factor", "r", target, allow_replication_factor_change=False)
+    play.reassign("a target with another new replica", "r", [4, 1], allow_replication_factor_change=False)
+    for topics in (None, [{"name": "r", "partition_indexes": [7, 0]}, {"name": "unknown"}]):
+        play.ask("the reassignments are listed", "ListPartitionReassignments", 0, {"topics": topics})
+    play.reassign("a replaced reassignment is canceled", "r", None)
+    play.reassign("only a replica outside the ISR remains", "r", [3])
+    play.alter("the remaining replica joins", "r", [1, 2, 3])
+    play.reassign("a single replica gets followers", "r", [2, 1])
+    play.alter("the first new replica joins", "r", [3, 2])
+    play.heartbeat("the original replica is fenced", 3, want_fence=True)
+    play.reassign("a cancellation would lose records", "r", None)
+    play.heartbeat("the original replica is unfenced", 3)
+    play.configure("r", "unclean.leader.election.enable", "true")
+    play.reassign("an unclean cancellation", "r", None)
+    play.heartbeat("all directories are cordoned", 4, cordoned_log_dirs=[directory(4, 0), directory(4, 1)])
+    play.reassign("a cordoned target", "r", [4])
+    play.heartbeat("no directory is cordoned", 4, cordoned_log_dirs=[])
+    play.reassign("a target that is no longer cordoned", "r", [4])
+    play.reassign("a target keeps the replica to remove", "r", [3, 4])
+    play.reassign("a target omits the replica to add", "r", [3])
+    play.delete("r")
 
 
 def one_replica(play):
@@ -461,7 +487,8 @@ def main(file, steps="0", seed="0", *format_flags):
             if int(steps):
                 random_history(play, int(steps), seed)
             else:
-                for part in (registrations, isr_changes, elections, controlled_shutdown, directories, reassignments, one_replica, timers):
+                for part in (registrations, isr_changes, elections, controlled_shutdown, directories, reassignments, changed_reassignments,
+                             one_replica, timers):
                     part(play)
         finally:
             controller.kill()
