@@ -14,7 +14,7 @@ use host::sim::{DiskSpeed, ScheduleClock, SeededRandom, SimDisk};
 use host::threads::uptime;
 use net::{Link, SimulatedNetwork, Sockets};
 use protocol::Uuid;
-use protocol::messages::{MetadataRequest, MetadataResponse, UnregisterBrokerRequest};
+use protocol::messages::{HeartbeatRequest, MetadataRequest, MetadataResponse, UnregisterBrokerRequest};
 use quorum::{Endpoint, Formatting, InitialVoter, VoterSet};
 use server::{Server, ServerOptions, StartError};
 use sim::{Schedule, block_on};
@@ -160,6 +160,27 @@ fn nodes_stop_promptly_one_after_the_other_and_all_at_once() {
             stop_all([server]).await;
         }
         stop_all(start_all(&machines).await).await;
+    });
+}
+
+#[test]
+fn heartbeats_ticks_and_a_small_change_read_no_other_partition_on_any_node() {
+    const PARTITIONS: i32 = 60;
+    simulate(async |network| {
+        let machines = three_voters(network);
+        let servers = start_all(&machines).await;
+        let mut client = machines[0].client().await;
+        assert_eq!(client.create_topic("large", PARTITIONS).await, 0);
+        sleep(2 * SECOND).await;
+        // All simulated threads run on the thread of the test.
+        let before = metadata::partition_visits();
+        client.request(&HeartbeatRequest { group_id: "g".into(), ..Default::default() }, 4).await;
+        sleep(12 * SECOND).await;
+        assert_eq!(metadata::partition_visits(), before);
+        assert_eq!(client.create_topic("small", 1).await, 0);
+        sleep(SECOND).await;
+        assert!((1..PARTITIONS as u64).contains(&(metadata::partition_visits() - before)));
+        stop_all(servers).await;
     });
 }
 

@@ -7,3 +7,4 @@ mod schedules;
 mod shell;
 #[path = "../support/mod.rs"]
 mod support;
+mod work;

@@ -1,7 +1,5 @@
 //! Exact times, and the rules that Apache Kafka does not have.
 
-use std::time::Instant;
-
 use controller::*;
 use metadata::LeaderRecovery;
 use protocol::ErrorCode;
@@ -10,7 +8,7 @@ use protocol::messages::*;
 use crate::shell::{Shell, directory, registration};
 
 /// Three unfenced brokers at time 0, and a topic with `min.insync.replicas=2`.
-fn cluster(replicas: &[&[i32]], settings: &[(&str, &str)]) -> Shell {
+pub fn cluster(replicas: &[&[i32]], settings: &[(&str, &str)]) -> Shell {
     let mut shell = Shell::new(&[settings, &[("min.insync.replicas", "2")]].concat());
     (1..=3).for_each(|id| start(&mut shell, id, false));
     shell.create(replicas);
@@ -21,23 +19,23 @@ fn three_replicas() -> Shell {
     cluster(&[&[1, 2, 3]], &[])
 }
 
-fn start(shell: &mut Shell, id: i32, is_clean: bool) {
+pub fn start(shell: &mut Shell, id: i32, is_clean: bool) {
     let request = registration(id, shell.next_offset as u64, if is_clean { shell.epoch(id) } else { -1 });
     assert_eq!(shell.register(&request).error_code, 0);
     assert!(!shell.heartbeat(&alive(shell, id)).is_fenced);
 }
 
-fn alive(shell: &Shell, broker_id: i32) -> BrokerHeartbeatRequest {
+pub fn alive(shell: &Shell, broker_id: i32) -> BrokerHeartbeatRequest {
     let (broker_epoch, current_metadata_offset) = (shell.epoch(broker_id), shell.next_offset - 1);
     BrokerHeartbeatRequest { broker_id, broker_epoch, current_metadata_offset, ..Default::default() }
 }
 
-fn leaving(shell: &Shell, broker_id: i32) -> BrokerHeartbeatRequest {
+pub fn leaving(shell: &Shell, broker_id: i32) -> BrokerHeartbeatRequest {
     BrokerHeartbeatRequest { want_shut_down: true, ..alive(shell, broker_id) }
 }
 
 /// Moves the clock and runs all ticks. Returns the brokers that they fenced.
-fn fenced_at(shell: &mut Shell, now_ms: i64) -> Vec<i32> {
+pub fn fenced_at(shell: &mut Shell, now_ms: i64) -> Vec<i32> {
     shell.now_ms = now_ms;
     std::iter::from_fn(|| shell.is_tick_due().then(|| shell.tick())).flatten().collect()
 }
@@ -268,29 +266,6 @@ fn periodic_elections_move_a_thousand_leaders_at_a_time_if_they_are_enabled() {
         });
         assert_eq!(moved, expected);
     }
-}
-
-#[test]
-fn a_heartbeat_without_a_change_is_as_fast_with_many_partitions_as_with_one() {
-    let [few, many] = [1, 9000].map(|count| {
-        let mut shell = cluster(&vec![&[3][..]; count], &[]);
-        let shared = PartitionRecord { replicas: vec![1, 3], isr: vec![1, 3], leader: 1, ..Default::default() };
-        shell.cluster.apply(&[PartitionRecord { topic_id: shell.topic().id, ..shared }.into()]);
-        let running = BrokerHeartbeatRequest { offline_log_dirs: vec![directory(3, 0)], ..alive(&shell, 3) };
-        let requests = [leaving(&shell, 1), leaving(&shell, 2), running];
-        let duration = |_| {
-            let start = Instant::now();
-            assert_eq!(
-                requests.each_ref().map(|request| shell.heartbeat(request).should_shut_down),
-                [false, true, false]
-            );
-            assert!(!shell.is_tick_due());
-            start.elapsed()
-        };
-        // The fastest round is independent of other load.
-        (0..200).map(duration).min().unwrap()
-    });
-    assert!(many < few * 10, "{many:?} with many partitions, {few:?} with one");
 }
 
 #[test]
