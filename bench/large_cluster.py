@@ -13,7 +13,7 @@ BROKER_IDS = range(101, 201)
 PARTITIONS_PER_TOPIC, TOPICS_PER_REQUEST, REQUESTS = 100, 100, 100
 FAILOVERS = 3
 SECONDS_MAX = 300
-TOPIC_RESOURCE = 2
+TOPIC_RESOURCE, CONTROLLER_ENDPOINTS = 2, 2
 
 
 def run(make, scale):
@@ -21,6 +21,7 @@ def run(make, scale):
     cluster = make([CONTROLLER] * 3 + [BROKER]).start(1, 2, 3)
     with contextlib.ExitStack() as stack:
         stack.push(cluster)
+        cluster.until(lambda: all(is_registered(node) for node in cluster.controllers), "all controllers are registered")
         brokers = [stack.enter_context(SimulatedBroker(cluster, broker_id)) for broker_id in BROKER_IDS]
         first_epoch = cluster.active_controller().quorum()["leader_epoch"]
         results = grow(cluster, brokers, scale)
@@ -30,6 +31,11 @@ def run(make, scale):
         results["elections"] = cluster.active_controller().quorum()["leader_epoch"] - first_epoch - FAILOVERS
         results["broker_mb"] = peak_mb(cluster.brokers)
     return {f"million_{name}": value for name, value in results.items()}
+
+
+def is_registered(controller):
+    response = controller.probe("DescribeCluster", 1, {"endpoint_type": CONTROLLER_ENDPOINTS}, CONTROLLER)
+    return response and any(node["broker_id"] == controller.id for node in response["brokers"])
 
 
 def grow(cluster, brokers, scale):

@@ -10,6 +10,7 @@ import measure
 from batch import batch, record
 from broker import ask, check, frame, wait_until
 from clusters import error_of
+from replication import ASSIGNMENT
 from throughput import whole
 from wire import KEYS
 
@@ -19,6 +20,8 @@ PARTITIONS_PER_TOPIC = 2500
 WRITE_ROUNDS = 20
 SECONDS_MAX = 900
 PRODUCER_ID = 1
+# The producer requests no metadata. If the expected leader keeps rejecting a record, the producer offers it to all brokers.
+ATTEMPTS_PER_SEARCH = 40
 # A partition in a Produce response of version 3: index, error code, and 16 bytes for offset and time.
 PRODUCED = struct.Struct(">ih16x")
 
@@ -30,18 +33,27 @@ class Producer:
         self.cluster, self.indexes, self.sequences = cluster, range(partitions_per_topic), itertools.count()
 
     def write_to_all(self):
-        """Offers a record for each partition to all running brokers, until a leader acknowledges it."""
+        """Sends a record to each partition, until a leader acknowledges it."""
         records = batch(record(b"probe"), times=(int(time.time() * 1000),) * 2, producer=(PRODUCER_ID, 0, next(self.sequences)))
-        pending = {topic: set(self.indexes) for topic in TOPICS}
+        pending, attempts = {topic: set(self.indexes) for topic in TOPICS}, itertools.count(1)
 
         def is_done():
-            request = produce_request(pending, records)
-            for response in pool.map(lambda node: ask(node.port, request, SECONDS_MAX), self.cluster.running_brokers()):
+            nodes = self.cluster.running_brokers()
+            is_search = next(attempts) % ATTEMPTS_PER_SEARCH == 0
+            requests = [produce_request(pending if is_search else led_by(node, nodes, pending), records) for node in nodes]
+            for response in pool.map(lambda node, request: ask(node.port, request, SECONDS_MAX), nodes, requests):
                 for topic, indexes in acknowledged(response):
                     pending[topic] -= indexes
             return not any(pending.values())
         with ThreadPoolExecutor() as pool:
             wait_until(is_done, SECONDS_MAX, "all partitions acknowledge a record", pause=0.05)
+
+
+def led_by(node, running, pending):
+    """Returns the partitions whose first running replica is on this node."""
+    ids = {other.id for other in running}
+    leads = [next(filter(ids.__contains__, replicas)) == node.id for replicas in ASSIGNMENT]
+    return {topic: [index for index in indexes if leads[index % len(leads)]] for topic, indexes in pending.items()}
 
 
 def produce_request(pending, records):
@@ -78,8 +90,9 @@ def run(make, scale):
 
 
 def create(cluster, producer):
+    assignments = [{"partition_index": index, "broker_ids": ids} for index, ids in zip(producer.indexes, itertools.cycle(ASSIGNMENT))]
     for name in TOPICS:
-        topic = {"name": name, "num_partitions": len(producer.indexes), "replication_factor": 3}
+        topic = {"name": name, "num_partitions": -1, "replication_factor": -1, "assignments": assignments}
         (result,) = cluster[1].ask("CreateTopics", 7, {"topics": [topic]}, seconds=SECONDS_MAX)["topics"]
         check(result["error_code"] == 0, f"CreateTopics of {name} failed with {error_of(result)}")
     producer.write_to_all()

@@ -14,6 +14,7 @@ from replication import HEARTBEAT_SECONDS
 
 # The defaults of a real broker.
 FETCH_WAIT_MS, FETCH_BYTES, RETRY_SECONDS = 500, 1 << 20, 0.05
+FEATURES = ["metadata", "kraft", "eligible.leader.replicas", "group", "share", "streams", "transaction"]
 METADATA_TOPIC_ID = str(uuid.UUID(int=1))
 # Base offset, length, leader epoch and last offset delta. The length excludes the first 12 bytes.
 BATCH_HEADER = struct.Struct(">qii7xi")
@@ -82,11 +83,8 @@ class SimulatedBroker(threading.Thread):
 
 
 def register(controller, broker_id):
-    """Registers a broker that supports the same features as the controller. Returns its epoch."""
-    versions = controller.ask("ApiVersions", 4, {"client_software_name": "bench", "client_software_version": "1"}, CONTROLLER)
-    features = [
-        {"name": feature["name"], "min_supported_version": feature["min_version"], "max_supported_version": feature["max_version"]}
-        for feature in versions["supported_features"]]
+    """Registers a broker that supports all levels of all features. Returns its epoch."""
+    features = [{"name": f"{name}.version", "min_supported_version": 0, "max_supported_version": 2**15 - 1} for name in FEATURES]
     response = controller.ask("BrokerRegistration", 4, {
         "broker_id": broker_id, "cluster_id": CLUSTER_ID, "incarnation_id": str(uuid.uuid4()), "features": features, "rack": None,
         "listeners": [{"name": "PLAINTEXT", "host": f"broker-{broker_id}.invalid", "port": 9092}], "log_dirs": [str(uuid.uuid4())]},
