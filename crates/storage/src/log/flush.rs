@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use host::threads::{MutexGuard, unlocked};
+use host::threads::{Mutex, MutexGuard, unlocked};
 
 use super::destage::DestageState;
 use super::space_ahead::Growth;
@@ -15,10 +15,10 @@ use crate::segment::Segment;
 
 impl Log {
     /// Writes all records to the segments that are acknowledged now, and flushes them. The journal can release them after that.
-    pub(crate) fn flush_acknowledged(&self, writer: &mut SegmentWriter) -> Result<(), StorageError> {
+    pub(crate) fn flush_acknowledged(&self, writer: &Mutex<&mut SegmentWriter>) -> Result<(), StorageError> {
         let end = self.acknowledged_end();
         loop {
-            self.destage(writer)?;
+            self.destage(&mut writer.lock())?;
             self.flush()?;
             // Before the flush, a segment writer whose own flush failed can have removed some of these records from the segments.
             // A truncation lowers the end.
@@ -171,7 +171,8 @@ impl Log {
         if state.metadata_unsynced && !self.id.topic_id.is_zero() {
             let path = self.partition_dir.path.join(partition_metadata::NAME);
             partition_metadata::store(&*self.partition_dir.disk, &path, self.id.topic_id)?;
-            state.metadata_unsynced = false;
+            // The replacement of the file has also flushed its directory.
+            (state.metadata_unsynced, state.dir_unsynced) = (false, false);
             self.context.work.name_added();
         }
         self.flush_partition_dir(state)

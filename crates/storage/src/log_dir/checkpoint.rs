@@ -3,12 +3,18 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use host::threads::Mutex;
+
 use super::context::Context;
 use super::pace::{Pace, RingFill};
+use super::parallel::in_parallel;
 use crate::StorageError;
 use crate::files::offset_checkpoint;
 use crate::journal::Lsn;
 use crate::log::{Log, SegmentWriter};
+
+/// A checkpoint flushes fewer logs in turn, which delays the writes of the journal less.
+const PARALLEL_LOGS_MIN: usize = 512;
 
 impl Context {
     /// Writes all batches that are durable now to the segments, and frees their part of the journal. If a log fails, all logs stay dirty
@@ -22,7 +28,7 @@ impl Context {
         self.segment_writers.begin_checkpoint();
         let (dirty, names_unsynced) =
             self.work.with(|todo| (std::mem::take(&mut todo.dirty), std::mem::take(&mut todo.names_unsynced)));
-        let flushed = self.flush_logs(&dirty, writer);
+        let flushed = flush_logs(&dirty, writer);
         let named = flushed.and_then(|()| self.sync_names(names_unsynced));
         let done = named.and_then(|()| self.finish_checkpoint(up_to));
         match &done {
@@ -44,25 +50,6 @@ impl Context {
         } else {
             self.budget.may_evict(log, log.recovery_point());
         }
-    }
-
-    fn flush_logs(&self, dirty: &[Arc<Log>], writer: &mut SegmentWriter) -> Result<(), StorageError> {
-        let mut result = Ok(());
-        for log in dirty.iter().filter(|log| !log.is_deleted()) {
-            // Clear the flag before reading the log, so that a concurrent append sets it again.
-            log.clear_dirty();
-            let flushed = log.flush_acknowledged(writer);
-            // Records can be waiting for this flush.
-            log.announce_high_watermark();
-            if log.reserves_space() {
-                log.mark_dirty_again();
-            }
-            // A deleted log needs no flush.
-            if !log.is_deleted() {
-                result = result.and(flushed);
-            }
-        }
-        result
     }
 
     /// Pauses after a write to a segment, unless there is urgent work.
@@ -129,4 +116,28 @@ impl Context {
             stored => Ok(stored?),
         }
     }
+}
+
+/// Flushes the records that are acknowledged now. Returns the first error, but only after all logs were tried.
+fn flush_logs(logs: &[Arc<Log>], writer: &mut SegmentWriter) -> Result<(), StorageError> {
+    let writer = Mutex::new(writer);
+    let flush = |log: &Arc<Log>| if log.is_deleted() { Ok(()) } else { flush_log(log, &writer) };
+    if logs.len() < PARALLEL_LOGS_MIN {
+        logs.iter().map(flush).fold(Ok(()), Result::and)
+    } else {
+        in_parallel(logs, || flush)
+    }
+}
+
+fn flush_log(log: &Arc<Log>, writer: &Mutex<&mut SegmentWriter>) -> Result<(), StorageError> {
+    // Clear the flag before reading the log, so that a concurrent append sets it again.
+    log.clear_dirty();
+    let flushed = log.flush_acknowledged(writer);
+    // Records can be waiting for this flush.
+    log.announce_high_watermark();
+    if log.reserves_space() {
+        log.mark_dirty_again();
+    }
+    // A deleted log needs no flush.
+    if log.is_deleted() { Ok(()) } else { flushed }
 }

@@ -13,12 +13,30 @@ use crate::log::{Log, SegmentWriter};
 /// Delay before a retry.
 const RETRY: Duration = Duration::from_secs(1);
 
+/// A checkpoint takes a flush for each log, and the journal must hold the appends of that time.
+const JOURNAL_BYTES_PER_LOG: u64 = 12 * 1024;
+
+impl Context {
+    /// Lets the journal grow with the number of logs. This must precede a long checkpoint, because a ring that has wrapped gains no space.
+    pub(super) fn request_journal_for_logs(&self) {
+        if self.needs_journal_for_logs() {
+            self.work.has_many_logs();
+        }
+    }
+
+    fn needs_journal_for_logs(&self) -> bool {
+        let wanted = self.logs.read().len() as u64 * JOURNAL_BYTES_PER_LOG;
+        self.journal.ring_usage().1 < wanted.min(self.options.journal_bytes_max)
+    }
+}
+
 /// The work of one iteration.
 struct Turn {
     ready: Vec<Arc<Log>>,
     waiters: Vec<CheckpointWaiter>,
     needs_space: bool,
     checkpoint_is_due: bool,
+    has_many_logs: bool,
     broken: bool,
     dirty: bool,
     stopping: bool,
@@ -34,13 +52,14 @@ impl Turn {
             waiters: std::mem::take(&mut todo.waiters),
             needs_space: std::mem::take(&mut todo.needs_space),
             checkpoint_is_due: std::mem::take(&mut todo.checkpoint_is_due),
+            has_many_logs: std::mem::take(&mut todo.has_many_logs),
             broken: !todo.broken.is_empty(),
             dirty: !todo.dirty.is_empty(),
             stopping: todo.stopping,
             idle: false,
         };
         let idle = turn.ready.is_empty() && turn.waiters.is_empty();
-        Turn { idle: idle && !turn.needs_space && !turn.broken, ..turn }
+        Turn { idle: idle && !turn.needs_space && !turn.broken && !turn.has_many_logs, ..turn }
     }
 }
 
@@ -64,6 +83,7 @@ impl Destager {
 
     /// Runs the thread until the directory is closed or goes offline.
     pub(super) fn run(mut self) {
+        self.context.request_journal_for_logs();
         while self.context.health.failure().is_none() {
             let turn = if self.failing {
                 self.context.work.pause(RETRY, Turn::take)
@@ -76,6 +96,7 @@ impl Destager {
             if turn.needs_space && self.context.journal.is_too_small() {
                 self.grow();
             }
+            self.grow_for_logs();
             self.destage(&turn.ready);
             self.context.budget.evict();
             if let Some(error @ StorageError::Offline { .. }) = self.context.journal.failure() {
@@ -169,6 +190,14 @@ impl Destager {
         let growth = self.context.journal.ring_usage().1.min(journal::GROWTH_BYTES_MAX);
         let space = self.context.host.disk.space(&self.context.dir).unwrap_or_default();
         space.usable_bytes >= growth.saturating_mul(4)
+    }
+
+    /// Takes a single step, so that the other work of the thread continues.
+    fn grow_for_logs(&mut self) {
+        if !self.growth_failed && self.context.needs_journal_for_logs() && self.may_grow() {
+            self.grow();
+            self.context.request_journal_for_logs();
+        }
     }
 
     fn grow(&mut self) {

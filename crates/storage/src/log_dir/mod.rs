@@ -116,6 +116,8 @@ impl LogDir {
         self.make_dir(&dir, id)?;
         let log = Log::create(self.context.clone(), id.clone(), dir, config, 0);
         logs.insert(partition, log.clone());
+        drop(logs);
+        self.context.request_journal_for_logs();
         Ok(log)
     }
 

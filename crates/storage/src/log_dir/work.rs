@@ -32,6 +32,8 @@ pub(super) struct Todo {
     pub(super) needs_space: bool,
     /// The segment writers have written enough for a checkpoint.
     pub(super) checkpoint_is_due: bool,
+    /// The directory has so many logs that the journal should grow.
+    pub(super) has_many_logs: bool,
     /// The disk was full and may have free space now.
     pub(super) disk_may_have_space: bool,
     pub(super) waiters: Vec<CheckpointWaiter>,
@@ -47,6 +49,7 @@ impl Todo {
         self.stopping
             || self.needs_space
             || self.checkpoint_is_due
+            || self.has_many_logs
             || !self.ready.is_empty()
             || !self.broken.is_empty()
             || !self.waiters.is_empty()
@@ -98,6 +101,10 @@ impl Work {
             todo.needs_space = true;
             self.changed.notify_all();
         }
+    }
+
+    pub(super) fn has_many_logs(&self) {
+        self.change(|todo| todo.has_many_logs = true);
     }
 
     /// Requests a checkpoint without waiting for it.
