@@ -1,4 +1,4 @@
-"""Injects faults into a cluster of three combined nodes. Each fault takes a victim and the two other nodes, and ends by repairing itself."""
+"""Injects faults into a cluster. Each fault takes a victim and the other nodes, and ends by repairing itself."""
 
 import random
 import time
@@ -52,25 +52,28 @@ class Nemesis:
         return ", ".join(f"{count} × {name}" for name, count in sorted(counts.items()))
 
     def inject(self, fault):
-        nodes, controller = self.dice.sample(self.cluster.nodes, 3), self.cluster.active_controller()
+        nodes, controller = self.dice.sample(self.cluster.nodes, len(self.cluster.nodes)), self.cluster.active_controller()
         print(f"      {time.strftime('%T')} {fault.__name__}: nodes {[node.id for node in nodes]}, active controller {controller.id}", flush=True)
         fault(*nodes)
-        self.cluster.start().wait_until_in_sync()
+        self.recover()
         self.workload.wait_for_writes()
+
+    def recover(self):
+        self.cluster.start().wait_until_in_sync()
 
     def hold(self, seconds=FAULT_SECONDS):
         """Lets a fault last for a random time, in which the cluster may be unavailable."""
         time.sleep(self.dice.uniform(*seconds))
 
     def wait_for_failover(self, victim, witness, *topics):
-        """The two other nodes must take over the topics, by default all topics, and acknowledge records."""
+        """The other nodes must take over the topics, by default all topics, and acknowledge records."""
         def is_replaced():
             partitions = witness.partitions(*topics)
             return partitions and not any(victim.id in partition.isr for partition in partitions.values())
         self.cluster.until(is_replaced, f"node {victim.id} leaves every ISR")
         self.workload.wait_for_writes()
 
-    def kill_node(self, victim, second, _):
+    def kill_node(self, victim, second, *_):
         victim.kill()
         self.wait_for_failover(victim, second)
 
@@ -85,19 +88,19 @@ class Nemesis:
     def kill_all(self, *_):
         self.cluster.kill()
 
-    def pause_node(self, victim, second, _):
+    def pause_node(self, victim, second, *_):
         victim.pause()
         self.wait_for_failover(victim, second)
         victim.resume()
 
-    def isolate_node(self, victim, second, third):
-        self.network.cut(victim, second)
-        self.network.cut(victim, third)
-        self.wait_for_failover(victim, second)
+    def isolate_node(self, victim, *others):
+        for other in others:
+            self.network.cut(victim, other)
+        self.wait_for_failover(victim, others[0])
         self.network.heal()
 
-    def cut_link(self, victim, second, _):
-        """The third node still reaches both nodes. The link loses the packets of one direction or of both."""
+    def cut_link(self, victim, second, *_):
+        """The other nodes still reach both nodes. The link loses the packets of one direction or of both."""
         self.dice.choice([self.network.cut, self.network.drop])(victim, second)
         self.hold()
         self.network.heal()
@@ -111,7 +114,7 @@ class Nemesis:
         self.hold()
         self.network.heal()
 
-    def fill_disk(self, victim, second, _):
+    def fill_disk(self, victim, second, *_):
         """Large records also use up the space that the journal has allocated. The victim may also restart on the full disk."""
         ballast = Topic(self.cluster, "ballast", [victim.id])
         ballast.write("first")
@@ -125,7 +128,7 @@ class Nemesis:
             victim.spawn()
             self.hold()
         self.disks[victim.id].free()
-        self.cluster.start().wait_until_in_sync()
+        self.recover()
         ballast.delete()
 
     def cut_power(self, *nodes):

@@ -1,6 +1,6 @@
-"""Java, librdkafka and kafka-python produce and consume on three nodes, during restarts and faults. history.py checks their history.
+"""Java, librdkafka and kafka-python produce and consume during restarts, faults and reassignments. history.py checks their history.
 
-    tests/run faults --only=PART    restart, upgrade or random. By default, upgrade does not run
+    tests/run faults --only=PART    restart, upgrade, random or moves. By default, upgrade does not run
     FAULT_SECONDS                   minimum duration of the random faults (0). Each fault occurs at least once
     ROUNDS                          restarts of each node in a rolling restart (1)
     SEED                            seed of the random faults (7)
@@ -17,6 +17,7 @@ from pathlib import Path
 
 sys.path.insert(1, str(Path(__file__).resolve().parent.parent))
 
+import moving
 import nemesis
 import rolling
 from broker import NIGHTLY, Failure, Suite
@@ -72,19 +73,26 @@ def if_allowed(suite, faults, prepare):
         return None
 
 
-def random_faults(suite, home):
-    cluster = Cluster(home, properties=nemesis.PROPERTIES)
+def inject_faults(suite, part, cluster, kind, settings):
     with contextlib.ExitStack() as stack:
         def mount_disks():
             return {node.id: stack.enter_context(Disk(node, DISK_MEGABYTES)) for node in cluster.nodes}
         network = if_allowed(suite, "cut links", lambda: Network(cluster.nodes, stack))
         disks = if_allowed(suite, "full disks and power failures", mount_disks)
-        workload = Workload(cluster, nemesis.MEMBERS, nemesis.SETTINGS)
-        faults = nemesis.Nemesis(workload, network, disks, SEED)
-        run_workload(suite, "random", workload, f"the cluster recovers from each fault of SEED={SEED}", lambda: faults.run(SECONDS))
+        workload = Workload(cluster, nemesis.MEMBERS, settings)
+        faults = kind(workload, network, disks, SEED)
+        run_workload(suite, part, workload, f"the cluster recovers from each fault of SEED={SEED}", lambda: faults.run(SECONDS))
 
 
-PARTS = {"restart": restart, "upgrade": upgrade, "random": random_faults}
+def random_faults(suite, home):
+    inject_faults(suite, "random", Cluster(home, properties=nemesis.PROPERTIES), nemesis.Nemesis, nemesis.SETTINGS)
+
+
+def moves(suite, home):
+    inject_faults(suite, "moves", moving.cluster_in(home), moving.MovingNemesis, moving.SETTINGS)
+
+
+PARTS = {"restart": restart, "upgrade": upgrade, "random": random_faults, "moves": moves}
 
 
 def main():
@@ -93,7 +101,7 @@ def main():
     only = parser.parse_known_args()[0].only
     suite = Suite("faults")
     suite.step("the checks find exactly the anomalies of the sample histories", check_samples)
-    for part in [only] if only else ["restart", "random"]:
+    for part in [only] if only else ["restart", "random", "moves"]:
         with tempfile.TemporaryDirectory(prefix="yeoul-faults-") as home:
             PARTS[part](suite, home)
     return suite.end()

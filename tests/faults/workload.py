@@ -119,8 +119,9 @@ class Workload:
         partitions = self.cluster.wait_until_in_sync()
         self.cluster.stop()
         self.history.append(Assigned("disk", "disk"))  # Otherwise empty logs would have no unseen records.
+        leaders = {f"{topic}-{index}": self.cluster[found.leader] for (topic, index), found in partitions.items()}
         for partition in ALL_PARTITIONS:
-            records = records_in(b"".join(batches_in(self.cluster[1].data / partition).values()))
+            records = records_in(b"".join(batches_in(leaders[partition].data / partition).values()))
             self.history += [Polled("disk", "disk", partition, record.offset, name_of(record.value)) for record in records]
         return check_equal_logs(self.cluster, partitions)
 
