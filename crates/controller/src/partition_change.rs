@@ -75,8 +75,10 @@ impl<'a> TopicRules<'a> {
     /// Returns the record that changes a partition, or `None` if the partition stays as it is.
     pub(crate) fn change(&self, number: i32, old: &Partition, cause: Cause<'_>) -> Option<PartitionChangeRecord> {
         let mut new = requested(self.image, old, cause);
+        if matches!(cause, Cause::Proposal(..) | Cause::Reassignment(_)) && new.is_reassigning() {
+            self.complete_reassignment(&mut new);
+        }
         if !matches!(cause, Cause::Directory(..)) {
-            complete_reassignment(&mut new);
             new.elr = self.eligible_replicas(old, &new, cause);
             self.elect(&mut new, cause);
             self.remember_last_leader(old, &mut new);
@@ -84,6 +86,19 @@ impl<'a> TopicRules<'a> {
             debug_assert!(new.leader == NO_LEADER || new.isr.contains(&new.leader), "the leader is in sync");
         }
         (new != *old).then(|| self.record(number, old, new))
+    }
+
+    /// Ends a reassignment when its new replicas are in sync (KIP-455). Unlike in Apache Kafka, it also waits while the partition needs an
+    /// old replica for `min.insync.replicas`.
+    fn complete_reassignment(&self, new: &mut Partition) {
+        let target = new.target_replicas();
+        let awaited =
+            if new.removing_replicas.len() > new.adding_replicas.len() { &target } else { &new.adding_replicas };
+        let in_sync = target.iter().filter(|id| new.isr.contains(id)).count();
+        let in_sync_min = self.min_insync_replicas().min(target.len()).min(new.isr.len()).max(1);
+        if contains_all(&new.isr, awaited) && in_sync >= in_sync_min {
+            keep_replicas(new, target);
+        }
     }
 
     fn eligible_replicas(&self, old: &Partition, new: &Partition, cause: Cause<'_>) -> Vec<i32> {
@@ -246,19 +261,6 @@ fn replace_removed_last_leader(new: &mut Partition) {
         if !contains_all(&new.replicas, awaited) {
             *awaited = Vec::from_iter(new.replicas.first().copied());
         }
-    }
-}
-
-/// Ends a reassignment when its new replicas are in sync (KIP-455).
-fn complete_reassignment(new: &mut Partition) {
-    if !new.is_reassigning() {
-        return;
-    }
-    let remaining = new.target_replicas();
-    let awaited =
-        if new.removing_replicas.len() > new.adding_replicas.len() { &remaining } else { &new.adding_replicas };
-    if remaining.iter().any(|id| new.isr.contains(id)) && contains_all(&new.isr, awaited) {
-        keep_replicas(new, remaining);
     }
 }
 

@@ -91,7 +91,8 @@ fn decide(
         let message = format!("The replication factor is changed from {} to {}", current.len(), target.len());
         return Err(Refusal::new(ErrorCode::InvalidReplicationFactor, message));
     }
-    Ok(if *target == current { None } else { rules.change(number, partition, Cause::Reassignment(target)) })
+    let is_reached = *target == current && !partition.is_reassigning();
+    Ok(if is_reached { None } else { rules.change(number, partition, Cause::Reassignment(target)) })
 }
 
 /// If only new replicas are in sync, a cancellation can lose committed records.

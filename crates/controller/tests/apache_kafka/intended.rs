@@ -22,7 +22,7 @@ pub const DIFFERENCES: &[&str] = &[
     "an eligible replica of a failed directory is created again",
     // Yeoul fences the broker. Apache Kafka writes an empty list of directories, which means no change.
     "the last directory fails",
-    // Apache Kafka adds the removed replica to the ELR, although its broker deletes the log.
+    // Yeoul waits for replica 2 or 3. Apache Kafka removes replica 1, so that the ISR falls below its minimum.
     "the ISR [1, 4] on the way to [2, 3, 4]",
     // Yeoul marks the leader as recovering, as after any unclean election.
     "an unclean cancellation",

@@ -41,13 +41,15 @@ impl Truth {
     /// Checks the partition after a decision.
     pub fn check(&mut self, image: &Image, partition: &Partition) -> Checked {
         let Partition { isr, elr, leader, .. } = partition;
+        let min_isr = self.min_isr_of(partition);
         self.check_election(image, partition)?;
-        if isr.len() >= self.min_isr {
-            self.candidates_min = self.min_isr;
+        self.check_replicas(partition)?;
+        if isr.len() >= min_isr {
+            self.candidates_min = min_isr;
         }
         require(isr.iter().chain(elr).all(|id| self.complete.contains(id)), LOST_RECORDS)?;
         require(isr.len() + elr.len() >= self.candidates_min, FEW_CANDIDATES)?;
-        require(elr.iter().all(|id| !isr.contains(id) && isr.len() < self.min_isr), WRONG_ELR)?;
+        require(elr.iter().all(|id| !isr.contains(id) && isr.len() < min_isr), WRONG_ELR)?;
         require(isr.iter().all(|id| image.cluster.is_replica_online(partition, *id)), OFFLINE_MEMBER)?;
         let has_candidate = isr.iter().chain(elr).any(|id| image.cluster.is_replica_online(partition, *id));
         let has_leader = isr.contains(leader) && image.cluster.is_replica_online(partition, *leader);
@@ -55,10 +57,35 @@ impl Truth {
         require(has_leader || (*leader == -1 && !has_candidate), "the leader is not an available candidate")
     }
 
+    pub fn min_isr_of(&self, partition: &Partition) -> usize {
+        self.min_isr.min(partition.replicas.len())
+    }
+
+    /// A broker deletes the log of a removed replica.
+    fn check_replicas(&mut self, partition: &Partition) -> Checked {
+        let Partition { replicas, adding_replicas, removing_replicas, .. } = partition;
+        for removed in self.previous.replicas.iter().filter(|id| !replicas.contains(id)) {
+            self.complete.remove(removed);
+            self.candidates_min = self.candidates_min.saturating_sub(1);
+            require(
+                self.allows_unclean || !partition.isr.is_empty(),
+                "a reassignment has removed the last in-sync replica",
+            )?;
+        }
+        if !replicas.contains(&self.last_leader) {
+            self.last_leader = replicas[0];
+        }
+        require(partition.directories.len() == replicas.len(), "a replica has no directory")?;
+        require(adding_replicas.iter().all(|id| !removing_replicas.contains(id)), "a replica is added and removed")
+    }
+
     fn check_election(&mut self, image: &Image, partition: &Partition) -> Checked {
         let Some(leader) = image.cluster.broker(partition.leader) else { return Ok(()) };
         let is_new = partition.leader_epoch != self.previous.leader_epoch;
-        if is_new && !self.previous.has_committed_records(partition.leader) {
+        // The proposal that completes a reassignment can add the new leader to the ISR.
+        let has_joined = self.previous.removing_replicas.contains(&self.previous.leader)
+            && partition.replicas == self.previous.target_replicas();
+        if is_new && !has_joined && !self.previous.has_committed_records(partition.leader) {
             let is_last_resort = self.candidates_min == 0 && partition.leader == self.last_leader;
             require(self.allows_unclean || is_last_resort, "an unclean election was not allowed")?;
             require(partition.leader_recovery == LeaderRecovery::Recovering, "an unclean leader does not recover")?;

@@ -281,3 +281,51 @@ fn a_replica_withdraws_from_the_isr_only_while_enough_others_remain() {
     assert_eq!(withdraw(&mut shell, 1), (2, vec![2, 3]));
     assert_eq!(withdraw(&mut shell, 2), (2, vec![2, 3]));
 }
+
+#[test]
+fn a_single_replica_that_moves_while_its_broker_is_away_keeps_its_records() {
+    let mut shell = cluster(&[&[1]], &[("unclean.leader.election.enable", "true")]);
+    shell.heartbeat(&leaving(&shell, 1));
+    shell.reassign(&[Some(&[2])]);
+    assert_eq!((shell.partition(0).leader, &shell.partition(0).elr[..]), (-1, &[1][..]));
+    start(&mut shell, 1, true);
+    shell.alter(&shell.proposal(0, &[1, 2]));
+    assert_eq!((shell.partition(0).leader, &shell.partition(0).replicas[..]), (2, &[2][..]));
+}
+
+#[test]
+fn a_later_target_in_the_same_request_replaces_the_earlier_target() {
+    for target in [&[1, 2][..], &[1, 2, 3], &[3, 1]] {
+        let mut shell = cluster(&[&[1, 2]], &[]);
+        shell.reassign(&[Some(&[2, 3]), Some(target)]);
+        shell.alter(&shell.proposal(0, &[1, 2, 3]));
+        assert_eq!((&shell.partition(0).replicas[..], shell.partition(0).is_reassigning()), (target, false));
+    }
+}
+
+#[test]
+fn an_unclean_cancellation_needs_permission_and_waits_for_the_first_replica() {
+    let mut shell = cluster(&[&[1]], &[]);
+    shell.configure("min.insync.replicas", 1);
+    shell.reassign(&[Some(&[2, 3])]);
+    shell.alter(&shell.proposal(0, &[1, 2]));
+    shell.heartbeat(&BrokerHeartbeatRequest { want_fence: true, ..alive(&shell, 1) });
+    assert_eq!(shell.reassign(&[None]), ErrorCode::InvalidReplicaAssignment);
+    shell.configure("unclean.leader.election.enable", true);
+    assert_eq!((shell.reassign(&[None]), shell.partition(0).leader), (ErrorCode::None, -1));
+    shell.configure("unclean.leader.election.enable", false);
+    shell.heartbeat(&alive(&shell, 1));
+    assert_eq!((shell.partition(0).leader, &shell.partition(0).replicas[..]), (1, &[1][..]));
+}
+
+#[test]
+fn a_reassignment_keeps_an_old_replica_that_the_minimum_isr_needs() {
+    let mut shell = cluster(&[&[1, 2]], &[]);
+    shell.reassign(&[Some(&[2, 3])]);
+    shell.alter(&shell.proposal(0, &[1, 3]));
+    assert_eq!(shell.partition(0).isr, [1, 3]);
+    shell.heartbeat(&leaving(&shell, 1));
+    assert_eq!(shell.partition(0).elr, [1]);
+    shell.alter(&shell.proposal(0, &[2, 3]));
+    assert_eq!(shell.partition(0).replicas, [2, 3]);
+}

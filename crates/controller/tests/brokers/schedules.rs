@@ -1,4 +1,5 @@
-//! Random schedules of three brokers: crashes, lost responses, late proposals, failed directories, new settings and new controllers.
+//! Random schedules of three brokers: crashes, lost responses, late proposals, failed directories, reassignments, new settings and new
+//! controllers.
 //!
 //! `SEED` is the first seed, and `CONTROLLER_SCHEDULES` is the number of schedules.
 
@@ -98,7 +99,7 @@ impl World {
 
     fn step(&mut self) {
         let (id, choice) = (self.below(3) as i32 + 1, self.below(6));
-        match self.below(200) {
+        match self.below(206) {
             0..90 => self.exchange(id, i64::from(choice == 0), choice == 1),
             90..115 => self.shell.now_ms += self.below(1000),
             115..135 => drop(self.shell.tick()),
@@ -114,6 +115,8 @@ impl World {
             196 => self.fail_directory(id),
             197 => self.shell.change_controller(),
             198 => self.set_min_isr(id as usize),
+            200..205 => self.reassign(id, choice),
+            205 => drop(self.shell.reassign(&[None])),
             _ => self.allow_unclean(choice < 2),
         }
     }
@@ -162,6 +165,13 @@ impl World {
         self.process(id).lifecycle.directory_failed(directory(id, 0));
     }
 
+    /// The target has two or three replicas, because a single replica keeps its leadership after it has lost records.
+    fn reassign(&mut self, first: i32, choice: i64) {
+        let target: Vec<i32> = (0..2 + i32::from(choice < 2)).map(|step| (first + step) % 3 + 1).collect();
+        self.shell.reassign(&[Some(&target)]);
+        assert!(self.mistake.is_some() || self.shell.partition(0).target_replicas() == target);
+    }
+
     fn set_min_isr(&mut self, min_isr: usize) {
         self.shell.configure("min.insync.replicas", min_isr);
         (self.truth.min_isr, self.truth.candidates_min) = (min_isr, 0);
@@ -183,7 +193,7 @@ impl World {
         if self.proposal.is_some() || !self.replicates(self.shell.partition(0).leader) {
             return;
         }
-        isr.retain(|id| self.replicates(*id));
+        isr.retain(|id| self.replicates(*id) && self.shell.partition(0).replicas.contains(id));
         self.truth.complete.extend(&isr);
         let request = self.proposal.insert(self.shell.proposal(0, &isr));
         if self.mistake == Some(Mistake::OmitBrokerEpochs) {
@@ -204,7 +214,8 @@ impl World {
         let current = proposals.filter(|proposal| proposal.partition_epoch == partition.partition_epoch);
         let proposed = current.flat_map(|proposal| &proposal.new_isr_with_epochs).map(|member| member.broker_id);
         let members: BTreeSet<i32> = proposed.chain(partition.isr.iter().copied()).collect();
-        let is_enough = partition.isr.len() >= self.truth.min_isr || self.mistake == Some(Mistake::CommitBelowMinIsr);
+        let is_enough =
+            partition.isr.len() >= self.truth.min_isr_of(partition) || self.mistake == Some(Mistake::CommitBelowMinIsr);
         if is_enough && self.replicates(partition.leader) && members.iter().all(|id| self.replicates(*id)) {
             self.truth.complete = members;
         }
@@ -213,6 +224,7 @@ impl World {
     /// Without further faults, all replicas must return to the ISR under the preferred leader.
     fn heal(&mut self) -> Checked {
         self.allow_unclean(false);
+        self.shell.reassign(&[Some(&REPLICAS)]);
         REPLICAS.into_iter().for_each(|id| self.restart(id, false, false));
         for id in REPLICAS.repeat(30) {
             self.shell.now_ms += 200;
@@ -225,6 +237,7 @@ impl World {
             self.check()?;
         }
         let partition = self.shell.partition(0);
+        require(partition.replicas == REPLICAS && !partition.is_reassigning(), "the reassignment did not complete")?;
         require(partition.isr == REPLICAS && partition.leader == REPLICAS[0], "the partition did not recover")
     }
 }

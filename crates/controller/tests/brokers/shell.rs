@@ -2,12 +2,13 @@
 
 use controller::*;
 use metadata::{Image, Partition, ResourceType};
+use protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use protocol::messages::alter_partition_request::{BrokerState as Member, PartitionData, TopicData};
 use protocol::messages::broker_registration_request::Feature;
 use protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use protocol::messages::*;
-use protocol::{Listener, Uuid};
+use protocol::{ErrorCode, Listener, Uuid};
 
 use crate::support::TestCluster;
 
@@ -126,6 +127,16 @@ impl Shell {
 
     pub fn alter(&mut self, request: &AlterPartitionRequest) {
         self.run(|_, context, _| alter_partition(context, request));
+    }
+
+    /// Sends targets for partition 0 in a single request, with `None` to cancel. Returns the result of the last target.
+    pub fn reassign(&mut self, targets: &[Option<&[i32]>]) -> ErrorCode {
+        let partition =
+            |target: &Option<&[i32]>| ReassignablePartition { partition_index: 0, replicas: target.map(Vec::from) };
+        let topics = vec![ReassignableTopic { name: "t".into(), partitions: targets.iter().map(partition).collect() }];
+        let request = AlterPartitionReassignmentsRequest { topics, ..Default::default() };
+        let response = self.run(|_, context, _| alter_partition_reassignments(context, &request));
+        response.responses[0].partitions[targets.len() - 1].error_code.into()
     }
 
     /// Reports that a broker has partition 0 in its first directory.
