@@ -126,6 +126,11 @@ FIGURES += [
     Figure("cluster-produce_isr_changes", "… ISR changes", "", reach=0, absolute=True),
     Figure("cluster-produce_elections", "… controller elections", "", reach=0, absolute=True),
     Figure("cluster-produce_mb_s", "… acknowledged from memory", "MB/s", True, variant=MEMORY),
+    *(figure for mode in ("throttled", "unthrottled") for figure in [
+        Figure(f"move_{mode}_mb_s", f"10 GB move to a fourth broker, {mode}", "MB/s", True),
+        Figure(f"move_{mode}_quiet_p99_ms", "… 5,000 records/s, acks=all, before the move: p99", "ms"),
+        Figure(f"move_{mode}_p99_ms", "… during the move: p99", "ms"),
+        Figure(f"move_{mode}_times", "… relative to p99 before the move", "×", reach=1.5, absolute=True)]),
     Figure("cluster-paced_p50_ms", "three nodes: 5,000 records/s, 3 replicas, acks=all, end to end: p50", "ms"),
     Figure("cluster-paced_p99_ms", "… p99", "ms", reach=1),
     Figure("cluster-paced_p999_ms", "… p99.9", "ms"),

@@ -95,10 +95,11 @@ def begin(command, bootstrap, **options):
 
 
 def finish(process):
-    """Waits for the process from begin(). Raises an error if it failed."""
-    process.communicate()
+    """Waits for the process from begin(), and returns its remaining output. Raises an error if it failed."""
+    output, _ = process.communicate()
     if process.returncode != 0:
         raise RuntimeError(f"bench-driver failed with exit code {process.returncode}")
+    return output
 
 
 def driven_with_use(broker, command, **options):

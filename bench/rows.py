@@ -13,6 +13,7 @@ from pathlib import Path
 import large_cluster
 import many_partitions
 import measure
+import reassignment
 import replication
 import throughput
 import tools
@@ -296,6 +297,7 @@ ROWS = {
     "cluster-pause": Row(functools.partial(replication.failover, "pause"), is_cluster=True),
     "cluster-partitions": Row(many_partitions.run, 2, is_cluster=True),
     "cluster-million": Row(large_cluster.run, 3, is_cluster=True, with_kafka=False),
+    "cluster-move": Row(reassignment.move, 22, reserved_gb=3, is_cluster=True),
     "cluster-rolling": Row(replication.rolling_restart, is_cluster=True),
     "cluster-produce": Row(replication.produce, 40, reserved_gb=3, from_memory=True, is_cluster=True),
     "cluster-paced": Row(replication.paced, 2, reserved_gb=2, from_memory=True, is_cluster=True),

@@ -10,6 +10,7 @@ mod latency;
 mod paced;
 mod prepared;
 mod single;
+mod steady;
 mod stream;
 mod topics;
 mod values;
@@ -29,6 +30,7 @@ const USAGE: &str = "bench-driver COMMAND --bootstrap HOST:PORT [--NAME VALUE ..
   consume  --topic T --partitions N --records N               librdkafka, from the beginning
   single   --topic T --partitions N --connections N --seconds N --bytes N --acks A    one record per request
   paced    --topic T --partitions N --rate N --seconds N --bytes N --linger MS        end-to-end latency
+  steady   --topics T,U --partitions N --rate N --bytes N --linger MS     latency of acknowledgements, until the end of the input
   idle     --connections N               open connections and close them at the end of the input
   join     --members N --rounds N --delay MS    classic group: time to join, without the initial delay, and to rejoin";
 
@@ -56,6 +58,7 @@ fn run(command: &str, arguments: &Arguments) -> Result<String, Failure> {
         "consume" => stream::consume(arguments),
         "single" => single::single(arguments),
         "paced" => paced::paced(arguments),
+        "steady" => steady::steady(arguments),
         "idle" => idle::idle(arguments),
         "join" => join::join(arguments),
         _ => Err(USAGE.into()),

@@ -58,11 +58,17 @@ fn compressing_producer(
     codec: &str,
 ) -> Result<(ThreadedProducer<Refused>, Refused), Failure> {
     let refused = Refused::default();
+    let producer =
+        producer_config(bootstrap, linger_ms).set("compression.type", codec).create_with_context(refused.clone())?;
+    Ok((producer, refused))
+}
+
+/// Returns the settings of [`producer`].
+pub fn producer_config(bootstrap: &str, linger_ms: &str) -> ClientConfig {
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", bootstrap).set("enable.idempotence", "true").set("acks", "all");
     config.set("linger.ms", linger_ms).set("queue.buffering.max.kbytes", "262144");
-    config.set("compression.type", codec);
-    Ok((config.create_with_context(refused.clone())?, refused))
+    config
 }
 
 /// Creates a consumer for all partitions of a topic, from the beginning or from the end.
