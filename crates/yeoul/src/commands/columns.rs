@@ -17,6 +17,21 @@ pub fn width<'a>(cells: impl Iterator<Item = &'a str>, min: usize) -> usize {
     cells.map(|cell| cell.chars().count()).max().unwrap_or(0).max(min)
 }
 
+/// Formats a table. Each column is as wide as its longest cell, and two blanks separate the columns.
+pub fn aligned<'a>(titles: impl IntoIterator<Item = &'a str>, rows: impl Iterator<Item = Vec<String>>) -> String {
+    let titles = titles.into_iter().map(str::to_owned).collect();
+    let rows: Vec<Vec<String>> = std::iter::once(titles).chain(rows).collect();
+    let columns = rows.first().map_or(0, Vec::len);
+    let widths: Vec<usize> = (0..columns)
+        .map(|column| rows.iter().filter_map(|row| row.get(column)).map(String::len).max().unwrap_or(0))
+        .collect();
+    let line = |row: &Vec<String>| {
+        let cells: Vec<String> = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}")).collect();
+        format!("{}\n", cells.join("  ").trim_end())
+    };
+    rows.iter().map(line).collect()
+}
+
 /// Formats a value, or returns the text for an unknown value.
 pub fn or_missing(value: Option<impl ToString>) -> String {
     value.map_or_else(|| MISSING.to_owned(), |value| value.to_string())

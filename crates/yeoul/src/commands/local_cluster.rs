@@ -14,17 +14,19 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use client::{ClientOptions, Cluster};
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
 use super::HELP;
-use super::cluster::block_on;
-use super::server::default_data;
+use super::cluster::{block_on, connect};
+use super::rebalance::unregister;
+use super::server::{default_data, program};
 use super::table::{Form, Output, Table};
 use crate::failure::Failure;
 use crate::progress::waiting;
 use control::{Operation, Request, Status};
-use directory::Root;
+use directory::{NODES_MAX, Root};
 use node::{NodeStatus, State, has_majority};
 use view::{ClusterView, Observer};
 
@@ -70,6 +72,12 @@ enum Action {
     /// Continue a paused node
     #[command(help_template = HELP, before_help = "yeoul local-cluster resume 3")]
     Resume(NodeArgs),
+    /// Add a broker to the running cluster
+    #[command(help_template = HELP, before_help = "yeoul local-cluster add")]
+    Add,
+    /// Stop and unregister a broker without replicas, and delete its folder
+    #[command(help_template = HELP, before_help = "yeoul local-cluster remove 4")]
+    Remove(NodeArgs),
     /// Stop a node or the whole cluster cleanly
     #[command(help_template = HELP, before_help = "yeoul local-cluster stop 2\n  yeoul local-cluster stop")]
     Stop {
@@ -87,7 +95,7 @@ struct NodeArgs {
 #[derive(Args, Debug)]
 struct StartArgs {
     /// Number of brokers in a new cluster, from 3 to 9; the first three are also controllers [default: 3]
-    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(3..=9))]
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(3..=i64::from(NODES_MAX)))]
     nodes: Option<u16>,
     /// First port of a new cluster; each node uses two ports [default: 9092]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=65_500))]
@@ -113,6 +121,8 @@ pub fn run(args: &LocalClusterArgs) -> Result<(), Failure> {
             Action::Stop { node: Some(id) } => change(root, *id, Operation::Stop).await?.to_string(),
             Action::Stop { node: None } => stop_all(&send(Request::Status).await?)?,
             Action::Restart(args) => restart(root, args.node).await?,
+            Action::Add => add(root).await?,
+            Action::Remove(args) => remove(root, args.node).await?,
         };
         Ok(writeln!(io::stdout(), "{result}")?)
     })
@@ -124,12 +134,55 @@ async fn change(root: &Root, id: i32, operation: Operation) -> Result<NodeStatus
     wait_for(root, id, async |node, _| operation.is_complete(&node.state).then(|| node.clone())).await
 }
 
+/// Creates a broker, and waits until it serves clients.
+async fn add(root: &Root) -> Result<String, Failure> {
+    let status = control::send(root, Request::Add).await?;
+    let started = wait_until_serving(root, status.nodes.last().map_or(0, |node| node.id)).await?;
+    Ok(format!("{started}\nTo move partitions to it, run `{}`", rebalance_command(&status, "--execute")))
+}
+
+/// Stops a broker, unregisters it, and deletes its folder.
+async fn remove(root: &Root, id: i32) -> Result<String, Failure> {
+    let status = control::send(root, Request::Status).await?;
+    if status.node(id)?.controller_address.is_some() {
+        return Err(Failure::failed(format_args!("cannot remove node {id}, because it is also a controller")));
+    }
+    let others: Vec<String> = status.nodes.iter().filter(|it| it.id != id).map(|it| it.address.clone()).collect();
+    let cluster = &mut connect(&others, ClientOptions::default()).await?;
+    check_no_replicas(cluster, &status, id).await?;
+    if status.node(id)?.process.is_some() {
+        change(root, id, Operation::Stop).await?;
+        // The broker could receive a new partition until it stopped.
+        check_no_replicas(cluster, &status, id).await?;
+    }
+    unregister(cluster, id).await?;
+    control::send(root, Request::Remove(id)).await?;
+    Ok(format!("node {id} is removed"))
+}
+
+async fn check_no_replicas(cluster: &mut Cluster, status: &Status, id: i32) -> Result<(), Failure> {
+    if cluster.topics().await?.iter().flat_map(|topic| &topic.partitions).any(|it| it.replica_nodes.contains(&id)) {
+        let drain = rebalance_command(status, &format!("--drain {id} --execute"));
+        return Err(Failure::failed(format_args!("node {id} still has replicas. Move them with `{drain}`")));
+    }
+    Ok(())
+}
+
+fn rebalance_command(status: &Status, flags: &str) -> String {
+    let addresses: Vec<&str> = status.nodes.iter().map(|node| node.address.as_str()).collect();
+    format!("{} rebalance --bootstrap-server {} {flags}", program(), addresses.join(","))
+}
+
 /// Stops the node if it runs, starts it, and waits until it serves clients.
 async fn restart(root: &Root, id: i32) -> Result<String, Failure> {
     if control::send(root, Request::Status).await?.node(id)?.process.is_some() {
         change(root, id, Operation::Stop).await?;
     }
     control::send(root, Request::Change(id, Operation::Start)).await?;
+    wait_until_serving(root, id).await
+}
+
+async fn wait_until_serving(root: &Root, id: i32) -> Result<String, Failure> {
     let outcome = async |node: &NodeStatus, nodes: &[NodeStatus]| match node.state {
         State::Running if !has_majority(nodes) => {
             Some(Ok(format!("{node}, and waits for a majority of the controllers")))

@@ -35,6 +35,7 @@ mod log_dirs;
 mod metadata_quorum;
 mod perf;
 mod reassign_partitions;
+mod rebalance;
 mod running_brokers;
 mod scripts;
 mod send_rate;
@@ -45,6 +46,7 @@ mod suggested_values;
 mod table;
 mod topics;
 mod transactions;
+mod units;
 mod verifiable;
 
 use clap::Subcommand;
@@ -110,6 +112,8 @@ pub enum Command {
     Stop(stop::StopArgs),
     /// Run a cluster on this machine, and kill, pause and restart its nodes
     LocalCluster(local_cluster::LocalClusterArgs),
+    /// Spread partitions evenly over brokers and racks, or drain and remove brokers
+    Rebalance(rebalance::RebalanceArgs),
     /// Show how much of each partition is in memory, and where consumers read
     Cache(cache::CacheArgs),
     /// Create links to this program with the names of Kafka's scripts
@@ -181,6 +185,7 @@ impl Command {
             Command::Server(_)
                 | Command::Stop(_)
                 | Command::LocalCluster(_)
+                | Command::Rebalance(_)
                 | Command::Cache(_)
                 | Command::InstallTools(_)
                 | Command::Completion(_)
@@ -193,6 +198,7 @@ impl Command {
             Command::Server(args) => server::run(&args, loggers),
             Command::Stop(args) => stop::run(&args),
             Command::LocalCluster(args) => local_cluster::run(&args),
+            Command::Rebalance(args) => rebalance::run(&args),
             Command::Cache(args) => cache::run(&args),
             Command::InstallTools(args) => install_tools::run(&args),
             Command::Completion(args) => completion::run(&args),

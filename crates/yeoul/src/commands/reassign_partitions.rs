@@ -4,9 +4,9 @@ mod arguments;
 mod current;
 mod execute;
 mod placement;
-mod plan;
+pub mod plan;
 mod progress;
-mod throttle;
+pub mod throttle;
 mod verify;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +17,7 @@ use client::{ClientError, Cluster};
 use host::Host;
 
 use super::cluster::block_on;
+use super::units::plural;
 use super::verifiable::class;
 use crate::failure::Failure;
 use arguments::Action;
@@ -140,9 +141,4 @@ fn exception(error: ClientError) -> Failure {
         }
         None => error.into(),
     }
-}
-
-/// Returns the plural ending: `s` unless the count is 1.
-fn plural(count: usize) -> &'static str {
-    if count == 1 { "" } else { "s" }
 }

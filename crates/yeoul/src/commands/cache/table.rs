@@ -3,6 +3,9 @@
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::commands::columns::aligned;
+use crate::commands::units::size;
+
 /// The part of the broker's response that the tables show.
 #[derive(Debug, Deserialize)]
 pub struct View {
@@ -126,31 +129,9 @@ fn known(bytes: Option<u64>) -> String {
     bytes.map_or_else(|| "?".to_owned(), size)
 }
 
-/// Formats a size with one decimal and a unit.
-fn size(bytes: u64) -> String {
-    let units = ["B", "KiB", "MiB", "GiB", "TiB"];
-    let mut value = bytes as f64;
-    let mut unit = 0;
-    while value >= 1024.0 && unit + 1 < units.len() {
-        value /= 1024.0;
-        unit += 1;
-    }
-    if unit == 0 { format!("{bytes}B") } else { format!("{value:.1}{}", units[unit]) }
-}
-
-/// Formats a table. Columns are as wide as their longest cell, and the last ones are the sources.
+/// Formats a table whose last columns are the sources.
 fn table(titles: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
-    let titles = titles.iter().chain(&SOURCES).map(|title| (*title).to_owned()).collect();
-    let rows: Vec<Vec<String>> = std::iter::once(titles).chain(rows).collect();
-    let columns = rows.first().map_or(0, Vec::len);
-    let widths: Vec<usize> = (0..columns)
-        .map(|column| rows.iter().filter_map(|row| row.get(column)).map(String::len).max().unwrap_or(0))
-        .collect();
-    let line = |row: &Vec<String>| {
-        let cells: Vec<String> = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}")).collect();
-        format!("{}\n", cells.join("  ").trim_end())
-    };
-    rows.iter().map(line).collect()
+    aligned(titles.iter().copied().chain(SOURCES), rows)
 }
 
 #[cfg(test)]

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use client::{CommittedOffset, DescribedGroup, DescribedMember, TopicPartition};
 use serde_json::{Value, json};
 
-use super::watch::span;
 use crate::commands::columns::{DEFAULT_WIDTH, MISSING, line, or_missing, width};
+use crate::commands::units::span;
 
 /// The progress of a group in a partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use super::describe::Progress;
 use crate::commands::columns::{DEFAULT_WIDTH, MISSING, line, or_missing, width};
+use crate::commands::units::span;
 
 /// The rates of a partition between two measurements.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -91,17 +92,6 @@ pub fn json(rows: &[Row<'_>]) -> Value {
     rows.iter().map(row).collect()
 }
 
-/// Formats a duration with at most two units, for example `1h05m` or `3.2s`.
-pub fn span(seconds: f64) -> String {
-    let whole = seconds.round() as u64;
-    match whole {
-        0..60 => format!("{seconds:.1}s"),
-        60..3600 => format!("{}m{:02}s", whole / 60, whole % 60),
-        3600..86_400 => format!("{}h{:02}m", whole / 3600, whole % 3600 / 60),
-        _ => format!("{}d{:02}h", whole / 86_400, whole % 86_400 / 3600),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use client::CommittedOffset;
@@ -149,14 +139,5 @@ mod tests {
                 "g               t               0          60              -               -               -",
             ]
         );
-    }
-
-    #[test]
-    fn a_duration_has_at_most_two_units() {
-        for (seconds, text) in
-            [(0.0, "0.0s"), (3.24, "3.2s"), (65.0, "1m05s"), (3_900.0, "1h05m"), (180_000.0, "2d02h")]
-        {
-            assert_eq!(span(seconds), text);
-        }
     }
 }

@@ -11,6 +11,7 @@ use tokio::time::timeout;
 
 use super::directory::Root;
 use super::node::{NodeStatus, State};
+use crate::commands::reassign_partitions::plan::joined;
 use crate::failure::Failure;
 
 /// The path of a socket has at most 107 bytes. Both sides therefore change to the cluster's directory and use this relative path.
@@ -26,6 +27,10 @@ pub enum Request {
     Status,
     /// Applies an operation to the node with this ID.
     Change(i32, Operation),
+    /// Creates and starts a broker, which is the last node of the response.
+    Add,
+    /// Deletes the node with this ID and its folder.
+    Remove(i32),
 }
 
 /// An operation on the process of a node.
@@ -60,13 +65,14 @@ pub struct Status {
 impl Status {
     /// Returns the node with this ID.
     pub fn node(&self, id: i32) -> Result<&NodeStatus, Failure> {
-        self.nodes.iter().find(|node| node.id == id).ok_or_else(|| unknown_node(id, self.nodes.len()))
+        self.nodes.iter().find(|node| node.id == id).ok_or_else(|| unknown_node(id, &self.nodes))
     }
 }
 
-/// The error for an ID that a cluster of `count` nodes does not have.
-pub fn unknown_node(id: i32, count: usize) -> Failure {
-    Failure::failed(format_args!("there is no node {id}: the cluster has the nodes 1 to {count}"))
+/// The error for an ID that none of these nodes has.
+pub fn unknown_node(id: i32, nodes: &[NodeStatus]) -> Failure {
+    let ids = joined(nodes.iter().map(|node| node.id), ", ");
+    Failure::failed(format_args!("there is no node {id}: the cluster has the nodes {ids}"))
 }
 
 /// Creates the socket. The caller must hold the lock of the directory.

@@ -1,5 +1,6 @@
 //! The directory of a local cluster: `cluster.id`, and for each node a folder with `server.properties`, `server.log` and `data`.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File, TryLockError};
 use std::io;
 use std::net::TcpListener;
@@ -21,6 +22,8 @@ pub const PROPERTIES: &str = "server.properties";
 /// The file with the cluster ID. It is written last, so it also marks a complete directory.
 const CLUSTER_ID: &str = "cluster.id";
 const CONTROLLERS: u16 = 3;
+/// The highest node ID.
+pub const NODES_MAX: u16 = 9;
 const DEFAULT_PORT: u16 = 9092;
 
 /// The directory of a cluster.
@@ -64,44 +67,65 @@ impl Root {
         }
     }
 
-    /// Returns the settings of all nodes. Writes the files of a new cluster, but never changes those of an existing cluster.
-    pub fn prepare(&self, args: &StartArgs) -> Result<Vec<BrokerConfig>, Failure> {
+    /// Returns the settings of all nodes by ID. Writes the files of a new cluster, but never changes those of an existing cluster.
+    pub fn prepare(&self, args: &StartArgs) -> Result<BTreeMap<i32, BrokerConfig>, Failure> {
         if self.path.join(CLUSTER_ID).exists() { self.open(args) } else { self.create(args) }
     }
 
-    fn open(&self, args: &StartArgs) -> Result<Vec<BrokerConfig>, Failure> {
-        let ids = (1..).take_while(|id| *id <= i32::from(CONTROLLERS) || self.node(*id).exists());
-        let configs = ids.map(|id| self.config(id, &args.overrides)).collect::<Result<Vec<_>, _>>()?;
-        let port = configs.iter().flat_map(|config| &config.network.listeners).next().map_or(0, |first| first.port);
+    fn open(&self, args: &StartArgs) -> Result<BTreeMap<i32, BrokerConfig>, Failure> {
+        let configs = self.ids().map(|id| Ok((id, self.config(id, &args.overrides)?)));
+        let configs = configs.collect::<Result<BTreeMap<_, _>, Failure>>()?;
+        let port = self.first_port(&args.overrides)?;
         let (count, path) = (configs.len(), self.path.display());
         if args.nodes.is_some_and(|nodes| usize::from(nodes) != count) || args.port.is_some_and(|flag| flag != port) {
             return Err(Failure::failed(format_args!(
                 "{path} contains a cluster with --nodes {count} --port {port}. For a new cluster, delete this directory or use --data"
             )));
         }
-        check_ports(&configs, &format!("change the port in {path}/node-*/{PROPERTIES}"))?;
+        check_ports(configs.values(), &format!("change the port in {path}/node-*/{PROPERTIES}"))?;
         Ok(configs)
     }
 
-    fn create(&self, args: &StartArgs) -> Result<Vec<BrokerConfig>, Failure> {
+    fn create(&self, args: &StartArgs) -> Result<BTreeMap<i32, BrokerConfig>, Failure> {
         // A broker does not start if its log directory contains unknown folders.
         if fs::read_dir(&self.path)?.next().is_some() {
             return Err(self.unusable(&io::Error::other("it is not empty and contains no cluster")));
         }
         let ids = 1..=args.nodes.unwrap_or(CONTROLLERS);
         let files: Vec<String> = ids.map(|id| properties(id, args.port.unwrap_or(DEFAULT_PORT))).collect();
-        let parse = |file: &String| overridden(Properties::parse(file).map_err(Failure::failed)?, &args.overrides);
-        let configs = files.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
+        let configs = files.iter().map(|file| parse(file, &args.overrides)).collect::<Result<Vec<_>, _>>()?;
         check_ports(&configs, "choose other ports with --port")?;
         self.write(&files).map_err(|error| self.unusable(&error))?;
-        Ok(configs)
+        Ok((1..).zip(configs).collect())
+    }
+
+    /// Writes the settings of a new broker with the first unused ID.
+    pub fn add_broker(&self, overrides: &[String]) -> Result<(i32, BrokerConfig), Failure> {
+        let unused = (CONTROLLERS + 1..=NODES_MAX).find(|id| !self.node((*id).into()).exists());
+        let id =
+            unused.ok_or_else(|| Failure::failed(format_args!("a local cluster has at most {NODES_MAX} nodes")))?;
+        let file = properties(id, self.first_port(overrides)?);
+        let config = parse(&file, overrides)?;
+        check_ports([&config], "start a new cluster with --data and --port")?;
+        self.write_node(id.into(), &file).map_err(|error| self.unusable(&error))?;
+        Ok((id.into(), config))
+    }
+
+    fn ids(&self) -> impl Iterator<Item = i32> {
+        (1..=NODES_MAX.into()).filter(|id| *id <= CONTROLLERS.into() || self.node(*id).exists())
+    }
+
+    fn first_port(&self, overrides: &[String]) -> Result<u16, Failure> {
+        Ok(self.config(1, overrides)?.network.listeners.first().map_or(0, |first| first.port))
+    }
+
+    fn write_node(&self, id: i32, file: &str) -> io::Result<()> {
+        fs::create_dir(self.node(id))?;
+        fs::write(self.node(id).join(PROPERTIES), file)
     }
 
     fn write(&self, files: &[String]) -> io::Result<()> {
-        for (id, file) in (1..).zip(files) {
-            fs::create_dir(self.node(id))?;
-            fs::write(self.node(id).join(PROPERTIES), file)?;
-        }
+        (1..).zip(files).try_for_each(|(id, file)| self.write_node(id, file))?;
         let mut bytes = [0; 16];
         Host::real().random.fill(&mut bytes);
         fs::write(self.path.join(CLUSTER_ID), format!("{}\n", Uuid::from_random(bytes)))
@@ -138,6 +162,10 @@ fn quoted(path: &Path) -> String {
     if is_plain { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
+fn parse(file: &str, overrides: &[String]) -> Result<BrokerConfig, Failure> {
+    overridden(Properties::parse(file).map_err(Failure::failed)?, overrides)
+}
+
 fn overridden(mut properties: Properties, overrides: &[String]) -> Result<BrokerConfig, Failure> {
     for pair in overrides {
         properties.set_pair(pair).map_err(|error| Failure::Usage(format!("--override {pair}: {error}")))?;
@@ -146,8 +174,8 @@ fn overridden(mut properties: Properties, overrides: &[String]) -> Result<Broker
 }
 
 /// Rejects a port that is in use before any node starts. Otherwise the nodes would connect to the other program.
-fn check_ports(configs: &[BrokerConfig], alternative: &str) -> Result<(), Failure> {
-    let networks = configs.iter().map(|config| &config.network);
+fn check_ports<'a>(configs: impl IntoIterator<Item = &'a BrokerConfig>, alternative: &str) -> Result<(), Failure> {
+    let networks = configs.into_iter().map(|config| &config.network);
     let listeners = networks.flat_map(|network| network.listeners.iter().chain(&network.controller_listeners));
     let Some(port) = listeners.map(|listener| listener.port).find(|port| is_in_use(*port)) else { return Ok(()) };
     Err(Failure::Failed(match running_brokers().into_iter().find(|broker| broker.uses_port(port)) {

@@ -22,8 +22,9 @@ pub async fn run(root: &Root, args: &StartArgs) -> Result<(), Failure> {
     let mut signals = StopSignals::listen()?;
     let configs = root.prepare(args)?;
     let listener = control::listen(root)?;
-    let nodes = (1..).zip(&configs).map(|(id, config)| Node::new(root, &args.overrides, id, config));
-    let mut supervisor = Supervisor { nodes: nodes.collect::<Result<_, _>>()?, statuses: watch::Sender::default() };
+    let nodes = configs.iter().map(|(id, config)| Node::new(root, &args.overrides, *id, config));
+    let nodes = nodes.collect::<Result<_, _>>()?;
+    let mut supervisor = Supervisor { root, overrides: &args.overrides, nodes, statuses: watch::Sender::default() };
     supervisor.nodes.iter_mut().try_for_each(|node| node.apply(Operation::Start))?;
     supervisor.refresh();
     let statuses = supervisor.statuses.subscribe();
@@ -43,11 +44,13 @@ pub async fn run(root: &Root, args: &StartArgs) -> Result<(), Failure> {
 }
 
 struct Supervisor<'a> {
+    root: &'a Root,
+    overrides: &'a [String],
     nodes: Vec<Node<'a>>,
     statuses: watch::Sender<Vec<NodeStatus>>,
 }
 
-impl Supervisor<'_> {
+impl<'a> Supervisor<'a> {
     async fn serve(&mut self, listener: UnixListener) -> Infallible {
         loop {
             tokio::select! {
@@ -59,12 +62,27 @@ impl Supervisor<'_> {
     }
 
     fn execute(&mut self, request: Request) -> Result<Status, Failure> {
-        if let Request::Change(id, operation) = request {
-            let unknown = control::unknown_node(id, self.nodes.len());
-            self.nodes.iter_mut().find(|node| node.status.id == id).ok_or(unknown)?.apply(operation)?;
+        match request {
+            Request::Status => {}
+            Request::Change(id, operation) => self.node(id)?.apply(operation)?,
+            Request::Add => {
+                let (id, config) = self.root.add_broker(self.overrides)?;
+                self.nodes.push(Node::new(self.root, self.overrides, id, &config)?);
+                self.node(id)?.apply(Operation::Start)?;
+            }
+            Request::Remove(id) => {
+                self.nodes.retain(|node| node.status.id != id);
+                std::fs::remove_dir_all(self.root.node(id))?;
+                print_event(&format!("node {id} is removed"));
+            }
         }
         self.refresh();
         Ok(Status { supervisor: std::process::id().cast_signed(), nodes: self.statuses.borrow().clone() })
+    }
+
+    fn node(&mut self, id: i32) -> Result<&mut Node<'a>, Failure> {
+        let unknown = || control::unknown_node(id, &self.statuses.borrow());
+        self.nodes.iter_mut().find(|node| node.status.id == id).ok_or_else(unknown)
     }
 
     /// Reads the state of all processes, and prints the changes.
@@ -148,7 +166,7 @@ fn greeting(root: &Root, nodes: &[NodeStatus]) -> String {
          \x20 {status}\n\
          \x20 {restart}\n\
          \n\
-         You can also pause, resume and stop a node. Changes in the cluster appear below. Stop with Ctrl-C.\n"
+         You can also pause, resume, stop and add a node. Changes in the cluster appear below. Stop with Ctrl-C.\n"
     )
 }
 

@@ -20,8 +20,8 @@ const FOLLOWER_REPLICAS: &str = "follower.replication.throttled.replicas";
 /// The brokers that send and receive a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Move {
-    sources: BTreeSet<i32>,
-    destinations: BTreeSet<i32>,
+    pub sources: BTreeSet<i32>,
+    pub destinations: BTreeSet<i32>,
 }
 
 /// Returns the active moves, and those that a plan adds or changes. A changed move keeps its sources.
