@@ -20,6 +20,7 @@ import mixed
 import nearest
 import outages
 import reassignments
+import rebalancing
 import replication
 import reports
 import voters
@@ -46,6 +47,7 @@ LAYOUTS = {
     "nearest": Layout(nearest.SCENARIOS, SEPARATE, nearest.PROPERTIES, configure=admin.configure),
     "nearest, long fetches": Layout([nearest.prompt_high_watermark], SEPARATE, nearest.LONG_FETCHES, ["yeoul"] * 4),
     "reassignments": Layout(reassignments.SCENARIOS, SEPARATE, reassignments.PROPERTIES, configure=admin.configure),
+    "rebalancing": Layout(rebalancing.SCENARIOS, [COMBINED] * 3, rebalancing.PROPERTIES, configure=rebalancing.configure),
     "lagging": Layout(lagging.SCENARIOS, SEPARATE, lagging.PROPERTIES),
     "voters, growth": Layout([voters.grow_and_shrink], [COMBINED], voters.PROPERTIES, ["yeoul"]),
     "voters, replaced": Layout([voters.static_voter, voters.dynamic_voter], [COMBINED] * 3, voters.PROPERTIES, ["yeoul"] * 3),

@@ -25,8 +25,8 @@ class Terminal:
         self.home = Path(home)
         self.folder = self.home / "yeoul"
         free = free_ports(32)
-        # A local cluster uses six consecutive ports.
-        port = next(port for port in free if set(range(port, port + 6)) <= set(free))
+        # A local cluster with four nodes uses seven consecutive ports.
+        port = next(port for port in free if set(range(port, port + 7)) <= set(free))
         self.values = {
             "home": self.home, "port": port, "controller_port": port + 1, "http_port": free[-1],
             "brokers": ",".join(f"127.0.0.1:{port + offset}" for offset in (0, 2, 4)),

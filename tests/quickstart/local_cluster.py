@@ -46,7 +46,7 @@ class LocalCluster:
     def __init__(self, home):
         self.data, self.output = home / ("여울 cluster" + "s" * 100), home / "cluster.out"
         free = free_ports(64)
-        self.port = next(port for port in free if set(range(port, port + 2 * len(NODES))) <= set(free))
+        self.port = next(port for port in free if set(range(port, port + 2 * len(NODES) + 1)) <= set(free))
         self.brokers = ",".join(f"127.0.0.1:{self.port + 2 * (node - 1)}" for node in NODES)
         self.process, self.mark = None, 0
 
@@ -189,6 +189,16 @@ def tools_skip_a_paused_bootstrap_server(cluster):
     cluster.wait_until_in_sync()
 
 
+def a_broker_joins_and_leaves_only_without_replicas(cluster):
+    contains(cluster.command("add"), f"serves 127.0.0.1:{cluster.port + 8}")
+    cluster.create("added", "5")
+    contains(cluster.command("remove", 5, code=1), "--drain 5")
+    contains(cluster.command("remove", 1, code=1), "also a controller")
+    yeoul(*cluster.words("rebalance --drain 5 --execute --sample-seconds 0"), "--state-dir", cluster.data.parent)
+    cluster.command("remove", 5)
+    equal(([node["node"] for node in cluster.status()], (cluster.data / "node-5").exists()), (NODES, False))
+
+
 def tools_use_the_other_partitions_while_a_partition_has_no_leader(cluster):
     cluster.create("halves", "4,1")
     contains(cluster.change("stop", 4), "node 4 has stopped")
@@ -243,6 +253,7 @@ STEPS = [
     tools_continue_after_a_kill_of_the_first_broker,
     a_node_with_an_empty_disk_catches_up_and_leads_again,
     tools_skip_a_paused_bootstrap_server,
+    a_broker_joins_and_leaves_only_without_replicas,
     tools_use_the_other_partitions_while_a_partition_has_no_leader,
     a_stopped_broker_can_be_unregistered,
     a_failed_restart_prints_the_error_of_the_node,

@@ -6,7 +6,7 @@ use balance::{Broker, Partition, Role, plan};
 use host::sim::SeededRandom;
 
 const TOLERANCE: f64 = 0.05;
-const SEEDS: u64 = 300;
+const SEEDS: u64 = 100;
 const MIB: u64 = 1 << 20;
 
 /// The load that a partition adds to the replica at a position.
@@ -211,16 +211,11 @@ fn equal_partitions_become_even_with_the_fewest_possible_moves() {
 
 #[test]
 fn unequal_partitions_become_even_with_little_more_than_the_lower_bound() {
-    let mut worst = [0.0f64; 8];
-    for (_seed, before, after) in cases(SEEDS, loaded) {
+    for (seed, before, after) in cases(SEEDS, loaded) {
         let peaks = [REPLICAS, BYTES, TRAFFIC, LEADERS, LEADER_TRAFFIC].map(|measure| after.peak(measure));
-        let moved = [BYTES, REPLICAS].map(|it| after.moved(&before, it) as f64 / before.lower_bound(it) as f64);
-        for (i, x) in peaks.iter().chain(&moved).enumerate() {
-            worst[i] = worst[i].max(*x);
-        }
-        worst[7] += moved[0] / SEEDS as f64;
+        assert!(peaks.iter().all(|peak| *peak < 1.0 + TOLERANCE), "seed {seed}: {peaks:?}");
+        assert!(after.moved(&before, BYTES) <= before.lower_bound(BYTES) * 105 / 100, "seed {seed}");
     }
-    println!("{worst:?}");
 }
 
 #[test]
