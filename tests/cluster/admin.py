@@ -44,7 +44,8 @@ def alter(node, *changes, api="IncrementalAlterConfigs", role=BROKER):
 
 def setting(node, kind, name, key, role=BROKER):
     resource = {"resource_type": kind, "resource_name": str(name), "configuration_keys": [key]}
-    return expect(node.ask("DescribeConfigs", 4, {"resources": [resource]}, role)["results"][0])["configs"][0]["value"]
+    configs = expect(node.ask("DescribeConfigs", 4, {"resources": [resource]}, role)["results"][0])["configs"]
+    return configs[0]["value"] if configs else None
 
 
 def check_equal(found, expected):
