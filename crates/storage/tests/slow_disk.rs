@@ -186,3 +186,26 @@ fn small_batches_share_their_flushes() {
     let flushes = outcome.p99(|wait| wait.flushes);
     assert!(flushes <= 8, "{flushes} flushes during a wait");
 }
+
+#[test]
+fn appends_do_not_wait_for_the_checkpoint_of_many_logs() {
+    const LOGS: i32 = 700;
+    Schedule::run(1, 0, || {
+        let disk = SimDisk::new();
+        let dir = open_slow(&disk);
+        let logs: Vec<_> =
+            (0..LOGS).map(|index| dir.lead_log(&id("t", index), LogConfig::default()).unwrap()).collect();
+        // The journal grows in the background, in simulated time.
+        threads::sleep(Duration::from_secs(1));
+        disk.set_speed(SLOW_FLUSHES);
+        // Together, the batches exceed the first size of the journal, and start a checkpoint.
+        let records = batch(1, 1, 7 * KIB);
+        for _ in 0..2 {
+            let appended: Vec<_> = logs.iter().map(|log| log.append(records.clone(), info()).unwrap()).collect();
+            appended.iter().for_each(|appended| appended.position.wait().unwrap());
+        }
+        assert!(logs.iter().filter(|log| log.recovery_point() > 0).count() < logs.len() / 4);
+        dir.checkpoint().unwrap();
+        assert!(logs.iter().all(|log| log.recovery_point() == 2));
+    });
+}
