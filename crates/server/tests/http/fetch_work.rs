@@ -26,7 +26,7 @@ impl Consumer {
     /// Also returns a second connection.
     async fn start() -> (Consumer, Client) {
         let data = tempfile::tempdir().expect("a directory can be created");
-        let server = start_with_http(data.path(), &[]).await;
+        let server = start_with_http(data.path(), &[("log.retention.ms", "-1")]).await;
         let (client, mut other) = (Client::connect(&server).await, Client::connect(&server).await);
         assert_eq!(other.create_topic("t", PARTITIONS).await, 0);
         let mut consumer = Consumer { server, client, session_id: 0, session_epoch: 0, _data: data };
@@ -108,7 +108,8 @@ async fn a_session_reports_a_new_log_start_and_the_deletion_of_an_idle_partition
     consumer.idle().await;
 
     consumer.begin_to_wait(1).await;
-    admin.request(&DeleteTopicsRequest { topic_names: vec!["t".into()], ..Default::default() }, 5).await;
+    let deletion = DeleteTopicsRequest { topic_names: vec!["t".into()], timeout_ms: 60_000, ..Default::default() };
+    assert_eq!(admin.request(&deletion, 5).await.responses[0].error_code, 0);
     assert_eq!(consumer.receive().await[0].error_code, ErrorCode::UnknownTopicOrPartition.code());
     consumer.server.stop().await.unwrap();
 }
