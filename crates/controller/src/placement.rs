@@ -32,11 +32,13 @@ pub(crate) fn place_replicas(
              broker(s) are registered or some brokers have all their log directories cordoned."
         ));
     }
-    let start = ((context.random)() % active.len() as u64) as usize;
+    let (draw, count) = ((context.random)(), active.len() as u64);
+    // In a large cluster, most topics end within their first round.
+    let (start, first_round) = ((draw % count) as usize, (draw / count % (count - 1).max(1)) as usize);
     let replicas = |partition: usize| {
         let mut brokers = rotated(&active, start + partition);
         // Each round gives a leader other followers, so that its partitions move to different brokers when it fails.
-        let followers = rotated(&brokers.split_off(1), partition / active.len());
+        let followers = rotated(&brokers.split_off(1), first_round + partition / active.len());
         let candidates = brokers.into_iter().chain(followers).chain(rotated(&fenced, start + partition));
         alternate_racks(candidates).iter().take(wanted).map(|broker| broker.broker_id).collect()
     };

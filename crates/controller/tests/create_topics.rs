@@ -282,6 +282,15 @@ fn the_partitions_of_a_leader_have_all_other_brokers_as_successors() {
 }
 
 #[test]
+fn small_topics_also_give_a_leader_different_successors() {
+    let mut cluster = TestCluster::new(4, &[]);
+    create(&mut cluster, (0..30).map(|number| CreatableTopic { name: format!("t{number}"), ..sized(4, 2) }).collect());
+    let partitions = cluster.image().topics.iter().flat_map(|topic| topic.partitions());
+    let pairs: std::collections::BTreeSet<_> = partitions.map(|(_, partition)| &partition.replicas).collect();
+    assert_eq!(pairs.len(), 12);
+}
+
+#[test]
 fn a_broker_that_is_shutting_down_or_fully_cordoned_gets_no_replicas() {
     use protocol::messages::BrokerRegistrationChangeRecord as Change;
     for (in_controlled_shutdown, cordoned_log_dirs) in [(1, None), (0, Some(vec![support::DIRECTORY]))] {
