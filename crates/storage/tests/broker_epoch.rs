@@ -7,6 +7,7 @@ use std::path::Path;
 
 use host::sim::{SeededRandom, SimDisk};
 use host::{Disk, OpenMode};
+use protocol::Uuid;
 use storage::{LogConfig, LogDir, LogDirOptions};
 use support::*;
 
@@ -43,6 +44,21 @@ fn the_epoch_survives_crashes_and_a_recovery_unless_the_operator_accepts_lost_re
         assert_eq!(epoch_on(&disk), 7);
         storage::recover(host(&disk, 3), Path::new(DIR), LogDirOptions { accepted_lost_records, ..small_options() })
             .unwrap();
+        assert_eq!(epoch_on(&disk), expected);
+    }
+}
+
+#[test]
+fn only_a_complete_directory_of_the_registered_incarnation_adopts_its_epoch() {
+    let (stored, other) = (Uuid([1; 16]), Uuid([2; 16]));
+    for (registered, loses_records, expected) in [(stored, false, 9), (other, false, 7), (stored, true, -1)] {
+        let disk = crashed(|dir| {
+            dir.store_incarnation(stored).unwrap();
+            if loses_records {
+                acknowledge_from_memory(dir);
+            }
+        });
+        open(&disk, 3).unwrap().0.adopt_broker_epoch(registered, 9).unwrap();
         assert_eq!(epoch_on(&disk), expected);
     }
 }

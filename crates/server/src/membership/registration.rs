@@ -42,6 +42,16 @@ pub(crate) fn of_broker(broker: &Broker, advertised: &[Listener]) -> BrokerRegis
     }
 }
 
+/// Prepares the log directories for the registration, unless the broker has registered as a single node. The metadata must be current.
+pub(crate) async fn prepare(broker: &Broker) {
+    if broker.epoch() < 0 {
+        let (directories, incarnation) = (Arc::clone(&broker.directories), broker.membership.incarnation);
+        let committed = broker.quorum.image();
+        let prepare = move || stored_epoch::prepare_registration(&directories, incarnation, &committed.image);
+        let _ = quorum::spawn_blocking(prepare).await;
+    }
+}
+
 /// Builds a controller's endpoints.
 pub(super) fn controller_endpoints(bound: &[Listener]) -> Vec<ControllerEndpoint> {
     let endpoint = |listener: &Listener| ControllerEndpoint {

@@ -1,6 +1,7 @@
 //! The broker epoch in the log directories. It proves to the controller that a restarted broker has all acknowledged records (KIP-966).
 
 use metadata::Image;
+use storage::{LogDir, StorageError};
 
 use super::Incarnation;
 use crate::directories::{ConfiguredDirectory, Directories};
@@ -9,6 +10,17 @@ use crate::directories::{ConfiguredDirectory, Directories};
 pub(super) fn previous(directories: &Directories) -> i64 {
     let of = |directory: &ConfiguredDirectory| directory.online().map_or(-1, |opened| opened.dir.broker_epoch());
     directories.all().iter().map(of).reduce(|a, b| if a == b { a } else { -1 }).unwrap_or(-1)
+}
+
+/// Finds the epoch of a previous process that crashed during its registration, and stores the id of this process for the same purpose.
+///
+/// The image must be current. Blocks on disk I/O.
+pub(super) fn prepare_registration(directories: &Directories, incarnation: Incarnation, image: &Image) {
+    let Some(known) = image.cluster.broker(incarnation.node_id) else { return };
+    store_in_each(directories, |dir| {
+        dir.adopt_broker_epoch(known.incarnation_id, known.broker_epoch)?;
+        dir.store_incarnation(incarnation.id)
+    });
 }
 
 /// Passes the epoch of this process to the log directories. The only broker of a cluster saves the flushes. Blocks on disk I/O.
@@ -22,7 +34,11 @@ pub(crate) fn update(directories: &Directories, incarnation: Incarnation, image:
 
 /// Lets the epochs of the log directories survive a crash. Blocks on disk I/O.
 pub(crate) fn store(directories: &Directories) {
-    for error in directories.online().filter_map(|opened| opened.dir.store_broker_epoch().err()) {
+    store_in_each(directories, LogDir::store_broker_epoch);
+}
+
+fn store_in_each(directories: &Directories, store: impl Fn(&LogDir) -> Result<(), StorageError>) {
+    for error in directories.online().filter_map(|opened| store(&opened.dir).err()) {
         tracing::warn!(%error, "cannot store the broker epoch; after a crash, the controller will assume that this broker has lost records");
     }
 }

@@ -72,11 +72,11 @@ impl Server {
     ) -> Result<(), StartError> {
         let broker = Arc::clone(&self.broker);
         let roles = broker.config().node.roles;
-        let registration = registration::of_broker(&broker, &listeners.advertised);
+        let request = || registration::of_broker(&broker, &listeners.advertised);
         journal_watch::start(&self.log_dirs());
         if roles.broker && self.is_single_node().await? {
             // No other broker can register meanwhile, because the controller listeners are not served yet.
-            single_node::register(&broker, &registration, &listeners.advertised_controllers).await?;
+            single_node::register(&broker, &request(), &listeners.advertised_controllers).await?;
         } else {
             // The markers of the clean shutdown are gone, and the wait for the quorum can be long.
             let directories = Arc::clone(&broker.directories);
@@ -88,7 +88,8 @@ impl Server {
         }
         self.catch_up(&mut listeners.clients, options).await?;
         if roles.broker {
-            self.heartbeats = Some(Heartbeats::start(&broker, registration));
+            registration::prepare(&broker).await;
+            self.heartbeats = Some(Heartbeats::start(&broker, request()));
             self.wait_until_unfenced(options).await?;
             self.start_broker(listeners.clients, options.destage).map_err(StartError::Thread)?;
         }

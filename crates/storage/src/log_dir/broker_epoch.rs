@@ -6,11 +6,12 @@
 use std::path::{Path, PathBuf};
 
 use host::Disk;
+use protocol::Uuid;
 
 use super::LogDir;
 use super::open::Offsets;
 use crate::StorageError;
-use crate::files::{FileError, clean_shutdown, names, remove_if_there};
+use crate::files::{FileError, clean_shutdown, load_whole, names, remove_if_there, store_whole};
 
 /// The broker epoch of an open log directory.
 pub(super) struct BrokerEpoch {
@@ -29,6 +30,10 @@ impl BrokerEpoch {
 
 fn file_in(dir: &Path) -> PathBuf {
     dir.join(names::JOURNAL_DIR).join("broker-epoch")
+}
+
+fn incarnation_file_in(dir: &Path) -> PathBuf {
+    dir.join(names::JOURNAL_DIR).join("incarnation-id")
 }
 
 /// Returns the epoch of a broker that crashed. Removes it if the recovery can lose records.
@@ -60,6 +65,21 @@ impl LogDir {
         }
         epoch.stored = epoch.current;
         Ok(clean_shutdown::store(&*self.context.host.disk, &file_in(&self.context.dir), epoch.current)?)
+    }
+
+    /// Stores the id of a process that will register. It can crash before it learns its epoch. Blocks on disk I/O.
+    pub fn store_incarnation(&self, incarnation_id: Uuid) -> Result<(), StorageError> {
+        let path = incarnation_file_in(&self.context.dir);
+        Ok(store_whole(&*self.context.host.disk, &path, incarnation_id.to_string().as_bytes())?)
+    }
+
+    /// Sets the epoch of a registration if it belongs to the stored incarnation, and no record is lost. Blocks on disk I/O.
+    pub fn adopt_broker_epoch(&self, incarnation_id: Uuid, broker_epoch: i64) -> Result<(), StorageError> {
+        let stored = load_whole(&*self.context.host.disk, &incarnation_file_in(&self.context.dir))?;
+        if self.broker_epoch() >= 0 && stored == Some(incarnation_id.to_string().into_bytes()) {
+            self.set_broker_epoch(broker_epoch);
+        }
+        self.store_broker_epoch()
     }
 
     /// Forgets the epoch if a log is missing, cannot be opened, or ends below an offset in a checkpoint. Call this before the checkpoints change.
