@@ -1,5 +1,6 @@
 //! Runs a simulation with many seeds, and replays single seeds.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::panic::catch_unwind;
 use std::process::Command;
@@ -23,12 +24,14 @@ pub struct Run {
     thread_trace: u64,
     records: usize,
     duration: Duration,
+    /// The names of the operations that only some runs reach.
+    events: Vec<String>,
 }
 
 impl Run {
-    pub fn new<'a>(disks: impl IntoIterator<Item = &'a SimDisk>, history: &History) -> Run {
+    pub fn new<'a>(disks: impl IntoIterator<Item = &'a SimDisk>, history: &History, events: Vec<String>) -> Run {
         let disk_traces = disks.into_iter().map(SimDisk::trace).collect();
-        Run { disk_traces, thread_trace: sim::thread_trace(), records: history.records(), duration: uptime() }
+        Run { disk_traces, thread_trace: sim::thread_trace(), records: history.records(), duration: uptime(), events }
     }
 }
 
@@ -61,7 +64,8 @@ impl Simulation {
         self.try_run(seed).expect("the simulation passes")
     }
 
-    pub fn run_all(&self, seeds: Range<u64>) {
+    /// Runs the seeds, and reports all that fail. Returns the number of runs with each event.
+    pub fn run_all(&self, seeds: Range<u64>) -> BTreeMap<String, usize> {
         let (mut runs, begun) = (Vec::new(), Instant::now());
         let fails = |seed: &u64| self.try_run(*seed).map(|run| runs.push(run)).is_none();
         let failed: Vec<u64> = seeds.clone().filter(fails).take(FAILURES_MAX).collect();
@@ -71,6 +75,9 @@ impl Simulation {
         let records: usize = runs.iter().map(|run| run.records).sum();
         println!("seeds {seeds:?}: {records} records and {simulated:.0} simulated seconds in {real:.1} seconds");
         assert!(runs.len() < 10 || records > 10 * runs.len(), "with only {records} records, the test proves little");
+        let mut events = BTreeMap::new();
+        runs.into_iter().flat_map(|run| run.events).for_each(|event| *events.entry(event).or_default() += 1);
+        events
     }
 
     /// Checks that unsafe settings cause a failure with this text.

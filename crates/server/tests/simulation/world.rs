@@ -40,7 +40,7 @@ pub fn simulate(seed: u64, settings: &[(&str, &str)]) -> Run {
         let world = World::new(seed, settings);
         (0..RESTARTS).for_each(|_| world.run_process());
         complete(world.check());
-        Run::new([&world.disk], &world.clients.history)
+        Run::new([&world.disk], &world.clients.history, Vec::new())
     })
 }
 

@@ -50,7 +50,7 @@ async fn write(connections: &mut Connections<'_>) -> Option<(i32, i64)> {
 async fn delete_topic(connections: &mut Connections<'_>) {
     let request =
         DeleteTopicsRequest { topic_names: vec![TEMPORARY_TOPIC.to_owned()], timeout_ms: 1_000, ..Default::default() };
-    let response = connections.request(connections.clients.any_broker(), &request, 5).await;
+    let response = connections.ask_any_broker(&request, 5).await;
     debug!(?response, "the administrator deletes the topic");
 }
 

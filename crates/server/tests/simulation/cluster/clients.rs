@@ -1,7 +1,7 @@
 //! The producers and consumers of a cluster. They repeat failed requests, and check each response against the history.
 
-use std::cell::Cell;
-use std::ops::RangeInclusive;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,19 +16,24 @@ use protocol::messages::create_topics_request::CreatableTopic;
 use protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use protocol::messages::{CreateTopicsRequest, InitProducerIdRequest, OffsetForLeaderEpochRequest, ProduceRequest};
 use protocol::records::BatchBuilder;
-use protocol::{ErrorCode, Records};
+use protocol::{ErrorCode, Records, Uuid};
 use tracing::debug;
 
 use super::connections::{Connections, succeeded};
+use super::events::{Event, Events};
 use super::groups::Groups;
+use super::layout::{Layout, rack};
 use super::node::ip;
-use super::{CLIENTS, administrator};
+use super::{CLIENTS, administrator, reassignments, voters};
 use crate::clients::{PARTITIONS, TOPIC, random_value};
 use crate::history::History;
 use crate::support::{fetch, produce};
 use crate::world::STARTED_MS;
 
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
+pub const METADATA_TOPIC: &str = "__cluster_metadata";
+/// The topics whose replicas the simulation compares.
+pub const CHECKED_TOPICS: [&str; 2] = [TOPIC, OFFSETS_TOPIC];
 
 /// The phases of the clients, in their order. A cluster that hangs reports its phase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,17 +48,34 @@ pub enum Phase {
 pub struct Clients {
     pub history: History,
     pub phase: Cell<Phase>,
-    brokers: RangeInclusive<i32>,
+    pub events: Events,
+    pub layout: Layout,
+    /// The id of each node's log directory. An operator reads it on the machine.
+    pub directory_ids: RefCell<BTreeMap<i32, Uuid>>,
+    /// The node that the operator has stopped permanently.
+    pub retired: Cell<Option<i32>>,
+    /// The replicas after the recovery, by topic and partition.
+    pub replicas: RefCell<BTreeMap<(&'static str, i32), Vec<i32>>>,
     pub random: SeededRandom,
     /// The share of records that can be large enough to bypass the journal.
     large_percent: u64,
 }
 
 impl Clients {
-    pub fn new(brokers: RangeInclusive<i32>, seed: u64) -> Clients {
+    pub fn new(layout: Layout, seed: u64) -> Clients {
         let random = SeededRandom::new(seed);
         let large_percent = if random.below(4) == 0 { 20 } else { 0 };
-        Clients { history: History::default(), phase: Cell::new(Phase::Faults), brokers, random, large_percent }
+        Clients {
+            history: History::default(),
+            phase: Cell::new(Phase::Faults),
+            events: Events::default(),
+            layout,
+            directory_ids: RefCell::default(),
+            retired: Cell::new(None),
+            replicas: RefCell::default(),
+            random,
+            large_percent,
+        }
     }
 
     /// Sends requests until the faults have ended, and then checks the cluster.
@@ -70,7 +92,12 @@ impl Clients {
         clients.push(groups.commit_offsets(connect()).boxed_local());
         clients.push(self.produce_to_leaders_only(connect()).boxed_local());
         clients.push(self.probe_leaders(connect()).boxed_local());
-        clients.extend((self.random.below(2) == 0).then(|| administrator::run(connect()).boxed_local()));
+        let changes = &self.layout.changes;
+        // A new topic could get replicas on a drained broker.
+        let deletes_topics = changes.leaving.is_none() && self.random.below(2) == 0;
+        clients.extend(deletes_topics.then(|| administrator::run(connect()).boxed_local()));
+        clients.extend(changes.moves_replicas.then(|| reassignments::run(connect()).boxed_local()));
+        clients.extend(changes.changes_voters.then(|| voters::run(connect()).boxed_local()));
         clients.count().await;
         self.check(&mut connect(), &groups).await;
     }
@@ -93,16 +120,39 @@ impl Clients {
 
     async fn wait_for_full_isr(&self, connections: &mut Connections<'_>) {
         self.phase.set(Phase::FullIsr);
-        for (broker, topic) in self.brokers.clone().flat_map(|broker| [(broker, TOPIC), (broker, OFFSETS_TOPIC)]) {
-            connections.retry(async |connections| connections.full_isr(broker, topic).await).await;
+        for topic in CHECKED_TOPICS {
+            let replicas = connections.retry(async |connections| self.agreed_replicas(connections, topic).await).await;
+            self.replicas.borrow_mut().extend((0..).map(|partition| (topic, partition)).zip(replicas));
         }
     }
 
-    pub fn any_broker(&self) -> i32 {
-        self.brokers.start() + self.random.below(self.brokers.clone().count() as u64) as i32
+    /// Returns the replicas of each partition, if all brokers name the same ones and all are in sync.
+    async fn agreed_replicas(&self, connections: &mut Connections<'_>, topic: &str) -> Option<Vec<Vec<i32>>> {
+        let mut answers = Vec::new();
+        for broker in self.layout.staying_brokers() {
+            answers.push(connections.full_isr(broker, topic).await?);
+        }
+        answers.dedup();
+        answers.pop().filter(|_| answers.is_empty())
     }
 
-    fn any_partition(&self) -> i32 {
+    pub fn directory_id(&self, node: i32) -> Uuid {
+        self.directory_ids.borrow()[&node]
+    }
+
+    pub fn is_draining(&self) -> bool {
+        self.layout.changes.leaving.is_some() && !self.events.contains(Event::RemovedBroker)
+    }
+
+    pub fn any_of<T: Clone>(&self, choices: &[T]) -> T {
+        choices[self.random.below(choices.len() as u64) as usize].clone()
+    }
+
+    pub fn any_broker(&self) -> i32 {
+        self.any_of(&Vec::from_iter(self.layout.brokers.clone().filter(|id| self.retired.get() != Some(*id))))
+    }
+
+    pub fn any_partition(&self) -> i32 {
         self.random.below(PARTITIONS as u64) as i32
     }
 
@@ -149,6 +199,9 @@ impl Clients {
     async fn consume(&self, mut connections: Connections<'_>, partition: i32) {
         let mut position = Position::default();
         while self.continues_after(600).await {
+            if self.random.below(8) == 0 {
+                (position.rack, position.follower) = (self.any_of(&[String::new(), rack(self.any_broker())]), None);
+            }
             connections.retry(async |connections| position.fetch(connections, partition).await).await;
         }
     }
@@ -184,6 +237,9 @@ struct Position {
     offset: i64,
     /// The epoch of the last leader. As in KIP-320, a consumer never returns to an earlier leader.
     leader_epoch: i32,
+    rack: String,
+    /// The replica to which the leader has sent the consumer (KIP-392). The consumer returns to the leader after a failure.
+    follower: Option<i32>,
 }
 
 impl Position {
@@ -191,13 +247,20 @@ impl Position {
         let leader = connections.leader(partition).await.filter(|leader| leader.epoch >= self.leader_epoch)?;
         let mut request = fetch(TOPIC, partition, self.offset, 500);
         request.topics[0].partitions[0].current_leader_epoch = leader.epoch;
-        let response = connections.request(leader.id, &request, 12).await?;
+        request.rack_id.clone_from(&self.rack);
+        let follower = self.follower.take().filter(|id| *id != leader.id);
+        let response = connections.request(follower.unwrap_or(leader.id), &request, 12).await?;
         let (fetched, history) = (&response.responses[0].partitions[0], &connections.clients.history);
         let is_in_range = fetched.error_code != ErrorCode::OffsetOutOfRange.code();
+        if !is_in_range && follower.is_some() {
+            return None;
+        }
         assert!(is_in_range, "{}: the log of {leader:?} is shorter", history.describe_loss(partition, self.offset - 1));
         succeeded("Fetch", fetched.error_code)?;
         let Records::Bytes(bytes) = &fetched.records else { panic!("a client decodes bytes") };
-        *self = Position { offset: history.add_batches(partition, self.offset, bytes), leader_epoch: leader.epoch };
+        (self.offset, self.leader_epoch) = (history.add_batches(partition, self.offset, bytes), leader.epoch);
+        self.follower = follower.or(Some(fetched.preferred_read_replica).filter(|id| *id >= 0));
+        connections.clients.events.add_if(follower.is_some() && !bytes.is_empty(), Event::ReadFromFollower);
         Some(())
     }
 }
@@ -229,13 +292,13 @@ async fn send(connections: &mut Connections<'_>, partition: i32, batch: Bytes, a
 pub async fn create_topic(connections: &mut Connections<'_>, name: &str, num_partitions: i32) -> Option<()> {
     let topic = CreatableTopic { name: name.to_owned(), num_partitions, replication_factor: -1, ..Default::default() };
     let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 2_000, ..Default::default() };
-    let error = connections.request(connections.clients.any_broker(), &request, 7).await?.topics[0].error_code;
+    let error = connections.ask_any_broker(&request, 7).await?.topics[0].error_code;
     [0, ErrorCode::TopicAlreadyExists.code()].contains(&error).then_some(())
 }
 
 async fn new_producer_id(connections: &mut Connections<'_>) -> Option<i64> {
     let request = InitProducerIdRequest { transactional_id: None, ..Default::default() };
-    let response = connections.request(connections.clients.any_broker(), &request, 4).await?;
+    let response = connections.ask_any_broker(&request, 4).await?;
     succeeded("InitProducerId", response.error_code)?;
     connections.clients.history.add_producer(response.producer_id);
     Some(response.producer_id)

@@ -13,7 +13,7 @@ use tracing::debug;
 
 use super::administrator::TEMPORARY_TOPIC;
 use super::clients::Clients;
-use super::layout::{BROKER_PORT, REPLICAS};
+use super::layout::BROKER_PORT;
 use super::node::ip;
 use crate::clients::{GROUP, TOPIC};
 use crate::support::Client;
@@ -93,6 +93,10 @@ impl<'a> Connections<'a> {
         response
     }
 
+    pub async fn ask_any_broker<R: Request>(&mut self, request: &R, version: i16) -> Option<R::Response> {
+        self.request(self.clients.any_broker(), request, version).await
+    }
+
     pub async fn metadata(&mut self, broker: i32, topic: &str) -> Option<Vec<MetadataResponsePartition>> {
         let topics = Some(vec![MetadataRequestTopic { name: Some(topic.to_owned()), ..Default::default() }]);
         let request = MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() };
@@ -108,10 +112,13 @@ impl<'a> Connections<'a> {
         Some(described.partitions)
     }
 
-    /// Succeeds if the broker knows a leader and a full ISR for each partition.
-    pub async fn full_isr(&mut self, broker: i32, topic: &str) -> Option<()> {
+    /// Returns the replicas of each partition, if the broker knows a leader and a full ISR for all of them.
+    pub async fn full_isr(&mut self, broker: i32, topic: &str) -> Option<Vec<Vec<i32>>> {
         let partitions = self.metadata(broker, topic).await?;
-        partitions.iter().all(|known| known.leader_id >= 0 && known.isr_nodes.len() == REPLICAS).then_some(())
+        let is_full = |known: &MetadataResponsePartition| {
+            known.leader_id >= 0 && known.isr_nodes.len() == known.replica_nodes.len()
+        };
+        partitions.into_iter().map(|known| is_full(&known).then_some(known.replica_nodes)).collect()
     }
 
     pub async fn leader(&mut self, partition: i32) -> Option<Leader> {
@@ -127,11 +134,18 @@ impl<'a> Connections<'a> {
     pub async fn ask_coordinator<R: Request>(&mut self, request: &R, version: i16) -> Option<R::Response> {
         if self.coordinator.is_none() {
             let find = FindCoordinatorRequest { key: GROUP.to_owned(), ..Default::default() };
-            let found = self.request(self.clients.any_broker(), &find, 3).await?;
+            let found = self.ask_any_broker(&find, 3).await?;
             self.coordinator = succeeded("FindCoordinator", found.error_code).map(|()| found.node_id);
         }
         self.request(self.coordinator?, request, version).await
     }
+}
+
+/// Like [`succeeded`], for a request to the controller. `refusals` are the errors that concurrent changes explain.
+pub fn accepted(api: &str, error_code: i16, refusals: &[ErrorCode]) -> Option<()> {
+    let error = ErrorCode::from(error_code);
+    debug!(api, ?error, "the operator receives a response");
+    if error == ErrorCode::NotController || refusals.contains(&error) { None } else { succeeded(api, error_code) }
 }
 
 /// Returns `None` if the client must try again.

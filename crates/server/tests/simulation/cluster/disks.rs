@@ -1,33 +1,45 @@
 //! The checks that read the disks of the nodes.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use host::{Disk, OpenMode};
 use tracing::info;
 
 use super::Cluster;
-use super::clients::OFFSETS_TOPIC;
-use super::layout::REPLICAS;
+use super::clients::{METADATA_TOPIC, OFFSETS_TOPIC};
+use super::events::Event;
 use super::node::Node;
 use crate::clients::{PARTITIONS, TOPIC};
 use crate::world::DATA;
 
 impl Cluster<'_> {
     pub(super) fn check_quorum_leaders(&self) {
-        let path = Path::new(DATA).join("__cluster_metadata-0/quorum-state");
+        let path = folder(METADATA_TOPIC, 0).join("quorum-state");
         for file in self.nodes.iter().filter_map(|node| read(node, &path)) {
             let state: serde_json::Value = serde_json::from_slice(&file).expect("quorum-state is intact");
             let [epoch, leader] = ["leaderEpoch", "leaderId"].map(|key| state[key].as_i64().expect("a number") as i32);
-            self.clients.history.add_leader("__cluster_metadata", 0, epoch, leader);
+            self.clients.history.add_leader(METADATA_TOPIC, 0, epoch, leader);
         }
+    }
+
+    /// Whether the brokers have removed the logs of all replicas that moved away.
+    pub(super) fn only_replicas_have_logs(&self) -> bool {
+        self.clients.replicas.borrow().iter().all(|((topic, partition), replicas)| {
+            self.staying_brokers()
+                .all(|node| node.disk.exists(&folder(topic, *partition)) == replicas.contains(&node.id))
+        })
+    }
+
+    fn staying_brokers(&self) -> impl Iterator<Item = &Node> {
+        self.nodes.iter().filter(|node| self.layout.staying_brokers().any(|id| id == node.id))
     }
 
     /// Cuts the power of all nodes. All replicas were in sync, so each of their disks must have all acknowledged records.
     pub(super) fn check_disks(&mut self) {
         info!("the power fails, and the simulation compares the logs");
         self.nodes.iter_mut().for_each(Node::lose_power);
-        self.nodes.iter().filter(|node| node.config.node.roles.broker).for_each(Node::recover);
+        self.staying_brokers().for_each(Node::recover);
         self.common_log(OFFSETS_TOPIC, 0);
         let history = &self.clients.history;
         for partition in 0..PARTITIONS {
@@ -38,16 +50,29 @@ impl Cluster<'_> {
     }
 
     /// Returns the shortest log of a partition's replicas, and checks that the others start with the same bytes.
-    fn common_log(&self, topic: &str, partition: i32) -> Bytes {
-        let folder = Path::new(DATA).join(format!("{topic}-{partition}"));
-        let logs: Vec<_> = self.nodes.iter().filter_map(|node| Some((node.id, read_log(node, &folder)?))).collect();
-        assert_eq!(logs.len(), REPLICAS, "{topic}-{partition} has a wrong number of logs");
+    fn common_log(&self, topic: &'static str, partition: i32) -> Bytes {
+        let (folder, replicas) = (folder(topic, partition), &self.clients.replicas.borrow()[&(topic, partition)]);
+        self.note_replicas(replicas);
+        let nodes = self.staying_brokers().filter(|node| replicas.contains(&node.id));
+        let logs: Vec<_> = nodes.filter_map(|node| Some((node.id, read_log(node, &folder)?))).collect();
+        assert_eq!(logs.len(), replicas.len(), "{topic}-{partition} has a wrong number of logs");
         let (id, shortest) = logs.iter().min_by_key(|(_, log)| log.len()).expect("a partition has logs");
         for (other, log) in &logs {
             assert!(log.starts_with(shortest), "the logs of {topic}-{partition} differ on the nodes {id} and {other}");
         }
         Bytes::copy_from_slice(shortest)
     }
+
+    fn note_replicas(&self, replicas: &[i32]) {
+        let events = &self.clients.events;
+        events.add_if(replicas.len() == 1, Event::SingleReplica);
+        events.add_if(replicas.len() == 4, Event::FourReplicas);
+        events.add_if(self.layout.changes.joining.is_some_and(|id| replicas.contains(&id)), Event::ReplicaOnNewBroker);
+    }
+}
+
+fn folder(topic: &str, partition: i32) -> PathBuf {
+    Path::new(DATA).join(format!("{topic}-{partition}"))
 }
 
 fn read_log(node: &Node, folder: &Path) -> Option<Vec<u8>> {

@@ -116,11 +116,11 @@ impl Cluster<'_> {
 
     pub(super) fn restart(&mut self, index: usize) {
         self.nodes[index].terminate();
-        self.run_until("a restarted node serves", |cluster| cluster.nodes[index].is_serving());
+        self.run_until("a restarted node serves", |cluster| cluster.nodes[index].serves_or_is_retired());
     }
 
     /// With `min.insync.replicas=2`, a cluster promises to survive the loss of only one disk.
-    fn replace(&mut self, index: usize, until: Duration) {
+    pub(super) fn replace(&mut self, index: usize, until: Duration) {
         self.lose_power(index, until);
         let node = &mut self.nodes[index];
         if self.layout.is_replaceable(node.id) && !std::mem::replace(&mut self.has_lost_disk, true) {
@@ -132,6 +132,7 @@ impl Cluster<'_> {
                 self.random.next_u64(),
             );
             node.down_until = until;
+            self.clients.directory_ids.borrow_mut().insert(node.id, node.directory_id());
         }
     }
 

@@ -12,17 +12,20 @@ use crate::world::{self, DATA};
 
 pub const BROKER_PORT: u16 = 9092;
 const CONTROLLER_PORT: u16 = 9093;
-pub const REPLICAS: usize = 3;
+const REPLICAS: usize = 3;
+/// A quorum needs this number of voters to survive the loss of a disk.
+const VOTERS_MIN: i32 = 3;
 /// The node ids of the controllers and of the brokers.
 const ROLES: [(RangeInclusive<i32>, RangeInclusive<i32>); 6] =
     [(1..=3, 1..=3), (1..=3, 1..=3), (1..=3, 1..=4), (1..=1, 2..=4), (1..=3, 3..=5), (1..=5, 1..=5)];
-const SETTINGS: [(&str, &str); 18] = [
+const SETTINGS: [(&str, &str); 19] = [
     ("log.dirs", DATA),
     ("controller.listener.names", "CONTROLLER"),
     ("default.replication.factor", "3"),
     ("min.insync.replicas", "2"),
     ("offsets.topic.num.partitions", "1"),
     ("group.initial.rebalance.delay.ms", "0"),
+    ("replica.selector.class", "org.apache.kafka.common.replica.RackAwareReplicaSelector"),
     // Short times, so that a fault of a few seconds exceeds them.
     ("group.min.session.timeout.ms", "1000"),
     ("broker.heartbeat.interval.ms", "500"),
@@ -40,20 +43,71 @@ const SETTINGS: [(&str, &str); 18] = [
     ("metadata.max.retention.bytes", "1"),
 ];
 
-#[derive(Debug)]
+/// The changes that an operator makes during the faults.
+#[derive(Clone, Debug, Default)]
+pub struct Changes {
+    pub moves_replicas: bool,
+    pub changes_voters: bool,
+    /// Whether records can have a single copy: with one replica, after a canceled move, or with few voters. Such a run loses no disk.
+    pub reduces_redundancy: bool,
+    /// The broker that starts later. With logged voters, it is also a controller.
+    pub joining: Option<i32>,
+    /// The broker that the operator drains and removes.
+    pub leaving: Option<i32>,
+}
+
+#[derive(Clone, Debug)]
 pub struct Layout {
+    /// The initial voters.
     controllers: RangeInclusive<i32>,
     pub brokers: RangeInclusive<i32>,
     /// Whether the voters are in the metadata log (KIP-853) and not in the settings.
     has_logged_voters: bool,
     snapshot_bytes: u64,
+    pub changes: Changes,
 }
 
 impl Layout {
     pub fn new(random: &SeededRandom) -> Layout {
         let (controllers, brokers) = ROLES[random.below(ROLES.len() as u64) as usize].clone();
         let snapshot_bytes = if random.below(3) == 0 { 1_000 } else { 1 << 20 };
-        Layout { controllers, brokers, has_logged_voters: random.below(2) == 0, snapshot_bytes }
+        let layout =
+            Layout { has_logged_voters: random.below(2) == 0, snapshot_bytes, ..Layout::of(controllers, brokers) };
+        if random.below(3) == 0 { layout } else { layout.with_changes(random) }
+    }
+
+    /// Returns a layout with voters in the settings, and without changes.
+    pub fn of(controllers: RangeInclusive<i32>, brokers: RangeInclusive<i32>) -> Layout {
+        Layout { controllers, brokers, has_logged_voters: false, snapshot_bytes: 1 << 20, changes: Changes::default() }
+    }
+
+    fn with_changes(mut self, random: &SeededRandom) -> Layout {
+        let (first, last) = self.brokers.clone().into_inner();
+        let joining = (last < 5 && random.below(2) == 0).then_some(last + 1);
+        let (changes_voters, reduces_redundancy) = (self.has_logged_voters, random.below(2) == 0);
+        self.changes = Changes { moves_replicas: true, changes_voters, reduces_redundancy, joining, leaving: None };
+        self.brokers = first..=joining.unwrap_or(last);
+        let id = last - random.below(2) as i32;
+        let can_leave =
+            self.brokers.clone().count() > REPLICAS && (!self.is_controller(id) || self.is_removable_voter(id));
+        self.changes.leaving = can_leave.then_some(id);
+        self
+    }
+
+    pub fn staying_brokers(&self) -> impl Iterator<Item = i32> {
+        self.brokers.clone().filter(|id| self.changes.leaving != Some(*id))
+    }
+
+    pub fn staying_controllers(&self) -> impl Iterator<Item = i32> {
+        self.ids().filter(|id| self.is_controller(*id) && self.changes.leaving != Some(*id))
+    }
+
+    pub fn is_controller(&self, id: i32) -> bool {
+        self.controllers.contains(&id) || self.has_logged_voters && self.changes.joining == Some(id)
+    }
+
+    pub fn is_removable_voter(&self, id: i32) -> bool {
+        self.changes.changes_voters && (self.changes.reduces_redundancy || id > VOTERS_MIN)
     }
 
     pub fn ids(&self) -> RangeInclusive<i32> {
@@ -62,15 +116,13 @@ impl Layout {
 
     /// A voter from the settings must keep its disk, because it would vote again with an empty log. A logged voter returns as an observer.
     pub fn is_replaceable(&self, id: i32) -> bool {
-        !self.controllers.contains(&id) || self.has_logged_voters && *self.controllers.end() > 1
+        let has_spare_voter = self.has_logged_voters && *self.controllers.end() >= VOTERS_MIN;
+        !self.changes.reduces_redundancy && (!self.is_controller(id) || has_spare_voter)
     }
 
     /// Returns the voters for formatting a node. `is_initial` is false for a replacement.
     pub fn voters(&self, id: i32, is_initial: bool) -> VoterSet {
-        let voter = |id| {
-            let endpoint = Endpoint { name: "CONTROLLER".to_owned(), host: ip(id).to_string(), port: CONTROLLER_PORT };
-            InitialVoter { id, directory_id: Uuid([id as u8; 16]), endpoint }
-        };
+        let voter = |id| InitialVoter { id, directory_id: Uuid([id as u8; 16]), endpoint: controller_endpoint(id) };
         match (self.has_logged_voters, is_initial && self.controllers.contains(&id)) {
             (false, _) => VoterSet::Static,
             (true, false) => VoterSet::NoInitialControllers,
@@ -81,19 +133,29 @@ impl Layout {
     pub fn config(&self, id: i32, settings: &[(&str, &str)]) -> BrokerConfig {
         let mut properties = Properties::from_iter([&world::SETTINGS, &SETTINGS[..], settings].concat());
         let broker = self.brokers.contains(&id).then_some(("broker", "PLAINTEXT", BROKER_PORT));
-        let controller = self.controllers.contains(&id).then_some(("controller", "CONTROLLER", CONTROLLER_PORT));
+        let controller = self.is_controller(id).then_some(("controller", "CONTROLLER", CONTROLLER_PORT));
         let roles = || broker.into_iter().chain(controller);
         properties.set("node.id", id.to_string());
+        properties.set("broker.rack", rack(id));
         properties.set("process.roles", list(roles().map(|(role, ..)| role.to_owned())));
         properties.set("listeners", list(roles().map(|(_, name, port)| format!("{name}://{}:{port}", ip(id)))));
         properties.set("metadata.log.max.record.bytes.between.snapshots", self.snapshot_bytes.to_string());
-        let (voters, address) = (self.controllers.clone(), |id| format!("{}:{CONTROLLER_PORT}", ip(id)));
+        let (voters, address) =
+            (self.ids().filter(|id| self.is_controller(*id)), |id| format!("{}:{CONTROLLER_PORT}", ip(id)));
         match self.has_logged_voters {
             true => properties.set("controller.quorum.bootstrap.servers", list(voters.map(address))),
             false => properties.set("controller.quorum.voters", list(voters.map(|id| format!("{id}@{}", address(id))))),
         }
         BrokerConfig::new(&properties).expect("the settings are valid").0
     }
+}
+
+pub fn controller_endpoint(id: i32) -> Endpoint {
+    Endpoint { name: "CONTROLLER".to_owned(), host: ip(id).to_string(), port: CONTROLLER_PORT }
+}
+
+pub fn rack(id: i32) -> String {
+    format!("rack-{id}")
 }
 
 fn list(items: impl Iterator<Item = String>) -> String {

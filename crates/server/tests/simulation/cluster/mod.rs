@@ -4,12 +4,15 @@ mod administrator;
 mod clients;
 mod connections;
 mod disks;
+mod events;
 mod faults;
 mod groups;
 mod layout;
 mod node;
+mod reassignments;
 mod regressions;
 mod tests;
+mod voters;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -37,25 +40,24 @@ const RECOVERY_MAX: Duration = Duration::from_secs(90);
 
 /// Runs a cluster through its faults, and checks it. `settings` are additional settings of all nodes.
 fn simulate(seed: u64, settings: &[(&str, &str)]) -> Run {
-    simulate_faults(seed, settings, |cluster| cluster.run_faults())
+    simulate_faults(seed, Layout::new(&SeededRandom::new(!seed)), settings, |cluster| cluster.run_faults())
 }
 
-/// Like [`simulate`], with chosen faults.
-fn simulate_faults(seed: u64, settings: &[(&str, &str)], faults: impl FnOnce(&mut Cluster<'_>)) -> Run {
+/// Like [`simulate`], with a chosen layout and chosen faults.
+fn simulate_faults(seed: u64, layout: Layout, settings: &[(&str, &str)], faults: impl FnOnce(&mut Cluster<'_>)) -> Run {
     Schedule::run(seed, 16, || {
         let random = SeededRandom::new(seed);
-        let layout = Layout::new(&random);
-        let clients = Clients::new(layout.brokers.clone(), random.next_u64());
-        let mut cluster = Cluster::new(layout, random, &clients, settings);
+        let clients = Clients::new(layout, random.next_u64());
+        let mut cluster = Cluster::new(random, &clients, settings);
         faults(&mut cluster);
         cluster.recover();
         cluster.check_disks();
-        Run::new(cluster.nodes.iter().map(|node| &node.disk), &clients.history)
+        Run::new(cluster.nodes.iter().map(|node| &node.disk), &clients.history, clients.events.names())
     })
 }
 
 struct Cluster<'a> {
-    layout: Layout,
+    layout: &'a Layout,
     random: SeededRandom,
     nodes: Vec<Node>,
     clients: &'a Clients,
@@ -69,13 +71,18 @@ struct Cluster<'a> {
 }
 
 impl<'a> Cluster<'a> {
-    fn new(layout: Layout, random: SeededRandom, clients: &'a Clients, settings: &[(&str, &str)]) -> Cluster<'a> {
+    fn new(random: SeededRandom, clients: &'a Clients, settings: &[(&str, &str)]) -> Cluster<'a> {
+        let layout = &clients.layout;
         let link = Link { jitter: Duration::from_millis(random.below(2) * random.below(20)), ..Link::default() };
         let turn_ms_max = 8 << random.below(3);
         info!(?layout, ?link, turn_ms_max, "the simulation starts");
         let network = SimulatedNetwork::new(link, random.next_u64());
         let node = |id| Node::new(layout.config(id, settings), layout.voters(id, true), &network, random.next_u64());
-        let nodes = layout.ids().map(node).collect();
+        let mut nodes: Vec<Node> = layout.ids().map(node).collect();
+        clients.directory_ids.replace(nodes.iter().map(|node| (node.id, node.directory_id())).collect());
+        if let Some(joining) = nodes.iter_mut().find(|node| layout.changes.joining == Some(node.id)) {
+            joining.down_until = Duration::from_millis(2_000 + random.below(6_000));
+        }
         let client_process = Process::start("clients", clients.run(network.clone()));
         let cuts = BTreeMap::new();
         Cluster { layout, random, nodes, clients, client_process, network, cuts, turn_ms_max, has_lost_disk: false }
@@ -113,9 +120,10 @@ impl<'a> Cluster<'a> {
 
     fn recover(&mut self) {
         info!("the faults have ended");
-        self.run_until("all nodes serve", |cluster| cluster.nodes.iter().all(Node::is_serving));
+        self.run_until("all nodes serve", |cluster| cluster.nodes.iter().all(Node::serves_or_is_retired));
         self.clients.phase.set(Phase::LastRequests);
         self.run_until("the clients finish", |cluster| cluster.client_process.has_ended());
+        self.run_until("only replicas have logs", |cluster| cluster.only_replicas_have_logs());
         self.check_quorum_leaders();
     }
 
@@ -143,6 +151,9 @@ impl<'a> Cluster<'a> {
         self.repair_links();
         let (first, count) = (self.below(self.nodes.len()), self.nodes.len());
         for index in (first..count).chain(0..first) {
+            if self.clients.retired.get() == Some(self.nodes[index].id) {
+                self.nodes[index].retire();
+            }
             self.nodes[index].run_for(turn);
             if self.nodes[index].disk.is_off() {
                 self.lose_power_briefly(index);

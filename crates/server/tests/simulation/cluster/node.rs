@@ -14,9 +14,11 @@ use host::sim::{DiskSpeed, SeededRandom, SimDisk};
 use host::threads::uptime;
 use host::{Clock, Host, Random};
 use net::SimulatedNetwork;
+use protocol::Uuid;
 use quorum::{Formatting, VoterSet};
 use server::{Server, ServerOptions};
 use sim::Process;
+use storage::files::meta_properties;
 use tokio::sync::Notify;
 use tracing::info;
 
@@ -63,6 +65,7 @@ pub struct Node {
     /// The end of a slow or full disk.
     disk_fault_until: Option<Duration>,
     is_disk_full: bool,
+    is_retired: bool,
     random: SeededRandom,
     network: SimulatedNetwork,
     status: Rc<Status>,
@@ -81,6 +84,7 @@ impl Node {
             paused_until: Duration::ZERO,
             disk_fault_until: None,
             is_disk_full: false,
+            is_retired: false,
             random: SeededRandom::new(seed),
             network: network.clone(),
             status: Rc::default(),
@@ -110,7 +114,7 @@ impl Node {
                 self.down_until = self.down_until.max(now + Duration::from_millis(200));
             }
             Some(process) if self.paused_until <= now => drop(process.run_for(duration)),
-            None if self.down_until <= now => self.start(),
+            None if self.down_until <= now && !self.is_retired => self.start(),
             _ => {}
         }
     }
@@ -127,8 +131,19 @@ impl Node {
         }));
     }
 
-    pub fn is_serving(&self) -> bool {
-        self.status.is_serving.get() && !self.status.is_terminated.get()
+    pub fn directory_id(&self) -> Uuid {
+        let stored = meta_properties::load(&self.disk, &Path::new(DATA).join(meta_properties::NAME));
+        stored.ok().flatten().and_then(|stored| stored.directory_id).expect("the disk is formatted")
+    }
+
+    /// Stops the server, and never starts it again.
+    pub fn retire(&mut self) {
+        self.is_retired = true;
+        self.terminate();
+    }
+
+    pub fn serves_or_is_retired(&self) -> bool {
+        self.is_retired || self.status.is_serving.get() && !self.status.is_terminated.get()
     }
 
     /// Requests a clean shutdown.

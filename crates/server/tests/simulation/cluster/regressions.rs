@@ -3,13 +3,15 @@
 use std::time::Duration;
 
 use host::sim::DiskSpeed;
+use host::threads::uptime;
 
+use super::layout::Layout;
 use super::simulate_faults;
 
 /// A leader with a slow disk has unreplicated records when it hands over its partitions. It truncates them while it stops.
 #[test]
 fn a_broker_stops_cleanly_during_a_truncation() {
-    simulate_faults(107, &[], |cluster| {
+    simulate_faults(107, Layout::of(1..=3, 1..=3), &[], |cluster| {
         cluster.wait_for_first_record();
         for flush in (1..=8).map(|step| Duration::from_millis(10 * step)) {
             cluster.run_for(Duration::from_secs(1));
@@ -18,5 +20,29 @@ fn a_broker_stops_cleanly_during_a_truncation() {
             cluster.restart(leader);
             cluster.nodes[leader].repair_disk();
         }
+    });
+}
+
+/// The eligible replica crashes before it has stored its new broker epoch. Then the last in-sync replica loses its disk.
+#[test]
+fn a_broker_that_crashes_during_its_registration_stays_eligible() {
+    simulate_faults(1, Layout::of(1..=1, 2..=4), &[], |cluster| {
+        let [controller, outdated, eligible, last] = [0, 1, 2, 3];
+        cluster.wait_for_first_record();
+        for index in [outdated, eligible, last] {
+            cluster.run_for(Duration::from_secs(3));
+            cluster.nodes[index].kill();
+            cluster.nodes[index].down_until = Duration::MAX;
+        }
+        cluster.nodes[eligible].down_until = uptime();
+        // The broker stores its old epoch while it waits for the controller.
+        cluster.nodes[controller].paused_until = uptime() + Duration::from_secs(2);
+        cluster.run_for(Duration::from_millis(1_500));
+        let epoch = cluster.nodes[eligible].disk.hold_writes("broker-epoch");
+        cluster.run_until("the broker stores its new epoch", |_| epoch.is_reached());
+        cluster.nodes[eligible].kill();
+        drop(epoch);
+        cluster.replace(last, uptime());
+        cluster.nodes[outdated].down_until = uptime();
     });
 }

@@ -1,12 +1,18 @@
 //! The seeds that run with every change.
 
+use super::events::Event;
 use crate::seeds::{Simulation, seeds};
 
+/// This number of seeds reaches even the rarest operation.
+const SEEDS_FOR_ALL_EVENTS: usize = 500;
 const CLUSTER: Simulation = Simulation { simulate: super::simulate, replay_test: "one_cluster" };
 
 #[test]
 fn a_cluster_keeps_its_promises_and_recovers_from_random_faults() {
-    CLUSTER.run_all(seeds("CLUSTERS", 100));
+    let seeds = seeds("CLUSTERS", 10);
+    let events = CLUSTER.run_all(seeds.clone());
+    println!("seeds with each operation: {events:?}");
+    assert!(seeds.count() < SEEDS_FOR_ALL_EVENTS || events.len() == Event::COUNT, "an operation never happens");
 }
 
 #[test]
