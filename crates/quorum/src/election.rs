@@ -53,7 +53,11 @@ pub(crate) fn to_file(state: ElectionState, node_id: i32, machine: &Machine) -> 
 /// Writes the file. While the disk is full, repeats this until the quorum stops.
 pub(crate) async fn store(shared: Arc<Shared>, state: QuorumState) -> Result<(), QuorumError> {
     let path = shared.log.dir().join(quorum_state::NAME);
-    shared.write_when_possible(move |shared| Ok(quorum_state::store(&*shared.host.disk, &path, &state)?)).await
+    let store = move |shared: &Shared| {
+        quorum_state::store(&*shared.host.disk, &path, &state)?;
+        shared.flush_directory_entry()
+    };
+    shared.write_when_possible(store).await
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use host::Host;
 use host::threads::Mutex;
+use storage::files::FileError;
 use storage::{Log, LogDir};
 use tokio::sync::Notify;
 use tokio::time::sleep;
@@ -85,6 +86,12 @@ impl Shared {
             }
             sleep(RETRY).await;
         }
+    }
+
+    /// Makes the directory of a new log durable. After a power failure, the journal restores its records, but no vote and no snapshot.
+    pub(crate) fn flush_directory_entry(&self) -> Result<(), QuorumError> {
+        let parent = self.log_dir.path();
+        Ok(self.host.disk.sync_dir(parent).map_err(|source| FileError::Io { path: parent.to_owned(), source })?)
     }
 
     /// Returns the error for new changes if the disk is full.

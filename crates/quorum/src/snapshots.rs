@@ -10,7 +10,7 @@ use protocol::messages::VotersRecord;
 use protocol::records::{BatchHeader, HEADER_BYTES};
 use protocol::{ErrorCode, metadata_record};
 use storage::files::snapshot::{self, SnapshotWriter};
-use storage::files::{FileError, names, remove_if_there};
+use storage::files::{names, remove_if_there};
 
 use crate::applied::Applied;
 use crate::events::WrittenSnapshot;
@@ -106,9 +106,7 @@ pub(crate) fn install(
     let applied = Applied::of_snapshot(id, &decoded).map_err(|reason| reason.at(shared.log.dir(), id.offset))?;
     let (_files, path) = (shared.snapshot_files.lock(), path_of(shared, id));
     snapshot::store(&*shared.host.disk, &path, content)?;
-    // The directory of a new log may not be on disk yet.
-    let parent = shared.log_dir.path();
-    shared.host.disk.sync_dir(parent).map_err(|source| FileError::Io { path: parent.to_owned(), source })?;
+    shared.flush_directory_entry()?;
     log_writer::restart(&shared.log, id.offset, epoch)?;
     list(shared).iter().filter(|old| old.end_offset < id.offset).for_each(|old| remove(shared, old));
     tracing::info!(path = %path.display(), "replaced the metadata log by a snapshot of the leader");
