@@ -2,13 +2,14 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use host::Random;
-use host::sim::SeededRandom;
+use host::sim::{SeededRandom, SimDisk};
 use host::threads::uptime;
 use net::SimulatedNetwork;
 use protocol::compression::Compression;
@@ -17,6 +18,7 @@ use protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartiti
 use protocol::messages::{CreateTopicsRequest, InitProducerIdRequest, OffsetForLeaderEpochRequest, ProduceRequest};
 use protocol::records::BatchBuilder;
 use protocol::{ErrorCode, Records, Uuid};
+use storage::files::meta_properties;
 use tracing::debug;
 
 use super::connections::{Connections, succeeded};
@@ -28,7 +30,7 @@ use super::{CLIENTS, administrator, reassignments, voters};
 use crate::clients::{PARTITIONS, TOPIC, random_value};
 use crate::history::History;
 use crate::support::{fetch, produce};
-use crate::world::STARTED_MS;
+use crate::world::{DATA, STARTED_MS};
 
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 pub const METADATA_TOPIC: &str = "__cluster_metadata";
@@ -50,8 +52,8 @@ pub struct Clients {
     pub phase: Cell<Phase>,
     pub events: Events,
     pub layout: Layout,
-    /// The id of each node's log directory. An operator reads it on the machine.
-    pub directory_ids: RefCell<BTreeMap<i32, Uuid>>,
+    /// The disk of each node. The operator reads its directory id.
+    pub disks: RefCell<BTreeMap<i32, SimDisk>>,
     /// The node that the operator has stopped permanently.
     pub retired: Cell<Option<i32>>,
     /// The replicas after the recovery, by topic and partition.
@@ -70,7 +72,7 @@ impl Clients {
             phase: Cell::new(Phase::Faults),
             events: Events::default(),
             layout,
-            directory_ids: RefCell::default(),
+            disks: RefCell::default(),
             retired: Cell::new(None),
             replicas: RefCell::default(),
             random,
@@ -136,8 +138,10 @@ impl Clients {
         answers.pop().filter(|_| answers.is_empty())
     }
 
-    pub fn directory_id(&self, node: i32) -> Uuid {
-        self.directory_ids.borrow()[&node]
+    pub fn directory_id(&self, node: i32) -> Option<Uuid> {
+        meta_properties::load(&self.disks.borrow()[&node], &Path::new(DATA).join(meta_properties::NAME))
+            .ok()??
+            .directory_id
     }
 
     pub fn is_draining(&self) -> bool {

@@ -15,10 +15,7 @@ use crate::world::DATA;
 
 impl Cluster<'_> {
     pub(super) fn check_quorum_leaders(&self) {
-        let path = folder(METADATA_TOPIC, 0).join("quorum-state");
-        for file in self.nodes.iter().filter_map(|node| read(node, &path)) {
-            let state: serde_json::Value = serde_json::from_slice(&file).expect("quorum-state is intact");
-            let [epoch, leader] = ["leaderEpoch", "leaderId"].map(|key| state[key].as_i64().expect("a number") as i32);
+        for [epoch, leader] in self.nodes.iter().filter_map(quorum_state) {
             self.clients.history.add_leader(METADATA_TOPIC, 0, epoch, leader);
         }
     }
@@ -69,6 +66,13 @@ impl Cluster<'_> {
         events.add_if(replicas.len() == 4, Event::FourReplicas);
         events.add_if(self.layout.changes.joining.is_some_and(|id| replicas.contains(&id)), Event::ReplicaOnNewBroker);
     }
+}
+
+/// Returns the epoch and the leader that a node has stored.
+pub fn quorum_state(node: &Node) -> Option<[i32; 2]> {
+    let file = read(node, &folder(METADATA_TOPIC, 0).join("quorum-state"))?;
+    let state: serde_json::Value = serde_json::from_slice(&file).expect("quorum-state is intact");
+    Some(["leaderEpoch", "leaderId"].map(|key| state[key].as_i64().expect("a number") as i32))
 }
 
 fn folder(topic: &str, partition: i32) -> PathBuf {

@@ -17,6 +17,7 @@ pub enum Event {
     AddedVoter,
     RemovedVoter,
     SwappedVoter,
+    AutomaticReplacement,
     ReadFromFollower,
 }
 

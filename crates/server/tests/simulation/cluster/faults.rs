@@ -8,6 +8,7 @@ use host::threads::uptime;
 use tracing::info;
 
 use super::Cluster;
+use super::events::Event;
 use super::node::Node;
 use crate::clients::TOPIC;
 
@@ -122,17 +123,16 @@ impl Cluster<'_> {
     /// With `min.insync.replicas=2`, a cluster promises to survive the loss of only one disk.
     pub(super) fn replace(&mut self, index: usize, until: Duration) {
         self.lose_power(index, until);
-        let node = &mut self.nodes[index];
-        if self.layout.is_replaceable(node.id) && !std::mem::replace(&mut self.has_lost_disk, true) {
-            info!(node = node.id, "a machine with an empty disk replaces the node");
-            *node = Node::new(
-                node.config.clone(),
-                self.layout.voters(node.id, false),
-                &self.network,
-                self.random.next_u64(),
-            );
+        let (layout, node) = (self.layout, &mut self.nodes[index]);
+        // `--replace` rejects a node that the cluster does not know, and it would make a leaving node a voter again.
+        let formats_itself = node.has_served && layout.changes.leaving != Some(node.id) && self.random.below(2) == 0;
+        if layout.is_replaceable(node.id, formats_itself) && !std::mem::replace(&mut self.has_lost_disk, true) {
+            info!(node = node.id, formats_itself, "a machine with an empty disk replaces the node");
+            let voters = (!formats_itself).then(|| layout.voters(node.id, false));
+            *node = Node::new(node.config.clone(), voters, &self.network, self.random.next_u64());
             node.down_until = until;
-            self.clients.directory_ids.borrow_mut().insert(node.id, node.directory_id());
+            self.clients.disks.borrow_mut().insert(node.id, node.disk.clone());
+            self.clients.events.add_if(formats_itself, Event::AutomaticReplacement);
         }
     }
 

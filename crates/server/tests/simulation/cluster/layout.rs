@@ -114,9 +114,9 @@ impl Layout {
         1..=*self.brokers.end()
     }
 
-    /// A voter from the settings must keep its disk, because it would vote again with an empty log. A logged voter returns as an observer.
-    pub fn is_replaceable(&self, id: i32) -> bool {
-        let has_spare_voter = self.has_logged_voters && *self.controllers.end() >= VOTERS_MIN;
+    /// A voter from the settings needs `--replace`, because it would otherwise vote with an empty log. A logged voter returns as an observer.
+    pub fn is_replaceable(&self, id: i32, formats_itself: bool) -> bool {
+        let has_spare_voter = (self.has_logged_voters || formats_itself) && *self.controllers.end() >= VOTERS_MIN;
         !self.changes.reduces_redundancy && (!self.is_controller(id) || has_spare_voter)
     }
 

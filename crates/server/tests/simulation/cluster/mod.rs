@@ -77,9 +77,10 @@ impl<'a> Cluster<'a> {
         let turn_ms_max = 8 << random.below(3);
         info!(?layout, ?link, turn_ms_max, "the simulation starts");
         let network = SimulatedNetwork::new(link, random.next_u64());
-        let node = |id| Node::new(layout.config(id, settings), layout.voters(id, true), &network, random.next_u64());
+        let node =
+            |id| Node::new(layout.config(id, settings), Some(layout.voters(id, true)), &network, random.next_u64());
         let mut nodes: Vec<Node> = layout.ids().map(node).collect();
-        clients.directory_ids.replace(nodes.iter().map(|node| (node.id, node.directory_id())).collect());
+        clients.disks.replace(nodes.iter().map(|node| (node.id, node.disk.clone())).collect());
         if let Some(joining) = nodes.iter_mut().find(|node| layout.changes.joining == Some(node.id)) {
             joining.down_until = Duration::from_millis(2_000 + random.below(6_000));
         }

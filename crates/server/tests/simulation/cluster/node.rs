@@ -14,11 +14,9 @@ use host::sim::{DiskSpeed, SeededRandom, SimDisk};
 use host::threads::uptime;
 use host::{Clock, Host, Random};
 use net::SimulatedNetwork;
-use protocol::Uuid;
 use quorum::{Formatting, VoterSet};
-use server::{Server, ServerOptions};
+use server::{Replacement, Server, ServerOptions};
 use sim::Process;
-use storage::files::meta_properties;
 use tokio::sync::Notify;
 use tracing::info;
 
@@ -66,6 +64,9 @@ pub struct Node {
     disk_fault_until: Option<Duration>,
     is_disk_full: bool,
     is_retired: bool,
+    pub has_served: bool,
+    /// The option `--replace`, with which the server formats its disk itself.
+    replacement: Option<Replacement>,
     random: SeededRandom,
     network: SimulatedNetwork,
     status: Rc<Status>,
@@ -73,8 +74,8 @@ pub struct Node {
 }
 
 impl Node {
-    /// Creates a machine with a formatted disk.
-    pub fn new(config: BrokerConfig, voters: VoterSet, network: &SimulatedNetwork, seed: u64) -> Node {
+    /// Creates a machine with a formatted disk. Without `voters`, the disk is empty and the server replaces a dead node.
+    pub fn new(config: BrokerConfig, voters: Option<VoterSet>, network: &SimulatedNetwork, seed: u64) -> Node {
         let mut node = Node {
             id: config.node.id,
             config,
@@ -85,13 +86,17 @@ impl Node {
             disk_fault_until: None,
             is_disk_full: false,
             is_retired: false,
+            has_served: false,
+            replacement: voters.is_none().then(Replacement::default),
             random: SeededRandom::new(seed),
             network: network.clone(),
             status: Rc::default(),
             process: None,
         };
-        let formatting = Formatting { voters, ..Formatting::of(&node.config, CLUSTER_ID.to_owned()) };
-        quorum::format(&node.host(), &formatting, false).expect("an empty disk can be formatted");
+        if let Some(voters) = voters {
+            let formatting = Formatting { voters, ..Formatting::of(&node.config, CLUSTER_ID.to_owned()) };
+            quorum::format(&node.host(), &formatting, false).expect("an empty disk can be formatted");
+        }
         node.disk.flip_unflushed_bits();
         node.repair_disk();
         node
@@ -105,6 +110,7 @@ impl Node {
     /// Gives the machine a turn. It starts its server again after each end, as systemd does.
     pub fn run_for(&mut self, duration: Duration) {
         let now = uptime();
+        self.has_served |= self.status.is_serving.get();
         if self.disk_fault_until.is_some_and(|until| until <= now) {
             self.repair_disk();
         }
@@ -122,18 +128,16 @@ impl Node {
     fn start(&mut self) {
         self.status.may_fail.set(self.status.may_fail.get() || self.is_disk_full);
         let (id, host, config, status) = (self.id, self.host(), self.config.clone(), self.status.clone());
-        let network = self.network.clone();
+        let (network, options) =
+            (self.network.clone(), ServerOptions { replacement: self.replacement, ..Default::default() });
         self.process = Some(Process::start(&format!("node-{id}"), async move {
             info!("the process starts");
-            let result = serve(host, network, config, &status).await;
+            let result = serve(host, network, config, options, &status).await;
             info!(?result, "the process ends");
-            assert!(result.is_ok() || status.may_fail.get(), "node {id} fails with a working disk: {result:?}");
+            // A replacement gives up if faults hide the majority for long.
+            let is_expected = result.as_ref().err().is_none_or(|error| error.starts_with("cannot replace"));
+            assert!(is_expected || status.may_fail.get(), "node {id} fails with a working disk: {result:?}");
         }));
-    }
-
-    pub fn directory_id(&self) -> Uuid {
-        let stored = meta_properties::load(&self.disk, &Path::new(DATA).join(meta_properties::NAME));
-        stored.ok().flatten().and_then(|stored| stored.directory_id).expect("the disk is formatted")
     }
 
     /// Stops the server, and never starts it again.
@@ -204,9 +208,15 @@ impl Node {
     }
 }
 
-async fn serve(host: Host, network: SimulatedNetwork, config: BrokerConfig, status: &Status) -> Result<(), String> {
+async fn serve(
+    host: Host,
+    network: SimulatedNetwork,
+    config: BrokerConfig,
+    options: ServerOptions,
+    status: &Status,
+) -> Result<(), String> {
     let sockets = Arc::new(network.host(ip(config.node.id), uptime()));
-    let started = Server::start(host, sockets, config, ServerOptions::default()).await;
+    let started = Server::start(host, sockets, config, options).await;
     let server = started.map_err(|error| error.to_string())?;
     status.is_serving.set(true);
     let served = tokio::select! {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use host::sim::DiskSpeed;
 use host::threads::uptime;
 
+use super::disks::quorum_state;
 use super::layout::Layout;
 use super::simulate_faults;
 
@@ -44,5 +45,17 @@ fn a_broker_that_crashes_during_its_registration_stays_eligible() {
         drop(epoch);
         cluster.replace(last, uptime());
         cluster.nodes[outdated].down_until = uptime();
+    });
+}
+
+/// With voters in the settings, the first start creates the directory of `quorum-state`. A voter that lost it elected a second leader.
+#[test]
+fn the_first_vote_survives_a_power_failure() {
+    simulate_faults(1, Layout::of(1..=5, 1..=5), &[], |cluster| {
+        cluster.run_until("all nodes serve", |cluster| cluster.nodes.iter().all(|node| node.has_served));
+        for node in &mut cluster.nodes {
+            node.lose_power();
+            assert!(quorum_state(node).is_some(), "node {} has lost its vote", node.id);
+        }
     });
 }

@@ -20,7 +20,7 @@ pub async fn run(mut connections: Connections<'_>) {
     while clients.continues_after(2_500).await {
         let id = clients.any_of(&Vec::from_iter(clients.layout.staying_controllers()));
         if clients.layout.is_removable_voter(id) && clients.random.below(2) == 0 {
-            remove(&mut connections, (id, clients.directory_id(id))).await;
+            retire(&mut connections, id).await;
         } else {
             complete_quorum(&mut connections).await;
         }
@@ -36,14 +36,14 @@ pub async fn retire(connections: &mut Connections<'_>, id: i32) -> Option<()> {
     }
     // A leader also describes an uncommitted removal, so only the response to a removal is proof.
     let voter = describe(connections).await?.into_iter().find(|voter| voter.0 == id);
-    remove(connections, voter.unwrap_or((id, clients.directory_id(id)))).await
+    remove(connections, voter.unwrap_or((id, clients.directory_id(id)?))).await
 }
 
 /// Succeeds when each staying controller votes with its current disk.
 async fn complete_quorum(connections: &mut Connections<'_>) -> Option<()> {
     let (clients, voters) = (connections.clients, describe(connections).await?);
-    let wanted = clients.layout.staying_controllers().map(|id| (id, clients.directory_id(id)));
-    for missing in wanted.filter(|voter| !voters.contains(voter)) {
+    let wanted = clients.layout.staying_controllers().map(|id| Some((id, clients.directory_id(id)?)));
+    for missing in wanted.collect::<Option<Vec<_>>>()?.into_iter().filter(|voter| !voters.contains(voter)) {
         if let Some(replaced) = voters.iter().find(|voter| voter.0 == missing.0) {
             remove(connections, *replaced).await?;
             clients.events.add(Event::SwappedVoter);
