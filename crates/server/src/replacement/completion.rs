@@ -27,7 +27,11 @@ pub(crate) async fn complete(broker: Arc<Broker>, endpoints: Vec<Listener>) {
     let (id, leaderless) = (broker.node_id, wait_for_replicas(&broker).await.leaderless);
     if leaderless > 0 {
         let hint = "`yeoul topics --describe --unavailable-partitions` lists them";
-        tracing::warn!(hint, "replacing node {id}: cannot copy {leaderless} partitions, because they have no leader");
+        tracing::warn!(
+            partitions = leaderless,
+            hint,
+            "replacing node {id}: cannot copy partitions that have no leader"
+        );
     }
     tracing::info!("replacing node {id}: complete");
 }

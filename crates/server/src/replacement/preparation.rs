@@ -55,6 +55,7 @@ impl Preparation<'_> {
         let copy = node.metadata_log_dir.join(names::METADATA_DIR);
         let is_new = !self.host.disk.exists(&copy);
         let copied = self.copy_metadata(network, &remaining).await;
+        // After a storage error, another process may hold the lock of the directory.
         if copied.is_err() && is_new && !matches!(copied, Err(StartError::Storage(_))) {
             // The operator may format this directory for another cluster next.
             let _ = self.host.disk.remove_dir_all(&copy);

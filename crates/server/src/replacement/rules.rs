@@ -31,7 +31,7 @@ pub(super) enum Obstacle {
     )]
     UnknownNode,
     #[error(
-        "only the lost disks have all records of {count} partitions, such as {names}. If you cannot recover the disks, \
+        "only the lost disks have all records of some partitions: {names} ({count} in total). If you cannot recover the disks, \
          delete these topics, run an unclean `yeoul leader-election`, or add --accept-data-loss"
     )]
     DataLoss { count: usize, names: String },

@@ -14,7 +14,7 @@ use config::{BrokerConfig, ConfigError, HostPort, Listener, Notice, Properties};
 use host::{DeniedDirectory, Host};
 use net::TcpSockets;
 use protocol::Uuid;
-use quorum::Formatting;
+use quorum::{Formatting, VerifyError};
 use sd_notify::NotifyState;
 use server::{Loggers, Replacement, Server, ServerOptions, StartError};
 use storage::StorageError;
@@ -38,6 +38,9 @@ const RUNTIME_STOP_MAX: Duration = Duration::from_secs(2);
 
 /// The limit on open files below which the broker logs a warning. It suffices for some thousand connections and segments.
 const OPEN_FILES_MIN: u64 = 16_384;
+
+const LOST_DISK_HINT: &str =
+    "\nhint: if this node has lost a disk or replaces a dead machine, do not format: add --replace";
 
 /// The beginning of the last line of a broker that fails.
 const ERROR: &str = "yeoul server: ";
@@ -119,6 +122,7 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
     log_open_files_limit(host::raise_open_files());
     let host = Host::real();
     let log_dirs = config.node.log_dirs.clone();
+    let has_peers = config.node.voters.len().max(config.node.bootstrap_servers.len()) > 1;
     let is_standalone = args.file.is_none();
     if is_standalone && !args.replace {
         format_standalone(&host, &config, args.environment.then(environment::cluster_id).flatten())
@@ -131,6 +135,9 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
         let explain = |error| already_running(&error).unwrap_or_else(|| format!("{error}{}", denied_hint(&log_dirs)));
         let server = match server {
             Err(StartError::Interrupted) => return Ok(()),
+            Err(StartError::Directories(error @ VerifyError::NotFormatted(_))) if has_peers => {
+                return Err(format!("{error}{LOST_DISK_HINT}"));
+            }
             started => started.map_err(explain)?,
         };
         log_listeners(&server);
