@@ -85,7 +85,9 @@ impl Log {
 
     /// Returns the end offset for consumers with `isolation.level=read_committed`.
     pub fn last_stable_offset(&self) -> i64 {
+        // In the other order, a transaction could begin and pass the high watermark between the two reads.
+        let high_watermark = self.high_watermark();
         let first_unstable = self.first_unstable.load(Ordering::Acquire).max(self.log_start_offset());
-        self.high_watermark().min(first_unstable)
+        high_watermark.min(first_unstable)
     }
 }
