@@ -23,12 +23,13 @@ pub use files::transaction_index::AbortedTransaction;
 pub use ids::{TopicIdPartition, TopicPartition};
 pub use journal::{Journal, Lsn};
 pub use log::{
-    AppendInfo, Appended, LeadershipError, Log, LogConfig, LogCounts, LogSlice, OffsetSpec, Origin, Position,
-    ReadLimit, ReadRequest, SliceData, TailBytes, TimestampOffset, Watch,
+    AppendInfo, Appended, LeadershipError, Log, LogConfig, LogCounts, LogSlice, OffsetSpec, Position, ReadLimit,
+    ReadRequest, SliceData, TailBytes, TimestampOffset, Watch,
 };
 pub use log_dir::{
     ColdReads, DestageMode, LOCK_FILE, LogDir, LogDirOptions, LogDirUsage, RecoveryReport, lock, recover,
 };
 pub use lost_records::{LostOffsets, LostRecords};
+pub use producers::Origin;
 pub use retention::{DeletionRefusal, RetentionRules};
 pub use throttle::Throttle;

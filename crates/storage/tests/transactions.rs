@@ -13,6 +13,7 @@ use host::{Disk, OpenMode, Random};
 use protocol::compression::Compression;
 use protocol::records::{BatchBuilder, BatchHeader, end_txn_marker, read_end_txn};
 use storage::files::names;
+use storage::producers::TransactionalWrite;
 use storage::{AbortedTransaction, AppendInfo, Log, LogConfig, LogDir, Origin};
 use support::*;
 
@@ -195,4 +196,48 @@ fn aborted_transactions_are_known_after_a_crash_with_a_damaged_offset_index() {
     let log = dir.log(&id("t", 0).topic_partition()).expect("it exists");
     assert!(!log.aborted_transactions(0, i64::MAX).expect("the disk works").is_empty());
     check(&log, "with a damaged index");
+}
+
+fn first_batch_of_epoch(epoch: i16) -> Bytes {
+    BatchBuilder::new(0, Compression::None)
+        .producer(1, epoch, 0)
+        .transactional()
+        .append(NOW_MS, None, None, &[])
+        .build()
+}
+
+/// KAFKA-9807
+#[test]
+fn a_concurrent_reader_never_passes_an_open_transaction() {
+    let run = |seed| {
+        let host = scheduled_host(&SimDisk::new(), seed);
+        let (dir, _) = LogDir::open(host, DIR.as_ref(), small_options()).expect("the disk works");
+        let config = LogConfig { ack_from_memory: seed % 2 == 0, ..small_segments() };
+        let log = dir.lead_log(&id("t", 0), config).expect("the disk works");
+        let same = log.clone();
+        let append = move || drop(same.append(first_batch_of_epoch(0), info()).expect("the disk works"));
+        let writer = host::threads::spawn("writer", append).expect("a thread");
+        for _ in 0..200 {
+            // The lock of the log end offset lets the schedule switch threads.
+            let end = log.log_end_offset();
+            assert_eq!(log.last_stable_offset(), 0, "seed {seed}, log end offset {end}");
+        }
+        writer.join().expect("the append succeeds");
+    };
+    (0..60).for_each(|seed| sim::Schedule::run(seed, 2, || run(seed)));
+}
+
+#[test]
+fn a_log_accepts_a_transaction_only_between_its_verification_and_its_marker() {
+    let (dir, _) = open(&SimDisk::new(), 1).expect("the disk works");
+    let log = open_log(&dir);
+    let accepts = |bytes: Bytes, origin| log.append(bytes, AppendInfo { origin, ..info() }).is_ok();
+    let write = TransactionalWrite { producer_id: 1, epoch: 0, sequence: 0, is_v2: true };
+    let guard = log.begin_verification(write, NOW_MS).expect("a new producer");
+    assert!(!accepts(first_batch_of_epoch(0), Origin::Transaction(None)));
+    assert!(accepts(first_batch_of_epoch(0), Origin::Transaction(guard)));
+    assert_eq!(log.begin_verification(write, NOW_MS), Ok(None));
+    assert!(log.check_marker(&end_txn_marker(NOW_MS, 1, 0, true, 0), true).is_err());
+    assert!(accepts(end_txn_marker(NOW_MS, 1, 1, true, 0), Origin::Marker { is_v2: true }));
+    assert!(log.check_guard(1, 1, guard).is_err());
 }

@@ -12,7 +12,7 @@ use super::producer_files::PendingSnapshot;
 use super::validate::{Checked, CheckedBatch, check};
 use super::{AppendInfo, Appended, Log, LogConfig, Origin, Position, Writer};
 use crate::journal::{Entry, EntryKind, Owner};
-use crate::producers::{Admission, BatchSource, Duplicate};
+use crate::producers::{Admission, Duplicate};
 use crate::tail::TailBatch;
 use crate::{AppendError, StorageError};
 
@@ -143,12 +143,14 @@ impl Log {
             self.note_epoch(header);
             batch
         };
-        self.push(batches.iter().map(add).collect());
+        let batches = batches.iter().map(add).collect();
+        // The last stable offset must stop at a new transaction before another thread can find its batch.
         if writer.producers.first_unstable_offset().is_some()
             || self.first_unstable.load(Ordering::Acquire) != super::NO_TRANSACTION
         {
             self.update_last_stable_offset(writer);
         }
+        self.push(batches);
     }
 
     /// Records the leader epoch of an appended batch.
@@ -178,12 +180,8 @@ impl Log {
 impl Writer {
     /// Checks the batches against the producer state. Returns the existing batch if one is a duplicate.
     fn admit(&self, batches: &[CheckedBatch], origin: Origin) -> Result<Option<Duplicate>, AppendError> {
-        let source = match origin {
-            Origin::Client => BatchSource::Client,
-            Origin::Coordinator | Origin::Raft => BatchSource::Coordinator,
-        };
         for batch in batches {
-            if let Admission::Duplicate(duplicate) = self.producers.check(&batch.header, batch.marker, source)? {
+            if let Admission::Duplicate(duplicate) = self.producers.check(&batch.header, batch.marker, origin)? {
                 return Ok(Some(duplicate));
             }
         }

@@ -39,6 +39,7 @@ mod space_ahead;
 mod start;
 mod truncate;
 mod validate;
+mod verification;
 mod watch;
 
 use std::path::Path;
@@ -58,9 +59,7 @@ pub use leadership::LeadershipError;
 pub(crate) use open::{LogFiles, LogRecovery};
 pub use position::Position;
 pub(crate) use replay::{Conflict, Replay};
-pub use request::{
-    AppendInfo, Appended, LogSlice, OffsetSpec, Origin, ReadLimit, ReadRequest, SliceData, TimestampOffset,
-};
+pub use request::{AppendInfo, Appended, LogSlice, OffsetSpec, ReadLimit, ReadRequest, SliceData, TimestampOffset};
 pub(crate) use retention::RetentionPlan;
 pub(crate) use truncate::Truncation;
 pub use watch::Watch;
@@ -69,7 +68,7 @@ use crate::files::leader_epochs::{EpochStart, LeaderEpochs};
 use crate::files::producer_snapshot::ProducerEntry;
 use crate::journal::{Lsn, Owner};
 use crate::log_dir::Context;
-use crate::producers::Producers;
+use crate::producers::{Origin, Producers};
 use crate::segment::{PartitionDir, Segment};
 use crate::tail::Tail;
 use crate::{StorageError, TopicIdPartition};

@@ -5,19 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use host::File;
 
-use super::Position;
+use super::{Origin, Position};
 use crate::log_dir::ColdReads;
-
-/// The origin of appended records. It determines how strictly they are validated.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Origin {
-    /// A producer. Sends one batch, which is fully validated.
-    Client,
-    /// A coordinator of this cluster. Only the integrity of the batches is checked.
-    Coordinator,
-    /// The quorum. Only the integrity of the batches is checked.
-    Raft,
-}
 
 /// Parameters of an append.
 #[derive(Clone, Copy, Debug)]

@@ -40,8 +40,8 @@ impl CheckedBatch {
 /// Validates records according to their origin, and sets timestamps according to the topic.
 pub(super) fn check(records: BytesMut, info: &AppendInfo, config: &LogConfig) -> Result<Checked, AppendError> {
     let checked = match info.origin {
-        Origin::Client => check_client(records, info, config)?,
-        Origin::Coordinator | Origin::Raft => check_internal(records)?,
+        Origin::Client | Origin::Transaction(_) => check_client(records, info, config)?,
+        Origin::Coordinator | Origin::Marker { .. } | Origin::Raft => check_internal(records)?,
     };
     let (size, size_max) = (checked.bytes.len(), config.segment_bytes as usize);
     if info.origin != Origin::Raft {

@@ -5,6 +5,7 @@
 
 mod state;
 mod transactions;
+mod verification;
 
 use host::HashMap;
 use protocol::ErrorCode;
@@ -14,17 +15,28 @@ use thiserror::Error;
 use state::ProducerState;
 pub use state::{BATCHES_MAX, Duplicate};
 use transactions::Transactions;
+use verification::Verifications;
+pub use verification::{TransactionalWrite, VerificationGuard};
 
 use crate::files::producer_snapshot::ProducerEntry;
 use crate::files::transaction_index::AbortedTransaction;
 
-/// The origin of a batch. It determines how strictly the batch is checked.
+/// The origin of appended records. It determines how strictly they are validated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum BatchSource {
-    /// A producer.
+pub enum Origin {
+    /// A producer. Sends one batch, which is fully validated.
     Client,
-    /// A coordinator of this cluster.
+    /// Like `Client`, but the batch needs an open transaction or a valid guard from [`Producers::begin_verification`].
+    Transaction(Option<VerificationGuard>),
+    /// A coordinator of this cluster. Only the integrity of the batches is checked.
     Coordinator,
+    /// WriteTxnMarkers.
+    Marker {
+        /// Whether the marker uses transaction version 2, and must therefore raise the producer's epoch.
+        is_v2: bool,
+    },
+    /// The quorum. Only the integrity of the batches is checked.
+    Raft,
 }
 
 /// The result of checking a batch.
@@ -62,6 +74,9 @@ pub enum ProducerError {
     /// A non-transactional batch during an open transaction of the producer.
     #[error("producer {0} sent a non-transactional batch during its open transaction")]
     NotTransactional(i64),
+    /// The transaction ended between its verification and the append.
+    #[error("the batch of producer {0} does not belong to an open transaction")]
+    Unverified(i64),
     /// The marker comes from a fenced transaction coordinator.
     #[error("the transaction marker has coordinator epoch {epoch}, but the current epoch is {current}")]
     CoordinatorFenced {
@@ -78,7 +93,7 @@ impl ProducerError {
         match self {
             ProducerError::StaleEpoch { .. } => ErrorCode::InvalidProducerEpoch,
             ProducerError::OutOfOrderSequence { .. } => ErrorCode::OutOfOrderSequenceNumber,
-            ProducerError::NotTransactional(_) => ErrorCode::InvalidTxnState,
+            ProducerError::NotTransactional(_) | ProducerError::Unverified(_) => ErrorCode::InvalidTxnState,
             ProducerError::CoordinatorFenced { .. } => ErrorCode::TransactionCoordinatorFenced,
         }
     }
@@ -99,6 +114,8 @@ pub struct Producers {
     // Boxed so that the table of a partition with one producer stays small.
     states: HashMap<i64, Box<ProducerState>>,
     transactions: Transactions,
+    // Boxed, because most partitions have no transactions.
+    verifications: Option<Box<Verifications>>,
     /// Below this offset, the state contains only the last batch of each producer, because it comes from a snapshot.
     snapshot_end: i64,
 }
@@ -159,29 +176,63 @@ impl Producers {
         self.states.get(&producer_id).is_some_and(|state| state.transaction().is_some())
     }
 
+    /// Starts to verify that the partition belongs to the producer's transaction. Returns no guard if that transaction is already open here.
+    pub fn begin_verification(
+        &mut self,
+        write: TransactionalWrite,
+        now_ms: i64,
+    ) -> Result<Option<VerificationGuard>, ProducerError> {
+        let is_open = self.is_open_in_epoch(write.producer_id, write.epoch)?;
+        Ok((!is_open).then(|| self.verifications.get_or_insert_default().begin(write, now_ms)))
+    }
+
+    /// Checks that the transaction has not ended since [`begin_verification`](Self::begin_verification) returned `guard`.
+    pub fn check_guard(
+        &self,
+        producer_id: i64,
+        epoch: i16,
+        guard: Option<VerificationGuard>,
+    ) -> Result<(), ProducerError> {
+        // The epoch comes first: clients recover from a stale epoch, but stop after INVALID_TXN_STATE (KAFKA-19690).
+        let is_open = self.is_open_in_epoch(producer_id, epoch)?;
+        let valid = self.verifications.as_ref().and_then(|verifications| verifications.guard(producer_id));
+        if is_open || (guard.is_some() && guard == valid) {
+            Ok(())
+        } else {
+            Err(ProducerError::Unverified(producer_id))
+        }
+    }
+
+    /// Returns whether the producer has an open transaction in this epoch. Fails if the epoch is stale.
+    fn is_open_in_epoch(&self, producer_id: i64, epoch: i16) -> Result<bool, ProducerError> {
+        let Some(state) = self.states.get(&producer_id) else { return Ok(false) };
+        state.check_epoch(producer_id, epoch)?;
+        Ok(state.is_open_in_epoch(epoch))
+    }
+
     /// Checks a batch, which does not have its final offsets yet. `marker` is set if the batch ends a transaction.
     pub fn check(
         &self,
         batch: &BatchHeader,
         marker: Option<EndTxn>,
-        source: BatchSource,
+        origin: Origin,
     ) -> Result<Admission, ProducerError> {
-        let Some(state) = batch.has_producer_id().then(|| self.states.get(&batch.producer_id)).flatten() else {
-            return Ok(Admission::New);
-        };
-        if let Some(marker) = marker {
-            return state.check_marker(batch, marker).map(|()| Admission::New);
-        }
-        if source == BatchSource::Client
-            && let Some(duplicate) = state.duplicate(batch)
-        {
+        let state = batch.has_producer_id().then(|| self.states.get(&batch.producer_id)).flatten();
+        let has_sequence = matches!(origin, Origin::Client | Origin::Transaction(_));
+        if has_sequence && let Some(duplicate) = state.and_then(|state| state.duplicate(batch)) {
             return Ok(Admission::Duplicate(duplicate));
         }
-        state.check_epoch(batch)?;
-        if source == BatchSource::Client {
-            state.check_sequence(batch)?;
+        if let Origin::Transaction(guard) = origin {
+            self.check_guard(batch.producer_id, batch.producer_epoch, guard)?;
         }
-        state.check_transactional(batch)?;
+        match (state, marker, &self.verifications) {
+            (Some(state), Some(marker), _) => {
+                state.check_marker(batch, marker, origin == Origin::Marker { is_v2: true })?
+            }
+            (Some(state), None, _) => state.check_records(batch, has_sequence)?,
+            (None, _, Some(verifications)) if has_sequence => verifications.check_first_sequence(batch)?,
+            (None, ..) => {}
+        }
         Ok(Admission::New)
     }
 
@@ -190,6 +241,9 @@ impl Producers {
     pub fn record(&mut self, batch: &BatchHeader, marker: Option<EndTxn>) -> Option<AbortedTransaction> {
         if !batch.has_producer_id() {
             return None;
+        }
+        if let Some(verifications) = &mut self.verifications {
+            verifications.record(batch);
         }
         let state = self.states.entry(batch.producer_id).or_insert_with(|| Box::new(ProducerState::new(batch)));
         let Some(marker) = marker else {
@@ -222,6 +276,9 @@ impl Producers {
 
     /// Removes producers that have not written for `expiration_ms` and have no open transaction. Returns their number.
     pub fn expire(&mut self, now_ms: i64, expiration_ms: i64) -> usize {
+        if let Some(verifications) = &mut self.verifications {
+            verifications.expire(now_ms, expiration_ms);
+        }
         let before = self.states.len();
         self.states.retain(|_, state| !state.is_expired(now_ms, expiration_ms));
         if self.states.is_empty() {

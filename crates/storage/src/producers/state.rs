@@ -140,16 +140,27 @@ impl ProducerState {
         self.batches().iter().find(same).map(RecordedBatch::duplicate)
     }
 
-    pub(super) fn check_epoch(&self, batch: &BatchHeader) -> Result<(), ProducerError> {
-        if batch.producer_epoch >= self.epoch {
+    pub(super) fn is_open_in_epoch(&self, epoch: i16) -> bool {
+        self.transaction().is_some() && self.epoch == epoch
+    }
+
+    pub(super) fn check_epoch(&self, producer_id: i64, epoch: i16) -> Result<(), ProducerError> {
+        if epoch >= self.epoch {
             return Ok(());
         }
-        let BatchHeader { producer_id, producer_epoch: epoch, .. } = *batch;
         Err(ProducerError::StaleEpoch { producer_id, epoch, current: self.epoch })
     }
 
+    pub(super) fn check_records(&self, batch: &BatchHeader, has_sequence: bool) -> Result<(), ProducerError> {
+        self.check_epoch(batch.producer_id, batch.producer_epoch)?;
+        if has_sequence {
+            self.check_sequence(batch)?;
+        }
+        self.check_transactional(batch)
+    }
+
     /// Checks that the sequence continues, or starts at 0 in a new epoch.
-    pub(super) fn check_sequence(&self, batch: &BatchHeader) -> Result<(), ProducerError> {
+    fn check_sequence(&self, batch: &BatchHeader) -> Result<(), ProducerError> {
         let last = if batch.producer_epoch == self.epoch { self.last_sequence() } else { NO_SEQUENCE };
         // 0 follows both -1 and the largest number.
         let expected = last.wrapping_add(1) & i32::MAX;
@@ -160,15 +171,21 @@ impl ProducerState {
         Err(ProducerError::OutOfOrderSequence { producer_id, sequence, last })
     }
 
-    pub(super) fn check_transactional(&self, batch: &BatchHeader) -> Result<(), ProducerError> {
+    fn check_transactional(&self, batch: &BatchHeader) -> Result<(), ProducerError> {
         match self.transaction() {
             Some(_) if !batch.is_transactional() => Err(ProducerError::NotTransactional(batch.producer_id)),
             _ => Ok(()),
         }
     }
 
-    pub(super) fn check_marker(&self, batch: &BatchHeader, marker: EndTxn) -> Result<(), ProducerError> {
-        self.check_epoch(batch)?;
+    /// A marker of version 2 has the epoch of the next transaction, so it must not end an open transaction of that epoch. Without one,
+    /// the marker is a harmless repetition (KAFKA-19999). The largest epoch is exempt, because no marker can exceed it.
+    pub(super) fn check_marker(&self, batch: &BatchHeader, marker: EndTxn, is_v2: bool) -> Result<(), ProducerError> {
+        let BatchHeader { producer_id, producer_epoch: epoch, .. } = *batch;
+        self.check_epoch(producer_id, epoch)?;
+        if is_v2 && self.is_open_in_epoch(epoch) && epoch < i16::MAX {
+            return Err(ProducerError::StaleEpoch { producer_id, epoch, current: self.epoch });
+        }
         if marker.coordinator_epoch >= self.coordinator_epoch {
             return Ok(());
         }

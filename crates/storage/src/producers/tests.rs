@@ -35,7 +35,7 @@ impl Batch {
 }
 
 fn check(producers: &Producers, batch: Batch) -> Result<Admission, ErrorCode> {
-    producers.check(&batch.header(), None, BatchSource::Client).map_err(ProducerError::code)
+    producers.check(&batch.header(), None, Origin::Client).map_err(ProducerError::code)
 }
 
 fn marker(epoch: i16, offset: i64) -> BatchHeader {
@@ -78,7 +78,7 @@ fn a_gap_in_the_sequence_is_rejected() {
     let producers = after([batch(0, 0, 3, 0)]);
     assert_eq!(check(&producers, batch(0, 4, 1, 0)), Err(ErrorCode::OutOfOrderSequenceNumber));
     assert_eq!(
-        producers.check(&batch(0, 9, 1, 0).header(), None, BatchSource::Coordinator),
+        producers.check(&batch(0, 9, 1, 0).header(), None, Origin::Coordinator),
         Ok(Admission::New),
         "only batches of clients need a sequence"
     );
@@ -138,7 +138,7 @@ fn a_transaction_holds_back_the_last_stable_offset_until_its_marker_is_replicate
 fn markers_of_old_epochs_are_rejected() {
     let mut producers = after([batch(3, 0, 1, 0).transactional()]);
     let code = |producers: &Producers, epoch, coordinator_epoch| {
-        let checked = producers.check(&marker(epoch, 1), aborted(coordinator_epoch), BatchSource::Coordinator);
+        let checked = producers.check(&marker(epoch, 1), aborted(coordinator_epoch), Origin::Coordinator);
         checked.map_err(ProducerError::code)
     };
     assert_eq!(code(&producers, 2, 5), Err(ErrorCode::InvalidProducerEpoch));
@@ -177,5 +177,75 @@ fn replaying_kafkas_log_gives_kafkas_snapshot_and_transaction_index() {
 #[test]
 fn the_state_of_a_producer_is_small() {
     assert!(size_of::<ProducerState>() <= 152, "{}", size_of::<ProducerState>());
-    assert!(size_of::<Producers>() <= 104, "{}", size_of::<Producers>());
+    assert!(size_of::<Producers>() <= 112, "{}", size_of::<Producers>());
+}
+
+fn verify(producers: &mut Producers, epoch: i16, sequence: i32, is_v2: bool) -> Option<VerificationGuard> {
+    producers.begin_verification(TransactionalWrite { producer_id: 7, epoch, sequence, is_v2 }, 0).unwrap()
+}
+
+fn check_verified(producers: &Producers, epoch: i16, sequence: i32, guard: Option<VerificationGuard>) -> ErrorCode {
+    let header = batch(epoch, sequence, 1, 9).transactional().header();
+    producers.check(&header, None, Origin::Transaction(guard)).map_or_else(ProducerError::code, |_| ErrorCode::None)
+}
+
+/// KAFKA-19999
+#[test]
+fn a_marker_of_version_2_can_be_repeated_until_the_next_transaction_begins() {
+    let accepts =
+        |producers: &Producers, is_v2| producers.check(&marker(1, 9), aborted(0), Origin::Marker { is_v2 }).is_ok();
+    let mut producers = after([batch(0, 0, 1, 0).transactional()]);
+    assert!(accepts(&producers, true));
+    producers.record(&marker(1, 1), aborted(0));
+    assert!(accepts(&producers, true));
+    producers.record(&batch(1, 0, 1, 2).transactional().header(), None);
+    assert!(!accepts(&producers, true));
+    assert!(accepts(&producers, false), "an operator aborts with the current epoch");
+}
+
+/// KAFKA-19690
+#[test]
+fn an_append_after_a_timeout_fails_because_of_its_epoch() {
+    let mut producers = Producers::default();
+    let guard = verify(&mut producers, 0, 0, true);
+    producers.record(&marker(1, 0), aborted(0));
+    assert_eq!(check_verified(&producers, 0, 0, guard), ErrorCode::InvalidProducerEpoch);
+}
+
+/// KAFKA-14920
+#[test]
+fn a_batch_cannot_overtake_an_earlier_batch_whose_verification_failed() {
+    let mut producers = Producers::default();
+    verify(&mut producers, 0, 4, false);
+    let guard = verify(&mut producers, 0, 5, false);
+    assert_eq!(check_verified(&producers, 0, 5, guard), ErrorCode::OutOfOrderSequenceNumber);
+    assert_eq!(check_verified(&producers, 0, 4, guard), ErrorCode::None);
+}
+
+#[test]
+fn a_late_duplicate_does_not_block_the_next_transaction() {
+    let mut producers = after([batch(0, 0, 1, 0).transactional()]);
+    producers.record(&marker(0, 1), aborted(0));
+    verify(&mut producers, 0, 0, false);
+    let guard = verify(&mut producers, 0, 1, false);
+    assert_eq!(check_verified(&producers, 0, 1, guard), ErrorCode::None);
+}
+
+#[test]
+fn a_marker_invalidates_a_guard_unless_it_ends_the_previous_transaction() {
+    for (is_v2, expected) in [(false, ErrorCode::InvalidTxnState), (true, ErrorCode::None)] {
+        let mut producers = Producers::default();
+        let guard = verify(&mut producers, 1, 0, is_v2);
+        producers.record(&marker(1, 0), aborted(0));
+        verify(&mut producers, 1, 0, is_v2);
+        assert_eq!(check_verified(&producers, 1, 0, guard), expected);
+    }
+}
+
+#[test]
+fn an_unused_guard_expires() {
+    let mut producers = Producers::default();
+    let guard = verify(&mut producers, 0, 0, true);
+    producers.expire(DAY_MS, DAY_MS);
+    assert_eq!(check_verified(&producers, 0, 0, guard), ErrorCode::InvalidTxnState);
 }

@@ -1,0 +1,36 @@
+//! Checks that precede the appends of a transaction.
+
+use protocol::records::{BatchHeader, read_end_txn};
+
+use super::Log;
+use crate::AppendError;
+use crate::producers::{Origin, ProducerError, TransactionalWrite, VerificationGuard};
+
+impl Log {
+    /// Returns a guard if the transaction coordinator must confirm the partition before this write. Append the batch with
+    /// [`Origin::Transaction`] and the result.
+    pub fn begin_verification(
+        &self,
+        write: TransactionalWrite,
+        now_ms: i64,
+    ) -> Result<Option<VerificationGuard>, ProducerError> {
+        self.writer.lock().producers.begin_verification(write, now_ms)
+    }
+
+    /// Checks a guard without an append. The group coordinator checks before it decides, because a rejected append reloads its groups.
+    pub fn check_guard(
+        &self,
+        producer_id: i64,
+        epoch: i16,
+        guard: Option<VerificationGuard>,
+    ) -> Result<(), ProducerError> {
+        self.writer.lock().producers.check_guard(producer_id, epoch, guard)
+    }
+
+    /// Checks the epochs of a marker without an append, for the same reason as [`check_guard`](Log::check_guard).
+    pub fn check_marker(&self, batch: &[u8], is_v2: bool) -> Result<(), AppendError> {
+        let (header, marker) = (BatchHeader::parse(batch)?, read_end_txn(batch)?);
+        self.writer.lock().producers.check(&header, marker, Origin::Marker { is_v2 })?;
+        Ok(())
+    }
+}
