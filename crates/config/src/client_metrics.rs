@@ -1,15 +1,12 @@
 //! Subscriptions to client metrics (KIP-714).
 
-use regex_automata::meta::Regex;
-
+use crate::Pattern;
 use crate::layers::Overrides;
 use crate::setting::{Scope, setting, settings};
 use crate::value::{Value, parse};
 
 /// Default interval in milliseconds between two pushes.
 pub const PUSH_INTERVAL_DEFAULT_MS: i32 = 5 * 60 * 1000;
-/// Memory limit for a compiled pattern: enough for a few character classes, too little for nested repetitions.
-const PATTERN_BYTES_MAX: usize = 128 * 1024;
 const PUSH_INTERVAL_MIN_MS: i64 = 100;
 const PUSH_INTERVAL_MAX_MS: i64 = 60 * 60 * 1000;
 
@@ -60,7 +57,7 @@ pub struct ClientMetricsConfig {
     pub metrics: Vec<String>,
     /// `interval.ms`.
     pub push_interval_ms: i32,
-    patterns: Vec<(ClientAttribute, Regex)>,
+    patterns: Vec<(ClientAttribute, Pattern)>,
 }
 
 impl ClientMetricsConfig {
@@ -114,9 +111,8 @@ fn push_interval_ms(overrides: &Overrides) -> Result<i32, Fault> {
     })
 }
 
-/// Parses `attribute=pattern`. Patterns use Rust's regular expressions, which have no look-around and no back-references, so matching takes
-/// linear time.
-fn pattern(word: &str) -> Result<(ClientAttribute, Regex), Fault> {
+/// Parses `attribute=pattern`.
+fn pattern(word: &str) -> Result<(ClientAttribute, Pattern), Fault> {
     let illegal = || Fault::Config(format!("Illegal client matching pattern: {word}"));
     let (name, pattern) = word.split_once('=').ok_or_else(illegal)?;
     let attribute = ClientAttribute::from_name(name.trim()).ok_or_else(illegal)?;
@@ -124,10 +120,7 @@ fn pattern(word: &str) -> Result<(ClientAttribute, Regex), Fault> {
     if pattern.is_empty() || pattern.contains('=') {
         return Err(illegal());
     }
-    let whole = format!(r"\A(?:{pattern})\z");
-    let bounded = Regex::config().nfa_size_limit(Some(PATTERN_BYTES_MAX));
-    let pattern = Regex::builder().configure(bounded).build(&whole).map_err(|_| illegal())?;
-    Ok((attribute, pattern))
+    Ok((attribute, Pattern::new(pattern).ok_or_else(illegal)?))
 }
 
 #[cfg(test)]
