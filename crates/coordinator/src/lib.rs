@@ -1,4 +1,5 @@
 //! The coordinator of one partition of `__consumer_offsets`, with its groups and committed offsets. Contains only pure rules.
+//! The module [`transactions`] contains the coordinator of `__transaction_state`.
 //!
 //! [`GroupCoordinatorState`] is a replicated state of the [`engine`]. It supports committed offsets and classic groups (JoinGroup,
 //! SyncGroup, Heartbeat, LeaveGroup), with static members (KIP-345) and member ids that are assigned before joining (KIP-394).
@@ -29,23 +30,24 @@
 //! - After a failed append, all waiting requests of the partition fail, and the coordinator reloads the log. Members continue with the last
 //!   generation in the log. Kafka reverts only the one change.
 //! - OffsetFetch, DescribeGroups and ListGroups wait for earlier writes until a commit times out. After that, OffsetFetch returns the
-//!   committed offsets even with `require_stable`, and the other two can show uncommitted changes.
+//!   replicated offsets, and the other two can show uncommitted changes.
 //! - Consumer, share and streams groups are not supported yet. Their records are skipped.
+
+pub mod transactions;
 
 mod context;
 mod group;
 mod log;
 mod offsets;
 mod partition;
-mod pending;
 mod record;
 mod request;
 mod settings;
 mod state;
 mod subscription;
 
-pub use log::{Loader, to_batches};
-pub use offsets::{offset_fetch_groups, offset_fetch_response};
+pub use log::{Loader, LogRecord, to_batches};
+pub use offsets::{offset_fetch_groups, offset_fetch_response, txn_offset_commit_request, txn_offset_commit_response};
 pub use partition::group_partition;
 pub use record::{CommittedOffset, Record};
 pub use request::{Caller, Reply, Request};

@@ -1,11 +1,12 @@
 //! Conversion between records and the batches of a log.
 
 use bytes::Bytes;
-use protocol::EncodeError;
-use protocol::records::{BatchBuilder, BatchError, BatchHeader, read_end_txn, records};
+use engine::{ReplicatedState, Runtime};
+use protocol::compression::Compression;
+use protocol::records::{BatchBuilder, BatchError, BatchHeader, NO_SEQUENCE, records};
+use protocol::{DecodeError, EncodeError};
 
-use crate::pending::PendingOffsets;
-use crate::{Coordinator, Record, Settings};
+use crate::{Record, Settings};
 
 /// Maximum size of a decompressed batch.
 const INFLATED_BYTES_MAX: usize = 128 << 20;
@@ -13,13 +14,37 @@ const INFLATED_BYTES_MAX: usize = 128 << 20;
 /// Builds the batches to append for an [`Effect::Append`](engine::Effect::Append). There is one batch unless the uncompressed records
 /// exceed `batch_bytes_max`, as deletions of a large group can. `now_ms` is the time in milliseconds since 1970.
 pub fn to_batches(records: &[Record], now_ms: i64, settings: &Settings) -> Result<Vec<Bytes>, EncodeError> {
-    let new_builder = || BatchBuilder::new(0, settings.compression);
+    let new_builder = || builder_for(records.first(), settings.compression);
+    fill_batches(records.iter().map(Record::encode), now_ms, settings.batch_bytes_max, new_builder)
+}
+
+/// All records of a decision need the same kind of batch: plain, transactional, or control.
+fn builder_for(record: Option<&Record>, compression: Compression) -> BatchBuilder {
+    match record {
+        Some(Record::Offset { producer: Some(producer), .. }) => {
+            BatchBuilder::new(0, compression).producer(producer.id, producer.epoch, 0).transactional()
+        }
+        Some(Record::Marker(producer, _)) => BatchBuilder::new(0, Compression::None)
+            .producer(producer.id, producer.epoch, NO_SEQUENCE)
+            .transactional()
+            .control(),
+        _ => BatchBuilder::new(0, compression),
+    }
+}
+
+/// Puts keys and values into as few batches as possible.
+pub(crate) fn fill_batches(
+    records: impl Iterator<Item = Result<(Bytes, Option<Bytes>), EncodeError>>,
+    now_ms: i64,
+    batch_bytes_max: usize,
+    new_builder: impl Fn() -> BatchBuilder,
+) -> Result<Vec<Bytes>, EncodeError> {
     let mut batches = Vec::new();
     let mut builder = new_builder();
     for record in records {
-        let (key, value) = record.encode()?;
+        let (key, value) = record?;
         let bytes = BatchBuilder::record_bytes_max(Some(&key), value.as_deref(), &[]);
-        if !builder.is_empty() && builder.size_in_bytes() + bytes > settings.batch_bytes_max {
+        if !builder.is_empty() && builder.size_in_bytes() + bytes > batch_bytes_max {
             let full = std::mem::replace(&mut builder, new_builder());
             batches.push(full.build());
         }
@@ -31,13 +56,15 @@ pub fn to_batches(records: &[Record], now_ms: i64, settings: &Settings) -> Resul
     Ok(batches)
 }
 
+/// A record that a [`Loader`] can read.
+pub trait LogRecord: Sized {
+    /// Decodes a record of this batch. Returns `None` if the coordinator does not need its type.
+    fn from_log(batch: &BatchHeader, key: &Bytes, value: Option<&Bytes>) -> Result<Option<Self>, DecodeError>;
+}
+
 /// Replays a partition's log into its coordinator at startup.
-///
-/// An offset that a producer commits in a transaction takes effect at the transaction's commit marker, unless a later record of the log
-/// has set or deleted the same offset. The offsets of an aborted transaction never take effect.
 #[derive(Debug, Default)]
 pub struct Loader {
-    pending: PendingOffsets,
     broken_records: u64,
 }
 
@@ -48,16 +75,17 @@ impl Loader {
     }
 
     /// Replays the next batch. After an error, later batches may still be readable.
-    pub fn feed(&mut self, coordinator: &mut Coordinator, batch: &Bytes) -> Result<(), BatchError> {
+    pub fn feed<S: ReplicatedState<Record: LogRecord>>(
+        &mut self,
+        coordinator: &mut Runtime<S>,
+        batch: &Bytes,
+    ) -> Result<(), BatchError> {
         let header = BatchHeader::parse(batch)?;
-        if header.is_control() {
-            return self.end_transaction(coordinator, &header, batch);
-        }
         for record in records(batch, INFLATED_BYTES_MAX)? {
             let record = record?;
             let Some(key) = record.key else { continue };
-            match Record::decode(&key, record.value.as_ref()) {
-                Ok(Some(decoded)) => self.replay(coordinator, &header, record.offset, decoded),
+            match S::Record::from_log(&header, &key, record.value.as_ref()) {
+                Ok(Some(decoded)) => coordinator.replay(&decoded),
                 Ok(None) => {}
                 Err(_) => self.broken_records += 1,
             }
@@ -69,37 +97,14 @@ impl Loader {
     pub fn broken_records(&self) -> u64 {
         self.broken_records
     }
-
-    fn replay(&mut self, coordinator: &mut Coordinator, header: &BatchHeader, offset: i64, record: Record) {
-        let is_commit = matches!(record, Record::Offset { value: Some(_), .. });
-        if is_commit && header.is_transactional() {
-            self.pending.add(header.producer_id, offset, record);
-        } else {
-            self.pending.supersede(&record, offset);
-            coordinator.replay(&record);
-        }
-    }
-
-    fn end_transaction(
-        &mut self,
-        coordinator: &mut Coordinator,
-        header: &BatchHeader,
-        batch: &Bytes,
-    ) -> Result<(), BatchError> {
-        let Some(end) = read_end_txn(batch)? else { return Ok(()) };
-        let commits = self.pending.end(header.producer_id, end.committed);
-        commits.iter().for_each(|record| coordinator.replay(record));
-        Ok(())
-    }
 }
 
 #[cfg(test)]
 mod tests {
-    use protocol::compression::Compression;
     use protocol::records::end_txn_marker;
 
     use super::*;
-    use crate::{CommittedOffset, GroupCoordinatorState};
+    use crate::{CommittedOffset, Coordinator, GroupCoordinatorState};
 
     fn commit(partition: i32, offset: i64) -> Record {
         let value = CommittedOffset {
@@ -110,7 +115,13 @@ mod tests {
             expire_timestamp_ms: None,
             topic_id: protocol::Uuid::ZERO,
         };
-        Record::Offset { group_id: "g".to_owned(), topic: "t".to_owned(), partition, value: Some(value) }
+        Record::Offset {
+            group_id: "g".to_owned(),
+            topic: "t".to_owned(),
+            partition,
+            value: Some(value),
+            producer: None,
+        }
     }
 
     fn loading() -> Coordinator {

@@ -5,7 +5,11 @@ use protocol::messages::{
     CoordinatorRecordKey, CoordinatorRecordValue, GroupMetadataKey, GroupMetadataValue, LegacyOffsetCommitKey,
     OffsetCommitKey, OffsetCommitValue,
 };
+use protocol::records::{BatchHeader, ControlRecord, EndTxn};
 use protocol::{DecodeError, EncodeError, Uuid, coordinator_record};
+
+use crate::LogRecord;
+use crate::transactions::Producer;
 
 /// The version in which Apache Kafka 4.4.0 writes group metadata.
 const GROUP_METADATA_VERSION: i16 = 3;
@@ -57,7 +61,11 @@ pub enum Record {
         partition: i32,
         /// The offset.
         value: Option<CommittedOffset>,
+        /// Set if the offset is pending until this producer's transaction ends. The header of the batch stores it.
+        producer: Option<Producer>,
     },
+    /// The end of a transaction, in a control batch.
+    Marker(Producer, EndTxn),
 }
 
 impl Record {
@@ -69,7 +77,12 @@ impl Record {
                 let value = value.clone().map(CoordinatorRecordValue::from);
                 encode(&key.into(), value, GROUP_METADATA_VERSION)
             }
-            Record::Offset { group_id, topic, partition, value } => {
+            Record::Marker(_, EndTxn { committed, coordinator_epoch }) => {
+                let record = ControlRecord::EndTxn { committed: *committed, coordinator_epoch: *coordinator_epoch };
+                let (key, value) = record.encode()?.expect("the type of a marker is known");
+                Ok((Bytes::copy_from_slice(&key), Some(value)))
+            }
+            Record::Offset { group_id, topic, partition, value, .. } => {
                 let key = OffsetCommitKey { group: group_id.clone(), topic: topic.clone(), partition: *partition };
                 let version = value.as_ref().map_or(OFFSET_COMMIT_VERSION, CommittedOffset::version);
                 let value = value.as_ref().map(|value| CoordinatorRecordValue::from(value.to_message()));
@@ -97,7 +110,7 @@ impl Record {
             CoordinatorRecordKey::OffsetCommit(OffsetCommitKey { group, topic, partition })
             | CoordinatorRecordKey::LegacyOffsetCommit(LegacyOffsetCommitKey { group, topic, partition }) => {
                 let value = message(<OffsetCommitKey as protocol::Record>::KEY)?.and_then(committed_offset);
-                Ok(Some(Record::Offset { group_id: group, topic, partition, value }))
+                Ok(Some(Record::Offset { group_id: group, topic, partition, value, producer: None }))
             }
             _ => Ok(None),
         }
@@ -107,7 +120,7 @@ impl Record {
     pub(crate) fn fits_into(&self, batch_bytes_max: usize) -> bool {
         let fields = match self {
             Record::Group { group_id, value } => group_id.len() + value.as_ref().map_or(0, group_metadata_bytes_max),
-            Record::Offset { .. } => self.offset_bytes_min(),
+            Record::Offset { .. } | Record::Marker(..) => self.offset_bytes_min(),
         };
         fields + OVERHEAD_BYTES <= batch_bytes_max
     }
@@ -117,6 +130,22 @@ impl Record {
         let Record::Offset { group_id, topic, value, .. } = self else { return 0 };
         let note = value.as_ref().map_or(0, |value| value.metadata.len());
         OFFSET_OVERHEAD_BYTES + group_id.len() + topic.len() + note
+    }
+}
+
+impl LogRecord for Record {
+    fn from_log(batch: &BatchHeader, key: &Bytes, value: Option<&Bytes>) -> Result<Option<Record>, DecodeError> {
+        let writer = Producer::new(batch.producer_id, batch.producer_epoch);
+        if batch.is_control() {
+            let record = value.map(|value| ControlRecord::decode(key, value)).transpose()?;
+            let Some(ControlRecord::EndTxn { committed, coordinator_epoch }) = record else { return Ok(None) };
+            return Ok(Some(Record::Marker(writer, EndTxn { committed, coordinator_epoch })));
+        }
+        let mut record = Record::decode(key, value)?;
+        if let Some(Record::Offset { producer, .. }) = &mut record {
+            *producer = batch.is_transactional().then_some(writer);
+        }
+        Ok(record)
     }
 }
 

@@ -10,6 +10,9 @@ use protocol::messages::{
     ListGroupsRequest, ListGroupsResponse, OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest,
     OffsetDeleteResponse, SyncGroupRequest, SyncGroupResponse,
 };
+use protocol::records::EndTxn;
+
+use crate::transactions::Producer;
 
 /// The sender of a JoinGroup, and a random number for its member id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -60,7 +63,23 @@ pub enum Request {
     },
     /// Returns [`Reply::OffsetFetch`]; see [`offset_fetch_groups`](crate::offset_fetch_groups). The broker resolves topics as for
     /// OffsetCommit.
-    OffsetFetch(OffsetFetchRequestGroup),
+    OffsetFetch {
+        /// The group and its partitions.
+        request: OffsetFetchRequestGroup,
+        /// Whether partitions with pending offsets get `UNSTABLE_OFFSET_COMMIT` (KIP-447).
+        require_stable: bool,
+    },
+    /// Returns [`Reply::OffsetCommit`]. Before, the broker resolves topics as for OffsetCommit, and verifies the transaction.
+    TxnOffsetCommit {
+        /// The version of the TxnOffsetCommit request.
+        version: i16,
+        /// The owner of the transaction.
+        producer: Producer,
+        /// The result of [`txn_offset_commit_request`](crate::txn_offset_commit_request).
+        request: OffsetCommitRequest,
+    },
+    /// Ends a transaction in all groups of the partition. Returns [`Reply::WriteMarker`]. Before, the broker checks the marker's epochs.
+    WriteMarker(Producer, EndTxn),
     /// Returns [`Reply::OffsetDelete`].
     OffsetDelete(OffsetDeleteRequest),
     /// Returns [`Reply::DescribeGroup`].
@@ -93,11 +112,11 @@ impl Request {
             Request::SyncGroup { request, .. } => Some(&request.group_id),
             Request::Heartbeat(request) => Some(&request.group_id),
             Request::LeaveGroup { request, .. } => Some(&request.group_id),
-            Request::OffsetCommit { request, .. } => Some(&request.group_id),
-            Request::OffsetFetch(request) => Some(&request.group_id),
+            Request::OffsetCommit { request, .. } | Request::TxnOffsetCommit { request, .. } => Some(&request.group_id),
+            Request::OffsetFetch { request, .. } => Some(&request.group_id),
             Request::OffsetDelete(request) => Some(&request.group_id),
             Request::DescribeGroup { group_id, .. } | Request::DeleteGroup { group_id } => Some(group_id),
-            Request::ListGroups(_) | Request::TopicsDeleted { .. } => None,
+            Request::ListGroups(_) | Request::TopicsDeleted { .. } | Request::WriteMarker(..) => None,
         }
     }
 }
@@ -117,4 +136,5 @@ pub enum Reply {
     ListGroups(ListGroupsResponse),
     DeleteGroup(DeletableGroupResult),
     TopicsDeleted(ErrorCode),
+    WriteMarker(ErrorCode),
 }

@@ -2,7 +2,8 @@
 
 mod errors;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 use std::sync::Arc;
 
 use engine::{Decision, Now, ReplicatedState, Token};
@@ -12,11 +13,11 @@ use protocol::messages::{
     SyncGroupRequest,
 };
 
-pub(crate) use errors::deletion;
+pub(crate) use errors::{deletion, of_append};
 
 use crate::context::Context;
 use crate::group::{Group, Joining, leave_error};
-use crate::offsets::Offsets;
+use crate::offsets::{OffsetKey, OffsetState, Offsets, PendingOffset};
 use crate::{Record, Reply, Request, Settings};
 
 /// From this version on, SyncGroup must contain the protocol of the assignment (KIP-559).
@@ -27,6 +28,8 @@ const SYNC_NAMES_PROTOCOL_FROM: i16 = 5;
 pub struct GroupCoordinatorState {
     pub(crate) settings: Settings,
     pub(crate) groups: BTreeMap<String, SavedGroup>,
+    /// The keys of all pending offsets, after their producer ids. A marker names only the producer.
+    pub(crate) pending_keys: BTreeSet<(i64, OffsetKey)>,
 }
 
 /// The stored state of a group.
@@ -36,6 +39,14 @@ pub struct SavedGroup {
     pub metadata: Option<GroupMetadataValue>,
     /// The committed offsets, by topic and partition.
     pub offsets: Offsets,
+    /// The offsets of open transactions. Each list is in log order, and not empty.
+    pub(crate) pending: Offsets<Vec<PendingOffset>>,
+}
+
+/// The part of the state that a record overwrites.
+pub enum Inverse {
+    Group(String, Option<GroupMetadataValue>),
+    Offsets(Vec<(OffsetKey, OffsetState)>),
 }
 
 /// The state in the leader's memory: groups with their waiting requests and sessions.
@@ -71,7 +82,7 @@ pub enum Timer {
 impl GroupCoordinatorState {
     /// Creates the state of an empty log.
     pub fn new(settings: Settings) -> Self {
-        GroupCoordinatorState { settings, groups: BTreeMap::new() }
+        GroupCoordinatorState { settings, groups: BTreeMap::new(), pending_keys: BTreeSet::new() }
     }
 
     /// The settings of the groups.
@@ -93,15 +104,24 @@ impl GroupCoordinatorState {
         Context { settings: &self.settings, now, decision }
     }
 
-    fn entry(&mut self, group_id: &str) -> &mut SavedGroup {
+    fn set_metadata(&mut self, group_id: &str, metadata: Option<GroupMetadataValue>) {
+        self.entry(group_id).metadata = metadata;
+        self.remove_if_empty(group_id);
+    }
+
+    pub(crate) fn entry(&mut self, group_id: &str) -> &mut SavedGroup {
         if !self.groups.contains_key(group_id) {
             self.groups.insert(group_id.to_owned(), SavedGroup::default());
         }
         self.groups.get_mut(group_id).expect("it was there or has just been inserted")
     }
 
-    fn remove_if_empty(&mut self, group_id: &str) {
-        if self.groups.get(group_id).is_some_and(|saved| saved.metadata.is_none() && saved.offsets.is_empty()) {
+    pub(crate) fn remove_if_empty(&mut self, group_id: &str) {
+        if self
+            .groups
+            .get(group_id)
+            .is_some_and(|saved| saved.metadata.is_none() && saved.offsets.is_empty() && saved.pending.is_empty())
+        {
             self.groups.remove(group_id);
         }
     }
@@ -111,31 +131,44 @@ impl ReplicatedState for GroupCoordinatorState {
     type Record = Record;
     type Request = Request;
     type Reply = Reply;
+    type Message = Infallible;
+    type Inverse = Inverse;
     type Timer = Timer;
     type Live = LiveGroups;
 
     fn apply(&mut self, record: &Record) {
         match record {
-            Record::Group { group_id, value } => {
-                self.entry(group_id).metadata.clone_from(value);
-                self.remove_if_empty(group_id);
+            Record::Group { group_id, value } => self.set_metadata(group_id, value.clone()),
+            Record::Offset { group_id, topic, partition, value, producer } => {
+                self.apply_offset(&OffsetKey::new(group_id, topic, *partition), value.clone(), *producer);
             }
-            Record::Offset { group_id, topic, partition, value } => {
-                self.entry(group_id).offsets.set(topic, *partition, value.clone());
-                self.remove_if_empty(group_id);
+            Record::Marker(producer, end) => self.end_transaction(producer.id, end.committed),
+        }
+    }
+
+    fn inverse(&self, record: &Record) -> Inverse {
+        let with_state = |key| {
+            let state = self.offset_state(&key);
+            (key, state)
+        };
+        match record {
+            Record::Group { group_id, .. } => {
+                Inverse::Group(group_id.clone(), self.group(group_id).and_then(|saved| saved.metadata.clone()))
+            }
+            Record::Offset { group_id, topic, partition, .. } => {
+                Inverse::Offsets(vec![with_state(OffsetKey::new(group_id, topic, *partition))])
+            }
+            Record::Marker(producer, _) => {
+                Inverse::Offsets(self.keys_of_transaction(producer.id).map(with_state).collect())
             }
         }
     }
 
-    fn inverse(&self, record: &Record) -> Record {
-        match record {
-            Record::Group { group_id, .. } => {
-                let value = self.group(group_id).and_then(|saved| saved.metadata.clone());
-                Record::Group { group_id: group_id.clone(), value }
-            }
-            Record::Offset { group_id, topic, partition, .. } => {
-                let value = self.group(group_id).and_then(|saved| saved.offsets.get(topic, *partition)).cloned();
-                Record::Offset { group_id: group_id.clone(), topic: topic.clone(), partition: *partition, value }
+    fn revert(&mut self, inverse: &Inverse) {
+        match inverse {
+            Inverse::Group(group_id, metadata) => self.set_metadata(group_id, metadata.clone()),
+            Inverse::Offsets(states) => {
+                states.iter().for_each(|(key, state)| self.set_offset_state(key, state.clone()))
             }
         }
     }
@@ -167,8 +200,17 @@ impl ReplicatedState for GroupCoordinatorState {
             }
             Request::Heartbeat(request) => Reply::Heartbeat(live.heartbeat(&request, &mut context)),
             Request::LeaveGroup { version, request } => live.leave(version, request, &mut context),
-            Request::OffsetCommit { version, request } => live.commit(version, request, &mut context),
-            Request::OffsetFetch(request) => Reply::OffsetFetch(self.fetch_offsets(request)),
+            Request::OffsetCommit { version, request } => live.commit(version, None, request, &mut context),
+            Request::TxnOffsetCommit { version, producer, request } => {
+                live.commit(version, Some(producer), request, &mut context)
+            }
+            Request::WriteMarker(producer, end) => {
+                context.append(Record::Marker(producer, end));
+                Reply::WriteMarker(ErrorCode::None)
+            }
+            Request::OffsetFetch { request, require_stable } => {
+                Reply::OffsetFetch(self.fetch_offsets(request, require_stable))
+            }
             Request::OffsetDelete(request) => self.delete_offsets(live, request, &mut context),
             Request::DescribeGroup { version, group_id } => live.describe(version, group_id),
             Request::ListGroups(request) => Reply::ListGroups(live.list(&request)),
@@ -179,12 +221,14 @@ impl ReplicatedState for GroupCoordinatorState {
     }
 
     fn is_read(request: &Request) -> bool {
-        matches!(request, Request::OffsetFetch(_) | Request::DescribeGroup { .. } | Request::ListGroups(_))
+        matches!(request, Request::OffsetFetch { .. } | Request::DescribeGroup { .. } | Request::ListGroups(_))
     }
 
     fn read_stalled(committed: Option<&Self>, live: &LiveGroups, request: &Request) -> Option<Reply> {
         match request {
-            Request::OffsetFetch(request) => Some(Reply::OffsetFetch(committed?.fetch_offsets(request.clone()))),
+            Request::OffsetFetch { request, require_stable } => {
+                Some(Reply::OffsetFetch(committed?.fetch_offsets(request.clone(), *require_stable)))
+            }
             Request::DescribeGroup { version, group_id } => Some(live.describe(*version, group_id.clone())),
             Request::ListGroups(request) => Some(Reply::ListGroups(live.list(request))),
             _ => None,
@@ -214,7 +258,7 @@ impl ReplicatedState for GroupCoordinatorState {
     }
 
     fn abandon(live: LiveGroups, error: ErrorCode) -> Vec<(Token, Reply)> {
-        let error = errors::of_group_append(error);
+        let error = errors::of_append(error);
         let mut replies: Vec<_> = live.groups.into_values().flat_map(|group| group.abandon(error)).collect();
         replies.sort_unstable_by_key(|(token, _)| *token);
         replies

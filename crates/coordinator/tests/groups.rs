@@ -3,6 +3,7 @@
 
 mod support;
 
+use coordinator::transactions::Producer;
 use coordinator::{Coordinator, GroupCoordinatorState, Record, Reply, Request, Settings};
 use protocol::messages::ListGroupsRequest;
 use protocol::{ErrorCode, Uuid};
@@ -306,7 +307,22 @@ fn an_offset_is_not_returned_for_a_later_topic_with_the_same_name() {
     for (topic_id, offset) in [(Uuid([1; 16]), 41), (Uuid([2; 16]), -1), (Uuid::ZERO, 41)] {
         let mut request = group.fetch_request(0);
         request.topics.as_mut().expect("the request has topics")[0].topic_id = topic_id;
-        let fetch = group.send(Request::OffsetFetch(request));
+        let fetch = group.send(Request::OffsetFetch { request, require_stable: false });
         assert_eq!(group.fetched(fetch).0, offset);
+    }
+}
+
+#[test]
+fn a_transaction_commits_offsets_for_a_current_member_or_without_a_member() {
+    let (mut group, [a, ..], generation) = three();
+    for (member_id, generation, expected) in [
+        (a.as_str(), generation, ErrorCode::None),
+        ("", -1, ErrorCode::None),
+        (a.as_str(), generation - 1, ErrorCode::IllegalGeneration),
+        ("stranger", generation, ErrorCode::UnknownMemberId),
+    ] {
+        let request = group.commit_request(member_id, generation, 0, 41);
+        let token = group.send(Request::TxnOffsetCommit { version: 5, producer: Producer::new(1, 0), request });
+        assert_eq!(group.committed(token), code(expected));
     }
 }

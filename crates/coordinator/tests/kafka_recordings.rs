@@ -120,7 +120,7 @@ impl Conversation {
             topic.name.clone_from(&self.topic);
             topic.topic_id = self.topic_id;
         }
-        groups.into_iter().map(Request::OffsetFetch).collect()
+        groups.into_iter().map(|request| Request::OffsetFetch { request, require_stable: false }).collect()
     }
 
     fn answers(&mut self, number: &str) -> Vec<Reply> {
@@ -194,7 +194,7 @@ fn yeoul_response(version: i16, replies: Vec<Reply>) -> Response {
             Reply::OffsetFetch(reply) => fetched.push(reply),
             Reply::DescribeGroup(reply) => described.groups.push(reply),
             Reply::DeleteGroup(reply) => deleted.results.push(reply),
-            other @ (Reply::ListGroups(_) | Reply::TopicsDeleted(_)) => panic!("{other:?}"),
+            other @ (Reply::ListGroups(_) | Reply::TopicsDeleted(_) | Reply::WriteMarker(_)) => panic!("{other:?}"),
         }
     }
     if !fetched.is_empty() {
@@ -261,7 +261,9 @@ fn by_group(log: &[(Bytes, Option<Bytes>)]) -> BTreeMap<String, Vec<Written>> {
     let mut groups: BTreeMap<String, Vec<Written>> = BTreeMap::new();
     for (key, value) in log {
         let written = comparable(key, value.as_ref());
-        let (Record::Group { group_id, .. } | Record::Offset { group_id, .. }) = &written.0;
+        let (Record::Group { group_id, .. } | Record::Offset { group_id, .. }) = &written.0 else {
+            panic!("{written:?}")
+        };
         groups.entry(group_id.clone()).or_default().push(written);
     }
     for log in groups.values_mut() {

@@ -56,7 +56,8 @@ fn with_record(builder: BatchBuilder, offset: Option<i64>) -> Bytes {
         expire_timestamp_ms: None,
         topic_id: Uuid::ZERO,
     });
-    let record = Record::Offset { group_id: "g".to_owned(), topic: "t".to_owned(), partition: 0, value };
+    let record =
+        Record::Offset { group_id: "g".to_owned(), topic: "t".to_owned(), partition: 0, value, producer: None };
     let (key, value) = record.encode().unwrap();
     builder.append(9, Some(&key), value.as_deref(), &[]).build()
 }

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | [`Effect::Append`] | append the records to the log as one batch, then call [`Runtime::appended`] or [`Runtime::append_failed`] with the correlation id. Append and report batches in the order of their effects |
 //! | [`Effect::Reply`] | send the reply to the request with this token. Each token gets one reply |
+//! | [`Effect::Send`] | deliver the message, and pass its outcome to [`Runtime::request`] |
 //! | [`Effect::SetTimer`] | call [`Runtime::timer`] at this uptime; this replaces the previous timer |
 //! | [`Effect::CancelTimer`] | cancel the timer |
 //! | [`Effect::Reload`] | an append failed. Drop all earlier `Append` effects that are not in the log, create a new state ([`Runtime::reset`]), replay the log ([`Runtime::replay`]), then call [`Runtime::loaded`] |
@@ -20,6 +21,10 @@
 //! uncommitted batch. If there is none, the reply is sent immediately. Replies are therefore sent in the order of their decisions, and
 //! clients never see state that may still be rolled back. (Kafka's coordinators answer some reads from the last committed snapshot instead.
 //! Waiting needs no second copy of the state, and takes only one flush.)
+//!
+//! # When messages are sent
+//! Messages wait for the commit as replies do, but they never time out. The runtime drops the waiting messages when it stops leading.
+//! [`ReplicatedState::lead`] repeats them.
 //!
 //! # When commits are stalled
 //! Reads are the exception from [`Runtime::commit_timed_out`] until the next batch is committed: [`ReplicatedState::read_stalled`] answers

@@ -24,6 +24,8 @@ pub enum Effect<S: ReplicatedState> {
         /// The reply.
         reply: S::Reply,
     },
+    /// Send a message.
+    Send(S::Message),
     /// Call [`Runtime::timer`] at this time.
     SetTimer {
         /// Uptime in milliseconds.
@@ -35,16 +37,17 @@ pub enum Effect<S: ReplicatedState> {
     Reload,
 }
 
-/// An uncommitted batch and the replies that wait for it.
+/// An uncommitted batch and the replies and messages that wait for it.
 struct Pending<S: ReplicatedState> {
     correlation: u64,
     /// Offset of the last record, inclusive. `None` until the batch is appended.
     last_offset: Option<i64>,
     replies: Vec<(Token, S::Reply)>,
+    messages: Vec<S::Message>,
     /// The requests of the replies that only read, to answer them again after a timeout.
     reads: BTreeMap<Token, S::Request>,
     /// The inverse of each record, in log order. `None` for loaded records, and after a timeout.
-    inverses: Option<Vec<S::Record>>,
+    inverses: Option<Vec<S::Inverse>>,
 }
 
 /// Runs a replicated state machine on its leader; see the [crate documentation](crate).
@@ -126,7 +129,7 @@ impl<S: ReplicatedState> Runtime<S> {
         self.await_commit_of(log_end_offset - 1);
         let mut decision = std::mem::take(&mut self.decision);
         self.live = Some(self.state.lead(now, &mut decision));
-        self.execute(&mut decision, i64::MIN);
+        self.execute(now, &mut decision, i64::MIN);
         self.decision = decision;
     }
 
@@ -147,7 +150,7 @@ impl<S: ReplicatedState> Runtime<S> {
         }
         let mut decision = std::mem::take(&mut self.decision);
         self.state.decide(live, now, token, request, &mut decision);
-        self.execute(&mut decision, i64::MIN);
+        self.execute(now, &mut decision, i64::MIN);
         self.decision = decision;
     }
 
@@ -204,7 +207,7 @@ impl<S: ReplicatedState> Runtime<S> {
             let Some(timer) = self.deadlines.pop_due(now.uptime_ms) else { break };
             self.state.expire(live, now, timer, &mut decision);
             // Timers that are set here fire with a later input, so that the loop ends.
-            self.execute(&mut decision, now.uptime_ms + 1);
+            self.execute(now, &mut decision, now.uptime_ms + 1);
         }
         self.decision = decision;
         self.update_timer();
@@ -218,7 +221,7 @@ impl<S: ReplicatedState> Runtime<S> {
     }
 
     /// Executes a decision and clears it.
-    fn execute(&mut self, decision: &mut Decision<S>, timers_from_ms: i64) {
+    fn execute(&mut self, now: Now, decision: &mut Decision<S>, timers_from_ms: i64) {
         for change in decision.timers.drain(..) {
             match change {
                 TimerChange::Set { timer, at_ms } => self.deadlines.set(timer, at_ms.max(timers_from_ms)),
@@ -228,8 +231,11 @@ impl<S: ReplicatedState> Runtime<S> {
         if !decision.records.is_empty() {
             self.append(std::mem::take(&mut decision.records));
         }
-        self.hold_replies(decision);
+        self.hold_until_commit(decision);
         self.update_timer();
+        for (token, request) in decision.resumed.drain(..) {
+            self.request(now, token, request);
+        }
     }
 
     fn await_commit_of(&mut self, last_offset: i64) {
@@ -250,13 +256,14 @@ impl<S: ReplicatedState> Runtime<S> {
     }
 
     /// Adds an uncommitted batch and returns its correlation id.
-    fn push_pending(&mut self, last_offset: Option<i64>, inverses: Option<Vec<S::Record>>) -> u64 {
+    fn push_pending(&mut self, last_offset: Option<i64>, inverses: Option<Vec<S::Inverse>>) -> u64 {
         let correlation = self.next_correlation;
         self.next_correlation += 1;
         self.pending.push_back(Pending {
             correlation,
             last_offset,
             replies: Vec::new(),
+            messages: Vec::new(),
             reads: BTreeMap::new(),
             inverses,
         });
@@ -267,44 +274,51 @@ impl<S: ReplicatedState> Runtime<S> {
     fn reverted_state(&self) -> Option<S> {
         let inverses: Vec<_> = self.pending.iter().map(|batch| batch.inverses.as_ref()).collect::<Option<_>>()?;
         let mut state = self.state.clone();
-        inverses.into_iter().flatten().rev().for_each(|inverse| state.apply(inverse));
+        inverses.into_iter().flatten().rev().for_each(|inverse| state.revert(inverse));
         Some(state)
     }
 
-    fn hold_replies(&mut self, decision: &mut Decision<S>) {
+    fn hold_until_commit(&mut self, decision: &mut Decision<S>) {
         match self.pending.back_mut() {
-            Some(newest) => newest.replies.append(&mut decision.replies),
-            None => send(&mut self.effects, decision.replies.drain(..)),
+            Some(newest) => {
+                newest.replies.append(&mut decision.replies);
+                newest.messages.append(&mut decision.messages);
+            }
+            None => {
+                push_replies(&mut self.effects, decision.replies.drain(..));
+                self.effects.extend(decision.messages.drain(..).map(Effect::Send));
+            }
         }
     }
 
     fn release(&mut self) {
-        while let Some(oldest) = self.pending.front() {
-            if oldest.last_offset.is_none_or(|last| last >= self.high_watermark) {
-                break;
-            }
-            let replies = self.pending.pop_front().map(|batch| batch.replies).unwrap_or_default();
+        let is_committed = |batch: &mut Pending<S>| batch.last_offset.is_some_and(|last| last < self.high_watermark);
+        while let Some(Pending { replies, messages, .. }) = self.pending.pop_front_if(is_committed) {
             self.is_stalled = false;
             // The next timeout needs the copy if later batches have lost their inverses. Batches after a waiting reply still have them.
             if !replies.is_empty() || self.pending.is_empty() {
                 self.committed = None;
             }
-            send(&mut self.effects, replies);
+            push_replies(&mut self.effects, replies);
+            self.effects.extend(messages.into_iter().map(Effect::Send));
         }
     }
 
     fn fail_replies(&mut self, batches: VecDeque<Pending<S>>, error: ErrorCode) {
         let replies = batches.into_iter().flat_map(|batch| batch.replies);
-        send(&mut self.effects, replies.map(|(token, reply)| (token, S::fail(reply, error))));
+        push_replies(&mut self.effects, replies.map(|(token, reply)| (token, S::fail(reply, error))));
     }
 
     fn stop_leading(&mut self, error: ErrorCode) {
         if let Some(live) = self.live.take() {
-            send(&mut self.effects, S::abandon(live, error));
+            push_replies(&mut self.effects, S::abandon(live, error));
         }
         self.is_stalled = false;
         self.committed = None;
-        self.pending.iter_mut().for_each(|batch| batch.inverses = None);
+        for batch in &mut self.pending {
+            batch.inverses = None;
+            batch.messages.clear();
+        }
         self.deadlines.clear();
         self.update_timer();
     }
@@ -322,6 +336,9 @@ impl<S: ReplicatedState> Runtime<S> {
     }
 }
 
-fn send<S: ReplicatedState>(effects: &mut VecDeque<Effect<S>>, replies: impl IntoIterator<Item = (Token, S::Reply)>) {
+fn push_replies<S: ReplicatedState>(
+    effects: &mut VecDeque<Effect<S>>,
+    replies: impl IntoIterator<Item = (Token, S::Reply)>,
+) {
     effects.extend(replies.into_iter().map(|(token, reply)| Effect::Reply { token, reply }));
 }

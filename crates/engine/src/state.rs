@@ -29,6 +29,10 @@ pub trait ReplicatedState: Clone {
     type Request: Clone;
     /// A reply of the leader.
     type Reply;
+    /// A message from the leader to another part of the cluster. Its outcome returns as a request.
+    type Message;
+    /// The part of the state that a record overwrites.
+    type Inverse;
     /// Identifies a timer. Setting a timer again moves it.
     type Timer: Ord + Clone;
     /// The state that only the leader has and that is not in the log.
@@ -37,10 +41,13 @@ pub trait ReplicatedState: Clone {
     /// Applies a record. Must not fail, and must not depend on anything but the state and the record.
     fn apply(&mut self, record: &Self::Record);
 
-    /// Returns the record that restores the current state after `record` is applied.
-    fn inverse(&self, record: &Self::Record) -> Self::Record;
+    /// Returns the data that restores the current state after `record` is applied.
+    fn inverse(&self, record: &Self::Record) -> Self::Inverse;
 
-    /// Starts to lead a loaded state: creates the leader's state and sets its timers.
+    /// Reverts the newest record.
+    fn revert(&mut self, inverse: &Self::Inverse);
+
+    /// Starts to lead a loaded state: creates the leader's state, sets its timers, and repeats unfinished messages.
     fn lead(&self, now: Now, decision: &mut Decision<Self>) -> Self::Live;
 
     /// Decides on a request. The reply is part of this decision, or the leader's state keeps the token for a later decision.

@@ -6,9 +6,6 @@ use engine::{Decision, Effect, Now, ReplicatedState, Runtime, Token};
 use proptest::prelude::*;
 use protocol::ErrorCode;
 
-/// The record that removes the last number.
-const REMOVE_LAST: u32 = u32::MAX;
-
 /// A list of numbers. A request can also wait for the next number or for a deadline.
 #[derive(Default, Clone, PartialEq, Debug)]
 struct Ledger(Vec<u32>);
@@ -31,21 +28,26 @@ impl ReplicatedState for Ledger {
     type Record = u32;
     type Request = LedgerRequest;
     type Reply = LedgerReply;
+    /// The whole list after a change.
+    type Message = Vec<u32>;
+    type Inverse = usize;
     type Timer = Token;
     type Live = Vec<Token>;
 
     fn apply(&mut self, record: &u32) {
-        match *record {
-            REMOVE_LAST => drop(self.0.pop()),
-            number => self.0.push(number),
-        }
+        self.0.push(*record);
     }
 
-    fn inverse(&self, _: &u32) -> u32 {
-        REMOVE_LAST
+    fn inverse(&self, _: &u32) -> usize {
+        self.0.len()
     }
 
-    fn lead(&self, _: Now, _: &mut Decision<Self>) -> Vec<Token> {
+    fn revert(&mut self, len: &usize) {
+        self.0.truncate(*len);
+    }
+
+    fn lead(&self, _: Now, decision: &mut Decision<Self>) -> Vec<Token> {
+        decision.send(self.0.clone());
         Vec::new()
     }
 
@@ -63,8 +65,9 @@ impl ReplicatedState for Ledger {
                 numbers.into_iter().for_each(|number| decision.append(number));
                 for waiting in live.drain(..) {
                     decision.cancel_timer(waiting);
-                    decision.reply(waiting, LedgerReply::List(seen.clone()));
+                    decision.resume(waiting, LedgerRequest::Read);
                 }
+                decision.send(seen.clone());
                 decision.reply(token, LedgerReply::List(seen));
             }
             LedgerRequest::Read => decision.reply(token, LedgerReply::List(self.0.clone())),
@@ -115,7 +118,7 @@ enum Step {
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
     let request = prop_oneof![
-        3 => prop::collection::vec(0..REMOVE_LAST, 1..4).prop_map(LedgerRequest::Add),
+        3 => prop::collection::vec(any::<u32>(), 1..4).prop_map(LedgerRequest::Add),
         2 => Just(LedgerRequest::Read),
         1 => (0..200_i64).prop_map(|until_ms| LedgerRequest::Wait { until_ms }),
     ];
@@ -146,6 +149,7 @@ struct Shell {
     request_count: u64,
     replies: BTreeMap<Token, LedgerReply>,
     reply_lengths: Vec<usize>,
+    last_message: Vec<u32>,
 }
 
 impl Shell {
@@ -162,6 +166,7 @@ impl Shell {
             request_count: 0,
             replies: BTreeMap::new(),
             reply_lengths: Vec::new(),
+            last_message: Vec::new(),
         }
     }
 
@@ -237,6 +242,7 @@ impl Shell {
             match effect {
                 Effect::Append { records, correlation } => self.to_append.push_back((correlation, records)),
                 Effect::Reply { token, reply } => self.on_reply(token, reply),
+                Effect::Send(list) => self.on_message(list),
                 Effect::SetTimer { at_ms } => self.timer_at_ms = Some(at_ms),
                 Effect::CancelTimer => self.timer_at_ms = None,
                 Effect::Reload => {
@@ -245,6 +251,13 @@ impl Shell {
                 }
             }
         }
+    }
+
+    fn on_message(&mut self, list: Vec<u32>) {
+        assert!(!self.loading, "sent a message of an abandoned state");
+        assert!(self.log[..self.committed].starts_with(&list), "sent a message before the commit");
+        assert!(list.starts_with(&self.last_message), "sent messages out of order");
+        self.last_message = list;
     }
 
     fn on_reply(&mut self, token: Token, reply: LedgerReply) {
@@ -273,7 +286,7 @@ proptest! {
     }
 
     #[test]
-    fn the_state_of_the_leader_matches_the_log_after_all_appends(steps in steps()) {
+    fn the_state_and_the_last_message_match_the_log_after_all_appends(steps in steps()) {
         let mut shell = Shell::new();
         for step in steps {
             shell.step(step);
@@ -283,6 +296,8 @@ proptest! {
             shell.step(Step::AppendOldest);
         }
         prop_assert_eq!(&shell.runtime.state().0, &shell.log);
+        shell.step(Step::Commit(shell.uncommitted.len()));
+        prop_assert_eq!(&shell.last_message, &shell.log);
     }
 }
 
@@ -349,4 +364,14 @@ fn a_waiting_request_gets_its_reply_at_the_deadline() {
     assert!(shell.replies.is_empty());
     shell.step(Step::Tick(1));
     assert_eq!(shell.replies[&Token(1)], LedgerReply::List(vec![]));
+}
+
+#[test]
+fn a_resumed_request_sees_the_records_of_the_decision_that_resumed_it() {
+    let mut shell = led();
+    shell.step(Step::Send(LedgerRequest::Wait { until_ms: 50 }));
+    shell.step(Step::Send(LedgerRequest::Add(vec![7])));
+    shell.step(Step::AppendOldest);
+    shell.step(Step::Commit(1));
+    assert_eq!(shell.replies[&Token(1)], LedgerReply::List(vec![7]));
 }

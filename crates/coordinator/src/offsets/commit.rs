@@ -1,4 +1,4 @@
-//! OffsetCommit.
+//! OffsetCommit and TxnOffsetCommit.
 
 use protocol::ErrorCode;
 use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
@@ -7,29 +7,33 @@ use protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 
 use crate::context::Context;
 use crate::group::{Group, Phase};
+use crate::transactions::Producer;
 use crate::{CommittedOffset, LiveGroups, Record, Reply};
 
 /// From this version on, the error for an unknown group is GROUP_ID_NOT_FOUND.
 const GROUP_ID_NOT_FOUND_FROM: i16 = 9;
+/// The same for TxnOffsetCommit.
+const TXN_GROUP_ID_NOT_FOUND_FROM: i16 = 6;
 /// Stands for the retention time of the broker.
 const NO_RETENTION: i64 = -1;
 
 impl Group {
     /// Checks that the commit comes from a member of this generation, or from a client without group management while the group is empty.
-    /// Members can still commit during a rebalance until the new generation starts.
-    fn check_commit(&self, request: &OffsetCommitRequest) -> Result<(), ErrorCode> {
+    /// Members can still commit during a rebalance until the new generation starts. Transactions can commit in each phase, and old
+    /// producers do not name a member.
+    fn check_commit(&self, request: &OffsetCommitRequest, is_transactional: bool) -> Result<(), ErrorCode> {
         let generation = request.generation_id_or_member_epoch;
         let instance_id = request.group_instance_id.as_deref();
         if generation < 0 && self.phase == Phase::Empty {
             return Ok(());
         }
         if generation < 0 && request.member_id.is_empty() && instance_id.is_none() {
-            return Err(ErrorCode::UnknownMemberId);
+            return if is_transactional { Ok(()) } else { Err(ErrorCode::UnknownMemberId) };
         }
         self.check_member(&request.member_id, instance_id)?;
         if generation != self.generation {
             Err(ErrorCode::IllegalGeneration)
-        } else if self.phase == Phase::CompletingRebalance {
+        } else if self.phase == Phase::CompletingRebalance && !is_transactional {
             Err(ErrorCode::RebalanceInProgress)
         } else {
             Ok(())
@@ -38,15 +42,23 @@ impl Group {
 }
 
 impl LiveGroups {
-    /// Commits offsets. A commit also extends the session of the member.
-    pub(crate) fn commit(&mut self, version: i16, request: OffsetCommitRequest, context: &mut Context) -> Reply {
-        if let Err(error) = self.check_commit(version, &request) {
+    /// Commits offsets. With a producer, they are pending until its transaction ends. Other commits extend the session of the member.
+    pub(crate) fn commit(
+        &mut self,
+        version: i16,
+        producer: Option<Producer>,
+        request: OffsetCommitRequest,
+        context: &mut Context,
+    ) -> Reply {
+        if let Err(error) = self.check_commit(version, &request, producer.is_some()) {
             return Reply::OffsetCommit(commit_error(&request, error));
         }
-        if let Some(group) = self.groups.get_mut(request.group_id.as_str()) {
+        if producer.is_none()
+            && let Some(group) = self.groups.get_mut(request.group_id.as_str())
+        {
             group.renew_session(&request.member_id, context);
         }
-        let (response, records) = decide_offsets(&request, context);
+        let (response, records) = decide_offsets(&request, producer, context);
         if records.iter().map(Record::offset_bytes_min).sum::<usize>() > context.settings.batch_bytes_max {
             return Reply::OffsetCommit(commit_error(&request, ErrorCode::InvalidCommitOffsetSize));
         }
@@ -58,17 +70,27 @@ impl LiveGroups {
         Reply::OffsetCommit(response)
     }
 
-    fn check_commit(&self, version: i16, request: &OffsetCommitRequest) -> Result<(), ErrorCode> {
+    fn check_commit(
+        &self,
+        version: i16,
+        request: &OffsetCommitRequest,
+        is_transactional: bool,
+    ) -> Result<(), ErrorCode> {
+        let not_found_from = if is_transactional { TXN_GROUP_ID_NOT_FOUND_FROM } else { GROUP_ID_NOT_FOUND_FROM };
         match self.groups.get(request.group_id.as_str()) {
-            Some(group) => group.check_commit(request),
+            Some(group) => group.check_commit(request, is_transactional),
             None if request.generation_id_or_member_epoch < 0 => Ok(()),
-            None if version >= GROUP_ID_NOT_FOUND_FROM => Err(ErrorCode::GroupIdNotFound),
+            None if version >= not_found_from => Err(ErrorCode::GroupIdNotFound),
             None => Err(ErrorCode::IllegalGeneration),
         }
     }
 }
 
-fn decide_offsets(request: &OffsetCommitRequest, context: &Context) -> (OffsetCommitResponse, Vec<Record>) {
+fn decide_offsets(
+    request: &OffsetCommitRequest,
+    producer: Option<Producer>,
+    context: &Context,
+) -> (OffsetCommitResponse, Vec<Record>) {
     let mut records = Vec::new();
     let response = each_partition(request, |topic, partition| {
         let metadata = partition.committed_metadata.as_deref().unwrap_or_default();
@@ -80,6 +102,7 @@ fn decide_offsets(request: &OffsetCommitRequest, context: &Context) -> (OffsetCo
             topic: topic.name.clone(),
             partition: partition.partition_index,
             value: Some(committed(request, topic, partition, context.now.wall_ms)),
+            producer,
         });
         ErrorCode::None
     });

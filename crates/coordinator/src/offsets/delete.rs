@@ -42,8 +42,8 @@ impl GroupCoordinatorState {
         let mut partitions = Vec::new();
         for partition in topic.partitions {
             let partition_index = partition.partition_index;
-            let known = self.offsets(&group.id).and_then(|offsets| offsets.get(&topic.name, partition_index));
-            if !is_read && known.is_some() {
+            let is_known = self.group(&group.id).is_some_and(|saved| saved.has_offset(&topic.name, partition_index));
+            if !is_read && is_known {
                 context.append(tombstone(&group.id, &topic.name, partition_index));
             }
             partitions.push(OffsetDeleteResponsePartition { partition_index, error_code: error.code() });
@@ -54,11 +54,7 @@ impl GroupCoordinatorState {
     /// Deletes all offsets of deleted topics. A new topic with the same name has different records at these offsets.
     pub(crate) fn delete_topic_offsets(&self, topics: &[String], context: &mut Context) -> Reply {
         for (group_id, saved) in &self.groups {
-            for topic in topics {
-                for partition in saved.offsets.partitions_of(topic) {
-                    context.append(tombstone(group_id, topic, partition));
-                }
-            }
+            topics.iter().flat_map(|topic| saved.tombstones(group_id, topic)).for_each(|record| context.append(record));
         }
         Reply::TopicsDeleted(ErrorCode::None)
     }
@@ -69,8 +65,9 @@ impl GroupCoordinatorState {
             None => ErrorCode::GroupIdNotFound,
             Some(group) if group.phase != Phase::Empty => ErrorCode::NonEmptyGroup,
             Some(_) => {
-                for (topic, partition, _) in self.offsets(&group_id).into_iter().flat_map(|offsets| offsets.iter()) {
-                    context.append(tombstone(&group_id, topic, partition));
+                if let Some(saved) = self.group(&group_id) {
+                    let tombstones = saved.topics().into_iter().flat_map(|topic| saved.tombstones(&group_id, topic));
+                    tombstones.for_each(|record| context.append(record));
                 }
                 live.remove_group(&group_id, context);
                 ErrorCode::None

@@ -1,4 +1,4 @@
-//! OffsetFetch: returns committed offsets. The response waits until all earlier commits are durable, which satisfies `require_stable`.
+//! OffsetFetch: returns committed offsets. The response waits until all earlier commits are durable.
 //! After a commit has timed out, the response omits the commits that are not replicated, and does not wait.
 
 use protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
@@ -9,7 +9,7 @@ use protocol::messages::offset_fetch_response::{
 use protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
 use protocol::{ErrorCode, Uuid};
 
-use crate::{CommittedOffset, GroupCoordinatorState};
+use crate::{CommittedOffset, GroupCoordinatorState, SavedGroup};
 
 /// From this version on, a request contains several groups.
 const GROUPS_FROM: i16 = 8;
@@ -79,11 +79,18 @@ pub(crate) fn fetch_error(request: OffsetFetchRequestGroup, error: ErrorCode) ->
 
 impl GroupCoordinatorState {
     /// Returns the offsets of a group. Unknown groups, topics and partitions have offset -1 and no error.
-    pub(crate) fn fetch_offsets(&self, request: OffsetFetchRequestGroup) -> OffsetFetchResponseGroup {
-        let topics = match request.topics {
+    pub(crate) fn fetch_offsets(
+        &self,
+        request: OffsetFetchRequestGroup,
+        require_stable: bool,
+    ) -> OffsetFetchResponseGroup {
+        let mut topics = match request.topics {
             Some(topics) => topics.into_iter().map(|topic| self.fetch_topic(&request.group_id, topic)).collect(),
             None => self.fetch_all(&request.group_id),
         };
+        if require_stable && let Some(saved) = self.group(&request.group_id) {
+            topics.iter_mut().for_each(|topic| hide_unstable(saved, topic));
+        }
         OffsetFetchResponseGroup { group_id: request.group_id, topics, ..Default::default() }
     }
 
@@ -112,6 +119,16 @@ impl GroupCoordinatorState {
             }
         }
         topics
+    }
+}
+
+/// Replaces the offsets that an open transaction may change with an error, so that the consumer retries.
+fn hide_unstable(saved: &SavedGroup, topic: &mut OffsetFetchResponseTopics) {
+    for partition in &mut topic.partitions {
+        if saved.is_pending(&topic.name, partition.partition_index) {
+            *partition = fetched(partition.partition_index, None);
+            partition.error_code = ErrorCode::UnstableOffsetCommit.code();
+        }
     }
 }
 

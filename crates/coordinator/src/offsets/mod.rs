@@ -3,27 +3,37 @@
 mod commit;
 mod delete;
 mod fetch;
+mod pending;
 mod retention;
+mod txn_commit;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) use commit::commit_error;
 pub(crate) use fetch::fetch_error;
 pub use fetch::{offset_fetch_groups, offset_fetch_response};
+pub(crate) use pending::{OffsetKey, OffsetState, PendingOffset};
+pub use txn_commit::{txn_offset_commit_request, txn_offset_commit_response};
 
-use crate::{CommittedOffset, GroupCoordinatorState, Record};
+use crate::{CommittedOffset, GroupCoordinatorState, Record, SavedGroup};
 
-/// The committed offsets of a group, by topic and partition.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Offsets(BTreeMap<String, BTreeMap<i32, CommittedOffset>>);
+/// The offsets of a group, by topic and partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Offsets<T = CommittedOffset>(BTreeMap<String, BTreeMap<i32, T>>);
 
-impl Offsets {
+impl<T> Default for Offsets<T> {
+    fn default() -> Self {
+        Offsets(BTreeMap::new())
+    }
+}
+
+impl<T> Offsets<T> {
     /// The offset of a partition, if there is one.
-    pub fn get(&self, topic: &str, partition: i32) -> Option<&CommittedOffset> {
+    pub fn get(&self, topic: &str, partition: i32) -> Option<&T> {
         self.0.get(topic)?.get(&partition)
     }
 
-    /// The partitions of a topic with a committed offset.
+    /// The partitions of a topic with an offset.
     pub(crate) fn partitions_of(&self, topic: &str) -> impl Iterator<Item = i32> {
         self.0.get(topic).into_iter().flat_map(|partitions| partitions.keys().copied())
     }
@@ -34,13 +44,13 @@ impl Offsets {
     }
 
     /// All offsets, sorted by topic and partition.
-    pub fn iter(&self) -> impl Iterator<Item = (&str, i32, &CommittedOffset)> {
+    pub fn iter(&self) -> impl Iterator<Item = (&str, i32, &T)> {
         self.0.iter().flat_map(|(topic, partitions)| {
             partitions.iter().map(|(partition, offset)| (topic.as_str(), *partition, offset))
         })
     }
 
-    pub(crate) fn set(&mut self, topic: &str, partition: i32, offset: Option<CommittedOffset>) {
+    pub(crate) fn set(&mut self, topic: &str, partition: i32, offset: Option<T>) {
         match (self.0.get_mut(topic), offset) {
             (Some(partitions), Some(offset)) => drop(partitions.insert(partition, offset)),
             (Some(partitions), None) => {
@@ -57,6 +67,29 @@ impl Offsets {
     }
 }
 
+impl SavedGroup {
+    fn is_pending(&self, topic: &str, partition: i32) -> bool {
+        self.pending.get(topic, partition).is_some()
+    }
+
+    /// Whether the partition has a committed or a pending offset.
+    fn has_offset(&self, topic: &str, partition: i32) -> bool {
+        self.offsets.get(topic, partition).is_some() || self.is_pending(topic, partition)
+    }
+
+    /// The topics with a committed or a pending offset.
+    fn topics(&self) -> BTreeSet<&String> {
+        self.offsets.0.keys().chain(self.pending.0.keys()).collect()
+    }
+
+    /// The records that delete the committed and pending offsets of a topic.
+    fn tombstones(&self, group_id: &str, topic: &str) -> impl Iterator<Item = Record> {
+        let partitions: BTreeSet<_> =
+            self.offsets.partitions_of(topic).chain(self.pending.partitions_of(topic)).collect();
+        partitions.into_iter().map(move |partition| tombstone(group_id, topic, partition))
+    }
+}
+
 impl GroupCoordinatorState {
     fn offsets(&self, group_id: &str) -> Option<&Offsets> {
         self.groups.get(group_id).map(|saved| &saved.offsets)
@@ -64,5 +97,5 @@ impl GroupCoordinatorState {
 }
 
 fn tombstone(group_id: &str, topic: &str, partition: i32) -> Record {
-    Record::Offset { group_id: group_id.to_owned(), topic: topic.to_owned(), partition, value: None }
+    Record::Offset { group_id: group_id.to_owned(), topic: topic.to_owned(), partition, value: None, producer: None }
 }

@@ -33,25 +33,26 @@ impl GroupCoordinatorState {
     /// Removes expired offsets and empty groups without offsets, and schedules the next check.
     pub(crate) fn expire_offsets(&self, live: &mut LiveGroups, context: &mut Context) {
         let mut without_offsets = Vec::new();
-        for (group_id, saved) in &self.groups {
-            let Some(group) = live.groups.get(group_id.as_str()) else { continue };
-            let is_empty = expire_group(group, saved, context);
+        for (group_id, group) in &live.groups {
+            // An aborted transaction can leave a group without stored state.
+            let is_empty = self.group(group_id).is_none_or(|saved| expire_group(group, saved, context));
             if is_empty && group.phase == Phase::Empty && group.pending_members.is_empty() {
-                without_offsets.push(group_id);
+                without_offsets.push(group_id.clone());
             }
         }
         for group_id in without_offsets {
-            live.remove_group(group_id, context);
+            live.remove_group(&group_id, context);
         }
         context.set_timer(Timer::Retention, context.settings.offsets_retention_check_interval_ms);
     }
 }
 
-/// Removes the expired offsets of a group. Returns whether none are left.
+/// Removes the expired offsets of a group. Returns whether none are left. Partitions with a pending offset stay, because the tombstone
+/// would delete that offset too.
 fn expire_group(group: &Group, saved: &SavedGroup, context: &mut Context) -> bool {
-    let mut is_empty = true;
+    let mut is_empty = saved.pending.is_empty();
     for (topic, partition, offset) in saved.offsets.iter() {
-        if group.has_expired(topic, offset, context) {
+        if group.has_expired(topic, offset, context) && !saved.is_pending(topic, partition) {
             context.append(tombstone(&group.id, topic, partition));
         } else {
             is_empty = false;

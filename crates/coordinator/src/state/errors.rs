@@ -15,9 +15,11 @@ use crate::{Reply, Request};
 
 /// From this version on, DescribeGroups returns an error for an unknown group. Older versions return the state Dead (KIP-1043).
 const DESCRIBE_UNKNOWN_FROM: i16 = 6;
+/// Kafka's transaction coordinator retries a marker after this error. It does not retry after the errors of a group coordinator.
+const MARKER_FAILED: Reply = Reply::WriteMarker(ErrorCode::NotLeaderOrFollower);
 
-/// Converts the error of an append to the error for group members, which makes them retry or find the coordinator again.
-pub(super) fn of_group_append(error: ErrorCode) -> ErrorCode {
+/// Converts the error of an append to the error for clients, which makes them retry or find the coordinator again.
+pub(crate) fn of_append(error: ErrorCode) -> ErrorCode {
     match error {
         ErrorCode::UnknownTopicOrPartition
         | ErrorCode::NotEnoughReplicas
@@ -36,7 +38,7 @@ fn of_offset_append(error: ErrorCode) -> ErrorCode {
         ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge | ErrorCode::InvalidFetchSize => {
             ErrorCode::InvalidCommitOffsetSize
         }
-        other => of_group_append(other),
+        other => of_append(other),
     }
 }
 
@@ -49,8 +51,10 @@ pub(super) fn refusal(request: Request, error: ErrorCode) -> Reply {
         Request::LeaveGroup { .. } => {
             Reply::LeaveGroup(LeaveGroupResponse { error_code: error.code(), ..Default::default() })
         }
-        Request::OffsetCommit { request, .. } => Reply::OffsetCommit(commit_error(&request, error)),
-        Request::OffsetFetch(request) => Reply::OffsetFetch(fetch_error(request, error)),
+        Request::OffsetCommit { request, .. } | Request::TxnOffsetCommit { request, .. } => {
+            Reply::OffsetCommit(commit_error(&request, error))
+        }
+        Request::OffsetFetch { request, .. } => Reply::OffsetFetch(fetch_error(request, error)),
         Request::OffsetDelete(_) => {
             Reply::OffsetDelete(OffsetDeleteResponse { error_code: error.code(), ..Default::default() })
         }
@@ -60,6 +64,7 @@ pub(super) fn refusal(request: Request, error: ErrorCode) -> Reply {
         Request::ListGroups(_) => Reply::ListGroups(list_error(error.code())),
         Request::DeleteGroup { group_id } => Reply::DeleteGroup(deletion(group_id, error)),
         Request::TopicsDeleted { .. } => Reply::TopicsDeleted(error),
+        Request::WriteMarker(..) => MARKER_FAILED,
     }
 }
 
@@ -71,7 +76,7 @@ fn heartbeat_refusal(error: ErrorCode) -> HeartbeatResponse {
 
 /// Replaces the reply of a decision that could not be committed. Replies that already contain an error stay unchanged.
 pub(super) fn failed(reply: Reply, error: ErrorCode) -> Reply {
-    let code = of_group_append(error).code();
+    let code = of_append(error).code();
     match reply {
         Reply::JoinGroup(reply) => Reply::JoinGroup(failed_join(reply, code)),
         Reply::SyncGroup(_) => Reply::SyncGroup(SyncGroupResponse { error_code: code, ..SyncGroupResponse::default() }),
@@ -85,7 +90,8 @@ pub(super) fn failed(reply: Reply, error: ErrorCode) -> Reply {
         }
         Reply::ListGroups(_) => Reply::ListGroups(list_error(code)),
         Reply::DeleteGroup(reply) => Reply::DeleteGroup(DeletableGroupResult { error_code: code, ..reply }),
-        Reply::TopicsDeleted(_) => Reply::TopicsDeleted(of_group_append(error)),
+        Reply::TopicsDeleted(_) => Reply::TopicsDeleted(of_append(error)),
+        Reply::WriteMarker(_) => MARKER_FAILED,
     }
 }
 

@@ -139,7 +139,7 @@ impl TestCoordinator {
 
     pub fn send_fetch(&mut self, partition: i32) -> Token {
         let request = self.fetch_request(partition);
-        self.send(Request::OffsetFetch(request))
+        self.send(Request::OffsetFetch { request, require_stable: false })
     }
 
     pub fn fetch_request(&self, partition: i32) -> OffsetFetchRequestGroup {

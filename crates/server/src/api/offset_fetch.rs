@@ -46,7 +46,8 @@ fn fetch(
         false => identify_topics(&published.image, &mut group),
     };
     let (group_id, broker) = (group.group_id.clone(), Arc::clone(broker));
-    let reply = broker.groups.request(Request::OffsetFetch(group));
+    // The broker cannot end transactions yet, so pending offsets from Apache Kafka would block a consumer forever.
+    let reply = broker.groups.request(Request::OffsetFetch { request: group, require_stable: false });
     async move {
         let mut fetched = match reply.await {
             Ok(Reply::OffsetFetch(fetched)) => fetched,

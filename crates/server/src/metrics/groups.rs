@@ -51,7 +51,9 @@ pub(crate) async fn groups_of(broker: &Broker) -> Vec<GroupOffsets> {
 
 async fn committed_by(broker: &Broker, group_id: &str) -> Vec<(String, i32, i64)> {
     let request = OffsetFetchRequestGroup { group_id: group_id.to_owned(), topics: None, ..Default::default() };
-    let Ok(Reply::OffsetFetch(response)) = broker.groups.request(Request::OffsetFetch(request)).await else {
+    let Ok(Reply::OffsetFetch(response)) =
+        broker.groups.request(Request::OffsetFetch { request, require_stable: false }).await
+    else {
         return Vec::new();
     };
     let of_topic = |topic: protocol::messages::offset_fetch_response::OffsetFetchResponseTopics| {

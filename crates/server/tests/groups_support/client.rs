@@ -155,7 +155,7 @@ impl Client {
             topics: Some(topics),
             ..OffsetFetchRequestGroup::default()
         };
-        match self.request(Request::OffsetFetch(request)).await {
+        match self.request(Request::OffsetFetch { request, require_stable: false }).await {
             Ok(Reply::OffsetFetch(group)) => (group.error_code, group.topics[0].partitions[0].committed_offset),
             other => panic!("{other:?}"),
         }

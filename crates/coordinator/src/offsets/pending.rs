@@ -1,0 +1,101 @@
+//! Offsets that producers have committed in transactions that are still open.
+//!
+//! Of several commits for a partition, the last one in the log wins, whenever its transaction ends. Compaction keeps the same record.
+
+use crate::transactions::Producer;
+use crate::{CommittedOffset, GroupCoordinatorState};
+
+/// The key of an offset's records.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct OffsetKey {
+    group_id: String,
+    topic: String,
+    partition: i32,
+}
+
+impl OffsetKey {
+    pub(crate) fn new(group_id: &str, topic: &str, partition: i32) -> OffsetKey {
+        OffsetKey { group_id: group_id.to_owned(), topic: topic.to_owned(), partition }
+    }
+}
+
+/// An offset that waits for the end of its transaction.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct PendingOffset {
+    producer_id: i64,
+    /// `None` if a later commit has won. The partition stays unstable until the transaction ends, as in Kafka.
+    offset: Option<CommittedOffset>,
+}
+
+/// All offsets with one key.
+#[derive(Clone, Debug, Default)]
+pub struct OffsetState {
+    committed: Option<CommittedOffset>,
+    pending: Vec<PendingOffset>,
+}
+
+impl OffsetState {
+    /// Commits an offset that follows the first `earlier_count` pending offsets in the log.
+    fn commit(&mut self, offset: CommittedOffset, earlier_count: usize) {
+        self.committed = Some(offset);
+        self.pending[..earlier_count].iter_mut().for_each(|pending| pending.offset = None);
+    }
+
+    fn add_pending(&mut self, producer_id: i64, offset: CommittedOffset) {
+        self.pending.retain(|pending| pending.producer_id != producer_id);
+        self.pending.push(PendingOffset { producer_id, offset: Some(offset) });
+    }
+
+    fn end_transaction(&mut self, producer_id: i64, is_committed: bool) {
+        let Some(at) = self.pending.iter().position(|pending| pending.producer_id == producer_id) else { return };
+        if let Some(offset) = self.pending.remove(at).offset.filter(|_| is_committed) {
+            self.commit(offset, at);
+        }
+    }
+}
+
+impl GroupCoordinatorState {
+    /// Applies the record of an offset. A tombstone also deletes the pending offsets.
+    pub(crate) fn apply_offset(&mut self, key: &OffsetKey, value: Option<CommittedOffset>, producer: Option<Producer>) {
+        let mut state = self.offset_state(key);
+        match (value, producer) {
+            (Some(offset), Some(producer)) => state.add_pending(producer.id, offset),
+            (Some(offset), None) => state.commit(offset, state.pending.len()),
+            (None, _) => state = OffsetState::default(),
+        }
+        self.set_offset_state(key, state);
+    }
+
+    pub(crate) fn end_transaction(&mut self, producer_id: i64, is_committed: bool) {
+        for key in self.keys_of_transaction(producer_id).collect::<Vec<_>>() {
+            let mut state = self.offset_state(&key);
+            state.end_transaction(producer_id, is_committed);
+            self.set_offset_state(&key, state);
+        }
+    }
+
+    pub(crate) fn keys_of_transaction(&self, producer_id: i64) -> impl Iterator<Item = OffsetKey> {
+        let from_first = self.pending_keys.range((producer_id, OffsetKey::new("", "", i32::MIN))..);
+        from_first.take_while(move |(id, _)| *id == producer_id).map(|(_, key)| key.clone())
+    }
+
+    pub(crate) fn offset_state(&self, key: &OffsetKey) -> OffsetState {
+        let Some(saved) = self.group(&key.group_id) else { return OffsetState::default() };
+        OffsetState {
+            committed: saved.offsets.get(&key.topic, key.partition).cloned(),
+            pending: saved.pending.get(&key.topic, key.partition).cloned().unwrap_or_default(),
+        }
+    }
+
+    pub(crate) fn set_offset_state(&mut self, key: &OffsetKey, OffsetState { committed, pending }: OffsetState) {
+        let previous = self.groups.get(&key.group_id).and_then(|saved| saved.pending.get(&key.topic, key.partition));
+        for previous in previous.into_iter().flatten() {
+            self.pending_keys.remove(&(previous.producer_id, key.clone()));
+        }
+        self.pending_keys.extend(pending.iter().map(|pending| (pending.producer_id, key.clone())));
+        let saved = self.entry(&key.group_id);
+        saved.offsets.set(&key.topic, key.partition, committed);
+        saved.pending.set(&key.topic, key.partition, Some(pending).filter(|pending| !pending.is_empty()));
+        self.remove_if_empty(&key.group_id);
+    }
+}

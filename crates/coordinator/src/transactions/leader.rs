@@ -1,0 +1,76 @@
+//! The context of a decision, and the decisions that no client requests: timeouts and expiration.
+
+use std::sync::Arc;
+
+use engine::{Decision, Now};
+
+use super::held::Wait;
+use super::{LiveTransactions, Message, Record, Timer, Transaction, TransactionCoordinatorState};
+
+/// The coordinator during one decision. `state` does not contain the records of this decision.
+pub(super) struct Leader<'a> {
+    pub state: &'a TransactionCoordinatorState,
+    pub live: &'a mut LiveTransactions,
+    pub now: Now,
+    pub decision: &'a mut Decision<TransactionCoordinatorState>,
+}
+
+impl Leader<'_> {
+    /// Starts the timers, and repeats the markers that the previous leader may not have written.
+    pub fn start(&mut self) {
+        for (id, transaction) in &self.state.transactions {
+            if transaction.phase.is_preparing() {
+                self.send_markers(id, transaction);
+            }
+        }
+        self.set_timer(Timer::Timeouts, self.state.settings.timeout_check_interval_ms);
+        self.set_timer(Timer::Expiration, self.state.settings.expiration_check_interval_ms);
+    }
+
+    pub fn store(&mut self, id: &Arc<str>, transaction: impl Into<Arc<Transaction>>) {
+        self.decision.append(Record { transactional_id: id.clone(), value: Some(transaction.into()) });
+    }
+
+    pub fn set_timer(&mut self, timer: Timer, after_ms: i64) {
+        self.decision.set_timer(timer, self.now.uptime_ms.saturating_add(after_ms));
+    }
+
+    /// Takes the unused producer id, or requests one from the broker.
+    pub fn take_producer_id(&mut self, id: &Arc<str>) -> Result<i64, Wait> {
+        self.live.unused_producer_id.take().ok_or_else(|| {
+            self.decision.send(Message::AllocateProducerId(id.clone()));
+            Wait::ProducerId
+        })
+    }
+
+    /// Repeats the decisions that have waited for a producer id.
+    pub fn use_producer_id(&mut self, id: &Arc<str>, producer_id: i64) {
+        self.live.unused_producer_id = Some(producer_id);
+        if let Some(transaction) = self.state.transactions.get(id) {
+            self.abort_if_timed_out(id, transaction);
+        }
+        self.resume_held(id);
+    }
+
+    pub fn abort_timed_out(&mut self) {
+        self.state.transactions.iter().for_each(|(id, transaction)| self.abort_if_timed_out(id, transaction));
+        self.set_timer(Timer::Timeouts, self.state.settings.timeout_check_interval_ms);
+    }
+
+    fn abort_if_timed_out(&mut self, id: &Arc<str>, transaction: &Transaction) {
+        if transaction.has_timed_out(self.now.wall_ms) {
+            // If the abort must wait for a producer id, `use_producer_id` or the next check repeats it.
+            let _ = self.fence(id, transaction);
+        }
+    }
+
+    pub fn remove_expired(&mut self) {
+        for (id, transaction) in &self.state.transactions {
+            if transaction.has_expired(self.now.wall_ms, self.state.settings.expiration_ms) {
+                self.live.previous_epochs.remove(id);
+                self.decision.append(Record { transactional_id: id.clone(), value: None });
+            }
+        }
+        self.set_timer(Timer::Expiration, self.state.settings.expiration_check_interval_ms);
+    }
+}
