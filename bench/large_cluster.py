@@ -5,7 +5,7 @@ import time
 
 import measure
 from broker import check, wait_until
-from clusters import BROKER, CONTROLLER
+from clusters import BROKER, CONTROLLER, error_of
 from simulated_brokers import SimulatedBroker
 from throughput import whole
 
@@ -65,16 +65,20 @@ def idle_cpu_percent(cluster, brokers, seconds=5):
 
 
 def create_all(cluster, requests):
-    active = cluster.active_controller()
     for request in range(requests):
         names = [f"topic-{request}-{number}" for number in range(TOPICS_PER_REQUEST)]
-        check(creates(active, names, PARTITIONS_PER_TOPIC), f"CreateTopics request {request} failed")
+        create(cluster.controllers, names, PARTITIONS_PER_TOPIC)
+
+
+def create(controllers, names, partitions):
+    wait_until(lambda: any(creates(node, names, partitions) for node in controllers), SECONDS_MAX, f"a controller creates {names[0]}")
 
 
 def creates(controller, names, partitions):
-    """Requests new topics, and returns whether the controller has committed them."""
+    """Requests new topics, and returns whether the controller has committed them. An earlier attempt may have succeeded."""
     topics = [{"name": name, "num_partitions": partitions, "replication_factor": 3} for name in names]
-    return all(result["error_code"] == 0 for result in controller.ask("CreateTopics", 7, {"topics": topics}, CONTROLLER)["topics"])
+    response = controller.ask("CreateTopics", 7, {"topics": topics}, CONTROLLER)
+    return all(error_of(result) in ("NONE", "TOPIC_ALREADY_EXISTS") for result in response["topics"])
 
 
 def start_seconds(node, has_applied):
@@ -101,7 +105,7 @@ def fail_over(cluster, brokers, topic):
     others = [node for node in cluster.controllers if node is not killed]
     begin = time.monotonic()
     killed.kill()
-    wait_until(lambda: any(creates(node, [topic], 1) for node in others), SECONDS_MAX, "a controller commits a change")
+    create(others, [topic], 1)
     failover_s = time.monotonic() - begin
     wait_until_current(cluster, brokers)
     return {"controller_mb": peak, "failover_s": failover_s, "restart_s": start_seconds(killed, lambda: knows(killed, topic))}
