@@ -418,3 +418,15 @@ fn a_restarted_leader_recognizes_the_retries_of_all_uncommitted_batches() {
     log.recall_uncommitted_batches().unwrap();
     assert_eq!(retry().unwrap().base_offset, 2);
 }
+
+#[test]
+fn a_new_leader_recognizes_a_retry_for_the_former_leader_after_five_newer_batches() {
+    let (dir, _) = open(&SimDisk::new(), 1).unwrap();
+    let log = follower(&dir, 5);
+    log.append_fetched([fetched(0, 0, 5), fetched(1, 2, 5)].concat().into(), 5).unwrap().wait().unwrap();
+    log.lead_followers(6).unwrap();
+    let send = |number| log.append(fetched(number, 0, -1), AppendInfo { leader_epoch: 6, ..info() });
+    (2..9).for_each(|number| assert!(!send(number).unwrap().duplicate));
+    assert_eq!([0, 1].map(|number| send(number).unwrap().base_offset), [0, 2]);
+    assert_eq!(send(2).unwrap_err().code(), ErrorCode::OutOfOrderSequenceNumber);
+}

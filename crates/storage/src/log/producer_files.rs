@@ -14,7 +14,7 @@ use crate::segment::PartitionDir;
 /// The default of Kafka's `producer.id.expiration.ms`.
 const EXPIRATION_MS: i64 = 24 * 60 * 60 * 1000;
 /// The limit for the uncommitted records that a new leader reads. With acks=1 and too few replicas, their number has no other limit.
-const RECALLED_RECORDS_MAX: i64 = 100_000;
+pub(super) const RECALLED_RECORDS_MAX: i64 = 100_000;
 
 /// The producer state at an offset that is not in a segment yet.
 pub(super) struct PendingSnapshot {

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use protocol::Uuid;
 
 use super::leadership::Role;
+use super::producer_files::RECALLED_RECORDS_MAX;
 use super::{FOLLOWS_DISK, LeadershipError, Log, Writer};
 
 impl Log {
@@ -28,7 +29,11 @@ impl Log {
         if self.is_truncating() {
             return Err(LeadershipError::Truncating);
         }
+        let was_follower = writer.leadership.is_follower();
         writer.leadership.begin(Role::Leader, leader_epoch)?;
+        if was_follower {
+            writer.producers.inherit_batches(self.log_end_offset() - RECALLED_RECORDS_MAX);
+        }
         let high_watermark = self.high_watermark();
         self.begin_epoch(leader_epoch);
         self.replicated_end.store(replicated_end, Ordering::Release);

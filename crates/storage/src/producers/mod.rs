@@ -149,6 +149,14 @@ impl Producers {
         self.snapshot_end = 0;
     }
 
+    /// Keeps the last batches of the former leader, for the producers that have written since an offset.
+    ///
+    /// Java's producer limits its requests for each broker. While it waits for the former leader, it sends any number of batches to the new
+    /// leader. Without these batches, its retry would fail until `delivery.timeout.ms`, and block the partition.
+    pub fn inherit_batches(&mut self, active_since: i64) {
+        self.states.values_mut().for_each(|state| state.inherit_batches(active_since));
+    }
+
     /// Returns the entries of a snapshot, sorted by producer id.
     pub fn to_snapshot(&self) -> Vec<ProducerEntry> {
         let mut entries: Vec<_> = self.states.iter().map(|(id, state)| state.to_entry(*id)).collect();

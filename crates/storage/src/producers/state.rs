@@ -60,6 +60,8 @@ pub(super) struct ProducerState {
     /// -1 if there is no open transaction.
     transaction_first_offset: i64,
     batches: [RecordedBatch; BATCHES_MAX],
+    /// The state at the time when this replica became the leader.
+    inherited: Option<Box<ProducerState>>,
 }
 
 impl ProducerState {
@@ -72,6 +74,7 @@ impl ProducerState {
             last_timestamp: batch.max_timestamp,
             transaction_first_offset: -1,
             batches: Default::default(),
+            inherited: None,
         }
     }
 
@@ -83,6 +86,7 @@ impl ProducerState {
             last_timestamp: entry.timestamp,
             transaction_first_offset: entry.current_txn_first_offset,
             batches: Default::default(),
+            inherited: None,
         };
         if entry.last_offset >= 0 {
             state.push(RecordedBatch {
@@ -137,7 +141,13 @@ impl ProducerState {
         if batch.producer_epoch != self.epoch {
             return None;
         }
-        self.batches().iter().find(same).map(RecordedBatch::duplicate)
+        let recent = self.batches().iter().find(same).map(RecordedBatch::duplicate);
+        recent.or_else(|| self.inherited.as_ref()?.duplicate(batch))
+    }
+
+    pub(super) fn inherit_batches(&mut self, active_since: i64) {
+        let is_active = self.last().is_some_and(|last| last.last_offset >= active_since);
+        self.inherited = is_active.then(|| Box::new(ProducerState { inherited: None, ..self.clone() }));
     }
 
     pub(super) fn is_open_in_epoch(&self, epoch: i16) -> bool {
