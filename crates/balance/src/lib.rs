@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 pub struct Broker {
     /// Its node ID.
     pub id: i32,
-    /// Its `broker.rack`. A broker without a rack counts as a rack of its own.
+    /// Its `broker.rack`. A broker without a rack counts as a separate rack.
     pub rack: Option<String>,
     /// Its part in the plan.
     pub role: Role,

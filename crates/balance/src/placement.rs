@@ -15,7 +15,7 @@ const UNITS_MIN: Load = [1.0, 1_048_576.0, 1_048_576.0];
 /// The price of an empty partition, as a fraction of the smallest gain from more even counts.
 const BASE_PRICE: f64 = 0.01;
 /// The part of the price that also applies to a revision of the plan. It prevents long series of tiny improvements.
-const REVISION_PRICE: f64 = 0.1;
+const REVISION_PRICE: f64 = 0.3;
 
 /// Moves a replica, or the leadership, of a partition to another broker.
 #[derive(Clone, Copy, Debug)]
@@ -122,9 +122,16 @@ impl<'a> Placement<'a> {
 
     /// Returns the profit of a single step.
     pub fn profit(&self, step: Step) -> f64 {
-        let weight = self.weights[step.partition];
-        let (from, to) = (self.holdings[step.from].load, self.holdings[step.to].load);
-        dot(weight, array::from_fn(|kind| from[kind] - to[kind] - weight[kind])) - self.price(step)
+        self.profits(step.partition, step.from)(step.to)
+    }
+
+    /// Returns the profit of a step as a function of its destination. The search spends most of its time in that function.
+    pub fn profits(&self, partition: usize, from: usize) -> impl Fn(usize) -> f64 {
+        let (weight, current) = (self.weights[partition], &self.current[partition][..]);
+        let relief = dot(weight, self.holdings[from].load) - dot(weight, weight);
+        let dropped = f64::from(self.is_new(partition, from));
+        let [to_current, to_new] = [0.0, 1.0].map(|added| relief - self.price(partition, added - dropped));
+        move |to| (if current.contains(&to) { to_current } else { to_new }) - dot(weight, self.holdings[to].load)
     }
 
     /// Returns the additional profit if a broker receives one of these partitions and gives the other partition away.
@@ -133,12 +140,11 @@ impl<'a> Placement<'a> {
     }
 
     /// A step pays for a new holder, and gets a refund if it removes a new holder from the plan.
-    fn price(&self, step: Step) -> f64 {
+    fn price(&self, partition: usize, new_holders: f64) -> f64 {
         // A plan aims at half of the tolerance, so that a small change of the load does not cause another plan.
         let tolerance = if self.has_steps { self.tolerance / 2.0 } else { self.tolerance };
-        let [count, bytes, traffic] = self.weights[step.partition];
-        let new = f64::from(self.is_new(step.partition, step.to)) - f64::from(self.is_new(step.partition, step.from));
-        let share = REVISION_PRICE + (1.0 - REVISION_PRICE) * new;
+        let [count, bytes, traffic] = self.weights[partition];
+        let share = REVISION_PRICE + (1.0 - REVISION_PRICE) * new_holders;
         share * (tolerance * (bytes + traffic) + BASE_PRICE * count * count)
     }
 

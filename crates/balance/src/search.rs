@@ -68,7 +68,8 @@ impl<R: Rules> Search<'_, '_, R> {
     }
 
     fn best_step_of(&self, partition: usize, from: usize) -> Option<(Step, f64)> {
-        let steps = self.steps_of(partition, from).map(|step| (step, self.placement.profit(step)));
+        let profit = self.placement.profits(partition, from);
+        let steps = self.steps_of(partition, from).map(|step| (step, profit(step.to)));
         best(steps.filter(|(step, profit)| *profit > PROFIT_MIN && self.is_possible(*step)))
     }
 

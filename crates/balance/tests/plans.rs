@@ -147,6 +147,12 @@ fn loaded(random: &SeededRandom) -> Cluster {
     Cluster::grown(random, 3 + random.below(8), 1 + random.below(3), 500 + random.below(500)).with_loads(random)
 }
 
+fn check_even_and_cheap((seed, before, after): (u64, Cluster, Cluster)) {
+    let peaks = [REPLICAS, BYTES, TRAFFIC, LEADERS, LEADER_TRAFFIC].map(|measure| after.peak(measure));
+    assert!(peaks.iter().all(|peak| *peak < 1.0 + TOLERANCE), "seed {seed}: {peaks:?}");
+    assert!(after.moved(&before, BYTES) <= before.lower_bound(BYTES) * 105 / 100, "seed {seed}");
+}
+
 #[test]
 fn a_plan_respects_replication_factors_roles_and_disk_space() {
     let with_small_disks = |random: &SeededRandom| {
@@ -211,11 +217,7 @@ fn equal_partitions_become_even_with_the_fewest_possible_moves() {
 
 #[test]
 fn unequal_partitions_become_even_with_little_more_than_the_lower_bound() {
-    for (seed, before, after) in cases(SEEDS, loaded) {
-        let peaks = [REPLICAS, BYTES, TRAFFIC, LEADERS, LEADER_TRAFFIC].map(|measure| after.peak(measure));
-        assert!(peaks.iter().all(|peak| *peak < 1.0 + TOLERANCE), "seed {seed}: {peaks:?}");
-        assert!(after.moved(&before, BYTES) <= before.lower_bound(BYTES) * 105 / 100, "seed {seed}");
-    }
+    cases(SEEDS, loaded).for_each(check_even_and_cheap);
 }
 
 #[test]
@@ -265,12 +267,5 @@ fn replicas_on_unknown_brokers_stay() {
 
 #[test]
 fn a_cluster_with_100_000_partitions_becomes_even() {
-    for (old, new) in [(90, 10), (5, 1)] {
-        let random = &SeededRandom::new(0);
-        let before = Cluster::grown(random, old, new, 100_000).with_loads(random);
-        let after = before.rebalanced();
-        let peaks = [REPLICAS, BYTES, TRAFFIC, LEADERS, LEADER_TRAFFIC].map(|measure| after.peak(measure));
-        assert!(peaks.iter().all(|peak| *peak < 1.0 + TOLERANCE), "{peaks:?}");
-        assert!(after.moved(&before, BYTES) <= before.lower_bound(BYTES) * 11 / 10);
-    }
+    cases(1, |random| Cluster::grown(random, 18, 2, 100_000).with_loads(random)).for_each(check_even_and_cheap);
 }
