@@ -116,9 +116,9 @@ pub fn run(args: &RebalanceArgs) -> Result<(), Failure> {
             result = execute(cluster, args, file) => result,
             code = interrupt.exit_code() => Err(Failure::Interrupted(code)),
         };
-        if result.is_err() && !file.state().moves.is_empty() {
+        if result.is_err() && !file.state().originals.is_empty() {
             say(format_args!(
-                "The started moves continue with their throttle. Repeat this command to finish the plan, or use --cancel."
+                "Started moves continue, and the throttles remain. Repeat this command to finish the plan, or use --cancel."
             ));
         }
         result

@@ -1,6 +1,6 @@
 //! Sends the requests of a schedule, and prints the progress.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use client::{ClientError, Cluster, ElectionType, TopicPartition};
@@ -14,7 +14,6 @@ use super::state_file::StateFile;
 use super::survey::{Disks, assignments, live_brokers};
 use super::throttles::{Rates, Throttles};
 use super::{RebalanceArgs, is_temporary, retry};
-use crate::commands::reassign_partitions::plan::Replicas;
 use crate::commands::units::{counted, span};
 use crate::failure::{Failure, say};
 
@@ -111,11 +110,10 @@ impl<'a> Execution<'a> {
         }
     }
 
-    async fn reassign(&mut self, targets: Replicas) -> Result<(), ClientError> {
+    async fn reassign(&mut self, targets: BTreeMap<TopicPartition, Option<Vec<i32>>>) -> Result<(), ClientError> {
         if targets.is_empty() {
             return Ok(());
         }
-        let targets = targets.into_iter().map(|(partition, replicas)| (partition, Some(replicas))).collect();
         let request = async || match self.cluster.alter_partition_reassignments(&targets, false).await {
             // Apache Kafka can protect the replication factor since 4.1.
             Err(ClientError::Encode(_)) => self.cluster.alter_partition_reassignments(&targets, true).await,
@@ -123,6 +121,7 @@ impl<'a> Execution<'a> {
         };
         for (partition, result) in retry(request).await? {
             match result {
+                Ok(()) if targets.get(&partition) == Some(&None) => {}
                 Ok(()) => self.schedule.accept(partition),
                 Err(error) => self.handle_rejection(partition, &error),
             }
@@ -143,7 +142,9 @@ impl<'a> Execution<'a> {
 
     /// After a temporary error, the next round repeats the request if the move still needs it.
     fn handle_rejection(&mut self, partition: TopicPartition, error: &ClientError) {
-        if !is_temporary(error) && error.code() != Some(ErrorCode::ElectionNotNeeded) {
+        let is_needless =
+            matches!(error.code(), Some(ErrorCode::ElectionNotNeeded | ErrorCode::NoReassignmentInProgress));
+        if !is_temporary(error) && !is_needless {
             self.schedule.abandon(partition, error.to_string());
         }
     }

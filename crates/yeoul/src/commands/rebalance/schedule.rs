@@ -8,7 +8,6 @@ use client::TopicPartition;
 use super::plan::Move;
 use super::survey::{Assignment, Disks};
 use super::throttles::Rates;
-use crate::commands::reassign_partitions::plan::Replicas;
 use crate::commands::units::size;
 
 /// The limit for all active moves. It keeps the requests and the lists of throttled replicas short.
@@ -30,7 +29,8 @@ pub struct Observation {
 /// The requests that the active moves need.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Requests {
-    pub reassignments: Replicas,
+    /// The new replicas, or `None` to cancel a reassignment.
+    pub reassignments: BTreeMap<TopicPartition, Option<Vec<i32>>>,
     pub elections: Vec<TopicPartition>,
 }
 
@@ -56,6 +56,7 @@ struct Active {
 }
 
 enum Action {
+    Cancel,
     Reassign,
     Wait,
     Elect,
@@ -64,6 +65,13 @@ enum Action {
 }
 
 impl Active {
+    fn can_start_from(&self, found: &Assignment) -> bool {
+        let before = &self.planned.before;
+        let is_reverted =
+            before.replicas != self.planned.replicas && before.original_replicas().eq(found.replicas.iter().copied());
+        !self.is_accepted && (found.replicas == before.replicas || is_reverted)
+    }
+
     fn next_action(&mut self, found: Option<&Assignment>, now: Duration) -> Action {
         let since = self.unexpected_since.take().unwrap_or(now);
         match found {
@@ -74,7 +82,11 @@ impl Active {
                 None if found.needs_election() => Action::Elect,
                 None => Action::Finish,
             },
-            Some(found) if found.replicas == self.planned.before.replicas && !self.is_accepted => Action::Reassign,
+            Some(found) if self.can_start_from(found) => match found.reassignment {
+                // If a new target only drops an adding replica, Apache Kafka never completes the reassignment.
+                Some(_) => Action::Cancel,
+                None => Action::Reassign,
+            },
             Some(_) if now >= since + METADATA_LAG_MAX => Action::Abandon,
             Some(_) => {
                 self.unexpected_since = Some(since);
@@ -129,8 +141,9 @@ impl Schedule {
             }
             let action = active.next_action(observation.partitions.get(&partition), now);
             match action {
+                Action::Cancel => requests.reassignments.extend([(partition.clone(), None)]),
                 Action::Reassign => {
-                    requests.reassignments.extend([(partition.clone(), active.planned.replicas.clone())])
+                    requests.reassignments.extend([(partition.clone(), Some(active.planned.replicas.clone()))])
                 }
                 Action::Wait => {}
                 Action::Elect => requests.elections.push(partition.clone()),
