@@ -56,7 +56,7 @@ cd ~/.local/share/yeoul/flights-0
 # (pattern, commands, what the example needs)
 GIVEN = [
     (r"^yeoul server server\.properties", FORMATTED, "formatted log directories"),
-    (r"^yeoul cache --http \S+$", SERVER + TOPICS, "a broker with an HTTP listener"),
+    (r"^yeoul rebalance --bootstrap-server \S+$", SERVER + TOPICS, "a broker, with an HTTP listener for `yeoul cache`"),
     (r"^yeoul completion", SHELLS, "the directories of the shells"),
     (r"^kafka-topics\.sh", "PATH={home}/usr/local/bin:$PATH", "links in a directory of the PATH"),
     (r"^yeoul storage format", "rm -rf {home}/kraft-combined-logs", "new log directories"),
