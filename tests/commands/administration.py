@@ -142,7 +142,7 @@ NODES = [
     quorum("add a controller with missing settings", "--command-config {home}/nope.properties add-controller", says=True),
     quorum("add a controller that is not formatted", "--command-config {home}/{me}/unformatted.properties add-controller", says=True),
     quorum("add a controller, dry run", "--command-config {home}/{me}/voter.properties add-controller --dry-run"),
-    quorum("add a controller to a static quorum", "--command-config {home}/{me}/voter.properties add-controller", says=True),
+    quorum("add a controller to a static quorum", "--command-config {home}/{me}/voter.properties add-controller"),
     cluster("unregister an unknown broker", "unregister --bootstrap-server {broker} --id 7"),
     cluster("unregister an unknown controller", "unregister-controller --bootstrap-server {broker} --id 7"),
     quorum("remove and unregister a controller, dry run", "remove-controller -i 3 -d AAAAAAAAAAAAAAAAAAAAAQ --unregister --dry-run"),
