@@ -23,8 +23,11 @@ impl<T: Copy + Ord> ChunkedSet<T> {
     }
 
     pub(crate) fn insert(&mut self, element: T) {
+        if self.chunks.last().and_then(|chunk| chunk.last()) < Some(&element) {
+            return self.push(element);
+        }
         let number = self.chunk_of(element);
-        let Some(chunk) = self.chunks.get_mut(number) else { return self.chunks.push(Arc::new(vec![element])) };
+        let chunk = &mut self.chunks[number];
         let Err(position) = chunk.binary_search(&element) else { return };
         let chunk = Arc::make_mut(chunk);
         chunk.insert(position, element);
@@ -32,6 +35,14 @@ impl<T: Copy + Ord> ChunkedSet<T> {
             let upper = chunk.split_off(CHUNK_LEN_MAX / 2);
             chunk.shrink_to_fit();
             self.chunks.insert(number + 1, Arc::new(upper));
+        }
+    }
+
+    /// Appends the largest element. A snapshot lists the partitions in ascending order, so it needs no search.
+    fn push(&mut self, element: T) {
+        match self.chunks.last_mut().filter(|chunk| chunk.len() < CHUNK_LEN_MAX / 2) {
+            Some(chunk) => Arc::make_mut(chunk).push(element),
+            None => self.chunks.push(Arc::new(vec![element])),
         }
     }
 

@@ -1,7 +1,9 @@
 //! Finds the partitions of a broker, and the partitions in an unusual state, without a scan of all partitions.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use protocol::Uuid;
-use rpds::RedBlackTreeMapSync;
 
 use crate::Partition;
 use crate::chunked_set::ChunkedSet;
@@ -27,7 +29,7 @@ impl Index {
     pub fn contains(self, partition: &Partition) -> bool {
         match self {
             Index::Broker(id) => partition.replicas.contains(&id),
-            Index::Reassigning => !partition.adding_replicas.is_empty() || !partition.removing_replicas.is_empty(),
+            Index::Reassigning => partition.is_reassigning(),
             Index::Leaderless => partition.leader < 0,
             Index::NonPreferredLeader => partition.replicas.first() != Some(&partition.leader),
         }
@@ -41,33 +43,28 @@ impl Index {
 
 /// The indexes that are not empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Indexes(RedBlackTreeMapSync<Index, ChunkedSet<PartitionId>>);
+pub(crate) struct Indexes(Arc<BTreeMap<Index, Arc<ChunkedSet<PartitionId>>>>);
 
 impl Indexes {
     pub(crate) fn get(&self, index: Index) -> impl Iterator<Item = PartitionId> {
-        self.0.get(&index).into_iter().flat_map(ChunkedSet::iter)
+        self.0.get(&index).into_iter().flat_map(|ids| ids.iter())
     }
 
     /// Follows the change of a partition. `None` means that the partition does not exist.
     pub(crate) fn update(&mut self, id: PartitionId, before: Option<&Partition>, after: Option<&Partition>) {
         difference(before, after).for_each(|index| self.remove(index, id));
-        difference(after, before).for_each(|index| self.insert(index, id));
+        difference(after, before).for_each(|index| self.get_mut(index).insert(id));
     }
 
-    fn insert(&mut self, index: Index, id: PartitionId) {
-        if let Some(ids) = self.0.get_mut(&index) {
-            return ids.insert(id);
-        }
-        let mut ids = ChunkedSet::default();
-        ids.insert(id);
-        self.0.insert_mut(index, ids);
+    fn get_mut(&mut self, index: Index) -> &mut ChunkedSet<PartitionId> {
+        Arc::make_mut(Arc::make_mut(&mut self.0).entry(index).or_default())
     }
 
     fn remove(&mut self, index: Index, id: PartitionId) {
-        let Some(ids) = self.0.get_mut(&index) else { return };
+        let ids = self.get_mut(index);
         ids.remove(id);
         if ids.is_empty() {
-            self.0.remove_mut(&index);
+            Arc::make_mut(&mut self.0).remove(&index);
         }
     }
 }
