@@ -135,7 +135,9 @@ def tools_describe_all_nodes(cluster):
     cluster.create("placed", "1:2:3,2:3:4,3:4:1")
     cluster.wait_for_described("--topic placed", "replicas", [[1, 2, 3], [2, 3, 4], [3, 4, 1]])
     equal([node["id"] for node in cluster.json("cluster list-endpoints")], NODES)
-    equal(sorted(node["broker"] for node in cluster.json("log-dirs --describe --topic-list placed")), NODES)
+    described = cluster.json("log-dirs --describe --topic-list placed")
+    equal(sorted(node["broker"] for node in described), NODES)
+    equal({directory["logDir"][0] for node in described for directory in node["logDirs"]}, {"/"})
     equal([node["status"] for node in cluster.json("metadata-quorum describe --replication")], ["Leader", "Follower", "Follower", "Observer"])
 
 

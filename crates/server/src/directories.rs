@@ -31,6 +31,11 @@ pub(crate) struct OpenDirectory {
 }
 
 impl ConfiguredDirectory {
+    /// Returns the path for clients, which do not know the broker's working directory.
+    pub(crate) fn absolute_path(&self) -> PathBuf {
+        std::path::absolute(&self.path).unwrap_or_else(|_| self.path.clone())
+    }
+
     pub(crate) fn opened(path: &Path, opened: OpenDirectory) -> ConfiguredDirectory {
         ConfiguredDirectory { id: Some(opened.id), path: path.to_owned(), opened: Some(opened) }
     }
@@ -123,7 +128,7 @@ impl Directories {
     }
 
     pub(crate) fn by_path(&self, path: &Path) -> Option<&ConfiguredDirectory> {
-        self.configured.iter().find(|directory| directory.path == path)
+        self.configured.iter().find(|directory| directory.absolute_path() == path)
     }
 
     fn by_id(&self, id: Uuid) -> Option<&OpenDirectory> {

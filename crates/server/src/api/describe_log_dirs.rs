@@ -38,7 +38,7 @@ fn describe(broker: &Broker, topics: Option<&[DescribableLogDirTopic]>) -> Vec<D
     let cordoned = broker.directories.ids_of(&broker.config().logs.cordoned_dirs);
     let describe = |directory: &ConfiguredDirectory| {
         let (log_dir, is_cordoned) =
-            (directory.path.display().to_string(), directory.id.is_some_and(|id| cordoned.contains(&id)));
+            (directory.absolute_path().display().to_string(), directory.id.is_some_and(|id| cordoned.contains(&id)));
         let described = directory.online().map(|opened| describe_one(broker, opened, topics));
         let described = described
             .unwrap_or(Err(StorageError::Closed))
