@@ -81,6 +81,7 @@ impl<'a> TopicRules<'a> {
         if !matches!(cause, Cause::Directory(..)) {
             new.elr = self.eligible_replicas(old, &new, cause);
             self.elect(&mut new, cause);
+            complete_by_election(&mut new);
             self.remember_last_leader(old, &mut new);
             replace_removed_last_leader(&mut new);
             debug_assert!(new.leader == NO_LEADER || new.isr.contains(&new.leader), "the leader is in sync");
@@ -252,6 +253,14 @@ fn start_reassignment(image: &Image, old: &Partition, new: &mut Partition, targe
     if !is_replicated(old) {
         // Only a partition with one replica keeps an absent broker in its ISR.
         new.isr.retain(|id| image.cluster.is_replica_online(old, *id));
+    }
+}
+
+/// An election can make the only target the leader. That leader proposes no ISR while the old replicas are down.
+fn complete_by_election(new: &mut Partition) {
+    if new.is_reassigning() && new.target_replicas() == [new.leader] {
+        keep_replicas(new, vec![new.leader]);
+        new.elr.clear();
     }
 }
 

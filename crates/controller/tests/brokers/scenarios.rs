@@ -329,3 +329,14 @@ fn a_reassignment_keeps_an_old_replica_that_the_minimum_isr_needs() {
     shell.alter(&shell.proposal(0, &[2, 3]));
     assert_eq!(shell.partition(0).replicas, [2, 3]);
 }
+
+#[test]
+fn the_election_of_the_only_target_completes_a_reassignment() {
+    let mut shell = cluster(&[&[2, 1]], &[]);
+    shell.heartbeat(&leaving(&shell, 1));
+    shell.reassign(&[Some(&[1])]);
+    shell.heartbeat(&leaving(&shell, 2));
+    start(&mut shell, 1, true);
+    let partition = shell.partition(0);
+    assert_eq!((partition.leader, &partition.replicas[..], &partition.elr[..]), (1, &[1][..], &[][..]));
+}
