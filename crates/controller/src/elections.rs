@@ -6,6 +6,7 @@ use protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectio
 use protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, MetadataRecord, PartitionChangeRecord};
 
 use crate::partition_change::{Cause, NO_LEADER, TopicRules, change_partitions, is_replicated};
+use crate::topic_name::NAME_LEN_MAX;
 use crate::{Context, Decision, Refusal};
 
 /// Elects leaders for partitions that have none, with a broker that the same decision unfences.
@@ -79,7 +80,11 @@ fn elect_leader(
     election: Cause<'_>,
 ) -> Result<PartitionChangeRecord, Refusal> {
     let unknown = |message: String| Refusal::new(ErrorCode::UnknownTopicOrPartition, message);
-    let topic = context.image.topics.by_name(topic).ok_or_else(|| unknown(format!("No such topic as {topic}")))?;
+    let topic = context
+        .image
+        .topics
+        .by_name(topic)
+        .ok_or_else(|| unknown(format!("No such topic as {topic:.NAME_LEN_MAX$}")))?;
     let partition = topic
         .partition(partition_id)
         .ok_or_else(|| unknown(format!("No such partition as {}-{partition_id}", topic.name)))?;

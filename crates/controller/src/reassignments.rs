@@ -22,6 +22,7 @@ use protocol::messages::{
 use crate::draft::Draft;
 use crate::partition_change::{Cause, TopicRules};
 use crate::placement::check_manual;
+use crate::topic_name::NAME_LEN_MAX;
 use crate::{Context, Decision, RECORDS_MAX, Refusal};
 
 /// Decides a request for reassignments. Each partition has its own result.
@@ -77,7 +78,10 @@ fn decide(
 ) -> Result<Option<PartitionChangeRecord>, Refusal> {
     let (image, number) = (context.image, requested.partition_index);
     let unknown = |message: String| Refusal::new(ErrorCode::UnknownTopicOrPartition, message);
-    let known = image.topics.by_name(topic).ok_or_else(|| unknown(format!("Unable to find a topic named {topic}.")))?;
+    let known = image
+        .topics
+        .by_name(topic)
+        .ok_or_else(|| unknown(format!("Unable to find a topic named {topic:.NAME_LEN_MAX$}.")))?;
     let partition =
         known.partition(number).ok_or_else(|| unknown(format!("Unable to find partition {topic}:{number}.")))?;
     let rules = TopicRules::new(context, known);

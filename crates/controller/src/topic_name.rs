@@ -7,7 +7,7 @@ use protocol::ErrorCode;
 
 use crate::Refusal;
 
-const NAME_LEN_MAX: usize = 249;
+pub(crate) const NAME_LEN_MAX: usize = 249;
 
 /// Checks a topic name. The error is INVALID_TOPIC_EXCEPTION with Kafka's message.
 pub fn validate_topic_name(name: &str) -> Result<(), Refusal> {

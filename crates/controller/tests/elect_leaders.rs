@@ -96,3 +96,10 @@ fn unknown_election_types_are_rejected() {
     let refusal = decided.expect_err("the election type is unknown");
     assert_eq!((refusal.error.code(), &*refusal.message), (42, "Unknown election type 2"));
 }
+
+#[test]
+fn the_error_of_each_partition_does_not_repeat_a_long_topic_name() {
+    let response = ask(&mut kafka(&[1], 1), PREFERRED, Some(vec![(&"x".repeat(32_000), vec![0])]));
+    let message = response.replica_election_results[0].partition_result[0].error_message.as_ref();
+    assert!(message.unwrap().len() < 300);
+}
