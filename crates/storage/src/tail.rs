@@ -4,6 +4,11 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
+/// A short tail grows by this many batches. Doubling would waste much memory in a broker with thousands of quiet logs.
+const GROWTH_BATCHES: usize = 4;
+/// A tail of this length doubles its capacity, which keeps the appends of a busy log cheap.
+const DOUBLING_BATCHES_MIN: usize = 32;
+
 /// A batch in memory.
 #[derive(Clone, Debug)]
 pub(crate) struct TailBatch {
@@ -55,6 +60,9 @@ impl Tail {
         let cost = batch.cost();
         self.end_offset = batch.last_offset + 1;
         self.end_position += batch.bytes.len() as u64;
+        if self.batches.len() == self.batches.capacity() && self.batches.len() < DOUBLING_BATCHES_MIN {
+            self.batches.reserve_exact(GROWTH_BATCHES);
+        }
         self.batches.push_back(batch);
         cost
     }
@@ -125,7 +133,7 @@ impl Tail {
         let count = self.index_of(offset).min(self.destaged);
         self.destaged -= count;
         let freed = self.batches.drain(..count).map(|batch| batch.cost()).sum();
-        if self.batches.is_empty() {
+        if self.batches.len() <= self.batches.capacity() / 4 {
             self.batches.shrink_to_fit();
         }
         freed
@@ -220,6 +228,18 @@ mod tests {
         assert_eq!([13, 14, 18].map(|offset| tail.bytes_before(offset)), [None, Some(20), Some(40)]);
         tail.truncate(16);
         assert_eq!(tail.bytes_before(16), Some(30));
+    }
+
+    #[test]
+    fn a_short_tail_has_little_spare_capacity() {
+        let mut tail = Tail::starting_at(0);
+        for offset in 0..17 {
+            tail.push(batch(offset, 1, false));
+        }
+        assert_eq!(tail.batches.capacity(), 20);
+        tail.note_destaged(15);
+        tail.evict_below(15);
+        assert_eq!(tail.batches.capacity(), 2);
     }
 
     #[test]

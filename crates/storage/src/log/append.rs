@@ -207,6 +207,7 @@ impl Writer {
         };
         if rolls {
             let base_offset = batch.segment_base_offset();
+            self.snapshots.reserve_exact(1);
             self.snapshots.push(PendingSnapshot::at_roll(base_offset, &self.producers));
             self.active = self.active.successor(base_offset, now_ms);
         }

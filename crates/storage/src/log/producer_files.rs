@@ -69,7 +69,8 @@ impl Log {
                 writer.take_snapshot(self.log_end_offset());
             }
             let count = writer.snapshots.partition_point(|snapshot| snapshot.offset <= destaged_end);
-            (writer.snapshots.drain(..count).collect(), self.truncation_count())
+            let later = writer.snapshots.split_off(count);
+            (std::mem::replace(&mut writer.snapshots, later), self.truncation_count())
         };
         // While this lock is held, no truncation can remove snapshots.
         let _state = self.destage.lock();

@@ -43,12 +43,11 @@ impl Context {
         done
     }
 
-    /// A follower without consumers evicts its flushed batches at once, which leaves the memory to the other logs.
+    /// Lets the budget evict the flushed batches that are still in memory.
     fn release_tail(&self, log: &Arc<Log>) {
-        if log.is_follower() && !log.has_consumers() {
-            log.evict_below(log.recovery_point());
-        } else {
-            self.budget.may_evict(log, log.recovery_point());
+        let recovery_point = log.recovery_point();
+        if !log.is_cold(recovery_point - 1) {
+            self.budget.may_evict(log, recovery_point);
         }
     }
 
@@ -135,6 +134,10 @@ fn flush_log(log: &Arc<Log>, writer: &Mutex<&mut SegmentWriter>) -> Result<(), S
     let flushed = log.flush_acknowledged(writer);
     // Records can be waiting for this flush.
     log.announce_high_watermark();
+    // A follower without consumers needs no cache. It evicts now, because a checkpoint of thousands of logs takes many seconds.
+    if flushed.is_ok() && log.is_follower() && !log.has_consumers() {
+        log.evict_below(log.recovery_point());
+    }
     if log.reserves_space() {
         log.mark_dirty_again();
     }
