@@ -105,7 +105,7 @@ pub(crate) struct Session {
     /// The epoch that the next request must contain.
     next_epoch: i32,
     uses_topic_ids: bool,
-    is_follower: bool,
+    follower_id: Option<i32>,
     last_used_ms: i64,
     partitions: IndexMap<PartitionKey, Remembered>,
     /// The idle partitions. Fetches do not read them.
@@ -149,8 +149,8 @@ impl FetchSessions {
             self.sessions.lock().remove(&request.session_id);
             let partitions: Vec<_> = requested_partitions(request, version).collect();
             let make = request.session_epoch == INITIAL_EPOCH;
-            let is_follower = follower_id(request).is_some();
-            let session = if make { self.make(&partitions, version, uptime_ms, is_follower, draw) } else { None };
+            let session =
+                if make { self.make(&partitions, version, uptime_ms, follower_id(request), draw) } else { None };
             let session_id = session.as_ref().map_or(0, |session| session.lock().id);
             return Ok(Plan { session, session_id, is_incremental: false, partitions });
         }
@@ -165,7 +165,7 @@ impl FetchSessions {
             if is_unused {
                 session.unpark_all();
             }
-            !(is_unused && session.is_follower)
+            !(is_unused && session.follower_id.is_some())
         });
     }
 
@@ -198,12 +198,16 @@ impl FetchSessions {
         partitions: &[(PartitionKey, RequestedPartition)],
         version: i16,
         uptime_ms: i64,
-        is_follower: bool,
+        follower_id: Option<i32>,
         draw: u64,
     ) -> Option<Arc<Mutex<Session>>> {
         let mut sessions = self.sessions.lock();
+        if let Some((follower_id, (key, _))) = follower_id.zip(partitions.first()) {
+            // A follower cannot close a session after a restart, or if it missed the response with the id.
+            sessions.retain(|_, session| !session.lock().replicates(follower_id, key));
+        }
         // A follower fetches far more often than a consumer, so it evicts any session.
-        let unused_min_ms = if is_follower { -1 } else { UNUSED_MIN_MS };
+        let unused_min_ms = if follower_id.is_some() { -1 } else { UNUSED_MIN_MS };
         if sessions.len() >= self.sessions_max && !evict(&mut sessions, uptime_ms, unused_min_ms) {
             return None;
         }
@@ -216,7 +220,7 @@ impl FetchSessions {
             id,
             next_epoch: 1,
             uses_topic_ids: version >= TOPIC_IDS_SINCE,
-            is_follower,
+            follower_id,
             last_used_ms: uptime_ms,
             partitions: remembered.collect(),
             parked: HashMap::default(),
@@ -249,6 +253,11 @@ pub(crate) fn epoch_after(epoch: i32) -> i32 {
 }
 
 impl Session {
+    /// Whether this follower fetches the partition here. A follower uses a single session for each partition.
+    fn replicates(&self, follower_id: i32, key: &PartitionKey) -> bool {
+        self.follower_id == Some(follower_id) && (self.partitions.contains_key(key) || self.parked.contains_key(key))
+    }
+
     /// Applies the changes in a request.
     fn update(&mut self, request: &FetchRequest, version: i16) {
         self.unpark_changed();

@@ -32,6 +32,9 @@ impl Session {
         if self.partitions.capacity() > 4 * self.partitions.len().max(CAPACITY_MIN) {
             self.partitions.shrink_to_fit();
         }
+        if self.parked.capacity() > 4 * self.parked.len().max(CAPACITY_MIN) {
+            self.parked.shrink_to_fit();
+        }
         for (index, key) in keys.enumerate() {
             if let Some(known) = self.partitions.get_mut(key).filter(|known| known.idle_responses >= IDLE_RESPONSES) {
                 known.subscription = watch(index, &self.changes);

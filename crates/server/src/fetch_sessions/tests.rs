@@ -53,6 +53,16 @@ fn a_session_adds_the_partitions_that_a_request_omits() {
 }
 
 #[test]
+fn a_new_session_of_a_follower_replaces_only_its_session_with_the_same_partition() {
+    let sessions = FetchSessions::new(10);
+    for (id, replica_id, partition) in [(1, 2, 0), (2, 2, 1), (3, 3, 0), (4, -1, 0), (5, -1, 0), (6, 2, 0)] {
+        sessions.begin(&FetchRequest { replica_id, ..request(0, 0, &[(partition, 5)]) }, VERSION, 0, id).unwrap();
+    }
+    let known = (1..=6).filter(|id| sessions.begin(&request(*id, 1, &[]), VERSION, 0, 0).is_ok());
+    assert_eq!(Vec::from_iter(known), [2, 3, 4, 5, 6]);
+}
+
+#[test]
 fn a_session_may_begin_without_partitions() {
     let sessions = FetchSessions::new(10);
     assert_eq!(sessions.begin(&request(0, 0, &[]), VERSION, 0, 77).unwrap().session_id, 77);
