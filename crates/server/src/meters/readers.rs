@@ -1,8 +1,8 @@
 //! Counts for each reader where the bytes came from that it was sent.
 
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use host::threads::RwLock;
@@ -23,12 +23,18 @@ const LOOK_PAUSE_SECONDS: u64 = 10;
 #[derive(Debug, Default)]
 pub(crate) struct Sources {
     tail: Window,
+    /// Responses with records.
+    responses: Window,
+    /// Boxed, because most partitions are read only from their tails.
+    files: OnceLock<Box<FileSources>>,
+}
+
+#[derive(Debug, Default)]
+struct FileSources {
     page_cache: Window,
     disk: Window,
     /// Microseconds that reads waited for the disk.
     disk_wait: Window,
-    /// Responses with records.
-    responses: Window,
 }
 
 /// The values of [`Sources`].
@@ -61,11 +67,12 @@ impl Sources {
     }
 
     fn read(&self, of: impl Fn(&Window) -> u64) -> SourcesReading {
+        let files = self.files.get();
         SourcesReading {
             tail_bytes: of(&self.tail),
-            page_cache_bytes: of(&self.page_cache),
-            disk_bytes: of(&self.disk),
-            disk_wait_us: of(&self.disk_wait),
+            page_cache_bytes: files.map_or(0, |files| of(&files.page_cache)),
+            disk_bytes: files.map_or(0, |files| of(&files.disk)),
+            disk_wait_us: files.map_or(0, |files| of(&files.disk_wait)),
             responses: of(&self.responses),
         }
     }
@@ -228,8 +235,9 @@ pub(crate) struct SliceReads {
 }
 
 impl SliceReads {
-    fn all(&self) -> impl Iterator<Item = &Sources> {
-        [self.partition.reads(), &self.reader.sources].into_iter().chain(self.of_both.as_deref())
+    fn all(&self) -> impl Iterator<Item = &FileSources> {
+        let all = [self.partition.reads(), &self.reader.sources].into_iter().chain(self.of_both.as_deref());
+        all.map(|sources| &**sources.files.get_or_init(Box::default))
     }
 
     fn now_seconds(&self) -> u64 {
