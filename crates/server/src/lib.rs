@@ -51,6 +51,7 @@ mod replication;
 mod retention;
 mod server;
 mod slow;
+mod small_parts;
 mod status;
 mod traces;
 mod unenforced;

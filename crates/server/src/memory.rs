@@ -7,17 +7,6 @@ const MIB: u64 = 1024 * 1024;
 /// One connection is allowed for this many bytes. An idle connection uses a small part of them.
 const CONNECTION_SHARE: u64 = 32 * 1024;
 
-/// Records that are smaller than their frame by more than this factor are copied.
-const FRAME_FACTOR_MAX: usize = 64;
-
-/// Whether a log must keep a copy of received records instead of a slice of their frame.
-///
-/// The memory of a frame is free when all of its records are. The limit for the log tails counts only the records themselves, so a few
-/// bytes must not hold a frame of a megabyte.
-pub(crate) fn is_small_part(part_bytes: usize, frame_bytes: usize) -> bool {
-    part_bytes.saturating_mul(FRAME_FACTOR_MAX) < frame_bytes
-}
-
 /// The limits for the largest users of memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct MemoryShares {

@@ -25,7 +25,7 @@ use super::local_replica::DiskWork;
 use super::{LocalReplica, PartitionId, by_topic, truncations};
 use crate::Broker;
 use crate::inbox::Inbox;
-use crate::memory::is_small_part;
+use crate::small_parts::SmallParts;
 
 /// The timestamps with which ListOffsets asks for the log start offset and the log end offset.
 const EARLIEST: i64 = -2;
@@ -227,7 +227,9 @@ impl Fetcher {
         self.failures = 0;
         self.plan.continue_session(response.session_id);
         let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
-        let frame_bytes = partitions.map(|data| data.records.len()).sum();
+        let sizes = partitions.map(|data| data.records.len());
+        let frame_bytes = sizes.clone().sum();
+        let mut small_parts = SmallParts::new(frame_bytes, sizes);
         if let Some(rate) = self.throttled_rate() {
             let now = self.broker.host.clock.monotonic();
             self.broker.replicas.follower_quota.lock().record(self.id, now, rate, frame_bytes);
@@ -238,7 +240,7 @@ impl Fetcher {
                 let id = (topic.topic_id, data.partition_index);
                 let (position, replica) = (self.plan.take_answered(id)?, self.replica(id)?);
                 let answer = answer_in(&data, &replica);
-                Some(Answered { replica, position, answer, records: records_in(data.records, frame_bytes) })
+                Some(Answered { replica, position, answer, records: records_in(data.records, &mut small_parts) })
             }));
         }
         self.add_offset_ranges(&mut answers).await;
@@ -313,10 +315,9 @@ fn overlaps(records: &Records, log: &Log) -> bool {
     BatchHeader::parse(bytes).is_ok_and(|first| first.base_offset < log.log_end_offset()) && log.size_bytes() > 0
 }
 
-fn records_in(records: Records, frame_bytes: usize) -> Bytes {
+fn records_in(records: Records, small_parts: &mut SmallParts) -> Bytes {
     match records {
-        Records::Bytes(bytes) if is_small_part(bytes.len(), frame_bytes) => Bytes::copy_from_slice(&bytes),
-        Records::Bytes(bytes) => bytes,
+        Records::Bytes(bytes) => small_parts.copy(&bytes).map_or(bytes, Bytes::from),
         _ => Bytes::new(),
     }
 }

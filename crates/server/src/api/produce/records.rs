@@ -9,7 +9,7 @@ use bytes::{Bytes, BytesMut};
 use protocol::Records;
 use protocol::messages::ProduceRequest;
 
-use crate::memory::is_small_part;
+use crate::small_parts::SmallParts;
 
 /// Takes the records of all partitions out of a request, in order. Null becomes an empty buffer. The records must be slices of the frame.
 pub(super) fn take(request: &mut ProduceRequest, frame: Bytes) -> Vec<BytesMut> {
@@ -34,7 +34,7 @@ fn range_in(frame: &Bytes, records: &Records) -> Range<usize> {
 
 /// Returns the parts of a frame. Apart from empty ones, they must be in order and must not overlap.
 fn split(mut frame: BytesMut, ranges: &[Range<usize>]) -> Vec<BytesMut> {
-    let frame_bytes = frame.len();
+    let mut small_parts = SmallParts::new(frame.len(), ranges.iter().map(Range::len));
     let mut at = 0;
     let parts = ranges.iter().map(|range| {
         if range.is_empty() {
@@ -43,7 +43,7 @@ fn split(mut frame: BytesMut, ranges: &[Range<usize>]) -> Vec<BytesMut> {
         drop(frame.split_to(range.start - at));
         at = range.end;
         let part = frame.split_to(range.len());
-        if is_small_part(part.len(), frame_bytes) { BytesMut::from(&part[..]) } else { part }
+        small_parts.copy(&part).unwrap_or(part)
     });
     parts.collect()
 }
