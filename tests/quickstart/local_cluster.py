@@ -149,6 +149,11 @@ def tools_find_the_active_controller_from_each_controller(cluster):
         yeoul("configs", flag, "--alter", "--topic=placed", f"--add-config=retention.bytes={offset << 30}")
 
 
+def add_controller_finds_the_relative_log_directory_of_a_node(cluster):
+    file = cluster.data / "node-3" / "server.properties"
+    contains(yeoul(*cluster.words("metadata-quorum"), f"--command-config={file}", "add-controller", "--dry-run"), "adding controller 3")
+
+
 def tools_continue_after_a_kill_of_the_first_broker(cluster):
     def written():
         return sum(row["offset"] for row in cluster.json("get-offsets --topic placed"))
@@ -252,6 +257,7 @@ STEPS = [
     starts_and_prints_commands_that_work,
     tools_describe_all_nodes,
     tools_find_the_active_controller_from_each_controller,
+    add_controller_finds_the_relative_log_directory_of_a_node,
     tools_continue_after_a_kill_of_the_first_broker,
     a_node_with_an_empty_disk_catches_up_and_leads_again,
     tools_skip_a_paused_bootstrap_server,

@@ -3,7 +3,7 @@
 mod new_controller;
 
 use std::io::{self, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use client::DescribedQuorum;
@@ -124,7 +124,7 @@ fn add(nodes: &Nodes, dry_run: bool, out: &mut impl Write) -> Result<(), Failure
     }
     let properties = read_properties(file)?;
     let controller = NewController::of(&properties).map_err(Failure::Failed)?;
-    let (id, directory) = (controller.id, directory_id(&controller.directory)?);
+    let (id, directory) = (controller.id, directory_id(&locate(&controller.directory, file))?);
     let description =
         format!("controller {id} with directory id {directory} and endpoints: {}", controller.endpoints());
     if dry_run {
@@ -135,6 +135,13 @@ fn add(nodes: &Nodes, dry_run: bool, out: &mut impl Write) -> Result<(), Failure
         cluster.add_raft_voter(id, directory, &controller.listeners).await?;
         Ok(writeln!(out, "Added {description}")?)
     })
+}
+
+/// Also looks for a relative directory beside the properties file, because the nodes of a local cluster run there.
+fn locate(directory: &Path, file: &Path) -> PathBuf {
+    let is_formatted = |directory: &Path| directory.join(meta_properties::NAME).exists();
+    let beside = file.with_file_name("").join(directory);
+    if !is_formatted(directory) && is_formatted(&beside) { beside } else { directory.to_owned() }
 }
 
 /// Reads the directory ID from `meta.properties`.
