@@ -177,8 +177,12 @@ impl Machine {
     pub(crate) fn follow_high_watermark(&mut self) {
         let Role::Follower(follower) = &self.role else { return };
         let high_watermark = follower.leader_high_watermark.min(self.log.flushed());
+        let is_current = high_watermark > 0 && high_watermark == follower.leader_high_watermark;
         if high_watermark > self.high_watermark {
             self.raise_high_watermark(high_watermark);
+        }
+        if is_current {
+            self.finish_joining();
         }
     }
 

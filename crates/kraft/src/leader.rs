@@ -240,6 +240,7 @@ impl Machine {
         }
         leader.high_watermark = Some(offset);
         self.raise_high_watermark(offset);
+        self.finish_joining();
         self.finish_voter_change();
         self.answer_waiting_fetches();
     }

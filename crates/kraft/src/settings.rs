@@ -11,7 +11,7 @@ pub struct Settings {
     pub voters: VoterSet,
     /// Number of addresses that this node can ask for the leader.
     pub bootstrap_servers: usize,
-    /// `auto.join.enable`: a controller that is no voter adds itself (KIP-853).
+    /// `auto.join.enable`: a controller that is no voter adds itself, once for each process (KIP-853).
     pub auto_join: bool,
     /// Time without a leader before an election. The machine adds a random time of up to the same length. At least 1.
     pub election_timeout_ms: u64,

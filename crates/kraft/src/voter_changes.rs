@@ -203,6 +203,13 @@ impl Machine {
         is_needed
     }
 
+    /// Ends the automatic join if this node is a committed voter, so that it does not undo its removal (KAFKA-19850). The caller must know
+    /// that the high watermark is current.
+    pub(crate) fn finish_joining(&mut self) {
+        let has_joined = self.voters.before(self.high_watermark).is_some_and(|voters| voters.contains(&self.key()));
+        self.settings.auto_join &= !has_joined;
+    }
+
     fn own_voter_request(&self) -> Option<Request> {
         let Role::Follower(follower) = &self.role else { return None };
         let (voters, voter) = (self.voters.latest(), self.settings.node.clone());

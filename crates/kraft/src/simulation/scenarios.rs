@@ -103,3 +103,21 @@ fn an_observer_with_the_newest_log_ends_the_deadlock_after_its_uncommitted_addit
     let (leader, _) = commit(&mut cluster);
     assert_eq!(cluster.nodes[leader].machine.voters().len(), 3);
 }
+
+#[test]
+fn a_removed_controller_joins_again_only_after_its_restart() {
+    let mut cluster = cluster();
+    for node in &mut cluster.nodes {
+        (node.settings.auto_join, node.machine.settings.auto_join) = (true, true);
+    }
+    for distance_from_leader in [0, 1] {
+        cluster.run_until(cluster.now_ms + 10_000);
+        let (leader, _) = commit(&mut cluster);
+        let removed = (leader + distance_from_leader) % 3;
+        cluster.request(leader, Request::RemoveVoter(voter(removed as i32).key));
+        cluster.run_until(cluster.now_ms + 30_000);
+        assert!(!cluster.nodes[removed].machine.is_voter());
+        cluster.crash(removed, 100);
+        until(&mut cluster, |cluster| cluster.nodes[removed].machine.is_voter());
+    }
+}
