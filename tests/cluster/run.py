@@ -50,6 +50,7 @@ LAYOUTS = {
     "rebalancing": Layout(rebalancing.SCENARIOS, [COMBINED] * 3, rebalancing.PROPERTIES, configure=rebalancing.configure),
     "lagging": Layout(lagging.SCENARIOS, SEPARATE, lagging.PROPERTIES),
     "voters, growth": Layout([voters.grow_and_shrink], [COMBINED], voters.PROPERTIES, ["yeoul"]),
+    "voters, unfit": Layout([voters.unfit_voters], [COMBINED], kinds=["yeoul"]),
     "voters, replaced": Layout([voters.static_voter, voters.dynamic_voter], [COMBINED] * 3, voters.PROPERTIES, ["yeoul"] * 3),
     "voters, separate roles": Layout([voters.refusals, voters.separate_controller], [BROKER] * 2 + [CONTROLLER] * 3, {}, ["yeoul"] * 5, voters.format_dynamic),
     "five voters": Layout(failover.QUORUM_SCENARIOS, [BROKER] + [CONTROLLER] * 5),

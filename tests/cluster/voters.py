@@ -10,7 +10,7 @@ from confluent_kafka import Producer
 from broker import check, yeoul_binary
 from clusters import BROKER, COMBINED, CONTROLLER, SECONDS_MAX, assign_ports
 from kafka_tools import KafkaTools
-from topics import Topic, expect
+from topics import Topic, expect, retried
 
 # The leader deletes old records of the metadata log, so new nodes need a snapshot.
 PROPERTIES = {"metadata.log.max.record.bytes.between.snapshots": 1_000, "metadata.max.retention.bytes": 1}
@@ -81,7 +81,7 @@ def make_dynamic(cluster):
 
 
 def start_observer(cluster, roles, kind=None, joins=False):
-    """Starts a controller that knows only the address of node 1."""
+    """Starts a node that knows only the address of node 1."""
     node = cluster.add(roles, kind, {
         "controller.quorum.voters": "", "controller.quorum.bootstrap.servers": controller_address(cluster[1]),
         "controller.quorum.auto.join.enable": str(joins).lower()})
@@ -127,6 +127,33 @@ def grow_and_shrink(cluster):
     wait_for_line(first, "only an observer")
     cluster.kill()
     cluster.start(2, 3, 5).create_topic("without-node-1", [[2, 3]])
+
+
+def unfit_voters(cluster):
+    """the leader does not add a broker, a dead controller, or the endpoint of a voter"""
+    first = cluster[1]
+
+    def addition(node, host):
+        listeners = [{"name": "CONTROLLER", "host": host, "port": first.controller_port}]
+        observer = cluster.until(lambda: observer_state(node), f"node {node.id} is an observer")
+        return first.ask("AddRaftVoter", 0, {
+            "cluster_id": None, "timeout_ms": 2_000, "voter_id": node.id, "voter_directory_id": observer["replica_directory_id"],
+            "listeners": listeners})
+
+    def observer_state(node):
+        return next((state for state in first.quorum()["observers"] if state["replica_id"] == node.id), None)
+
+    def silence_ms(node):
+        return first.quorum()["current_voters"][0]["last_fetch_timestamp"] - observer_state(node)["last_fetch_timestamp"]
+    make_dynamic(cluster)
+    broker, controller = start_observer(cluster, BROKER), start_observer(cluster, CONTROLLER)
+    expect(addition(broker, "localhost"), "INVALID_REQUEST")
+    expect(retried(cluster, lambda: addition(controller, first.host), {"REQUEST_TIMED_OUT"}), "INVALID_REQUEST")
+    controller.kill()
+    cluster.until(lambda: silence_ms(controller) > 2_500, "the fetch timeout of the dead controller has passed")
+    expect(addition(controller, "localhost"), "REQUEST_TIMED_OUT")
+    wait_for_voters(cluster, 1)
+    Topic(cluster, "after-refusals", [1, 2]).write("record")
 
 
 def kafka_joins_and_leaves(cluster):

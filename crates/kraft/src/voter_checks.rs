@@ -26,7 +26,7 @@ pub enum VoterRefusal {
     NotFound,
     /// No other voter would remain.
     LastVoter,
-    /// The new voter does not have the log.
+    /// The new voter does not have the log, or no longer fetches.
     Lagging,
     /// Too few of the remaining voters fetch.
     NoMajority,
@@ -50,7 +50,7 @@ impl Machine {
     /// Checks whether a request to add this voter can succeed now.
     pub fn check_addition(&self, key: &ReplicaKey) -> Result<(), VoterRefusal> {
         self.check_new_voter(key)?;
-        self.has_caught_up(key).then_some(()).ok_or(VoterRefusal::Lagging)
+        (self.has_caught_up(key) && self.is_running(key)).then_some(()).ok_or(VoterRefusal::Lagging)
     }
 
     /// Checks whether a request to remove this voter can succeed now. Without a running majority, the removal would stop the quorum.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kraft::{Machine, ReplicaKey, VoterRefusal, VoterSet};
+use kraft::{Listener, Machine, ReplicaKey, VoterRefusal, VoterSet};
 use protocol::ErrorCode;
 use protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse};
 use tokio::time::{Instant, sleep};
@@ -28,7 +28,11 @@ impl Quorum {
         // A controller that adds itself does not fetch while it waits for the response.
         let timeout_ms = u64::try_from(request.timeout_ms).ok().filter(|_| request.ack_when_committed);
         let patience = Duration::from_millis(timeout_ms.unwrap_or(0) / 2).min(PATIENCE);
-        if let Err((error, message)) = self.check_change(request, key, Machine::check_addition, patience).await? {
+        let checked = self.check_change(request, key, Machine::check_addition, patience).await?;
+        let voters = self.inspect(|machine| machine.voters().clone()).await?;
+        if let Err((error, message)) =
+            checked.and_then(|()| check_endpoint(request, &voters, &self.shared.network.listener_name))
+        {
             return Ok(AddRaftVoterResponse { error_message: Some(message), ..AddRaftVoterRequest::rejection(error) });
         }
         let response = self.answer(request, context).await?;
@@ -96,6 +100,16 @@ impl Quorum {
             }
         }
     }
+}
+
+/// Rejects the endpoint of another voter, which would confirm the versions in place of the new voter.
+fn check_endpoint(request: &AddRaftVoterRequest, voters: &VoterSet, listener_name: &str) -> Result<(), Rejection> {
+    let requested = || request.listeners.iter().filter(|new| new.name == listener_name);
+    let is_requested = |known: &Listener| requested().any(|new| new.host == known.host && new.port == known.port);
+    let Some(owner) = voters.iter().find(|voter| voter.listeners.iter().any(is_requested)) else { return Ok(()) };
+    let message =
+        format!("Voter {} has the same endpoint. Correct advertised.listeners of the new controller.", owner.key.id);
+    Err((ErrorCode::InvalidRequest, message))
 }
 
 fn describe_key(key: &ReplicaKey) -> String {

@@ -21,7 +21,11 @@ impl Driver {
     pub(super) fn called(&mut self, call: Call) {
         match call {
             Call::Request(incoming, caller) => self.received(incoming, caller),
-            Call::Inspect(read) => read(&self.machine),
+            Call::Inspect(read) => {
+                // The only voter has no timers, so the time of its machine can be old.
+                self.input(Input::Tick);
+                read(&self.machine);
+            }
         }
     }
 
