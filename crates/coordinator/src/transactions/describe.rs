@@ -59,7 +59,7 @@ impl TransactionCoordinatorState {
             });
         };
         let delivery = live.deliveries.get(id).filter(|_| transaction.phase.is_preparing());
-        let partitions = delivery.map_or(&transaction.partitions, |delivery| &delivery.missing);
+        let partitions = delivery.map_or_else(|| transaction.partitions.clone(), |delivery| delivery.missing());
         Reply::Described(TransactionState {
             error_code: ErrorCode::None.code(),
             transactional_id: id.to_owned(),
@@ -68,7 +68,7 @@ impl TransactionCoordinatorState {
             transaction_start_time_ms: transaction.start_ms,
             producer_id: transaction.producer.id,
             producer_epoch: transaction.producer.epoch,
-            topics: by_topic(partitions, |topic, partitions| TopicData { topic, partitions }),
+            topics: by_topic(&partitions, |topic, partitions| TopicData { topic, partitions }),
         })
     }
 

@@ -1,5 +1,6 @@
 //! Writes the markers of a prepared transaction, and completes it.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use protocol::ErrorCode;
@@ -14,7 +15,7 @@ const BACKOFF_MS_MIN: i64 = 10;
 const BACKOFF_MS_MAX: i64 = 1_000;
 
 /// The outcome of a transaction, for its partitions.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Marker {
     /// The transactional id.
     pub transactional_id: Arc<str>,
@@ -43,21 +44,32 @@ impl Marker {
 /// The progress of a marker.
 #[derive(Debug)]
 pub(super) struct Delivery {
-    marker: Arc<Marker>,
-    /// The partitions that have not acknowledged the marker.
-    pub missing: Partitions,
-    /// The missing partitions that wait for the retry timer.
-    failed: Partitions,
+    marker: Marker,
+    /// The partitions that wait for an outcome, with the marker of their current attempt.
+    in_flight: BTreeMap<Partition, Arc<Marker>>,
+    /// The partitions that wait for the next attempt.
+    unsent: Partitions,
     backoff_ms: i64,
 }
 
 impl Delivery {
-    fn note(&mut self, partition: Partition, error: ErrorCode) {
-        if !error.is_error() {
-            self.missing.remove(&partition);
-            self.failed.remove(&partition);
-        } else if self.missing.contains(&partition) {
-            self.failed.insert(partition);
+    /// Returns the partitions that have not acknowledged the marker.
+    pub fn missing(&self) -> Partitions {
+        self.in_flight.keys().chain(&self.unsent).cloned().collect()
+    }
+
+    fn next_attempt(&mut self) -> Message {
+        let attempt = Arc::new(self.marker.clone());
+        self.in_flight.extend(self.unsent.iter().map(|partition| (partition.clone(), attempt.clone())));
+        Message::WriteMarker(attempt, std::mem::take(&mut self.unsent))
+    }
+
+    /// Accepts only the outcome of the current attempt. In version 1, the markers of earlier transactions can have equal fields
+    /// (KAFKA-16352), and a retry that is still in flight would end the next transaction.
+    fn note(&mut self, attempt: &Arc<Marker>, partition: Partition, error: ErrorCode) {
+        if self.in_flight.get(&partition).is_some_and(|current| Arc::ptr_eq(current, attempt)) {
+            self.in_flight.remove(&partition);
+            self.unsent.extend(error.is_error().then_some(partition));
         }
     }
 }
@@ -68,32 +80,30 @@ impl Leader<'_> {
             return self.complete(id, prepared);
         }
         let Transaction { producer, is_v2, phase, .. } = *prepared;
-        let marker = Arc::new(Marker { transactional_id: id.clone(), producer, committed: phase.is_commit(), is_v2 });
-        let missing = prepared.partitions.clone();
-        self.decision.send(Message::WriteMarker(marker.clone(), missing.clone()));
-        let delivery = Delivery { marker, missing, failed: Partitions::new(), backoff_ms: BACKOFF_MS_MIN };
+        let marker = Marker { transactional_id: id.clone(), producer, committed: phase.is_commit(), is_v2 };
+        let unsent = prepared.partitions.clone();
+        let mut delivery = Delivery { marker, in_flight: BTreeMap::new(), unsent, backoff_ms: BACKOFF_MS_MIN };
+        self.decision.send(delivery.next_attempt());
         self.live.deliveries.insert(id.clone(), delivery);
     }
 
     /// Retries after each kind of error, because a transaction must not complete without all its markers.
     pub fn note_marker_outcomes(&mut self, marker: &Arc<Marker>, outcomes: Vec<(Partition, ErrorCode)>) {
         let id = &marker.transactional_id;
-        // In version 1, the marker of an earlier transaction or leadership can have equal fields (KAFKA-16352).
-        let is_current = |delivery: &&mut Delivery| Arc::ptr_eq(&delivery.marker, marker);
-        let Some(delivery) = self.live.deliveries.get_mut(id).filter(is_current) else { return };
-        let (has_timer, backoff_ms) = (!delivery.failed.is_empty(), delivery.backoff_ms);
-        outcomes.into_iter().for_each(|(partition, error)| delivery.note(partition, error));
-        if delivery.missing.is_empty() {
+        let Some(delivery) = self.live.deliveries.get_mut(id) else { return };
+        let (has_timer, backoff_ms) = (!delivery.unsent.is_empty(), delivery.backoff_ms);
+        outcomes.into_iter().for_each(|(partition, error)| delivery.note(marker, partition, error));
+        if delivery.in_flight.is_empty() && delivery.unsent.is_empty() {
             self.complete(id, &self.state.transactions[id]);
-        } else if !has_timer && !delivery.failed.is_empty() {
+        } else if !has_timer && !delivery.unsent.is_empty() {
             self.set_timer(Timer::MarkerRetry(id.clone()), backoff_ms);
         }
     }
 
     pub fn retry_markers(&mut self, id: &str) {
-        if let Some(delivery) = self.live.deliveries.get_mut(id).filter(|delivery| !delivery.failed.is_empty()) {
+        if let Some(delivery) = self.live.deliveries.get_mut(id).filter(|delivery| !delivery.unsent.is_empty()) {
             delivery.backoff_ms = (2 * delivery.backoff_ms).min(BACKOFF_MS_MAX);
-            self.decision.send(Message::WriteMarker(delivery.marker.clone(), std::mem::take(&mut delivery.failed)));
+            self.decision.send(delivery.next_attempt());
         }
     }
 

@@ -17,7 +17,7 @@ pub enum Request {
     /// ListTransactions. Returns [`Reply::Listed`].
     List(Arc<ListFilter>),
     /// The outcome of [`Message::WriteMarker`] for some of its partitions. Pass the `Arc` of the message, because its address identifies
-    /// the transaction. Returns [`Reply::Done`].
+    /// the attempt. Returns [`Reply::Done`].
     MarkerOutcome(Arc<Marker>, Vec<(Partition, ErrorCode)>),
     /// The outcome of [`Message::AllocateProducerId`]: the transactional id, and a producer id that was never used. Returns [`Reply::Done`].
     ProducerIdAllocated(Arc<str>, i64),

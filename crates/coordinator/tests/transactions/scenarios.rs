@@ -87,6 +87,19 @@ fn the_outcome_of_an_earlier_marker_does_not_complete_a_transaction() {
     assert_eq!(cluster.phase(), Phase::CompleteCommit);
 }
 
+#[test]
+fn a_transaction_does_not_complete_while_the_retry_of_a_marker_is_in_flight() {
+    let mut cluster = ongoing();
+    let late = cluster.intercept("end 4 a 0 0 commit", is_marker_outcome);
+    cluster.release(late.iter().map(Packet::lost).collect());
+    cluster.wait(10);
+    let retry = std::mem::take(&mut cluster.network);
+    cluster.release(late);
+    assert_eq!(cluster.phase(), Phase::PrepareCommit);
+    cluster.release(retry);
+    assert_eq!(cluster.phase(), Phase::CompleteCommit);
+}
+
 /// KAFKA-19367
 #[test]
 fn a_timeout_in_the_last_epoch_leads_to_a_new_producer_id() {
