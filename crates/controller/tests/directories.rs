@@ -174,7 +174,7 @@ fn a_reassignment_to_the_current_replicas_succeeds_and_others_are_rejected_with_
 }
 
 #[test]
-fn replicas_on_lost_brokers_can_be_removed_but_none_can_be_added() {
+fn a_replica_on_a_lost_broker_is_removed_at_once_and_a_move_to_it_waits() {
     let mut cluster = two_directories();
     register(&mut cluster, 2, &[Uuid([2; 16])]);
     let topic_id = cluster.image().topics.by_name("t").expect("the topic exists").id;
@@ -186,8 +186,9 @@ fn replicas_on_lost_brokers_can_be_removed_but_none_can_be_added() {
         ..Default::default()
     };
     cluster.apply(&[change.into()]);
-    assert_eq!(reassign(&mut cluster, "t", &[(1, Some(vec![1, 2]))])[0].0, ErrorCode::InvalidReplicaAssignment.code());
-    assert_eq!(reassign(&mut cluster, "t", &[(0, Some(vec![2]))])[0].0, ErrorCode::InvalidReplicaAssignment.code());
+    assert_eq!(reassign(&mut cluster, "t", &[(1, Some(vec![1, 2])), (0, Some(vec![2]))]), [(0, None), (0, None)]);
+    assert_eq!(partition(&cluster, 1).adding_replicas, [2]);
+    assert_eq!(partition(&cluster, 0).removing_replicas, [1]);
     assert_eq!(reassign(&mut cluster, "t", &[(0, Some(vec![1]))]), [(0, None)]);
     let after = partition(&cluster, 0);
     assert_eq!((&after.replicas[..], &after.directories[..], after.leader), (&[1][..], &[A][..], 1));
