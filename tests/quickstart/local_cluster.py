@@ -204,6 +204,7 @@ def a_broker_joins_and_leaves_only_without_replicas(cluster):
     yeoul(*cluster.words("rebalance --drain 5 --execute --sample-seconds 0"), "--state-dir", cluster.data.parent)
     cluster.command("remove", 5)
     equal(([node["node"] for node in cluster.status()], (cluster.data / "node-5").exists()), (NODES, False))
+    cluster.tool("topics --delete --topic added")  # Its only replica would appear in the lines that later checks expect.
 
 
 def tools_use_the_other_partitions_while_a_partition_has_no_leader(cluster):
