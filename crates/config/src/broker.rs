@@ -7,6 +7,7 @@ mod network;
 mod node;
 mod replication;
 mod sections;
+mod transactions;
 mod unenforced;
 mod zookeeper;
 
@@ -15,6 +16,7 @@ pub use network::Network;
 pub use node::{Node, Roles, Voter};
 pub use replication::{ReplicaSelector, Replication};
 pub use sections::{Groups, Limits, LogCleaner, Logs, OffsetsTopic, Topics};
+pub use transactions::{TransactionTopic, Transactions};
 
 pub(crate) use consistency::check as check_consistency;
 
@@ -48,6 +50,10 @@ pub struct BrokerConfig {
     pub groups: Groups,
     /// `__consumer_offsets`.
     pub offsets_topic: OffsetsTopic,
+    /// Limits and timeouts of transactions.
+    pub transactions: Transactions,
+    /// `__transaction_state`.
+    pub transaction_topic: TransactionTopic,
     layers: Layers,
 }
 
@@ -98,6 +104,8 @@ impl BrokerConfig {
             log_cleaner: LogCleaner::read(&layers),
             groups: Groups::read(&layers),
             offsets_topic: OffsetsTopic::read(&layers),
+            transactions: Transactions::read(&layers),
+            transaction_topic: TransactionTopic::read(&layers),
             layers,
         }
     }
@@ -115,6 +123,8 @@ impl BrokerConfig {
             log_cleaner: LogCleaner::read(&layers),
             groups: Groups::read(&layers),
             offsets_topic: OffsetsTopic::read(&layers),
+            transactions: Transactions::read(&layers),
+            transaction_topic: TransactionTopic::read(&layers),
             layers,
         })
     }

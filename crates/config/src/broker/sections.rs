@@ -33,8 +33,6 @@ pub struct Limits {
     pub fetch_sessions_max: usize,
     /// `max.request.partition.size.limit`: partitions in a DescribeTopicPartitions response.
     pub request_partitions_max: usize,
-    /// `transaction.max.timeout.ms`.
-    pub transaction_timeout_max_ms: i32,
 }
 
 impl Limits {
@@ -56,7 +54,6 @@ impl Limits {
             fetch_bytes_max: layers.size("fetch.max.bytes"),
             fetch_sessions_max: layers.size("max.incremental.fetch.session.cache.slots"),
             request_partitions_max: layers.size("max.request.partition.size.limit"),
-            transaction_timeout_max_ms: layers.int("transaction.max.timeout.ms"),
         }
     }
 }
@@ -235,6 +232,6 @@ impl OffsetsTopic {
     }
 }
 
-fn short(layers: &Layers, name: &str) -> i16 {
+pub(super) fn short(layers: &Layers, name: &str) -> i16 {
     i16::try_from(layers.long(name)).unwrap_or(i16::MAX)
 }
