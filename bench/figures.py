@@ -137,6 +137,16 @@ FIGURES += [
     Figure("cluster-paced_cpu_us", "… CPU of all brokers per record", "µs"),
     Figure("cluster-paced_p99_ms", "… acknowledged from memory, p99", "ms", variant=MEMORY),
 ]
+for row, row_title in {"transactions1": "one node", "transactions3": "three nodes"}.items():
+    for phase, phase_title in {"1": "1 producer", "50": "50 producers"}.items():
+        FIGURES += [
+            Figure(f"{row}_{phase}_per_s", f"{row_title}: transactions of {phase_title}", "1/s", True, 2),
+            Figure(f"{row}_{phase}_cpu_us", "… broker CPU per transaction", "µs"),
+            Figure(f"{row}_{phase}_client_cpu_us", "… client CPU per transaction", "µs"),
+            Figure(f"{row}_{phase}_read_per_s", "… records of a read_committed consumer that follows", "1/s", True, 1)]
+    FIGURES += [
+        Figure(f"{row}_rewind_read_per_s", "… records of a read_committed consumer that catches up", "1/s", True, 1),
+        Figure(f"{row}_rewind_per_s", "… transactions during that time", "1/s", True)]
 
 TOOLS = {"yeoul": "Yeoul's", "librdkafka": "librdkafka's", "kafka": "Kafka's"}
 TOOL_LOADS = {"1k": "1 KiB", "100": "100 bytes", "lz4": "100 bytes, lz4"}

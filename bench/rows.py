@@ -17,6 +17,7 @@ import reassignment
 import replication
 import throughput
 import tools
+import transactions
 from broker import wait_until
 from throughput import GB, whole
 
@@ -293,6 +294,8 @@ ROWS = {
     "behind": Row(behind, 5),
     "cleaner": Row(cleaner, 3),
     "tools": Row(tools.tools, 12),
+    "transactions": Row(functools.partial(transactions.run, 1), is_cluster=True),
+    "cluster-transactions": Row(functools.partial(transactions.run, 3), is_cluster=True),
     "cluster-kill": Row(functools.partial(replication.failover, "kill"), is_cluster=True),
     "cluster-pause": Row(functools.partial(replication.failover, "pause"), is_cluster=True),
     "cluster-partitions": Row(many_partitions.run, 2, is_cluster=True),

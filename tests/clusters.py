@@ -26,7 +26,7 @@ BROKER, CONTROLLER, COMBINED = "broker", "controller", "broker,controller"
 SECONDS_MAX = 90
 METADATA_LOG = {"topics": [{"topic_name": "__cluster_metadata", "partitions": [{"partition_index": 0}]}]}
 # A controller rejects a broker that does not support a finalized feature.
-WITHOUT_UNSUPPORTED_FEATURES = [f"--feature={name}.version=0" for name in ("group", "share", "streams", "transaction")]
+WITHOUT_UNSUPPORTED_FEATURES = [f"--feature={name}.version=0" for name in ("group", "share", "streams")]
 ASSIGNED_PORTS, PORTS_LOCK = set(), threading.Lock()
 
 # `replicas` is a list, `isr` and `elr` are sets of node ids.
@@ -65,7 +65,7 @@ class Node(Broker):
         self.host, self.bootstrap = host, f"{host}:{self.port}"
 
     def properties(self):
-        """Kafka's defaults, except for replication and a smaller offsets topic."""
+        """Kafka's defaults, except for replication and smaller internal topics."""
         listeners = {BROKER: f"PLAINTEXT://{self.bootstrap}", CONTROLLER: f"CONTROLLER://{self.host}:{self.controller_port}"}
         replicas = min(3, len(self.cluster.brokers))
         return {
@@ -79,6 +79,9 @@ class Node(Broker):
             "min.insync.replicas": max(1, replicas - 1),
             "offsets.topic.replication.factor": replicas,
             "offsets.topic.num.partitions": 5,
+            "transaction.state.log.replication.factor": replicas,
+            "transaction.state.log.min.isr": max(1, replicas - 1),
+            "transaction.state.log.num.partitions": 5,
             "group.initial.rebalance.delay.ms": 0,
             **self.cluster.properties,
             **self.extra,
