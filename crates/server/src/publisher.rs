@@ -332,9 +332,6 @@ impl Publisher {
             log.become_leader(known.leader_epoch)?;
             return Ok(None);
         }
-        if known.leader == self.node_id {
-            log.recall_uncommitted_batches()?;
-        }
         let role = Role::of(&committed.image, number, known, settings, &self.config.load());
         Ok(Some(self.replicas.assign((topic.id, number), log, directory, &role)?))
     }

@@ -10,7 +10,7 @@ use host::Random;
 use host::sim::{SeededRandom, SimDisk};
 use protocol::ErrorCode;
 use protocol::compression::Compression;
-use protocol::records::{BatchBuilder, set_base_offset_and_epoch};
+use protocol::records::{BatchBuilder, BatchHeader, set_base_offset_and_epoch};
 use storage::{AppendInfo, Log, LogConfig, LogDir};
 use support::*;
 
@@ -403,30 +403,50 @@ fn a_checkpoint_evicts_the_batches_of_a_follower_from_memory() {
     assert_eq!(stored(&log), batches);
 }
 
+/// Sends a batch that the producer state does not recognize. Returns the offset at which the search finds it.
+fn late_retry(log: &Arc<Log>, number: u64, leader_epoch: i32) -> Option<i64> {
+    let retry = fetched(number, 0, -1);
+    let rejected = log.append(retry.clone(), AppendInfo { leader_epoch, ..info() }).expect_err("it is unknown");
+    assert_eq!(rejected.code(), ErrorCode::OutOfOrderSequenceNumber);
+    let header = BatchHeader::parse(&retry).expect("the batch is complete");
+    log.find_late_retry(&header, leader_epoch).expect("the log leads").map(|first| first.base_offset)
+}
+
 #[test]
-fn a_restarted_leader_recognizes_the_retries_of_all_uncommitted_batches() {
+fn a_restarted_leader_finds_the_five_last_batches_although_they_are_committed() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1).unwrap();
-    let batches = [0, 1, 2].map(|number| fetched(number, number as i64 * 2, 1));
-    follower(&dir, 5).append_fetched(batches.concat().into(), 5).unwrap().wait().unwrap();
+    let log = follower(&dir, 5);
+    // The gaps spread the batches over several steps of the search.
+    let batches = [0, 1, 2, 3, 4, 5].map(|number| fetched(number, number as i64 * 47, 1));
+    log.append_fetched(batches.concat().into(), 5).unwrap().wait().unwrap();
+    log.raise_high_watermark(log.log_end_offset());
     dir.close().unwrap();
     let (dir, _) = open(&disk, 2).unwrap();
     let log = follower(&dir, 5);
     log.lead_followers(6).unwrap();
-    let retry = || log.append(fetched(1, 0, -1), AppendInfo { leader_epoch: 6, ..info() });
-    assert_eq!(retry().unwrap_err().code(), ErrorCode::OutOfOrderSequenceNumber);
-    log.recall_uncommitted_batches().unwrap();
-    assert_eq!(retry().unwrap().base_offset, 2);
+    let found = [7, 4, 0, 1, 2, 3].map(|number| late_retry(&log, number, 6));
+    assert_eq!(found, [None, Some(188), None, Some(47), Some(94), Some(141)]);
 }
 
 #[test]
-fn a_new_leader_recognizes_a_retry_for_the_former_leader_after_five_newer_batches() {
+fn a_new_leader_finds_the_five_last_batches_of_each_former_leader() {
     let (dir, _) = open(&SimDisk::new(), 1).unwrap();
     let log = follower(&dir, 5);
-    log.append_fetched([fetched(0, 0, 5), fetched(1, 2, 5)].concat().into(), 5).unwrap().wait().unwrap();
+    let batches: Vec<_> = (0..60).map(|number| fetched(number, number as i64 * 2, 4 + number as i32 / 30)).collect();
+    log.append_fetched(batches.concat().into(), 5).unwrap().wait().unwrap();
     log.lead_followers(6).unwrap();
     let send = |number| log.append(fetched(number, 0, -1), AppendInfo { leader_epoch: 6, ..info() });
-    (2..9).for_each(|number| assert!(!send(number).unwrap().duplicate));
-    assert_eq!([0, 1].map(|number| send(number).unwrap().base_offset), [0, 2]);
-    assert_eq!(send(2).unwrap_err().code(), ErrorCode::OutOfOrderSequenceNumber);
+    (60..66).for_each(|number| assert!(!send(number).unwrap().duplicate));
+    let found = [60, 59, 55, 54, 29, 25, 24].map(|number| late_retry(&log, number, 6));
+    assert_eq!(found, [None, Some(118), Some(110), None, Some(58), Some(50), None]);
+}
+
+#[test]
+fn the_search_for_a_late_retry_ends_at_the_log_start() {
+    let (dir, _) = open(&SimDisk::new(), 1).unwrap();
+    let log = follower(&dir, 5);
+    log.append_fetched(fetched(100, 1000, 5), 5).unwrap().wait().unwrap();
+    log.lead_followers(6).unwrap();
+    assert_eq!(late_retry(&log, 99, 6), None);
 }

@@ -1,6 +1,7 @@
 //! Produce (KIP-98, KIP-219, KIP-467, KIP-516): appends each batch to its log, and responds after the flush. With acks=all,
 //! it also waits for the flush of all in-sync followers.
 
+mod late_retry;
 mod records;
 mod rules;
 
@@ -227,7 +228,7 @@ fn append(partition: Arc<Partition>, records: BytesMut, index: i32, now_ms: i64)
     }
     let info = AppendInfo { leader_epoch: partition.leader_epoch, now_ms, origin: Origin::Client };
     let size = records.len();
-    let appended = match partition.log.append(records, info) {
+    let appended = match late_retry::append_or_find(&partition.log, records, info) {
         Err(AppendError::Frozen(records)) => return BatchState::Waiting(partition, records),
         done => done,
     };

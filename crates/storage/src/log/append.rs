@@ -69,7 +69,7 @@ impl Log {
     }
 
     /// Returns the result for a duplicate batch, which may not be on disk yet. The batch's timestamp replaces the time of the append.
-    fn answer_duplicate(self: &Arc<Self>, duplicate: Duplicate) -> Appended {
+    pub(super) fn answer_duplicate(self: &Arc<Self>, duplicate: Duplicate) -> Appended {
         Appended {
             base_offset: duplicate.base_offset,
             last_offset: duplicate.last_offset,

@@ -21,6 +21,7 @@ mod destage;
 mod fetched;
 mod flush;
 mod gaps;
+mod late_retry;
 mod leadership;
 mod lookup;
 mod open;

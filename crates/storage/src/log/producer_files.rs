@@ -13,8 +13,6 @@ use crate::segment::PartitionDir;
 
 /// The default of Kafka's `producer.id.expiration.ms`.
 const EXPIRATION_MS: i64 = 24 * 60 * 60 * 1000;
-/// The limit for the uncommitted records that a new leader reads. With acks=1 and too few replicas, their number has no other limit.
-pub(super) const RECALLED_RECORDS_MAX: i64 = 100_000;
 
 /// The producer state at an offset that is not in a segment yet.
 pub(super) struct PendingSnapshot {
@@ -149,23 +147,8 @@ impl Log {
             producers.record(header, marker);
         })?;
         producers.high_watermark_moved(end_offset.min(self.high_watermark()));
+        producers.inherit_batches(end_offset);
         Ok(producers)
-    }
-
-    /// Reads the uncommitted batches again if a snapshot covers them. A snapshot has only the last batch of each producer, but a producer
-    /// retries up to five. Call this before the log leads followers. Can block on disk I/O.
-    pub fn recall_uncommitted_batches(&self) -> Result<(), StorageError> {
-        let end = self.log_end_offset();
-        let start = self.known_high_watermark().max(end - RECALLED_RECORDS_MAX);
-        if !self.writer.lock().producers.lacks_batches_from(start) {
-            return Ok(());
-        }
-        let mut recent = Producers::default();
-        let read = self.for_each_batch(start, end, &mut |header, bytes| {
-            recent.record(header, read_end_txn(bytes).ok().flatten());
-        });
-        self.writer.lock().producers.recall(&recent);
-        read
     }
 
     /// Calls `on_batch` with the batches between two offsets, from segments or memory.

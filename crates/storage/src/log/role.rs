@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering;
 use protocol::Uuid;
 
 use super::leadership::Role;
-use super::producer_files::RECALLED_RECORDS_MAX;
 use super::{FOLLOWS_DISK, LeadershipError, Log, Writer};
 
 impl Log {
@@ -29,10 +28,10 @@ impl Log {
         if self.is_truncating() {
             return Err(LeadershipError::Truncating);
         }
-        let was_follower = writer.leadership.is_follower();
+        let is_new_epoch = writer.leadership.led_epoch() != Some(leader_epoch);
         writer.leadership.begin(Role::Leader, leader_epoch)?;
-        if was_follower {
-            writer.producers.inherit_batches(self.log_end_offset() - RECALLED_RECORDS_MAX);
+        if is_new_epoch {
+            writer.producers.inherit_batches(self.log_end_offset());
         }
         let high_watermark = self.high_watermark();
         self.begin_epoch(leader_epoch);

@@ -3,6 +3,7 @@
 //! An append first [checks](Producers::check) a batch, which changes nothing, and [records](Producers::record) it once it has its offsets.
 //! Recovery records batches without checking them.
 
+mod inherited;
 mod state;
 mod transactions;
 mod verification;
@@ -12,6 +13,7 @@ use protocol::ErrorCode;
 use protocol::records::{BatchHeader, EndTxn};
 use thiserror::Error;
 
+pub(crate) use inherited::InheritedBatches;
 use state::ProducerState;
 pub use state::{BATCHES_MAX, Duplicate};
 use transactions::Transactions;
@@ -20,6 +22,9 @@ pub use verification::{TransactionalWrite, VerificationGuard};
 
 use crate::files::producer_snapshot::ProducerEntry;
 use crate::files::transaction_index::AbortedTransaction;
+
+/// A new leader expects no late retry from a producer whose last batch is this far behind the end of the log.
+const IDLE_OFFSETS: i64 = 10_000_000;
 
 /// The origin of appended records. It determines how strictly they are validated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -116,8 +121,6 @@ pub struct Producers {
     transactions: Transactions,
     // Boxed, because most partitions have no transactions.
     verifications: Option<Box<Verifications>>,
-    /// Below this offset, the state contains only the last batch of each producer, because it comes from a snapshot.
-    snapshot_end: i64,
 }
 
 impl Producers {
@@ -129,32 +132,20 @@ impl Producers {
             if let Some(first_offset) = state.transaction() {
                 producers.transactions.begin(first_offset, entry.producer_id);
             }
-            producers.snapshot_end = producers.snapshot_end.max(entry.last_offset);
             producers.states.insert(entry.producer_id, Box::new(state));
         }
         producers.expire(now_ms, expiration_ms);
         producers
     }
 
-    /// Returns whether a snapshot may have omitted batches at or after this offset.
-    pub fn lacks_batches_from(&self, offset: i64) -> bool {
-        offset < self.snapshot_end
+    /// Notes that the producers can retry batches below the log end offset that this state does not contain.
+    pub(crate) fn inherit_batches(&mut self, log_end_offset: i64) {
+        self.states.values_mut().for_each(|state| state.inherit_batches(log_end_offset - IDLE_OFFSETS));
     }
 
-    /// Adds the batches that a snapshot has omitted. `recent` has recorded the last batches of the log.
-    pub fn recall(&mut self, recent: &Producers) {
-        for (id, state) in &mut self.states {
-            recent.states.get(id).inspect(|recent| state.recall(recent));
-        }
-        self.snapshot_end = 0;
-    }
-
-    /// Keeps the last batches of the former leader, for the producers that have written since an offset.
-    ///
-    /// Java's producer limits its requests for each broker. While it waits for the former leader, it sends any number of batches to the new
-    /// leader. Without these batches, its retry would fail until `delivery.timeout.ms`, and block the partition.
-    pub fn inherit_batches(&mut self, active_since: i64) {
-        self.states.values_mut().for_each(|state| state.inherit_batches(active_since));
+    /// Returns the inherited batches of the producer and epoch of `retry`.
+    pub(crate) fn inherited_batches(&mut self, retry: &BatchHeader) -> Option<&mut InheritedBatches> {
+        self.states.get_mut(&retry.producer_id)?.inherited_batches(retry.producer_epoch)
     }
 
     /// Returns the entries of a snapshot, sorted by producer id.

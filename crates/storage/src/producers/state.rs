@@ -2,7 +2,7 @@
 
 use protocol::records::{BatchHeader, EndTxn, NO_SEQUENCE};
 
-use super::{LastRecord, ProducerError};
+use super::{InheritedBatches, LastRecord, ProducerError};
 use crate::files::producer_snapshot::ProducerEntry;
 
 /// Number of batches that are remembered to detect duplicates. A producer can have as many in flight.
@@ -29,7 +29,7 @@ pub(super) struct RecordedBatch {
 }
 
 impl RecordedBatch {
-    fn of(batch: &BatchHeader) -> RecordedBatch {
+    pub(super) fn of(batch: &BatchHeader) -> RecordedBatch {
         RecordedBatch {
             last_offset: batch.last_offset(),
             timestamp: batch.max_timestamp,
@@ -43,9 +43,11 @@ impl RecordedBatch {
         self.last_sequence.wrapping_sub(self.offset_delta) & i32::MAX
     }
 
-    fn duplicate(&self) -> Duplicate {
-        let RecordedBatch { last_offset, timestamp, .. } = *self;
-        Duplicate { base_offset: last_offset - i64::from(self.offset_delta), last_offset, timestamp }
+    /// Returns this batch if `retry` has the same sequence numbers.
+    pub(super) fn duplicated_by(&self, retry: &BatchHeader) -> Option<Duplicate> {
+        let RecordedBatch { last_offset, timestamp, last_sequence, offset_delta } = *self;
+        let is_same = last_sequence == retry.last_sequence() && self.first_sequence() == retry.base_sequence;
+        is_same.then(|| Duplicate { base_offset: last_offset - i64::from(offset_delta), last_offset, timestamp })
     }
 }
 
@@ -60,8 +62,8 @@ pub(super) struct ProducerState {
     /// -1 if there is no open transaction.
     transaction_first_offset: i64,
     batches: [RecordedBatch; BATCHES_MAX],
-    /// The state at the time when this replica became the leader.
-    inherited: Option<Box<ProducerState>>,
+    /// `None` if the producer was idle when this replica became the leader.
+    inherited: Option<Box<InheritedBatches>>,
 }
 
 impl ProducerState {
@@ -113,13 +115,6 @@ impl ProducerState {
         }
     }
 
-    /// Takes the batches of another state with the same end, if it has more.
-    pub(super) fn recall(&mut self, other: &ProducerState) {
-        if other.last_record() == self.last_record() && other.batches_len > self.batches_len {
-            (self.batches, self.batches_len) = (other.batches, other.batches_len);
-        }
-    }
-
     pub(super) fn last_record(&self) -> LastRecord {
         LastRecord { data_offset: self.last().map(|batch| batch.last_offset), epoch: self.epoch }
     }
@@ -135,19 +130,19 @@ impl ProducerState {
 
     /// Returns the earlier batch with the same epoch and sequence numbers.
     pub(super) fn duplicate(&self, batch: &BatchHeader) -> Option<Duplicate> {
-        let same = |known: &&RecordedBatch| {
-            known.last_sequence == batch.last_sequence() && known.first_sequence() == batch.base_sequence
-        };
-        if batch.producer_epoch != self.epoch {
-            return None;
-        }
-        let recent = self.batches().iter().find(same).map(RecordedBatch::duplicate);
-        recent.or_else(|| self.inherited.as_ref()?.duplicate(batch))
+        self.batches()
+            .iter()
+            .find_map(|known| known.duplicated_by(batch))
+            .filter(|_| batch.producer_epoch == self.epoch)
     }
 
     pub(super) fn inherit_batches(&mut self, active_since: i64) {
-        let is_active = self.last().is_some_and(|last| last.last_offset >= active_since);
-        self.inherited = is_active.then(|| Box::new(ProducerState { inherited: None, ..self.clone() }));
+        let last = self.last().filter(|last| last.last_offset >= active_since);
+        self.inherited = last.map(|last| Box::new(InheritedBatches::up_to(last.last_offset, last.last_sequence)));
+    }
+
+    pub(super) fn inherited_batches(&mut self, epoch: i16) -> Option<&mut InheritedBatches> {
+        self.inherited.as_deref_mut().filter(|_| epoch == self.epoch)
     }
 
     pub(super) fn is_open_in_epoch(&self, epoch: i16) -> bool {
@@ -229,6 +224,7 @@ impl ProducerState {
         if epoch != self.epoch {
             self.epoch = epoch;
             self.batches_len = 0;
+            self.inherited = None;
         }
     }
 

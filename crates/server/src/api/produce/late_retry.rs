@@ -1,0 +1,20 @@
+//! Recognizes the retry of a batch that a former leader appended.
+
+use std::sync::Arc;
+
+use bytes::BytesMut;
+use protocol::ErrorCode;
+use protocol::records::BatchHeader;
+use storage::{AppendError, AppendInfo, Appended, Log};
+
+use crate::long_work::run_blocking;
+
+/// Like [`Log::append`], but searches the log for the batch before it rejects the batch as out of order.
+pub(super) fn append_or_find(log: &Arc<Log>, records: BytesMut, info: AppendInfo) -> Result<Appended, AppendError> {
+    match (BatchHeader::parse(&records), log.append(records, info)) {
+        (Ok(header), Err(error)) if error.code() == ErrorCode::OutOfOrderSequenceNumber => {
+            run_blocking(|| log.find_late_retry(&header, info.leader_epoch))?.ok_or(error)
+        }
+        (_, appended) => appended,
+    }
+}

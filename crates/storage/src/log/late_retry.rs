@@ -1,0 +1,70 @@
+//! Searches the log for a batch that a producer first sent to a former leader. [`InheritedBatches`] explains the need.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use protocol::records::{BatchHeader, Batches};
+
+use super::leadership::Role;
+use super::{Appended, Log};
+use crate::producers::InheritedBatches;
+use crate::{AppendError, StorageError};
+
+/// A search reads this many offsets first, and doubles the number in each step.
+const FIRST_STEP_OFFSETS: i64 = 16;
+/// The limit for a step. A step keeps the header of each batch in memory.
+const STEP_OFFSETS_MAX: i64 = 16 * 1024;
+/// A search gives up after this many bytes.
+const SEARCH_BYTES_MAX: usize = 128 * 1024 * 1024;
+
+impl Log {
+    /// Returns the first copy of a batch that [`append`](Log::append) has rejected as out of order, if a former leader appended it.
+    /// Can block on disk I/O. Fails if the log does not lead in this epoch.
+    pub fn find_late_retry(
+        self: &Arc<Self>,
+        retry: &BatchHeader,
+        leader_epoch: i32,
+    ) -> Result<Option<Appended>, AppendError> {
+        let Some(mut inherited) = self.writer.lock().producers.inherited_batches(retry).cloned() else {
+            return Ok(None);
+        };
+        let searched = self.search_backwards(&mut inherited, retry);
+        let mut writer = self.writer.lock();
+        writer.leadership.check(Role::Leader, leader_epoch)?;
+        searched?;
+        let Some(current) = writer.producers.inherited_batches(retry) else { return Ok(None) };
+        *current = inherited;
+        Ok(current.duplicate(retry).map(|duplicate| self.answer_duplicate(duplicate)))
+    }
+
+    fn search_backwards(&self, inherited: &mut InheritedBatches, retry: &BatchHeader) -> Result<(), StorageError> {
+        let (mut start, mut step, mut budget) = (i64::MAX, FIRST_STEP_OFFSETS, SEARCH_BYTES_MAX);
+        while let Some(end) = inherited.unread_end(retry) {
+            // Compaction can leave a step without batches, so `end` alone would not advance.
+            let end = end.min(start);
+            start = (end - step).max(self.log_start_offset());
+            match self.headers_in(start..end, &mut budget)?.filter(|_| start < end) {
+                Some(headers) => headers.iter().rev().for_each(|header| inherited.add(header, retry)),
+                None => inherited.give_up(),
+            }
+            step = STEP_OFFSETS_MAX.min(step * 2);
+        }
+        Ok(())
+    }
+
+    /// Returns the headers of the batches that end in the range, or `None` if they exceed the `budget` of bytes.
+    fn headers_in(&self, offsets: Range<i64>, budget: &mut usize) -> Result<Option<Vec<BatchHeader>>, StorageError> {
+        /// Even a read without batches costs a lookup in the index.
+        const READ_COST_BYTES: usize = 4096;
+        let (mut headers, mut next) = (Vec::new(), offsets.start);
+        while next < offsets.end {
+            let run = self.read_run(next, offsets.end)?.unwrap_or_default();
+            let Some(rest) = budget.checked_sub(run.len() + READ_COST_BYTES) else { return Ok(None) };
+            *budget = rest;
+            let (known, read) = (headers.len(), Batches::new(&run).map_while(Result::ok).map(|(header, _)| header));
+            headers.extend(read.filter(|header| (next..offsets.end).contains(&header.last_offset())));
+            next = headers[known..].last().map_or(offsets.end, BatchHeader::next_offset);
+        }
+        Ok(Some(headers))
+    }
+}
