@@ -188,10 +188,13 @@ async fn the_last_five_batches_of_a_producer_are_detected_as_duplicates() {
     let request = InitProducerIdRequest { transactional_id: None, ..Default::default() };
     let producer = client.request(&request, 5).await;
     assert_eq!((producer.error_code, producer.producer_epoch), (0, 0));
-    let mut sent = async |sequence: i32| {
-        let records = batch("v", Some((producer.producer_id, sequence)));
-        produced(&client.request(&produce("t", 0, records), 9).await)
+    // A start forgets producers with old timestamps.
+    let now_ms = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64;
+    let request = |sequence| {
+        let builder = BatchBuilder::new(0, Compression::None).producer(producer.producer_id, 0, sequence);
+        produce("t", 0, builder.append(now_ms, None, Some(b"v"), &[]).build())
     };
+    let mut sent = async |sequence| produced(&client.request(&request(sequence), 9).await);
     for sequence in 0..6 {
         assert_eq!(sent(sequence).await, (0, i64::from(sequence)));
     }
@@ -201,6 +204,11 @@ async fn the_last_five_batches_of_a_producer_are_detected_as_duplicates() {
     assert_eq!(sent(0).await.0, ErrorCode::OutOfOrderSequenceNumber.code());
     assert_eq!(sent(8).await.0, ErrorCode::OutOfOrderSequenceNumber.code());
     assert_eq!(sent(6).await, (0, 6));
+    server.stop().await.unwrap();
+
+    // The snapshot of the producer has only its last batch.
+    let server = start(data.path()).await;
+    assert_eq!(produced(&Client::connect(&server).await.request(&request(2), 9).await), (0, 2));
     server.stop().await.unwrap();
 }
 
