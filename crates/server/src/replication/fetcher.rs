@@ -17,7 +17,7 @@ use protocol::{ErrorCode, Records, Uuid};
 use replica::{Allowance, EpochEnd, FetchAnswer, FetchPosition};
 use storage::Log;
 use thiserror::Error;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::fetch_plan::{FAILURES_BEFORE_WARNING, FetchPlan, NextFetch};
 use super::lanes::Lane;
@@ -92,12 +92,14 @@ struct Fetcher {
     connection: Option<Connection>,
     /// The number of requests that failed in a row.
     failures: u32,
+    /// The pause before the next request, unless a replica is too slow for its producers.
+    rest: Duration,
 }
 
 /// Runs until it is canceled.
 pub(super) async fn run(broker: Arc<Broker>, id: FetcherId, inbox: Arc<FetcherInbox>) {
     let plan = FetchPlan::new(broker.config().replication.clone());
-    let mut fetcher = Fetcher { broker, id, plan, connection: None, failures: 0 };
+    let mut fetcher = Fetcher { broker, id, plan, connection: None, failures: 0, rest: Duration::ZERO };
     let mut was_interrupted = false;
     loop {
         let mut request = fetcher.next_request(&inbox).await;
@@ -107,6 +109,7 @@ pub(super) async fn run(broker: Arc<Broker>, id: FetcherId, inbox: Arc<FetcherIn
         if was_interrupted {
             request.max_wait_ms = 0;
         }
+        let sent = Instant::now();
         let fetched = tokio::select! {
             biased;
             fetched = fetcher.fetch(request) => Some(fetched),
@@ -114,7 +117,10 @@ pub(super) async fn run(broker: Arc<Broker>, id: FetcherId, inbox: Arc<FetcherIn
         };
         was_interrupted = fetched.is_none();
         match fetched {
-            Some(Ok(response)) => store(fetcher.read(response).await).await,
+            Some(Ok(response)) => {
+                store(fetcher.read(response).await).await;
+                fetcher.rest = id.lane.rest_after(sent.elapsed());
+            }
             Some(Err(failure)) => fetcher.pause_after(&failure, &inbox).await,
             None => fetcher.plan.restart_session(),
         }
@@ -133,6 +139,11 @@ impl Fetcher {
                     Some(next) => self.plan.insert(id, next, now),
                     None => self.plan.remove(id),
                 }
+            }
+            let rest = std::mem::take(&mut self.rest);
+            if !is_slow && !rest.is_zero() {
+                tokio::time::sleep(rest).await;
+                continue;
             }
             if let Some(request) = self.plan.next_request(now) {
                 return FetchRequest { max_bytes: allowed_bytes.min(self.response_bytes_max(is_slow)), ..request };

@@ -4,12 +4,16 @@
 //! replicas that copy old records.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use replica::{FetchAnswer, FetchPosition};
 
 use super::fetch_plan::NextFetch;
 use super::fetcher::{FetcherId, FetcherInbox};
 use super::{PartitionId, Shared};
+
+/// A longer fetch has mostly waited for the network or for records, which costs the producers nothing.
+const REST_MAX: Duration = Duration::from_millis(25);
 
 /// The kind of replicas that a fetcher serves.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,6 +39,11 @@ impl Lane {
         } else {
             Lane::Recovery
         }
+    }
+
+    /// Returns the pause after a fetch and its flush. A move without a throttle leaves two thirds of the time to the producers.
+    pub(super) fn rest_after(self, work: Duration) -> Duration {
+        if self == Lane::Reassignment { REST_MAX.min(work * 2) } else { Duration::ZERO }
     }
 }
 
