@@ -18,6 +18,7 @@ use quorum::{Changed, CommittedImage, Quorum, QuorumError, watch};
 use thiserror::Error;
 
 use crate::api::AutomaticTopics;
+use crate::broker_channel::BrokerChannel;
 use crate::client_metrics::ClientMetrics;
 use crate::controller_channel::ControllerChannel;
 use crate::directories::Directories;
@@ -81,6 +82,7 @@ pub struct Broker {
     pub(crate) moves: Moves,
     pub(crate) groups: Arc<Groups>,
     pub(crate) controller_channel: ControllerChannel,
+    pub(crate) broker_channel: BrokerChannel,
     pub(crate) automatic_topics: AutomaticTopics,
     pub(crate) producer_ids: ProducerIds,
     pub(crate) fetch_sessions: FetchSessions,

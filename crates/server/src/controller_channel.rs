@@ -6,23 +6,20 @@
 use std::future::pending;
 use std::time::Duration;
 
-use client::{ClientError, Connection};
+use client::ClientError;
 use controller::{Context, Decision};
-use host::threads::Mutex;
 use protocol::messages::DescribeQuorumRequest;
 use protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use protocol::{ApiKey, ErrorCode, Request, Struct};
-use quorum::{Address, Leadership, QuorumError};
-use tokio::sync::Semaphore;
+use quorum::{Leadership, QuorumError};
 use tokio::time::timeout;
 
+use crate::connection_pool::{ConnectionPool, Destination};
 use crate::internal_topics::METADATA;
 use crate::{Broker, ChangeError};
 
 /// The limit for the connections of a pool.
 const CONNECTIONS_MAX: usize = 4;
-/// The time for a connection and its ApiVersions request.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause before another attempt with the same controller.
 const RETRY: Duration = Duration::from_millis(50);
 /// The time for a client's request. Clients wait 30 seconds by default, and must receive the reason of a failure before that.
@@ -31,15 +28,21 @@ const FORWARDED_TIMEOUT: Duration = Duration::from_secs(25);
 const OWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The connections to the active controller. The requests in one pool cannot delay those in another.
-#[derive(Default)]
 pub(crate) struct ControllerChannel {
-    in_sync_replicas: Pool,
-    forwarded: Pool,
-    others: Pool,
+    in_sync_replicas: ConnectionPool,
+    forwarded: ConnectionPool,
+    others: ConnectionPool,
+}
+
+impl Default for ControllerChannel {
+    fn default() -> ControllerChannel {
+        let pool = || ConnectionPool::new(CONNECTIONS_MAX);
+        ControllerChannel { in_sync_replicas: pool(), forwarded: pool(), others: pool() }
+    }
 }
 
 impl ControllerChannel {
-    fn pool_and_timeout(&self, key: ApiKey) -> (&Pool, Duration) {
+    fn pool_and_timeout(&self, key: ApiKey) -> (&ConnectionPool, Duration) {
         match key {
             ApiKey::ALTER_PARTITION => (&self.in_sync_replicas, OWN_TIMEOUT),
             ApiKey::ENVELOPE | ApiKey::CREATE_TOPICS => (&self.forwarded, FORWARDED_TIMEOUT),
@@ -48,38 +51,8 @@ impl ControllerChannel {
     }
 }
 
-struct Pool {
-    permits: Semaphore,
-    /// Connections without a request in flight.
-    idle: Mutex<Vec<(Leader, Connection)>>,
-}
-
-impl Default for Pool {
-    fn default() -> Pool {
-        Pool { permits: Semaphore::new(CONNECTIONS_MAX), idle: Mutex::default() }
-    }
-}
-
-impl Pool {
-    /// Returns an idle connection to this leader, and closes those to previous leaders.
-    fn take(&self, leader: &Leader) -> Option<Connection> {
-        let mut idle = self.idle.lock();
-        idle.retain(|(known, connection)| known == leader && connection.is_open());
-        idle.pop().map(|(_, connection)| connection)
-    }
-}
-
-/// The leader of the quorum in one epoch.
-#[derive(Clone, PartialEq, Eq)]
-struct Leader {
-    epoch: i32,
-    address: Address,
-}
-
-impl Leader {
-    fn of(leadership: &Leadership) -> Option<Leader> {
-        Some(Leader { epoch: leadership.epoch, address: leadership.address.clone()? })
-    }
+fn leader_of(leadership: &Leadership) -> Option<Destination> {
+    Some(Destination { epoch: leadership.epoch.into(), address: leadership.address.clone()? })
 }
 
 impl Broker {
@@ -133,8 +106,8 @@ impl Broker {
     }
 
     /// Waits until this node knows a leader other than `previous`.
-    async fn next_leader(&self, previous: Option<&Leader>) -> Leader {
-        let other = |leadership: &Leadership| Leader::of(leadership).filter(|leader| Some(leader) != previous);
+    async fn next_leader(&self, previous: Option<&Destination>) -> Destination {
+        let other = |leadership: &Leadership| leader_of(leadership).filter(|leader| Some(leader) != previous);
         let found = self.quorum.leadership().wait_for(|leadership| other(leadership).is_some()).await;
         match found.ok().as_ref().and_then(other) {
             Some(leader) => leader,
@@ -146,7 +119,7 @@ impl Broker {
 /// The attempts to send one request.
 struct Exchange<'a> {
     broker: &'a Broker,
-    pool: &'a Pool,
+    pool: &'a ConnectionPool,
     /// Whether a controller may have received the request.
     is_sent: bool,
     /// The reason why there is no response so far.
@@ -175,17 +148,10 @@ impl Exchange<'_> {
         None
     }
 
-    async fn attempt<R: Request>(&mut self, leader: &Leader, request: &R) -> Result<R::Response, ClientError> {
-        let _permit = self.pool.permits.acquire().await;
-        let options = || self.broker.client_options(self.broker.node_id.to_string(), CONNECT_TIMEOUT);
-        let connection = match self.pool.take(leader) {
-            Some(connection) => connection,
-            None => Connection::open(&leader.address.to_string(), options()).await?,
-        };
+    async fn attempt<R: Request>(&mut self, leader: &Destination, request: &R) -> Result<R::Response, ClientError> {
+        let lease = self.pool.lease(self.broker, leader).await?;
         self.is_sent = true;
-        let response = connection.call_within(request, R::MAX_VERSION, FORWARDED_TIMEOUT).await?;
-        self.pool.idle.lock().push((leader.clone(), connection));
-        Ok(response)
+        lease.call(request, FORWARDED_TIMEOUT).await
     }
 }
 

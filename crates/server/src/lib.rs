@@ -5,7 +5,7 @@
 //! | framing, and the order of requests and responses | [`network`] |
 //! | the supported APIs and their handlers | `api` |
 //! | applying committed metadata to logs, settings and coordinators | `publisher` |
-//! | requests to the active controller | `controller_channel` |
+//! | requests to the active controller and to other brokers | `controller_channel`, `broker_channel` |
 //! | leaders and followers of partitions | `replication` |
 //! | running the group coordinators | `groups` |
 //! | metrics, traces and the HTTP endpoints | `meters`, `metrics`, `traces`, [`http`] |
@@ -20,9 +20,11 @@ mod acknowledgements;
 mod api;
 mod assignments;
 mod broker;
+mod broker_channel;
 mod caches;
 mod client_metrics;
 mod connection_limits;
+mod connection_pool;
 mod controller_channel;
 mod directories;
 mod fetch_session_expiry;
@@ -55,6 +57,7 @@ mod small_parts;
 mod status;
 mod traces;
 mod unenforced;
+mod verification;
 
 pub use broker::{Broker, ChangeError};
 pub use listeners::BindError;

@@ -8,6 +8,7 @@ use host::threads::{Mutex, RwLock};
 use protocol::{ErrorCode, Uuid};
 use replica::Replica;
 use storage::{Log, LogDir};
+use tokio::time::Instant;
 
 use crate::acknowledgements::Acknowledgements;
 use crate::meters::{PartitionCounts, PartitionMeter};
@@ -111,6 +112,26 @@ impl Partitions {
     pub(crate) fn in_any_role(&self, topic_id: Uuid, number: i32) -> Option<Arc<Partition>> {
         let topics = self.topics.read();
         topics.get(&topic_id)?.get(usize::try_from(number).ok()?)?.clone()
+    }
+
+    /// Waits until all in-sync followers have the records below `end_offset`. The leader must have flushed them.
+    pub(crate) async fn committed(&self, led: &Partition, end_offset: i64, deadline: Instant) -> Result<(), ErrorCode> {
+        match self.replica_of(led)? {
+            Some(replica) => replica.committed(led.leader_epoch, end_offset, deadline).await,
+            None => Ok(()),
+        }
+    }
+
+    /// A reassignment can add followers to a single replica during a flush. They can join the ISR and lead without the flushed records.
+    fn replica_of(&self, led: &Partition) -> Result<Option<Arc<LocalReplica>>, ErrorCode> {
+        if led.replica.is_some() {
+            return Ok(led.replica.clone());
+        }
+        let id = led.log.id();
+        match self.get(id.topic_id, id.partition) {
+            Some(current) if current.leader_epoch == led.leader_epoch => Ok(current.replica.clone()),
+            _ => Err(ErrorCode::NotLeaderOrFollower),
+        }
     }
 
     pub(crate) fn put(&self, topic_id: Uuid, number: i32, partition: Arc<Partition>) {

@@ -32,7 +32,7 @@ pub use record::{Record, to_batches};
 pub use request::{Action, Message, ProducerRequest, Reply, Request};
 pub use settings::Settings;
 pub use state::{LiveTransactions, Timer, TransactionCoordinatorState};
-pub use transaction::{Partition, Partitions, Phase, Producer, Transaction};
+pub use transaction::{Partition, Partitions, Phase, Producer, Transaction, by_topic};
 pub use verification::TransactionalApi;
 
 /// The coordinator of one partition of `__transaction_state`.

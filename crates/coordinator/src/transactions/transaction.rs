@@ -43,7 +43,7 @@ pub type Partition = (Arc<str>, i32);
 pub type Partitions = BTreeSet<Partition>;
 
 /// Groups partitions as Kafka's messages do.
-pub(super) fn by_topic<T>(partitions: &Partitions, topic: impl Fn(String, Vec<i32>) -> T) -> Vec<T> {
+pub fn by_topic<T>(partitions: &Partitions, topic: impl Fn(String, Vec<i32>) -> T) -> Vec<T> {
     let partitions = Vec::from_iter(partitions);
     let runs = partitions.chunk_by(|a, b| a.0 == b.0);
     runs.map(|run| topic(run[0].0.to_string(), run.iter().map(|(_, index)| *index).collect())).collect()

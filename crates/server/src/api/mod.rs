@@ -55,6 +55,7 @@ mod sync_group;
 mod unregister_broker;
 mod unregister_controller;
 mod update_features;
+mod write_txn_markers;
 
 use std::future::Future;
 use std::net::SocketAddr;
@@ -75,6 +76,7 @@ use protocol::messages::{
     MetadataRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, OffsetForLeaderEpochRequest,
     ProduceRequest, PushTelemetryRequest, RemoveRaftVoterRequest, RequestHeader, SyncGroupRequest,
     UnregisterBrokerRequest, UnregisterControllerRequest, UpdateFeaturesRequest, UpdateRaftVoterRequest, VoteRequest,
+    WriteTxnMarkersRequest,
 };
 use protocol::{
     ApiKey, Listener, Message, Reader, Request, Uuid, VersionRange, Writer, decode_request_header,
@@ -127,6 +129,7 @@ const ROWS: &[Row] = &[
     row::<DeleteRecordsRequest>(),
     row::<InitProducerIdRequest>(),
     row::<OffsetForLeaderEpochRequest>(),
+    row::<WriteTxnMarkersRequest>(),
     row::<DescribeAclsRequest>().on_controllers(),
     row::<CreateAclsRequest>().on_controllers(),
     row::<DeleteAclsRequest>().on_controllers(),

@@ -4,6 +4,7 @@
 mod late_retry;
 mod records;
 mod rules;
+mod transaction;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,14 +18,14 @@ use storage::{AppendError, AppendInfo, Appended, Log, LogDir, Origin, Position};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
-use self::rules::{ACKS_ALL, Rules, is_transactional};
+use self::rules::{ACKS_ALL, Rules};
 use super::{Call, new_leaders};
 use crate::Broker;
 use crate::acknowledgements::Acknowledgements;
 use crate::long_work::{self, TURN_MAX};
 use crate::network::{CloseReason, Done, Replicating, Started};
 use crate::partitions::Partition;
-use crate::replication::LocalReplica;
+use crate::verification::Verification;
 
 /// Decodes and starts a request. The log then changes the batches in place, in the memory of the frame.
 pub(super) fn start(broker: &Arc<Broker>, call: Call, reader: Reader) -> Started {
@@ -35,6 +36,9 @@ pub(super) fn start(broker: &Arc<Broker>, call: Call, reader: Reader) -> Started
     };
     let records = records::take(&mut request, frame);
     let mut work = Work::new(broker, &call, request, records);
+    if work.needs_coordinator() {
+        return Started::Asking(Box::pin(async move { work.append_when_ready().await.replicate(call) }));
+    }
     work.append(None);
     if work.is_waiting() {
         return Started::Working(Box::pin(work.finish_when_ready(call)));
@@ -58,19 +62,53 @@ impl PartitionBatch {
     fn append_if_ready(&mut self, turn: Option<&Turn>, now_ms: i64) {
         let is_ready =
             |dir: &Arc<LogDir>| turn.is_some_and(|turn| Arc::ptr_eq(&turn.log_dir, dir)) || !dir.journal().is_busy();
-        self.state = match std::mem::replace(&mut self.state, BatchState::Refused(PartitionProduceResponse::default()))
-        {
-            BatchState::Waiting(partition, records) if is_ready(&partition.log_dir) => {
-                append(partition, records, self.index, now_ms)
-            }
+        self.state = match self.take_state() {
+            BatchState::Waiting(pending) if is_ready(&pending.partition.log_dir) => append(pending, self.index, now_ms),
             unchanged => unchanged,
         };
+    }
+
+    /// Starts again if the partition has another log or leader epoch now. A verification does not survive such a change.
+    fn refresh(&mut self, broker: &Broker, verification: Option<&Verification>) {
+        let successor = self.waiting().and_then(|pending| pending.successor(broker));
+        self.state = match (self.take_state(), successor) {
+            (BatchState::Waiting(pending), Some(partition)) => {
+                BatchState::begin(broker, verification, partition, pending.records)
+                    .unwrap_or_else(|error| BatchState::Refused(refused(self.index, error)))
+            }
+            (unchanged, _) => unchanged,
+        };
+    }
+
+    fn waiting(&self) -> Option<&Pending> {
+        if let BatchState::Waiting(pending) = &self.state { Some(pending) } else { None }
+    }
+
+    fn take_state(&mut self) -> BatchState {
+        std::mem::replace(&mut self.state, BatchState::Refused(PartitionProduceResponse::default()))
+    }
+}
+
+/// A batch before its append.
+struct Pending {
+    partition: Arc<Partition>,
+    records: BytesMut,
+    origin: Origin,
+}
+
+impl Pending {
+    fn successor(&self, broker: &Broker) -> Option<Arc<Partition>> {
+        let Partition { log, leader_epoch, .. } = &*self.partition;
+        let current = broker.partitions.get(log.id().topic_id, log.id().partition)?;
+        (current.leader_epoch != *leader_epoch || !Arc::ptr_eq(&current.log, log)).then_some(current)
     }
 }
 
 enum BatchState {
+    /// The batch waits for the transaction coordinator.
+    Unverified(Pending),
     /// The batch waits: the journal is busy, or the log is moving to another log directory.
-    Waiting(Arc<Partition>, BytesMut),
+    Waiting(Pending),
     Appended(Arc<Partition>, Appended),
     Refused(PartitionProduceResponse),
 }
@@ -83,12 +121,13 @@ struct Work {
     /// Topic names and ids, in the order of the request.
     topics: Vec<(String, Uuid)>,
     batches: Vec<PartitionBatch>,
+    verification: Option<Verification>,
 }
 
 impl Work {
     /// `records` contains the records of all partitions, in the order of the request.
     fn new(broker: &Arc<Broker>, call: &Call, request: ProduceRequest, records: Vec<BytesMut>) -> Work {
-        let rules = Rules::of(call, &request, &records);
+        let rules = Rules::of(broker, call, &request, &records);
         let mut records = records.into_iter();
         let mut topics = Vec::with_capacity(request.topic_data.len());
         let mut batches = Vec::new();
@@ -99,7 +138,12 @@ impl Work {
             batches.extend(split(broker, &rules, &topic, topic_index, &mut records));
         }
         let deadline = Instant::now() + Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
-        Work { broker: Arc::clone(broker), acks: request.acks, deadline, topics, batches }
+        let verification = rules.verification.unwrap_or_default();
+        Work { broker: Arc::clone(broker), acks: request.acks, deadline, topics, batches, verification }
+    }
+
+    fn needs_coordinator(&self) -> bool {
+        self.verification.is_some() && self.batches.iter().any(|batch| matches!(batch.state, BatchState::Unverified(_)))
     }
 
     fn is_waiting(&self) -> bool {
@@ -123,46 +167,43 @@ impl Work {
         }
     }
 
-    /// Appends the waiting batches as soon as possible, until the request times out.
-    async fn finish_when_ready(mut self, call: Call) -> Done {
-        while let Some(partition) = self.first_waiting() {
-            let ready = ready(&partition, self.waiting_bytes(&partition.log_dir));
-            let turn = tokio::time::timeout_at(self.deadline, ready).await.unwrap_or_else(|_| {
-                self.time_out();
-                None
-            });
-            self.refresh_moved_partitions();
-            self.append(turn);
-        }
-        let outcome = self.into_outcome();
+    async fn finish_when_ready(self, call: Call) -> Done {
+        let outcome = self.append_when_ready().await;
         if outcome.has_followers() { outcome.replicate(call) } else { outcome.settle(call).await }
     }
 
-    /// Looks up logs that have moved to another directory in the meantime.
-    fn refresh_moved_partitions(&mut self) {
-        for batch in &mut self.batches {
-            if let BatchState::Waiting(partition, _) = &mut batch.state {
-                let id = partition.log.id();
-                let found = self.broker.partitions.get(id.topic_id, id.partition);
-                *partition = found.unwrap_or_else(|| Arc::clone(partition));
+    /// Appends the remaining batches as soon as possible, until the request times out.
+    async fn append_when_ready(mut self) -> Outcome {
+        loop {
+            let mut turn = None;
+            if self.needs_coordinator() {
+                self.verify().await;
+            } else if let Some(partition) = self.first_waiting() {
+                turn = self.await_turn(&partition).await;
+            } else {
+                return self.into_outcome();
             }
+            self.batches.iter_mut().for_each(|batch| batch.refresh(&self.broker, self.verification.as_ref()));
+            self.append(turn);
         }
     }
 
+    async fn await_turn(&mut self, partition: &Partition) -> Option<Turn> {
+        let ready = ready(partition, self.waiting_bytes(&partition.log_dir));
+        tokio::time::timeout_at(self.deadline, ready).await.inspect_err(|_| self.time_out()).ok()?
+    }
+
     fn first_waiting(&self) -> Option<Arc<Partition>> {
-        self.batches.iter().find_map(|batch| match &batch.state {
-            BatchState::Waiting(partition, _) => Some(Arc::clone(partition)),
-            _ => None,
-        })
+        self.batches.iter().find_map(PartitionBatch::waiting).map(|pending| Arc::clone(&pending.partition))
     }
 
     /// Returns the size of the records that wait for a log directory.
     fn waiting_bytes(&self, log_dir: &Arc<LogDir>) -> usize {
-        let bytes = |batch: &PartitionBatch| match &batch.state {
-            BatchState::Waiting(partition, records) if Arc::ptr_eq(&partition.log_dir, log_dir) => records.len(),
-            _ => 0,
-        };
-        self.batches.iter().map(bytes).sum()
+        let waiting = self.batches.iter().filter_map(PartitionBatch::waiting);
+        waiting
+            .filter(|pending| Arc::ptr_eq(&pending.partition.log_dir, log_dir))
+            .map(|pending| pending.records.len())
+            .sum()
     }
 
     fn time_out(&mut self) {
@@ -193,7 +234,7 @@ impl Work {
                     accepted(batch.index, &appended)
                 }
                 BatchState::Refused(response) => response,
-                BatchState::Waiting(..) => refused(batch.index, ErrorCode::RequestTimedOut),
+                BatchState::Unverified(_) | BatchState::Waiting(_) => refused(batch.index, ErrorCode::RequestTimedOut),
             };
             responses[batch.topic].partition_responses.push(response);
         }
@@ -212,24 +253,18 @@ fn split(
 ) -> Vec<PartitionBatch> {
     let batches = topic.partition_data.iter().zip(records).map(|(data, records)| {
         let bytes = records.len();
-        let state = match rules.find(broker, topic, data.index, &records) {
-            Ok(partition) => BatchState::Waiting(partition, records),
-            Err(error) => BatchState::Refused(refused(data.index, error)),
-        };
+        let admitted = rules.admit(broker, topic, data.index, records);
+        let state = admitted.unwrap_or_else(|error| BatchState::Refused(refused(data.index, error)));
         PartitionBatch { topic: topic_index, index: data.index, bytes, state }
     });
     batches.collect()
 }
 
-fn append(partition: Arc<Partition>, records: BytesMut, index: i32, now_ms: i64) -> BatchState {
-    if is_transactional(&records) {
-        // There is no transaction coordinator, so no transaction can be open.
-        return BatchState::Refused(refused(index, ErrorCode::InvalidTxnState));
-    }
-    let info = AppendInfo { leader_epoch: partition.leader_epoch, now_ms, origin: Origin::Client };
+fn append(Pending { partition, records, origin }: Pending, index: i32, now_ms: i64) -> BatchState {
+    let info = AppendInfo { leader_epoch: partition.leader_epoch, now_ms, origin };
     let size = records.len();
     let appended = match late_retry::append_or_find(&partition.log, records, info) {
-        Err(AppendError::Frozen(records)) => return BatchState::Waiting(partition, records),
+        Err(AppendError::Frozen(records)) => return BatchState::Waiting(Pending { partition, records, origin }),
         done => done,
     };
     partition.meter.produced();
@@ -358,28 +393,6 @@ struct Uncommitted {
     bytes: usize,
 }
 
-impl Uncommitted {
-    /// Waits for the followers, after the leader has flushed the batch.
-    async fn committed(&self, broker: &Broker, deadline: Instant) -> Result<(), ErrorCode> {
-        match self.replica(broker)? {
-            Some(replica) => replica.committed(self.partition.leader_epoch, self.end_offset, deadline).await,
-            None => Ok(()),
-        }
-    }
-
-    /// A reassignment can add followers to a single replica during the flush. They can join the ISR and lead without the batch.
-    fn replica(&self, broker: &Broker) -> Result<Option<Arc<LocalReplica>>, ErrorCode> {
-        if self.partition.replica.is_some() {
-            return Ok(self.partition.replica.clone());
-        }
-        let id = self.partition.log.id();
-        match broker.partitions.get(id.topic_id, id.partition) {
-            Some(current) if current.leader_epoch == self.partition.leader_epoch => Ok(current.replica.clone()),
-            _ => Err(ErrorCode::NotLeaderOrFollower),
-        }
-    }
-}
-
 /// A request whose batches are appended or rejected.
 struct Outcome {
     broker: Arc<Broker>,
@@ -419,8 +432,8 @@ impl Outcome {
     }
 
     async fn await_followers(&mut self) {
-        for batch @ Uncommitted { place, .. } in &self.uncommitted {
-            if let Err(error) = batch.committed(&self.broker, self.deadline).await {
+        for Uncommitted { place, partition, end_offset, .. } in &self.uncommitted {
+            if let Err(error) = self.broker.partitions.committed(partition, *end_offset, self.deadline).await {
                 self.response.responses[place.0].partition_responses[place.1].error_code = error.code();
             }
         }

@@ -3,12 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use client::Connection;
-use config::HostPort;
 use futures::future::join_all;
 use metadata::Image;
+use protocol::messages::ListOffsetsRequest;
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use tokio::time::timeout;
 
 use super::{GroupOffsets, SERIES_MAX};
@@ -29,8 +27,9 @@ impl RemoteEnds {
     pub(super) async fn ask(broker: &Broker, groups: &[GroupOffsets]) -> RemoteEnds {
         let image = &broker.published().image;
         let others = by_leader(image, groups).into_iter().filter(|(leader, _)| *leader != broker.node_id);
+        let requests: Vec<_> = others.map(|(leader, topics)| (leader, request(topics))).collect();
         let responses: Vec<_> =
-            others.map(|(leader, topics)| timeout(WAIT_MAX, send(broker, image, leader, request(topics)))).collect();
+            requests.iter().map(|(leader, request)| timeout(WAIT_MAX, broker.ask_broker(*leader, request))).collect();
         let mut ends = BTreeMap::<_, BTreeMap<_, _>>::new();
         for topic in join_all(responses).await.into_iter().flatten().flatten().flat_map(|response| response.topics) {
             let found = topic.partitions.iter().filter(|partition| partition.error_code == 0);
@@ -63,13 +62,4 @@ fn request(topics: PartitionsByTopic<'_>) -> ListOffsetsRequest {
         partitions: numbers.into_iter().map(partition).collect(),
     });
     ListOffsetsRequest { replica_id: -1, topics: topics.collect(), ..Default::default() }
-}
-
-async fn send(broker: &Broker, image: &Image, leader: i32, request: ListOffsetsRequest) -> Option<ListOffsetsResponse> {
-    let (config, registered) = (broker.config(), image.cluster.broker(leader).filter(|known| !known.fenced)?);
-    let endpoint =
-        registered.end_points.iter().find(|endpoint| endpoint.name == config.network.inter_broker_listener)?;
-    let options = broker.client_options(format!("broker-{}-metrics", broker.node_id), WAIT_MAX);
-    let connection = Connection::open(&HostPort(&endpoint.host, endpoint.port).to_string(), options).await.ok()?;
-    connection.call(&request).await.ok()
 }

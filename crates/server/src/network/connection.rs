@@ -243,7 +243,9 @@ impl<S: Service> Connection<S> {
             let state = match started {
                 Started::Done(done) => InFlight::Done(done),
                 Started::Settling(pending) => InFlight::Settling(pending),
-                Started::Working(pending) | Started::Waiting(pending) => InFlight::Working(pending),
+                Started::Working(pending) | Started::Asking(pending) | Started::Waiting(pending) => {
+                    InFlight::Working(pending)
+                }
             };
             // All waiting frames arrived with the last read.
             let timing = Timing::started(self.last_read, begun, Instant::now());

@@ -60,6 +60,9 @@ pub enum Started {
     Settling(Pending),
     /// The requests behind it wait until it is done.
     Working(Pending),
+    /// Like `Working`, but the request waits for other brokers. It keeps its memory. It does not count as in progress, because those
+    /// brokers can need this broker to read their requests.
+    Asking(Pending),
     /// Like `Working`, but the request waits for other clients, perhaps for long. It does not count as in progress.
     Waiting(Pending),
 }

@@ -212,11 +212,8 @@ impl Fetcher {
 
     async fn connect(&self) -> Result<Connection, Failure> {
         let (config, committed) = (self.broker.config(), self.broker.quorum.image());
-        let listener = &config.network.inter_broker_listener;
-        let leader = committed.image.cluster.broker(self.id.leader);
-        let endpoint = leader.and_then(|leader| leader.end_points.iter().find(|endpoint| endpoint.name == *listener));
-        let endpoint = endpoint.ok_or_else(|| Failure::NoListener(listener.clone()))?;
-        let address = quorum::Address { host: endpoint.host.clone(), port: endpoint.port };
+        let address = self.broker.inter_broker_address(&committed, self.id.leader);
+        let address = address.ok_or_else(|| Failure::NoListener(config.network.inter_broker_listener.clone()))?;
         let client_id = format!("broker-{}-fetcher-{}", self.broker.node_id, self.id.number);
         let mut options = self.broker.client_options(client_id, config.replication.socket_timeout);
         // The first batch of a response can exceed `replica.fetch.response.max.bytes`.

@@ -117,6 +117,7 @@ impl Assembly<'_> {
             moves: Moves::default(),
             groups: Arc::new(Groups::new(host.clone(), group_settings::of(&config), config.offsets_topic.partitions)),
             controller_channel: Default::default(),
+            broker_channel: Default::default(),
             automatic_topics: Default::default(),
             producer_ids: ProducerIds::default(),
             fetch_sessions: FetchSessions::new(config.limits.fetch_sessions_max),

@@ -9,10 +9,12 @@ use protocol::messages::ProduceRequest;
 use protocol::messages::produce_request::TopicProduceData;
 use protocol::records::{BatchError, BatchHeader};
 
+use super::{BatchState, transaction};
 use crate::Broker;
 use crate::api::Call;
 use crate::internal_topics::is_internal;
 use crate::partitions::Partition;
+use crate::verification::Verification;
 
 pub(super) const ACKS_ALL: i16 = -1;
 const TOPIC_IDS_SINCE: i16 = 13;
@@ -24,34 +26,45 @@ const ADMIN_CLIENT_ID: &str = "__admin_client";
 pub(super) struct Rules {
     version: i16,
     acks: i16,
-    /// Whether the request contains transactional batches but no transactional id.
-    lacks_transactional_id: bool,
+    /// `None` if no batch needs a verification. An error rejects all batches.
+    pub(super) verification: Result<Option<Verification>, ErrorCode>,
     /// Whether the client can write to internal topics.
     is_admin: bool,
 }
 
 impl Rules {
-    pub(super) fn of(call: &Call, request: &ProduceRequest, records: &[BytesMut]) -> Rules {
+    pub(super) fn of(broker: &Broker, call: &Call, request: &ProduceRequest, records: &[BytesMut]) -> Rules {
         Rules {
             version: call.version,
             acks: request.acks,
-            lacks_transactional_id: request.transactional_id.is_none()
-                && records.iter().any(|records| is_transactional(records)),
+            verification: transaction::verification(broker, call.version, request, records),
             is_admin: &*call.client_id == ADMIN_CLIENT_ID,
         }
     }
 
-    /// Returns the partition for a batch, or the error that rejects it.
-    pub(super) fn find(
+    /// Returns the first state of a batch, or the error that rejects it.
+    pub(super) fn admit(
+        &self,
+        broker: &Broker,
+        topic: &TopicProduceData,
+        index: i32,
+        records: BytesMut,
+    ) -> Result<BatchState, ErrorCode> {
+        let verification = self.verification.as_ref().map_err(|error| *error)?;
+        let partition = self.find(broker, topic, index, &records)?;
+        let in_sync = if self.acks == ACKS_ALL { partition.check(replica::Replica::check_produce) } else { Ok(()) };
+        // The log must also learn of a transaction's first batch that fails here, so that the second batch cannot overtake it.
+        let state = BatchState::begin(broker, verification.as_ref(), partition, records);
+        in_sync.and(state)
+    }
+
+    fn find(
         &self,
         broker: &Broker,
         topic: &TopicProduceData,
         index: i32,
         records: &[u8],
     ) -> Result<Arc<Partition>, ErrorCode> {
-        if self.lacks_transactional_id {
-            return Err(ErrorCode::TransactionalIdAuthorizationFailed);
-        }
         let partition = match self.version {
             TOPIC_IDS_SINCE.. => broker.partition_by_id(topic.topic_id, index),
             _ => broker.partition_by_name(&topic.name, index),
@@ -62,9 +75,6 @@ impl Rules {
         }
         if !self.is_admin && is_internal(&partition.log.id().topic) {
             return Err(ErrorCode::InvalidTopicException);
-        }
-        if self.acks == ACKS_ALL {
-            partition.check(replica::Replica::check_produce)?;
         }
         Ok(partition)
     }
@@ -88,10 +98,6 @@ fn check_shape(records: &[u8], version: i16) -> Result<(), ErrorCode> {
         Err(_) if version < ZSTD_SINCE => Err(ErrorCode::UnknownServerError),
         _ => Ok(()),
     }
-}
-
-pub(super) fn is_transactional(records: &[u8]) -> bool {
-    BatchHeader::parse(records).is_ok_and(|header| header.is_transactional())
 }
 
 #[cfg(test)]
