@@ -32,6 +32,7 @@ use crate::partitions::{Partition, Partitions};
 use crate::producer_ids::ProducerIds;
 use crate::replication::Replicas;
 use crate::traces::Tracer;
+use crate::transactions::Transactions;
 
 /// The error for a metadata change that failed.
 #[derive(Debug, Error)]
@@ -81,6 +82,7 @@ pub struct Broker {
     pub(crate) directories: Arc<Directories>,
     pub(crate) moves: Moves,
     pub(crate) groups: Arc<Groups>,
+    pub(crate) transactions: Arc<Transactions>,
     pub(crate) controller_channel: ControllerChannel,
     pub(crate) broker_channel: BrokerChannel,
     pub(crate) automatic_topics: AutomaticTopics,

@@ -7,8 +7,10 @@ use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicCo
 pub(crate) const METADATA: &str = "__cluster_metadata";
 /// The topic of committed offsets.
 pub(crate) const CONSUMER_OFFSETS: &str = "__consumer_offsets";
+/// The topic of the transaction coordinators.
+pub(crate) const TRANSACTION_STATE: &str = "__transaction_state";
 
-const INTERNAL: [&str; 3] = [CONSUMER_OFFSETS, "__transaction_state", "__share_group_state"];
+const INTERNAL: [&str; 3] = [CONSUMER_OFFSETS, TRANSACTION_STATE, "__share_group_state"];
 
 /// Whether a topic is internal in Kafka's sense.
 pub(crate) fn is_internal(topic: &str) -> bool {
@@ -17,9 +19,23 @@ pub(crate) fn is_internal(topic: &str) -> bool {
 
 /// Returns the request that creates a topic automatically: with the broker's defaults, or with Kafka's settings for internal topics.
 pub(crate) fn creatable(config: &BrokerConfig, name: String) -> CreatableTopic {
-    if name == CONSUMER_OFFSETS {
-        return consumer_offsets(config);
+    match &*name {
+        CONSUMER_OFFSETS => consumer_offsets(config),
+        TRANSACTION_STATE => transaction_state(config),
+        _ => with_defaults(config, name),
     }
+}
+
+/// Returns the settings with which a single node can create a topic automatically.
+pub(crate) fn single_node_settings(topic: &str) -> &'static str {
+    match topic {
+        CONSUMER_OFFSETS => "offsets.topic.replication.factor=1",
+        TRANSACTION_STATE => "transaction.state.log.replication.factor=1 and transaction.state.log.min.isr=1",
+        _ => "default.replication.factor=1",
+    }
+}
+
+fn with_defaults(config: &BrokerConfig, name: String) -> CreatableTopic {
     // As in Kafka, the controller's defaults apply unless this broker has its own (KIP-1211).
     let is_set = |name| config.values().is_set(name);
     let num_partitions = if is_set("num.partitions") { config.topics.partitions } else { -1 };
@@ -28,18 +44,37 @@ pub(crate) fn creatable(config: &BrokerConfig, name: String) -> CreatableTopic {
 }
 
 fn consumer_offsets(config: &BrokerConfig) -> CreatableTopic {
-    let offsets = &config.offsets_topic;
-    let settings = [
-        ("compression.type", "producer".to_owned()),
-        ("cleanup.policy", "compact".to_owned()),
-        ("segment.bytes", offsets.segment_bytes.to_string()),
-    ];
-    let setting = |(name, value): (&str, String)| CreatableTopicConfig { name: name.to_owned(), value: Some(value) };
+    let topic = &config.offsets_topic;
     CreatableTopic {
         name: CONSUMER_OFFSETS.to_owned(),
-        num_partitions: offsets.partitions,
-        replication_factor: offsets.replication_factor,
-        configs: settings.into_iter().map(setting).collect(),
+        num_partitions: topic.partitions,
+        replication_factor: topic.replication_factor,
+        configs: vec![
+            setting("compression.type", "producer"),
+            setting("cleanup.policy", "compact"),
+            setting("segment.bytes", topic.segment_bytes),
+        ],
         ..Default::default()
     }
+}
+
+fn transaction_state(config: &BrokerConfig) -> CreatableTopic {
+    let topic = &config.transaction_topic;
+    CreatableTopic {
+        name: TRANSACTION_STATE.to_owned(),
+        num_partitions: topic.partitions,
+        replication_factor: topic.replication_factor,
+        configs: vec![
+            setting("compression.type", "uncompressed"),
+            setting("cleanup.policy", "compact"),
+            setting("min.insync.replicas", topic.in_sync_min),
+            setting("segment.bytes", topic.segment_bytes),
+            setting("unclean.leader.election.enable", false),
+        ],
+        ..Default::default()
+    }
+}
+
+fn setting(name: &str, value: impl ToString) -> CreatableTopicConfig {
+    CreatableTopicConfig { name: name.to_owned(), value: Some(value.to_string()) }
 }

@@ -1,4 +1,4 @@
-//! The broker: network, API handlers, metadata publisher, group coordinators, metrics, startup and shutdown.
+//! The broker: network, API handlers, metadata publisher, coordinators, metrics, startup and shutdown.
 //!
 //! | topic | module |
 //! |---|---|
@@ -7,11 +7,12 @@
 //! | applying committed metadata to logs, settings and coordinators | `publisher` |
 //! | requests to the active controller and to other brokers | `controller_channel`, `broker_channel` |
 //! | leaders and followers of partitions | `replication` |
-//! | running the group coordinators | `groups` |
+//! | running the coordinators | [`coordinators`], [`groups`], `transactions` |
 //! | metrics, traces and the HTTP endpoints | `meters`, `metrics`, `traces`, [`http`] |
 //! | registration, heartbeats, fencing and controlled shutdown | `membership` |
 //! | startup and shutdown of a broker | [`Server`] |
 
+pub mod coordinators;
 pub mod groups;
 pub mod http;
 pub mod network;
@@ -30,7 +31,6 @@ mod directories;
 mod fetch_session_expiry;
 mod fetch_sessions;
 mod group_replicas;
-mod group_settings;
 mod inbox;
 mod internal_topics;
 mod journal_watch;
@@ -56,6 +56,7 @@ mod slow;
 mod small_parts;
 mod status;
 mod traces;
+mod transactions;
 mod unenforced;
 mod verification;
 

@@ -1,4 +1,4 @@
-//! Applies committed metadata on this broker: settings, logs and group coordinators.
+//! Applies committed metadata on this broker: settings, logs and coordinators.
 //!
 //! A separate thread applies the metadata, because creating and deleting logs blocks on the disk. Clients see a change only after it has
 //! been applied.
@@ -14,20 +14,22 @@ use controller::Assignment;
 use host::threads::{Mutex, Receiver, Sender};
 use host::{Clock, HashMap};
 use metadata::{ConfigResource, Delta, ResourceType, Topic};
-use protocol::{ErrorCode, Uuid};
+use protocol::Uuid;
 use quorum::{CommittedImage, MetadataListener, watch};
 use storage::{AppendError, Log, LogDir, StorageError, TopicIdPartition, TopicPartition};
 use tokio::sync::mpsc::UnboundedSender;
 
 use crate::assignments::Event;
 use crate::broker::overrides_in;
+use crate::coordinators::{CoordinatedTopic, PartitionLog};
 use crate::directories::{Directories, LogLocation, MissingRecords, OpenDirectory};
 use crate::groups::Groups;
-use crate::internal_topics::{CONSUMER_OFFSETS, METADATA};
+use crate::internal_topics::METADATA;
 use crate::log_settings;
 use crate::membership::{Incarnation, stored_epoch};
 use crate::partitions::{Partition, Partitions};
 use crate::replication::{LocalReplica, Replicas, Role, complete_truncation};
+use crate::transactions::Transactions;
 
 /// The delay before an unusable log is tried again.
 const RETRY: Duration = Duration::from_secs(1);
@@ -91,6 +93,7 @@ pub(crate) struct Publisher {
     pub(crate) partitions: Arc<Partitions>,
     pub(crate) replicas: Arc<Replicas>,
     pub(crate) groups: Arc<Groups>,
+    pub(crate) transactions: Arc<Transactions>,
     pub(crate) config: Arc<ArcSwap<BrokerConfig>>,
     pub(crate) published: watch::Sender<Arc<CommittedImage>>,
     /// Sends changes of the log directories to the task that reports them to the controller.
@@ -187,6 +190,9 @@ impl Publisher {
 
     fn publish(&mut self, committed: &CommittedImage, delta: &Delta) {
         self.update_broker_settings(committed, delta);
+        if delta.features_changed {
+            self.transactions.apply_settings(&self.config.load(), &committed.image);
+        }
         self.delete_topics(delta);
         for (topic_id, numbers) in &delta.changed_partitions {
             if let Some(topic) = committed.image.topics.by_id(*topic_id) {
@@ -216,6 +222,7 @@ impl Publisher {
         let of = |resource| overrides_in(committed, &resource);
         let (own, all) = (of(ConfigResource::broker(self.node_id)), of(ConfigResource::all_brokers()));
         self.config.store(Arc::new(self.config.load().with_dynamic(&all, &own)));
+        self.transactions.apply_settings(&self.config.load(), &committed.image);
     }
 
     fn apply_topic(&mut self, committed: &CommittedImage, topic: &Topic) {
@@ -281,8 +288,8 @@ impl Publisher {
     ) {
         let overrides = overrides_in(committed, &ConfigResource::topic(&*topic.name));
         let settings = TopicConfig::resolve(&self.config.load(), &overrides);
-        if &*topic.name == CONSUMER_OFFSETS {
-            self.groups.set_partition_count(i32::try_from(topic.partition_count()).unwrap_or(i32::MAX));
+        if let Some(coordinators) = self.coordinators_of(&topic.name) {
+            coordinators.set_partition_count(i32::try_from(topic.partition_count()).unwrap_or(i32::MAX));
         }
         let mut removed = Vec::new();
         for &number in numbers {
@@ -357,9 +364,10 @@ impl Publisher {
             in_sync_min: in_sync_min(settings, known.replicas.len().saturating_sub(known.incomplete_new_replicas())),
             meter: self.partitions.meter(topic.id, number),
         };
+        let has_enough_in_sync = partition.has_enough_in_sync();
         self.partitions.put(topic.id, number, Arc::new(partition));
-        if leads && &*topic.name == CONSUMER_OFFSETS {
-            self.groups.lead(number, known.leader_epoch, log);
+        if leads && let Some(coordinators) = self.coordinators_of(&topic.name) {
+            coordinators.lead(number, PartitionLog { log, leader_epoch: known.leader_epoch, has_enough_in_sync });
         }
     }
 
@@ -377,9 +385,14 @@ impl Publisher {
     }
 
     fn resign(&self, topic: &str, number: i32) {
-        if topic == CONSUMER_OFFSETS {
-            self.groups.resign(number, ErrorCode::NotCoordinator);
+        if let Some(coordinators) = self.coordinators_of(topic) {
+            coordinators.resign(number);
         }
+    }
+
+    fn coordinators_of(&self, topic: &str) -> Option<&dyn CoordinatedTopic> {
+        let all: [&dyn CoordinatedTopic; 2] = [&*self.groups, &*self.transactions];
+        all.into_iter().find(|coordinated| coordinated.name() == topic)
     }
 
     /// Marks a partition as unusable, so that it is retried. Logs each reason once.

@@ -6,11 +6,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use coordinator::transactions::{Partition, Partitions, Producer, TransactionalApi, by_topic};
-use protocol::ErrorCode;
 use protocol::messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
 use protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
+use protocol::{ErrorCode, Message};
 
-use crate::Broker;
+use crate::coordinators::partition_in;
+use crate::internal_topics::TRANSACTION_STATE;
+use crate::{Broker, api};
 
 /// A producer's request that writes in a transaction.
 #[derive(Clone)]
@@ -37,14 +39,16 @@ impl Verification {
         request: AddPartitionsToTxnRequest,
     ) -> Result<AddPartitionsToTxnResponse, ErrorCode> {
         let coordinator = self.coordinator(broker).ok_or(ErrorCode::CoordinatorNotAvailable)?;
+        if coordinator == broker.node_id {
+            return Ok(api::add_partitions_to_txn(broker, AddPartitionsToTxnRequest::MAX_VERSION, request).await);
+        }
         broker.ask_broker(coordinator, &request).await
     }
 
     fn coordinator(&self, broker: &Broker) -> Option<i32> {
         let published = broker.published();
-        let topic = published.image.topics.by_name("__transaction_state")?;
-        let number = coordinator::group_partition(&self.transactional_id, i32::try_from(topic.partition_count()).ok()?);
-        Some(topic.partition(number)?.leader).filter(|leader| *leader >= 0)
+        let partition = partition_in(&published.image, TRANSACTION_STATE, &self.transactional_id)?;
+        Some(partition.leader).filter(|leader| *leader >= 0)
     }
 
     fn request(&self, partitions: &Partitions) -> AddPartitionsToTxnRequest {

@@ -15,6 +15,7 @@ use futures::future::{join_all, poll_immediate};
 use host::sim::SimDisk;
 use protocol::ErrorCode;
 use protocol::messages::ListGroupsRequest;
+use server::coordinators::CoordinatedTopic;
 use storage::LogConfig;
 use support::client::{Client, LOADING, REBALANCE_MS, SESSION_MS};
 use support::gate::{Gate, GatedDisk};
@@ -282,7 +283,7 @@ async fn waiting_requests_fail_when_the_leader_changes_or_the_broker_stops() {
     assert!(poll_immediate(&mut waiting).await.is_none());
 
     let partition = broker.groups.partition_of("g").expect("the topic is there");
-    broker.groups.resign(partition, ErrorCode::NotCoordinator);
+    broker.groups.resign(partition);
     assert_eq!(waiting.await.error_code, ErrorCode::NotCoordinator as i16);
     assert_eq!(client.fetch_result(0).await.0, ErrorCode::NotCoordinator as i16);
     assert_eq!(broker.groups.partitions_led(), [1 - partition]);

@@ -12,6 +12,7 @@ use peak_alloc::PeakAlloc;
 use protocol::compression::Compression;
 use protocol::messages::{ListGroupsRequest, ListGroupsResponse};
 use protocol::records::BatchBuilder;
+use server::coordinators::{CoordinatedTopic, PartitionLog};
 use server::groups::Groups;
 use storage::{AppendInfo, Origin};
 use support::client::Client;
@@ -28,9 +29,9 @@ async fn fifty_idle_partitions_use_less_than_100_kilobytes_in_total() {
     settle().await;
 
     let before = MEMORY.current_usage();
-    let groups = Arc::new(Groups::new(Host::real(), support::settings(), 50));
+    let groups = Arc::new(Groups::new(Host::real(), coordinator::GroupCoordinatorState::new(support::settings()), 50));
     for (partition, log) in (0..50).zip(&broker.logs) {
-        groups.lead(partition, LEADER_EPOCH, log.clone());
+        groups.lead(partition, PartitionLog { log: log.clone(), leader_epoch: LEADER_EPOCH, has_enough_in_sync: true });
     }
     settle().await;
     for partition in 0..50 {

@@ -76,7 +76,8 @@ fn log_uncreated(broker: &Broker, topic: &CreatableTopicResult) {
         return;
     }
     let needs_brokers = topic.error_code == ErrorCode::InvalidReplicationFactor.code();
-    let hint = needs_brokers.then_some("start more brokers; a single node needs default.replication.factor=1");
+    let settings = internal_topics::single_node_settings(&topic.name);
+    let hint = needs_brokers.then(|| format!("start more brokers; a single node needs {settings}"));
     let reason = topic.error_message.as_deref().unwrap_or_default();
     tracing::warn!(topic = %topic.name, reason, hint, "cannot create a topic automatically");
 }

@@ -10,7 +10,7 @@ use protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 
 use super::{Call, Handle};
 use crate::Broker;
-use crate::groups::error_code_of;
+use crate::coordinators::error_code_of;
 use crate::network::Started;
 
 impl Handle for DeleteGroupsRequest {

@@ -9,7 +9,7 @@ use protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
 
 use super::{Call, Handle, operations};
 use crate::Broker;
-use crate::groups::error_code_of;
+use crate::coordinators::error_code_of;
 use crate::network::Started;
 
 impl Handle for DescribeGroupsRequest {

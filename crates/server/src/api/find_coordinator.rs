@@ -1,41 +1,48 @@
-//! FindCoordinator (KIP-98, KIP-699, KIP-932): returns the broker that coordinates a group.
+//! FindCoordinator (KIP-98, KIP-699, KIP-932): returns the broker that coordinates a group or a transactional id.
 
 use std::sync::Arc;
 
-use metadata::Image;
 use protocol::ErrorCode;
 use protocol::messages::find_coordinator_response::Coordinator;
 use protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 
 use super::{Call, Handle, automatic_topics};
 use crate::Broker;
+use crate::coordinators::partition_in;
 use crate::group_replicas::groups_wait;
-use crate::internal_topics::CONSUMER_OFFSETS;
+use crate::internal_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use crate::network::Started;
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 const SHARE: i8 = 2;
-const NO_TRANSACTIONS: &str = "this broker does not support transactions";
-/// The newest version that librdkafka sends.
-const LIBRDKAFKA_VERSION_MAX: i16 = 2;
 /// The first version with several keys.
 const KEYS_SINCE: i16 = 4;
 
 impl Handle for FindCoordinatorRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        if self.key_type == TRANSACTION {
-            warn_of_transactions(broker, &call);
-        }
-        let is_missing = broker.published().image.topics.by_name(CONSUMER_OFFSETS).is_none();
-        if self.key_type != GROUP || !is_missing || groups_wait(broker) {
+        let Some(topic) = topic_of(self.key_type).ok().filter(|topic| should_create(broker, topic)) else {
             return call.done(&respond(broker, &call, self));
-        }
+        };
         call.needing_controller(broker, |broker, call| async move {
-            automatic_topics::create(&broker, &call, vec![CONSUMER_OFFSETS.to_owned()]).await;
+            automatic_topics::create(&broker, &call, vec![topic.to_owned()]).await;
             call.respond(&respond(&broker, &call, self))
         })
     }
+}
+
+fn topic_of(key_type: i8) -> Result<&'static str, ErrorCode> {
+    match key_type {
+        GROUP => Ok(CONSUMER_OFFSETS),
+        TRANSACTION => Ok(TRANSACTION_STATE),
+        // Share groups are disabled, and there are no other types.
+        _ => Err(ErrorCode::InvalidRequest),
+    }
+}
+
+fn should_create(broker: &Broker, topic: &str) -> bool {
+    let is_missing = broker.published().image.topics.by_name(topic).is_none();
+    is_missing && !(topic == CONSUMER_OFFSETS && groups_wait(broker))
 }
 
 fn respond(broker: &Broker, call: &Call, request: FindCoordinatorRequest) -> FindCoordinatorResponse {
@@ -47,7 +54,8 @@ fn respond(broker: &Broker, call: &Call, request: FindCoordinatorRequest) -> Fin
     let found = find(request.key);
     FindCoordinatorResponse {
         error_code: found.error_code,
-        error_message: Some(single_key_message(request.key_type, found.error_code.into()).to_owned()),
+        // Kafka sends a message here even for a success.
+        error_message: Some(ErrorCode::from(found.error_code).message().to_owned()),
         node_id: found.node_id,
         host: found.host,
         port: found.port,
@@ -56,13 +64,7 @@ fn respond(broker: &Broker, call: &Call, request: FindCoordinatorRequest) -> Fin
 }
 
 fn find(broker: &Broker, call: &Call, key_type: i8, key: String) -> Coordinator {
-    let found = match key_type {
-        GROUP => coordinator_of(broker, &broker.published().image, call, &key),
-        TRANSACTION => Err(no_transactions(call.version)),
-        // Share groups are disabled, and there are no other types.
-        _ => Err(ErrorCode::InvalidRequest),
-    };
-    match found {
+    match topic_of(key_type).and_then(|topic| coordinator_of(broker, call, topic, &key)) {
         Ok(found) => Coordinator { key, ..found },
         Err(error) => Coordinator {
             key,
@@ -75,49 +77,20 @@ fn find(broker: &Broker, call: &Call, key_type: i8, key: String) -> Coordinator 
     }
 }
 
-/// Returns an error that clients treat as final. They would retry `COORDINATOR_NOT_AVAILABLE` until their timeout, and librdkafka retries
-/// every error except missing permissions. It sends only old versions.
-fn no_transactions(version: i16) -> ErrorCode {
-    if version <= LIBRDKAFKA_VERSION_MAX {
-        ErrorCode::TransactionalIdAuthorizationFailed
-    } else {
-        ErrorCode::UnsupportedVersion
-    }
-}
-
-/// The producer gets a fatal error. Without this line, the operator would not learn why.
-fn warn_of_transactions(broker: &Broker, call: &Call) {
-    if broker.meters.rejected_transactions.admit(broker.host.clock.monotonic()).is_some() {
-        tracing::warn!(
-            client = %call.peer.address,
-            hint = "remove `transactional.id` from the producer; idempotent producers work",
-            "Yeoul does not support transactions yet: a transactional producer was rejected"
-        );
-    }
-}
-
-/// Returns the error message in versions with a single key. Kafka sends a message there even for a success.
-fn single_key_message(key_type: i8, error: ErrorCode) -> &'static str {
-    if key_type == TRANSACTION { NO_TRANSACTIONS } else { error.message() }
-}
-
 /// Returns the error message for a key. Clients show it. Like Kafka, it is empty except for unknown types.
 fn key_message(key_type: i8, error: ErrorCode) -> &'static str {
     match key_type {
-        GROUP | SHARE => "",
-        TRANSACTION => NO_TRANSACTIONS,
+        GROUP | TRANSACTION | SHARE => "",
         _ => error.message(),
     }
 }
 
-/// Returns the leader of the group's partition, with its endpoint for this client.
-fn coordinator_of(broker: &Broker, image: &Image, call: &Call, group_id: &str) -> Result<Coordinator, ErrorCode> {
+/// Returns the leader of the key's partition, with its endpoint for this client.
+fn coordinator_of(broker: &Broker, call: &Call, topic: &str, key: &str) -> Result<Coordinator, ErrorCode> {
+    let image = &broker.published().image;
     let find = || {
-        let topic = image.topics.by_name(CONSUMER_OFFSETS)?;
-        // A broker that leads no partition of the topic knows their number only from the metadata.
-        let count = i32::try_from(topic.partition_count()).ok().filter(|count| *count > 0)?;
-        let cluster = call.view(broker, image);
-        let leader = cluster.leader(topic.partition(coordinator::group_partition(group_id, count))?).ok()?;
+        let (cluster, partition) = (call.view(broker, image), partition_in(image, topic, key)?);
+        let leader = cluster.leader(partition).ok()?;
         let endpoint = cluster.endpoint(leader)?;
         Some(Coordinator {
             node_id: leader,

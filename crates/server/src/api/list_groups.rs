@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use coordinator::{Reply, Request};
-use futures::future::join_all;
 use protocol::ErrorCode;
 use protocol::messages::{ListGroupsRequest, ListGroupsResponse};
 
@@ -13,11 +12,8 @@ use crate::network::Started;
 
 impl Handle for ListGroupsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        let partitions = broker.groups.partitions_led().into_iter();
-        let replies: Vec<_> = partitions
-            .map(|partition| broker.groups.request_in_partition(partition, Request::ListGroups(self.clone())))
-            .collect();
-        call.settling(async move { merged(join_all(replies).await) })
+        let replies = broker.groups.request_in_all(&Request::ListGroups(self));
+        call.settling(async move { merged(replies.await) })
     }
 }
 

@@ -4,6 +4,8 @@
 //! request type implements [`Handle`]. [`Call`] encodes the response in the version of the request.
 
 mod acls;
+mod add_offsets_to_txn;
+mod add_partitions_to_txn;
 mod alter_configs;
 mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
@@ -23,7 +25,9 @@ mod describe_log_dirs;
 mod describe_producers;
 mod describe_quorum;
 mod describe_topic_partitions;
+mod describe_transactions;
 mod elect_leaders;
+mod end_txn;
 mod envelope;
 mod fetch;
 mod find_coordinator;
@@ -39,6 +43,7 @@ mod list_config_resources;
 mod list_groups;
 mod list_offsets;
 mod list_partition_reassignments;
+mod list_transactions;
 mod metadata;
 mod metadata_quorum;
 mod new_leaders;
@@ -52,6 +57,7 @@ mod produce;
 mod push_telemetry;
 mod raft_voters;
 mod sync_group;
+mod txn_offset_commit;
 mod unregister_broker;
 mod unregister_controller;
 mod update_features;
@@ -63,29 +69,32 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use protocol::messages::{
-    AddRaftVoterRequest, AllocateProducerIdsRequest, AlterConfigsRequest, AlterPartitionReassignmentsRequest,
-    AlterPartitionRequest, AlterReplicaLogDirsRequest, ApiVersionsRequest, AssignReplicasToDirsRequest,
-    BeginQuorumEpochRequest, BrokerHeartbeatRequest, BrokerRegistrationRequest, ConsumerGroupHeartbeatRequest,
-    ControllerRegistrationRequest, CreateAclsRequest, CreatePartitionsRequest, CreateTopicsRequest, DeleteAclsRequest,
-    DeleteGroupsRequest, DeleteRecordsRequest, DeleteTopicsRequest, DescribeAclsRequest, DescribeClusterRequest,
-    DescribeConfigsRequest, DescribeGroupsRequest, DescribeLogDirsRequest, DescribeProducersRequest,
-    DescribeQuorumRequest, DescribeTopicPartitionsRequest, ElectLeadersRequest, EndQuorumEpochRequest, EnvelopeRequest,
+    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, AddRaftVoterRequest, AllocateProducerIdsRequest,
+    AlterConfigsRequest, AlterPartitionReassignmentsRequest, AlterPartitionRequest, AlterReplicaLogDirsRequest,
+    ApiVersionsRequest, AssignReplicasToDirsRequest, BeginQuorumEpochRequest, BrokerHeartbeatRequest,
+    BrokerRegistrationRequest, ConsumerGroupHeartbeatRequest, ControllerRegistrationRequest, CreateAclsRequest,
+    CreatePartitionsRequest, CreateTopicsRequest, DeleteAclsRequest, DeleteGroupsRequest, DeleteRecordsRequest,
+    DeleteTopicsRequest, DescribeAclsRequest, DescribeClusterRequest, DescribeConfigsRequest, DescribeGroupsRequest,
+    DescribeLogDirsRequest, DescribeProducersRequest, DescribeQuorumRequest, DescribeTopicPartitionsRequest,
+    DescribeTransactionsRequest, ElectLeadersRequest, EndQuorumEpochRequest, EndTxnRequest, EnvelopeRequest,
     FetchRequest, FetchSnapshotRequest, FindCoordinatorRequest, GetTelemetrySubscriptionsRequest, HeartbeatRequest,
     IncrementalAlterConfigsRequest, InitProducerIdRequest, JoinGroupRequest, LeaveGroupRequest,
     ListConfigResourcesRequest, ListGroupsRequest, ListOffsetsRequest, ListPartitionReassignmentsRequest,
-    MetadataRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, OffsetForLeaderEpochRequest,
-    ProduceRequest, PushTelemetryRequest, RemoveRaftVoterRequest, RequestHeader, SyncGroupRequest,
-    UnregisterBrokerRequest, UnregisterControllerRequest, UpdateFeaturesRequest, UpdateRaftVoterRequest, VoteRequest,
-    WriteTxnMarkersRequest,
+    ListTransactionsRequest, MetadataRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest,
+    OffsetForLeaderEpochRequest, ProduceRequest, PushTelemetryRequest, RemoveRaftVoterRequest, RequestHeader,
+    SyncGroupRequest, TxnOffsetCommitRequest, UnregisterBrokerRequest, UnregisterControllerRequest,
+    UpdateFeaturesRequest, UpdateRaftVoterRequest, VoteRequest, WriteTxnMarkersRequest,
 };
 use protocol::{
     ApiKey, Listener, Message, Reader, Request, Uuid, VersionRange, Writer, decode_request_header,
     encode_response_header,
 };
 
+pub(crate) use add_partitions_to_txn::add_partitions_to_txn;
 pub(crate) use automatic_topics::AutomaticTopics;
 use cluster_view::ClusterView;
 use finished::{RequestInfo, Ticket};
+pub(crate) use write_txn_markers::write_marker;
 
 use crate::Broker;
 use crate::client_metrics::Client;
@@ -129,7 +138,11 @@ const ROWS: &[Row] = &[
     row::<DeleteRecordsRequest>(),
     row::<InitProducerIdRequest>(),
     row::<OffsetForLeaderEpochRequest>(),
+    row::<AddPartitionsToTxnRequest>(),
+    row::<AddOffsetsToTxnRequest>(),
+    row::<EndTxnRequest>(),
     row::<WriteTxnMarkersRequest>(),
+    row::<TxnOffsetCommitRequest>(),
     row::<DescribeAclsRequest>().on_controllers(),
     row::<CreateAclsRequest>().on_controllers(),
     row::<DeleteAclsRequest>().on_controllers(),
@@ -157,6 +170,8 @@ const ROWS: &[Row] = &[
     row::<BrokerRegistrationRequest>().only_on_controllers(),
     row::<BrokerHeartbeatRequest>().only_on_controllers(),
     row::<UnregisterBrokerRequest>().on_controllers(),
+    row::<DescribeTransactionsRequest>(),
+    row::<ListTransactionsRequest>(),
     row::<AllocateProducerIdsRequest>().only_on_controllers(),
     row::<ConsumerGroupHeartbeatRequest>(),
     row::<ControllerRegistrationRequest>().only_on_controllers(),

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use coordinator::{Reply, Request};
+use futures::future::{BoxFuture, OptionFuture};
 use metadata::{Image, Topic};
 use protocol::ErrorCode;
 use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
@@ -11,7 +12,7 @@ use protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 
 use super::{Call, Handle};
 use crate::Broker;
-use crate::groups::error_code_of;
+use crate::coordinators::error_code_of;
 use crate::network::Started;
 
 /// The first version that identifies topics by id.
@@ -20,31 +21,40 @@ const TOPIC_IDS_SINCE: i16 = 10;
 impl Handle for OffsetCommitRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
         let version = call.version;
-        let (known, unknown) = split(&broker.published().image, version, self);
-        if known.topics.is_empty() {
-            return call.done(&OffsetCommitResponse { topics: unknown, ..Default::default() });
-        }
-        let all = refused(&known.topics, ErrorCode::UnknownServerError.code());
-        let reply = broker.groups.request(Request::OffsetCommit { version, request: known });
-        call.settling(async move {
-            let committed = match reply.await {
-                Ok(Reply::OffsetCommit(response)) => response.topics,
-                other => with_error(all, error_code_of(&other)),
-            };
-            OffsetCommitResponse { topics: merged(unknown, committed), ..Default::default() }
-        })
+        let send = |request| broker.groups.request(Request::OffsetCommit { version, request });
+        call.settling(commit(&broker.published().image, version >= TOPIC_IDS_SINCE, self, send))
     }
+}
+
+/// Passes the offsets of existing partitions to `send` now. The future returns the response for all partitions.
+pub(super) fn commit<F: Future<Output = Result<Reply, ErrorCode>> + Send + 'static>(
+    image: &Image,
+    with_ids: bool,
+    request: OffsetCommitRequest,
+    send: impl FnOnce(OffsetCommitRequest) -> F,
+) -> BoxFuture<'static, OffsetCommitResponse> {
+    let (known, unknown) = split(image, with_ids, request);
+    let all = refused(&known.topics, ErrorCode::UnknownServerError.code());
+    let reply = OptionFuture::from((!known.topics.is_empty()).then(|| send(known)));
+    Box::pin(async move {
+        let committed = match reply.await {
+            Some(Ok(Reply::OffsetCommit(response))) => response.topics,
+            Some(other) => with_error(all, error_code_of(&other)),
+            None => Vec::new(),
+        };
+        OffsetCommitResponse { topics: merged(unknown, committed), ..Default::default() }
+    })
 }
 
 /// Separates the existing partitions for the coordinator from the errors for unknown ones.
 fn split(
     image: &Image,
-    version: i16,
+    with_ids: bool,
     request: OffsetCommitRequest,
 ) -> (OffsetCommitRequest, Vec<OffsetCommitResponseTopic>) {
     let (mut known, mut unknown) = (Vec::new(), Vec::new());
     for mut topic in request.topics {
-        let found = if version >= TOPIC_IDS_SINCE {
+        let found = if with_ids {
             image.topics.by_id(topic.topic_id).ok_or(ErrorCode::UnknownTopicId)
         } else {
             image.topics.by_name(&topic.name).ok_or(ErrorCode::UnknownTopicOrPartition)

@@ -11,7 +11,7 @@ use protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 
 use super::{Call, Handle};
 use crate::Broker;
-use crate::groups::error_code_of;
+use crate::coordinators::error_code_of;
 use crate::network::Started;
 
 impl Handle for OffsetDeleteRequest {

@@ -14,7 +14,7 @@ use protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
 
 use super::{Call, Handle};
 use crate::Broker;
-use crate::groups::error_code_of;
+use crate::coordinators::error_code_of;
 use crate::network::Started;
 
 /// The first version that identifies topics by id.
@@ -22,9 +22,9 @@ const TOPIC_IDS_SINCE: i16 = 10;
 
 impl Handle for OffsetFetchRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        let version = call.version;
+        let (version, require_stable) = (call.version, self.require_stable);
         let groups = offset_fetch_groups(version, self).into_iter();
-        let fetched: Vec<_> = groups.map(|group| fetch(broker, version, group)).collect();
+        let fetched: Vec<_> = groups.map(|group| fetch(broker, version, group, require_stable)).collect();
         call.settling(async move {
             let groups: Vec<OffsetFetchResponseGroup> = join_all(fetched).await;
             let response: OffsetFetchResponse = offset_fetch_response(version, groups);
@@ -38,6 +38,7 @@ fn fetch(
     broker: &Arc<Broker>,
     version: i16,
     mut group: OffsetFetchRequestGroup,
+    require_stable: bool,
 ) -> impl Future<Output = OffsetFetchResponseGroup> + use<> {
     let with_ids = version >= TOPIC_IDS_SINCE;
     let published = broker.published();
@@ -46,8 +47,7 @@ fn fetch(
         false => identify_topics(&published.image, &mut group),
     };
     let (group_id, broker) = (group.group_id.clone(), Arc::clone(broker));
-    // The broker cannot end transactions yet, so pending offsets from Apache Kafka would block a consumer forever.
-    let reply = broker.groups.request(Request::OffsetFetch { request: group, require_stable: false });
+    let reply = broker.groups.request(Request::OffsetFetch { request: group, require_stable });
     async move {
         let mut fetched = match reply.await {
             Ok(Reply::OffsetFetch(fetched)) => fetched,

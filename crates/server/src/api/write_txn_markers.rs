@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::StreamExt;
 use futures::stream::FuturesOrdered;
+use futures::{FutureExt, StreamExt};
 use protocol::ErrorCode;
 use protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use protocol::messages::write_txn_markers_response::{
@@ -17,6 +17,7 @@ use tokio::time::Instant;
 
 use super::{Call, Handle};
 use crate::Broker;
+use crate::internal_topics::CONSUMER_OFFSETS;
 use crate::network::Started;
 use crate::partitions::Partition;
 
@@ -73,8 +74,11 @@ pub(crate) fn write_marker(
     number: i32,
     marker: &WritableTxnMarker,
 ) -> impl Future<Output = ErrorCode> + use<> {
+    if topic == CONSUMER_OFFSETS {
+        return broker.groups.write_marker(number, marker).left_future();
+    }
     let (appended, broker) = (append(broker, topic, number, marker), Arc::clone(broker));
-    async move { async { committed(&broker, appended?).await }.await.err().unwrap_or(ErrorCode::None) }
+    async move { async { committed(&broker, appended?).await }.await.err().unwrap_or(ErrorCode::None) }.right_future()
 }
 
 fn append(

@@ -34,8 +34,8 @@ pub(crate) struct Meters {
     pub(crate) waiting_fetches: AtomicI64,
     /// Limits how many slow requests are logged.
     pub(crate) slow: LogLimiter,
-    /// Limits how often the broker logs that it rejects transactional producers.
-    pub(crate) rejected_transactions: LogLimiter,
+    /// Limits how often the broker logs that a partition rejects a transaction marker.
+    pub(crate) rejected_markers: LogLimiter,
     /// Limits how often the broker logs that it rejects members of groups with the new protocol.
     pub(crate) rejected_protocols: LogLimiter,
     /// Limits how often the broker logs that consumer groups wait.
@@ -57,7 +57,7 @@ impl Meters {
             at_work: Budget::new(requests_max),
             waiting_fetches: AtomicI64::new(0),
             slow: LogLimiter::default(),
-            rejected_transactions: LogLimiter::each_minute(),
+            rejected_markers: LogLimiter::each_minute(),
             rejected_protocols: LogLimiter::each_minute(),
             waiting_groups: LogLimiter::each_minute(),
             uncreated_topics: LogLimiter::each_minute(),

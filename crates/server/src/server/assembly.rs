@@ -19,7 +19,7 @@ use crate::assignments::Event;
 use crate::client_metrics::ClientMetrics;
 use crate::directories::Directories;
 use crate::fetch_sessions::FetchSessions;
-use crate::groups::Groups;
+use crate::groups::{self, Groups};
 use crate::http::HttpListener;
 use crate::listeners::Listeners;
 use crate::membership::{Incarnation, Membership};
@@ -31,7 +31,8 @@ use crate::publisher::{Publisher, Queue, Update};
 use crate::replication::Replicas;
 use crate::status::BrokerStatus;
 use crate::traces::Tracer;
-use crate::{Broker, api, group_settings};
+use crate::transactions::{self, Transactions};
+use crate::{Broker, api};
 
 /// The resources of a node.
 pub(super) struct Assembly<'a> {
@@ -115,7 +116,12 @@ impl Assembly<'_> {
             replicas: Replicas::new(node_id, Arc::clone(&host.clock)),
             directories,
             moves: Moves::default(),
-            groups: Arc::new(Groups::new(host.clone(), group_settings::of(&config), config.offsets_topic.partitions)),
+            groups: Arc::new(Groups::new(host.clone(), groups::empty_state(&config), config.offsets_topic.partitions)),
+            transactions: Arc::new(Transactions::new(
+                host.clone(),
+                transactions::empty_state(),
+                config.transaction_topic.partitions,
+            )),
             controller_channel: Default::default(),
             broker_channel: Default::default(),
             automatic_topics: Default::default(),
@@ -149,6 +155,7 @@ fn publisher(
         partitions: Arc::clone(&broker.partitions),
         replicas: Arc::clone(&broker.replicas),
         groups: Arc::clone(&broker.groups),
+        transactions: Arc::clone(&broker.transactions),
         config: Arc::clone(&broker.config),
         published,
         events,

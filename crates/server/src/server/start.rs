@@ -24,7 +24,7 @@ use crate::replacement::{self, Preparation};
 use crate::status::{BrokerStatus, Serving, Stage};
 use crate::{
     connection_limits, fetch_session_expiry, group_replicas, journal_watch, log_settings, producer_expiry, replication,
-    retention, unenforced,
+    retention, transactions, unenforced,
 };
 
 /// The time for which clients can wait in the listen backlog while the node waits for the quorum.
@@ -163,6 +163,7 @@ impl Server {
         producer_expiry::start(&broker);
         fetch_session_expiry::start(&broker);
         replication::start(&broker);
+        transactions::start(&broker);
         self.listen(listeners, 0, Arc::clone(&broker.meters.at_work));
         // Compaction needs the topic configurations, which are known only now.
         self.cleaner = start_cleaner(self, destage)?;

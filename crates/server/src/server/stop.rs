@@ -52,6 +52,7 @@ impl Server {
     async fn stop_serving(&mut self) {
         self.stopping.send_replace(true);
         self.broker.groups.stop();
+        self.broker.transactions.stop();
         // A retention run may be in progress.
         if let Some(retention) = self.retention.take() {
             let _ = retention.await;

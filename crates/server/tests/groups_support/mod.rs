@@ -12,6 +12,7 @@ use coordinator::Settings;
 use host::sim::{SeededRandom, SimDisk};
 use host::{Clock, Disk, Host};
 use protocol::Uuid;
+use server::coordinators::{CoordinatedTopic, PartitionLog};
 use server::groups::Groups;
 use storage::{Log, LogConfig, LogDir, LogDirOptions, TopicIdPartition};
 use tokio::time::Instant;
@@ -59,7 +60,7 @@ impl Broker {
         let options = LogDirOptions { journal_bytes_min: 64 * 1024, ..LogDirOptions::default() };
         let (dir, _) = LogDir::open(host.clone(), Path::new(DIR), options).expect("the disk works");
         let logs = (0..partitions).map(|partition| create_log(&dir, partition)).collect();
-        let groups = Arc::new(Groups::new(host, settings(), partitions));
+        let groups = Arc::new(Groups::new(host, coordinator::GroupCoordinatorState::new(settings()), partitions));
         let broker = Broker { disk: disk.clone(), dir, groups, logs };
         broker.lead_all(LEADER_EPOCH);
         broker
@@ -69,7 +70,7 @@ impl Broker {
         for (partition, log) in (0..).zip(&self.logs) {
             // The log rejects an old leader epoch, and the groups must ignore it too.
             let _ = log.become_leader(leader_epoch);
-            self.groups.lead(partition, leader_epoch, log.clone());
+            self.groups.lead(partition, PartitionLog { log: log.clone(), leader_epoch, has_enough_in_sync: true });
         }
     }
 

@@ -1,21 +1,20 @@
-//! A partition of `__consumer_offsets`: its coordinator, the waiting requests, and the effects that the coordinator requests.
+//! A partition of an internal topic: its coordinator, the waiting requests, and the effects that the coordinator requests.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use coordinator::{Coordinator, GroupCoordinatorState, Loader, Record, Reply, Request, Settings, to_batches};
-use engine::{Effect, Now, ReplicatedState, Token};
+use coordinator::Loader;
+use engine::{Effect, Now, Runtime, Token};
+use host::HashMap;
 use host::threads::Mutex;
-use host::{Clock, HashMap};
 use protocol::ErrorCode;
 use protocol::records::BatchError;
 use storage::{AppendError, AppendInfo, Appended, Log, Origin, Watch};
 use tokio::sync::oneshot;
 
-use super::leadership::PartitionLog;
-use super::mailbox::{AppendOutcome, Mailbox};
-use super::ready_reply;
+use super::mailbox::Mailbox;
+use super::{CoordinatorState, PartitionLog, Sender, Shared, ready_reply};
 
 /// The delay before a partition loads again after a first failure, in milliseconds.
 const PAUSE_MS_MIN: i64 = 100;
@@ -25,22 +24,21 @@ const PAUSE_MS_MAX: i64 = 5_000;
 const RECHECK_MS: i64 = 50;
 
 /// The coordinator of a partition that this broker leads.
-pub(super) struct Partition {
+pub(super) struct Partition<S: CoordinatorState> {
     log: Arc<Log>,
-    clock: Arc<dyn Clock>,
-    settings: Arc<Settings>,
-    mailbox: Arc<Mailbox>,
-    inner: Mutex<Inner>,
+    shared: Arc<Shared<S>>,
+    mailbox: Arc<Mailbox<AppendOutcome>>,
+    inner: Mutex<Inner<S>>,
     /// Wakes the task when the high watermark advances.
     _watch: Watch,
 }
 
-struct Inner {
-    coordinator: Coordinator,
+struct Inner<S: CoordinatorState> {
+    coordinator: Runtime<S>,
     /// The requests that wait for a reply.
-    waiting: HashMap<Token, oneshot::Sender<Reply>>,
+    waiting: HashMap<Token, oneshot::Sender<S::Reply>>,
     last_token: u64,
-    leader_epoch: i32,
+    partition_log: PartitionLog,
     /// The coordinator's deadline, in milliseconds of uptime.
     timer_at_ms: Option<i64>,
     /// The records that wait for the followers.
@@ -49,15 +47,19 @@ struct Inner {
     load_at_ms: Option<i64>,
     /// The end of the task's sleep. The minimum value while the task runs.
     asleep_until_ms: i64,
-    /// Set after a failed append: appends of later decisions are discarded.
-    discards_appends: bool,
     /// The number of failures since the last successful append.
     failures: u32,
     has_ended: bool,
-    /// Deleted topics for which the groups may still have offsets.
-    deleted_topics: Vec<String>,
-    /// The pending request to remove the offsets of these topics.
-    forgetting: Option<Token>,
+    /// The announcements that may be missing in the log, each with the token of its last attempt.
+    announcements: Vec<(Token, S::Request)>,
+}
+
+/// The outcome of an append, from the journal thread.
+pub(super) struct AppendOutcome {
+    /// Identifies the decisions, in their order. Never empty.
+    correlations: Vec<u64>,
+    /// The offset of the last record if the records are durable.
+    last_offset: Result<i64, ErrorCode>,
 }
 
 /// The high watermark must reach an offset in time.
@@ -78,54 +80,66 @@ pub(super) enum Step {
     End,
 }
 
-impl Partition {
+impl<S: CoordinatorState> Partition<S> {
     /// Creates a partition. Its task loads the log.
-    pub(super) fn new(partition_log: PartitionLog, clock: Arc<dyn Clock>, settings: Arc<Settings>) -> Arc<Partition> {
-        let PartitionLog { log, leader_epoch } = partition_log;
-        let mailbox = Arc::new(Mailbox::default());
+    pub(super) fn new(partition_log: PartitionLog, shared: Arc<Shared<S>>) -> Arc<Self> {
+        let (log, mailbox) = (partition_log.log.clone(), Arc::new(Mailbox::new()));
         let notify = mailbox.clone();
         let watch = log.watch(Arc::new(move || notify.wake()));
-        let coordinator = Coordinator::new(GroupCoordinatorState::new((*settings).clone()));
-        let inner = Mutex::new(Inner::new(coordinator, leader_epoch));
-        Arc::new(Partition { log, clock, settings, mailbox, inner, _watch: watch })
+        let inner = Mutex::new(Inner::new(Runtime::new(shared.empty_state()), partition_log));
+        Arc::new(Partition { log, shared, mailbox, inner, _watch: watch })
     }
 
     pub(super) fn log(&self) -> &Arc<Log> {
         &self.log
     }
 
-    pub(super) fn mailbox(&self) -> &Arc<Mailbox> {
+    pub(super) fn mailbox(&self) -> &Arc<Mailbox<AppendOutcome>> {
         &self.mailbox
     }
 
-    /// Continues in a later epoch with the same leader.
-    pub(super) fn set_leader_epoch(&self, leader_epoch: i32) {
-        let mut inner = self.inner.lock();
-        inner.leader_epoch = inner.leader_epoch.max(leader_epoch);
+    /// Continues with the same log, in a later epoch or with other in-sync replicas.
+    pub(super) fn update(&self, partition_log: PartitionLog) {
+        self.inner.lock().partition_log = partition_log;
+    }
+
+    pub(super) fn configure(&self, change: impl FnOnce(&mut S)) {
+        self.inner.lock().coordinator.configure(change);
     }
 
     /// Passes a request to the coordinator.
-    pub(super) fn request(&self, request: Request) -> oneshot::Receiver<Reply> {
+    pub(super) fn request(&self, request: S::Request) -> oneshot::Receiver<S::Reply> {
+        self.decide(&mut self.inner.lock(), request)
+    }
+
+    /// Holds the lock from the check until the append of the request's records.
+    pub(super) fn request_checked(
+        &self,
+        request: S::Request,
+        check: impl FnOnce(&PartitionLog) -> Result<(), ErrorCode>,
+    ) -> Result<oneshot::Receiver<S::Reply>, ErrorCode> {
         let mut inner = self.inner.lock();
-        if inner.has_ended {
-            return ready_reply(inner.coordinator.state().refuse(request, ErrorCode::NotCoordinator));
+        if !inner.has_ended {
+            check(&inner.partition_log)?;
         }
-        self.turn_with(&mut inner, |inner, now| {
+        Ok(self.decide(&mut inner, request))
+    }
+
+    fn decide(&self, inner: &mut Inner<S>, request: S::Request) -> oneshot::Receiver<S::Reply> {
+        if let Some(error) = inner.refusal(&request) {
+            return ready_reply(inner.coordinator.state().refuse(request, error));
+        }
+        self.turn_with(inner, |inner, now| {
             let (sender, receiver) = oneshot::channel();
-            inner.last_token += 1;
-            let token = Token(inner.last_token);
+            let token = inner.request(now, request);
             inner.waiting.insert(token, sender);
-            inner.coordinator.request(now, token, request);
             receiver
         })
     }
 
-    /// Removes the offsets of deleted topics, now or after the log is loaded.
-    pub(super) fn forget_topics(&self, topics: &[String]) {
-        self.turn(|inner, now| {
-            inner.deleted_topics.extend_from_slice(topics);
-            inner.forget_deleted_topics(now);
-        });
+    /// Passes a request to the coordinator now, and after each load until its records are in the log.
+    pub(super) fn announce(&self, request: S::Request) {
+        self.turn(|inner, now| inner.announce(now, request));
     }
 
     /// Fails all waiting requests with the error, and ends.
@@ -162,7 +176,7 @@ impl Partition {
         let begins = is_due && self.is_durable();
         if begins {
             inner.load_at_ms = None;
-            inner.coordinator.reset(GroupCoordinatorState::new((*self.settings).clone()));
+            inner.coordinator.reset(self.shared.empty_state());
         }
         begins
     }
@@ -186,7 +200,9 @@ impl Partition {
         self.turn(|inner, now| {
             if inner.load_at_ms.is_none() {
                 inner.coordinator.loaded(now, log_end_offset);
-                inner.forget_deleted_topics(now);
+                std::mem::take(&mut inner.announcements)
+                    .into_iter()
+                    .for_each(|(_, request)| inner.announce(now, request));
             }
         });
     }
@@ -197,24 +213,25 @@ impl Partition {
     }
 
     /// Passes an input to the coordinator. None if this broker no longer leads the partition.
-    fn turn<T>(&self, input: impl FnOnce(&mut Inner, Now) -> T) -> Option<T> {
+    fn turn<T>(&self, input: impl FnOnce(&mut Inner<S>, Now) -> T) -> Option<T> {
         let mut inner = self.inner.lock();
         (!inner.has_ended).then(|| self.turn_with(&mut inner, input))
     }
 
     /// Processes the append outcomes first, then the input, then the effects.
-    fn turn_with<T>(&self, inner: &mut Inner, input: impl FnOnce(&mut Inner, Now) -> T) -> T {
+    fn turn_with<T>(&self, inner: &mut Inner<S>, input: impl FnOnce(&mut Inner<S>, Now) -> T) -> T {
         let now = self.now();
-        self.mailbox.take().into_iter().for_each(|apply| inner.apply(apply));
+        self.mailbox.take().into_iter().for_each(|outcome| inner.apply(outcome));
         self.follow_high_watermark(inner, now);
-        inner.follow_batch_bytes_max(self.log.config().batch_bytes_max as usize);
+        // `max.message.bytes` of the topic can change at any time.
+        inner.coordinator.configure(|state| state.limit_batches(self.log.config().batch_bytes_max as usize));
         let output = input(inner, now);
         self.carry_out(inner, now);
         output
     }
 
-    /// Releases the replies whose records are committed. Fails the others after `offsets.commit.timeout.ms`, so that their clients retry.
-    fn follow_high_watermark(&self, inner: &mut Inner, now: Now) {
+    /// Releases the replies whose records are committed. Fails the others after the commit timeout, so that their clients retry.
+    fn follow_high_watermark(&self, inner: &mut Inner<S>, now: Now) {
         let (end_offset, high_watermark) = (self.log.acknowledged_end(), self.log.high_watermark());
         inner.coordinator.high_watermark(high_watermark);
         inner.replication.take_if(|awaited| awaited.end_offset <= high_watermark);
@@ -222,26 +239,18 @@ impl Partition {
             inner.coordinator.commit_timed_out(ErrorCode::CoordinatorNotAvailable);
         }
         if high_watermark < end_offset {
-            let until_ms = now.uptime_ms + self.settings.commit_timeout_ms;
+            let until_ms = now.uptime_ms + inner.coordinator.state().commit_timeout_ms();
             inner.replication.get_or_insert(AwaitedCommit { end_offset, until_ms });
         }
     }
 
-    fn carry_out(&self, inner: &mut Inner, now: Now) {
-        while let Some(effect) = inner.coordinator.next_effect() {
-            match effect {
-                Effect::Append { records, correlation } if !inner.discards_appends => {
-                    self.append(inner, now, &records, correlation);
-                }
-                Effect::Append { .. } => {}
-                Effect::Reply { token, reply } => inner.respond(token, reply),
-                Effect::SetTimer { at_ms } => inner.timer_at_ms = Some(at_ms),
-                Effect::CancelTimer => inner.timer_at_ms = None,
-                Effect::Reload => {
-                    inner.discards_appends = false;
-                    inner.load_later(now);
-                }
-            }
+    fn carry_out(&self, inner: &mut Inner<S>, now: Now) {
+        let appends = self.take_effects(inner, now);
+        if let Some(&(first, _)) = appends.first()
+            && let Err(error) = self.append(inner, now, &appends)
+        {
+            inner.coordinator.append_failed(first, error);
+            return self.carry_out(inner, now);
         }
         if [inner.timer_at_ms, inner.load_at_ms, inner.replication.map(|awaited| awaited.until_ms)]
             .into_iter()
@@ -253,28 +262,45 @@ impl Partition {
         }
     }
 
-    /// Appends the records of a decision. They count as appended only when they are durable. Otherwise, records that were truncated after a
-    /// disk error could be confused with later records at the same offsets.
-    fn append(&self, inner: &mut Inner, now: Now, records: &[Record], correlation: u64) {
-        match self.try_append(records, now, inner) {
-            Ok(appended) => self.await_flush(&appended, correlation),
-            Err(error) => {
-                inner.discards_appends = true;
-                inner.coordinator.append_failed(correlation, error);
+    /// Executes all effects except the appends. Returns the correlation id and the records of each append.
+    fn take_effects(&self, inner: &mut Inner<S>, now: Now) -> Vec<(u64, Vec<S::Record>)> {
+        let sender = Sender { partition: self.log.id().partition, leader_epoch: inner.partition_log.leader_epoch };
+        let mut appends = Vec::new();
+        while let Some(effect) = inner.coordinator.next_effect() {
+            match effect {
+                Effect::Append { records, correlation } => appends.push((correlation, records)),
+                Effect::Reply { token, reply } => inner.respond(token, reply),
+                Effect::Send(message) => self.shared.messages.push((sender, message)),
+                Effect::SetTimer { at_ms } => inner.timer_at_ms = Some(at_ms),
+                Effect::CancelTimer => inner.timer_at_ms = None,
+                Effect::Reload => inner.load_later(now),
             }
         }
+        appends
     }
 
-    fn try_append(&self, records: &[Record], now: Now, inner: &Inner) -> Result<Appended, ErrorCode> {
-        let (partition, leader_epoch) = (self.log.id(), inner.leader_epoch);
-        let settings = inner.coordinator.state().settings();
-        let batches = to_batches(records, now.wall_ms, settings).map_err(|error| {
-            tracing::error!(%partition, %error, "cannot encode group records");
+    /// Appends the records of several decisions at once, so that they share a flush.
+    fn append(&self, inner: &Inner<S>, now: Now, appends: &[(u64, Vec<S::Record>)]) -> Result<(), ErrorCode> {
+        let mut batches = Vec::new();
+        for (_, records) in appends {
+            batches.extend(self.encode(inner.coordinator.state(), records, now)?);
+        }
+        let appended = self.write(joined(batches), inner.partition_log.leader_epoch, now)?;
+        self.await_flush(&appended, appends.iter().map(|(correlation, _)| *correlation).collect());
+        Ok(())
+    }
+
+    fn encode(&self, state: &S, records: &[S::Record], now: Now) -> Result<Vec<Bytes>, ErrorCode> {
+        state.to_batches(records, now.wall_ms).map_err(|error| {
+            tracing::error!(partition = %self.log.id(), %error, "cannot encode coordinator records");
             ErrorCode::UnknownServerError
-        })?;
+        })
+    }
+
+    fn write(&self, batches: Bytes, leader_epoch: i32, now: Now) -> Result<Appended, ErrorCode> {
         let info = AppendInfo { leader_epoch, now_ms: now.wall_ms, origin: Origin::Coordinator };
-        self.log.append(joined(batches), info).map_err(|error| {
-            tracing::warn!(%partition, %error, "cannot append group records");
+        self.log.append(batches, info).map_err(|error| {
+            tracing::warn!(partition = %self.log.id(), %error, "cannot append coordinator records");
             match error {
                 AppendError::Leadership(_) => ErrorCode::NotCoordinator,
                 error => error.code(),
@@ -282,92 +308,79 @@ impl Partition {
         })
     }
 
-    fn await_flush(&self, appended: &Appended, correlation: u64) {
+    /// Records count as appended only when they are durable. After a disk error, later records can get the same offsets.
+    fn await_flush(&self, appended: &Appended, correlations: Vec<u64>) {
         let (mailbox, last_offset) = (self.mailbox.clone(), appended.last_offset);
-        let report = move |result: Result<(), storage::StorageError>| {
-            mailbox.push(match result {
-                Ok(()) => AppendOutcome::Durable { correlation, last_offset },
-                Err(error) => AppendOutcome::Lost { correlation, error: error.code() },
-            });
-        };
-        appended.position.when_acknowledged(Box::new(report));
+        appended.position.when_acknowledged(Box::new(move |result| {
+            let last_offset = result.map(|()| last_offset).map_err(|error| error.code());
+            mailbox.push(AppendOutcome { correlations, last_offset });
+        }));
     }
 
     fn now(&self) -> Now {
-        Now { wall_ms: self.clock.now_ms(), uptime_ms: self.clock.uptime_ms() }
+        Now { wall_ms: self.shared.clock.now_ms(), uptime_ms: self.shared.clock.uptime_ms() }
     }
 }
 
-impl Drop for Partition {
+impl<S: CoordinatorState> Drop for Partition<S> {
     fn drop(&mut self) {
         self.mailbox.wake();
     }
 }
 
-impl Inner {
-    fn new(coordinator: Coordinator, leader_epoch: i32) -> Inner {
+impl<S: CoordinatorState> Inner<S> {
+    fn new(coordinator: Runtime<S>, partition_log: PartitionLog) -> Self {
         Inner {
             coordinator,
             waiting: HashMap::default(),
             last_token: 0,
-            leader_epoch,
+            partition_log,
             timer_at_ms: None,
             replication: None,
             load_at_ms: Some(i64::MIN),
             asleep_until_ms: i64::MIN,
-            discards_appends: false,
             failures: 0,
             has_ended: false,
-            deleted_topics: Vec::new(),
-            forgetting: None,
+            announcements: Vec::new(),
         }
     }
 
-    /// `max.message.bytes` of the topic can change at any time.
-    fn follow_batch_bytes_max(&mut self, batch_bytes_max: usize) {
-        if self.coordinator.state().settings().batch_bytes_max != batch_bytes_max {
-            self.coordinator.configure(|state| state.set_batch_bytes_max(batch_bytes_max));
+    fn refusal(&self, request: &S::Request) -> Option<ErrorCode> {
+        if self.has_ended {
+            return Some(ErrorCode::NotCoordinator);
         }
+        let cannot_commit = !self.partition_log.has_enough_in_sync && S::needs_replicas(request);
+        cannot_commit.then_some(ErrorCode::CoordinatorNotAvailable)
     }
 
-    /// Requests the removal of the offsets of deleted topics, once the log is loaded.
-    fn forget_deleted_topics(&mut self, now: Now) {
-        if self.deleted_topics.is_empty() || self.coordinator.live().is_none() {
-            return;
-        }
+    fn request(&mut self, now: Now, request: S::Request) -> Token {
         self.last_token += 1;
         let token = Token(self.last_token);
-        self.forgetting = Some(token);
-        self.coordinator.request(now, token, Request::TopicsDeleted { topics: self.deleted_topics.clone() });
+        self.coordinator.request(now, token, request);
+        token
     }
 
-    /// Clears the list of deleted topics if the removal succeeded. Otherwise it is requested again after the next load.
-    fn finish_forgetting(&mut self, token: Token, error: ErrorCode) {
-        if self.forgetting == Some(token) {
-            self.forgetting = None;
-            if error == ErrorCode::None {
-                self.deleted_topics = Vec::new();
-            }
-        }
+    fn announce(&mut self, now: Now, request: S::Request) {
+        let token = self.request(now, request.clone());
+        self.announcements.push((token, request));
     }
 
-    fn apply(&mut self, apply: AppendOutcome) {
-        match apply {
-            AppendOutcome::Durable { correlation, last_offset } => {
+    fn apply(&mut self, AppendOutcome { correlations, last_offset }: AppendOutcome) {
+        match last_offset {
+            Ok(last_offset) => {
                 self.failures = 0;
-                self.coordinator.appended(correlation, last_offset);
+                correlations.into_iter().for_each(|correlation| self.coordinator.appended(correlation, last_offset));
             }
-            AppendOutcome::Lost { correlation, error } => self.coordinator.append_failed(correlation, error),
+            Err(error) => self.coordinator.append_failed(correlations[0], error),
         }
     }
 
     /// Sends a reply. The connection of the client may be closed already.
-    fn respond(&mut self, token: Token, reply: Reply) {
-        if let Reply::TopicsDeleted(error) = reply {
-            return self.finish_forgetting(token, error);
-        }
+    fn respond(&mut self, token: Token, reply: S::Reply) {
         if let Some(sender) = self.waiting.remove(&token) {
             let _ = sender.send(reply);
+        } else if !S::must_repeat(&reply) {
+            self.announcements.retain(|(attempt, _)| *attempt != token);
         }
     }
 

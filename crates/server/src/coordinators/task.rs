@@ -6,12 +6,16 @@ use quorum::spawn_blocking;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use super::load;
 use super::mailbox::Mailbox;
-use super::partition::{Partition, Step};
+use super::partition::{AppendOutcome, Partition, Step};
+use super::{CoordinatorState, load};
 
 /// Runs until this broker no longer leads the partition. While asleep, the task holds only the mailbox.
-pub(super) async fn run(partition: Weak<Partition>, mailbox: Arc<Mailbox>, loads: Arc<Semaphore>) {
+pub(super) async fn run(
+    partition: Weak<Partition<impl CoordinatorState>>,
+    mailbox: Arc<Mailbox<AppendOutcome>>,
+    loads: Arc<Semaphore>,
+) {
     while let Some(leadership) = partition.upgrade() {
         match leadership.next_step() {
             Step::End => return,
@@ -27,7 +31,7 @@ pub(super) async fn run(partition: Weak<Partition>, mailbox: Arc<Mailbox>, loads
     }
 }
 
-async fn load_now(partition: Arc<Partition>, loads: &Semaphore) {
+async fn load_now(partition: Arc<Partition<impl CoordinatorState>>, loads: &Semaphore) {
     let log = partition.log();
     if !log.is_cold(log.log_start_offset()) {
         return load::run(&partition);
@@ -36,7 +40,7 @@ async fn load_now(partition: Arc<Partition>, loads: &Semaphore) {
     let _permit = loads.acquire().await;
     let loading = partition.clone();
     if let Err(error) = spawn_blocking(move || load::run(&loading)).await {
-        tracing::error!(partition = %partition.log().id(), %error, "loading the groups of a partition failed");
+        tracing::error!(partition = %partition.log().id(), %error, "loading a coordinator failed");
         partition.fail_load();
     }
 }

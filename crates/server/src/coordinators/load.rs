@@ -1,4 +1,4 @@
-//! Loads the groups of a partition from its log.
+//! Loads the state of a coordinator from its log.
 
 use std::io;
 
@@ -9,6 +9,7 @@ use protocol::records::{BatchError, Batches};
 use storage::{Log, ReadError, ReadLimit, ReadRequest, SliceData};
 use thiserror::Error;
 
+use super::CoordinatorState;
 use super::partition::Partition;
 
 /// The size of a read in bytes. A larger batch is read as a whole.
@@ -26,7 +27,7 @@ enum LoadError {
 }
 
 /// Replays the whole log into the partition's coordinator. Can wait for the disk if the log [is cold](Log::is_cold).
-pub(super) fn run(partition: &Partition) {
+pub(super) fn run(partition: &Partition<impl CoordinatorState>) {
     let end = partition.log().log_end_offset();
     let mut load = Load { partition, loader: Loader::new(), offset: partition.log().log_start_offset() };
     match load.feed_up_to(end) {
@@ -36,20 +37,20 @@ pub(super) fn run(partition: &Partition) {
         }
         Ok(false) => {}
         Err(error) => {
-            tracing::error!(partition = %partition.log().id(), %error, "cannot load the groups of a partition; retrying");
+            tracing::error!(partition = %partition.log().id(), %error, "cannot load a coordinator; retrying");
             partition.fail_load();
         }
     }
 }
 
-struct Load<'a> {
-    partition: &'a Partition,
+struct Load<'a, S: CoordinatorState> {
+    partition: &'a Partition<S>,
     loader: Loader,
     /// The end of the replayed part of the log, exclusive.
     offset: i64,
 }
 
-impl Load<'_> {
+impl<S: CoordinatorState> Load<'_, S> {
     /// Replays the log up to `end`. Returns false if the load was cancelled.
     fn feed_up_to(&mut self, end: i64) -> Result<bool, LoadError> {
         while self.offset < end {
@@ -75,7 +76,7 @@ impl Load<'_> {
             };
             if let Err(error) = fed {
                 let (partition, offset) = (self.partition.log().id(), header.base_offset);
-                tracing::error!(%partition, offset, %error, "skipped an unreadable batch of group records");
+                tracing::error!(%partition, offset, %error, "skipped an unreadable batch of coordinator records");
             }
             self.offset = header.next_offset();
         }
@@ -85,9 +86,9 @@ impl Load<'_> {
     fn report(&self, end: i64) {
         let (partition, broken) = (self.partition.log().id(), self.loader.broken_records());
         if broken > 0 {
-            tracing::error!(%partition, broken, "skipped unreadable group records");
+            tracing::error!(%partition, broken, "skipped unreadable coordinator records");
         }
-        tracing::debug!(%partition, end, "loaded the groups of a partition");
+        tracing::debug!(%partition, end, "loaded a coordinator");
     }
 }
 

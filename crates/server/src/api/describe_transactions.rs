@@ -1,0 +1,34 @@
+//! DescribeTransactions (KIP-664): the producer and the current transaction of transactional ids.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use coordinator::transactions::{Reply, Request};
+use futures::FutureExt;
+use futures::future::join_all;
+use protocol::messages::describe_transactions_response::TransactionState;
+use protocol::messages::{DescribeTransactionsRequest, DescribeTransactionsResponse};
+
+use super::{Call, Handle};
+use crate::Broker;
+use crate::coordinators::error_code_of;
+use crate::network::Started;
+
+impl Handle for DescribeTransactionsRequest {
+    fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
+        // Otherwise a small request could repeat a large transaction until the memory is exhausted.
+        let mut seen = BTreeSet::new();
+        let ids = self.transactional_ids.iter().filter(|id| seen.insert(*id));
+        let states = join_all(ids.map(|id| describe(broker, id.clone())));
+        call.settling(
+            async move { DescribeTransactionsResponse { transaction_states: states.await, ..Default::default() } },
+        )
+    }
+}
+
+fn describe(broker: &Broker, transactional_id: String) -> impl Future<Output = TransactionState> + use<> {
+    broker.transactions.ask(Request::Describe(transactional_id.as_str().into())).map(|reply| match reply {
+        Ok(Reply::Described(state)) => state,
+        other => TransactionState { transactional_id, error_code: error_code_of(&other), ..Default::default() },
+    })
+}
