@@ -7,7 +7,6 @@ use std::time::Duration;
 use futures::future::OptionFuture;
 use protocol::messages::fetch_response::{AbortedTransaction, EpochEndOffset, FetchableTopicResponse, PartitionData};
 use protocol::messages::{FetchRequest, FetchResponse};
-use protocol::records::BatchHeader;
 use protocol::{ErrorCode, Records, Uuid};
 use quorum::watch;
 use replica::{EpochEnd, FetchPosition, FollowerFetch};
@@ -464,9 +463,12 @@ fn read_log(log: &Log, target: &Target, bounds: Bounds, bytes_before: usize) -> 
     // The first batch is always returned as a whole, so that readers with small limits make progress.
     let min_one_batch = bytes_before == 0 && needs_records;
     let request = ReadRequest { offset, max_bytes, min_one_batch, up_to: bounds.up_to };
-    let slice = log.read(request).map_err(|error| error.code())?;
-    let committed = bounds.up_to == ReadLimit::LastStable;
-    let aborted = if committed { Some(aborted(log, offset, &slice)?) } else { None };
+    let (slice, aborted) = if bounds.up_to == ReadLimit::LastStable {
+        let (slice, aborted) = log.read_with_aborted(request).map_err(|error| error.code())?;
+        (slice, Some(aborted.iter().map(aborted_transaction).collect()))
+    } else {
+        (log.read(request).map_err(|error| error.code())?, None)
+    };
     Ok(Read { slice, aborted, diverging, preferred_replica: target.preferred_replica })
 }
 
@@ -482,26 +484,8 @@ fn diverging(log: &Log, last_fetched_epoch: i32, fetch_offset: i64) -> Result<Op
     Ok((!agrees).then_some(EpochEndOffset { epoch, end_offset }))
 }
 
-fn aborted(log: &Log, offset: i64, slice: &LogSlice) -> Result<Vec<AbortedTransaction>, ErrorCode> {
-    let Some(end) = end_offset(slice) else { return Ok(Vec::new()) };
-    let found = log.aborted_transactions(offset, end).map_err(|error| error.code())?;
-    let message = |entry: storage::AbortedTransaction| AbortedTransaction {
-        producer_id: entry.producer_id,
-        first_offset: entry.first_offset,
-    };
-    Ok(found.into_iter().map(message).collect())
-}
-
-/// Returns the offset after the last batch of a slice, if there is one.
-fn end_offset(slice: &LogSlice) -> Option<i64> {
-    match &slice.data {
-        SliceData::Empty => None,
-        SliceData::Memory(batches) => {
-            let last = batches.last().and_then(|batch| BatchHeader::parse(batch).ok());
-            Some(last.map_or(slice.last_stable_offset, |header| header.next_offset()))
-        }
-        SliceData::File { end_offset, .. } => Some(*end_offset),
-    }
+fn aborted_transaction(entry: &storage::AbortedTransaction) -> AbortedTransaction {
+    AbortedTransaction { producer_id: entry.producer_id, first_offset: entry.first_offset }
 }
 
 fn sent_partition(read: &Result<Read, ErrorCode>) -> SentPartition {

@@ -1,16 +1,16 @@
-//! Aborted transactions. They are kept in memory until they are on disk in the transaction index of a segment.
+//! Aborted transactions. They stay in memory until their markers have left the tail and the transaction index is on disk.
 
 use std::sync::atomic::Ordering;
 
 use host::threads::RwLock;
 
-use super::Log;
 use super::destage::DestageState;
-use crate::StorageError;
-use crate::files::transaction_index::AbortedTransaction;
+use super::{Log, LogSlice, ReadRequest, SliceData};
+use crate::files::transaction_index::{AbortedTransaction, collect_aborted, count_below};
+use crate::{ReadError, StorageError};
 
-/// Aborted transactions whose markers are above the recovery point, sorted by last offset. Has its own lock, so that readers do not wait
-/// for appends.
+/// Aborted transactions whose markers are in the tail or above the recovery point, sorted by last offset. Has its own lock, so that
+/// readers do not wait for appends.
 #[derive(Default)]
 pub(super) struct RecentlyAborted(RwLock<Vec<AbortedTransaction>>);
 
@@ -26,17 +26,25 @@ impl RecentlyAborted {
         self.0.write().retain(|entry| entry.last_offset < offset);
     }
 
-    /// Removes transactions that are on disk.
-    fn forget_below(&self, recovery_point: i64) {
+    /// Removes transactions that end below `offset`.
+    fn forget_below(&self, offset: i64) {
         let mut entries = self.0.write();
-        entries.retain(|entry| entry.last_offset >= recovery_point);
+        entries.retain(|entry| entry.last_offset >= offset);
         entries.shrink_to_fit();
     }
 
     /// Returns the transactions that end between two offsets, the second one exclusive.
     fn between(&self, from: i64, to: i64) -> Vec<AbortedTransaction> {
-        let within = |entry: &&AbortedTransaction| (from..to).contains(&entry.last_offset);
-        self.0.read().iter().filter(within).copied().collect()
+        let entries = self.0.read();
+        let later = &entries[count_below(&entries, from)..];
+        later[..count_below(later, to)].to_vec()
+    }
+
+    /// Returns the transactions with records between two offsets, the second one exclusive.
+    fn overlapping(&self, from: i64, to: i64) -> Vec<AbortedTransaction> {
+        let (entries, mut found) = (self.0.read(), Vec::new());
+        collect_aborted(&entries[count_below(&entries, from)..], from, to, &mut found);
+        found
     }
 }
 
@@ -52,13 +60,14 @@ impl Log {
         state.aborted_end = destaged_end;
     }
 
-    /// Removes the transactions whose segments and indexes are flushed.
+    /// Removes the transactions whose segments and indexes are flushed. Keeps those of the tail, whose readers must not wait for the disk.
     pub(super) fn forget_aborted_below(&self, recovery_point: i64) {
-        self.aborted.forget_below(recovery_point);
+        let tail_start = self.tail.read().start_offset();
+        self.aborted.forget_below(recovery_point.min(tail_start));
     }
 
     /// Returns the aborted transactions with records between two offsets, the second one exclusive, sorted by last offset. Can block on
-    /// disk I/O.
+    /// disk I/O if the first offset [is cold](Log::is_cold).
     pub fn aborted_transactions(&self, from: i64, to: i64) -> Result<Vec<AbortedTransaction>, StorageError> {
         let found = self.aborted_between(from, to);
         found.inspect_err(|error| self.handle_disk_error(error))
@@ -66,21 +75,56 @@ impl Log {
 
     fn aborted_between(&self, from: i64, to: i64) -> Result<Vec<AbortedTransaction>, StorageError> {
         // Read the memory first: transactions removed after this point are already in the segments.
-        let mut aborted = self.aborted.between(from, i64::MAX);
+        let mut aborted = self.aborted.overlapping(from, to);
+        if self.is_cold(from) {
+            self.collect_from_segments(from, to, &mut aborted)?;
+            aborted.sort_unstable_by_key(|entry| entry.last_offset);
+            aborted.dedup();
+        }
+        Ok(aborted)
+    }
+
+    fn collect_from_segments(
+        &self,
+        from: i64,
+        to: i64,
+        found: &mut Vec<AbortedTransaction>,
+    ) -> Result<(), StorageError> {
         let segments = self.segments.read().clone();
         for segment in segments.iter().filter(|segment| segment.next_offset() > from) {
             let entries = segment.aborted()?;
-            // All later transactions contain only later records.
-            let is_complete = entries.iter().any(|entry| entry.last_stable_offset >= to);
-            aborted.extend(entries);
-            if is_complete {
+            if segment.is_deleted() {
+                // Its index may be gone. Wait until the generation shows the replacement.
+                self.completed_replacements();
+            }
+            if collect_aborted(&entries, from, to, found) {
                 break;
             }
         }
-        aborted.retain(|entry| entry.last_offset >= from && entry.first_offset < to);
-        aborted.sort_unstable_by_key(|entry| entry.last_offset);
-        aborted.dedup();
-        Ok(aborted)
+        Ok(())
+    }
+
+    /// Like [`read`](Log::read), and also returns the aborted transactions of the batches, for `isolation.level=read_committed`.
+    pub fn read_with_aborted(&self, request: ReadRequest) -> Result<(LogSlice, Vec<AbortedTransaction>), ReadError> {
+        loop {
+            let generation = self.generation();
+            let slice = self.read(request)?;
+            // A truncation removes aborted transactions before it lowers the last stable offset.
+            let Some(end) = slice.end_offset().filter(|_| generation.is_some()) else {
+                return Ok((LogSlice { data: SliceData::Empty, ..slice }, Vec::new()));
+            };
+            let aborted = self.aborted_between(request.offset, end);
+            // Otherwise the entries may be gone, although the slice still refers to their records.
+            if self.generation() == generation && self.log_start_offset() <= request.offset {
+                return Ok((slice, aborted.inspect_err(|error| self.handle_disk_error(error))?));
+            }
+        }
+    }
+
+    /// Returns the numbers of truncations and of replaced segments, or `None` during a truncation.
+    fn generation(&self) -> Option<(u64, u64)> {
+        let counts = (self.truncation_count(), self.replacements.load(Ordering::Acquire));
+        (!self.is_truncating()).then_some(counts)
     }
 
     /// Returns the end offset for consumers with `isolation.level=read_committed`.

@@ -125,7 +125,7 @@ impl Log {
 
     /// Waits for a running replacement, and returns the number of replacements so far. During a replacement, a file can be missing. This
     /// happens if the scheduled removal of an older file with the same name also removes the newer one.
-    fn completed_replacements(&self) -> u64 {
+    pub(super) fn completed_replacements(&self) -> u64 {
         let _state = self.destage.lock();
         self.replacements.load(Ordering::Acquire)
     }

@@ -276,6 +276,12 @@ impl Log {
         self.writer.lock().producers.to_snapshot()
     }
 
+    /// Returns the producer of the oldest open transaction, which holds back the last stable offset.
+    pub fn oldest_open_transaction(&self) -> Option<ProducerEntry> {
+        let may_exist = self.first_unstable.load(Ordering::Acquire) != NO_TRANSACTION;
+        may_exist.then(|| self.writer.lock().producers.oldest_open_transaction())?
+    }
+
     /// Removes producers that have not written for `expiration_ms` and have no open transaction (KIP-98). Returns their number.
     pub fn expire_producers(&self, now_ms: i64, expiration_ms: i64) -> usize {
         self.writer.lock().producers.expire(now_ms, expiration_ms)

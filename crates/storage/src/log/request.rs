@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use host::File;
+use protocol::records::BatchHeader;
 
 use super::{Origin, Position};
 use crate::log_dir::ColdReads;
@@ -76,6 +77,20 @@ pub struct LogSlice {
     pub readable_end: i64,
     /// Whole batches.
     pub data: SliceData,
+}
+
+impl LogSlice {
+    /// Returns the offset after the last batch, if there is one.
+    pub fn end_offset(&self) -> Option<i64> {
+        match &self.data {
+            SliceData::Empty => None,
+            SliceData::Memory(batches) => {
+                let last = batches.last().and_then(|batch| BatchHeader::parse(batch).ok());
+                Some(last.map_or(self.readable_end, |header| header.next_offset()))
+            }
+            SliceData::File { end_offset, .. } => Some(*end_offset),
+        }
+    }
 }
 
 /// Whole batches, in memory or in a file.

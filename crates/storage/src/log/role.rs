@@ -35,10 +35,16 @@ impl Log {
         }
         let high_watermark = self.high_watermark();
         self.begin_epoch(leader_epoch);
-        self.replicated_end.store(replicated_end, Ordering::Release);
+        self.set_replicated_end(replicated_end);
         drop(writer);
         self.announce_if_above(high_watermark);
         Ok(())
+    }
+
+    /// The first role after a start can lower the high watermark. Its return to the former offset must count as a change.
+    fn set_replicated_end(&self, offset: i64) {
+        self.replicated_end.store(offset, Ordering::Release);
+        self.announced_end.fetch_min(offset, Ordering::AcqRel);
     }
 
     /// Starts a new leader epoch at the log end offset. The caller holds `writer`.
@@ -54,7 +60,7 @@ impl Log {
         let mut writer = self.writer.lock();
         let high_watermark = self.high_watermark_of(&writer);
         writer.leadership.begin(Role::Follower, leader_epoch)?;
-        self.replicated_end.store(high_watermark, Ordering::Release);
+        self.set_replicated_end(high_watermark);
         self.has_consumers.store(false, Ordering::Relaxed);
         Ok(())
     }

@@ -90,7 +90,6 @@ impl LogDir {
         });
         log_dir.open_logs(&entries, end, &mut report)?;
         log_dir.load_cleaned_offsets();
-        log_dir.warn_of_open_transactions();
         context.reserve.refill(&*context.host.disk);
         context.journal.upgrade()?;
         if report.verified_bytes + report.journal_bytes >= context.options.checkpoint_bytes / 2 {
@@ -160,17 +159,6 @@ impl LogDir {
             return offset_checkpoint::load(disk, &path).is_err();
         }
         disk.exists(&dir.join(offset_checkpoint::CLEANER))
-    }
-
-    /// This version does not support transactions, so nothing ends transactions that Apache Kafka left open.
-    fn warn_of_open_transactions(&self) {
-        for log in self.logs().iter().filter(|log| log.last_stable_offset() < log.high_watermark()) {
-            tracing::warn!(
-                partition = %log.id().topic_partition(), offset = log.last_stable_offset(),
-                "a transaction is open, and this version cannot end it. Consumers with isolation.level=read_committed cannot read past \
-                 this offset. To end the transaction, start Apache Kafka on the log directory until the transaction has timed out"
-            );
-        }
     }
 
     /// Removes deleted logs from the checkpoint files, so that a new log of the same name does not start with old offsets.

@@ -175,6 +175,12 @@ impl Producers {
         self.states.get(&producer_id).is_some_and(|state| state.transaction().is_some())
     }
 
+    /// Returns the producer of the oldest open transaction.
+    pub fn oldest_open_transaction(&self) -> Option<ProducerEntry> {
+        let id = self.transactions.oldest_producer_id()?;
+        Some(self.states.get(&id)?.to_entry(id))
+    }
+
     /// Starts to verify that the partition belongs to the producer's transaction. Returns no guard if that transaction is already open here.
     pub fn begin_verification(
         &mut self,

@@ -24,6 +24,10 @@ impl Transactions {
         self.open.first_key_value().map_or(marker_offset + 1, |(first_offset, _)| *first_offset)
     }
 
+    pub(super) fn oldest_producer_id(&self) -> Option<i64> {
+        self.open.values().next().copied()
+    }
+
     pub(super) fn first_unstable_offset(&self) -> Option<i64> {
         let first = |map: &BTreeMap<i64, i64>| map.first_key_value().map(|(first_offset, _)| *first_offset);
         [first(&self.open), first(&self.ended)].into_iter().flatten().min()

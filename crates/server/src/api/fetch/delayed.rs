@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use storage::{ReadLimit, Watch};
 use tokio::sync::Notify;
 
-use super::{Read, Reading, Target, end_offset};
+use super::{Read, Reading, Target};
 use crate::fetch_sessions::RequestedPartition;
 use crate::partitions::Partition;
 
@@ -64,7 +64,7 @@ impl AwaitedPartition {
     fn new(partition: &Arc<Partition>, read: &Read, requested: RequestedPartition) -> AwaitedPartition {
         let (slice, end, bytes_max) = (&read.slice, read.slice.readable_end, requested.bytes_max);
         // A slice that ends earlier is full, because the next batch does not fit.
-        let is_full = end_offset(slice).is_some_and(|slice_end| slice_end < end);
+        let is_full = slice.end_offset().is_some_and(|slice_end| slice_end < end);
         let bytes = if is_full { bytes_max.max(slice.data.len()) } else { slice.data.len() };
         let end = ReadableEnd { offset: end, position: partition.log.bytes_before(end) };
         let first_read = FirstRead { end, bytes, bytes_max };
