@@ -44,7 +44,10 @@ fn refusal(broker: &Broker, topic: &str) -> Option<(ErrorCode, String)> {
 }
 
 fn describe_partition(broker: &Broker, topic: &str, partition_index: i32) -> PartitionResponse {
-    match broker.partition_by_name(topic, partition_index) {
+    // As in Kafka, followers also answer.
+    let topic_id = broker.published().image.topics.by_name(topic).map(|known| known.id);
+    let replica = topic_id.and_then(|id| broker.partitions.in_any_role(id, partition_index));
+    match replica.map_or_else(|| broker.partition_by_name(topic, partition_index), Ok) {
         Ok(partition) => PartitionResponse {
             partition_index,
             active_producers: partition.log.producers().into_iter().map(state).collect(),
