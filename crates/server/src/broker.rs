@@ -32,7 +32,7 @@ use crate::partitions::{Partition, Partitions};
 use crate::producer_ids::ProducerIds;
 use crate::replication::Replicas;
 use crate::traces::Tracer;
-use crate::transactions::Transactions;
+use crate::transactions::{HangingTransactions, Transactions};
 
 /// The error for a metadata change that failed.
 #[derive(Debug, Error)]
@@ -83,6 +83,7 @@ pub struct Broker {
     pub(crate) moves: Moves,
     pub(crate) groups: Arc<Groups>,
     pub(crate) transactions: Arc<Transactions>,
+    pub(crate) hanging_transactions: HangingTransactions,
     pub(crate) controller_channel: ControllerChannel,
     pub(crate) broker_channel: BrokerChannel,
     pub(crate) automatic_topics: AutomaticTopics,

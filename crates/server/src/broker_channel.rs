@@ -56,6 +56,16 @@ impl Broker {
         Err(ErrorCode::NetworkException)
     }
 
+    /// Like [`ask_broker`](Broker::ask_broker), but calls `handle` without a connection if the node is this broker.
+    pub(crate) async fn ask_broker_or_self<R: Request, F: Future<Output = R::Response>>(
+        &self,
+        node_id: i32,
+        request: R,
+        handle: impl FnOnce(R) -> F,
+    ) -> Result<R::Response, ErrorCode> {
+        if node_id == self.node_id { Ok(handle(request).await) } else { self.ask_broker(node_id, &request).await }
+    }
+
     fn destination(&self, node_id: i32) -> Option<Destination> {
         let published = self.published();
         let address = self.inter_broker_address(&published, node_id)?;

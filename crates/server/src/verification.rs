@@ -39,10 +39,8 @@ impl Verification {
         request: AddPartitionsToTxnRequest,
     ) -> Result<AddPartitionsToTxnResponse, ErrorCode> {
         let coordinator = self.coordinator(broker).ok_or(ErrorCode::CoordinatorNotAvailable)?;
-        if coordinator == broker.node_id {
-            return Ok(api::add_partitions_to_txn(broker, AddPartitionsToTxnRequest::MAX_VERSION, request).await);
-        }
-        broker.ask_broker(coordinator, &request).await
+        let handle = |request| api::add_partitions_to_txn(broker, AddPartitionsToTxnRequest::MAX_VERSION, request);
+        broker.ask_broker_or_self(coordinator, request, handle).await
     }
 
     fn coordinator(&self, broker: &Broker) -> Option<i32> {

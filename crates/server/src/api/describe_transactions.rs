@@ -16,14 +16,19 @@ use crate::network::Started;
 
 impl Handle for DescribeTransactionsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        // Otherwise a small request could repeat a large transaction until the memory is exhausted.
-        let mut seen = BTreeSet::new();
-        let ids = self.transactional_ids.iter().filter(|id| seen.insert(*id));
-        let states = join_all(ids.map(|id| describe(broker, id.clone())));
-        call.settling(
-            async move { DescribeTransactionsResponse { transaction_states: states.await, ..Default::default() } },
-        )
+        call.settling(describe_transactions(broker, &self))
     }
+}
+
+pub(crate) fn describe_transactions(
+    broker: &Broker,
+    request: &DescribeTransactionsRequest,
+) -> impl Future<Output = DescribeTransactionsResponse> + use<> {
+    // Otherwise a small request could repeat a large transaction until the memory is exhausted.
+    let mut seen = BTreeSet::new();
+    let ids = request.transactional_ids.iter().filter(|id| seen.insert(*id));
+    let states = join_all(ids.map(|id| describe(broker, id.clone())));
+    states.map(|transaction_states| DescribeTransactionsResponse { transaction_states, ..Default::default() })
 }
 
 fn describe(broker: &Broker, transactional_id: String) -> impl Future<Output = TransactionState> + use<> {

@@ -13,13 +13,22 @@ use crate::{Broker, long_work};
 impl Handle for ListTransactionsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
         // Even a short pattern can take long to compile and to match.
-        long_work::run_blocking(|| match ListFilter::new(self, broker.host.clock.now_ms()).map(Arc::new) {
-            Ok(filter) => {
-                let replies = broker.transactions.request_in_all(&Request::List(Arc::clone(&filter)));
-                call.settling(async move { merged(&filter, replies.await) })
-            }
-            Err(error) => call.done(&refused(error)),
-        })
+        call.settling(long_work::run_blocking(|| list_transactions(broker, self)))
+    }
+}
+
+pub(crate) fn list_transactions(
+    broker: &Broker,
+    request: ListTransactionsRequest,
+) -> impl Future<Output = ListTransactionsResponse> + use<> {
+    let filter = ListFilter::new(request, broker.host.clock.now_ms()).map(Arc::new);
+    let started =
+        filter.map(|filter| (broker.transactions.request_in_all(&Request::List(Arc::clone(&filter))), filter));
+    async move {
+        match started {
+            Ok((replies, filter)) => merged(&filter, replies.await),
+            Err(error) => refused(error),
+        }
     }
 }
 

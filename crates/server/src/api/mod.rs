@@ -93,7 +93,9 @@ use protocol::{
 pub(crate) use add_partitions_to_txn::add_partitions_to_txn;
 pub(crate) use automatic_topics::AutomaticTopics;
 use cluster_view::ClusterView;
+pub(crate) use describe_transactions::describe_transactions;
 use finished::{RequestInfo, Ticket};
+pub(crate) use list_transactions::list_transactions;
 pub(crate) use write_txn_markers::write_marker;
 
 use crate::Broker;

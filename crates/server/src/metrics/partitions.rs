@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use storage::Log;
 
-use super::SERIES_MAX;
 use super::family::{Family, Labels, Value};
+use super::{SERIES_MAX, transactions};
 use crate::Broker;
 use crate::internal_topics::METADATA;
 use crate::meters::{PartitionCounts, SourcesReading};
@@ -66,6 +66,7 @@ pub(super) fn of_partitions(broker: &Broker) -> Vec<Family> {
     let logs = logs(broker);
     families.extend(of_logs(&logs));
     families.extend(of_in_sync_replicas(broker, &partitions));
+    families.extend(transactions::of_leaders(broker, &partitions));
     families.extend(of_replicas(broker, &partitions, logs.len()));
     families
 }
@@ -120,7 +121,7 @@ fn logs(broker: &Broker) -> Vec<Arc<Log>> {
     BTreeMap::from_iter(by_name).into_values().collect()
 }
 
-fn labels(log: &Log) -> Labels {
+pub(super) fn labels(log: &Log) -> Labels {
     vec![("topic", log.id().topic.to_string()), ("partition", log.id().partition.to_string())]
 }
 

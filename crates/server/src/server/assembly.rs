@@ -122,6 +122,7 @@ impl Assembly<'_> {
                 transactions::empty_state(),
                 config.transaction_topic.partitions,
             )),
+            hanging_transactions: Default::default(),
             controller_channel: Default::default(),
             broker_channel: Default::default(),
             automatic_topics: Default::default(),

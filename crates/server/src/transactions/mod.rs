@@ -1,7 +1,10 @@
 //! The transaction coordinators of this broker. `docs/decisions/transactions.md` explains their design.
 
 mod delivery;
+mod hanging;
 mod marker_queue;
+
+use std::sync::Arc;
 
 use bytes::Bytes;
 use config::BrokerConfig;
@@ -12,8 +15,9 @@ use futures::FutureExt;
 use metadata::Image;
 use protocol::{EncodeError, ErrorCode};
 
-pub(crate) use delivery::start;
+pub(crate) use hanging::HangingTransactions;
 
+use crate::Broker;
 use crate::coordinators::{CoordinatorState, Coordinators};
 use crate::internal_topics::TRANSACTION_STATE;
 
@@ -87,6 +91,12 @@ impl CoordinatorState for TransactionCoordinatorState {
     fn needs_replicas(request: &Request) -> bool {
         matches!(request, Request::Producer(request) if !matches!(request.action, Action::VerifyPartitions(_)))
     }
+}
+
+/// Starts the tasks that deliver the coordinators' messages and find hanging transactions.
+pub(crate) fn start(broker: &Arc<Broker>) {
+    delivery::start(broker);
+    hanging::start(broker);
 }
 
 /// Returns the state of an empty partition. The publisher applies the settings before the first leadership.
