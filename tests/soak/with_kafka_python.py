@@ -62,6 +62,8 @@ def read(bootstrap, *settings):
         settings, bootstrap_servers=bootstrap, group_id=GROUP, auto_offset_reset="earliest", enable_auto_commit=False,
         session_timeout_ms=6_000, heartbeat_interval_ms=1_000, reconnect_backoff_max_ms=1_000))
     consumer.subscribe(list(TOPICS), listener=Rebalances())
+    # Without metadata, the client assigns no partitions and joins again. If a poll times out during that SyncGroup, it never completes the join.
+    consumer.topics()
     for _ in UntilTerminated():
         polled = poll(consumer)
         for records in polled.values():
