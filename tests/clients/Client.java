@@ -4,6 +4,7 @@ import java.io.PrintStream;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.Collections;
 import java.util.HexFormat;
 import java.util.List;
@@ -25,6 +26,7 @@ import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.admin.OffsetSpec;
 import org.apache.kafka.clients.admin.RecordsToDelete;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
+import org.apache.kafka.clients.consumer.ConsumerRecords;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.consumer.OffsetAndTimestamp;
 import org.apache.kafka.clients.producer.KafkaProducer;
@@ -36,6 +38,7 @@ import org.apache.kafka.common.header.Header;
 import org.apache.kafka.common.header.internals.RecordHeader;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
+import org.apache.kafka.common.serialization.StringSerializer;
 
 /**
  * Runs Kafka's Java client for the tests. Each line on standard input is a request, with words separated by tabs. The response on standard
@@ -50,6 +53,7 @@ public class Client {
 
     final String bootstrap;
     final Admin admin;
+    final Map<String, KafkaProducer<String, String>> transactionalProducers = new TreeMap<>();
     final BufferedReader in = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
     final PrintStream out = new PrintStream(System.out, false, StandardCharsets.UTF_8);
 
@@ -85,6 +89,7 @@ public class Client {
             case "configs" -> configs(words[1]);
             case "cluster" -> cluster();
             case "produce" -> produce(words[1], words[2], Integer.parseInt(words[3]));
+            case "transact" -> transact(words[1], words[2], Arrays.copyOfRange(words, 3, words.length));
             case "read" -> read(words[1], words.length > 2 ? words[2] : "read_uncommitted");
             case "since" -> since(words[1], Long.parseLong(words[2]));
             case "group" -> group(words[1], words[2], Integer.parseInt(words[3]), null);
@@ -161,6 +166,34 @@ public class Client {
         }
     }
 
+    void transact(String name, String step, String[] words) throws Exception {
+        KafkaProducer<String, String> producer = transactionalProducers.computeIfAbsent(name,
+            absent -> new KafkaProducer<>(
+                settings("transactional.id", words[0], "transaction.timeout.ms", 600_000), new StringSerializer(), new StringSerializer()));
+        switch (step) {
+            case "init" -> producer.initTransactions();
+            case "begin" -> producer.beginTransaction();
+            case "send" -> producer.send(new ProducerRecord<>(words[0], Integer.valueOf(words[1]), null, words[2])).get();
+            case "consume" -> consumeInTransaction(producer, words[0], words[1]);
+            case "commit" -> producer.commitTransaction();
+            case "abort" -> producer.abortTransaction();
+            case "close" -> transactionalProducers.remove(name).close(Duration.ZERO);
+            default -> throw new IllegalArgumentException(step);
+        }
+    }
+
+    void consumeInTransaction(KafkaProducer<String, String> producer, String topic, String group) {
+        try (KafkaConsumer<byte[], byte[]> consumer = consumer(group)) {
+            consumer.subscribe(List.of(topic));
+            long begin = System.nanoTime();
+            ConsumerRecords<byte[], byte[]> records;
+            while ((records = consumer.poll(POLL)).isEmpty()) {
+                patience(begin);
+            }
+            producer.sendOffsetsToTransaction(records.nextOffsets(), consumer.groupMetadata());
+        }
+    }
+
     /** Parses partition, timestamp, key, value, and the name and value of each header. */
     static ProducerRecord<byte[], byte[]> record(String topic, String[] words) {
         List<Header> headers = new ArrayList<>();
@@ -188,7 +221,7 @@ public class Client {
 
     KafkaConsumer<byte[], byte[]> consumer(String group, Object... more) {
         Properties settings = settings("auto.offset.reset", "earliest", "enable.auto.commit", false, "max.poll.records", 10,
-            "heartbeat.interval.ms", 500,
+            "heartbeat.interval.ms", 500, "isolation.level", "read_committed",
             "key.deserializer", ByteArrayDeserializer.class, "value.deserializer", ByteArrayDeserializer.class);
         if (group != null) {
             settings.put("group.id", group);

@@ -12,9 +12,12 @@ with only \".\". A line that starts with \"!\" is an error. Bytes are \"x\" and 
     offsets TOPIC earliest|latest|MILLISECONDS, committed TOPIC GROUP -> PARTITION OFFSET
     groups -> NAME                            describe GROUP -> STATE MEMBERS          forget GROUP
     alter TOPIC NAME VALUE                    grow TOPIC PARTITIONS                    cut TOPIC PARTITION OFFSET
+    transact PRODUCER init TRANSACTIONAL_ID | begin | send TOPIC PARTITION TEXT | consume TOPIC GROUP | commit | abort | close
 """
 
 import subprocess
+import uuid
+from functools import partial
 
 from broker import Failure
 from scenario import Read, Record
@@ -77,6 +80,9 @@ class LineClient:
             return str(error)
         return None
 
+    def transactional(self, transactional_id):
+        return TransactionalProducer(self, transactional_id)
+
     def read_all(self, topic, *isolation):
         return [read(words) for words in self.ask("read", topic, *isolation)]
 
@@ -116,6 +122,20 @@ class LineClient:
 
     def delete_records(self, topic, partition, before):
         self.ask("cut", topic, partition, before)
+
+
+class TransactionalProducer:
+    """transactional.py describes the methods."""
+
+    def __init__(self, client, transactional_id):
+        self.step, self.group = partial(client.ask, "transact", uuid.uuid4()), transactional_id
+        self.step("init", transactional_id)
+
+    def consume(self, topic):
+        self.step("consume", topic, self.group)
+
+    def __getattr__(self, step):
+        return partial(self.step, step)
 
 
 def offsets(lines):

@@ -51,6 +51,15 @@ class Observer:
         (found,) = self.ask("DescribeGroups", 5, {"groups": [group]})["groups"]
         return found["group_state"], {one["group_instance_id"]: one["member_id"] for one in found["members"]}
 
+    def committed_offset(self, group, topic):
+        """The offset of a group in the first partition, or -1."""
+        (found,) = self.ask("OffsetFetch", 7, {"group_id": group, "topics": [{"name": topic, "partition_indexes": [0]}]})["topics"]
+        return found["partitions"][0]["committed_offset"]
+
+    def transaction_state(self, transactional_id):
+        (found,) = self.ask("DescribeTransactions", 0, {"transactional_ids": [transactional_id]})["transaction_states"]
+        return found["transaction_state"]
+
     def dismiss(self, group, instance):
         """Removes a static member from its group."""
         members = [{"member_id": "", "group_instance_id": instance}]

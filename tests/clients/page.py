@@ -11,7 +11,7 @@ PASSED, FAILED = "passed", "failed"
 SIGNS = {PASSED: "✓", FAILED: "**✗**"}
 TITLES = {"yeoul": "Yeoul", "apache-kafka": f"Apache Kafka {KAFKA_VERSION}"}
 # Not clients of the list. The remaining calls come from Kafka's tools, which have their own names.
-NO_TOOLS = {"operators"}
+NO_TOOLS = {"operators", "peer"}
 TOOLS = "kafka-tools"
 # The version from Debian. The suite selects the versions of the other clients.
 NOT_PINNED = "kcat"

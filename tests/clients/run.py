@@ -20,6 +20,7 @@ from proxy import Proxy  # noqa: E402
 from scenario import Scenario  # noqa: E402
 from tools import Tools  # noqa: E402
 import tools_page  # noqa: E402
+from transactional import Transactions  # noqa: E402
 
 CLIENTS = [
     "java", "confluent", "rdkafka", "kcat", "kafka_python", "aiokafka", "franz", "kafka_go", "kafkajs", "platformatic"]
@@ -57,6 +58,7 @@ def run_clients(suite, scenarios):
 
     with ThreadPoolExecutor(CLIENTS_AT_ONCE) as pool:
         run(pool.map, lambda scenario: scenario.own_checks())
+        run(pool.map, lambda scenario: Transactions(scenario.client, scenario.observer).checks())
         run(pool.map, lambda scenario: [scenario.shared_check(scenarios)])
     # One at a time: some clients request all topics by name, and fail when one was deleted.
     run(map, lambda scenario: [scenario.last_check()])

@@ -6,7 +6,7 @@ An adapter is a class with `name`, `version` and these methods:
     topics() -> {name: partitions}          describe_cluster() -> (cluster id, {node id: "host:port"})
     delete(topic)                           produce(topic, codec, records) -> error name or None
     read_all(topic) -> [Read]               read_since(topic, milliseconds) -> [Read]
-    group_read(topic, group, count) -> [Read], commits and leaves the group
+    group_read(topic, group, count) -> [Read] with read_committed, commits and leaves the group
     static_read(topic, group, count, instance) -> [Read], commits and does not leave the group
     two_members(topic, group) -> [partitions of the first member, of the second, and of the first after the second has left]
     offsets_at(topic, when) -> {partition: offset or None}, when = "earliest", "latest" or milliseconds
@@ -14,6 +14,7 @@ An adapter is a class with `name`, `version` and these methods:
     committed(topic, group) -> {partition: offset}
     delete_group(group)                     alter_topic_config(topic, name, value)
     add_partitions(topic, total)            delete_records(topic, partition, before)
+    transactional(transactional_id) -> a producer, which transactional.py describes
 
 `lacks` maps an unsupported method, codec or other feature to the reason. The suite skips checks that need it. A check fails if its method
 is missing in both the adapter and `lacks`. `plain = True` means that the client cannot set timestamps and headers for each record.

@@ -55,7 +55,8 @@ class Client:
     def consumer(self, group=None, topics=(), **more):
         """A consumer that starts at the first offset."""
         return AIOKafkaConsumer(
-            *topics, **self.who, group_id=group, enable_auto_commit=False, auto_offset_reset="earliest", heartbeat_interval_ms=500, **more)
+            *topics, **self.who, group_id=group, enable_auto_commit=False, auto_offset_reset="earliest", heartbeat_interval_ms=500,
+            isolation_level="read_committed", **more)
 
     def create(self, topic, partitions, configs):
         new = NewTopic(topic, partitions, 1, topic_configs=configs)
@@ -105,6 +106,9 @@ class Client:
     def partitions(self, topic):
         """The partitions of a topic."""
         return [TopicPartition(topic, partition) for partition in range(self.topics()[topic])]
+
+    def transactional(self, transactional_id):
+        return TransactionalProducer(self, transactional_id)
 
     def read_all(self, topic):
         return self.read_from(topic, lambda consumer, partitions: consumer.seek_to_beginning())
@@ -216,3 +220,38 @@ def read(message):
     """Converts a message to a record that the scenario can compare."""
     record = Record(message.partition, message.timestamp, message.key, message.value, tuple(message.headers))
     return Read(message.offset, record)
+
+
+class TransactionalProducer:
+    """transactional.py describes the methods."""
+
+    def __init__(self, client, transactional_id):
+        async def start():
+            self.producer = AIOKafkaProducer(**client.who, transactional_id=transactional_id)
+            await self.producer.start()
+
+        self.client, self.group, self.runner = client, transactional_id, asyncio.Runner()
+        self.run(start())
+
+    def run(self, step):
+        self.runner.run(asyncio.wait_for(step, 60))
+
+    def begin(self):
+        self.run(self.producer.begin_transaction())
+
+    def send(self, topic, partition, text):
+        self.run(self.producer.send_and_wait(topic, text.encode(), partition=partition))
+
+    def consume(self, topic):
+        found = self.client.consume(lambda consumer: consumer.getone(), group=self.group, topics=[topic])
+        self.run(self.producer.send_offsets_to_transaction({TopicPartition(topic, found.partition): found.offset + 1}, self.group))
+
+    def commit(self):
+        self.run(self.producer.commit_transaction())
+
+    def abort(self):
+        self.run(self.producer.abort_transaction())
+
+    def close(self):
+        self.run(self.producer.stop())
+        self.runner.close()

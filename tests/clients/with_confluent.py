@@ -63,6 +63,9 @@ class Client:
             "group.id": group, "enable.auto.commit": False, "auto.offset.reset": "earliest", "check.crcs": True,
             "heartbeat.interval.ms": 500, **more}))
 
+    def transactional(self, transactional_id):
+        return TransactionalProducer(self, transactional_id)
+
     def read_all(self, topic):
         return self.read_from([TopicPartition(topic, partition, OFFSET_BEGINNING) for partition in range(self.topics()[topic])])
 
@@ -160,3 +163,27 @@ def read(message):
     headers = tuple(message.headers() or ())
     record = Record(message.partition(), message.timestamp()[1], message.key(), message.value(), headers)
     return Read(message.offset(), record)
+
+
+class TransactionalProducer:
+    """transactional.py describes the methods."""
+
+    def __init__(self, client, transactional_id):
+        self.client, self.group = client, transactional_id
+        self.producer = Producer(client.settings(**{"transactional.id": transactional_id}))
+        self.producer.init_transactions(SECONDS)
+        self.begin, self.commit, self.abort = self.producer.begin_transaction, self.producer.commit_transaction, self.producer.abort_transaction
+
+    def close(self):
+        """The client's own `close` raises the error of a fenced producer again. The destructor does not."""
+
+    def send(self, topic, partition, text):
+        self.producer.produce(topic, text, partition=partition)
+        check(self.producer.flush(SECONDS) == 0, "the record is still in the queue")
+
+    def consume(self, topic):
+        consumer = self.client.consumer(self.group)
+        consumer.subscribe([topic])
+        check(consumer.poll(SECONDS) is not None, "no message for 30 s")
+        self.producer.send_offsets_to_transaction(consumer.position(consumer.assignment()), consumer.consumer_group_metadata(), SECONDS)
+        consumer.close()

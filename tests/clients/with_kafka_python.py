@@ -5,6 +5,7 @@ from importlib.metadata import version
 from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer, TopicPartition
 from kafka.admin import ConfigResource, ConfigResourceType, NewTopic
 from kafka.errors import KafkaError
+from kafka.structs import OffsetAndMetadata
 
 from broker import check, wait_until
 from scenario import Read, Record, has_all, settled
@@ -72,6 +73,9 @@ class Client:
         """The partitions of a topic."""
         return [TopicPartition(topic, partition) for partition in range(self.topics()[topic])]
 
+    def transactional(self, transactional_id):
+        return TransactionalProducer(self, transactional_id)
+
     def read_all(self, topic):
         return self.read_from(topic, lambda consumer, partitions: consumer.seek_to_beginning())
 
@@ -102,8 +106,8 @@ class Client:
         return self.group_read(topic, group, count, group_instance_id=instance)
 
     def group_read(self, topic, group, count, **more):
-        consumer = self.consumer(group, max_poll_records=10, **more)
-        consumer.subscribe([topic])
+        consumer = self.consumer(group, max_poll_records=10, isolation_level="read_committed", **more)
+        subscribe(consumer, topic)
         found = []
 
         def complete():
@@ -118,7 +122,7 @@ class Client:
     def two_members(self, topic, group):
         members = [self.consumer(group), self.consumer(group)]
         for member in members:
-            member.subscribe([topic])
+            subscribe(member, topic)
 
         def shares():
             # Long enough to join: a member whose poll ends while it joins sometimes stays outside the group, with Apache Kafka too.
@@ -186,3 +190,31 @@ def read(message):
     """Converts a message to a record that the scenario can compare."""
     record = Record(message.partition, message.timestamp, message.key, message.value, tuple(map(tuple, message.headers)))
     return Read(message.offset, record)
+
+
+def subscribe(consumer, topic):
+    """Loads the metadata before the first join. tests/soak/with_kafka_python.py explains why."""
+    consumer.subscribe([topic])
+    consumer.topics()
+
+
+class TransactionalProducer:
+    """transactional.py describes the methods."""
+
+    def __init__(self, client, transactional_id):
+        self.client, self.group = client, transactional_id
+        self.producer = KafkaProducer(**client.who, transactional_id=transactional_id)
+        self.producer.init_transactions()
+        self.begin, self.commit, self.abort = self.producer.begin_transaction, self.producer.commit_transaction, self.producer.abort_transaction
+        self.close = self.producer.close
+
+    def send(self, topic, partition, text):
+        self.producer.send(topic, text.encode(), partition=partition).get(timeout=60)
+
+    def consume(self, topic):
+        consumer = self.client.consumer(self.group)
+        subscribe(consumer, topic)
+        (found,) = wait_until(lambda: polled(consumer), 60, "a record is read")
+        offsets = {TopicPartition(topic, found.record.partition): OffsetAndMetadata(found.offset + 1, "", -1)}
+        self.producer.send_offsets_to_transaction(offsets, consumer.group_metadata())
+        consumer.close()

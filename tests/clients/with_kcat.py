@@ -23,6 +23,7 @@ class Client:
     lacks = {
         **dict.fromkeys(LACKS, NO_ADMIN),
         "two_members": "the client does not show its partitions",
+        "transactional": "the client cannot control the steps of a transaction",
         "neither": "the client skips empty lines",
         "empties": "the client reads all empty fields either as null or as empty",
     }

@@ -6,6 +6,16 @@ from topics import Topic, expect, retried
 
 PROPERTIES = {"leader.imbalance.check.interval.seconds": 1}
 COORDINATOR_MOVES = {"COORDINATOR_NOT_AVAILABLE", "COORDINATOR_LOAD_IN_PROGRESS", "NOT_COORDINATOR"}
+GROUP_KEY, TRANSACTION_KEY = 0, 1
+
+
+def coordinator_of(cluster, key, key_type=GROUP_KEY):
+    """Waits until all running brokers name the same running coordinator, and returns it."""
+    def agreed():
+        brokers = cluster.running_brokers()
+        named = {node.ask("FindCoordinator", 3, {"key": key, "key_type": key_type})["node_id"] for node in brokers}
+        return next((node for node in brokers if named == {node.id}), None)
+    return cluster.until(agreed, f"{key} has a coordinator")
 
 
 class Member:
@@ -20,12 +30,7 @@ class Member:
         self.ask("SyncGroup", 3, {"assignments": [{"member_id": joined["member_id"], "assignment": b"assigned"}]})
 
     def coordinator(self):
-        """Waits until all running brokers name the same running coordinator, and returns it."""
-        def agreed():
-            brokers = self.cluster.running_brokers()
-            named = {node.ask("FindCoordinator", 3, {"key": self.name})["node_id"] for node in brokers}
-            return next((node for node in brokers if named == {node.id}), None)
-        return self.cluster.until(agreed, f"the group {self.name} has a coordinator")
+        return coordinator_of(self.cluster, self.name)
 
     def ask(self, api, version, fields, result_of=lambda response: response):
         """Sends a request that must succeed at the coordinator."""

@@ -10,7 +10,8 @@ from collections import namedtuple
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-sys.path.insert(1, str(Path(__file__).resolve().parent.parent))
+TESTS = Path(__file__).resolve().parent.parent
+sys.path[1:1] = [str(TESTS), str(TESTS / "clients")]
 
 import admin
 import elections
@@ -23,6 +24,7 @@ import reassignments
 import rebalancing
 import replication
 import reports
+import transactions
 import voters
 from broker import NIGHTLY, Suite, default_kind
 from clusters import BROKER, COMBINED, CONTROLLER, Cluster
@@ -37,6 +39,7 @@ PROPERTIES = {"broker.heartbeat.interval.ms": 500, "broker.session.timeout.ms": 
 Layout = namedtuple("Layout", "scenarios roles properties kinds configure", defaults=[{}, None, lambda node: None])
 LAYOUTS = {
     "elections": Layout(elections.SCENARIOS, SEPARATE),
+    "transactions": Layout(transactions.SCENARIOS, SEPARATE, transactions.PROPERTIES),
     "failover": Layout(failover.SCENARIOS, [COMBINED] * 3, failover.PROPERTIES),
     "replication": Layout(replication.SCENARIOS, SEPARATE, replication.PROPERTIES),
     "mixed, Yeoul controls": Layout(mixed.SCENARIOS + admin.MIXED_SCENARIOS, [BROKER, BROKER, COMBINED], kinds=[KAFKA, TESTED, TESTED]),
@@ -58,8 +61,9 @@ LAYOUTS = {
 }
 LONG_LAYOUTS = {
     f"{name}, {label}": LAYOUTS[name]._replace(kinds=kinds[:len(LAYOUTS[name].roles)])
-    for name in ("elections", "failover", "replication", "lagging")
+    for name in ("elections", "failover", "replication", "lagging", "transactions")
     for label, kinds in [("Kafka first", [KAFKA, TESTED, TESTED, TESTED]), ("Yeoul first", [TESTED, KAFKA, TESTED, KAFKA])]}
+LONG_LAYOUTS["handover"] = Layout([transactions.handover], [COMBINED, BROKER], transactions.HANDOVER_PROPERTIES, [KAFKA, "yeoul"])
 LONG_LAYOUTS["voters, mixed"] = Layout([voters.kafka_joins_and_leaves], [COMBINED], voters.PROPERTIES, ["yeoul"])
 
 

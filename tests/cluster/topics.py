@@ -56,9 +56,9 @@ class Topic:
         """The result of request(leader)."""
         return retried(self.cluster, lambda: request(self.leader()), NOT_LEADER_YET)
 
-    def produce_request(self, value, acks=-1, key=None, producer=(-1, -1, -1), timeout_ms=TIMEOUT_MS):
+    def produce_request(self, value, acks=-1, key=None, producer=(-1, -1, -1), timeout_ms=TIMEOUT_MS, attributes=0):
         now_ms = int(time.time() * 1000)
-        records = batch(record(value.encode(), key=key and key.encode()), producer=producer, times=(now_ms, now_ms))
+        records = batch(record(value.encode(), key=key and key.encode()), attributes=attributes, producer=producer, times=(now_ms, now_ms))
         return "Produce", 11, {"acks": acks, "timeout_ms": timeout_ms, "topic_data": [{"name": self.name, "partition_data": [{"records": records}]}]}
 
     def produce(self, node, value, **options):

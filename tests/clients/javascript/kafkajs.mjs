@@ -3,7 +3,7 @@ import kafkajs from "kafkajs";
 import SnappyCodec from "kafkajs-snappy";
 import lz4 from "lz4-napi";
 import { ZstdCodec } from "zstd-codec";
-import { Shares, bootstrap, inTime, pairs, print, records, serve, show } from "./lines.mjs";
+import { Shares, bootstrap, inTime, pairs, print, records, serve, show, transactions } from "./lines.mjs";
 
 const { CompressionCodecs, CompressionTypes, ConfigResourceTypes, Kafka, logLevel } = kafkajs;
 const kafka = new Kafka({ clientId: "kafkajs", brokers: [bootstrap], logLevel: logLevel.NOTHING });
@@ -130,7 +130,7 @@ async function readFrom(topic, bounds) {
   if (total) await take(topic, `read-${topic}-${process.pid}-${Date.now()}`, total, false, bounds);
 }
 
-// Prints the wanted number of records, commits the next offsets if requested, and leaves the group.
+// Prints the wanted number of records, commits the next offsets if requested, and leaves the group. Returns these offsets.
 async function take(topic, groupId, wanted, commit, bounds = []) {
   const consumer = kafka.consumer({ groupId, heartbeatInterval: 500 });
   await consumer.connect();
@@ -150,6 +150,7 @@ async function take(topic, groupId, wanted, commit, bounds = []) {
   const offsets = [...places].map(([partition, offset]) => ({ topic, partition, offset }));
   if (commit) await consumer.commitOffsets(offsets);
   await consumer.disconnect();
+  return offsets;
 }
 
 // Prints the partitions of two members, and those of the first member after the second has left.
@@ -171,6 +172,21 @@ async function members(topic, groupId) {
   await stays.disconnect();
 }
 
+async function transactional(transactionalId) {
+  const producer = kafka.producer({ transactionalId, idempotent: true, maxInFlightRequests: 1 });
+  await producer.connect();
+  let transaction;
+  return {
+    begin: async () => (transaction = await producer.transaction()),
+    send: (topic, partition, value) => transaction.send({ topic, messages: [{ partition: Number(partition), value }] }),
+    consume: async (topic, consumerGroupId) =>
+      transaction.sendOffsets({ consumerGroupId, topics: [{ topic, partitions: await take(topic, consumerGroupId, 1, false) }] }),
+    commit: () => transaction.commit(),
+    abort: () => transaction.abort(),
+    close: () => producer.disconnect(),
+  };
+}
+
 serve({
   create: (topic, partitions, ...configs) => withAdmin((admin) => create(admin, topic, Number(partitions), configs)),
   topics: () => withAdmin(topics),
@@ -186,6 +202,7 @@ serve({
   committed: (topic, groupId) => withAdmin((admin) => committed(admin, topic, groupId)),
   forget: (groupId) => withAdmin((admin) => admin.deleteGroups([groupId])),
   produce,
+  transact: transactions(transactional),
   read: (topic) => withAdmin((admin) => read(admin, topic)),
   since: (topic, when) => withAdmin((admin) => since(admin, topic, when)),
   group: (topic, groupId, count) => take(topic, groupId, Number(count), true),

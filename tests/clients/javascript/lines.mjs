@@ -82,6 +82,12 @@ export class Shares {
   }
 }
 
+// Returns the handler of `transact`. `init` creates a producer, which has a function for each other step.
+export function transactions(init) {
+  const producers = new Map();
+  return async (name, step, ...rest) => (step === "init" ? producers.set(name, await init(...rest)) : producers.get(name)[step](...rest));
+}
+
 // Executes requests until the end of the input.
 export async function serve(requests) {
   for (let request = await words(); request; request = await words()) {

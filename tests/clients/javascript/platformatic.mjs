@@ -2,7 +2,7 @@
 import {
   Admin, Consumer, MessagesStreamFallbackModes, MessagesStreamModes, ProduceAcks, Producer,
 } from "@platformatic/kafka";
-import { Shares, bootstrap, inTime, pairs, print, records, serve, show } from "./lines.mjs";
+import { Shares, bootstrap, inTime, pairs, print, records, serve, show, transactions } from "./lines.mjs";
 
 const who = { clientId: "platformatic", bootstrapBrokers: [bootstrap] };
 const TOPIC_RESOURCE = 2;
@@ -146,6 +146,24 @@ async function members(topic, groupId) {
   await stays.close(true);
 }
 
+async function transactional(transactionalId) {
+  // By default, a new producer claims the producer id 0, which brokers reject for a known transactional id.
+  const producer = new Producer({ ...who, idempotent: true, transactionalId, producerId: -1n, producerEpoch: -1, timeout: 60000, retries: 30 });
+  let transaction;
+  return {
+    begin: async () => (transaction = await producer.beginTransaction()),
+    send: (topic, partition, text) => transaction.send({ messages: [{ topic, partition: Number(partition), value: Buffer.from(text) }] }),
+    consume: (topic, groupId) => closing(consumer(groupId), async (member) => {
+      const last = await take(await member.consume({ topics: [topic], ...committing }), 1);
+      await transaction.addConsumer(member);
+      await transaction.addOffset(last.get(0));
+    }, true),
+    commit: () => transaction.commit(),
+    abort: () => transaction.abort(),
+    close: () => producer.close(),
+  };
+}
+
 serve({
   create: (topic, partitions, ...configs) => withAdmin((admin) => create(admin, topic, Number(partitions), configs)),
   topics: () => withAdmin(topics),
@@ -161,6 +179,7 @@ serve({
   committed: (topic, groupId) => withAdmin((admin) => committed(admin, topic, groupId)),
   forget: (groupId) => withAdmin((admin) => admin.deleteGroups({ groups: [groupId] })),
   produce,
+  transact: transactions(transactional),
   read: (topic) => withAdmin((admin) => readFrom(admin, topic, TIMES.earliest)),
   since: (topic, when) => withAdmin((admin) => readFrom(admin, topic, BigInt(when))),
   group,

@@ -16,23 +16,30 @@ import (
 type client struct {
 	*lines.Lines
 	bootstrap string
+	sessions  map[string]*kgo.GroupTransactSession
 }
 
 func main() {
 	lines.Serve(func(l *lines.Lines) lines.Answer {
-		c := &client{l, os.Args[1]}
+		c := &client{l, os.Args[1], map[string]*kgo.GroupTransactSession{}}
 		return c.answer
 	})
 }
 
 func (c *client) connect(options ...kgo.Opt) (*kgo.Client, error) {
-	return kgo.NewClient(append(options, kgo.SeedBrokers(c.bootstrap), kgo.ClientID("franz-go"))...)
+	return kgo.NewClient(c.options(options...)...)
+}
+
+func (c *client) options(more ...kgo.Opt) []kgo.Opt {
+	return append(more, kgo.SeedBrokers(c.bootstrap), kgo.ClientID("franz-go"), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 }
 
 func (c *client) answer(ctx context.Context, words []string) error {
 	switch words[0] {
 	case "produce":
 		return c.produce(ctx, words[1], words[2], words[3])
+	case "transact":
+		return c.transact(ctx, words[1], words[2], words[3:])
 	case "read":
 		return c.read(ctx, words[1])
 	case "since":

@@ -11,9 +11,9 @@ use rdkafka::{Offset, TopicPartitionList};
 use crate::lines::Lines;
 use crate::{Outcome, PATIENCE, Settings};
 
-const POLL: Duration = Duration::from_millis(50);
+pub const POLL: Duration = Duration::from_millis(50);
 
-fn consumer(settings: &Settings, group: &str, more: &[(&str, &str)]) -> Outcome<BaseConsumer> {
+pub fn consumer(settings: &Settings, group: &str, more: &[(&str, &str)]) -> Outcome<BaseConsumer> {
     let mut config = settings.with(&[
         ("group.id", group),
         ("enable.auto.commit", "false"),
@@ -71,7 +71,7 @@ fn read_from(consumer: &BaseConsumer, lines: &mut Lines, places: &TopicPartition
     Ok(())
 }
 
-fn patience(begin: Instant) -> Outcome {
+pub fn patience(begin: Instant) -> Outcome {
     if begin.elapsed() > PATIENCE { Err("timed out while waiting for records".into()) } else { Ok(()) }
 }
 

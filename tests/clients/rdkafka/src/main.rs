@@ -4,6 +4,7 @@ mod administer;
 mod consume;
 mod lines;
 mod produce;
+mod transact;
 
 use std::error::Error;
 use std::io;
@@ -12,6 +13,7 @@ use std::time::Duration;
 use rdkafka::ClientConfig;
 
 use lines::Lines;
+use transact::Producers;
 
 /// The result of a request. The error message becomes an error line.
 type Outcome<T = ()> = Result<T, Box<dyn Error>>;
@@ -39,9 +41,10 @@ fn main() -> Outcome {
     let bootstrap = std::env::args().nth(1).ok_or("the first argument must be the address of a broker")?;
     let settings = Settings { bootstrap };
     let mut lines = Lines::new(io::stdin().lock(), io::stdout().lock());
+    let mut producers = Producers::new();
     while let Some(words) = lines.request()? {
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
-        if let Err(error) = answer(&settings, &mut lines, &words) {
+        if let Err(error) = answer(&settings, &mut lines, &mut producers, &words) {
             lines.print(&[&format!("!{}", error.to_string().replace('\n', " "))])?;
         }
         lines.print(&["."])?;
@@ -50,9 +53,10 @@ fn main() -> Outcome {
     Ok(())
 }
 
-fn answer(settings: &Settings, lines: &mut Lines, words: &[&str]) -> Outcome {
+fn answer(settings: &Settings, lines: &mut Lines, producers: &mut Producers, words: &[&str]) -> Outcome {
     match words {
         ["produce", topic, codec, count] => produce::produce(settings, lines, topic, codec, count.parse()?),
+        ["transact", name, step @ ..] => transact::answer(settings, producers, name, step),
         ["read", topic] => consume::read(settings, lines, topic),
         ["since", topic, when] => consume::since(settings, lines, topic, when.parse()?),
         ["group", topic, group, count] => consume::group(settings, lines, topic, group, count.parse()?, &[]),
