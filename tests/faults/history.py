@@ -2,11 +2,13 @@
 
 The anomalies are those of Jepsen's Kafka workload (https://jepsen.io/analyses/redpanda-21.10.1). A history is a list of events, in which
 the events of each consumer are in order. A value is a pair of a producer and a number, which increases in the order of the sends.
-Records without an acknowledgement may or may not be in the log.
+Records without an acknowledgement may or may not be in the log. In a transaction, only the commit acknowledges a record.
 """
 
+import math
 from bisect import bisect_right
 from collections import defaultdict, namedtuple
+from graphlib import CycleError, TopologicalSorter
 from itertools import pairwise
 
 # A broker acknowledged a record.
@@ -14,9 +16,15 @@ Sent = namedtuple("Sent", "partition offset value")
 # A producer reported success without an offset. librdkafka does so for a batch that timed out, if the broker acknowledges the next batch.
 Confirmed = namedtuple("Confirmed", "partition value")
 # A consumer received a record.
-Polled = namedtuple("Polled", "group consumer partition offset value")
+Polled = namedtuple("Polled", "group consumer partition offset value time", defaults=[math.inf])
 # A consumer received a new assignment, so it continues at the committed offsets of its group.
 Assigned = namedtuple("Assigned", "group consumer")
+# A transaction wrote and read values. At `commit_time`, the application was about to request the commit.
+Transaction = namedtuple("Transaction", "outcome writes reads commit_time")
+# ABORTED: the application never requested the commit. UNKNOWN: its request failed, which allows both outcomes.
+COMMITTED, ABORTED, UNKNOWN = "committed", "aborted", "unknown"
+# A coordinator or a replica had an open transaction long after its timeout.
+Hanging = namedtuple("Hanging", "description")
 
 
 def events(history, *kinds):
@@ -103,6 +111,47 @@ def non_monotonic_sends(history):
     return [(earlier, later) for earlier, later in pairs if later.offset <= earlier.offset]
 
 
+def polls_with_writers(history):
+    """The pairs of a received record and the transaction that wrote it."""
+    writers = {value: transaction for transaction in events(history, Transaction) for value in transaction.writes}
+    return [(poll, writers[poll.value]) for poll in events(history, Polled) if poll.value in writers]
+
+
+def aborted_reads(history):
+    """A consumer received a record of an aborted transaction (G1a)."""
+    return [poll for poll, writer in polls_with_writers(history) if writer.outcome == ABORTED]
+
+
+def reads_before_commit(history):
+    """A consumer received a record before its producer requested the commit."""
+    return [poll for poll, writer in polls_with_writers(history) if writer.outcome != ABORTED and poll.time < writer.commit_time]
+
+
+def torn_transactions(history):
+    """Consumers received only a part of a transaction."""
+    received = {poll.value for poll in events(history, Polled)}
+    return [found.writes for found in events(history, Transaction) if 0 < len(received.intersection(found.writes)) < len(found.writes)]
+
+
+def write_cycles(history):
+    """Transactions precede each other in a cycle (G1c). A transaction precedes its readers and the next transaction of its producer.
+
+    Offsets do not order the transactions of different producers. Kafka interleaves their records, so it allows cycles of writes alone (G0).
+    The first value of a transaction identifies it.
+    """
+    transactions = {found.writes[0]: found for found in events(history, Transaction) if found.writes}
+    writers = {value: name for name, found in transactions.items() for value in found.writes}
+    order = TopologicalSorter({name: {writers[value] for value in found.reads if value in writers} for name, found in transactions.items()})
+    for earlier, later in pairwise(sorted(transactions)):
+        if earlier[0] == later[0]:
+            order.add(later, earlier)
+    try:
+        order.prepare()
+    except CycleError as error:
+        return [error.args[1]]
+    return []
+
+
 CHECKS = {
     "lost write": lost_writes,
     "inconsistent offset": inconsistent_offsets,
@@ -111,6 +160,11 @@ CHECKS = {
     "non-monotonic poll": non_monotonic_polls,
     "non-monotonic send": non_monotonic_sends,
     "unseen record": unseen_records,
+    "aborted read": aborted_reads,
+    "read before commit": reads_before_commit,
+    "torn transaction": torn_transactions,
+    "write cycle": write_cycles,
+    "hanging transaction": lambda history: events(history, Hanging),
 }
 
 

@@ -1,6 +1,6 @@
 """Java, librdkafka and kafka-python produce and consume during restarts, faults and reassignments. history.py checks their history.
 
-    tests/run faults --only=PART    restart, upgrade, random or moves. By default, upgrade does not run
+    tests/run faults --only=PART    restart, upgrade, random, moves, transactions or chain. By default, upgrade does not run
     FAULT_SECONDS                   minimum duration of the random faults (0). Each fault occurs at least once
     ROUNDS                          restarts of each node in a rolling restart (1)
     SEED                            seed of the random faults (7)
@@ -20,7 +20,9 @@ sys.path.insert(1, str(Path(__file__).resolve().parent.parent))
 import moving
 import nemesis
 import rolling
+import transactional
 from broker import NIGHTLY, Failure, Suite
+from chain import Chain
 from clusters import Cluster
 from disks import Disk
 from network import Network
@@ -41,7 +43,7 @@ def run_workload(suite, part, workload, title, disturb):
             suite.step(f"{part}: all nodes stop cleanly with equal replicas", workload.compare_replicas)
             suite.step(f"{part}: the history has no anomaly", workload.check_history)
         else:
-            suite.step(f"{part}: the incomplete history has no anomaly", workload.check_history, ["unseen record"])
+            suite.step(f"{part}: the incomplete history has no anomaly", workload.check_history, ["unseen record", "torn transaction"])
     finally:
         workload.kill()
         workload.cluster.kill()
@@ -73,26 +75,45 @@ def if_allowed(suite, faults, prepare):
         return None
 
 
-def inject_faults(suite, part, cluster, kind, settings):
+def inject_faults(suite, part, workload, kind):
+    cluster = workload.cluster
     with contextlib.ExitStack() as stack:
         def mount_disks():
             return {node.id: stack.enter_context(Disk(node, DISK_MEGABYTES)) for node in cluster.nodes}
         network = if_allowed(suite, "cut links", lambda: Network(cluster.nodes, stack))
         disks = if_allowed(suite, "full disks and power failures", mount_disks)
-        workload = Workload(cluster, nemesis.MEMBERS, settings)
         faults = kind(workload, network, disks, SEED)
         run_workload(suite, part, workload, f"the cluster recovers from each fault of SEED={SEED}", lambda: faults.run(SECONDS))
 
 
 def random_faults(suite, home):
-    inject_faults(suite, "random", Cluster(home, properties=nemesis.PROPERTIES), nemesis.Nemesis, nemesis.SETTINGS)
+    inject_faults(suite, "random", Workload(Cluster(home, properties=nemesis.PROPERTIES), nemesis.MEMBERS, nemesis.SETTINGS), nemesis.Nemesis)
 
 
 def moves(suite, home):
-    inject_faults(suite, "moves", moving.cluster_in(home), moving.MovingNemesis, moving.SETTINGS)
+    inject_faults(suite, "moves", Workload(moving.cluster_in(home), nemesis.MEMBERS, moving.SETTINGS), moving.MovingNemesis)
 
 
-PARTS = {"restart": restart, "upgrade": upgrade, "random": random_faults, "moves": moves}
+def transactions(suite, home):
+    workload = transactional.TransactionalWorkload(Cluster(home, properties=transactional.PROPERTIES))
+    inject_faults(suite, "transactions", workload, transactional.TransactionalNemesis)
+
+
+def chain(suite, home):
+    groups = Chain(Cluster(home, properties=transactional.PROPERTIES), SEED)
+    steps = {
+        "the cluster and three groups start": groups.start,
+        f"members join, leave, pause and die with SEED={SEED}": groups.run,
+        "each topic has each record once, in the order of its key": groups.finish}
+    try:
+        if not all(suite.step(f"chain: {title}", action) for title, action in steps.items()):
+            groups.cluster.report_failure()
+    finally:
+        groups.kill()
+        groups.cluster.kill()
+
+
+PARTS = {"restart": restart, "upgrade": upgrade, "random": random_faults, "moves": moves, "transactions": transactions, "chain": chain}
 
 
 def main():
@@ -101,7 +122,7 @@ def main():
     only = parser.parse_known_args()[0].only
     suite = Suite("faults")
     suite.step("the checks find exactly the anomalies of the sample histories", check_samples)
-    for part in [only] if only else ["restart", "random", "moves"]:
+    for part in [only] if only else [name for name in PARTS if name != "upgrade"]:
         with tempfile.TemporaryDirectory(prefix="yeoul-faults-") as home:
             PARTS[part](suite, home)
     return suite.end()

@@ -33,11 +33,17 @@ class Workload:
         self.cluster.start()
         for topic, configs in zip(TOPICS, TOPIC_CONFIGS):
             self.cluster.create_topic(topic, configs=configs, partitions=PARTITIONS)
+        self.start_clients()
+        self.wait_for_all_clients()
+
+    def start_clients(self):
         for client in CLIENTS:
             self.producers.append(self.spawn(client, f"producer-{client}", "write", f"producer-{client}", str(RECORDS_PER_SECOND)))
         for client, group in self.members:
             self.consumers[self.spawn(client, f"consumer-{client}-of-{group}", "read", f"group.id={group}")] = group
-        self.wait_for_all_clients()
+
+    def producer_names(self):
+        return [producer.name for producer in self.producers]
 
     def spawn(self, client, name, role, *words):
         return Actor(self.cluster.home, client, name, [role, self.cluster.bootstrap, *words, *self.settings.get((role, client), [])])
@@ -77,7 +83,7 @@ class Workload:
     def acknowledged_ends(self):
         """The offset after the last acknowledged record of each partition."""
         self.follow()
-        return {partition: max(self.ends[producer.name, partition] for producer in self.producers) for partition in ALL_PARTITIONS}
+        return {partition: max(self.ends[name, partition] for name in self.producer_names()) for partition in ALL_PARTITIONS}
 
     def wait_until_none(self, lagging, sentence):
         """Waits until lagging() is empty."""
@@ -103,7 +109,7 @@ class Workload:
     def wait_for_all_clients(self):
         """Waits until each producer has written, and each group has received, a new record in each partition."""
         ends = {partition: end + 1 for partition, end in self.acknowledged_ends().items()}
-        self.wait_for_offsets([*self.groups, *(producer.name for producer in self.producers)], ends)
+        self.wait_for_offsets([*self.groups, *self.producer_names()], ends)
 
     def finish(self):
         """Stops the producers, lets the groups read to the end, and stops the consumers."""
@@ -115,15 +121,19 @@ class Workload:
         self.follow()
 
     def compare_replicas(self):
-        """Stops the cluster and compares the replicas. The records on disk enter the history as the polls of one more group."""
+        """Stops the cluster and compares the replicas."""
         partitions = self.cluster.wait_until_in_sync()
         self.cluster.stop()
+        self.add_records_on_disk(partitions)
+        return check_equal_logs(self.cluster, partitions)
+
+    def add_records_on_disk(self, partitions):
+        """The records enter the history as the polls of one more group."""
         self.history.append(Assigned("disk", "disk"))  # Otherwise empty logs would have no unseen records.
         leaders = {f"{topic}-{index}": self.cluster[found.leader] for (topic, index), found in partitions.items()}
         for partition in ALL_PARTITIONS:
             records = records_in(b"".join(batches_in(leaders[partition].data / partition).values()))
             self.history += [Polled("disk", "disk", partition, record.offset, name_of(record.value)) for record in records]
-        return check_equal_logs(self.cluster, partitions)
 
     def check_history(self, expected=()):
         """`expected` names the anomalies that do not count."""

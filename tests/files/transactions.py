@@ -1,6 +1,6 @@
 """Checks which records of Apache Kafka's transactions consumers read from Yeoul at each isolation level.
 
-Apache Kafka writes the directory, because transactions need its coordinator. Then Yeoul serves it, after a clean stop and after kill -9 of
+Apache Kafka writes the directory. Then Yeoul serves it, after a clean stop and after kill -9 of
 either broker. Three clients read with both isolation levels. One transaction remains open, and consumers of committed records stop before
 it.
 """

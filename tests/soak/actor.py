@@ -17,13 +17,13 @@ CLIENTS = {
 
 
 class Actor:
-    """A client process. The test reads its output continuously."""
+    """A client process. The test reads its output continuously. `command` replaces the client's program."""
 
-    def __init__(self, home, client, name, words):
+    def __init__(self, home, client, name, words, command=None):
         self.client, self.name = client, name
         self.out, self.complaints = Path(home) / f"{name}.lines", Path(home) / f"{name}.log"
         self.rest = ""
-        command = CLIENTS[client] or java([str(HERE / "Load.java")], log_level="ERROR")
+        command = command or CLIENTS[client] or java([str(HERE / "Load.java")], log_level="ERROR")
         with self.out.open("wb") as out, self.complaints.open("wb") as complaints:
             self.process = subprocess.Popen([*command, *words], stdin=subprocess.DEVNULL, stdout=out, stderr=complaints)
         self.lines = self.out.open()
