@@ -349,6 +349,21 @@ fn truncations_of_many_logs_share_their_flushes() {
 }
 
 #[test]
+fn a_deleted_log_does_not_interrupt_the_truncations_of_other_logs() {
+    let (dir, _) = open(&SimDisk::new(), 1).unwrap();
+    let truncations = ["kept", "deleted"].map(|topic| {
+        let log = dir.lead_log(&id(topic, 0), small_segments()).unwrap();
+        (0..2).for_each(|number| log.append(batch(number, 1, 10), info()).unwrap().position.wait().unwrap());
+        log.become_follower(4).unwrap();
+        (log, 1, 4)
+    });
+    dir.delete_log(&id("deleted", 0).topic_partition()).unwrap();
+    dir.truncate_logs(&truncations).unwrap_err();
+    assert_eq!(truncations[0].0.log_end_offset(), 1);
+    dir.close().unwrap();
+}
+
+#[test]
 fn a_truncation_within_a_batch_removes_the_whole_batch() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1).unwrap();

@@ -23,7 +23,7 @@ impl Log {
         self.config.load().compacted
             && !self.is_deleted()
             && !self.is_truncating()
-            && !self.closed.load(Ordering::Acquire)
+            && !self.is_closed()
             && self.id.topic_id != Uuid::METADATA_TOPIC_ID
     }
 

@@ -344,7 +344,7 @@ impl Log {
     }
 
     fn check_intact(&self) -> Result<(), StorageError> {
-        if self.closed.load(Ordering::Acquire) {
+        if self.is_closed() {
             return Err(StorageError::Closed);
         }
         if self.broken.load(Ordering::Acquire) {
@@ -371,6 +371,10 @@ impl Log {
     pub(crate) fn close(&self) {
         let _writer = self.writer.lock();
         self.closed.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.closed.load(Ordering::Acquire)
     }
 
     /// Returns whether the log was deleted. Deletion also calls the watchers of the high watermark.

@@ -96,7 +96,7 @@ impl Truncation {
     /// Truncates the log after its journal entries are on disk. `lsn` is the number of the last one or a later one.
     pub(crate) fn apply(&self, lsn: Lsn) -> Result<(), StorageError> {
         let mut writer = self.log.writer.lock();
-        if self.log.closed.load(Ordering::Acquire) {
+        if self.log.is_closed() {
             // A copy may replace the log soon, and must then be truncated instead.
             return Err(StorageError::Closed);
         }
