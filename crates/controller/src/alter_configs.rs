@@ -20,7 +20,8 @@ use protocol::messages::{
 use protocol::{ErrorCode, Listener};
 
 use crate::{Context, Decision, RECORDS_MAX, Refusal};
-use change::{MIN_INSYNC_REPLICAS, RequestedResource};
+pub(crate) use change::MIN_INSYNC_REPLICAS;
+use change::RequestedResource;
 
 /// The result for each resource, in the order of the request.
 type Outcomes = Vec<Result<(), Refusal>>;

@@ -8,6 +8,7 @@ use protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse, Meta
 
 use crate::coordinator_topics::check_growth;
 use crate::create_topics::PARTITIONS_MAX;
+use crate::partition_change::{TopicRules, set_initial_elrs};
 use crate::placement::{check_manual, new_partition, place_replicas};
 use crate::topic_name::duplicate_names;
 use crate::{Context, Decision, Refusal};
@@ -69,10 +70,11 @@ fn add_partitions(
     let additional = additional(topic, requested)?;
     check_growth(&topic.name)?;
     let first_number = topic.partition_count();
-    let partitions = match &requested.assignments {
+    let mut partitions = match &requested.assignments {
         Some(_) => assigned(context, topic, requested)?,
         None => placed(context, topic, additional)?,
     };
+    set_initial_elrs(context.image, &mut partitions, TopicRules::new(context, topic).min_insync_replicas());
     let numbered = (first_number..).zip(partitions);
     let record = |(number, partition): (usize, Partition)| {
         partition.to_record(topic.id, i32::try_from(number).unwrap_or(i32::MAX)).into()

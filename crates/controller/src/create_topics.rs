@@ -9,6 +9,7 @@ use protocol::messages::create_topics_response::{CreatableTopicConfigs, Creatabl
 use protocol::messages::{ConfigRecord, MetadataRecord, TopicRecord};
 use protocol::{ErrorCode, Uuid};
 
+use crate::partition_change::{initial_min_insync_replicas, set_initial_elrs};
 use crate::placement::{check_manual, new_partition, place_replicas};
 use crate::topic_name::{check_collision, duplicate_names, validate_topic_name};
 use crate::{Context, Decision, RECORDS_MAX, Refusal};
@@ -88,7 +89,8 @@ fn create_topic(
     }
     check_collision(&topic.name, topics)?;
     let overrides = overrides(context, topic)?;
-    let partitions = partitions(context, topic)?;
+    let mut partitions = partitions(context, topic)?;
+    set_initial_elrs(context.image, &mut partitions, initial_min_insync_replicas(context, &overrides));
     let topic_id = context.random_uuid();
     let result = created(context, topic, topic_id, &partitions, &overrides);
     records.push(TopicRecord { name: topic.name.clone(), topic_id }.into());

@@ -10,6 +10,7 @@ use protocol::Uuid;
 use protocol::messages::{MetadataRecord, PartitionChangeRecord};
 
 use crate::Context;
+use crate::alter_configs::MIN_INSYNC_REPLICAS;
 use crate::placement::default_directory;
 
 pub(crate) const NO_LEADER: i32 = -1;
@@ -201,8 +202,7 @@ impl<'a> TopicRules<'a> {
     }
 
     pub(crate) fn min_insync_replicas(&self) -> usize {
-        let read = || self.setting("min.insync.replicas").and_then(|text| text.parse().ok()).unwrap_or(1).max(1);
-        *self.min_insync_replicas.get_or_init(read)
+        *self.min_insync_replicas.get_or_init(|| parse_min_insync_replicas(self.setting(MIN_INSYNC_REPLICAS)))
     }
 
     pub(crate) fn allows_unclean_election(&self) -> bool {
@@ -211,12 +211,34 @@ impl<'a> TopicRules<'a> {
         *self.allows_unclean_election.get_or_init(read)
     }
 
-    /// Reads dynamic settings from the image, because the settings of the node lack uncommitted changes.
     fn setting(&self, name: &str) -> Option<&str> {
-        let node = ConfigResource::broker(self.config.node.id);
-        let resources = [ConfigResource::topic(&*self.topic.name), node, ConfigResource::all_brokers()];
-        let dynamic = resources.iter().find_map(|resource| self.image.configs.get(resource, name));
-        dynamic.or_else(|| self.config.values().file.get(name)).map(str::trim)
+        let of_topic = self.image.configs.get(&ConfigResource::topic(&*self.topic.name), name);
+        of_topic.or_else(|| default_setting(self.image, self.config, name)).map(str::trim)
+    }
+}
+
+/// Reads dynamic settings from the image, because the settings of the node lack uncommitted changes.
+fn default_setting<'a>(image: &'a Image, config: &'a config::BrokerConfig, name: &str) -> Option<&'a str> {
+    let resources = [ConfigResource::broker(config.node.id), ConfigResource::all_brokers()];
+    let dynamic = resources.iter().find_map(|resource| image.configs.get(resource, name));
+    dynamic.or_else(|| config.values().file.get(name))
+}
+
+fn parse_min_insync_replicas(text: Option<&str>) -> usize {
+    text.and_then(|text| text.trim().parse().ok()).unwrap_or(1).max(1)
+}
+
+/// Returns `min.insync.replicas` of a topic that is not in the image yet.
+pub(crate) fn initial_min_insync_replicas(context: &Context<'_>, overrides: &config::Overrides) -> usize {
+    let of_topic = overrides.get(MIN_INSYNC_REPLICAS).map(String::as_str);
+    parse_min_insync_replicas(of_topic.or_else(|| default_setting(context.image, context.config, MIN_INSYNC_REPLICAS)))
+}
+
+/// A new partition with too few in-sync replicas commits nothing, so its other replicas are eligible. Apache Kafka starts with an empty
+/// ELR. The loss of a single disk can then require an unclean election.
+pub(crate) fn set_initial_elrs(image: &Image, partitions: &mut [Partition], min_insync_replicas: usize) {
+    for new in partitions.iter_mut().filter(|new| new.isr.len() < min_insync_replicas && image.features.elr_enabled()) {
+        new.elr = sorted_difference(&new.replicas, &new.isr);
     }
 }
 

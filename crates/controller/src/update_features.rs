@@ -12,10 +12,10 @@ use protocol::messages::{
     ConfigRecord, FeatureLevelRecord, MetadataRecord, UpdateFeaturesRequest, UpdateFeaturesResponse,
 };
 
+use crate::alter_configs::MIN_INSYNC_REPLICAS;
 use crate::bootstrap::min_insync_replicas_of_the_file;
 use crate::{Context, Decision, Refusal};
 
-const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 /// From this version on, the response does not contain the features.
 const WITHOUT_RESULTS_SINCE: i16 = 2;
 

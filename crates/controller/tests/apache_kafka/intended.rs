@@ -2,6 +2,7 @@
 //!
 //! The history omits these differences:
 //! - After a change of `min.insync.replicas`, Yeoul restores the ELR of a partition without an ISR.
+//! - A new partition has fewer active replicas than `min.insync.replicas`. Yeoul makes its other replicas eligible.
 //! - A broker registers without a log directory. Yeoul removes its replicas there from the ELR, if another replica is in sync.
 //! - Apache Kafka's controller resigns after a registration with an unknown security protocol. Yeoul answers INVALID_REGISTRATION.
 //! - Apache Kafka forgets the offset of a heartbeat that unfences its broker. A controlled shutdown then waits for one more heartbeat.

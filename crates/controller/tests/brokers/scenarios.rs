@@ -340,3 +340,18 @@ fn the_election_of_the_only_target_completes_a_reassignment() {
     let partition = shell.partition(0);
     assert_eq!((partition.leader, &partition.replicas[..], &partition.elr[..]), (1, &[1][..], &[][..]));
 }
+
+#[test]
+fn the_fenced_replicas_of_a_new_partition_are_eligible_only_if_it_cannot_commit() {
+    for (min_insync_replicas, elr, leader) in [("2", &[2, 3][..], 2), ("1", &[], -1)] {
+        let mut shell = Shell::new(&[("min.insync.replicas", min_insync_replicas)]);
+        (1..=3).for_each(|id| start(&mut shell, id, false));
+        assert_eq!(fenced_at(&mut shell, 9000), [1, 2, 3]);
+        start(&mut shell, 1, true);
+        shell.create(&[&[1, 2, 3]]);
+        assert_eq!(shell.partition(0).elr, elr);
+        assert_eq!(fenced_at(&mut shell, 18_000), [1]);
+        start(&mut shell, 2, true);
+        assert_eq!(shell.partition(0).leader, leader);
+    }
+}
