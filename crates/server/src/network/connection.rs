@@ -403,23 +403,24 @@ impl<S: Service> Connection<S> {
         if self.frames.is_empty() && self.frames.capacity() > 0 {
             self.frames = VecDeque::new();
         }
+        // A connection with a pending request is not idle, and the request wakes the task.
+        if !self.requests.is_empty() {
+            return Poll::Pending;
+        }
         let allowed = match self.frame_reader.is_inside_frame() {
             _ if self.stopping => STOP_STALL,
             true => STALL,
             false => self.limits.idle_max,
         };
-        let allowed = allowed.min(self.limits.idle_max);
-        if self.idle.deadline() > self.last_read + allowed {
-            self.idle.as_mut().reset(self.last_read + allowed);
-        }
-        loop {
+        let deadline = self.last_read + allowed.min(self.limits.idle_max);
+        // A reset after each read would be slow, so a timer that is too early first expires.
+        if self.idle.deadline() < deadline {
             ready!(self.idle.as_mut().poll(cx));
-            let until = self.last_read + allowed;
-            if until <= Instant::now() && self.requests.is_empty() {
-                return Poll::Ready(Err(Ended::Idle));
-            }
-            self.idle.as_mut().reset(until.max(Instant::now() + allowed.min(STALL)));
         }
+        if self.idle.deadline() != deadline {
+            self.idle.as_mut().reset(deadline);
+        }
+        self.idle.as_mut().poll(cx).map(|()| Err(Ended::Idle))
     }
 }
 

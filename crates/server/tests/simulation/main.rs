@@ -8,9 +8,11 @@ mod clients;
 mod cluster;
 mod history;
 mod log;
+mod regressions;
 mod seeds;
 #[path = "../broker_support/mod.rs"]
 mod support;
+mod watchdog;
 mod world;
 
 use seeds::{Simulation, seeds};

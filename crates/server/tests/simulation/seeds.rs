@@ -10,7 +10,7 @@ use host::sim::SimDisk;
 use host::threads::uptime;
 
 use crate::history::History;
-use crate::log;
+use crate::{log, watchdog};
 
 /// A failed run keeps its memory, so a test ends after this number of failures.
 const FAILURES_MAX: usize = 20;
@@ -55,9 +55,10 @@ pub struct Simulation {
 impl Simulation {
     /// Runs a seed. If it fails, prints the command that replays it.
     fn try_run(&self, seed: u64) -> Option<Run> {
-        let command =
-            format!("SEED={seed} cargo test --workspace --test simulation -- {} --nocapture", self.replay_test);
-        catch_unwind(|| (self.simulate)(seed, &[])).inspect_err(|_| eprintln!("to replay: {command}")).ok()
+        let test = self.replay_test;
+        let hint = format!("to replay: SEED={seed} cargo test --workspace --test simulation -- {test} --nocapture");
+        let run = watchdog::exit_if_spinning(&hint, || catch_unwind(|| (self.simulate)(seed, &[])));
+        run.inspect_err(|_| eprintln!("{hint}")).ok()
     }
 
     pub fn run(&self, seed: u64) -> Run {
@@ -82,7 +83,10 @@ impl Simulation {
 
     /// Checks that unsafe settings cause a failure with this text.
     pub fn find_failure(&self, settings: &[(&str, &str)], expected: &str) {
-        let failures = (0..200).filter_map(|seed| catch_unwind(|| (self.simulate)(seed, settings)).err());
+        let failures = (0..200).filter_map(|seed| {
+            let hint = format!("seed {seed} with {settings:?}");
+            watchdog::exit_if_spinning(&hint, || catch_unwind(|| (self.simulate)(seed, settings))).err()
+        });
         let mut messages = failures.take(FAILURES_MAX).filter_map(|failure| failure.downcast::<String>().ok());
         assert!(messages.any(|message| message.contains(expected)), "no simulation fails with: {expected}");
     }
