@@ -6,6 +6,7 @@ use config::{BrokerConfig, CompressionType, Overrides, TimestampType, TopicConfi
 use protocol::compression::{Compression, Compressor};
 use storage::{CleanerSettings, CompactionRules, DestageMode, LogConfig, LogDirOptions, RetentionRules};
 
+use crate::ServerOptions;
 use crate::internal_topics::is_internal;
 use crate::memory::MemoryShares;
 
@@ -16,20 +17,22 @@ pub(crate) fn of_topic(name: &str, topic: &TopicConfig) -> LogConfig {
 }
 
 /// Returns the settings of a log directory. All log directories share the memory for tails.
-pub(crate) fn of_directory(broker: &BrokerConfig, destage: DestageMode, memory: MemoryShares) -> LogDirOptions {
+pub(crate) fn of_directory(broker: &BrokerConfig, options: &ServerOptions, memory: MemoryShares) -> LogDirOptions {
     let directories = broker.node.log_dirs.len().max(1) as u64;
     let share = usize::try_from(memory.tail_bytes / directories).unwrap_or(usize::MAX);
+    let defaults = LogDirOptions::default();
     LogDirOptions {
+        journal_bytes_min: options.journal_bytes_min.unwrap_or(defaults.journal_bytes_min),
         journal_bytes_max: broker.logs.journal_bytes_max,
         tail_bytes_max: broker.logs.tail_bytes_max.unwrap_or(share),
         queue_bytes_max: memory.journal_queue_bytes,
-        destage,
+        destage: options.destage,
         // Retention starts only when the topic's own settings are known.
         default_config: LogConfig {
             retention: RetentionRules::KEEP,
             ..of(&TopicConfig::resolve(broker, &Overrides::new()))
         },
-        ..LogDirOptions::default()
+        ..defaults
     }
 }
 
@@ -124,7 +127,7 @@ mod tests {
     #[test]
     fn the_tail_is_a_share_of_the_machines_memory_by_default() {
         let tail = |broker: &BrokerConfig, memory| {
-            of_directory(broker, DestageMode::Direct, MemoryShares::of(memory)).tail_bytes_max
+            of_directory(broker, &ServerOptions::default(), MemoryShares::of(memory)).tail_bytes_max
         };
         assert_eq!(tail(&broker(), 16 << 30), 2 << 30);
         assert_eq!(tail(&broker(), 256 << 20), 32 << 20);

@@ -5,8 +5,9 @@ use std::path::{Path, PathBuf};
 use config::BrokerConfig;
 use host::Host;
 use quorum::{LoadedDirectories, LoadedDirectory};
-use storage::{DestageMode, LogDir, StorageError};
+use storage::{LogDir, StorageError};
 
+use super::ServerOptions;
 use super::StartError;
 use crate::directories::{ConfiguredDirectory, Directories, OpenDirectory};
 use crate::log_settings;
@@ -18,14 +19,14 @@ pub(super) fn open(
     host: &Host,
     config: &BrokerConfig,
     loaded: &LoadedDirectories,
-    destage: DestageMode,
+    options: &ServerOptions,
 ) -> Result<Directories, StartError> {
     for (path, error) in &loaded.unreadable {
         log_offline(path, error);
     }
     let open = |path: &Path| {
         let identity = loaded.directories.iter().find(|loaded| loaded.path == path);
-        identity.map(|identity| (identity.directory_id, open_directory(host, config, identity, destage)))
+        identity.map(|identity| (identity.directory_id, open_directory(host, config, identity, options)))
     };
     let metadata_path = &config.node.metadata_log_dir;
     let metadata = open(metadata_path).map_or(Err(StorageError::Closed), |(_, opened)| opened)?;
@@ -49,9 +50,9 @@ fn open_directory(
     host: &Host,
     config: &BrokerConfig,
     identity: &LoadedDirectory,
-    destage: DestageMode,
+    options: &ServerOptions,
 ) -> Result<OpenDirectory, StorageError> {
-    let settings = log_settings::of_directory(config, destage, MemoryShares::of(host::memory_bytes()));
+    let settings = log_settings::of_directory(config, options, MemoryShares::of(host::memory_bytes()));
     let (dir, report) = LogDir::open(host.clone(), &identity.path, settings)?;
     let path = identity.path.display();
     if report.follows_a_crash() {

@@ -31,6 +31,8 @@ use crate::{Broker, Replacement, api, assignments};
 pub struct ServerOptions {
     /// How batches are written to segment files.
     pub destage: DestageMode,
+    /// Overrides the initial size of the journals. In a small journal, even a short simulation wraps around.
+    pub journal_bytes_min: Option<u64>,
     /// The loggers whose levels clients can read and change. None if the process log does not belong to the broker.
     pub loggers: Option<Loggers>,
     /// `notify_one` ends a start that waits for other nodes, with [`StartError::Interrupted`].

@@ -51,7 +51,7 @@ impl Server {
         let listeners = Listeners::bind(&*sockets, &config).await?;
         let status = BrokerStatus::new(Arc::clone(&host.clock));
         let http = serve_http(&config, &status).await?;
-        let directories = Arc::new(log_dirs::open(&host, &config, &loaded, options.destage)?);
+        let directories = Arc::new(log_dirs::open(&host, &config, &loaded, &options)?);
         let cluster_id = loaded.directories.into_iter().next().map(|first| first.cluster_id).unwrap_or_default();
         let (event_sender, events) = unbounded_channel();
         let assembly =

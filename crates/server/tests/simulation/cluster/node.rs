@@ -23,6 +23,9 @@ use tracing::info;
 use crate::support::CLUSTER_ID;
 use crate::world::{DATA, STARTED_MS, random_disk_speed};
 
+/// Creating and reading journals of the usual size would take a quarter of a simulation's time.
+const JOURNAL_BYTES_MIN: u64 = 512 * 1024;
+
 pub fn ip(id: i32) -> IpAddr {
     IpAddr::from([10, 0, 0, id as u8])
 }
@@ -128,8 +131,8 @@ impl Node {
     fn start(&mut self) {
         self.status.may_fail.set(self.status.may_fail.get() || self.is_disk_full);
         let (id, host, config, status) = (self.id, self.host(), self.config.clone(), self.status.clone());
-        let (network, options) =
-            (self.network.clone(), ServerOptions { replacement: self.replacement, ..Default::default() });
+        let (network, journal_bytes_min) = (self.network.clone(), Some(JOURNAL_BYTES_MIN));
+        let options = ServerOptions { replacement: self.replacement, journal_bytes_min, ..Default::default() };
         self.process = Some(Process::start(&format!("node-{id}"), async move {
             info!("the process starts");
             let result = serve(host, network, config, options, &status).await;
