@@ -29,12 +29,16 @@ pub struct History {
 }
 
 impl History {
-    /// Adds a record. A broker that has lost a record gives its offset to the next record, so a known offset must keep its value.
-    pub fn add(&self, partition: i32, offset: i64, value: &[u8]) {
-        let checksum = crc32c::crc32c(value);
+    /// A broker that has lost a record gives its offset to the next record, so a known offset must keep its value.
+    fn add_checksum(&self, partition: i32, offset: i64, checksum: u32) {
         let new = Record { checksum, seen_at: uptime() };
         let known = self.records.borrow_mut().entry((partition, offset)).or_insert(new).checksum;
         assert!(known == checksum, "{}: another record has its offset", self.describe_loss(partition, offset));
+    }
+
+    /// Adds a record, whose value must be unique.
+    pub fn add(&self, partition: i32, offset: i64, value: &[u8]) {
+        self.add_checksum(partition, offset, crc32c::crc32c(value));
         let first =
             *self.offsets.borrow_mut().entry(*value.first_chunk().expect("a value has an id")).or_insert(offset);
         assert!(
@@ -53,7 +57,10 @@ impl History {
             assert_eq!(header.crc, checksum, "the batch at partition={partition} offset={offset} is damaged");
             for record in records(&bytes.slice_ref(batch), 1 << 20).expect("batches can be read") {
                 let value = record.expect("records can be read").value.expect("each record has a value");
-                self.add(partition, offset, &value);
+                match header.is_control() {
+                    true => self.add_checksum(partition, offset, checksum),
+                    false => self.add(partition, offset, &value),
+                }
                 offset += 1;
             }
         }

@@ -1,7 +1,7 @@
 //! The producers and consumers of a cluster. They repeat failed requests, and check each response against the history.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
@@ -15,6 +15,7 @@ use net::SimulatedNetwork;
 use protocol::compression::Compression;
 use protocol::messages::create_topics_request::CreatableTopic;
 use protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
+use protocol::messages::produce_response::PartitionProduceResponse;
 use protocol::messages::{CreateTopicsRequest, InitProducerIdRequest, OffsetForLeaderEpochRequest, ProduceRequest};
 use protocol::records::BatchBuilder;
 use protocol::{ErrorCode, Records, Uuid};
@@ -26,16 +27,18 @@ use super::events::{Event, Events};
 use super::groups::Groups;
 use super::layout::{Layout, rack};
 use super::node::ip;
-use super::{CLIENTS, administrator, reassignments, voters};
+use super::outcomes::{Outcomes, TransactionReader};
+use super::{CLIENTS, administrator, reassignments, transactions, voters};
 use crate::clients::{PARTITIONS, TOPIC, random_value};
 use crate::history::History;
 use crate::support::{fetch, produce};
 use crate::world::{DATA, STARTED_MS};
 
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
+pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 pub const METADATA_TOPIC: &str = "__cluster_metadata";
 /// The topics whose replicas the simulation compares.
-pub const CHECKED_TOPICS: [&str; 2] = [TOPIC, OFFSETS_TOPIC];
+pub const CHECKED_TOPICS: [&str; 3] = [TOPIC, OFFSETS_TOPIC, TRANSACTIONS_TOPIC];
 
 /// The phases of the clients, in their order. A cluster that hangs reports its phase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,6 +52,9 @@ pub enum Phase {
 
 pub struct Clients {
     pub history: History,
+    pub outcomes: Outcomes,
+    /// The numbers of the transactions that have sent TxnOffsetCommit.
+    pub transactions_with_offsets: RefCell<BTreeSet<usize>>,
     pub phase: Cell<Phase>,
     pub events: Events,
     pub layout: Layout,
@@ -69,6 +75,8 @@ impl Clients {
         let large_percent = if random.below(4) == 0 { 20 } else { 0 };
         Clients {
             history: History::default(),
+            outcomes: Outcomes::default(),
+            transactions_with_offsets: RefCell::default(),
             phase: Cell::new(Phase::Faults),
             events: Events::default(),
             layout,
@@ -90,6 +98,7 @@ impl Clients {
             clients.push(self.produce_idempotently(connect(), partition).boxed_local());
             clients.push(self.consume(connect(), partition).boxed_local());
         }
+        clients.extend(["first", "second"].map(|id| transactions::run(connect(), id).boxed_local()));
         clients.extend((0..2).map(|_| groups.run_member(connect()).boxed_local()));
         clients.push(groups.commit_offsets(connect()).boxed_local());
         clients.push(self.produce_to_leaders_only(connect()).boxed_local());
@@ -110,13 +119,15 @@ impl Clients {
         let producer_id = connections.retry(new_producer_id).await;
         for partition in 0..PARTITIONS {
             self.produce_record(connections, partition, (producer_id, 0)).await;
-            let mut position = Position::default();
-            while position.offset < self.history.end_offset(partition) {
+            let mut position = Position::new(self, partition);
+            // With `read_committed`, the consumer reaches the end only after all transactions have ended.
+            while position.offset < self.history.end_offset(partition).max(position.high_watermark) {
                 connections.retry(async |connections| position.fetch(connections, partition).await).await;
             }
         }
         self.phase.set(Phase::CommittedOffsets);
         groups.check_offsets(connections).await;
+        transactions::check_offsets(connections).await;
         self.wait_for_full_isr(connections).await;
     }
 
@@ -201,10 +212,11 @@ impl Clients {
     }
 
     async fn consume(&self, mut connections: Connections<'_>, partition: i32) {
-        let mut position = Position::default();
+        let mut position = Position::new(self, partition);
         while self.continues_after(600).await {
             if self.random.below(8) == 0 {
                 (position.rack, position.follower) = (self.any_of(&[String::new(), rack(self.any_broker())]), None);
+                position.is_read_committed = self.random.below(2) == 0;
             }
             connections.retry(async |connections| position.fetch(connections, partition).await).await;
         }
@@ -236,9 +248,11 @@ impl Clients {
 }
 
 /// The position of a consumer.
-#[derive(Default)]
-struct Position {
+struct Position<'a> {
     offset: i64,
+    high_watermark: i64,
+    is_read_committed: bool,
+    transactions: TransactionReader<'a>,
     /// The epoch of the last leader. As in KIP-320, a consumer never returns to an earlier leader.
     leader_epoch: i32,
     rack: String,
@@ -246,11 +260,24 @@ struct Position {
     follower: Option<i32>,
 }
 
-impl Position {
+impl Position<'_> {
+    fn new(clients: &Clients, partition: i32) -> Position<'_> {
+        Position {
+            offset: 0,
+            high_watermark: 0,
+            is_read_committed: true,
+            transactions: TransactionReader::new(&clients.outcomes, partition),
+            leader_epoch: 0,
+            rack: String::new(),
+            follower: None,
+        }
+    }
+
     async fn fetch(&mut self, connections: &mut Connections<'_>, partition: i32) -> Option<()> {
         let leader = connections.leader(partition).await.filter(|leader| leader.epoch >= self.leader_epoch)?;
         let mut request = fetch(TOPIC, partition, self.offset, 500);
         request.topics[0].partitions[0].current_leader_epoch = leader.epoch;
+        request.isolation_level = self.is_read_committed.into();
         request.rack_id.clone_from(&self.rack);
         let follower = self.follower.take().filter(|id| *id != leader.id);
         let response = connections.request(follower.unwrap_or(leader.id), &request, 12).await?;
@@ -263,6 +290,9 @@ impl Position {
         succeeded("Fetch", fetched.error_code)?;
         let Records::Bytes(bytes) = &fetched.records else { panic!("a client decodes bytes") };
         (self.offset, self.leader_epoch) = (history.add_batches(partition, self.offset, bytes), leader.epoch);
+        self.high_watermark = fetched.high_watermark;
+        let aborted = self.is_read_committed.then(|| fetched.aborted_transactions.clone().unwrap_or_default());
+        self.transactions.read(bytes, aborted);
         self.follower = follower.or(Some(fetched.preferred_read_replica).filter(|id| *id >= 0));
         connections.clients.events.add_if(follower.is_some() && !bytes.is_empty(), Event::ReadFromFollower);
         Some(())
@@ -270,16 +300,25 @@ impl Position {
 }
 
 /// The record has a current timestamp, because brokers forget producers with old ones.
-fn batch(builder: BatchBuilder, value: &str) -> Bytes {
+pub fn batch(builder: BatchBuilder, value: &str) -> Bytes {
     builder.append(STARTED_MS, None, Some(value.as_bytes()), &[]).build()
 }
 
 /// Returns the offset of the batch.
 async fn send(connections: &mut Connections<'_>, partition: i32, batch: Bytes, acks: i16) -> Option<i64> {
+    let produced =
+        send_request(connections, partition, ProduceRequest { acks, ..produce(TOPIC, partition, batch) }).await?;
+    succeeded("Produce", produced.error_code).map(|()| produced.base_offset)
+}
+
+pub async fn send_request(
+    connections: &mut Connections<'_>,
+    partition: i32,
+    request: ProduceRequest,
+) -> Option<PartitionProduceResponse> {
     let leader = connections.leader(partition).await?;
-    let request = ProduceRequest { acks, timeout_ms: 2_000, ..produce(TOPIC, partition, batch) };
-    let response = connections.request(leader.id, &request, 9).await?;
-    let produced = &response.responses[0].partition_responses[0];
+    let mut response = connections.request(leader.id, &ProduceRequest { timeout_ms: 2_000, ..request }, 12).await?;
+    let produced = response.responses[0].partition_responses.remove(0);
     // A deposed leader lacks the newer batches of the producer. Kafka's producers try again too.
     let is_in_order = produced.error_code != ErrorCode::OutOfOrderSequenceNumber.code();
     let history = &connections.clients.history;
@@ -290,7 +329,7 @@ async fn send(connections: &mut Connections<'_>, partition: i32, batch: Bytes, a
         is_in_order,
         "the broker lost the record before a producer's next sequence number: partition={partition} {leader:?}"
     );
-    succeeded("Produce", produced.error_code).map(|()| produced.base_offset)
+    Some(produced)
 }
 
 pub async fn create_topic(connections: &mut Connections<'_>, name: &str, num_partitions: i32) -> Option<()> {

@@ -18,11 +18,13 @@ use super::node::ip;
 use crate::clients::{GROUP, TOPIC};
 use crate::support::Client;
 
+const GROUP_KEY_TYPE: i8 = 0;
+const TRANSACTION_KEY_TYPE: i8 = 1;
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(2_500);
 /// Most requests have this timeout, so that clients reach a new leader while the fault of the old leader lasts.
 const SHORT_TIMEOUT: Duration = Duration::from_millis(700);
 /// The errors that faults explain. Each other error fails the simulation.
-const RETRIABLE: [ErrorCode; 13] = [
+const RETRIABLE: [ErrorCode; 15] = [
     ErrorCode::UnknownTopicOrPartition,
     ErrorCode::LeaderNotAvailable,
     ErrorCode::NotLeaderOrFollower,
@@ -36,6 +38,8 @@ const RETRIABLE: [ErrorCode; 13] = [
     ErrorCode::CoordinatorLoadInProgress,
     ErrorCode::CoordinatorNotAvailable,
     ErrorCode::NotCoordinator,
+    ErrorCode::ConcurrentTransactions,
+    ErrorCode::UnstableOffsetCommit,
 ];
 
 #[derive(Clone, Copy, Debug)]
@@ -50,12 +54,13 @@ pub struct Connections<'a> {
     sockets: &'a SimulatedHost,
     open: BTreeMap<i32, Client>,
     leaders: BTreeMap<i32, Leader>,
-    coordinator: Option<i32>,
+    /// The node id for each key type of FindCoordinator.
+    coordinators: BTreeMap<i8, i32>,
 }
 
 impl<'a> Connections<'a> {
     pub fn new(clients: &'a Clients, sockets: &'a SimulatedHost) -> Connections<'a> {
-        Connections { clients, sockets, open: BTreeMap::new(), leaders: BTreeMap::new(), coordinator: None }
+        Connections { clients, sockets, open: BTreeMap::new(), leaders: BTreeMap::new(), coordinators: BTreeMap::new() }
     }
 
     /// Repeats an attempt until it succeeds.
@@ -71,7 +76,7 @@ impl<'a> Connections<'a> {
 
     pub fn forget_leaders(&mut self) {
         self.leaders.clear();
-        self.coordinator = None;
+        self.coordinators.clear();
     }
 
     pub async fn request<R: Request>(&mut self, broker: i32, request: &R, version: i16) -> Option<R::Response> {
@@ -130,14 +135,26 @@ impl<'a> Connections<'a> {
         self.leaders.get(&partition).copied().filter(|leader| leader.id >= 0)
     }
 
-    /// All groups have the same coordinator, because the topic for offsets has one partition.
     pub async fn ask_coordinator<R: Request>(&mut self, request: &R, version: i16) -> Option<R::Response> {
-        if self.coordinator.is_none() {
-            let find = FindCoordinatorRequest { key: GROUP.to_owned(), ..Default::default() };
-            let found = self.ask_any_broker(&find, 3).await?;
-            self.coordinator = succeeded("FindCoordinator", found.error_code).map(|()| found.node_id);
+        let coordinator = self.coordinator(GROUP_KEY_TYPE).await?;
+        self.request(coordinator, request, version).await
+    }
+
+    pub async fn ask_transaction_coordinator<R: Request>(&mut self, request: &R, version: i16) -> Option<R::Response> {
+        let coordinator = self.coordinator(TRANSACTION_KEY_TYPE).await?;
+        self.request(coordinator, request, version).await
+    }
+
+    /// All keys of a type have the same coordinator, because each internal topic has one partition.
+    async fn coordinator(&mut self, key_type: i8) -> Option<i32> {
+        if let Some(known) = self.coordinators.get(&key_type) {
+            return Some(*known);
         }
-        self.request(self.coordinator?, request, version).await
+        let find = FindCoordinatorRequest { key: GROUP.to_owned(), key_type, ..Default::default() };
+        let found = self.ask_any_broker(&find, 3).await?;
+        succeeded("FindCoordinator", found.error_code)?;
+        self.coordinators.insert(key_type, found.node_id);
+        Some(found.node_id)
     }
 }
 

@@ -7,7 +7,7 @@ use host::{Disk, OpenMode};
 use tracing::info;
 
 use super::Cluster;
-use super::clients::{METADATA_TOPIC, OFFSETS_TOPIC};
+use super::clients::{METADATA_TOPIC, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use super::events::Event;
 use super::node::Node;
 use crate::clients::{PARTITIONS, TOPIC};
@@ -38,6 +38,7 @@ impl Cluster<'_> {
         self.nodes.iter_mut().for_each(Node::lose_power);
         self.staying_brokers().for_each(Node::recover);
         self.common_log(OFFSETS_TOPIC, 0);
+        self.common_log(TRANSACTIONS_TOPIC, 0);
         let history = &self.clients.history;
         for partition in 0..PARTITIONS {
             let end = history.add_batches(partition, 0, &self.common_log(TOPIC, partition));

@@ -18,6 +18,11 @@ pub enum Event {
     RemovedVoter,
     SwappedVoter,
     AutomaticReplacement,
+    ClockSkew,
+    CommittedOffsets,
+    AbortedOffsets,
+    TransactionTimeout,
+    FencedZombie,
     ReadFromFollower,
 }
 

@@ -85,6 +85,7 @@ impl Cluster<'_> {
                 // A broker rejects records that are more than an hour ahead of its clock.
                 let skew_ms = self.random.below(6_000_000) as i64 - 3_000_000;
                 self.nodes[index].clock.skew_ms.store(skew_ms, Ordering::Relaxed);
+                self.clients.events.add(Event::ClockSkew);
             }
         }
         until

@@ -51,13 +51,8 @@ impl Groups {
     pub async fn check_offsets(&self, connections: &mut Connections<'_>) {
         self.commit_offset(connections).await;
         for offset in 0..self.commits.get() {
-            let request = OffsetFetchRequest { group_id: offset.to_string(), ..fetch_offset() };
-            let attempt = async |connections: &mut Connections<'_>| {
-                let response = connections.ask_coordinator(&request, 7).await?;
-                succeeded("OffsetFetch", response.error_code)?;
-                Some(response.topics[0].partitions[0].committed_offset)
-            };
-            assert!(connections.retry(attempt).await == offset, "the cluster lost the commit of offset {offset}");
+            let stored = stable_offset(connections, offset.to_string()).await;
+            assert!(stored == offset, "the cluster lost the commit of offset {offset}");
         }
     }
 
@@ -125,6 +120,18 @@ impl Member<'_> {
         self.generation = None;
         None
     }
+}
+
+/// Returns the committed offset of a group, after its transactions have ended.
+pub async fn stable_offset(connections: &mut Connections<'_>, group_id: String) -> i64 {
+    let request = OffsetFetchRequest { group_id, require_stable: true, ..fetch_offset() };
+    let attempt = async |connections: &mut Connections<'_>| {
+        let response = connections.ask_coordinator(&request, 7).await?;
+        succeeded("OffsetFetch", response.error_code)?;
+        let fetched = &response.topics[0].partitions[0];
+        succeeded("OffsetFetch", fetched.error_code).map(|()| fetched.committed_offset)
+    };
+    connections.retry(attempt).await
 }
 
 /// Returns the error code.

@@ -18,12 +18,13 @@ const VOTERS_MIN: i32 = 3;
 /// The node ids of the controllers and of the brokers.
 const ROLES: [(RangeInclusive<i32>, RangeInclusive<i32>); 6] =
     [(1..=3, 1..=3), (1..=3, 1..=3), (1..=3, 1..=4), (1..=1, 2..=4), (1..=3, 3..=5), (1..=5, 1..=5)];
-const SETTINGS: [(&str, &str); 19] = [
+const SETTINGS: [(&str, &str); 21] = [
     ("log.dirs", DATA),
     ("controller.listener.names", "CONTROLLER"),
     ("default.replication.factor", "3"),
     ("min.insync.replicas", "2"),
     ("offsets.topic.num.partitions", "1"),
+    ("transaction.state.log.num.partitions", "1"),
     ("group.initial.rebalance.delay.ms", "0"),
     ("replica.selector.class", "org.apache.kafka.common.replica.RackAwareReplicaSelector"),
     // Short times, so that a fault of a few seconds exceeds them.
@@ -37,6 +38,7 @@ const SETTINGS: [(&str, &str); 19] = [
     ("replica.fetch.backoff.ms", "200"),
     ("replica.high.watermark.checkpoint.interval.ms", "2000"),
     ("replica.socket.timeout.ms", "3000"),
+    ("transaction.abort.timed.out.transaction.cleanup.interval.ms", "500"),
     // Frequent retries would take most of the time of a simulation.
     ("controller.quorum.retry.backoff.ms", "100"),
     // A node that falls behind a snapshot of the metadata must fetch it.

@@ -9,9 +9,11 @@ mod faults;
 mod groups;
 mod layout;
 mod node;
+mod outcomes;
 mod reassignments;
 mod regressions;
 mod tests;
+mod transactions;
 mod voters;
 
 use std::collections::BTreeMap;

@@ -10,7 +10,7 @@ use protocol::messages::{
 use tracing::info;
 
 use super::administrator::TEMPORARY_TOPIC;
-use super::clients::{CHECKED_TOPICS, Clients, OFFSETS_TOPIC};
+use super::clients::{CHECKED_TOPICS, Clients, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use super::connections::{Connections, accepted};
 use super::events::Event;
 use super::voters;
@@ -38,7 +38,13 @@ pub async fn run(mut connections: Connections<'_>) {
 
 async fn move_any_partition(connections: &mut Connections<'_>) -> Option<()> {
     let clients = connections.clients;
-    let partitions = [(TOPIC, 0), (TOPIC, clients.any_partition()), (OFFSETS_TOPIC, 0), (TEMPORARY_TOPIC, 0)];
+    let partitions = [
+        (TOPIC, 0),
+        (TOPIC, clients.any_partition()),
+        (OFFSETS_TOPIC, 0),
+        (TRANSACTIONS_TOPIC, 0),
+        (TEMPORARY_TOPIC, 0),
+    ];
     let partition = clients.any_of(&partitions);
     reassign(connections, partition, Some(random_target(clients))).await?;
     clients.events.add(if partition.0 == OFFSETS_TOPIC { Event::MoveOfOffsets } else { Event::Move });

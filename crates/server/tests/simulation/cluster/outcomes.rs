@@ -1,0 +1,144 @@
+//! The outcomes of transactions. Producers, consumers, markers and committed offsets must all show the same outcome.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use protocol::messages::fetch_response::AbortedTransaction;
+use protocol::records::{BatchHeader, Batches, read_end_txn, records};
+
+#[derive(Default)]
+struct Outcome {
+    is_commit_requested: bool,
+    /// Whether the transaction is committed, and the first evidence.
+    known: Option<(bool, String)>,
+}
+
+/// The index of an outcome is the number of its transaction.
+#[derive(Default)]
+pub struct Outcomes(RefCell<Vec<Outcome>>);
+
+impl Outcomes {
+    /// Returns the number of a new transaction.
+    pub fn begin(&self) -> usize {
+        let mut outcomes = self.0.borrow_mut();
+        outcomes.push(Outcome::default());
+        outcomes.len() - 1
+    }
+
+    pub fn request_commit(&self, number: usize) {
+        self.0.borrow_mut()[number].is_commit_requested = true;
+    }
+
+    pub fn add(&self, number: usize, is_committed: bool, evidence: &str) {
+        let Outcome { is_commit_requested, known } = &mut self.0.borrow_mut()[number];
+        assert!(
+            *is_commit_requested || !is_committed,
+            "transaction {number} is open or aborted, but {evidence} shows a commit"
+        );
+        let (was_committed, first) = known.get_or_insert_with(|| (is_committed, evidence.to_owned()));
+        assert!(
+            *was_committed == is_committed,
+            "transaction {number} is not atomic: {evidence} shows committed={is_committed}, unlike {first}"
+        );
+    }
+}
+
+/// Returns the unique value of a transaction's record.
+pub fn record_value(number: usize, partition: i32, sequence: i32) -> String {
+    format!("{number:08} {partition:03} {sequence:03}")
+}
+
+fn transaction_number(batch: &Bytes) -> Option<usize> {
+    let value = records(batch, 1 << 20).ok()?.next()?.ok()?.value?;
+    str::from_utf8(&value).ok()?.split(' ').next()?.parse().ok()
+}
+
+struct ProducerState {
+    epoch: i16,
+    open_transaction: Option<usize>,
+}
+
+/// Follows the transactions of a partition from its first offset.
+pub struct TransactionReader<'a> {
+    outcomes: &'a Outcomes,
+    partition: i32,
+    producers: BTreeMap<i64, ProducerState>,
+}
+
+impl<'a> TransactionReader<'a> {
+    pub fn new(outcomes: &'a Outcomes, partition: i32) -> TransactionReader<'a> {
+        TransactionReader { outcomes, partition, producers: BTreeMap::new() }
+    }
+
+    /// Reads the next batches. With `aborted`, it also filters them as a `read_committed` consumer does.
+    pub fn read(&mut self, bytes: &Bytes, mut aborted: Option<Vec<AbortedTransaction>>) {
+        for (header, batch) in Batches::new(bytes).map_while(Result::ok).filter(|(header, _)| header.is_transactional())
+        {
+            let place = format!("partition={} offset={}", self.partition, header.base_offset);
+            let has_begun =
+                |of: &AbortedTransaction| of.producer_id == header.producer_id && of.first_offset <= header.base_offset;
+            if let Some(marker) = read_end_txn(batch).expect("markers can be read") {
+                if let Some(number) = self.advance(&header, None, &place) {
+                    self.outcomes.add(number, marker.committed, &format!("the marker at {place}"));
+                }
+                aborted.iter_mut().for_each(|aborted| aborted.retain(|of| marker.committed || !has_begun(of)));
+            } else {
+                let number = transaction_number(&bytes.slice_ref(batch)).expect("a record names its transaction");
+                let previous = self.advance(&header, Some(number), &place);
+                assert!(previous.is_none_or(|open| open == number), "a marker is missing before {place}");
+                if let Some(aborted) = &aborted {
+                    self.outcomes.add(number, !aborted.iter().any(has_begun), &format!("read_committed at {place}"));
+                }
+            }
+        }
+    }
+
+    /// Updates the state of a batch's producer, and returns the transaction that was open before.
+    fn advance(&mut self, header: &BatchHeader, open_transaction: Option<usize>, place: &str) -> Option<usize> {
+        let epoch = header.producer_epoch;
+        let before = self.producers.insert(header.producer_id, ProducerState { epoch, open_transaction })?;
+        // With transaction version 2, a marker has a newer epoch than its records.
+        let epoch_min = before.epoch + i16::from(header.is_control() && before.open_transaction.is_some());
+        assert!(epoch >= epoch_min, "the batch at {place} has the old epoch {epoch}, expected {epoch_min} or newer");
+        before.open_transaction
+    }
+}
+
+mod tests {
+    use protocol::compression::Compression;
+    use protocol::records::BatchBuilder;
+
+    use super::*;
+    use crate::cluster::clients::batch;
+
+    fn record(number: usize, epoch: i16) -> Bytes {
+        batch(
+            BatchBuilder::new(0, Compression::None).producer(7, epoch, 0).transactional(),
+            &record_value(number, 0, 0),
+        )
+    }
+
+    #[test]
+    #[should_panic(expected = "is open or aborted")]
+    fn a_read_of_an_open_transaction_is_found() {
+        let outcomes = Outcomes::default();
+        TransactionReader::new(&outcomes, 0).read(&record(outcomes.begin(), 0), Some(Vec::new()));
+    }
+
+    #[test]
+    #[should_panic(expected = "is not atomic")]
+    fn a_transaction_that_only_one_partition_aborts_is_found() {
+        let outcomes = Outcomes::default();
+        let (number, aborted) = (outcomes.begin(), AbortedTransaction { producer_id: 7, first_offset: 0 });
+        outcomes.request_commit(number);
+        TransactionReader::new(&outcomes, 0).read(&record(number, 0), Some(Vec::new()));
+        TransactionReader::new(&outcomes, 1).read(&record(number, 0), Some(vec![aborted]));
+    }
+
+    #[test]
+    #[should_panic(expected = "has the old epoch 1")]
+    fn the_record_of_a_zombie_is_found() {
+        TransactionReader::new(&Outcomes::default(), 0).read(&[record(0, 2), record(0, 1)].concat().into(), None);
+    }
+}
