@@ -2,6 +2,8 @@
 
 #[path = "broker_support/mod.rs"]
 mod support;
+#[path = "broker_power_loss/transactions.rs"]
+mod transactions;
 
 use std::path::Path;
 use std::time::Duration;

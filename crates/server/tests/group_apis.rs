@@ -165,19 +165,6 @@ async fn find_coordinator_creates_the_offsets_topic_and_returns_this_broker() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn other_kinds_of_coordinators_are_rejected() {
     let rig = Rig::start().await;
-    let not_there = rig.find(NEWEST, 1, "tx").await.coordinators.remove(0);
-    // This error is final. Clients would retry a missing coordinator without a pause.
-    assert_eq!(not_there.error_code, code(ErrorCode::UnsupportedVersion));
-    assert_eq!((not_there.node_id, not_there.host.as_str(), not_there.port), (-1, "", -1));
-    let said = Some("this broker does not support transactions");
-    assert_eq!(not_there.error_message.as_deref(), said);
-    let not_there = rig.find(3, 1, "tx").await;
-    assert_eq!(not_there.error_code, code(ErrorCode::UnsupportedVersion));
-    assert_eq!(not_there.error_message.as_deref(), said);
-    // librdkafka treats only missing permissions as final.
-    let not_there = rig.find(2, 1, "tx").await;
-    assert_eq!(not_there.error_code, code(ErrorCode::TransactionalIdAuthorizationFailed));
-    assert_eq!(not_there.error_message.as_deref(), said);
     for key_type in [2, 9] {
         let unknown = rig.find(NEWEST, key_type, "x").await.coordinators.remove(0);
         assert_eq!(unknown.error_code, code(ErrorCode::InvalidRequest));

@@ -2,6 +2,8 @@
 
 #[path = "broker_support/mod.rs"]
 mod support;
+#[path = "membership/transactions.rs"]
+mod transactions;
 
 use std::net::IpAddr;
 use std::sync::Arc;

@@ -33,6 +33,8 @@ pub struct Limits {
     pub fetch_sessions_max: usize,
     /// `max.request.partition.size.limit`: partitions in a DescribeTopicPartitions response.
     pub request_partitions_max: usize,
+    /// `unstable.api.versions.enable`.
+    pub allows_unstable_versions: bool,
 }
 
 impl Limits {
@@ -54,6 +56,7 @@ impl Limits {
             fetch_bytes_max: layers.size("fetch.max.bytes"),
             fetch_sessions_max: layers.size("max.incremental.fetch.session.cache.slots"),
             request_partitions_max: layers.size("max.request.partition.size.limit"),
+            allows_unstable_versions: layers.boolean("unstable.api.versions.enable"),
         }
     }
 }

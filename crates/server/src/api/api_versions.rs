@@ -68,7 +68,7 @@ fn supported(broker: &Broker, call: &Call) -> ApiVersionsResponse {
     let kraft_version = Some(("kraft.version", broker.quorum.kraft_version())).filter(|(_, level)| *level > 0);
     let shown = |feature: &(&str, i16, i16)| feature.1 > 0 || call.version >= LEVEL_ZERO_SINCE;
     ApiVersionsResponse {
-        api_keys: rows_on(call.listener).filter(|row| row.advertised).map(advertised).collect(),
+        api_keys: rows_on(call.listener).filter(|row| row.advertised).map(|row| advertised(broker, row)).collect(),
         supported_features: metadata::served_features().filter(shown).map(feature).collect(),
         finalized_features: committed.image.features.iter().chain(kraft_version).filter_map(finalized).collect(),
         finalized_features_epoch: committed.offset - 1,
@@ -76,19 +76,19 @@ fn supported(broker: &Broker, call: &Call) -> ApiVersionsResponse {
     }
 }
 
-fn advertised(row: &Row) -> ApiVersion {
-    let versions = row.versions();
+fn advertised(broker: &Broker, row: &Row) -> ApiVersion {
+    let versions = row.versions(broker);
     // Older versions of librdkafka reject a broker that does not support Produce version 0.
     let min_version = if row.key == ApiKey::PRODUCE { 0 } else { versions.min };
     ApiVersion { api_key: row.key.0, min_version, max_version: versions.max }
 }
 
 /// Returns the response to an unsupported version. It uses version 0, which every client can read.
-pub(super) fn unsupported(call: &Call) -> Done {
+pub(super) fn unsupported(broker: &Broker, call: &Call) -> Done {
     let own = rows_on(call.listener).filter(|row| row.key == ApiKey::API_VERSIONS);
     let response = ApiVersionsResponse {
         error_code: ErrorCode::UnsupportedVersion.code(),
-        api_keys: own.map(advertised).collect(),
+        api_keys: own.map(|row| advertised(broker, row)).collect(),
         ..Default::default()
     };
     call.respond_in(&response, 0, &[])

@@ -217,10 +217,11 @@ impl Row {
         Row { advertised: false, ..self }
     }
 
-    /// Returns the supported versions: those in the schema, except an unstable latest version.
-    fn versions(&self) -> VersionRange {
+    /// Returns the versions in the schema. An unstable latest version needs `unstable.api.versions.enable`.
+    fn versions(&self, broker: &Broker) -> VersionRange {
         let VersionRange { min, max } = self.key.versions().unwrap_or(VersionRange { min: 0, max: -1 });
-        VersionRange { min, max: max - i16::from(self.key.is_latest_version_unstable()) }
+        let hides_latest = self.key.is_latest_version_unstable() && !broker.config().limits.allows_unstable_versions;
+        VersionRange { min, max: max - i16::from(hides_latest) }
     }
 }
 
@@ -365,13 +366,13 @@ impl Requests {
         };
         let (key, version, client_id) = (call.key, call.version, Arc::clone(&call.client_id));
         *ticket = Some(RequestInfo { key, version, client_id, request_bytes });
-        if row.versions().contains(call.version) {
+        if row.versions(&self.broker).contains(call.version) {
             let start = || (row.start)(&self.broker, call, reader);
             let is_long = request_bytes > LARGE_REQUEST_BYTES && row.key != ApiKey::PRODUCE;
             return Ok(if is_long { long_work::run_blocking(start) } else { start() });
         }
         match call.key {
-            ApiKey::API_VERSIONS => Ok(Started::Done(api_versions::unsupported(&call))),
+            ApiKey::API_VERSIONS => Ok(Started::Done(api_versions::unsupported(&self.broker, &call))),
             key => Err(CloseReason(format!("version {} of {key} is not supported", call.version))),
         }
     }
@@ -428,7 +429,7 @@ mod tests {
     #[test]
     fn versions_and_listeners_of_each_api_match_kafka() {
         for row in ROWS {
-            assert!(row.versions().min <= row.versions().max, "{}", row.key);
+            assert!(row.key.versions().is_some(), "{}", row.key);
             assert!(!row.on_brokers || row.key.is_served_on(Listener::Broker), "{}", row.key);
             assert!(!row.on_controllers || row.key.is_served_on(Listener::Controller), "{}", row.key);
         }

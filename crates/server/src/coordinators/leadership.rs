@@ -20,6 +20,11 @@ pub struct PartitionLog {
 }
 
 impl PartitionLog {
+    /// Adopts new conditions. The leader epoch never decreases.
+    pub(super) fn update(&mut self, current: PartitionLog) {
+        *self = PartitionLog { leader_epoch: self.leader_epoch.max(current.leader_epoch), ..current };
+    }
+
     fn is_empty(&self) -> bool {
         self.log.log_start_offset() >= self.log.log_end_offset()
     }
@@ -54,7 +59,7 @@ impl<S: CoordinatorState> Leadership<S> {
     /// Continues with the same log, in a later epoch or with other in-sync replicas.
     pub(super) fn update(&mut self, current: PartitionLog) {
         match self {
-            Leadership::Empty(partition_log) => *partition_log = current,
+            Leadership::Empty(partition_log) => partition_log.update(current),
             Leadership::Active(partition) => partition.update(current),
         }
     }

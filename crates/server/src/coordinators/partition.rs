@@ -100,7 +100,7 @@ impl<S: CoordinatorState> Partition<S> {
 
     /// Continues with the same log, in a later epoch or with other in-sync replicas.
     pub(super) fn update(&self, partition_log: PartitionLog) {
-        self.inner.lock().partition_log = partition_log;
+        self.inner.lock().partition_log.update(partition_log);
     }
 
     pub(super) fn configure(&self, change: impl FnOnce(&mut S)) {

@@ -110,3 +110,52 @@ impl MarkerQueue {
         ready.take(lanes_max).flat_map(|(_, attempts)| attempts).collect()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use coordinator::transactions::Producer;
+
+    use super::*;
+
+    fn attempt(producer_id: i64, partition: i32) -> Attempt {
+        let marker = Marker {
+            transactional_id: "id".into(),
+            producer: Producer::new(producer_id, 0),
+            committed: true,
+            is_v2: true,
+        };
+        Attempt {
+            sender: Sender { partition: 0, leader_epoch: 0 },
+            marker: Arc::new(marker),
+            partitions: [("t".into(), partition)].into(),
+        }
+    }
+
+    fn batches(queue: &mut MarkerQueue) -> Vec<MarkerBatch> {
+        std::iter::from_fn(|| queue.next_batch()).collect()
+    }
+
+    fn producer_ids(batches: &[MarkerBatch]) -> Vec<Vec<i64>> {
+        batches.iter().map(|batch| batch.attempts.iter().map(|attempt| attempt.marker.producer.id).collect()).collect()
+    }
+
+    #[test]
+    fn a_request_contains_one_lane_and_each_producer_once() {
+        let mut queue = MarkerQueue::default();
+        [(1, 0), (2, 1), (3, 0), (1, 0)].into_iter().for_each(|(id, partition)| queue.push(attempt(id, partition)));
+        let sent = batches(&mut queue);
+        assert_eq!(producer_ids(&sent), [vec![1, 3], vec![2]]);
+        queue.finish(&sent[0]);
+        assert_eq!(producer_ids(&batches(&mut queue)), [[1]]);
+    }
+
+    #[test]
+    fn the_last_request_contains_all_remaining_lanes() {
+        let mut queue = MarkerQueue::default();
+        (0..100).for_each(|number| queue.push(attempt(number.into(), number)));
+        let sent = producer_ids(&batches(&mut queue));
+        assert_eq!((sent.len(), sent.concat()), (REQUESTS_MAX, (0..100).collect()));
+        queue.push(attempt(100, 100));
+        assert!(queue.next_batch().is_none());
+    }
+}

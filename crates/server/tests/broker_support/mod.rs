@@ -1,6 +1,8 @@
 //! Starts brokers for tests, and sends requests to them over a connection.
 #![allow(dead_code, reason = "each test uses some of it")]
 
+pub mod transactor;
+
 use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
