@@ -12,7 +12,7 @@
 //! | Prepare | all markers are written | Complete | |
 //!
 //! The broker loads and runs a [`Coordinator`] as it does for [groups](crate). It also delivers each [`Message`].
-//! `docs/decisions/transactions.md` lists its duties and the differences from Apache Kafka.
+//! `docs/decisions/transactions.md` explains the design and the differences from Apache Kafka.
 
 mod describe;
 mod held;

@@ -9,6 +9,9 @@ use super::leader::Leader;
 use super::transaction::{EPOCH_MAX, TWO_PHASE_TIMEOUT_MS};
 use super::{Action, Partitions, Phase, Producer, ProducerRequest, Reply, Transaction};
 
+/// The limit of a record key. A decoded id can exceed it, because three bytes replace each byte of invalid UTF-8.
+const ID_BYTES_MAX: usize = i16::MAX as usize;
+
 /// The reason why a request changes nothing.
 pub(super) enum Refusal {
     Error(ErrorCode),
@@ -29,7 +32,7 @@ fn require(condition: bool, error: ErrorCode) -> Result<()> {
 
 impl Leader<'_> {
     pub fn answer(&mut self, request: &ProducerRequest) -> Result {
-        require(!request.transactional_id.is_empty(), ErrorCode::InvalidRequest)?;
+        require((1..=ID_BYTES_MAX).contains(&request.transactional_id.len()), ErrorCode::InvalidRequest)?;
         let current = self.state.transactions.get(&request.transactional_id);
         let known = current.ok_or(Refusal::Error(ErrorCode::InvalidProducerIdMapping));
         match &request.action {

@@ -232,3 +232,8 @@ fn a_transaction_cannot_outgrow_a_batch() {
     cluster.play("end 5 a 0 0 commit => NONE 0 1");
     assert!(cluster.logs[STATE].batches.iter().all(|batch| batch.bytes.len() <= 180));
 }
+
+#[test]
+fn an_id_that_does_not_fit_into_a_record_key_is_rejected_before_the_append() {
+    ongoing().play(&format!("init 5 {} -1 -1 60000 => INVALID_REQUEST", "\u{fffd}".repeat(11_000)));
+}
