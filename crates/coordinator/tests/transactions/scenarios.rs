@@ -235,5 +235,5 @@ fn a_transaction_cannot_outgrow_a_batch() {
 
 #[test]
 fn an_id_that_does_not_fit_into_a_record_key_is_rejected_before_the_append() {
-    ongoing().play(&format!("init 5 {} -1 -1 60000 => INVALID_REQUEST", "\u{fffd}".repeat(11_000)));
+    ongoing().play(&format!("init 5 {} -1 -1 60000 => INVALID_REQUEST -1 -1", "\u{fffd}".repeat(11_000)));
 }
