@@ -34,7 +34,8 @@ impl Handle for TxnOffsetCommitRequest {
 }
 
 async fn commit(broker: Arc<Broker>, verification: Verification, request: Request) -> Result<Reply, ErrorCode> {
-    let number = request.group_id().and_then(|id| broker.groups.partition_of(id)).ok_or(ErrorCode::NotCoordinator)?;
+    let group_id = request.group_id().filter(|id| !id.is_empty()).ok_or(ErrorCode::InvalidGroupId)?;
+    let number = broker.groups.partition_of(group_id).ok_or(ErrorCode::NotCoordinator)?;
     let verified = broker.partition_by_name(CONSUMER_OFFSETS, number).map_err(|_| ErrorCode::NotCoordinator)?;
     let guard = verify(&broker, &verification, &verified.log).await?;
     let Producer { id, epoch } = verification.producer;

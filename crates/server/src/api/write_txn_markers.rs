@@ -74,20 +74,25 @@ pub(crate) fn write_marker(
     number: i32,
     marker: &WritableTxnMarker,
 ) -> impl Future<Output = ErrorCode> + use<> {
-    if topic == CONSUMER_OFFSETS {
+    let partition = broker.partition_by_name(topic, number).and_then(|found| check_producer(marker).map(|()| found));
+    if partition.is_ok() && topic == CONSUMER_OFFSETS {
         return broker.groups.write_marker(number, marker).left_future();
     }
-    let (appended, broker) = (append(broker, topic, number, marker), Arc::clone(broker));
-    async move { async { committed(&broker, appended?).await }.await.err().unwrap_or(ErrorCode::None) }.right_future()
+    let (appended, broker) = (partition.and_then(|partition| append(broker, partition, marker)), Arc::clone(broker));
+    let outcome = async move { committed(&broker, appended?).await };
+    outcome.map(|outcome| outcome.err().unwrap_or(ErrorCode::None)).right_future()
+}
+
+/// Kafka has no specific error for a marker without a producer.
+fn check_producer(marker: &WritableTxnMarker) -> Result<(), ErrorCode> {
+    if marker.producer_id < 0 || marker.producer_epoch < 0 { Err(ErrorCode::UnknownServerError) } else { Ok(()) }
 }
 
 fn append(
     broker: &Broker,
-    topic: &str,
-    number: i32,
+    partition: Arc<Partition>,
     marker: &WritableTxnMarker,
 ) -> Result<(Arc<Partition>, Appended), ErrorCode> {
-    let partition = broker.partition_by_name(topic, number)?;
     partition.check(replica::Replica::check_produce)?;
     let WritableTxnMarker { producer_id, producer_epoch, transaction_result, coordinator_epoch, .. } = *marker;
     let now_ms = broker.host.clock.now_ms();
