@@ -11,6 +11,7 @@ from batch import TRANSACTIONAL
 from broker import check
 from failover import COORDINATOR_MOVES, GROUP_KEY, TRANSACTION_KEY, coordinator_of
 from isolation import check_none_hangs, read_committed
+from reassignments import move
 from topics import Topic, expect, retried
 from with_java import Client as JavaClient
 
@@ -221,6 +222,25 @@ def unverified_batch(cluster):
     check_committed(topic, "a")
 
 
+def moved_partition(cluster):
+    """aborted and open transactions move with their partition, and a follower hides them like the leader"""
+    topic = Topic(cluster, "moved-transactions", [1])
+    producer = RawProducer(topic)
+    expect(producer.produce("aborted"))
+    producer.end(False)
+    expect(producer.produce("a"))
+    move(topic, [2, 3])
+    fields = {"isolation_level": 1, "topics": [{"topic": topic.name, "partitions": [{"partition": 0, "partition_max_bytes": 1000}]}]}
+
+    def offsets_at(node):
+        found = node.ask("Fetch", 12, fields)["responses"][0]["partitions"][0]
+        return [aborted["first_offset"] for aborted in found["aborted_transactions"] or ()], found["last_stable_offset"], found["high_watermark"]
+    cluster.until(lambda: offsets_at(cluster[2]) == offsets_at(cluster[3]) == ([0], 2, 3), "both replicas stop at the open transaction")
+    producer.end(True)
+    cluster.until(lambda: offsets_at(cluster[2]) == offsets_at(cluster[3]) == ([0], 4, 4), "both replicas show the committed transaction")
+    check_committed(topic, "a")
+
+
 def none_hangs(cluster):
     """no coordinator and no replica has an open transaction at the end"""
     check_none_hangs(cluster)
@@ -266,4 +286,4 @@ def hand_over_to(cluster, kind):
 
 SCENARIOS = [
     coordinator_before_commit, coordinator_between_markers, reelected_leader, group_coordinator, replaced_producer, timeout, retries,
-    delayed_requests, unverified_batch, none_hangs]
+    delayed_requests, unverified_batch, moved_partition, none_hangs]

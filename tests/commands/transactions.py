@@ -1,4 +1,4 @@
-"""Compares the tools for transactions on Apache Kafka, and on Yeoul, which does not support transactions yet.
+"""Compares the tools for transactions on Yeoul. The nightly run also compares them on Apache Kafka.
 
 There is a transaction in every state. One of them hangs: a partition has an open transaction that no coordinator knows. Then Yeoul's tools
 write in transactions, and consumers must read exactly the committed records.
@@ -20,6 +20,7 @@ from kafka.record.default_records import DefaultRecordBatchBuilder
 from broker import NIGHTLY, REPOSITORY, Broker, ask, check, default_kind, frame, wait_until, yeoul_binary
 from cases import Case
 import conventions
+import kafka_internal_topics
 import perf
 
 SECONDS_MAX = 60
@@ -86,20 +87,10 @@ ENDING = [
     transactions("terminate nothing", "forceTerminateTransaction"),
 ]
 
-REFUSED = [
-    transactions("refused: list", "list", says=True),
-    transactions("not supported: list with a duration", "list --duration-filter 1", says=True),
+BEFORE_THE_FIRST = [
+    transactions("list without transactions", "list"),
     transactions("producers without transactions", "describe-producers --topic lines-kafka --partition 0"),
     transactions("hanging without transactions", "find-hanging --topic lines-kafka"),
-    transactions("not supported: abort by offset", "abort --topic lines-kafka --partition 0 --start-offset 77", says=True),
-    transactions("refused: abort",
-                 "abort --topic lines-kafka --partition 0 --producer-id 1 --producer-epoch 0 --coordinator-epoch 0", says=True),
-]
-
-# Yeoul has no transaction coordinator yet, and returns an error for it.
-UNANSWERED = [
-    transactions("not supported: describe", "describe --transactional-id t", says=True),
-    transactions("not supported: terminate", "forceTerminateTransaction --transactionalId t", says=True),
 ]
 
 SENDERS = [
@@ -120,19 +111,18 @@ SENDERS = [
 
 
 def run(commands, suite):
-    """Runs all checks of this file: on Apache Kafka, and the errors on Yeoul."""
-    short = commands.home / "short.properties"
-    short.write_text("default.api.timeout.ms=1000\nrequest.timeout.ms=1000\n")
-    for case in REFUSED:
+    """Runs all checks of this file."""
+    for case in BEFORE_THE_FIRST:
         suite.step(case.title, compare, commands, case)
-    for case in UNANSWERED:
-        suite.step(case.title, compare, commands, case, short)
-    if default_kind() == "yeoul":
-        suite.step("producer-perf-test: no transaction coordinator", unanswered, commands)
+    for kind in sorted({default_kind(), "apache-kafka"}) if NIGHTLY else [default_kind()]:
+        run_on(kind, commands, suite)
+
+
+def run_on(kind, commands, suite):
     # A transaction hangs because of partitions that no coordinator knows.
-    settings = {"transaction.partition.verification.enable": "false", "num.partitions": "1"}
-    with Broker(commands.home / "transactions", "apache-kafka", settings) as kafka:
-        there = Transactions(commands, kafka)
+    settings = {"transaction.partition.verification.enable": "false", "num.partitions": "1", "transaction.state.log.num.partitions": "1"}
+    with Broker(commands.home / f"transactions-{kind}", kind, settings) as broker:
+        there = Transactions(commands, broker)
         for case in LOOKING:
             suite.step(case.title, compare, there.commands, case)
         suite.step("transactions as JSON", there.as_json)
@@ -146,28 +136,19 @@ def run(commands, suite):
             suite.step(f"two producers with one id, with transaction.version {version}", there.fenced, version)
             suite.step(f"a copy that is killed, with transaction.version {version}", there.copied, version)
         suite.step("lines without a transaction", there.outside)
+        suite.step("the records of the transaction coordinator", there.state_records)
 
 
-def compare(commands, case, settings=None):
+def compare(commands, case):
     """Both tools must print the same and exit with the same code."""
     told = []
     for me, call in (("kafka", lambda words: commands.kafka.call("transactions", words, "")), ("yeoul", run_yeoul)):
         words = case.words(me, commands.broker, commands.home)
-        code, out, error = call([*(["--command-config", str(settings)] if settings else []), *words])
+        code, out, error = call(words)
         first = error.splitlines()[0] if case.says and error else ""
         own = me if "{me}" in case.arguments else "\0"
         told.append((code, masked(out).replace(own, "ME"), WHY.sub(r": WHY\1", first).replace(own, "ME")))
     check(told[0] == told[1], f"Kafka: {told[0]}, Yeoul: {told[1]}")
-
-
-def unanswered(commands):
-    """Without a transaction coordinator, both tools must print the same error."""
-    words = ["--bootstrap-server", commands.broker.bootstrap, "--topic", "lines-kafka", "--num-records", "1", "--record-size", "1",
-             "--throughput", "-1", "--transactional-id", "t", "--command-property", "max.block.ms=1000"]
-    code, out, error = commands.kafka.call("producer-perf-test", words, "")
-    done = run_tool("producer-perf-test", *words)
-    check((code, out) == (done.returncode, done.stdout) == (1, ""), f"Kafka: {code} {out}, Yeoul: {done}")
-    check(done.stderr.strip() in error, f"Kafka: {error}, Yeoul: {done.stderr}")
 
 
 def run_yeoul(words):
@@ -189,12 +170,12 @@ def masked(table):
 
 
 class Transactions:
-    """An Apache Kafka broker with a transaction in every state, and consumers."""
+    """A broker with a transaction in every state, and consumers."""
 
-    def __init__(self, commands, kafka):
-        self.broker = kafka
-        self.commands = type(commands)(kafka, commands.home, commands.kafka)
-        admin = AdminClient({"bootstrap.servers": kafka.bootstrap})
+    def __init__(self, commands, broker):
+        self.broker = broker
+        self.commands = type(commands)(broker, commands.home, commands.kafka)
+        admin = AdminClient({"bootstrap.servers": broker.bootstrap})
         topics = [NewTopic("spread", 3, 1), NewTopic("quiet", 1, 1), *(NewTopic(f"paced-{me}", 1, 1) for me in ("kafka", "yeoul")),
                   *(NewTopic(f"hanging-{me}", 2, 1) for me in ("kafka", "yeoul"))]
         for future in admin.create_topics(topics).values():
@@ -323,6 +304,14 @@ class Transactions:
         from_kafka = self.commands.kafka.call("console-producer", words[1:], "")
         done = run_tool(*words)
         check((done.returncode, done.stdout) == from_kafka[:2] == (0, ""), f"Kafka: {from_kafka}, Yeoul: {done}")
+
+    def state_records(self):
+        """Both tools must decode `__transaction_state` alike, from the broker and from its files."""
+        topic = "__transaction_state"
+        kafka_internal_topics.read(self.commands, self.broker, topic, dict(kafka_internal_topics.FORMATTERS)[topic])
+        self.broker.stop()
+        segment = self.broker.data / f"{topic}-0" / f"{0:020}.log"
+        kafka_internal_topics.compare(self.commands, "dump-log", ["--files", str(segment), "--transaction-log-decoder"])
 
     def sending(self, topic, name, records=100_000):
         """Starts a Yeoul producer, and returns while it is in a transaction."""

@@ -260,7 +260,7 @@ class OpenTransaction:
         with Broker(self.home, kind="apache-kafka", properties=LAZY) as broker:
             create(broker, OPEN)
             write_keyed(broker, OPEN, 8_000)
-            unended = Producer({"bootstrap.servers": broker.bootstrap, "transactional.id": "unended"})
+            unended = Producer({"bootstrap.servers": broker.bootstrap, "transactional.id": "unended", "transaction.timeout.ms": 900_000})
             unended.init_transactions(30)
             unended.begin_transaction()
             unended.produce(OPEN, b"uncommitted", b"key-0", 0)

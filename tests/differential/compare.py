@@ -19,6 +19,7 @@ IDENTITIES = ["name", "topic", "topic_id", "partition_index", "partition", "inde
 MASKS = {
     "session_id": lambda value: "SESSION" if value > 0 else None,
     "log_append_time_ms": lambda value: "NOW" if abs(value / 1000 - time.time()) < 3600 else None,
+    "transaction_start_time_ms": lambda value: "START" if value > 0 else None,
     # Both brokers count these, but rejected requests do not use one.
     "producer_id": lambda value: "ID" if value >= 0 else None,
     # The free disk space always changes.

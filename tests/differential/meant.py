@@ -31,7 +31,7 @@ def at_another_moment(kafka, yeoul):
 
 def not_served(kafka, yeoul):
     """Returns whether Yeoul does not support the feature yet."""
-    return yeoul == "absent" and kafka["name"] in ("group.version", "share.version", "streams.version", "transaction.version")
+    return yeoul == "absent" and kafka["name"] in ("group.version", "share.version", "streams.version")
 
 
 MEANT = [
@@ -40,6 +40,10 @@ MEANT = [
     Allowed("(Add|Remove)RaftVoter", ANY, "error_message", "The reason for a rejected change of the voters has other words, with advice"),
     Allowed("Produce", "times too far .*", r".*batch_index_error_message",
             "The error message for an invalid timestamp contains the permitted range, which depends on the current time", at_another_moment),
+    Allowed("Produce", ANY, r".*error_message", "The message for a partition outside of the transaction has other words",
+            lambda kafka, yeoul: all("transaction" in (message or "") for message in (kafka, yeoul))),
+    Allowed("Produce", "two transactional producers", r".*error_message",
+            "If a request contains transactional batches of two producers, Yeoul returns the error code without a message"),
     Allowed("Produce", "offsets with gaps", ".*",
             "If the offsets of a compressed batch have gaps, Yeoul names the invalid record. Apache Kafka returns `UNKNOWN_SERVER_ERROR`"),
     Allowed("Produce", "offsets with gaps without compression", ".*",
@@ -80,7 +84,7 @@ MEANT = [
 # Differences that a missing feature causes. Remove an entry when Yeoul supports the feature.
 MISSING = [
     Allowed("ApiVersions", ANY, r"(supported|finalized)_features\.\*",
-            "Yeoul does not list the features for transactions and the new group protocols, because it does not support them yet", not_served),
+            "Yeoul does not list the features for the new group protocols, because it does not support them yet", not_served),
     Allowed("ConsumerGroupHeartbeat", ANY, ANY,
             "Yeoul returns `UNSUPPORTED_VERSION`, as Apache Kafka does with `group.coordinator.rebalance.protocols=classic`, so that consumers "
             "with the new group protocol fail with an error"),

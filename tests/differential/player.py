@@ -13,6 +13,8 @@ READY_SECONDS = 20
 AWAKE = Case(
     "FindCoordinator", "coordinators are loaded",
     Ask("FindCoordinator", {"coordinator_keys": ["g"]}, until={"coordinators.0.error_code": 0}),
+    Ask("FindCoordinator", {"key_type": 1, "coordinator_keys": ["x"]}, until={"coordinators.0.error_code": 0}),
+    Ask("DescribeTransactions", {"transactional_ids": ["x"]}, until={"transaction_states.0.error_code": 105}),
     Ask("Heartbeat", {"group_id": "g", "member_id": "nobody"}, until={"error_code": 25}),
     Ask("InitProducerId", {"transactional_id": None, "transaction_timeout_ms": 60_000}, until={"error_code": 0}))
 PAUSE_SECONDS = 0.01

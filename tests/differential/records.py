@@ -2,10 +2,10 @@
 
 import struct
 
-from batch import crc32c
+from batch import TRANSACTIONAL, crc32c
 
 HEADER = struct.Struct(">qiibIhiqqqhii")
-LOG_APPEND_TIME = 0x08
+LOG_APPEND_TIME, CONTROL = 0x08, 0x20
 
 
 def described(data):
@@ -25,6 +25,7 @@ def batch_in(data):
     base, _, epoch, magic, checksum, attributes, delta, first_ms, last_ms, producer, its_epoch, sequence, count = HEADER.unpack_from(data)
     return {
         "base_offset": base, "leader_epoch": epoch, "magic": magic, "attributes": attributes, "last_offset_delta": delta,
-        "times": [first_ms, "NOW" if attributes & LOG_APPEND_TIME else last_ms], "producer_id": producer, "producer_epoch": its_epoch,
+        "times": "NOW" if attributes & CONTROL else [first_ms, "NOW" if attributes & LOG_APPEND_TIME else last_ms],
+        "producer_id": "ID" if attributes & TRANSACTIONAL else producer, "producer_epoch": its_epoch,
         "sequence": sequence, "count": count,
         "crc": "right" if checksum == crc32c(data[21:]) else "wrong", "records": data[HEADER.size:].hex()}

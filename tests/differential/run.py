@@ -24,9 +24,10 @@ from schema import apis  # noqa: E402
 from script import ONCE, Answer, Ask, Raw  # noqa: E402
 from wire import Connection  # noqa: E402
 
-# The same settings for both brokers: one partition for groups, short timeouts, and retention for records of 2023.
+# The same settings for both brokers: one partition for each coordinator, short timeouts, and retention for records of 2023.
 PROPERTIES = {
     "offsets.topic.num.partitions": "1",
+    "transaction.state.log.num.partitions": "1",
     "group.min.session.timeout.ms": "100",
     "log.retention.ms": "-1",
     "num.partitions": "2",

@@ -38,6 +38,7 @@ done
 seq 1100 | kcat -P -b 127.0.0.1:{port} -t flights -p 0
 """
 ORDERS = "yeoul topics --bootstrap-server 127.0.0.1:{port} --create --if-not-exists --topic orders"
+TRANSACTIONAL_ID = "yeoul transactions --bootstrap-server 127.0.0.1:{port} forceTerminateTransaction --transactionalId orders-1"
 NO_FLIGHTS = "yeoul topics --bootstrap-server 127.0.0.1:{port} --delete --if-exists --topic flights"
 FORMATTED = "rm -rf {home}/kraft-combined-logs; yeoul storage format --standalone -t $(yeoul storage random-uuid) -c server.properties"
 WRITING = """
@@ -72,6 +73,7 @@ GIVEN = [
     (r"^yeoul console-consumer .*--group airports", WRITING, "new records"),
     (r"^yeoul console-consumer .*--key-format long", NO_FLIGHTS + TOPICS, "records without text as keys"),
     (r"^yeoul transactions .*--topic orders", ORDERS, "the topic"),
+    (r"^yeoul transactions .* describe ", TRANSACTIONAL_ID, "the transactional id"),
     (r"^yeoul verifiable-consumer .*--max-messages", NUMBERS, "as many new records"),
     (r"^yeoul dump-log", FILES, "the files of a stopped broker"),
     (r"^yeoul producer-perf-test .*acks=all", SERVER, "a broker"),
@@ -85,10 +87,7 @@ REJECTED = [
     (r"^yeoul rebalance .*--(drain|remove)", "there is no broker 4", "there is no second broker"),
     (r"^yeoul cluster unregister", "not currently registered", "there is no second node"),
     (r"^yeoul log-dirs .*--broker-list 1,2", "do not exist", "there is no second broker"),
-    (r"^yeoul transactions .*(list|describe |force)", "Failed to", "Yeoul has no transactions yet"),
-    (r"^yeoul transactions .*abort .*--start-offset", "any open transactions", "Yeoul has no transactions yet"),
-    (r"^yeoul transactions .*abort .*--producer-id", "Failed to", "Yeoul has no transactions yet"),
-    (r"^yeoul producer-perf-test .*--transaction-duration-ms", "transactions", "Yeoul has no transactions yet"),
+    (r"^yeoul transactions .*abort .*--start-offset", "any open transactions", "no transaction hangs"),
     (r"^yeoul metadata-quorum .*add-controller", "kraft.version", "the quorum is static"),
 ]
 

@@ -12,6 +12,7 @@ import socket
 import struct
 import sys
 import tempfile
+from contextlib import closing
 from pathlib import Path
 
 sys.path[:0] = [str(Path(__file__).resolve().parent), str(Path(__file__).resolve().parent.parent)]
@@ -21,12 +22,14 @@ from broker import Broker, Suite, check, default_kind, frame, lists_a_broker, re
 from connections import Bounded, Crowded, OfAddresses, deaf, for_brokers, half_open, new_topic, of_addresses, of_requests, unfinished  # noqa: E402
 from outputs import CASES as OUTPUTS  # noqa: E402
 from small import Small, load, within  # noqa: E402
+from wire import Connection  # noqa: E402
 
 TOPIC = "hostile"
 PRODUCE, FETCH, LIST_OFFSETS, METADATA, API_VERSIONS, CREATE_TOPICS, JOIN_GROUP = 0, 1, 2, 3, 18, 19, 11
 WAIT_SECONDS = 1.0
 ANSWER_SECONDS = 20
 GROWTH_BYTES_MAX = 200_000_000
+MARKERS = 5_000
 PROMISES = 200
 PROMISED_BYTES = 90_000_000
 BOMB_BYTES = 200_000_000
@@ -207,6 +210,15 @@ def pipelined(broker):
     check(found == [0, 1, 2, 3], f"the responses arrived in the order {found}")
 
 
+def many_markers(broker):
+    """A request contains more markers than the broker keeps in flight."""
+    marker = {"producer_id": 7, "topics": [{"name": TOPIC, "partition_indexes": [0] * MARKERS}]}
+    with closing(Connection(broker.port)) as connection:
+        [result] = connection.ask("WriteTxnMarkers", 1, {"markers": [marker]})["markers"]
+    check({partition["error_code"] for partition in result["topics"][0]["partitions"]} == {0}, "the broker rejected a marker")
+    check_alive(broker)
+
+
 def create_topic(broker):
     """Creates the topic with one partition."""
     with socket.create_connection(("127.0.0.1", broker.port), timeout=ANSWER_SECONDS) as connection:
@@ -223,6 +235,7 @@ def checks():
     yield "a record of 200 MB, compressed to 200 kB", run_case, produce(bomb()), "error 0"
     yield "half a frame does not block other clients", slow_neighbour
     yield "responses keep the order of the requests", pipelined
+    yield "5,000 transaction markers in a request", many_markers
     yield "200 connections that announce 90 MB each", promises
 
 

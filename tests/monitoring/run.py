@@ -6,6 +6,7 @@ The suite tests Yeoul only. Apache Kafka has none of these interfaces, only the 
 import base64
 import http.server
 import json
+import re
 import socket
 import struct
 import subprocess
@@ -15,16 +16,19 @@ import threading
 import time
 import urllib.error
 import urllib.request
+from contextlib import closing
 from pathlib import Path
 
 sys.path[:0] = [str(Path(__file__).resolve().parent.parent)]
 
+from batch import TRANSACTIONAL, batch, record  # noqa: E402
 from broker import Broker, Suite, check, free_ports, frame, lists_a_broker, receive, wait_until, yeoul_binary  # noqa: E402
 from confluent_kafka import Consumer, Producer, TopicPartition  # noqa: E402
 from confluent_kafka.admin import AdminClient, NewTopic  # noqa: E402
 from google.protobuf import json_format  # noqa: E402
 from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest  # noqa: E402
 from prometheus_client.openmetrics.parser import text_string_to_metric_families  # noqa: E402
+from wire import Connection  # noqa: E402
 
 TOPIC, GROUP, CLIENT = "seen", "watchers", "reader-of-seen"
 RECORDS = 500
@@ -32,6 +36,7 @@ IDLE_CONNECTIONS = 10_000
 IDLE_BYTES_MAX = 12_000
 RATE_MAX = 10
 ANSWER_SECONDS = 20
+ABORT_COMMAND = re.compile(r"hanging transaction.*`yeoul (transactions .*)`")
 # The phases of a request. Their sum is the total time.
 PHASES = ("requestqueue", "local", "remote", "responsequeue", "responsesend")
 
@@ -354,6 +359,33 @@ class SeenBroker(Broker):
         self.extra = {"yeoul.http.listener": f"127.0.0.1:{self.http_port}", **(properties or {})}
 
 
+def hanging_transaction(broker):
+    """The broker must report only the transaction that no coordinator knows, and the command in its log must abort it."""
+    create_topic(broker)
+    producer = Producer({"bootstrap.servers": broker.bootstrap, "transactional.id": "slow", "transaction.timeout.ms": 900_000})
+    producer.init_transactions(ANSWER_SECONDS)
+    producer.begin_transaction()
+    producer.produce(TOPIC, b"open", partition=1)
+    check(producer.flush(ANSWER_SECONDS) == 0, "the broker did not acknowledge the record")
+    data = [{"index": 0, "records": batch(record(b"hangs"), attributes=TRANSACTIONAL, producer=(5001, 0, 0))}]
+    with closing(Connection(broker.port)) as connection:
+        connection.ask("Produce", 11, {"transactional_id": "nobody", "acks": -1, "topic_data": [{"name": TOPIC, "partition_data": data}]})
+    wait_until(lambda: ABORT_COMMAND.search(broker.log.read_text()), ANSWER_SECONDS, "the log names the transaction")
+    check_transactions(broker, hanging=1)
+    [command] = ABORT_COMMAND.findall(broker.log.read_text())
+    subprocess.run([yeoul_binary(), *command.split()], check=True, timeout=ANSWER_SECONDS)
+    check_transactions(broker, hanging=0)
+
+
+def check_transactions(broker, hanging):
+    found = samples(broker)
+    lags = [value(found, "kafka_cluster_partition_laststableoffsetlag", topic=TOPIC, partition=number) for number in "01"]
+    check(lags == [hanging, 1], f"the last stable offsets lag by {lags}")
+    check(value(found, "yeoul_transactions", state="Ongoing") == 1, "the coordinator does not count its transaction")
+    for name in ("kafka_server_replicamanager_partitionswithlatetransactionscount", "yeoul_partitions_with_hanging_transactions"):
+        check(value(found, name) == hanging, f"{name} is {value(found, name)}")
+
+
 def main():
     suite = Suite("monitoring")
     with tempfile.TemporaryDirectory(prefix="yeoul-seen-") as home:
@@ -384,6 +416,10 @@ def main():
             suite.last_words_of(broker)
         with SeenBroker(Path(home) / "three", {"max.connection.creation.rate": str(RATE_MAX)}) as broker:
             suite.step("the limit of new connections per second", too_fast, broker)
+            suite.last_words_of(broker)
+        properties = {"transaction.partition.verification.enable": "false", "transaction.abort.timed.out.transaction.cleanup.interval.ms": "500"}
+        with SeenBroker(Path(home) / "four", properties) as broker:
+            suite.step("a hanging transaction", hanging_transaction, broker)
             suite.last_words_of(broker)
     return suite.end()
 

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer
 
-from broker import START_SECONDS_MAX, STOP_SECONDS_MAX, Broker, check, free_ports, java, lists_a_broker, wait_until, yeoul_binary
+from broker import START_SECONDS_MAX, STOP_SECONDS_MAX, Broker, check, free_ports, lists_a_broker, wait_until, yeoul_binary
 
 SECONDS_MAX = 60
 # A wrong address must be an error before a person gives up.
@@ -135,23 +135,15 @@ def consumer_protocol(home):
 
 
 def transactions(home):
-    """Transactional producers must fail at once, and the broker must say why, once."""
-    with Broker(home / "transactions") as broker:
-        begin = time.monotonic()
-        try:
-            Producer({"bootstrap.servers": broker.bootstrap, "transactional.id": "a"}).init_transactions(SECONDS_MAX)
-            check(False, "librdkafka initialized transactions")
-        except KafkaException as error:
-            check("transactions" in str(error), f"librdkafka said {error}")
-        librdkafka = time.monotonic() - begin
-        words = ["--bootstrap-server", broker.bootstrap, "--topic", "t", "--num-records", "1", "--record-size", "1", "--throughput", "-1"]
-        begin = time.monotonic()
-        done = run(*java(["org.apache.kafka.tools.ProducerPerformance", *words, "--transactional-id", "b"]))
-        took = time.monotonic() - begin
-        check(done.returncode != 0 and "transactions" in done.stdout + done.stderr, f"Java's client said {done.stdout}{done.stderr}")
-        check(librdkafka < 10 and took < 30, f"librdkafka took {librdkafka:.0f} s, Java {took:.0f} s")
-        lines = [line for line in broker.log.read_text().splitlines() if "does not support transactions yet" in line]
-        check(len(lines) == 1, f"it logged {lines}")
+    """A single node with Kafka's default replication factor must name the setting that transactional producers wait for."""
+    with Broker(home / "transactions", properties={"transaction.state.log.replication.factor": "3"}) as broker:
+        producer = Producer({"bootstrap.servers": broker.bootstrap, "transactional.id": "a", "log_level": 0})
+
+        def is_explained():
+            with suppress(KafkaException):
+                producer.init_transactions(0.5)
+            return "transaction.state.log.replication.factor=1" in broker.log.read_text()
+        wait_until(is_explained, SECONDS_MAX, "the log says which value to set")
 
 
 def wrong_address():
