@@ -13,7 +13,7 @@ import org.apache.kafka.streams.kstream.Produced;
 import org.apache.kafka.streams.state.KeyValueStore;
 
 /**
- * Counts the words of the topic LINES into the topic COUNTS, at least once: WordCount BOOTSTRAP STATE LINES COUNTS [SETTING=VALUE ...].
+ * Counts the words of the topic LINES into the topic COUNTS: WordCount BOOTSTRAP STATE LINES COUNTS [SETTING=VALUE ...].
  * Streams repartitions the words before it counts them, and stores the counts in a changelog. Prints each new state.
  * A setting without a value is removed.
  */

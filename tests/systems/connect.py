@@ -2,6 +2,8 @@
 
 Connect delivers each line at least once. After a kill, uncommitted lines may arrive twice, but committed lines must not. No line may be
 lost, and first deliveries must be in order. The source connector creates the topic itself, with one partition.
+
+The distributed workers run the source exactly once, so their topic must not contain any line twice.
 """
 
 import json
@@ -13,6 +15,7 @@ from confluent_kafka import Consumer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource
 
 from broker import check, free_ports, wait_until
+from isolation import read_committed
 from program import Program, write_properties
 
 LINES_A_STEP = 500
@@ -26,8 +29,8 @@ class Pipe:
     """The source file, the sink file, and the connectors between them."""
 
     def __init__(self, home, topic, broker):
-        self.topic = topic
-        self.reader = Consumer({"bootstrap.servers": broker.bootstrap, "group.id": "unused"})
+        self.topic, self.bootstrap = topic, broker.bootstrap
+        self.reader = Consumer({"bootstrap.servers": broker.bootstrap, "group.id": "unused", "isolation.level": "read_uncommitted"})
         self.source, self.sink = Path(home) / f"{topic}.in", Path(home) / f"{topic}.out"
         self.source.touch()
         self.written = 0
@@ -55,10 +58,15 @@ class Pipe:
         return self.sink.read_text().split("\n")[:-1] if self.sink.exists() else []
 
     def write_around(self, kill):
-        """Writes lines before and after a kill."""
+        """Writes lines before and after a kill. The kill follows the first new record, so the source has usually not committed it."""
+        before = self.high_watermark()
         self.write()
+        wait_until(lambda: self.high_watermark() > before, ARRIVAL_SECONDS_MAX, "the source sends a line")
         kill()
         self.write()
+
+    def high_watermark(self):
+        return self.reader.get_watermark_offsets(TopicPartition(self.topic, 0), 30)[1]
 
     def check_arrival(self, worker):
         """Waits until all lines have arrived. They must be in order, and only uncommitted lines may arrive twice."""
@@ -79,11 +87,26 @@ class Pipe:
         """Waits until the source has committed the end of its file, and the sink's group the end of the topic."""
         def committed():
             worker.check_running()
-            topic_end = self.reader.get_watermark_offsets(TopicPartition(self.topic, 0), 10)[1]
-            positions = [worker.offset_of(name) for name in self.connectors()]
-            return positions == [{"position": self.source.stat().st_size}, {"kafka_offset": topic_end}]
+            topic_end = max(message.offset() for message in read_committed(self.bootstrap, self.topic)) + 1
+            source, sink = map(worker.offset_of, self.connectors())
+            return source == {"position": self.source.stat().st_size} and sink and sink["kafka_offset"] >= topic_end
 
         wait_until(committed, COMMIT_SECONDS_MAX, "source and sink commit the ends of the file and of the topic", pause=0.1)
+
+
+class ExactlyOncePipe(Pipe):
+    """The source writes its lines and its position in one transaction."""
+
+    def connectors(self):
+        found = super().connectors()
+        found[f"{self.topic}-source"] |= {"exactly.once.support": "required", "transaction.boundary": "interval"}
+        return found
+
+    def check_arrival(self, worker):
+        super().check_arrival(worker)
+        lines = [message.value().decode() for message in read_committed(self.bootstrap, self.topic)]
+        check(lines == self.source.read_text().splitlines(), f"the {len(lines)} lines of the topic differ from the {self.written} of the source")
+        return f"{len(lines):,} lines exactly once, {self.high_watermark() - len(lines)} markers and aborted lines"
 
 
 class Worker(Program):
@@ -147,6 +170,8 @@ def common_properties(broker):
         "bootstrap.servers": broker.bootstrap, "plugin.discovery": "service_load", "offset.flush.interval.ms": "500",
         "key.converter": "org.apache.kafka.connect.storage.StringConverter",
         "value.converter": "org.apache.kafka.connect.storage.StringConverter",
+        # Otherwise the sink can create the topic first, with more partitions.
+        "consumer.allow.auto.create.topics": "false", "consumer.metadata.max.age.ms": "1000",
         "consumer.session.timeout.ms": "6000", "consumer.heartbeat.interval.ms": "1000"}
 
 
@@ -189,12 +214,13 @@ class Cluster:
 
     def __init__(self, home, broker):
         self.home, self.broker = home, broker
-        self.pipe = Pipe(home, "distributed", broker)
+        self.pipe = ExactlyOncePipe(home, "distributed", broker)
         self.workers = {}
 
     def properties(self):
         return {
             **common_properties(self.broker), "group.id": "connect-cluster",
+            "exactly.once.source.support": "enabled", "consumer.isolation.level": "read_committed",
             "config.storage.topic": "connect-configs", "config.storage.replication.factor": "1",
             "offset.storage.topic": "connect-offsets", "offset.storage.replication.factor": "1",
             "offset.storage.partitions": INTERNAL_TOPICS["offsets"],

@@ -21,7 +21,7 @@ SYSTEMS = {"standalone": connect.standalone, "distributed": connect.distributed,
 
 def main(names):
     suite = Suite("systems")
-    with tempfile.TemporaryDirectory(prefix="yeoul-systems-") as home, Broker(home) as broker:
+    with tempfile.TemporaryDirectory(prefix="yeoul-systems-") as home, Broker(home, properties=streams.BROKER_PROPERTIES) as broker:
         for name in names or SYSTEMS:
             SYSTEMS[name](suite, home, broker)
         suite.last_words_of(broker)

@@ -1,7 +1,6 @@
 """Kafka Streams counts words. The words pass through a repartition topic, and a changelog topic stores the counts.
 
-Streams counts each word at least once. After a kill of the broker or the application, it may count uncommitted words twice. After a clean
-stop the counts must be exact, even if the application loses its local state.
+The application runs with `exactly_once_v2`. Its counts must be exact after each kill of the broker or the application.
 """
 
 import random
@@ -10,10 +9,11 @@ import struct
 from collections import Counter
 from pathlib import Path
 
-from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
+from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic
 
 from broker import check, wait_until
+from isolation import read_committed
 from program import Program
 
 SOURCE = Path(__file__).resolve().parent / "WordCount.java"
@@ -23,21 +23,9 @@ PARTITIONS = 3
 LINES_A_STEP = 1_000
 WORDS = [f"word{number}" for number in range(50)]
 PATIENCE_SECONDS = 90
-
-
-class Counts:
-    """The last count of each word in the output topic."""
-
-    def __init__(self, bootstrap):
-        self.reader = Consumer({"bootstrap.servers": bootstrap, "group.id": "unused"})
-        self.reader.assign([TopicPartition(COUNTS, partition, OFFSET_BEGINNING) for partition in range(PARTITIONS)])
-        self.found = {}
-
-    def read(self):
-        """Reads new counts."""
-        for message in self.reader.consume(10_000, 0.2):
-            if message.error() is None:
-                (self.found[message.key().decode()],) = struct.unpack(">q", message.value())
+BROKER_PROPERTIES = {"log.cleaner.backoff.ms": 500, "transaction.abort.timed.out.transaction.cleanup.interval.ms": 500}
+# Without a cache, each word writes to the changelog at once. A kill then leaves uncommitted counts there.
+SETTINGS = ["processing.guarantee=exactly_once_v2", "statestore.cache.max.bytes=0", "topic.segment.ms=500", "topic.min.cleanable.dirty.ratio=0.01"]
 
 
 class WordCount:
@@ -46,10 +34,9 @@ class WordCount:
     def __init__(self, home, broker):
         self.broker = broker
         self.state = Path(home) / "streams-state"
-        self.application = Program(home, "word-count", [str(SOURCE), broker.bootstrap, str(self.state), LINES, COUNTS], "kafka")
+        self.application = Program(home, "word-count", [str(SOURCE), broker.bootstrap, str(self.state), LINES, COUNTS, *SETTINGS], "kafka")
         self.admin = AdminClient({"bootstrap.servers": broker.bootstrap})
-        self.group = Consumer({"bootstrap.servers": broker.bootstrap, "group.id": APPLICATION})
-        self.counts = None
+        self.consumer = Consumer({"bootstrap.servers": broker.bootstrap, "group.id": "unused", "isolation.level": "read_uncommitted"})
         self.dice = random.Random(5)
         self.expected = Counter()
 
@@ -65,36 +52,46 @@ class WordCount:
     def create(self):
         for future in self.admin.create_topics([NewTopic(LINES, PARTITIONS, 1), NewTopic(COUNTS, PARTITIONS, 1)]).values():
             future.result(30)
-        self.counts = Counts(self.broker.bootstrap)
         return self.start()
 
-    def start(self, exactly=True):
+    def start(self):
         self.write()
         self.application.start()
-        return self.check_counts(exactly)
+        return self.check_counts()
 
-    def places(self):
-        return [TopicPartition(topic, partition) for topic in (LINES, REPARTITION) for partition in range(PARTITIONS)]
+    def counts(self):
+        """The last count of each word. Each record of the output topic must increase a count by 1."""
+        found = Counter()
+        for message in read_committed(self.broker.bootstrap, COUNTS, PARTITIONS):
+            word, (count,) = message.key().decode(), struct.unpack(">q", message.value())
+            check(count == found[word] + 1, f"the count of {word} changes from {found[word]} to {count}")
+            found[word] = count
+        return found
 
-    def committed(self):
-        """Returns whether the application has committed the ends of the input topic and the repartition topic."""
-        ends = [self.group.get_watermark_offsets(place, 10)[1] for place in self.places()]
-        return [max(place.offset, 0) for place in self.group.committed(self.places(), 10)] == ends
-
-    def check_counts(self, exactly):
-        """Checks that each count equals the number of written words, or is at least this number."""
+    def check_counts(self):
         def counted():
             self.application.check_running()
-            self.counts.read()
-            return all(self.counts.found.get(word, 0) >= count for word, count in self.expected.items()) and self.committed()
+            found = self.counts()
+            check(found <= self.expected, f"counted too often: {found - self.expected}")
+            return found == self.expected
 
-        wait_until(counted, PATIENCE_SECONDS, f"the application counts and commits {self.expected.total():,} words")
-        self.counts.read()
-        found = self.counts.found
-        twice = Counter(found) - self.expected
-        check(not (exactly and twice), f"counted too often: {twice}")
-        self.expected = Counter(found)
-        return f"{self.expected.total():,} words, {twice.total()} counted twice"
+        wait_until(counted, PATIENCE_SECONDS, f"the application counts {self.expected.total():,} words", pause=1)
+        return f"{self.expected.total():,} words, {self.end_of(COUNTS) - self.expected.total():,} markers and aborted counts"
+
+    def end_of(self, topic):
+        return sum(self.consumer.get_watermark_offsets(TopicPartition(topic, index), 30)[1] for index in range(PARTITIONS))
+
+    def kill_while_counting(self, process):
+        before = self.end_of(CHANGELOG)
+        self.write()
+        wait_until(lambda: self.end_of(CHANGELOG) > before, PATIENCE_SECONDS, "the application writes to its changelog")
+        process.kill()
+
+    def check_compaction(self):
+        def is_compacted():
+            return len(list(read_committed(self.broker.bootstrap, CHANGELOG, PARTITIONS))) < self.expected.total()
+
+        wait_until(is_compacted, PATIENCE_SECONDS, "the broker compacts the changelog", pause=1)
 
     def check_topics(self):
         """Streams must create the repartition topic with the policy `delete` and the changelog with `compact`, and delete words after it
@@ -104,38 +101,39 @@ class WordCount:
             found = configs.result(30)["cleanup.policy"].value
             check(found == policy, f"the cleanup policy of {topic} is {found}")
         counted = TopicPartition(REPARTITION, 0)
-        wait_until(lambda: self.group.get_watermark_offsets(counted, 10)[0] > 0, PATIENCE_SECONDS, "Streams deletes counted words")
+        wait_until(lambda: self.consumer.get_watermark_offsets(counted, 10)[0] > 0, PATIENCE_SECONDS, "Streams deletes counted words")
 
     def lose_the_broker(self):
-        """Kills the broker while the application counts."""
-        self.write()
-        self.broker.kill()
+        self.kill_while_counting(self.broker)
         self.broker.restart()
         self.write()
-        return self.check_counts(exactly=False)
+        return self.check_counts()
 
     def lose_the_state(self):
-        """Stops the application cleanly, deletes its local state, and starts it again."""
-        self.application.stop()
+        self.kill_while_counting(self.application)
         shutil.rmtree(self.state)
         return self.start()
 
     def die(self):
-        """Kills the application, and starts it again with its local state."""
-        self.write()
-        self.application.kill()
-        return self.start(exactly=False)
+        """The local state remains, and can contain uncommitted counts."""
+        self.kill_while_counting(self.application)
+        return self.start()
+
+    def stop(self):
+        self.application.stop()
+        check(self.counts() == self.expected, "the application counted words again")
 
 
 def streams(suite, home, broker):
     job = WordCount(home, broker)
     try:
-        if not suite.step("streams: counts words", job.create):
+        if not suite.step("streams: counts words exactly once", job.create):
             return
         suite.step("streams: creates its internal topics", job.check_topics)
         suite.step("streams: continues after kill -9 of the broker", job.lose_the_broker)
-        suite.step("streams: restores its state from the changelog", job.lose_the_state)
+        suite.step("streams: the broker compacts the changelog", job.check_compaction)
+        suite.step("streams: restores its state from the changelog after kill -9", job.lose_the_state)
         suite.step("streams: continues after kill -9 of the application", job.die)
-        suite.step("streams: stops cleanly", job.application.stop)
+        suite.step("streams: stops cleanly", job.stop)
     finally:
         job.application.kill()
