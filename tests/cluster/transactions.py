@@ -108,13 +108,16 @@ def coordinator_before_commit(cluster):
 
 
 def coordinator_between_markers(cluster):
-    """a new coordinator repeats a marker, and waits with another marker for a leader (KAFKA-19999)"""
+    """a new coordinator repeats a marker, and waits with another marker for a partition (KAFKA-19999)"""
     coordinator = coordinator_of(cluster, "prepared", TRANSACTION_KEY)
     online, offline = [node for node in cluster.brokers if node is not coordinator]
-    marked, unmarked = Topic(cluster, "prepared", [online.id]), Topic(cluster, "unmarked", [offline.id])
+    # Apache Kafka omits the marker of a partition without a leader. It waits only for a partition with too few replicas.
+    replicas = [online.id, offline.id] if any(node.kind == KAFKA for node in cluster.brokers) else [offline.id]
+    marked, unmarked = Topic(cluster, "prepared", [online.id]), Topic(cluster, "unmarked", replicas)
     with java_producer(cluster, marked.name) as producer:
         write(producer, "a", marked, unmarked)
         offline.stop()
+        cluster.until(lambda: offline.id not in online.broker_ids(), f"node {offline.id} is fenced")
         producer.commit()
         check_committed(marked, "a")
         wait_for_state(cluster, marked.name, "PrepareCommit")
@@ -259,7 +262,7 @@ def handover(cluster):
 
 def hand_over_to(cluster, kind):
     """The producers keep running. Node 2 is down, so that a committed transaction lacks its marker."""
-    topic, unmarked = Topic(cluster, f"open-for-{kind}", [1]), Topic(cluster, f"prepared-for-{kind}", [2])
+    topic, unmarked = Topic(cluster, f"open-for-{kind}", [1]), Topic(cluster, f"prepared-for-{kind}", [1, 2], {"min.insync.replicas": 2})
     topic.write("input")
     with java_producer(cluster, topic.name) as ongoing, java_producer(cluster, unmarked.name) as prepared:
         write(prepared, "aborted", topic, unmarked)
