@@ -15,8 +15,8 @@ use super::cold::{ColdRead, STEP_BYTES};
 use super::response::{FileSlice, Piece, Response};
 use super::warm;
 
-/// The most pieces that one system call sends.
-const SLICES_MAX: usize = 64;
+/// The most pieces that one system call sends: `IOV_MAX` of Linux. A fetch of small batches has thousands of pieces.
+const SLICES_MAX: usize = 1024;
 /// File pieces that are read at once for a connection: the next one is read while the current one is sent.
 const READS_MAX: usize = 2;
 /// How many queue items are searched for the next file piece.
@@ -130,14 +130,12 @@ impl Outbox {
     }
 
     fn poll_send_bytes(&self, stream: &mut Stream, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
-        let mut slices = [IoSlice::new(&[]); SLICES_MAX];
-        let mut count = 0;
-        for (slice, item) in slices.iter_mut().zip(&self.items) {
-            let Item::Bytes(bytes) = item else { break };
-            *slice = IoSlice::new(bytes);
-            count += 1;
-        }
-        let sent = ready!(Pin::new(stream).poll_write_vectored(cx, &slices[..count]))?;
+        let in_memory = self.items.iter().map_while(|item| match item {
+            Item::Bytes(bytes) => Some(IoSlice::new(bytes)),
+            Item::File(_) | Item::Reading(_) => None,
+        });
+        let slices: Vec<_> = in_memory.take(SLICES_MAX).collect();
+        let sent = ready!(Pin::new(stream).poll_write_vectored(cx, &slices))?;
         Poll::Ready(if sent == 0 { Err(io::ErrorKind::WriteZero.into()) } else { Ok(sent) })
     }
 
