@@ -1,6 +1,6 @@
 """The checks of transactions. librdkafka reads the transactions of each client, and writes transactions for it.
 
-An adapter's `transactional(transactional_id)` returns an initialized producer. Its methods wait for the broker and raise its errors:
+An adapter's `transactional(transactional_id)` returns a producer. Its methods wait for the broker and raise its errors:
 
     begin()    send(topic, partition, text)    commit()    abort()    close()
     consume(topic) reads the only record of a topic, and adds its offset to the transaction. The group's name is the transactional id
