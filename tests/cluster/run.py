@@ -63,7 +63,7 @@ LONG_LAYOUTS = {
     f"{name}, {label}": LAYOUTS[name]._replace(kinds=kinds[:len(LAYOUTS[name].roles)])
     for name in ("elections", "failover", "replication", "lagging", "transactions")
     for label, kinds in [("Kafka first", [KAFKA, TESTED, TESTED, TESTED]), ("Yeoul first", [TESTED, KAFKA, TESTED, KAFKA])]}
-LONG_LAYOUTS["handover"] = Layout([transactions.handover], [COMBINED, BROKER], transactions.HANDOVER_PROPERTIES, [KAFKA, "yeoul"])
+LONG_LAYOUTS["handover"] = Layout([transactions.handover], [COMBINED, BROKER, BROKER], kinds=[KAFKA, "yeoul", "yeoul"])
 LONG_LAYOUTS["voters, mixed"] = Layout([voters.kafka_joins_and_leaves], [COMBINED], voters.PROPERTIES, ["yeoul"])
 
 

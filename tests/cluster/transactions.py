@@ -9,7 +9,7 @@ from copy import copy
 
 from batch import TRANSACTIONAL
 from broker import check
-from failover import COORDINATOR_MOVES, GROUP_KEY, TRANSACTION_KEY, coordinator_of
+from failover import COORDINATOR_MOVES, TRANSACTION_KEY, coordinator_of
 from isolation import check_none_hangs, read_committed
 from reassignments import move
 from topics import Topic, expect, retried
@@ -17,7 +17,6 @@ from with_java import Client as JavaClient
 
 KAFKA = "apache-kafka"
 PROPERTIES = {"transaction.abort.timed.out.transaction.cleanup.interval.ms": 500}
-HANDOVER_PROPERTIES = {"offsets.topic.replication.factor": 1, "transaction.state.log.replication.factor": 1}
 BUSY = COORDINATOR_MOVES | {"CONCURRENT_TRANSACTIONS"}
 
 
@@ -251,30 +250,31 @@ def none_hangs(cluster):
 
 def handover(cluster):
     """open and prepared transactions move in a log directory from Apache Kafka to Yeoul, and back"""
-    cluster[2].stop()  # The internal topics must be on node 1.
-    for key_type in (GROUP_KEY, TRANSACTION_KEY):
-        coordinator_of(cluster, "any", key_type)
-    cluster.start()
+    for name in ("__consumer_offsets", "__transaction_state"):
+        cluster.create_topic(name, [[1]] * 5, {"cleanup.policy": "compact"})
     for kind in ("yeoul", KAFKA):
         hand_over_to(cluster, kind)
     check_none_hangs(cluster)
 
 
 def hand_over_to(cluster, kind):
-    """The producers keep running. Node 2 is down, so that a committed transaction lacks its marker."""
-    topic, unmarked = Topic(cluster, f"open-for-{kind}", [1]), Topic(cluster, f"prepared-for-{kind}", [1, 2], {"min.insync.replicas": 2})
+    """The producers keep running. Node 3 is down, so that a committed transaction lacks its marker."""
+    topic, unmarked = Topic(cluster, f"open-for-{kind}", [1]), Topic(cluster, f"prepared-for-{kind}", [2, 3])
     topic.write("input")
     with java_producer(cluster, topic.name) as ongoing, java_producer(cluster, unmarked.name) as prepared:
-        write(prepared, "aborted", topic, unmarked)
-        prepared.abort()
         write(ongoing, "a", topic)
         ongoing.consume(topic.name)
+        write(prepared, "aborted", topic, unmarked)
+        prepared.abort()
         write(prepared, "b", topic, unmarked)
-        cluster[2].stop()
+        cluster[3].stop()
+        unmarked.wait_for(isr={2})
         prepared.commit()
         wait_for_state(cluster, unmarked.name, "PrepareCommit")
         cluster[1].stop()
         cluster[1].kind = kind
+        cluster.start(1)
+        wait_for_state(cluster, unmarked.name, "PrepareCommit")
         cluster.start()
         check_committed(unmarked, "b")
         check_committed(topic, "input")
