@@ -11,6 +11,8 @@ const CHUNK_LEN_MAX: usize = 256;
 pub(crate) struct ChunkedSet<T> {
     /// Ascending. No chunk is empty.
     chunks: Vec<Arc<Vec<T>>>,
+    /// A lower bound for each chunk but the first. A search in the chunks themselves would miss the cache in each step.
+    bounds: Vec<T>,
 }
 
 impl<T: Copy + Ord> ChunkedSet<T> {
@@ -34,6 +36,7 @@ impl<T: Copy + Ord> ChunkedSet<T> {
         if chunk.len() == CHUNK_LEN_MAX {
             let upper = chunk.split_off(CHUNK_LEN_MAX / 2);
             chunk.shrink_to_fit();
+            self.bounds.insert(number, upper[0]);
             self.chunks.insert(number + 1, Arc::new(upper));
         }
     }
@@ -42,7 +45,10 @@ impl<T: Copy + Ord> ChunkedSet<T> {
     fn push(&mut self, element: T) {
         match self.chunks.last_mut().filter(|chunk| chunk.len() < CHUNK_LEN_MAX / 2) {
             Some(chunk) => Arc::make_mut(chunk).push(element),
-            None => self.chunks.push(Arc::new(vec![element])),
+            None => {
+                self.bounds.extend((!self.chunks.is_empty()).then_some(element));
+                self.chunks.push(Arc::new(vec![element]));
+            }
         }
     }
 
@@ -53,11 +59,14 @@ impl<T: Copy + Ord> ChunkedSet<T> {
         Arc::make_mut(chunk).remove(position);
         if chunk.is_empty() {
             self.chunks.remove(number);
+            if !self.bounds.is_empty() {
+                self.bounds.remove(number.saturating_sub(1));
+            }
         }
     }
 
     fn chunk_of(&self, element: T) -> usize {
-        self.chunks.partition_point(|chunk| chunk[0] <= element).saturating_sub(1)
+        self.bounds.partition_point(|bound| *bound <= element)
     }
 }
 

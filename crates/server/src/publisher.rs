@@ -3,7 +3,7 @@
 //! A separate thread applies the metadata, because creating and deleting logs blocks on the disk. Clients see a change only after it has
 //! been applied.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::mpsc::RecvTimeoutError;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use config::{BrokerConfig, TopicConfig};
 use controller::Assignment;
 use host::threads::{Mutex, Receiver, Sender};
 use host::{Clock, HashMap};
-use metadata::{ConfigResource, Delta, ResourceType, Topic};
+use metadata::{ConfigResource, Delta, Index, ResourceType, Topic};
 use protocol::Uuid;
 use quorum::{CommittedImage, MetadataListener, watch};
 use storage::{AppendError, Log, LogDir, StorageError, TopicIdPartition, TopicPartition};
@@ -185,7 +185,7 @@ impl Publisher {
         self.delete_topics(&Delta { deleted_topics, ..Delta::default() });
         self.rename_strays(committed);
         self.apply_broker_settings(committed);
-        committed.image.topics.iter().for_each(|topic| self.apply_topic(committed, topic));
+        self.apply_local_topics(committed);
     }
 
     fn publish(&mut self, committed: &CommittedImage, delta: &Delta) {
@@ -215,7 +215,7 @@ impl Publisher {
             return;
         }
         self.apply_broker_settings(committed);
-        committed.image.topics.iter().for_each(|topic| self.apply_topic(committed, topic));
+        self.apply_local_topics(committed);
     }
 
     fn apply_broker_settings(&self, committed: &CommittedImage) {
@@ -223,6 +223,21 @@ impl Publisher {
         let (own, all) = (of(ConfigResource::broker(self.node_id)), of(ConfigResource::all_brokers()));
         self.config.store(Arc::new(self.config.load().with_dynamic(&all, &own)));
         self.transactions.apply_settings(&self.config.load(), &committed.image);
+    }
+
+    /// Applies the partitions that this broker has or should have, and the topics of the coordinators. Skips the rest of a large cluster.
+    fn apply_local_topics(&mut self, committed: &CommittedImage) {
+        let topics = &committed.image.topics;
+        let logs: Vec<_> = self.directories.online().flat_map(|opened| opened.dir.logs()).collect();
+        let stored = logs.iter().map(|log| (&*log.id().topic, log.id().partition));
+        let assigned = topics.indexed(Index::Broker(self.node_id)).map(|(topic, number, _)| (&*topic.name, number));
+        let mut local = BTreeMap::from(self.coordinated_topics().map(|topic| (topic.name(), BTreeSet::new())));
+        for (name, number) in stored.chain(assigned) {
+            local.entry(name).or_default().insert(number);
+        }
+        for (name, numbers) in local {
+            topics.by_name(name).inspect(|topic| self.apply_partitions(committed, topic, &numbers, false));
+        }
     }
 
     fn apply_topic(&mut self, committed: &CommittedImage, topic: &Topic) {
@@ -391,8 +406,11 @@ impl Publisher {
     }
 
     fn coordinators_of(&self, topic: &str) -> Option<&dyn CoordinatedTopic> {
-        let all: [&dyn CoordinatedTopic; 2] = [&*self.groups, &*self.transactions];
-        all.into_iter().find(|coordinated| coordinated.name() == topic)
+        self.coordinated_topics().into_iter().find(|coordinated| coordinated.name() == topic)
+    }
+
+    fn coordinated_topics(&self) -> [&dyn CoordinatedTopic; 2] {
+        [&*self.groups, &*self.transactions]
     }
 
     /// Marks a partition as unusable, so that it is retried. Logs each reason once.
