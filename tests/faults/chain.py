@@ -9,7 +9,7 @@ from functools import partial
 from confluent_kafka import Producer
 
 from broker import NIGHTLY, Failure, check
-from isolation import check_none_hangs, read_committed
+from isolation import check_none_hangs, open_transactions, read_committed
 from transactional import transactor
 from workload import PROGRESS_SECONDS_MAX
 
@@ -129,6 +129,14 @@ class Chain:
             ends[message.partition()] = message.offset() + 1
         check(min(expected) >= RECORDS, f"{topic} lacks record {min(expected)}")
         return ends
+
+    def report_failure(self):
+        """Also prints the state that can block a group."""
+        self.cluster.report_failure()
+        for node in self.cluster.running_brokers():
+            print(*open_transactions(node, ()), node.probe("DescribeGroups", 5, {"groups": TOPICS[:-1]}), sep="\n")
+            for group in TOPICS[:-1]:
+                print(node.probe("OffsetFetch", 7, {"group_id": group, "topics": None, "require_stable": True}))
 
     def kill(self):
         for member in self.started:

@@ -107,7 +107,7 @@ def chain(suite, home):
         "each topic has each record once, in the order of its key": groups.finish}
     try:
         if not all(suite.step(f"chain: {title}", action) for title, action in steps.items()):
-            groups.cluster.report_failure()
+            groups.report_failure()
     finally:
         groups.kill()
         groups.cluster.kill()
