@@ -16,8 +16,8 @@ from workload import Workload
 HERE = Path(__file__).resolve().parent
 PROPERTIES = nemesis.PROPERTIES | {"transaction.abort.timed.out.transaction.cleanup.interval.ms": 500, "group.min.session.timeout.ms": 3_000}
 WORKERS = {"java": ["java-1", "java-2", "java-3"], "confluent": ["confluent-1"]}
-# No fault explains these errors, and applications such as Kafka Streams do not survive them.
-FORBIDDEN_ERRORS = {"InvalidTxnStateException", "InvalidPidMappingException", "UnknownServerException", "INVALID_PRODUCER_ID_MAPPING", "UNKNOWN"}
+# No fault explains these errors. INVALID_TXN_STATE is allowed, because Kafka also returns it for a commit after a timeout.
+FORBIDDEN_ERRORS = {"InvalidPidMappingException", "UnknownServerException", "INVALID_PRODUCER_ID_MAPPING", "UNKNOWN"}
 
 
 def transactor(cluster, client, name, role, *words):

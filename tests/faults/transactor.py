@@ -129,8 +129,9 @@ class Relay:
     def poll(self, consumer):
         self.messages = []
         while len(self.messages) < RELAYED_RECORDS_MAX and (message := consumer.poll(0.05)) is not None:
-            if not message.error():
-                self.messages.append(message)
+            if message.error():  # librdkafka does not repeat a failed OffsetFetch, so this member would stay idle.
+                raise KafkaException(message.error())
+            self.messages.append(message)
 
     def copy(self, producer):
         producer.begin_transaction()

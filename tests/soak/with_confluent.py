@@ -37,7 +37,7 @@ def read(bootstrap, *settings):
         "bootstrap.servers": bootstrap, "group.id": GROUP, "auto.offset.reset": "earliest", "enable.auto.commit": False,
         "session.timeout.ms": 6_000, "heartbeat.interval.ms": 1_000, "reconnect.backoff.max.ms": 1_000, "check.crcs": True,
         **settings_in(settings)})
-    consumer.subscribe(list(TOPICS), on_assign=lambda *_: say(ASSIGNED))
+    subscribe(consumer)
     for _ in UntilTerminated():
         count = handle_records(consumer, 0.2)
         sys.stdout.flush()
@@ -47,12 +47,24 @@ def read(bootstrap, *settings):
     return 0
 
 
+def subscribe(consumer):
+    consumer.subscribe(list(TOPICS), on_assign=lambda *_: say(ASSIGNED))
+
+
+def handle_error(consumer, error):
+    """librdkafka does not repeat a failed OffsetFetch (librdkafka#5586). The partitions stay idle until the next assignment."""
+    if "Failed to fetch committed offsets" in error.str():
+        consumer.unsubscribe()
+        subscribe(consumer)
+    say(ERROR, f"poll failed: {error!r}")
+
+
 def handle_records(consumer, seconds):
     """Prints records for some time, and returns their number. `consume` could report a rebalance before the records that preceded it."""
     count, end = 0, time.monotonic() + seconds
     while time.monotonic() < end and (message := consumer.poll(seconds)) is not None:
         if message.error():
-            say(ERROR, f"poll failed: {message.error()!r}")
+            handle_error(consumer, message.error())
         else:
             say(message.topic(), message.partition(), message.offset(), *name_of(message.value()))
             count += 1
