@@ -15,7 +15,9 @@ Copies records as a member of the group SOURCE. Prints `committed` after each tr
 
 import random
 import sys
+import threading
 import time
+from concurrent.futures import Future
 from contextlib import closing
 from pathlib import Path
 
@@ -42,6 +44,18 @@ def new_consumer(bootstrap, group):
     return Consumer(CLIENT | {
         "bootstrap.servers": bootstrap, "group.id": group, "isolation.level": "read_committed", "enable.auto.commit": False,
         "auto.offset.reset": "earliest", "session.timeout.ms": 3_000, "heartbeat.interval.ms": 300, "fetch.queue.backoff.ms": 10})
+
+
+def send_offsets(producer, offsets, membership):
+    """The call can hang after the group coordinator has left the metadata (librdkafka#5511), and ignores its timeout (librdkafka#5456)."""
+    def call():
+        try:
+            outcome.set_result(producer.send_offsets_to_transaction(offsets, membership, SECONDS_MAX))
+        except KafkaException as error:
+            outcome.set_exception(error)
+    outcome = Future()
+    threading.Thread(target=call, daemon=True).start()
+    outcome.result(SECONDS_MAX)
 
 
 class Mix:
@@ -111,8 +125,8 @@ class Relay:
         for _ in until_terminated:
             try:
                 self.run_member(new_producer(self.bootstrap, self.transactional_id), until_terminated)
-            except KafkaException as error:
-                print(error, file=sys.stderr)
+            except (KafkaException, TimeoutError) as error:
+                print(repr(error), file=sys.stderr)
 
     def run_member(self, producer, until_terminated):
         with closing(new_consumer(self.bootstrap, self.source)) as consumer:
@@ -138,7 +152,7 @@ class Relay:
         for message in self.messages:
             producer.produce(self.target, message.value(), message.key())
         ends = {message.partition(): message.offset() + 1 for message in self.messages}
-        producer.send_offsets_to_transaction([TopicPartition(self.source, *end) for end in ends.items()], self.membership, SECONDS_MAX)
+        send_offsets(producer, [TopicPartition(self.source, *end) for end in ends.items()], self.membership)
         producer.commit_transaction(SECONDS_MAX)
         print("committed", flush=True)
 
