@@ -132,7 +132,7 @@ impl Cluster {
         let deadline = Instant::now() + self.options().retry_for;
         loop {
             let connection = self.coordinator(group_id).await?;
-            match committed::fetch(&connection, group_id, None).await {
+            match committed::fetch(&connection, group_id).await {
                 Err(error) if error.is_retriable() && self.pause(deadline).await => {}
                 offsets => return offsets,
             }

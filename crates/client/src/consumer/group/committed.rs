@@ -15,6 +15,8 @@ use crate::error::{ClientError, check};
 
 /// The last version of OffsetFetch that uses topic names; later ones use topic ids.
 const BY_NAME_MAX: i16 = 9;
+/// The first version of OffsetFetch that can wait for transactions (KIP-447).
+const STABLE_FROM: i16 = 7;
 /// The first version of OffsetFetch that supports several groups (KIP-709).
 const GROUPS_FROM: i16 = 8;
 
@@ -27,22 +29,16 @@ pub struct CommittedOffset {
     pub leader_epoch: Option<i32>,
 }
 
-/// Returns the committed offsets of these partitions, or of all.
+/// Returns all committed offsets, also if an open transaction will change them.
 pub(crate) async fn fetch(
     connection: &Connection,
     group_id: &str,
-    partitions: Option<&[TopicPartition]>,
 ) -> Result<BTreeMap<TopicPartition, CommittedOffset>, ClientError> {
-    if partitions.is_some_and(<[TopicPartition]>::is_empty) {
-        return Ok(BTreeMap::new());
-    }
     let version = connection.version::<OffsetFetchRequest>(BY_NAME_MAX)?;
-    let response = connection.call_up_to(&request(group_id, partitions, version), BY_NAME_MAX).await?;
-    read(response, &TopicNames::new())
+    read(connection.call_up_to(&request(group_id, None, version), version).await?, &TopicNames::new())
 }
 
-/// Like [`fetch`], for a member whose epoch the coordinator checks. This way a member does not get the offset of a partition that now
-/// belongs to another one.
+/// Returns the offsets at which a member continues. Fails with a retriable error while a transaction has pending offsets.
 pub(super) async fn fetch_as(
     connection: &Connection,
     group_id: &str,
@@ -50,11 +46,21 @@ pub(super) async fn fetch_as(
     partitions: &[TopicPartition],
     names: &TopicNames,
 ) -> Result<BTreeMap<TopicPartition, CommittedOffset>, ClientError> {
-    let version = connection.version::<OffsetFetchRequest>(i16::MAX)?;
-    if !identity.is_by_epoch || version < GROUPS_FROM || partitions.is_empty() {
-        return fetch(connection, group_id, Some(partitions)).await;
+    if partitions.is_empty() {
+        return Ok(BTreeMap::new());
     }
+    let version =
+        connection.version::<OffsetFetchRequest>(if identity.is_by_epoch { i16::MAX } else { BY_NAME_MAX })?;
     let mut request = request(group_id, Some(partitions), version);
+    request.require_stable = version >= STABLE_FROM;
+    if identity.is_by_epoch {
+        add_member(&mut request, &identity, names);
+    }
+    read(connection.call_up_to(&request, version).await?, names)
+}
+
+/// The coordinator checks the epoch, so that a member does not get the offset of a partition that now belongs to another member.
+fn add_member(request: &mut OffsetFetchRequest, identity: &Identity, names: &TopicNames) {
     let id = |name: &str| names.iter().find(|(_, known)| *known == name).map(|(id, _)| *id);
     for group in &mut request.groups {
         group.member_id = Some(identity.member_id.clone());
@@ -63,7 +69,6 @@ pub(super) async fn fetch_as(
             topic.topic_id = id(&topic.name).unwrap_or_default();
         }
     }
-    read(connection.call(&request).await?, names)
 }
 
 fn request(group_id: &str, partitions: Option<&[TopicPartition]>, version: i16) -> OffsetFetchRequest {
