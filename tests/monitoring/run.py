@@ -16,14 +16,14 @@ import threading
 import time
 import urllib.error
 import urllib.request
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 
 sys.path[:0] = [str(Path(__file__).resolve().parent.parent)]
 
 from batch import TRANSACTIONAL, batch, record  # noqa: E402
 from broker import Broker, Suite, check, free_ports, frame, lists_a_broker, receive, wait_until, yeoul_binary  # noqa: E402
-from confluent_kafka import Consumer, Producer, TopicPartition  # noqa: E402
+from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition  # noqa: E402
 from confluent_kafka.admin import AdminClient, NewTopic  # noqa: E402
 from google.protobuf import json_format  # noqa: E402
 from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest  # noqa: E402
@@ -359,14 +359,41 @@ class SeenBroker(Broker):
         self.extra = {"yeoul.http.listener": f"127.0.0.1:{self.http_port}", **(properties or {})}
 
 
+def open_transaction(broker, name, timeout_ms=900_000):
+    producer = Producer({"bootstrap.servers": broker.bootstrap, "transactional.id": name, "transaction.timeout.ms": timeout_ms})
+    producer.init_transactions(ANSWER_SECONDS)
+    producer.begin_transaction()
+    producer.produce(TOPIC, name.encode(), partition=1)
+    check(producer.flush(ANSWER_SECONDS) == 0, "the broker did not acknowledge the record")
+    return producer
+
+
+def transaction_incidents(broker):
+    open_transaction(broker, "slow", 8000)
+    with suppress(KafkaException):
+        open_transaction(broker, "patient", 900_001)
+    for cause in ("another producer started with the same id", "its timeout is out of range", "it exceeded its timeout"):
+        wait_until(lambda: cause in broker.log.read_text(), ANSWER_SECONDS, f"the log says: {cause}")
+
+
+def pending_offsets(broker):
+    """The transaction commits the offset of its own record, so the consumer must skip all earlier records."""
+    member = Consumer({"bootstrap.servers": broker.bootstrap, "group.id": GROUP, "isolation.level": "read_uncommitted"})
+    _, end = member.get_watermark_offsets(TopicPartition(TOPIC, 1), ANSWER_SECONDS)
+    producer = open_transaction(broker, "pending")
+    producer.send_offsets_to_transaction([TopicPartition(TOPIC, 0, 1), TopicPartition(TOPIC, 1, end)], member.consumer_group_metadata())
+    flags = f"--bootstrap-server {broker.bootstrap} --topic {TOPIC} --group {GROUP} --from-beginning --max-messages 1 --timeout-ms 60000"
+    with subprocess.Popen([yeoul_binary(), "consume", *flags.split()], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as consumer:
+        check(any("Retrying" in line for line in consumer.stderr), "the consumer did not wait for the transaction")
+        producer.commit_transaction(ANSWER_SECONDS)
+        read, _ = consumer.communicate(timeout=ANSWER_SECONDS)
+    check(read == "pending\n", f"the consumer read {read!r}")
+
+
 def hanging_transaction(broker):
     """The broker must report only the transaction that no coordinator knows, and the command in its log must abort it."""
     create_topic(broker)
-    producer = Producer({"bootstrap.servers": broker.bootstrap, "transactional.id": "slow", "transaction.timeout.ms": 900_000})
-    producer.init_transactions(ANSWER_SECONDS)
-    producer.begin_transaction()
-    producer.produce(TOPIC, b"open", partition=1)
-    check(producer.flush(ANSWER_SECONDS) == 0, "the broker did not acknowledge the record")
+    open_transaction(broker, "slow")
     data = [{"index": 0, "records": batch(record(b"hangs"), attributes=TRANSACTIONAL, producer=(5001, 0, 0))}]
     with closing(Connection(broker.port)) as connection:
         connection.ask("Produce", 11, {"transactional_id": "nobody", "acks": -1, "topic_data": [{"name": TOPIC, "partition_data": data}]})
@@ -420,6 +447,8 @@ def main():
         properties = {"transaction.partition.verification.enable": "false", "transaction.abort.timed.out.transaction.cleanup.interval.ms": "500"}
         with SeenBroker(Path(home) / "four", properties) as broker:
             suite.step("a hanging transaction", hanging_transaction, broker)
+            suite.step("the log explains the errors of transactional producers", transaction_incidents, broker)
+            suite.step("the console consumer reports pending offsets, and waits for them", pending_offsets, broker)
             suite.last_words_of(broker)
     return suite.end()
 

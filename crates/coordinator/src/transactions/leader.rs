@@ -5,7 +5,7 @@ use std::sync::Arc;
 use engine::{Decision, Now};
 
 use super::held::Wait;
-use super::{LiveTransactions, Message, Record, Timer, Transaction, TransactionCoordinatorState};
+use super::{Incident, LiveTransactions, Message, Record, Timer, Transaction, TransactionCoordinatorState};
 
 /// The coordinator during one decision. `state` does not contain the records of this decision.
 pub(super) struct Leader<'a> {
@@ -29,6 +29,10 @@ impl Leader<'_> {
 
     pub fn store(&mut self, id: &Arc<str>, transaction: impl Into<Arc<Transaction>>) {
         self.decision.append(Record { transactional_id: id.clone(), value: Some(transaction.into()) });
+    }
+
+    pub fn log(&mut self, id: &Arc<str>, incident: Incident) {
+        self.decision.send(Message::Log(id.clone(), incident));
     }
 
     pub fn set_timer(&mut self, timer: Timer, after_ms: i64) {
@@ -58,9 +62,9 @@ impl Leader<'_> {
     }
 
     fn abort_if_timed_out(&mut self, id: &Arc<str>, transaction: &Transaction) {
-        if transaction.has_timed_out(self.now.wall_ms) {
-            // If the abort must wait for a producer id, `use_producer_id` or the next check repeats it.
-            let _ = self.fence(id, transaction);
+        // If the abort must wait for a producer id, `use_producer_id` or the next check repeats it.
+        if transaction.has_timed_out(self.now.wall_ms) && self.fence(id, transaction).is_ok() {
+            self.log(id, Incident::TimedOut(transaction.timeout_ms));
         }
     }
 

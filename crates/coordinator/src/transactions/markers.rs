@@ -8,11 +8,13 @@ use protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableT
 
 use super::leader::Leader;
 use super::transaction::by_topic;
-use super::{Message, Partition, Partitions, Producer, Timer, Transaction};
+use super::{Incident, Message, Partition, Partitions, Producer, Timer, Transaction};
 
 /// The pause before the first retry of a marker. Each retry doubles it.
 const BACKOFF_MS_MIN: i64 = 10;
 const BACKOFF_MS_MAX: i64 = 1_000;
+/// These retries take about 15 seconds, which is longer than a failover.
+const RETRIES_BEFORE_WARNING: u32 = 20;
 
 /// The outcome of a transaction, for its partitions.
 #[derive(Clone, Debug)]
@@ -49,13 +51,17 @@ pub(super) struct Delivery {
     in_flight: BTreeMap<Partition, Arc<Marker>>,
     /// The partitions that wait for the next attempt.
     unsent: Partitions,
-    backoff_ms: i64,
+    retries: u32,
 }
 
 impl Delivery {
     /// Returns the partitions that have not acknowledged the marker.
     pub fn missing(&self) -> Partitions {
         self.in_flight.keys().chain(&self.unsent).cloned().collect()
+    }
+
+    fn backoff_ms(&self) -> i64 {
+        BACKOFF_MS_MIN.saturating_mul(2_i64.saturating_pow(self.retries)).min(BACKOFF_MS_MAX)
     }
 
     fn next_attempt(&mut self) -> Message {
@@ -82,7 +88,7 @@ impl Leader<'_> {
         let Transaction { producer, is_v2, phase, .. } = *prepared;
         let marker = Marker { transactional_id: id.clone(), producer, committed: phase.is_commit(), is_v2 };
         let unsent = prepared.partitions.clone();
-        let mut delivery = Delivery { marker, in_flight: BTreeMap::new(), unsent, backoff_ms: BACKOFF_MS_MIN };
+        let mut delivery = Delivery { marker, in_flight: BTreeMap::new(), unsent, retries: 0 };
         self.decision.send(delivery.next_attempt());
         self.live.deliveries.insert(id.clone(), delivery);
     }
@@ -91,7 +97,7 @@ impl Leader<'_> {
     pub fn note_marker_outcomes(&mut self, marker: &Arc<Marker>, outcomes: Vec<(Partition, ErrorCode)>) {
         let id = &marker.transactional_id;
         let Some(delivery) = self.live.deliveries.get_mut(id) else { return };
-        let (has_timer, backoff_ms) = (!delivery.unsent.is_empty(), delivery.backoff_ms);
+        let (has_timer, backoff_ms) = (!delivery.unsent.is_empty(), delivery.backoff_ms());
         outcomes.into_iter().for_each(|(partition, error)| delivery.note(marker, partition, error));
         if delivery.in_flight.is_empty() && delivery.unsent.is_empty() {
             self.complete(id, &self.state.transactions[id]);
@@ -100,10 +106,13 @@ impl Leader<'_> {
         }
     }
 
-    pub fn retry_markers(&mut self, id: &str) {
-        if let Some(delivery) = self.live.deliveries.get_mut(id).filter(|delivery| !delivery.unsent.is_empty()) {
-            delivery.backoff_ms = (2 * delivery.backoff_ms).min(BACKOFF_MS_MAX);
-            self.decision.send(delivery.next_attempt());
+    pub fn retry_markers(&mut self, id: &Arc<str>) {
+        let Some(delivery) = self.live.deliveries.get_mut(id) else { return };
+        let Some(partition) = delivery.unsent.first().cloned() else { return };
+        delivery.retries = delivery.retries.saturating_add(1);
+        self.decision.send(delivery.next_attempt());
+        if delivery.retries == RETRIES_BEFORE_WARNING {
+            self.log(id, Incident::MarkerDelayed(partition));
         }
     }
 

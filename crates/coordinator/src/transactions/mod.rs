@@ -29,7 +29,7 @@ mod verification;
 pub use describe::ListFilter;
 pub use markers::Marker;
 pub use record::{Record, to_batches};
-pub use request::{Action, Message, ProducerRequest, Reply, Request};
+pub use request::{Action, Incident, Message, ProducerRequest, Reply, Request};
 pub use settings::Settings;
 pub use state::{LiveTransactions, Timer, TransactionCoordinatorState};
 pub use transaction::{Partition, Partitions, Phase, Producer, Transaction, by_topic};

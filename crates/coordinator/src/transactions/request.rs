@@ -109,4 +109,19 @@ pub enum Message {
     WriteMarker(Arc<Marker>, Partitions),
     /// Get a producer id for this transactional id, and report it with [`Request::ProducerIdAllocated`]. A failure needs no report.
     AllocateProducerId(Arc<str>),
+    /// Log an incident of this transactional id.
+    Log(Arc<str>, Incident),
+}
+
+/// An event whose cause an operator cannot learn from the producer's error.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Incident {
+    /// The coordinator has aborted a transaction after this timeout in milliseconds.
+    TimedOut(i32),
+    /// A producer has requested this timeout in milliseconds, which is out of range.
+    InvalidTimeout(i32),
+    /// A new producer has aborted the transaction of its predecessor.
+    Superseded,
+    /// This partition has not accepted a marker after many retries.
+    MarkerDelayed(Partition),
 }

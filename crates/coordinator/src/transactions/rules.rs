@@ -7,7 +7,7 @@ use protocol::ErrorCode;
 use super::held::Wait;
 use super::leader::Leader;
 use super::transaction::{EPOCH_MAX, TWO_PHASE_TIMEOUT_MS};
-use super::{Action, Partitions, Phase, Producer, ProducerRequest, Reply, Transaction};
+use super::{Action, Incident, Partitions, Phase, Producer, ProducerRequest, Reply, Transaction};
 
 /// The limit of a record key. A decoded id can exceed it, because three bytes replace each byte of invalid UTF-8.
 const ID_BYTES_MAX: usize = i16::MAX as usize;
@@ -37,8 +37,7 @@ impl Leader<'_> {
         let known = current.ok_or(Refusal::Error(ErrorCode::InvalidProducerIdMapping));
         match &request.action {
             &Action::Init { timeout_ms, enable_two_phase_commit, keep_prepared } => {
-                let timeout_ms =
-                    self.check_init(request.producer, timeout_ms, enable_two_phase_commit, keep_prepared)?;
+                let timeout_ms = self.check_init(request, timeout_ms, enable_two_phase_commit, keep_prepared)?;
                 match current {
                     Some(current) => self.init_again(request, current, timeout_ms),
                     None => self.init_first(&request.transactional_id, timeout_ms),
@@ -53,8 +52,14 @@ impl Leader<'_> {
     }
 
     /// Returns the timeout to store.
-    fn check_init(&self, producer: Producer, timeout_ms: i32, is_two_phase: bool, keep_prepared: bool) -> Result<i32> {
-        let settings = &self.state.settings;
+    fn check_init(
+        &mut self,
+        request: &ProducerRequest,
+        timeout_ms: i32,
+        is_two_phase: bool,
+        keep_prepared: bool,
+    ) -> Result<i32> {
+        let (settings, producer) = (&self.state.settings, request.producer);
         require(
             (producer.id == Producer::NONE.id) == (producer.epoch == Producer::NONE.epoch),
             ErrorCode::InvalidRequest,
@@ -64,7 +69,8 @@ impl Leader<'_> {
         if is_two_phase {
             return Ok(TWO_PHASE_TIMEOUT_MS);
         }
-        require((1..=settings.timeout_max_ms).contains(&timeout_ms), ErrorCode::InvalidTransactionTimeout)?;
+        require((1..=settings.timeout_max_ms).contains(&timeout_ms), ErrorCode::InvalidTransactionTimeout)
+            .inspect_err(|_| self.log(&request.transactional_id, Incident::InvalidTimeout(timeout_ms)))?;
         Ok(timeout_ms)
     }
 
@@ -82,6 +88,9 @@ impl Leader<'_> {
         require(sender == Producer::NONE || is_known, request.fenced_error())?;
         if current.phase == Phase::Ongoing {
             self.fence(id, current)?;
+            if sender != current.producer {
+                self.log(id, Incident::Superseded);
+            }
             return Ok(Reply::Failed(ErrorCode::ConcurrentTransactions));
         }
         let producer = self.next_instance(request, current.producer)?;
@@ -134,6 +143,8 @@ impl Leader<'_> {
         current.check_not_preparing()?;
         if current.succeeds(request.producer) {
             require(current.phase.is_complete(), request.fenced_error())?;
+            // Kafka Streams recovers from a fenced producer, but stops after INVALID_TXN_STATE (KAFKA-20785).
+            require(!(committed && current.was_aborted_after_timeout()), request.fenced_error())?;
             return current.repeat_end(committed);
         }
         current.check_producer(request)?;

@@ -170,8 +170,15 @@ impl Transaction {
     }
 
     pub(super) fn has_timed_out(&self, now_ms: i64) -> bool {
-        let is_late = now_ms.saturating_sub(self.start_ms) > i64::from(self.timeout_ms);
-        self.phase == Phase::Ongoing && self.timeout_ms != TWO_PHASE_TIMEOUT_MS && is_late
+        self.phase == Phase::Ongoing && self.exceeds_timeout(now_ms)
+    }
+
+    pub(super) fn was_aborted_after_timeout(&self) -> bool {
+        self.phase == Phase::CompleteAbort && self.exceeds_timeout(self.update_ms)
+    }
+
+    fn exceeds_timeout(&self, end_ms: i64) -> bool {
+        self.timeout_ms != TWO_PHASE_TIMEOUT_MS && end_ms.saturating_sub(self.start_ms) > i64::from(self.timeout_ms)
     }
 
     pub(super) fn has_expired(&self, now_ms: i64, expiration_ms: i64) -> bool {

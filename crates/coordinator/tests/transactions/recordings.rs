@@ -68,9 +68,15 @@ fn comparable(mut entries: Vec<Entry>) -> Vec<String> {
     entries.iter().map(Entry::comparable).collect()
 }
 
+/// Kafka fixed KAFKA-20785 after 4.4.0. The transactions of the ids `slow…` and `late` time out.
+fn with_later_fixes(line: &str) -> String {
+    let has_timed_out = line.starts_with("end 5 slow") || line.starts_with("end 5 late");
+    if has_timed_out { line.replace("INVALID_TXN_STATE", "PRODUCER_FENCED") } else { line.to_owned() }
+}
+
 fn entries_of_step(cluster: &mut Cluster, line: &str) -> Vec<Entry> {
     let counts = cluster.logs.each_ref().map(|log| log.batches.len());
-    cluster.play(line);
+    cluster.play(&with_later_fixes(line));
     let mut entries = Vec::new();
     for (log, count) in counts.into_iter().enumerate() {
         for batch in &cluster.logs[log].batches[count..] {

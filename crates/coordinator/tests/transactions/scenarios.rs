@@ -100,6 +100,16 @@ fn a_transaction_does_not_complete_while_the_retry_of_a_marker_is_in_flight() {
     assert_eq!(cluster.phase(), Phase::CompleteCommit);
 }
 
+/// KAFKA-20785
+#[test]
+fn a_commit_after_a_timeout_is_fenced() {
+    ongoing().play(
+        "wait 70000
+         end 5 a 0 0 commit => PRODUCER_FENCED -1 -1
+         end 5 a 0 0 abort => NONE 0 1",
+    );
+}
+
 /// KAFKA-19367
 #[test]
 fn a_timeout_in_the_last_epoch_leads_to_a_new_producer_id() {

@@ -46,6 +46,7 @@ impl State for TransactionCoordinatorState {
     fn send(message: Message, log: &Log, network: &mut Vec<Packet>) {
         match message {
             Message::AllocateProducerId(id) => network.push(Packet::Call(Caller::Nobody, Call::AllocateProducerId(id))),
+            Message::Log(..) => {}
             Message::WriteMarker(marker, partitions) => {
                 check_marker_is_durable(&marker, log);
                 for partition in partitions {

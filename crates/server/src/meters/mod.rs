@@ -36,6 +36,8 @@ pub(crate) struct Meters {
     pub(crate) slow: LogLimiter,
     /// Limits how often the broker logs that a partition rejects a transaction marker.
     pub(crate) rejected_markers: LogLimiter,
+    /// Limits how often the broker logs timeouts and other incidents of transactions.
+    pub(crate) transaction_incidents: LogLimiter,
     /// Limits how often the broker logs that it rejects members of groups with the new protocol.
     pub(crate) rejected_protocols: LogLimiter,
     /// Limits how often the broker logs that consumer groups wait.
@@ -57,6 +59,7 @@ impl Meters {
             at_work: Budget::new(requests_max),
             waiting_fetches: AtomicI64::new(0),
             slow: LogLimiter::default(),
+            transaction_incidents: LogLimiter::default(),
             rejected_markers: LogLimiter::each_minute(),
             rejected_protocols: LogLimiter::each_minute(),
             waiting_groups: LogLimiter::each_minute(),

@@ -10,6 +10,7 @@ use futures::{FutureExt, StreamExt};
 use metadata::Image;
 use protocol::ErrorCode;
 
+use super::incidents;
 use super::marker_queue::{Attempt, MarkerBatch, MarkerQueue};
 use crate::coordinators::Sender;
 use crate::{Broker, api};
@@ -65,6 +66,7 @@ impl<'a> Delivery<'a> {
                 self.local_work.push(allocate_producer_id(self.broker, sender, id).boxed())
             }
             Message::WriteMarker(marker, partitions) => self.route(sender, &marker, partitions),
+            Message::Log(id, incident) => incidents::log(self.broker, &id, incident),
         }
     }
 

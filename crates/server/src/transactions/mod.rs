@@ -2,6 +2,7 @@
 
 mod delivery;
 mod hanging;
+mod incidents;
 mod marker_queue;
 
 use std::sync::Arc;

@@ -52,7 +52,7 @@ enum Action {
     /// Describe the active producers of a partition
     #[command(help_template = HELP, before_help = PRODUCERS)]
     DescribeProducers(ProducersArgs),
-    /// Abort a hanging transaction in a partition, of which the coordinator has no record
+    /// Abort a hanging transaction in a partition. An ongoing transaction would lose its records there
     #[command(help_template = HELP, before_help = ABORT)]
     Abort(AbortArgs),
     /// Find hanging transactions, which block consumers
@@ -65,7 +65,7 @@ enum Action {
 
 #[derive(Args, Debug)]
 struct ListArgs {
-    /// Only transactions that are open for longer than this; all if negative
+    /// Only transactions that began longer ago than this; all if negative
     #[arg(long, value_name = "MS", allow_negative_numbers = true)]
     duration_filter: Option<i64>,
     /// Only transactional IDs that match this regular expression, which the broker evaluates
