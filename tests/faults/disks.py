@@ -2,7 +2,11 @@
 
 import subprocess
 
+from broker import check
 from mounts import Mounted, make_ext4
+
+# The exit code of e2fsck.
+ERRORS_CORRECTED = 1
 
 
 class Disk(Mounted):
@@ -23,8 +27,10 @@ class Disk(Mounted):
             subprocess.run(["losetup", "--detach", device], check=True)  # It takes effect with the unmount.
 
     def remount(self):
-        """Recovers the file system after `fail`."""
+        """Recovers the file system after `fail`, as a boot does. A failure during an unlink can leave an entry without an inode."""
         self.__exit__()
+        checked = subprocess.run(["e2fsck", "-f", "-y", self.image], capture_output=True, text=True)
+        check(checked.returncode <= ERRORS_CORRECTED, f"e2fsck failed: {checked.stdout} {checked.stderr}")
         self.__enter__()
 
     def free(self):
