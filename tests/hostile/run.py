@@ -219,6 +219,17 @@ def many_markers(broker):
     check_alive(broker)
 
 
+def long_patterns(broker):
+    """The parser would need 100 MB for each of these patterns."""
+    connections = [Connection(broker.port) for _ in range(12)]
+    for connection in connections:
+        connection.send("ListTransactions", 2, {"transactional_id_pattern": r"\w" * 16_000})
+    for connection in connections:
+        with closing(connection):
+            connection.receive_frame()
+    check_alive(broker)
+
+
 def create_topic(broker):
     """Creates the topic with one partition."""
     with socket.create_connection(("127.0.0.1", broker.port), timeout=ANSWER_SECONDS) as connection:
@@ -236,6 +247,7 @@ def checks():
     yield "half a frame does not block other clients", slow_neighbour
     yield "responses keep the order of the requests", pipelined
     yield "5,000 transaction markers in a request", many_markers
+    yield "12 regular expressions of 32 kB", long_patterns
     yield "200 connections that announce 90 MB each", promises
 
 

@@ -84,6 +84,8 @@ pub struct Broker {
     pub(crate) groups: Arc<Groups>,
     pub(crate) transactions: Arc<Transactions>,
     pub(crate) hanging_transactions: HangingTransactions,
+    /// Requests with a regular expression take turns, so that they use at most one core.
+    pub(crate) pattern_turn: tokio::sync::Mutex<()>,
     pub(crate) controller_channel: ControllerChannel,
     pub(crate) broker_channel: BrokerChannel,
     pub(crate) automatic_topics: AutomaticTopics,

@@ -4,7 +4,9 @@
 
 use std::time::Duration;
 
+use futures::future::{JoinAll, join_all};
 use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::task::coop::{Unconstrained, unconstrained};
 
 /// Larger requests, in bytes, can name thousands of topics and take long.
 pub(crate) const LARGE_REQUEST_BYTES: usize = 16 * 1024;
@@ -17,5 +19,23 @@ pub(crate) fn run_blocking<T>(work: impl FnOnce() -> T) -> T {
         Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
         // On a runtime with one thread, no other worker can take over.
         _ => work(),
+    }
+}
+
+/// Waits for any number of futures in linear time. With tokio's budget, each poll would complete 128 of them and visit all others.
+pub(crate) fn join_many<I: IntoIterator<Item: Future>>(futures: I) -> Unconstrained<JoinAll<I::Item>> {
+    unconstrained(join_all(futures))
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_single_poll_completes_all_ready_futures() {
+        let closed = (0..1_000).map(|_| tokio::sync::oneshot::channel::<()>().1);
+        assert_eq!(join_many(closed).now_or_never().map(|results| results.len()), Some(1_000));
     }
 }

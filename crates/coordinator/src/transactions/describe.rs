@@ -40,11 +40,15 @@ impl ListFilter {
         self.states.iter().filter(|name| !is_known(name)).cloned().collect()
     }
 
-    fn accepts(&self, id: &str, transaction: &Transaction) -> bool {
+    /// Whether an id matches the pattern. This can take long, so the coordinator leaves it to the receiver of [`Reply::Listed`].
+    pub fn matches(&self, id: &str) -> bool {
+        self.pattern.as_ref().is_none_or(|pattern| pattern.is_match(id))
+    }
+
+    fn accepts(&self, transaction: &Transaction) -> bool {
         (self.states.is_empty() || self.states.contains(transaction.phase.name()))
             && (self.producer_ids.is_empty() || self.producer_ids.contains(&transaction.producer.id))
             && self.started_before_ms.is_none_or(|before_ms| transaction.start_ms < before_ms)
-            && self.pattern.as_ref().is_none_or(|pattern| pattern.is_match(id))
     }
 }
 
@@ -73,7 +77,7 @@ impl TransactionCoordinatorState {
     }
 
     pub(super) fn list(&self, filter: &ListFilter) -> Reply {
-        let accepted = self.transactions.iter().filter(|(id, transaction)| filter.accepts(id, transaction));
+        let accepted = self.transactions.iter().filter(|(_, transaction)| filter.accepts(transaction));
         let listed = accepted.map(|(id, transaction)| list_transactions_response::TransactionState {
             transactional_id: id.to_string(),
             producer_id: transaction.producer.id,

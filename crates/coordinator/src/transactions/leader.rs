@@ -5,7 +5,11 @@ use std::sync::Arc;
 use engine::{Decision, Now};
 
 use super::held::Wait;
-use super::{Incident, LiveTransactions, Message, Record, Timer, Transaction, TransactionCoordinatorState};
+use super::{Incident, LiveTransactions, Message, Record, Settings, Timer, Transaction, TransactionCoordinatorState};
+
+/// The records of a decision form one append, which must fit into a segment of 1 MiB. A sweep pauses after this many bytes.
+const SWEEP_BYTES_MAX: usize = 512 * 1024;
+const SWEEP_PAUSE_MS: i64 = 10;
 
 /// The coordinator during one decision. `state` does not contain the records of this decision.
 pub(super) struct Leader<'a> {
@@ -57,8 +61,9 @@ impl Leader<'_> {
     }
 
     pub fn abort_timed_out(&mut self) {
-        self.state.transactions.iter().for_each(|(id, transaction)| self.abort_if_timed_out(id, transaction));
-        self.set_timer(Timer::Timeouts, self.state.settings.timeout_check_interval_ms);
+        let (now_ms, interval_ms) = (self.now.wall_ms, self.state.settings.timeout_check_interval_ms);
+        let is_complete = self.sweep(|transaction| transaction.has_timed_out(now_ms), Self::abort_if_timed_out);
+        self.set_timer(Timer::Timeouts, if is_complete { interval_ms } else { SWEEP_PAUSE_MS });
     }
 
     fn abort_if_timed_out(&mut self, id: &Arc<str>, transaction: &Transaction) {
@@ -69,12 +74,31 @@ impl Leader<'_> {
     }
 
     pub fn remove_expired(&mut self) {
-        for (id, transaction) in &self.state.transactions {
-            if transaction.has_expired(self.now.wall_ms, self.state.settings.expiration_ms) {
-                self.live.previous_epochs.remove(id);
-                self.decision.append(Record { transactional_id: id.clone(), value: None });
+        let Settings { expiration_ms, expiration_check_interval_ms: interval_ms, .. } = self.state.settings;
+        let now_ms = self.now.wall_ms;
+        let is_complete = self.sweep(|transaction| transaction.has_expired(now_ms, expiration_ms), Self::remove);
+        self.set_timer(Timer::Expiration, if is_complete { interval_ms } else { SWEEP_PAUSE_MS });
+    }
+
+    fn remove(&mut self, id: &Arc<str>, _: &Transaction) {
+        self.live.previous_epochs.remove(id);
+        self.decision.append(Record { transactional_id: id.clone(), value: None });
+    }
+
+    /// Changes the due transactions. Returns false if some must wait for the next sweep.
+    fn sweep(&mut self, is_due: impl Fn(&Transaction) -> bool, change: fn(&mut Self, &Arc<str>, &Transaction)) -> bool {
+        let mut total = 0;
+        for (id, transaction) in self.state.transactions.iter().filter(|(_, transaction)| is_due(transaction)) {
+            let bytes = transaction.batch_bytes_max(id);
+            if bytes > self.state.settings.batch_bytes_max {
+                self.log(id, Incident::TooLarge(bytes));
+            } else if total == 0 || total + bytes <= SWEEP_BYTES_MAX {
+                change(self, id, transaction);
+                total += bytes;
+            } else {
+                return false;
             }
         }
-        self.set_timer(Timer::Expiration, self.state.settings.expiration_check_interval_ms);
+        true
     }
 }

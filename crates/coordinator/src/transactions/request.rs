@@ -124,4 +124,6 @@ pub enum Incident {
     Superseded,
     /// This partition has not accepted a marker after many retries.
     MarkerDelayed(Partition),
+    /// The state needs a batch of this many bytes, which exceeds `max.message.bytes`.
+    TooLarge(usize),
 }

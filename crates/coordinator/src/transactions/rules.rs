@@ -123,7 +123,9 @@ impl Leader<'_> {
 
     /// A failed append would reload the partition, and so disturb all other producers.
     fn store_if_it_fits(&mut self, id: &Arc<str>, transaction: Transaction) -> Result<()> {
-        require(transaction.batch_bytes_max(id) <= self.state.settings.batch_bytes_max, ErrorCode::UnknownServerError)?;
+        let bytes = transaction.batch_bytes_max(id);
+        require(bytes <= self.state.settings.batch_bytes_max, ErrorCode::UnknownServerError)
+            .inspect_err(|_| self.log(id, Incident::TooLarge(bytes)))?;
         self.store(id, transaction);
         Ok(())
     }

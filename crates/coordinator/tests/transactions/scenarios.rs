@@ -247,3 +247,20 @@ fn a_transaction_cannot_outgrow_a_batch() {
 fn an_id_that_does_not_fit_into_a_record_key_is_rejected_before_the_append() {
     ongoing().play(&format!("init 5 {} -1 -1 60000 => INVALID_REQUEST -1 -1", "\u{fffd}".repeat(11_000)));
 }
+
+#[test]
+fn large_transactions_time_out_and_expire_in_several_appends() {
+    let mut cluster = Cluster::new(Settings::default());
+    for number in 0..40 {
+        let id = format!("{number:032000}");
+        cluster.play(&format!("init 5 {id} -1 -1 9 => NONE {number} 0\nadd 3 {id} {number} 0 0 => NONE"));
+    }
+    for wait_ms in [10_000, 10, 10, 700_000_000, 10, 10] {
+        let before = cluster.logs[STATE].batches.len();
+        cluster.wait(wait_ms);
+        let bytes: usize = cluster.logs[STATE].batches[before..].iter().map(|batch| batch.bytes.len()).sum();
+        assert!(bytes < 1024 * 1024, "the smallest segment cannot hold {bytes} bytes");
+        cluster.settle();
+    }
+    assert!(cluster.transactions.runtime.state().transactions().is_empty());
+}

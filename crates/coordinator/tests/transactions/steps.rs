@@ -194,6 +194,7 @@ impl Cluster {
         let Answer::Coordinator(Reply::Listed(states)) = answer else { panic!("{answer:?}") };
         let states = states
             .iter()
+            .filter(|state| filter.matches(&state.transactional_id))
             .map(|state| format!("{}:{}:{}", state.transactional_id, state.producer_id, state.transaction_state));
         [vec!["NONE".to_owned()], filter.unknown_states(), states.collect()].concat().join(" ")
     }

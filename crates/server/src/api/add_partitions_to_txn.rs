@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use coordinator::transactions::{Action, Partition, Partitions, Producer, Reply};
 use futures::FutureExt;
-use futures::future::join_all;
 use metadata::Image;
 use protocol::ErrorCode;
 use protocol::messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
@@ -16,6 +15,7 @@ use protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 
 use super::{Call, Handle};
 use crate::Broker;
+use crate::long_work::join_many;
 use crate::network::Started;
 
 /// The first version with several transactions. Only brokers send it.
@@ -37,7 +37,7 @@ pub(crate) fn add_partitions_to_txn(
     let transactions =
         if version >= TRANSACTIONS_SINCE { request.transactions } else { vec![only_transaction(request)] };
     let may_wait = transactions.len() == 1;
-    let results = join_all(transactions.into_iter().map(|transaction| add(broker, version, transaction, may_wait)));
+    let results = join_many(transactions.into_iter().map(|transaction| add(broker, version, transaction, may_wait)));
     results.map(move |results| response(version, results))
 }
 

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use coordinator::{Reply, Request};
-use futures::future::join_all;
 use indexmap::IndexSet;
 use protocol::messages::delete_groups_response::DeletableGroupResult;
 use protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
@@ -11,6 +10,7 @@ use protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 use super::{Call, Handle};
 use crate::Broker;
 use crate::coordinators::error_code_of;
+use crate::long_work::join_many;
 use crate::network::Started;
 
 impl Handle for DeleteGroupsRequest {
@@ -18,7 +18,7 @@ impl Handle for DeleteGroupsRequest {
         // Groups that are named twice are deleted once.
         let groups: IndexSet<String> = self.groups_names.into_iter().collect();
         let deleted: Vec<_> = groups.into_iter().map(|group_id| delete(broker, group_id)).collect();
-        call.settling(async move { DeleteGroupsResponse { results: join_all(deleted).await, ..Default::default() } })
+        call.settling(async move { DeleteGroupsResponse { results: join_many(deleted).await, ..Default::default() } })
     }
 }
 

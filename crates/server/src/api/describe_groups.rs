@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use coordinator::{Reply, Request};
-use futures::future::join_all;
 use protocol::messages::describe_groups_response::DescribedGroup;
 use protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
 
 use super::{Call, Handle, operations};
 use crate::Broker;
 use crate::coordinators::error_code_of;
+use crate::long_work::join_many;
 use crate::network::Started;
 
 impl Handle for DescribeGroupsRequest {
@@ -17,7 +17,9 @@ impl Handle for DescribeGroupsRequest {
         let (version, with_operations) = (call.version, self.include_authorized_operations);
         let groups = self.groups.into_iter();
         let described: Vec<_> = groups.map(|group_id| describe(broker, version, group_id, with_operations)).collect();
-        call.settling(async move { DescribeGroupsResponse { groups: join_all(described).await, ..Default::default() } })
+        call.settling(
+            async move { DescribeGroupsResponse { groups: join_many(described).await, ..Default::default() } },
+        )
     }
 }
 

@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use coordinator::transactions::{Reply, Request};
 use futures::FutureExt;
-use futures::future::join_all;
 use protocol::messages::describe_transactions_response::TransactionState;
 use protocol::messages::{DescribeTransactionsRequest, DescribeTransactionsResponse};
 
 use super::{Call, Handle};
 use crate::Broker;
 use crate::coordinators::error_code_of;
+use crate::long_work::join_many;
 use crate::network::Started;
 
 impl Handle for DescribeTransactionsRequest {
@@ -27,7 +27,7 @@ pub(crate) fn describe_transactions(
     // Otherwise a small request could repeat a large transaction until the memory is exhausted.
     let mut seen = BTreeSet::new();
     let ids = request.transactional_ids.iter().filter(|id| seen.insert(*id));
-    let states = join_all(ids.map(|id| describe(broker, id.clone())));
+    let states = join_many(ids.map(|id| describe(broker, id.clone())));
     states.map(|transaction_states| DescribeTransactionsResponse { transaction_states, ..Default::default() })
 }
 

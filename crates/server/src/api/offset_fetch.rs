@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use coordinator::{Reply, Request, offset_fetch_groups, offset_fetch_response};
-use futures::future::join_all;
 use metadata::Image;
 use protocol::ErrorCode;
 use protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
@@ -15,6 +14,7 @@ use protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
 use super::{Call, Handle};
 use crate::Broker;
 use crate::coordinators::error_code_of;
+use crate::long_work::join_many;
 use crate::network::Started;
 
 /// The first version that identifies topics by id.
@@ -26,7 +26,7 @@ impl Handle for OffsetFetchRequest {
         let groups = offset_fetch_groups(version, self).into_iter();
         let fetched: Vec<_> = groups.map(|group| fetch(broker, version, group, require_stable)).collect();
         call.settling(async move {
-            let groups: Vec<OffsetFetchResponseGroup> = join_all(fetched).await;
+            let groups: Vec<OffsetFetchResponseGroup> = join_many(fetched).await;
             let response: OffsetFetchResponse = offset_fetch_response(version, groups);
             response
         })

@@ -123,6 +123,7 @@ impl Assembly<'_> {
                 config.transaction_topic.partitions,
             )),
             hanging_transactions: Default::default(),
+            pattern_turn: Default::default(),
             controller_channel: Default::default(),
             broker_channel: Default::default(),
             automatic_topics: Default::default(),

@@ -29,6 +29,13 @@ pub(super) fn log(broker: &Broker, transactional_id: &str, incident: Incident) {
                 "this is normal after a crash of the producer. Otherwise give each producer its own transactional.id",
             "the coordinator aborted a transaction, because another producer started with the same id"
         ),
+        Incident::TooLarge(bytes) => tracing::warn!(
+            transactional_id,
+            bytes,
+            suppressed,
+            hint = "raise max.message.bytes of the topic __transaction_state",
+            "the coordinator cannot store a transaction, because its record is too large"
+        ),
         Incident::MarkerDelayed((topic, number)) => tracing::warn!(
             transactional_id,
             partition = %format_args!("{topic}-{number}"),
