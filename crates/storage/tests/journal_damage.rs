@@ -203,3 +203,24 @@ fn damaged_superblocks_lose_no_records() {
         assert_eq!(check(&disk, &acknowledged, &format!("seed {seed}")), Outcome::Whole);
     }
 }
+
+#[test]
+fn the_journal_corrects_the_header_fields_that_the_crc_of_a_batch_omits() {
+    let (base_offset_byte, leader_epoch_byte) = (6, 15);
+    for damaged in [base_offset_byte, leader_epoch_byte] {
+        let disk = SimDisk::new();
+        let (dir, _) = open(&disk, 1).unwrap();
+        let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
+        (0..2).for_each(|number| log.append(batch(number, 1, 10), info()).unwrap().position.wait().unwrap());
+        let acknowledged = read_all(&log, 0);
+        disk.kill();
+        drop((log, dir));
+        // The crash interrupted the first write to the segment.
+        let mut first = acknowledged[0].1.to_vec();
+        first[damaged] ^= 8;
+        let segment = disk.open(&Path::new(DIR).join("t-0/00000000000000000000.log"), OpenMode::ReadWrite).unwrap();
+        segment.write_all_at(&first, 0).unwrap();
+        let (dir, _) = open(&disk, 2).unwrap();
+        assert_eq!(read_all(&dir.log(&id("t", 0).topic_partition()).unwrap(), 0), acknowledged);
+    }
+}

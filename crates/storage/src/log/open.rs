@@ -139,7 +139,8 @@ fn load(
     let flushed_below = recovery_point.max(files.replay.flushed_end);
     // Without a recovery point, compaction can be the cause of any gap.
     let complete_below = if files.has_lost_recovery_point { i64::MAX } else { recovery_point };
-    let opener = Opener { partition_dir, config, now_ms, complete_below, verify_from, flushed_below };
+    let opener =
+        Opener { partition_dir, config, now_ms, complete_below, verify_from, flushed_below, replay: &files.replay };
     for (index, (base, size)) in bases.iter().enumerate() {
         let next_base = bases.get(index + 1).map(|(base, _)| *base);
         if files.clean {
@@ -171,6 +172,7 @@ struct Opener<'a> {
     verify_from: i64,
     /// The end of the records that are known to have been flushed.
     flushed_below: i64,
+    replay: &'a Replay,
 }
 
 impl Opener<'_> {
@@ -202,11 +204,12 @@ impl Opener<'_> {
             }
             epochs.assign(header.partition_leader_epoch, header.base_offset);
         };
+        let journalled = self.replay.appends_from(self.complete_below);
         let (segment, recovery) = Segment::recover(
             self.partition_dir.clone(),
             base,
             self.now_ms,
-            OnDisk { trusted_below: self.verify_from, flushed_below: self.flushed_below },
+            OnDisk { trusted_below: self.verify_from, flushed_below: self.flushed_below, journalled },
             self.config.index_interval_bytes,
             &mut verified,
         )?;

@@ -102,6 +102,11 @@ impl Replay {
         end >= offsets.end
     }
 
+    /// Returns the batches in the journal that start at or after an offset.
+    pub(super) fn appends_from(&self, offset: i64) -> &[(BatchHeader, Bytes)] {
+        &self.appends[self.appends.partition_point(|(header, _)| header.base_offset < offset)..]
+    }
+
     /// Returns the last batch in the journal that starts below an offset.
     fn last_below(&self, end_offset: i64) -> Option<&BatchHeader> {
         let after = self.appends.partition_point(|(header, _)| header.base_offset < end_offset);

@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use host::OpenMode;
 use protocol::records::{BatchError, BatchHeader};
 
@@ -14,18 +15,20 @@ use crate::files::time_index::{self, TimeEntry};
 use crate::files::transaction_index;
 use crate::files::{load_whole, names};
 
-/// How much of a segment can be trusted. Both fields are offsets.
+/// How much of a segment can be trusted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct OnDisk {
+pub struct OnDisk<'a> {
     /// Recovery verifies the batches from this offset on, and reads only the headers of earlier ones.
     pub trusted_below: i64,
     /// Batches below this offset were flushed. If one of them is damaged, later batches can still be valid.
     pub flushed_below: i64,
+    /// The journal's copies of batches that compaction cannot have changed, in order.
+    pub journalled: &'a [(BatchHeader, Bytes)],
 }
 
-impl From<i64> for OnDisk {
-    fn from(recovery_point: i64) -> OnDisk {
-        OnDisk { trusted_below: recovery_point, flushed_below: recovery_point }
+impl From<i64> for OnDisk<'_> {
+    fn from(recovery_point: i64) -> Self {
+        OnDisk { trusted_below: recovery_point, flushed_below: recovery_point, journalled: &[] }
     }
 }
 
@@ -48,15 +51,15 @@ impl Segment {
     /// Opens a segment after a crash. Verifies all batches that are not trusted, and rebuilds their index entries. Truncates the file
     /// before the first invalid batch that may not have been flushed. Keeps damaged batches that were flushed, and the batches after them.
     /// Calls `verified` with each of the remaining batches, in order.
-    pub fn recover(
+    pub fn recover<'a>(
         partition_dir: Arc<PartitionDir>,
         base_offset: i64,
         created_ms: i64,
-        on_disk: impl Into<OnDisk>,
+        on_disk: impl Into<OnDisk<'a>>,
         index_interval_bytes: u32,
         verified: &mut dyn FnMut(&BatchHeader, &[u8]),
     ) -> Result<(Segment, SegmentRecovery), SegmentError> {
-        let OnDisk { trusted_below, flushed_below } = on_disk.into();
+        let on_disk @ OnDisk { trusted_below, .. } = on_disk.into();
         let segment = Segment::with(partition_dir, base_offset, created_ms, State::new(0, base_offset));
         let len = segment.file_len()?;
         // Keep the transaction index entries of trusted batches, because recovery does not read them.
@@ -66,7 +69,7 @@ impl Segment {
             // Trust nothing. If the disk has failed, this returns the error.
             segment.trust_below(base_offset, len, index_interval_bytes)?;
         }
-        let recovery = segment.verify_rest(len, flushed_below, index_interval_bytes, verified)?;
+        let recovery = segment.verify_rest(len, on_disk, index_interval_bytes, verified)?;
         Ok((segment, recovery))
     }
 
@@ -103,14 +106,18 @@ impl Segment {
     fn verify_rest(
         &self,
         len: u64,
-        flushed_below: i64,
+        OnDisk { flushed_below, journalled, .. }: OnDisk<'_>,
         index_interval_bytes: u32,
         sink: &mut dyn FnMut(&BatchHeader, &[u8]),
     ) -> Result<SegmentRecovery, SegmentError> {
         let start = self.size();
         let mut recovery = SegmentRecovery::default();
         let mut batches = Verified::new(self, start, len)?;
-        while let Some(batch) = batches.next()? {
+        loop {
+            if let Ok(index) = journalled.binary_search_by_key(&self.next_offset(), |(header, _)| header.base_offset) {
+                batches.repair_header(&journalled[index].1)?;
+            }
+            let Some(batch) = batches.next()? else { break };
             let is_damaged = batch.is_err();
             let kept = match batch {
                 // A batch that was not flushed can be a torn write.

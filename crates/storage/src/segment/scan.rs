@@ -136,6 +136,16 @@ impl<'a> Verified<'a> {
         Ok(())
     }
 
+    /// Repairs the header of the next batch if one bit differs from a correct copy. The CRC covers neither the offset nor the leader epoch.
+    pub(super) fn repair_header(&mut self, copy: &[u8]) -> Result<(), SegmentError> {
+        let masks = self.bytes(HEADER_BYTES)?.iter().zip(copy).map(|(stored, correct)| stored ^ correct);
+        let mut differences = masks.enumerate().filter(|(_, mask)| *mask != 0);
+        match (differences.next(), differences.next()) {
+            (Some((index, mask)), None) if mask.is_power_of_two() => self.flip(index, mask),
+            _ => Ok(()),
+        }
+    }
+
     /// Skips the damaged batch that [`next`](Verified::next) returned, if it ends below an offset and the next batch can still be found.
     pub(super) fn skip_damaged(&mut self, below: i64) -> Result<Option<(BatchHeader, &[u8])>, SegmentError> {
         let Ok(header) = BatchHeader::parse(self.bytes(HEADER_BYTES)?) else { return Ok(None) };

@@ -44,7 +44,7 @@ impl Bench {
         Segment::open(self.partition_dir.clone(), base_offset, 0, INTERVAL).expect("a segment")
     }
 
-    fn recover(&self, base_offset: i64, on_disk: impl Into<OnDisk>) -> (Segment, SegmentRecovery) {
+    fn recover(&self, base_offset: i64, on_disk: impl Into<OnDisk<'static>>) -> (Segment, SegmentRecovery) {
         Segment::recover(self.partition_dir.clone(), base_offset, 0, on_disk, INTERVAL, &mut |_, _| {})
             .expect("a segment")
     }
@@ -196,7 +196,7 @@ fn reserved_space_is_truncated_but_not_counted() {
     {
         let bench = Bench::new();
         fs::write(bench.partition_dir.file(0, names::LOG), [&whole[..], &rest].concat()).unwrap();
-        let (segment, report) = bench.recover(0, OnDisk { trusted_below: 0, flushed_below });
+        let (segment, report) = bench.recover(0, OnDisk { trusted_below: 0, flushed_below, journalled: &[] });
         assert_eq!((segment.next_offset(), report.truncated_bytes), (12, truncated_bytes));
         assert_eq!(bench.bytes(0, names::LOG), whole);
     }
@@ -222,7 +222,7 @@ fn only_batches_above_the_recovery_point_are_verified() {
 fn a_damaged_batch_that_was_flushed_is_kept_with_all_later_batches() {
     let all = batches(0, 30, 900);
     let size = all[0].len();
-    let on_disk = OnDisk { trusted_below: 9, flushed_below: 60 };
+    let on_disk = OnDisk { trusted_below: 9, flushed_below: 60, journalled: &[] };
     for (bad, byte, good) in [(5, 100, 30), (19, 100, 30), (20, 100, 20), (29, 100, 29), (5, 8, 5), (5, 16, 5)] {
         let bench = Bench::new();
         let mut bytes = all.concat();
@@ -443,7 +443,7 @@ fn a_flipped_bit_in_a_flushed_batch_is_repaired() {
             let mut bytes = whole.clone();
             bytes[bad * size + byte] ^= 1 << bit;
             fs::write(bench.partition_dir.file(0, names::LOG), &bytes).unwrap();
-            let (segment, report) = bench.recover(0, OnDisk { trusted_below: 0, flushed_below: 36 });
+            let (segment, report) = bench.recover(0, OnDisk { trusted_below: 0, flushed_below: 36, journalled: &[] });
             assert_eq!((segment.next_offset(), report.damaged_batches), (36, 0), "bit {bit} of byte {byte}");
             assert_eq!(bench.bytes(0, names::LOG), whole, "bit {bit} of byte {byte}");
         }
