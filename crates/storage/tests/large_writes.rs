@@ -6,9 +6,11 @@ mod support;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
-use host::sim::{SeededRandom, SimDisk};
+use host::sim::{DiskSpeed, SeededRandom, SimDisk};
+use host::threads::sleep;
 use host::{Disk, Host, RealDisk};
 use protocol::compression::Compression;
 use protocol::records::BatchBuilder;
@@ -348,4 +350,27 @@ fn a_topic_that_acknowledges_after_the_flush_again_has_no_hole_after_a_power_fai
         let (dir, _) = open(&disk, 2);
         assert_eq!(contents(&create(&dir)), expected(&numbered(0..8, 10)), "seed {seed}");
     }
+}
+
+#[test]
+fn a_segment_write_that_ends_during_a_deletion_does_not_revive_the_log() {
+    Schedule::run(1, 0, || {
+        let (disk, partition) = (SimDisk::new(), id("t", 0).topic_partition());
+        let (dir, _) = open(&disk, 1);
+        let log = create(&dir);
+        append(&log, 0, LARGE_BYTES).unwrap();
+        let flush = Duration::from_millis(100);
+        disk.set_speed(DiskSpeed { flush, ..DiskSpeed::default() });
+        log.append(batch(1, 1, LARGE_BYTES), info()).unwrap();
+        sleep(flush / 2);
+        let (sender, queued) = std::sync::mpsc::channel();
+        let position = log.append(batch(2, 1, 10), info()).unwrap().position;
+        position.when_acknowledged(Box::new(move |outcome| sender.send(outcome).unwrap()));
+        dir.delete_log(&partition).unwrap();
+        sleep(10 * flush);
+        assert!(queued.try_recv().is_ok(), "the queued append has an outcome");
+        disk.kill();
+        drop((log, dir));
+        assert!(open(&disk, 2).0.log(&partition).is_none());
+    });
 }

@@ -402,12 +402,14 @@ impl Log {
 
     /// Frees the memory of the log because it is deleted, and calls `remove_dir` to remove its directory while nothing can write there.
     pub(crate) fn delete<T>(&self, remove_dir: impl FnOnce() -> T) -> T {
-        let _state = self.destage.lock();
+        let state = self.destage.lock();
         self.deleted.store(true, Ordering::Release);
         let cost = self.tail.write().clear();
         self.context.budget.give_back(cost);
         let done = remove_dir();
         self.watchers.call();
+        drop(state);
+        self.context.announcer.announce();
         done
     }
 

@@ -67,6 +67,8 @@ pub(super) struct Routing {
     is_queued: bool,
     /// Size of the records that the journal's backlog includes because of that.
     queued_bytes: usize,
+    /// The log is being deleted. After a crash, a journal entry that follows the deletion would revive the log.
+    has_ended: bool,
 }
 
 impl Routing {
@@ -77,6 +79,7 @@ impl Routing {
             noted_at: Duration::ZERO,
             is_queued: false,
             queued_bytes: 0,
+            has_ended: false,
         }
     }
 
@@ -128,6 +131,12 @@ impl Log {
         Ok(())
     }
 
+    /// Rejects further appends, and abandons the records that wait for a segment writer.
+    pub(crate) fn begin_deletion(&self) {
+        self.close();
+        self.writer.lock().routing.has_ended = true;
+    }
+
     /// Returns whether the journal must contain all records. The metadata log can use the journal's reserve on a full disk.
     pub(super) fn must_use_journal(&self) -> bool {
         let journal_until = Lsn(self.journal_until.load(Ordering::Acquire));
@@ -165,7 +174,7 @@ impl Log {
     /// Does the same if the last time was long ago.
     fn note_flushed_end_if_due(self: &Arc<Self>, routing: &mut Routing) {
         let is_due = self.context.host.clock.monotonic().saturating_sub(routing.noted_at) >= NOTE_INTERVAL;
-        if is_due && self.flushed_end.load(Ordering::Acquire) > routing.noted_end {
+        if is_due && !routing.has_ended && self.flushed_end.load(Ordering::Acquire) > routing.noted_end {
             // Without the note, only a damaged disk makes a difference.
             let _ = self.note_flushed_end(routing);
         }
@@ -181,7 +190,7 @@ impl Log {
         let rest_queued = rest.min(routing.queued_bytes);
         self.waiting_bytes.store(rest, Ordering::Release);
         self.note_flushed_end_if_due(routing);
-        let is_lost = self.is_deleted() || self.broken.load(Ordering::Acquire);
+        let is_lost = routing.has_ended || self.is_deleted() || self.broken.load(Ordering::Acquire);
         let has_rest = rest_queued > 0 && !is_lost;
         let acks_from_memory = self.config.load().ack_from_memory;
         let is_large = acks_from_memory || rest >= self.context.large_writes.threshold_bytes();

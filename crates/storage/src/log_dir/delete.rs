@@ -54,7 +54,7 @@ impl LogDir {
     /// Writes the deletions to the journal and waits for the flush.
     fn log_deletions(&self, deleted: &[Arc<Log>]) -> Result<(), StorageError> {
         let mut last = Lsn(0);
-        deleted.iter().for_each(|log| log.close());
+        deleted.iter().for_each(|log| log.begin_deletion());
         for log in deleted {
             last = last.max(self.context.journal.submit(deletion(log))?);
         }

@@ -74,7 +74,7 @@ impl LogDir {
     /// Deletes a copy, and returns whether it existed. A crash does not bring it back. Blocks on disk I/O.
     pub fn delete_future_log(&self, partition: &TopicPartition) -> Result<bool, StorageError> {
         let Some(log) = self.future_log(partition) else { return Ok(false) };
-        log.close();
+        log.begin_deletion();
         let deleted = self.context.journal.submit(deletion(&log))?;
         self.context.last_deletion.fetch_max(deleted.0, Ordering::AcqRel);
         self.context.journal.wait_durable(deleted)?;
