@@ -247,7 +247,6 @@ def checks():
     yield "half a frame does not block other clients", slow_neighbour
     yield "responses keep the order of the requests", pipelined
     yield "5,000 transaction markers in a request", many_markers
-    yield "12 regular expressions of 32 kB", long_patterns
     yield "200 connections that announce 90 MB each", promises
 
 
@@ -275,6 +274,7 @@ def small(suite, home):
         suite.step("256 MB: create the topic", create_topic, broker)
         suite.step("256 MB: write and read records", load, broker)
         suite.step("256 MB: 4100 connections that announce 30 MB each", unfinished, broker, resident, GROWTH_BYTES_MAX, 30_000_000)
+        suite.step("256 MB: 12 regular expressions of 32 kB", long_patterns, broker)
         suite.step("256 MB: the broker's peak memory", within, broker)
         suite.last_words_of(broker)
 
