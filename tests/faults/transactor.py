@@ -109,7 +109,8 @@ class Mix:
         self.number += 1
 
     def poll(self):
-        for message in self.consumer.consume(500, 0.05):
+        end = time.monotonic() + 0.05
+        while time.monotonic() < end and (message := self.consumer.poll(0.05)) is not None:
             if not message.error():
                 self.say("polled", f"{message.topic()}-{message.partition()}", message.offset(), message.value().decode(), time.monotonic_ns())
 
