@@ -51,4 +51,19 @@ def timeouts(cluster):
     topic.check_values("cd", start=2)
 
 
-SCENARIOS = [shrink_and_grow, too_few_replicas, timeouts]
+def overtaken_retry(cluster):
+    """the leader recognizes the retry of a batch that timed out, although five newer batches succeeded"""
+    topic = Topic(cluster, "overtaken", [1, 2, 3])
+    topic.write("a")
+    cluster[3].pause()
+    expect(topic.produce(cluster[1], "b", producer=(7, 0, 0), timeout_ms=200), "REQUEST_TIMED_OUT")
+    cluster[3].resume()
+    for sequence, value in enumerate("cdefg", 1):
+        topic.write(value, producer=(7, 0, sequence))
+    retry = topic.produce(cluster[1], "b", producer=(7, 0, 0))
+    if cluster[1].kind == "yeoul":
+        check(expect(retry)["base_offset"] == 1, f"the retry returned {retry}")
+    topic.check_values("abcdefg")
+
+
+SCENARIOS = [shrink_and_grow, too_few_replicas, timeouts, overtaken_retry]

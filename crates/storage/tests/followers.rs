@@ -413,7 +413,7 @@ fn late_retry(log: &Arc<Log>, number: u64, leader_epoch: i32) -> Option<i64> {
 }
 
 #[test]
-fn a_restarted_leader_finds_the_five_last_batches_although_they_are_committed() {
+fn a_restarted_leader_finds_committed_batches_that_its_snapshot_lacks() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1).unwrap();
     let log = follower(&dir, 5);
@@ -426,11 +426,11 @@ fn a_restarted_leader_finds_the_five_last_batches_although_they_are_committed() 
     let log = follower(&dir, 5);
     log.lead_followers(6).unwrap();
     let found = [7, 4, 0, 1, 2, 3].map(|number| late_retry(&log, number, 6));
-    assert_eq!(found, [None, Some(188), None, Some(47), Some(94), Some(141)]);
+    assert_eq!(found, [None, Some(188), Some(0), Some(47), Some(94), Some(141)]);
 }
 
 #[test]
-fn a_new_leader_finds_the_five_last_batches_of_each_former_leader() {
+fn a_new_leader_finds_the_batches_of_each_former_leader() {
     let (dir, _) = open(&SimDisk::new(), 1).unwrap();
     let log = follower(&dir, 5);
     let batches: Vec<_> = (0..60).map(|number| fetched(number, number as i64 * 2, 4 + number as i32 / 30)).collect();
@@ -438,8 +438,10 @@ fn a_new_leader_finds_the_five_last_batches_of_each_former_leader() {
     log.lead_followers(6).unwrap();
     let send = |number| log.append(fetched(number, 0, -1), AppendInfo { leader_epoch: 6, ..info() });
     (60..66).for_each(|number| assert!(!send(number).unwrap().duplicate));
-    let found = [60, 59, 55, 54, 29, 25, 24].map(|number| late_retry(&log, number, 6));
-    assert_eq!(found, [None, Some(118), Some(110), None, Some(58), Some(50), None]);
+    let found = [60, 59, 24, 54].map(|number| late_retry(&log, number, 6));
+    assert_eq!(found, [None, Some(118), Some(48), Some(108)]);
+    log.expect_late_retries();
+    assert_eq!(late_retry(&log, 60, 6), Some(120));
 }
 
 #[test]

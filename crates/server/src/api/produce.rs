@@ -434,6 +434,7 @@ impl Outcome {
     async fn await_followers(&mut self) {
         for Uncommitted { place, partition, end_offset, .. } in &self.uncommitted {
             if let Err(error) = self.broker.partitions.committed(partition, *end_offset, self.deadline).await {
+                partition.log.expect_late_retries();
                 self.response.responses[place.0].partition_responses[place.1].error_code = error.code();
             }
         }

@@ -1,4 +1,4 @@
-//! Searches the log for a batch that a producer first sent to a former leader. [`InheritedBatches`] explains the need.
+//! Searches the log for the first copy of a retried batch. [`EarlierBatches`] explains the need.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -6,8 +6,8 @@ use std::sync::Arc;
 use protocol::records::{BatchHeader, Batches};
 
 use super::leadership::Role;
-use super::{Appended, Log};
-use crate::producers::InheritedBatches;
+use super::{Appended, Log, Writer};
+use crate::producers::EarlierBatches;
 use crate::{AppendError, StorageError};
 
 /// A search reads this many offsets first, and doubles the number in each step.
@@ -17,35 +17,51 @@ const STEP_OFFSETS_MAX: i64 = 16 * 1024;
 /// A search gives up after this many bytes.
 const SEARCH_BYTES_MAX: usize = 128 * 1024 * 1024;
 
+impl Writer {
+    fn begin_search(&mut self, retry: &BatchHeader, log_end_offset: i64) -> Option<EarlierBatches> {
+        if std::mem::take(&mut self.expects_retries) {
+            self.producers.allow_searches(log_end_offset);
+        }
+        self.producers.earlier_batches(retry).cloned()
+    }
+}
+
 impl Log {
-    /// Returns the first copy of a batch that [`append`](Log::append) has rejected as out of order, if a former leader appended it.
+    /// Notes that a producer has received an error for an appended batch. The next search includes all batches up to that time.
+    pub fn expect_late_retries(&self) {
+        self.writer.lock().expects_retries = true;
+    }
+
+    /// Returns the first copy of a batch that [`append`](Log::append) has rejected as out of order.
+    /// Finds only batches of former leaders and [expected retries](Log::expect_late_retries).
     /// Can block on disk I/O. Fails if the log does not lead in this epoch.
     pub fn find_late_retry(
         self: &Arc<Self>,
         retry: &BatchHeader,
         leader_epoch: i32,
     ) -> Result<Option<Appended>, AppendError> {
-        let Some(mut inherited) = self.writer.lock().producers.inherited_batches(retry).cloned() else {
+        let end_offset = self.log_end_offset();
+        let Some(mut earlier) = self.writer.lock().begin_search(retry, end_offset) else {
             return Ok(None);
         };
-        let searched = self.search_backwards(&mut inherited, retry);
+        let searched = self.search_backwards(&mut earlier, retry);
         let mut writer = self.writer.lock();
         writer.leadership.check(Role::Leader, leader_epoch)?;
         searched?;
-        let Some(current) = writer.producers.inherited_batches(retry) else { return Ok(None) };
-        *current = inherited;
+        let Some(current) = writer.producers.earlier_batches(retry) else { return Ok(None) };
+        *current = earlier;
         Ok(current.duplicate(retry).map(|duplicate| self.answer_duplicate(duplicate)))
     }
 
-    fn search_backwards(&self, inherited: &mut InheritedBatches, retry: &BatchHeader) -> Result<(), StorageError> {
+    fn search_backwards(&self, earlier: &mut EarlierBatches, retry: &BatchHeader) -> Result<(), StorageError> {
         let (mut start, mut step, mut budget) = (i64::MAX, FIRST_STEP_OFFSETS, SEARCH_BYTES_MAX);
-        while let Some(end) = inherited.unread_end(retry) {
+        while let Some(end) = earlier.unread_end(retry) {
             // Compaction can leave a step without batches, so `end` alone would not advance.
             let end = end.min(start);
             start = (end - step).max(self.log_start_offset());
             match self.headers_in(start..end, &mut budget)?.filter(|_| start < end) {
-                Some(headers) => headers.iter().rev().for_each(|header| inherited.add(header, retry)),
-                None => inherited.give_up(),
+                Some(headers) => headers.iter().rev().for_each(|header| earlier.add(header, retry)),
+                None => earlier.give_up(),
             }
             step = STEP_OFFSETS_MAX.min(step * 2);
         }

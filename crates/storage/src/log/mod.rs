@@ -161,6 +161,8 @@ struct Writer {
     active: ActiveFacts,
     /// The next batch starts a new segment in any case.
     rolls_next: bool,
+    /// A batch has failed after its append, and no search for late retries has begun since then.
+    expects_retries: bool,
     routing: Routing,
     /// The last journal entry that advances the log start offset.
     last_start: Option<Lsn>,

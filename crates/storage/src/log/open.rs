@@ -360,6 +360,7 @@ impl Log {
             producers: loaded.producers,
             active,
             rolls_next: false,
+            expects_retries: false,
             last_start: None,
             routing: Routing::starting_at(end),
             snapshots: Vec::new(),

@@ -147,7 +147,7 @@ impl Log {
             producers.record(header, marker);
         })?;
         producers.high_watermark_moved(end_offset.min(self.high_watermark()));
-        producers.inherit_batches(end_offset);
+        producers.allow_searches(end_offset);
         Ok(producers)
     }
 

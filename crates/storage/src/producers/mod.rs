@@ -3,7 +3,7 @@
 //! An append first [checks](Producers::check) a batch, which changes nothing, and [records](Producers::record) it once it has its offsets.
 //! Recovery records batches without checking them.
 
-mod inherited;
+mod earlier;
 mod state;
 mod transactions;
 mod verification;
@@ -13,7 +13,7 @@ use protocol::ErrorCode;
 use protocol::records::{BatchHeader, EndTxn};
 use thiserror::Error;
 
-pub(crate) use inherited::InheritedBatches;
+pub(crate) use earlier::EarlierBatches;
 use state::ProducerState;
 pub use state::{BATCHES_MAX, Duplicate};
 use transactions::Transactions;
@@ -139,13 +139,13 @@ impl Producers {
     }
 
     /// Notes that the producers can retry batches below the log end offset that this state does not contain.
-    pub(crate) fn inherit_batches(&mut self, log_end_offset: i64) {
-        self.states.values_mut().for_each(|state| state.inherit_batches(log_end_offset - IDLE_OFFSETS));
+    pub(crate) fn allow_searches(&mut self, log_end_offset: i64) {
+        self.states.values_mut().for_each(|state| state.allow_searches(log_end_offset - IDLE_OFFSETS));
     }
 
-    /// Returns the inherited batches of the producer and epoch of `retry`.
-    pub(crate) fn inherited_batches(&mut self, retry: &BatchHeader) -> Option<&mut InheritedBatches> {
-        self.states.get_mut(&retry.producer_id)?.inherited_batches(retry.producer_epoch)
+    /// Returns the earlier batches of the producer and epoch of `retry`.
+    pub(crate) fn earlier_batches(&mut self, retry: &BatchHeader) -> Option<&mut EarlierBatches> {
+        self.states.get_mut(&retry.producer_id)?.earlier_batches(retry.producer_epoch)
     }
 
     /// Returns the entries of a snapshot, sorted by producer id.

@@ -2,7 +2,7 @@
 
 use protocol::records::{BatchHeader, EndTxn, NO_SEQUENCE};
 
-use super::{InheritedBatches, LastRecord, ProducerError};
+use super::{EarlierBatches, LastRecord, ProducerError};
 use crate::files::producer_snapshot::ProducerEntry;
 
 /// Number of batches that are remembered to detect duplicates. A producer can have as many in flight.
@@ -62,8 +62,8 @@ pub(super) struct ProducerState {
     /// -1 if there is no open transaction.
     transaction_first_offset: i64,
     batches: [RecordedBatch; BATCHES_MAX],
-    /// `None` if the producer was idle when this replica became the leader.
-    inherited: Option<Box<InheritedBatches>>,
+    /// `None` if the leader expects no late retry.
+    earlier: Option<Box<EarlierBatches>>,
 }
 
 impl ProducerState {
@@ -76,7 +76,7 @@ impl ProducerState {
             last_timestamp: batch.max_timestamp,
             transaction_first_offset: -1,
             batches: Default::default(),
-            inherited: None,
+            earlier: None,
         }
     }
 
@@ -88,7 +88,7 @@ impl ProducerState {
             last_timestamp: entry.timestamp,
             transaction_first_offset: entry.current_txn_first_offset,
             batches: Default::default(),
-            inherited: None,
+            earlier: None,
         };
         if entry.last_offset >= 0 {
             state.push(RecordedBatch {
@@ -136,13 +136,13 @@ impl ProducerState {
             .filter(|_| batch.producer_epoch == self.epoch)
     }
 
-    pub(super) fn inherit_batches(&mut self, active_since: i64) {
+    pub(super) fn allow_searches(&mut self, active_since: i64) {
         let last = self.last().filter(|last| last.last_offset >= active_since);
-        self.inherited = last.map(|last| Box::new(InheritedBatches::up_to(last.last_offset, last.last_sequence)));
+        self.earlier = last.map(|last| Box::new(EarlierBatches::up_to(last.last_offset, last.last_sequence)));
     }
 
-    pub(super) fn inherited_batches(&mut self, epoch: i16) -> Option<&mut InheritedBatches> {
-        self.inherited.as_deref_mut().filter(|_| epoch == self.epoch)
+    pub(super) fn earlier_batches(&mut self, epoch: i16) -> Option<&mut EarlierBatches> {
+        self.earlier.as_deref_mut().filter(|_| epoch == self.epoch)
     }
 
     pub(super) fn is_open_in_epoch(&self, epoch: i16) -> bool {
@@ -224,7 +224,7 @@ impl ProducerState {
         if epoch != self.epoch {
             self.epoch = epoch;
             self.batches_len = 0;
-            self.inherited = None;
+            self.earlier = None;
         }
     }
 

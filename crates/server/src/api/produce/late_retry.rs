@@ -1,4 +1,4 @@
-//! Recognizes the retry of a batch that a former leader appended.
+//! Recognizes the retry of a batch that is not among the last five of its producer.
 
 use std::sync::Arc;
 

@@ -1,30 +1,36 @@
-//! The batches that a producer sent to former leaders.
+//! The batches of a producer that its state no longer contains, but that it can still retry.
 //!
-//! The last five batches do not identify every retry after an election, for two reasons:
+//! The last five batches do not identify every retry, for three reasons:
 //! - A producer snapshot has only the last batch.
 //! - Java's producer limits its requests for each broker. While it waits for a former leader, it sends any number of batches to the new leader.
+//! - A batch can fail after its append, for example by a timeout, while later batches succeed.
 //!
 //! A producer that gets OUT_OF_ORDER_SEQUENCE_NUMBER for a retry sends the records again in a new epoch, and so duplicates them.
 //! The leader therefore searches its log backwards when such a retry arrives. Each search continues where the previous search stopped.
 
+use std::collections::VecDeque;
+
 use protocol::records::BatchHeader;
 
-use super::state::{BATCHES_MAX, Duplicate, RecordedBatch};
+use super::state::{Duplicate, RecordedBatch};
+
+/// A producer retries in order, so the search keeps this many of the batches that follow the last retry.
+const FOUND_MAX: usize = 1024;
 
 /// The progress of the search for a producer's batches.
 #[derive(Clone, Debug)]
-pub(crate) struct InheritedBatches {
+pub(crate) struct EarlierBatches {
     /// The search has not read the batches below this offset. 0 after the search has given up.
     unread_end: i64,
     /// The last sequence number below `unread_end`.
     unread_sequence: i32,
-    /// The last five batches of each leader epoch, with that epoch. The newest batch is first.
-    found: Vec<(i32, RecordedBatch)>,
+    /// The oldest batch is first.
+    found: VecDeque<RecordedBatch>,
 }
 
-impl InheritedBatches {
-    pub(super) fn up_to(last_offset: i64, last_sequence: i32) -> InheritedBatches {
-        InheritedBatches { unread_end: last_offset + 1, unread_sequence: last_sequence, found: Vec::new() }
+impl EarlierBatches {
+    pub(super) fn up_to(last_offset: i64, last_sequence: i32) -> EarlierBatches {
+        EarlierBatches { unread_end: last_offset + 1, unread_sequence: last_sequence, found: VecDeque::new() }
     }
 
     /// Returns the end of the unread offsets, if they can contain the first copy of `retry`.
@@ -34,18 +40,19 @@ impl InheritedBatches {
         (self.unread_end > 0 && distance <= i32::MAX / 2).then_some(self.unread_end)
     }
 
-    /// Adds the next older batch of the log. Keeps it only if it has the producer and the epoch of `retry`.
+    /// Adds the next older batch of the log, until the search reaches `retry`. Keeps it only if it has the same producer and epoch.
     pub(crate) fn add(&mut self, batch: &BatchHeader, retry: &BatchHeader) {
+        if self.unread_end(retry).is_none() {
+            return;
+        }
         self.unread_end = batch.base_offset;
         if batch.is_control() || (batch.producer_id, batch.producer_epoch) != (retry.producer_id, retry.producer_epoch)
         {
             return;
         }
         self.unread_sequence = batch.base_sequence.wrapping_sub(1) & i32::MAX;
-        let leader_epoch = batch.partition_leader_epoch;
-        if self.found.iter().rev().take_while(|(epoch, _)| *epoch == leader_epoch).count() < BATCHES_MAX {
-            self.found.push((leader_epoch, RecordedBatch::of(batch)));
-        }
+        self.found.truncate(FOUND_MAX - 1);
+        self.found.push_front(RecordedBatch::of(batch));
     }
 
     pub(crate) fn give_up(&mut self) {
@@ -53,6 +60,6 @@ impl InheritedBatches {
     }
 
     pub(crate) fn duplicate(&self, retry: &BatchHeader) -> Option<Duplicate> {
-        self.found.iter().find_map(|(_, batch)| batch.duplicated_by(retry))
+        self.found.iter().find_map(|batch| batch.duplicated_by(retry))
     }
 }
