@@ -98,3 +98,12 @@ fn the_epoch_is_lost_with_a_removed_or_shortened_log_also_for_later_starts() {
         }
     }
 }
+
+#[test]
+fn a_start_that_fails_on_a_full_disk_keeps_the_epoch_of_a_clean_shutdown() {
+    let disk = crashed(|dir| dir.close().expect("the disk works"));
+    disk.set_free_bytes(Some(0));
+    assert!(open(&disk, 2).is_err());
+    disk.set_free_bytes(None);
+    assert_eq!(epoch_on(&disk), 7);
+}

@@ -63,3 +63,18 @@ fn the_broker_never_stores_an_unknown_topic_id() {
     open(&disk, 4).unwrap().0.close().unwrap();
     assert!(!disk.exists(&path()));
 }
+
+#[test]
+fn a_deleted_log_without_a_topic_id_stays_deleted_despite_its_log_start_offset() {
+    let (disk, partition) = (SimDisk::new(), id("t", 0).topic_partition());
+    let (dir, _) = open(&disk, 1).unwrap();
+    dir.lead_log(&id("t", 0), small_segments()).unwrap();
+    dir.delete_log(&partition).unwrap();
+    disk.kill();
+    drop(dir);
+    // The power failed directly after the journal entry of the deletion.
+    disk.create_dir_all(&Path::new(DIR).join("t-0")).unwrap();
+    let log_starts = disk.open(&Path::new(DIR).join("log-start-offset-checkpoint"), OpenMode::ReadWrite).unwrap();
+    log_starts.write_all_at(b"0\n1\nt 0 4\n", 0).unwrap();
+    assert!(open(&disk, 2).unwrap().0.log(&partition).is_none());
+}

@@ -237,11 +237,9 @@ impl LogDir {
             opening.report.deleted_logs += 1;
             return self.rename_and_remove(&dir, Duration::ZERO);
         }
-        if topic_id.is_zero()
-            && replay.is_empty()
-            && !opening.log_starts.contains_key(&partition)
-            && is_unused(&entries)
-        {
+        // If the journal knows a partition but provides no topic id, the log start offset belongs to a deleted log.
+        let has_start = opening.log_starts.contains_key(&partition) && !opening.journaled.contains(&partition);
+        if topic_id.is_zero() && replay.is_empty() && !has_start && is_unused(&entries) {
             // The broker creates the partition again, with the topic id from the cluster metadata.
             return self.rename_and_remove(&dir, Duration::ZERO);
         }
@@ -405,13 +403,14 @@ fn open_journal(
     journal.as_ref().map_or(Ok(()), |journal| check_lost_records(path, options, &journal.lost_records))?;
     let has_no_gap = journal.as_ref().is_some_and(|journal| journal.lost_records == LostRecords::default());
     let crashed_epoch = broker_epoch::recover(disk, path, has_no_gap && options.accepted_lost_records == 0)?;
-    if marker.is_some() {
-        disk.remove_file(&marker_path).map_err(io_error)?;
-    }
     let parts = match found {
         Some(found) => found.open(disk, path)?,
         None => JournalParts::format(disk, path, &*host.random, &options.journal_limits())?,
     };
+    // Keep this order: if the disk has no space for the journal, the marker must preserve the broker epoch.
+    if marker.is_some() {
+        disk.remove_file(&marker_path).map_err(io_error)?;
+    }
     // One flush covers the removed marker and the new journal.
     disk.sync_dir(path).map_err(io_error)?;
     journal::guard_metadata_log(disk, path).map_err(io_error)?;
