@@ -26,8 +26,9 @@ fn a_request_that_outlasts_the_idle_timeout_does_not_spin() {
         assert_eq!(client.create_topic(TOPIC, 1).await, 0);
         for _ in 0..2 {
             client.send(&fetch(TOPIC, 0, 0, 1_000), 12).await;
-            sleep(Duration::from_millis(200)).await;
         }
+        // The first response wakes the task long after its last read, while the second request is pending.
+        sleep(Duration::from_secs(3)).await;
         server.stop().await.unwrap();
     };
     exit_if_spinning("a request outlasts the idle timeout", || Schedule::run(1, 0, || block_on(scenario)));
