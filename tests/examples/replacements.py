@@ -1,4 +1,4 @@
-"""What differs between the documents' commands and those that the suite runs. `^` and `$` match at the ends of a line."""
+"""The differences between the documents' commands and those that the suite runs. `^` and `$` match at the ends of a line."""
 
 import re
 

@@ -377,7 +377,7 @@ def transaction_incidents(broker):
 
 
 def pending_offsets(broker):
-    """The transaction commits the offset of its own record, so the consumer must skip all earlier records."""
+    """The transaction commits the offset of the record that it writes, so the consumer must skip all earlier records."""
     member = Consumer({"bootstrap.servers": broker.bootstrap, "group.id": GROUP, "isolation.level": "read_uncommitted"})
     _, end = member.get_watermark_offsets(TopicPartition(TOPIC, 1), ANSWER_SECONDS)
     producer = open_transaction(broker, "pending")

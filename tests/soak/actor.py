@@ -23,7 +23,7 @@ class Actor:
         self.client, self.name = client, name
         self.out, self.complaints = Path(home) / f"{name}.lines", Path(home) / f"{name}.log"
         self.rest = ""
-        command = command or CLIENTS[client] or java([str(HERE / "Load.java")], log_level="ERROR")
+        command = command or CLIENTS[client] or java([str(HERE / "Load.java")])
         with self.out.open("wb") as out, self.complaints.open("wb") as complaints:
             self.process = subprocess.Popen([*command, *words], stdin=subprocess.DEVNULL, stdout=out, stderr=complaints)
         self.lines = self.out.open()
