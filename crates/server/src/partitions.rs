@@ -19,6 +19,8 @@ use crate::replication::LocalReplica;
 pub(crate) struct Partition {
     /// A follower serves only the fetches of consumers (KIP-392).
     pub(crate) leads: bool,
+    /// From the metadata. The log lacks this id if its `partition.metadata` is missing.
+    pub(crate) topic_id: Uuid,
     pub(crate) log: Arc<Log>,
     /// The log directory that contains the log.
     pub(crate) log_dir: Arc<LogDir>,
@@ -109,6 +111,11 @@ impl Partitions {
         self.in_any_role(topic_id, number).filter(|partition| partition.leads)
     }
 
+    /// Looks up a partition again. Returns `None` if this broker no longer leads it.
+    pub(crate) fn current(&self, earlier: &Partition) -> Option<Arc<Partition>> {
+        self.get(earlier.topic_id, earlier.log.id().partition)
+    }
+
     pub(crate) fn in_any_role(&self, topic_id: Uuid, number: i32) -> Option<Arc<Partition>> {
         let topics = self.topics.read();
         topics.get(&topic_id)?.get(usize::try_from(number).ok()?)?.clone()
@@ -127,8 +134,7 @@ impl Partitions {
         if led.replica.is_some() {
             return Ok(led.replica.clone());
         }
-        let id = led.log.id();
-        match self.get(id.topic_id, id.partition) {
+        match self.current(led) {
             Some(current) if current.leader_epoch == led.leader_epoch => Ok(current.replica.clone()),
             _ => Err(ErrorCode::NotLeaderOrFollower),
         }

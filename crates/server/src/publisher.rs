@@ -370,6 +370,7 @@ impl Publisher {
         let leads = known.leader == self.node_id;
         let partition = Partition {
             leads,
+            topic_id: topic.id,
             log: Arc::clone(&log),
             log_dir: directory.dir,
             acknowledgements: directory.acknowledgements,

@@ -292,3 +292,17 @@ async fn every_advertised_version_works() {
     }
     server.stop().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_log_without_its_topic_id_acknowledges_records() {
+    let data = tempfile::tempdir().unwrap();
+    let (server, request) = (start(data.path()).await, produce("t", 0, batch("v", None)));
+    let mut client = Client::connect(&server).await;
+    assert_eq!(client.create_topic("t", 1).await, 0);
+    assert_eq!(produced(&client.request(&request, 9).await), (0, 0));
+    server.stop().await.unwrap();
+    std::fs::remove_file(data.path().join("t-0/partition.metadata")).unwrap();
+    let server = start(data.path()).await;
+    assert_eq!(produced(&Client::connect(&server).await.request(&request, 9).await), (0, 1));
+    server.stop().await.unwrap();
+}

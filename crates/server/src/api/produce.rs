@@ -99,7 +99,7 @@ struct Pending {
 impl Pending {
     fn successor(&self, broker: &Broker) -> Option<Arc<Partition>> {
         let Partition { log, leader_epoch, .. } = &*self.partition;
-        let current = broker.partitions.get(log.id().topic_id, log.id().partition)?;
+        let current = broker.partitions.current(&self.partition)?;
         (current.leader_epoch != *leader_epoch || !Arc::ptr_eq(&current.log, log)).then_some(current)
     }
 }
