@@ -228,15 +228,7 @@ impl Disk for RealDisk {
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
-        let mut entries = Vec::new();
-        for entry in fs::read_dir(path)? {
-            let entry = entry?;
-            let Ok(name) = entry.file_name().into_string() else { continue };
-            let metadata = entry.metadata()?;
-            let is_dir = metadata.is_dir();
-            entries.push(DirEntry { name, is_dir, len: if is_dir { 0 } else { metadata.len() } });
-        }
-        Ok(entries)
+        fs::read_dir(path)?.filter_map(|entry| entry.and_then(|entry| describe(&entry)).transpose()).collect()
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
@@ -268,9 +260,29 @@ impl Disk for RealDisk {
     }
 }
 
+/// Returns `None` if the name is not UTF-8, or if another thread has removed or renamed the file since the listing.
+fn describe(entry: &fs::DirEntry) -> io::Result<Option<DirEntry>> {
+    let Ok(name) = entry.file_name().into_string() else { return Ok(None) };
+    match entry.metadata() {
+        Ok(metadata) if metadata.is_dir() => Ok(Some(DirEntry { name, is_dir: true, len: 0 })),
+        Ok(metadata) => Ok(Some(DirEntry { name, is_dir: false, len: metadata.len() })),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_listing_skips_a_file_that_disappears() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join("a"), "").unwrap();
+        let entry = fs::read_dir(dir.path()).unwrap().next().unwrap().unwrap();
+        fs::remove_file(entry.path()).unwrap();
+        assert!(describe(&entry).unwrap().is_none());
+    }
 
     #[test]
     fn data_written_with_direct_io_is_read_back() {
