@@ -9,12 +9,9 @@ use coordinator::{Reply, Request};
 use host::Host;
 use host::sim::SimDisk;
 use peak_alloc::PeakAlloc;
-use protocol::compression::Compression;
 use protocol::messages::{ListGroupsRequest, ListGroupsResponse};
-use protocol::records::BatchBuilder;
 use server::coordinators::{CoordinatedTopic, PartitionLog};
 use server::groups::Groups;
-use storage::{AppendInfo, Origin};
 use support::client::Client;
 use support::{Broker, LEADER_EPOCH, at_once};
 
@@ -23,9 +20,10 @@ static MEMORY: PeakAlloc = PeakAlloc;
 
 #[tokio::test]
 async fn fifty_idle_partitions_use_less_than_100_kilobytes_in_total() {
-    let broker = Broker::start(&SimDisk::new(), 51);
-    begin_to_write(&broker, 50);
+    let broker = Broker::start(&SimDisk::new(), 50);
     broker.groups.stop();
+    // The threads of an open directory would allocate and free memory during the measurement.
+    broker.dir.close().unwrap();
     settle().await;
 
     let before = MEMORY.current_usage();
@@ -46,15 +44,6 @@ async fn fifty_idle_partitions_use_less_than_100_kilobytes_in_total() {
     settle().await;
     let awake = MEMORY.current_usage() - before;
     assert!(idle < awake && awake < 100 * 1024, "{awake} bytes after the first request");
-}
-
-/// Makes the journal thread allocate its buffer.
-fn begin_to_write(broker: &Broker, partition: usize) {
-    let mut batch = BatchBuilder::new(0, Compression::None);
-    batch.push(0, None, None, &[]);
-    let info = AppendInfo { leader_epoch: LEADER_EPOCH, now_ms: 0, origin: Origin::Coordinator };
-    let appended = broker.logs[partition].append(batch.build(), info).expect("the log accepts the batch");
-    appended.position.wait().expect("the disk works");
 }
 
 /// Lets all tasks run until they are idle.
