@@ -1,5 +1,7 @@
 """Followers that stop fetching. Broker sessions do not expire in this cluster, so only leaders can shrink an ISR."""
 
+from contextlib import closing
+
 from broker import check
 from topics import EARLIEST, LATEST, Topic, expect, retried
 
@@ -66,4 +68,22 @@ def overtaken_retry(cluster):
     topic.check_values("abcdefg")
 
 
-SCENARIOS = [shrink_and_grow, too_few_replicas, timeouts, overtaken_retry]
+def gap_after_outage(cluster):
+    """a batch behind a rejected batch gets the same retriable error"""
+    topic = Topic(cluster, "gap", [1, 2, 3], {"min.insync.replicas": 3})
+    topic.write("a", producer=(7, 0, 0))
+    with closing(cluster[1].connect()) as connection:
+        def send(sequence):
+            return connection.ask(*topic.produce_request("b", producer=(7, 0, sequence)))["responses"][0]["partition_responses"][0]
+        cluster[3].pause()
+        topic.write("c", acks=1)
+        topic.wait_for(isr={1, 2})
+        expect(send(1), "NOT_ENOUGH_REPLICAS")
+        cluster[3].resume()
+        expect(retried(cluster, lambda: topic.produce(cluster[1], "d"), {"NOT_ENOUGH_REPLICAS"}))
+        expect(send(2), "NOT_ENOUGH_REPLICAS" if cluster[1].kind == "yeoul" else "OUT_OF_ORDER_SEQUENCE_NUMBER")
+        expect(send(1))
+        expect(send(3), "OUT_OF_ORDER_SEQUENCE_NUMBER")
+
+
+SCENARIOS = [shrink_and_grow, too_few_replicas, timeouts, overtaken_retry, gap_after_outage]

@@ -47,6 +47,7 @@ mod partitions;
 mod producer_expiry;
 mod producer_ids;
 mod publisher;
+mod rejected_batches;
 mod replacement;
 mod replica_log;
 mod replication;

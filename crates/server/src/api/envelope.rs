@@ -39,7 +39,12 @@ fn open(envelope: EnvelopeRequest, broker: &Arc<Broker>, outer: &Call) -> Result
     let address = decode_address(&envelope.client_host_address).ok_or(ErrorCode::InvalidRequest)?;
     let mut reader = Reader::new(envelope.request_data);
     let header = decode_request_header(&mut reader).map_err(|_| ErrorCode::UnsupportedVersion)?;
-    let peer = Peer { address: SocketAddr::new(address, 0), software: OnceLock::new(), ..*outer.peer };
+    let peer = Peer {
+        address: SocketAddr::new(address, 0),
+        software: OnceLock::new(),
+        rejected_batches: Default::default(),
+        ..*outer.peer
+    };
     let call =
         Call { is_in_envelope: true, ..Call::new(header, Arc::new(peer), Listener::Controller, outer.request_bytes) };
     if call.key.versions().is_some() && !call.key.is_forwardable() {

@@ -37,13 +37,13 @@ pub(super) fn start(broker: &Arc<Broker>, call: Call, reader: Reader) -> Started
     let records = records::take(&mut request, frame);
     let mut work = Work::new(broker, &call, request, records);
     if work.needs_coordinator() {
-        return Started::Asking(Box::pin(async move { work.append_when_ready().await.replicate(call) }));
+        return Started::Asking(Box::pin(async move { work.append_when_ready(&call).await.replicate(call) }));
     }
     work.append(None);
     if work.is_waiting() {
         return Started::Working(Box::pin(work.finish_when_ready(call)));
     }
-    match work.into_outcome() {
+    match work.into_outcome(&call) {
         outcome if outcome.unacknowledged.is_empty() => Started::Done(outcome.finish(&call)),
         outcome if !outcome.has_followers() => Started::Settling(Box::pin(outcome.settle(call))),
         outcome => Started::Done(outcome.replicate(call)),
@@ -168,12 +168,12 @@ impl Work {
     }
 
     async fn finish_when_ready(self, call: Call) -> Done {
-        let outcome = self.append_when_ready().await;
+        let outcome = self.append_when_ready(&call).await;
         if outcome.has_followers() { outcome.replicate(call) } else { outcome.settle(call).await }
     }
 
     /// Appends the remaining batches as soon as possible, until the request times out.
-    async fn append_when_ready(mut self) -> Outcome {
+    async fn append_when_ready(mut self, call: &Call) -> Outcome {
         loop {
             let mut turn = None;
             if self.needs_coordinator() {
@@ -181,7 +181,7 @@ impl Work {
             } else if let Some(partition) = self.first_waiting() {
                 turn = self.await_turn(&partition).await;
             } else {
-                return self.into_outcome();
+                return self.into_outcome(call);
             }
             self.batches.iter_mut().for_each(|batch| batch.refresh(&self.broker, self.verification.as_ref()));
             self.append(turn);
@@ -214,7 +214,7 @@ impl Work {
         }
     }
 
-    fn into_outcome(self) -> Outcome {
+    fn into_outcome(self, call: &Call) -> Outcome {
         let (mut unacknowledged, mut uncommitted) = (Unacknowledged::default(), Vec::new());
         let mut responses: Vec<TopicProduceResponse> = self
             .topics
@@ -237,6 +237,10 @@ impl Work {
                 BatchState::Unverified(_) | BatchState::Waiting(_) => refused(batch.index, ErrorCode::RequestTimedOut),
             };
             responses[batch.topic].partition_responses.push(response);
+        }
+        // A transactional producer aborts before it changes its epoch, so it writes no duplicates.
+        if self.verification.is_none() {
+            call.peer.rejected_batches.revise(&mut responses);
         }
         let response = ProduceResponse { responses, ..Default::default() };
         Outcome { broker: self.broker, acks: self.acks, deadline: self.deadline, response, unacknowledged, uncommitted }

@@ -318,7 +318,13 @@ impl<S: Service> Spawner<S> {
         let (listener, connection_id) = (self.listener, open.id);
         let served = ServedConnection { listener, limits: Arc::clone(&self.limits), state: Arc::clone(&open.state) };
         self.connections.served.lock().insert(open.id, served);
-        let peer = Arc::new(Peer { address, listener, connection_id, software: OnceLock::new() });
+        let peer = Arc::new(Peer {
+            address,
+            listener,
+            connection_id,
+            software: OnceLock::new(),
+            rejected_batches: Default::default(),
+        });
         let run = connection::run(
             stream,
             Arc::clone(&self.service),

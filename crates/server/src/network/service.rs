@@ -11,6 +11,7 @@ use bytes::Bytes;
 
 use super::response::{Notes, Response};
 use super::timing::Finish;
+use crate::rejected_batches::RejectedBatches;
 
 /// A future with the result of a request that is not done yet.
 pub type Pending = Pin<Box<dyn Future<Output = Done> + Send>>;
@@ -84,7 +85,6 @@ impl<E: std::error::Error> From<E> for CloseReason {
 }
 
 /// The other end of a connection.
-#[derive(Debug)]
 pub struct Peer {
     /// The client's address.
     pub address: SocketAddr,
@@ -94,6 +94,7 @@ pub struct Peer {
     pub connection_id: u64,
     /// The name and version of the client software, once the client has sent them (KIP-511).
     pub software: OnceLock<Software>,
+    pub(crate) rejected_batches: RejectedBatches,
 }
 
 /// The client software.
