@@ -12,10 +12,12 @@ mod header;
 mod message;
 pub mod messages;
 pub mod metadata_record;
+mod principal;
 mod reader;
 mod record_set;
 pub mod records;
 pub mod scram;
+mod secret;
 mod uuid;
 mod writer;
 
@@ -27,7 +29,9 @@ pub use header::{
     request_header_version, response_header_version,
 };
 pub use message::{Message, Record, Request, Struct};
+pub use principal::Principal;
 pub use reader::{Element, Reader};
 pub use record_set::Records;
+pub use secret::Secret;
 pub use uuid::{ParseUuidError, Uuid};
 pub use writer::{Part, Put, Tags, Writer};

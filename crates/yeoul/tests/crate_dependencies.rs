@@ -5,8 +5,21 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// Crates that must not depend on tokio, so that a simulation can drive them.
-const WITHOUT_TOKIO: [&str; 10] =
-    ["host", "protocol", "config", "storage", "metadata", "controller", "engine", "coordinator", "replica", "kraft"];
+const WITHOUT_TOKIO: [&str; 13] = [
+    "authorizer",
+    "quota",
+    "sasl",
+    "host",
+    "protocol",
+    "config",
+    "storage",
+    "metadata",
+    "controller",
+    "engine",
+    "coordinator",
+    "replica",
+    "kraft",
+];
 
 type Dependencies = BTreeMap<String, BTreeSet<String>>;
 

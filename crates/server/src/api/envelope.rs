@@ -7,12 +7,12 @@ use bytes::Bytes;
 use futures::FutureExt;
 use protocol::messages::{DefaultPrincipalData, EnvelopeRequest, EnvelopeResponse, RequestHeader};
 use protocol::{
-    ApiKey, DecodeError, EncodeError, ErrorCode, Listener, Message, Reader, Request, Writer, decode_request_header,
-    decode_response_header, encode_request_header,
+    ApiKey, DecodeError, EncodeError, ErrorCode, Listener, Message, Principal, Reader, Request, Writer,
+    decode_request_header, decode_response_header, encode_request_header,
 };
 
 use super::{Call, Handle, rows_on};
-use crate::network::{Done, Peer, Piece, Response, Started};
+use crate::network::{Done, Identity, Peer, Piece, Response, Started};
 use crate::{Broker, ChangeError};
 
 /// The version of the principal's encoding.
@@ -35,12 +35,14 @@ impl Handle for EnvelopeRequest {
 
 /// Starts the request in an envelope. As in Kafka, UNSUPPORTED_VERSION means that this node cannot decode it.
 fn open(envelope: EnvelopeRequest, broker: &Arc<Broker>, outer: &Call) -> Result<(ApiKey, Started), ErrorCode> {
-    envelope.request_principal.and_then(decode_principal).ok_or(ErrorCode::PrincipalDeserializationFailure)?;
+    let identity =
+        envelope.request_principal.and_then(decode_principal).ok_or(ErrorCode::PrincipalDeserializationFailure)?;
     let address = decode_address(&envelope.client_host_address).ok_or(ErrorCode::InvalidRequest)?;
     let mut reader = Reader::new(envelope.request_data);
     let header = decode_request_header(&mut reader).map_err(|_| ErrorCode::UnsupportedVersion)?;
     let peer = Peer {
         address: SocketAddr::new(address, 0),
+        identity,
         software: OnceLock::new(),
         rejected_batches: Default::default(),
         ..*outer.peer
@@ -54,10 +56,11 @@ fn open(envelope: EnvelopeRequest, broker: &Arc<Broker>, outer: &Call) -> Result
     Ok((call.key, (row.ok_or(ErrorCode::UnsupportedVersion)?.start)(broker, call, reader)))
 }
 
-fn decode_principal(bytes: Bytes) -> Option<DefaultPrincipalData> {
+fn decode_principal(bytes: Bytes) -> Option<Identity> {
     let mut reader = Reader::new(bytes);
     let version = reader.i16().ok()?;
-    DefaultPrincipalData::decode(&mut reader, version).ok()
+    let data = DefaultPrincipalData::decode(&mut reader, version).ok()?;
+    Some(Identity { principal: Principal::new(&data.r#type, &data.name), is_from_token: data.token_authenticated })
 }
 
 fn decode_address(bytes: &[u8]) -> Option<IpAddr> {
@@ -112,15 +115,17 @@ fn seal<R: Request>(request: &R, call: &Call) -> Result<EnvelopeRequest, EncodeE
     let client_host_address = encode_address(call.peer.address.ip());
     Ok(EnvelopeRequest {
         request_data: writer.into_bytes(),
-        request_principal: Some(anonymous()?),
+        request_principal: Some(encode_principal(&call.peer.identity)?),
         client_host_address,
     })
 }
 
-/// Encodes the principal of a client without authentication.
-fn anonymous() -> Result<Bytes, EncodeError> {
-    let principal =
-        DefaultPrincipalData { r#type: "User".to_owned(), name: "ANONYMOUS".to_owned(), token_authenticated: false };
+fn encode_principal(identity: &Identity) -> Result<Bytes, EncodeError> {
+    let principal = DefaultPrincipalData {
+        r#type: identity.principal.kind().to_owned(),
+        name: identity.principal.name().to_owned(),
+        token_authenticated: identity.is_from_token,
+    };
     let mut writer = Writer::new();
     writer.i16(PRINCIPAL_VERSION);
     principal.encode(&mut writer, PRINCIPAL_VERSION)?;
@@ -146,7 +151,7 @@ mod tests {
 
     #[test]
     fn the_principal_starts_with_its_version() {
-        assert_eq!(&anonymous().unwrap()[..], b"\0\0\x05User\x0aANONYMOUS\0\0");
+        assert_eq!(&encode_principal(&Identity::anonymous()).unwrap()[..], b"\0\0\x05User\x0aANONYMOUS\0\0");
     }
 
     #[test]

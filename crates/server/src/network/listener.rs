@@ -17,7 +17,7 @@ use tracing::warn;
 use super::admission::{Admission, ConnectionLimits, Verdict};
 use super::connection::{self, Limits};
 use super::connection_state::{ConnectionState, Eviction};
-use super::service::{Peer, Refusal, Service};
+use super::service::{Identity, Peer, Refusal, Service};
 use super::shedding::{EvictionPolicy, slowest};
 
 /// The pause after a failed accept. Usually the process has no free file descriptors, and some are released soon.
@@ -322,6 +322,7 @@ impl<S: Service> Spawner<S> {
             address,
             listener,
             connection_id,
+            identity: Identity::anonymous(),
             software: OnceLock::new(),
             rejected_batches: Default::default(),
         });

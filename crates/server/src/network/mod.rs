@@ -20,5 +20,5 @@ pub use admission::{ConnectionLimits, ListenerLimits, Role};
 pub use connection::Limits;
 pub use listener::{Bounds, Network};
 pub use response::{FileSlice, Notes, Piece, ReadObserver, Response};
-pub use service::{CloseReason, Done, Peer, Pending, Refusal, Replicating, Service, Software, Started};
+pub use service::{CloseReason, Done, Identity, Peer, Pending, Refusal, Replicating, Service, Software, Started};
 pub use timing::{Finish, Timing};

@@ -8,6 +8,7 @@ use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use protocol::Principal;
 
 use super::response::{Notes, Response};
 use super::timing::Finish;
@@ -92,9 +93,27 @@ pub struct Peer {
     pub listener: usize,
     /// Unique within this process.
     pub connection_id: u64,
+    /// The result of the login. It never changes, not even on re-authentication.
+    pub identity: Identity,
     /// The name and version of the client software, once the client has sent them (KIP-511).
     pub software: OnceLock<Software>,
     pub(crate) rejected_batches: RejectedBatches,
+}
+
+/// The identity of a client.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Identity {
+    /// From SASL, or else from the client certificate.
+    pub principal: Principal,
+    /// Whether the client logged in with a delegation token.
+    pub is_from_token: bool,
+}
+
+impl Identity {
+    /// Returns the identity of a client without authentication.
+    pub fn anonymous() -> Identity {
+        Identity { principal: Principal::anonymous(), is_from_token: false }
+    }
 }
 
 /// The client software.

@@ -1,0 +1,1 @@
+//! ACLs: their index, the permission checks of each API, and the decision (pure).

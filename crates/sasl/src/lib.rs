@@ -1,0 +1,1 @@
+//! SASL logins, for servers and clients: PLAIN, SCRAM, OAUTHBEARER and JAAS lines (pure).

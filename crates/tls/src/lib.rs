@@ -1,0 +1,1 @@
+//! TLS: key stores, the settings of listeners and clients, and the names in certificates.
