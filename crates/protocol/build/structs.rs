@@ -3,6 +3,11 @@
 use crate::schema::{Field, Message, Range, StructDef};
 use crate::{errors, field};
 
+/// Fields that contain passwords, tokens or keys. An envelope can contain a request with such fields.
+const SECRET_FIELDS: [&str; 6] = ["auth_bytes", "hmac", "salted_password", "stored_key", "server_key", "request_data"];
+/// Structs whose field `value` can contain the value of a password setting.
+const SECRET_VALUES: [&str; 2] = ["AlterableConfig", "ConfigRecord"];
+
 /// Generates the definition and the implementations of `Default` and `Struct`.
 pub fn generate(message: &Message, def: &StructDef) -> String {
     let special = def.fields.iter().any(|field| field::special_default(field, message).is_some());
@@ -10,15 +15,19 @@ pub fn generate(message: &Message, def: &StructDef) -> String {
     if special {
         text += &default(message, def);
     }
+    if has_secrets(def) {
+        text += &debug_without_secrets(def);
+    }
     let (read, write, errors) = (decoder(message, def), encoder(message, def), errors::visitor(message, def));
     text + &format!("impl Struct for {} {{\n{read}{write}{errors}}}\n", def.name)
 }
 
 fn definition(message: &Message, def: &StructDef, special: bool) -> String {
     let default = if special { "" } else { "Default, " };
+    let debug = if has_secrets(def) { "" } else { ", Debug" };
     let title = if def.name == message.name { String::new() } else { format!(" in `{}`", message.name) };
     let mut text = format!(
-        "/// `{}`{title}.\n#[derive({default}Clone, PartialEq, Debug)]\npub struct {} {{\n",
+        "/// `{}`{title}.\n#[derive({default}Clone, PartialEq{debug})]\npub struct {} {{\n",
         def.name, def.name
     );
     for field in &def.fields {
@@ -26,6 +35,28 @@ fn definition(message: &Message, def: &StructDef, special: bool) -> String {
         text += &format!("/// In the table: `{}`.\npub {name}: {ty},\n", field.line);
     }
     text + "}\n"
+}
+
+fn is_secret(def: &StructDef, field: &Field) -> bool {
+    SECRET_FIELDS.contains(&&*field.name) || field.name == "value" && SECRET_VALUES.contains(&&*def.name)
+}
+
+fn has_secrets(def: &StructDef) -> bool {
+    def.fields.iter().any(|field| is_secret(def, field))
+}
+
+/// Generates an implementation of `Debug` that keeps secrets out of logs (CVE-2026-33558).
+fn debug_without_secrets(def: &StructDef) -> String {
+    let signature = "fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result";
+    let mut text = format!("impl std::fmt::Debug for {0} {{\n{signature} {{\nf.debug_struct(\"{0}\")\n", def.name);
+    for field in &def.fields {
+        let shown = match is_secret(def, field) {
+            true => "crate::Secret::default()".to_owned(),
+            false => format!("self.{}", field::identifier(&field.name)),
+        };
+        text += &format!(".field(\"{}\", &{shown})\n", field.name);
+    }
+    text + ".finish()\n}\n}\n"
 }
 
 fn default(message: &Message, def: &StructDef) -> String {

@@ -62,10 +62,14 @@ impl ScramMechanism {
 
     /// Computes the stored key, with which the server verifies the client.
     pub fn stored_key(self, salted_password: &[u8]) -> Vec<u8> {
-        let client_key = self.keyed(salted_password, b"Client Key");
+        self.hash(&self.keyed(salted_password, b"Client Key"))
+    }
+
+    /// Computes the hash: `H` in the RFC.
+    pub fn hash(self, bytes: &[u8]) -> Vec<u8> {
         match self {
-            ScramMechanism::Sha256 => Sha256::digest(client_key).to_vec(),
-            ScramMechanism::Sha512 => Sha512::digest(client_key).to_vec(),
+            ScramMechanism::Sha256 => Sha256::digest(bytes).to_vec(),
+            ScramMechanism::Sha512 => Sha512::digest(bytes).to_vec(),
         }
     }
 
@@ -81,7 +85,8 @@ impl ScramMechanism {
         }
     }
 
-    fn keyed(self, key: &[u8], text: &[u8]) -> Vec<u8> {
+    /// Computes the keyed hash: `HMAC` in the RFC.
+    pub fn keyed(self, key: &[u8], text: &[u8]) -> Vec<u8> {
         match self {
             ScramMechanism::Sha256 => hmac::<Hmac<Sha256>>(key, text),
             ScramMechanism::Sha512 => hmac::<Hmac<Sha512>>(key, text),

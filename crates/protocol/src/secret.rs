@@ -69,4 +69,12 @@ mod tests {
         assert!(!secret.matches(b"passwore") && !secret.matches(b"passwor") && !secret.matches(b""));
         assert_eq!(format!("{secret:?}"), "[hidden]");
     }
+
+    #[test]
+    fn generated_messages_do_not_print_their_secrets() {
+        let login = crate::messages::SaslAuthenticateRequest { auth_bytes: "\0ann\0password".into() };
+        assert_eq!(format!("{login:?}"), "SaslAuthenticateRequest { auth_bytes: [hidden] }");
+        let setting = crate::messages::ConfigRecord { value: Some("password".into()), ..Default::default() };
+        assert!(!format!("{setting:?}").contains("password"));
+    }
 }

@@ -1,1 +1,7 @@
 //! SASL logins, for servers and clients: PLAIN, SCRAM, OAUTHBEARER and JAAS lines (pure).
+
+mod delegation;
+mod jaas;
+
+pub use delegation::{token_hmac, token_password};
+pub use jaas::{JaasError, JaasFile, LoginModule};
