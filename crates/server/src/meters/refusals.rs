@@ -13,7 +13,7 @@ use crate::network::Refusal;
 const SAME_REASON_AFTER: Duration = Duration::from_secs(60);
 
 /// The reasons, named after the setting to check or the cause. They are also the values of a metric label.
-const REASONS: [&str; 7] = [
+const REASONS: [&str; 8] = [
     "max.connections",
     "max.connections.per.ip",
     "max.connection.creation.rate",
@@ -21,6 +21,7 @@ const REASONS: [&str; 7] = [
     "slow request",
     "responses not read",
     "invalid request",
+    "yeoul.login.timeout.ms",
 ];
 
 /// A counter and a log limiter for each reason.
@@ -43,6 +44,7 @@ impl Refusals {
             Refusal::SlowRequest => 4,
             Refusal::SlowReader => 5,
             Refusal::Invalid(_) => 6,
+            Refusal::SlowLogin => 7,
         };
         self.counts[index].fetch_add(1, Ordering::Relaxed);
         if let Refusal::Invalid(reason) = refusal
@@ -53,7 +55,7 @@ impl Refusals {
         let Some(suppressed) = self.limiters[index].admit(now) else { return };
         let (reason, address) = (REASONS[index], address.map(|address| address.to_string()));
         match refusal {
-            Refusal::TooManyFromAddress | Refusal::Evicted => {
+            Refusal::TooManyFromAddress | Refusal::Evicted | Refusal::SlowLogin => {
                 tracing::warn!(listener, address, reason, suppressed, "a connection was closed")
             }
             Refusal::SlowRequest | Refusal::SlowReader => {

@@ -1,5 +1,6 @@
 //! Connection admission: limits on the total, for each address, and on the rate. Pure; times come from a monotonic clock.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -86,6 +87,10 @@ pub(super) struct Admission {
     clients: HashMap<u64, Arc<ConnectionState>>,
     /// The number of evicted client connections that are still open.
     evicted: usize,
+    /// Connections before their login that are not being evicted, oldest first.
+    at_gate: BTreeMap<u64, Arc<ConnectionState>>,
+    /// The part of `total` that has not logged in yet.
+    total_at_gate: usize,
     by_listener: HashMap<usize, usize>,
     by_address: HashMap<IpAddr, usize>,
     rate: Bucket,
@@ -94,6 +99,8 @@ pub(super) struct Admission {
 
 /// When there are too many connections, this fraction of the sustained limit is closed at once.
 const SPARE_SHARE: usize = 64;
+/// This fraction of the sustained limit can always wait at the gates, so that idle clients cannot block logins.
+const GATE_SHARE: usize = 16;
 
 /// The decision about a new connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,6 +120,8 @@ impl Admission {
             total: 0,
             clients: HashMap::default(),
             evicted: 0,
+            at_gate: BTreeMap::new(),
+            total_at_gate: 0,
             by_listener: HashMap::default(),
             by_address: HashMap::default(),
             rate: Bucket::default(),
@@ -166,9 +175,35 @@ impl Admission {
         }
     }
 
+    /// Tracks a connection before its login, instead of [`track`](Admission::track). It cannot displace a client that has logged in.
+    pub(super) fn enter_gate(&mut self, listener: usize, id: u64, state: &Arc<ConnectionState>) {
+        self.total_at_gate += usize::from(self.limits.listener(listener).role != Role::Controllers);
+        self.at_gate.insert(id, Arc::clone(state));
+    }
+
+    /// Reports the end of a login, whether or not it has succeeded.
+    pub(super) fn leave_gate(&mut self, listener: usize, id: u64, state: &Arc<ConnectionState>) {
+        let is_counted = self.limits.listener(listener).role != Role::Controllers;
+        self.total_at_gate = self.total_at_gate.saturating_sub(usize::from(is_counted));
+        self.at_gate.remove(&id);
+        self.track(listener, id, state);
+    }
+
+    /// Evicts the oldest connections before their login, until they fit beside the other `open` connections.
+    fn close_excess_at_gate(&mut self, open: usize) {
+        let sustained_max = self.limits.sustained_max;
+        let room = sustained_max.saturating_sub(open).max(sustained_max / GATE_SHARE).max(1);
+        while self.at_gate.len() > room
+            && let Some((_, state)) = self.at_gate.pop_first()
+        {
+            state.evict(Eviction::TooManyConnections);
+        }
+    }
+
     /// Evicts client connections if there are too many, longest idle first (KIP-402).
     pub(super) fn close_excess(&mut self) {
-        let open = self.total - self.evicted.min(self.total);
+        let open = self.total.saturating_sub(self.evicted + self.total_at_gate);
+        self.close_excess_at_gate(open);
         let excess = match open.saturating_sub(self.limits.sustained_max) {
             0 => 0,
             // Close some more, so that not every new connection has to search for the next one.

@@ -177,14 +177,7 @@ impl<S: Service> Connection<S> {
         match ended {
             Ended::Stream(error) => debug!(%peer, %error, "connection lost"),
             Ended::Idle => debug!(%peer, "closing an idle connection"),
-            Ended::Evicted(evict) => {
-                let refusal = match evict {
-                    Eviction::TooManyConnections => Refusal::Evicted,
-                    Eviction::SlowRequest => Refusal::SlowRequest,
-                    Eviction::SlowReader => Refusal::SlowReader,
-                };
-                self.service.refused(self.peer.listener, Some(peer), &refusal);
-            }
+            Ended::Evicted(eviction) => self.service.refused(self.peer.listener, Some(peer), &eviction.refusal()),
             Ended::Frame(_) | Ended::Request(_) => {
                 let refusal = Refusal::Invalid(ended.to_string());
                 self.service.refused(self.peer.listener, Some(peer), &refusal);

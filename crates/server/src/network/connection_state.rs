@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::task::AtomicWaker;
 use tokio::time::Instant;
 
+use super::service::Refusal;
 use super::shedding::Transfer;
 
 /// The reason why a connection is closed in favor of others.
@@ -19,6 +20,17 @@ pub(super) enum Eviction {
     SlowRequest = 2,
     /// Others need the memory of the responses that its client does not read.
     SlowReader = 3,
+}
+
+impl Eviction {
+    /// Returns the reason for the log.
+    pub(super) fn refusal(self) -> Refusal {
+        match self {
+            Eviction::TooManyConnections => Refusal::Evicted,
+            Eviction::SlowRequest => Refusal::SlowRequest,
+            Eviction::SlowReader => Refusal::SlowReader,
+        }
+    }
 }
 
 /// The shared state of a connection. Only the connection itself writes to it, except for the eviction.

@@ -17,6 +17,7 @@ use tracing::warn;
 use super::admission::{Admission, ConnectionLimits, Verdict};
 use super::connection::{self, Limits};
 use super::connection_state::{ConnectionState, Eviction};
+use super::gate::Gate;
 use super::service::{Identity, Peer, Refusal, Service};
 use super::shedding::{EvictionPolicy, slowest};
 
@@ -162,13 +163,36 @@ struct Open {
     address: IpAddr,
     id: u64,
     state: Arc<ConnectionState>,
+    is_at_gate: bool,
+}
+
+impl Open {
+    /// Makes the connection subject to these limits.
+    fn share(&self, limits: &Arc<Limits>) {
+        let (limits, state) = (Arc::clone(limits), Arc::clone(&self.state));
+        self.connections.served.lock().insert(self.id, ServedConnection { listener: self.listener, limits, state });
+    }
+
+    /// Counts the connection as a client that has logged in. This can close others.
+    fn pass_gate(&mut self) {
+        self.is_at_gate = false;
+        self.state.used(Instant::now());
+        let mut admission = self.connections.admission.lock();
+        admission.leave_gate(self.listener, self.id, &self.state);
+        admission.close_excess();
+    }
 }
 
 impl Drop for Open {
     fn drop(&mut self) {
         self.connections.open.fetch_sub(1, Ordering::AcqRel);
         self.connections.served.lock().remove(&self.id);
-        self.connections.admission.lock().release(self.listener, self.address, self.id);
+        let mut admission = self.connections.admission.lock();
+        if self.is_at_gate {
+            admission.leave_gate(self.listener, self.id, &self.state);
+        }
+        admission.release(self.listener, self.address, self.id);
+        drop(admission);
         self.connections.changed.notify_waiters();
     }
 }
@@ -194,6 +218,13 @@ impl<S: Service> Network<S> {
 
     /// Serves the connections of a listener. `listener` is its index in the broker's list.
     pub fn listen(&mut self, acceptor: Acceptor, listener: usize, limits: &Arc<Limits>) {
+        self.listen_behind(None, acceptor, listener, limits);
+    }
+
+    /// Like [`listen`](Network::listen), but each connection must first pass the gate, if there is one.
+    pub fn listen_behind(&mut self, gate: Option<Gate>, acceptor: Acceptor, listener: usize, limits: &Arc<Limits>) {
+        self.keep_memory_free(limits);
+        gate.iter().for_each(|gate| self.keep_memory_free(&gate.limits));
         let (stop, stopped) = watch::channel(false);
         let spawner = Spawner {
             service: Arc::clone(&self.service),
@@ -201,12 +232,16 @@ impl<S: Service> Network<S> {
             connections: Arc::clone(&self.connections),
             stop: stopped,
             listener,
+            gate: gate.map(Arc::new),
         };
         self.listeners.push(ServedListener {
             index: listener,
             stop,
             acceptor: tokio::spawn(spawner.accept_all(acceptor)),
         });
+    }
+
+    fn keep_memory_free(&mut self, limits: &Arc<Limits>) {
         if !self.shedders.iter().any(|(known, _)| Arc::ptr_eq(known, limits)) {
             let shedder = Arc::clone(&self.connections).keep_memory_free(Arc::clone(limits));
             self.shedders.push((Arc::clone(limits), tokio::spawn(shedder)));
@@ -254,6 +289,8 @@ struct Spawner<S> {
     connections: Arc<Connections>,
     stop: watch::Receiver<bool>,
     listener: usize,
+    /// None for PLAINTEXT.
+    gate: Option<Arc<Gate>>,
 }
 
 impl<S: Service> Spawner<S> {
@@ -308,28 +345,53 @@ impl<S: Service> Spawner<S> {
         let id = connections.last_id.fetch_add(1, Ordering::Relaxed);
         let state = Arc::new(ConnectionState::new(connections.started, Instant::now()));
         let mut admission = connections.admission.lock();
-        admission.track(self.listener, id, &state);
+        let is_at_gate = self.gate.is_some();
+        if is_at_gate {
+            admission.enter_gate(self.listener, id, &state);
+        } else {
+            admission.track(self.listener, id, &state);
+        }
         admission.close_excess();
         drop(admission);
-        Open { connections, listener: self.listener, address: address.ip(), id, state }
+        Open { connections, listener: self.listener, address: address.ip(), id, state, is_at_gate }
     }
 
     fn serve(&self, stream: Stream, address: SocketAddr, open: Open) {
         let (listener, connection_id) = (self.listener, open.id);
-        let served = ServedConnection { listener, limits: Arc::clone(&self.limits), state: Arc::clone(&open.state) };
-        self.connections.served.lock().insert(open.id, served);
-        let peer = Arc::new(Peer {
+        let peer = Peer {
             address,
             listener,
             connection_id,
             identity: Identity::anonymous(),
             software: OnceLock::new(),
             rejected_batches: Default::default(),
+        };
+        match &self.gate {
+            Some(gate) => self.serve_behind(Arc::clone(gate), stream, peer, open),
+            None => self.serve_at_once(stream, peer, open),
+        }
+    }
+
+    fn serve_behind(&self, gate: Arc<Gate>, stream: Stream, peer: Peer, mut open: Open) {
+        open.share(&gate.limits);
+        let (service, limits, stop) = (Arc::clone(&self.service), Arc::clone(&self.limits), self.stop.clone());
+        tokio::spawn(async move {
+            // Each stage has its own allocation, so that a connection needs only the memory of its current stage.
+            let passed = Box::pin(gate.pass(stream, peer, &*service, &open.state, stop.clone())).await;
+            let Some((stream, peer)) = passed else { return };
+            open.pass_gate();
+            open.share(&limits);
+            Box::pin(connection::run(stream, service, Arc::new(peer), Arc::clone(&open.state), limits, stop)).await;
+            drop(open);
         });
+    }
+
+    fn serve_at_once(&self, stream: Stream, peer: Peer, open: Open) {
+        open.share(&self.limits);
         let run = connection::run(
             stream,
             Arc::clone(&self.service),
-            peer,
+            Arc::new(peer),
             Arc::clone(&open.state),
             Arc::clone(&self.limits),
             self.stop.clone(),

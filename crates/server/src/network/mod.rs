@@ -8,6 +8,7 @@ mod cold;
 mod connection;
 mod connection_state;
 mod frame_error;
+mod gate;
 mod listener;
 mod outbox;
 mod response;
@@ -18,6 +19,7 @@ mod warm;
 
 pub use admission::{ConnectionLimits, ListenerLimits, Role};
 pub use connection::Limits;
+pub use gate::Gate;
 pub use listener::{Bounds, Network};
 pub use response::{FileSlice, Notes, Piece, ReadObserver, Response};
 pub use service::{CloseReason, Done, Identity, Peer, Pending, Refusal, Replicating, Service, Software, Started};

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::{BrokerConfig, Listener};
+use config::{BrokerConfig, Listener, SecurityProtocol};
 use host::Host;
 use net::{Budget, Sockets};
 use storage::{Cleaner, DestageMode, LogDir};
@@ -19,7 +19,7 @@ use crate::membership::heartbeats::Heartbeats;
 use crate::membership::{active_controller, registration, single_node, stored_epoch, voters};
 use crate::memory::MemoryShares;
 use crate::moves::Mover;
-use crate::network::Limits;
+use crate::network::{Gate, Limits};
 use crate::replacement::{self, Preparation};
 use crate::status::{BrokerStatus, Serving, Stage};
 use crate::{
@@ -29,6 +29,8 @@ use crate::{
 
 /// The time for which clients can wait in the listen backlog while the node waits for the quorum.
 const BACKLOG_WAIT_MAX: Duration = Duration::from_secs(1);
+/// The memory of each listener for large requests before the login.
+const LOGIN_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 impl Server {
     /// Starts a node on formatted log directories. When this returns, a broker serves clients and a controller has the current metadata.
@@ -173,8 +175,24 @@ impl Server {
     fn listen(&mut self, listeners: Vec<Bound>, first_index: usize, requests: Arc<Budget>) {
         let limits = Arc::new(limits(&self.broker.config(), requests));
         for (index, bound) in (first_index..).zip(listeners) {
-            self.network.listen(bound.acceptor, index, &limits);
+            let gate = self.gate(&bound.listener, &limits);
+            self.network.listen_behind(gate, bound.acceptor, index, &limits);
         }
+    }
+
+    /// Returns the steps before the first request of a connection. None for PLAINTEXT.
+    fn gate(&self, listener: &Listener, limits: &Limits) -> Option<Gate> {
+        if listener.protocol == SecurityProtocol::Plaintext {
+            return None;
+        }
+        let config = self.broker.config();
+        let timeout_ms = u64::try_from(config.values().long("yeoul.login.timeout.ms")).unwrap_or_default();
+        let request_bytes_max = config.values().size("sasl.server.max.receive.size");
+        let bytes = Budget::new(LOGIN_BYTES_MAX.max(request_bytes_max));
+        Some(Gate {
+            timeout: Duration::from_millis(timeout_ms),
+            limits: Arc::new(Limits { request_bytes_max, bytes, responses: Budget::new(usize::MAX), ..limits.clone() }),
+        })
     }
 }
 

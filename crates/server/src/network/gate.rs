@@ -1,0 +1,67 @@
+//! The steps between the admission of a connection and its first request: the TLS handshake, then the SASL login.
+
+use std::future::poll_fn;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use net::Stream;
+use quorum::watch;
+
+use super::connection::Limits;
+use super::connection_state::ConnectionState;
+use super::service::{Peer, Refusal, Service};
+
+/// The security of a listener. A PLAINTEXT listener has no gate.
+pub struct Gate {
+    /// `yeoul.login.timeout.ms`: the time for all steps together.
+    pub timeout: Duration,
+    /// The limits before the login. Their memory budget is separate from that of clients that have logged in.
+    pub limits: Arc<Limits>,
+}
+
+/// The reason why a connection did not pass the gate.
+#[derive(Debug)]
+pub(super) enum Stopped {
+    /// The service counts and logs this reason.
+    Refused(Refusal),
+    /// The client has closed the connection, the broker stops, or the reason is already in the log.
+    Quietly,
+}
+
+impl From<io::Error> for Stopped {
+    fn from(error: io::Error) -> Stopped {
+        tracing::debug!(%error, "connection lost before the login");
+        Stopped::Quietly
+    }
+}
+
+impl Gate {
+    /// Returns the stream for requests, and the peer with its identity. None if the connection is closed.
+    pub(super) async fn pass<S: Service>(
+        &self,
+        stream: Stream,
+        peer: Peer,
+        service: &S,
+        state: &ConnectionState,
+        mut stop: watch::Receiver<bool>,
+    ) -> Option<(Stream, Peer)> {
+        let (listener, address) = (peer.listener, peer.address);
+        let passed = tokio::select! {
+            biased;
+            _ = stop.wait_for(|stop| *stop) => Err(Stopped::Quietly),
+            eviction = poll_fn(|cx| state.poll_evicted(cx)) => Err(Stopped::Refused(eviction.refusal())),
+            () = tokio::time::sleep(self.timeout) => Err(Stopped::Refused(Refusal::SlowLogin)),
+            passed = self.run_steps(stream, peer) => passed,
+        };
+        if let Err(Stopped::Refused(refusal)) = &passed {
+            service.refused(listener, Some(address), refusal);
+        }
+        passed.ok()
+    }
+
+    /// Each step can replace the stream and the identity. Dropping the future closes the connection.
+    async fn run_steps(&self, stream: Stream, peer: Peer) -> Result<(Stream, Peer), Stopped> {
+        Ok((stream, peer))
+    }
+}
