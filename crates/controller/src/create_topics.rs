@@ -49,8 +49,7 @@ fn decide(context: &mut Context<'_>, request: &CreateTopicsRequest) -> Result<Cr
             Err(refusal) => results.push(refused(&topic.name, &refusal)),
         }
         if records.len() > RECORDS_MAX {
-            let message = "Unable to perform excessively large batch operation.";
-            return Err(Refusal::new(ErrorCode::PolicyViolation, message));
+            return Err(Refusal::too_many_records());
         }
     }
     let duplicate = Refusal::new(ErrorCode::InvalidRequest, "Duplicate topic name.");

@@ -50,6 +50,7 @@ mod alter_configs;
 mod alter_partition;
 mod bootstrap;
 mod brokers;
+mod client_quotas;
 mod controllers;
 mod coordinator_topics;
 mod create_partitions;
@@ -64,6 +65,7 @@ mod partition_change;
 mod placement;
 mod producer_ids;
 mod reassignments;
+mod scram_credentials;
 mod sessions;
 mod topic_name;
 mod update_features;
@@ -75,6 +77,7 @@ pub use alter_configs::{
 pub use alter_partition::{alter_partition, withdrawal};
 pub use bootstrap::bootstrap;
 pub use brokers::{Registration, fence_broker, register_broker, unfence_broker};
+pub use client_quotas::{alter_client_quotas, describe_client_quotas, quota_address};
 pub use controllers::{controller_registration, register_controller, unregister_controller};
 pub use create_partitions::create_partitions;
 pub use create_topics::create_topics;
@@ -87,6 +90,7 @@ pub use elections::elect_leaders;
 pub use lifecycle::{BrokerState, Lifecycle, LifecycleRequest};
 pub use producer_ids::{PRODUCER_ID_BLOCK_SIZE, allocate_producer_ids};
 pub use reassignments::{alter_partition_reassignments, list_partition_reassignments};
+pub use scram_credentials::{alter_scram_credentials, describe_scram_credentials};
 pub use sessions::HeartbeatConnection;
 pub use topic_name::validate_topic_name;
 pub use update_features::{raises_kraft_version, update_features};
@@ -152,5 +156,10 @@ pub struct Refusal {
 impl Refusal {
     fn new(error: ErrorCode, message: impl Into<String>) -> Refusal {
         Refusal { error, message: message.into() }
+    }
+
+    /// Rejects a request that needs more than [`RECORDS_MAX`] records.
+    fn too_many_records() -> Refusal {
+        Refusal::new(ErrorCode::PolicyViolation, "Unable to perform excessively large batch operation.")
     }
 }

@@ -19,7 +19,9 @@ impl MetadataVersion {
     pub const LATEST: MetadataVersion = MetadataVersion(33);
 
     const V3_4_IV0: MetadataVersion = MetadataVersion(8);
+    const V3_5_IV2: MetadataVersion = MetadataVersion(11);
     const V3_6_IV0: MetadataVersion = MetadataVersion(12);
+    const V3_6_IV2: MetadataVersion = MetadataVersion(14);
     const V3_7_IV0: MetadataVersion = MetadataVersion(15);
     const V3_7_IV2: MetadataVersion = MetadataVersion(17);
     const V4_3_IV0: MetadataVersion = MetadataVersion(30);
@@ -42,6 +44,16 @@ impl MetadataVersion {
     /// Whether brokers expect a new leader epoch when a replica leaves the in-sync replicas (KAFKA-15021).
     pub fn needs_leader_epoch_for_smaller_isr(self) -> bool {
         self < MetadataVersion::V3_6_IV0
+    }
+
+    /// Whether the metadata may contain SCRAM credentials (KIP-900).
+    pub fn has_scram(self) -> bool {
+        self >= MetadataVersion::V3_5_IV2
+    }
+
+    /// Whether the metadata may contain delegation tokens.
+    pub fn has_delegation_tokens(self) -> bool {
+        self >= MetadataVersion::V3_6_IV2
     }
 
     /// Whether controllers register (KIP-919).

@@ -93,6 +93,16 @@ impl ClientQuotas {
             .flat_map(|(entity, quotas)| quotas.iter().map(move |(key, value)| (entity, key.as_str(), *value)))
     }
 
+    /// Returns a quota of an entity whose types are sorted.
+    pub fn get(&self, entity: &QuotaEntity, key: &str) -> Option<f64> {
+        self.by_entity.get(entity)?.get(key).copied()
+    }
+
+    /// Returns each entity with its keys and values.
+    pub fn entities(&self) -> impl Iterator<Item = (&QuotaEntity, impl Iterator<Item = (&str, f64)>)> {
+        self.by_entity.iter().map(|(entity, quotas)| (entity, quotas.iter().map(|(key, value)| (key.as_str(), *value))))
+    }
+
     pub(crate) fn apply(&mut self, record: &ClientQuotaRecord) {
         let mut entity: QuotaEntity =
             record.entity.iter().map(|data| (data.entity_type.clone(), data.entity_name.clone())).collect();

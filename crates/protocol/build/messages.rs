@@ -22,8 +22,11 @@ fn traits(message: &Message) -> String {
     let (name, key) = (&message.name, message.key.unwrap_or_default());
     let mut text = format!(
         "impl Message for {name} {{\nconst NAME: &'static str = {name:?};\nconst MIN_VERSION: i16 = {};\n\
-         const MAX_VERSION: i16 = {};\nconst FLEXIBLE_FROM: Option<i16> = {:?};\n}}\n",
-        message.versions.min, message.versions.max, message.flexible_from
+         const MAX_VERSION: i16 = {};\nconst FLEXIBLE_FROM: Option<i16> = {:?};\n{}}}\n",
+        message.versions.min,
+        message.versions.max,
+        message.flexible_from,
+        throttle_time_methods(message)
     );
     match message.kind {
         Kind::Request => {
@@ -38,6 +41,15 @@ fn traits(message: &Message) -> String {
         Kind::Response | Kind::Header | Kind::Data => {}
     }
     text
+}
+
+fn throttle_time_methods(message: &Message) -> &'static str {
+    let mut fields = message.structs.iter().filter(|def| def.name == message.name).flat_map(|def| &def.fields);
+    if !fields.any(|field| field.name == "throttle_time_ms") {
+        return "";
+    }
+    "fn throttle_time_ms(&self) -> i32 { self.throttle_time_ms }\n\
+     fn set_throttle_time_ms(&mut self, ms: i32) { self.throttle_time_ms = ms; }\n"
 }
 
 fn response_name(request: &Message) -> String {

@@ -27,6 +27,14 @@ pub trait Message: Struct {
     /// The first version with compact lengths and tagged fields.
     const FLEXIBLE_FROM: Option<i16>;
 
+    /// Returns the throttle time of a response (KIP-124), or 0 if the message has no such field.
+    fn throttle_time_ms(&self) -> i32 {
+        0
+    }
+
+    /// Sets the throttle time of a response. Does nothing if the message has no such field.
+    fn set_throttle_time_ms(&mut self, _ms: i32) {}
+
     /// Decodes a message. Bytes after it remain in the reader.
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !(Self::MIN_VERSION..=Self::MAX_VERSION).contains(&version) {

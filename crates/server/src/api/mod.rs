@@ -11,6 +11,7 @@ mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
 mod api_versions;
 mod automatic_topics;
+mod client_quotas;
 mod cluster_view;
 mod consumer_group_heartbeat;
 mod create_partitions;
@@ -56,6 +57,7 @@ mod operations;
 mod produce;
 mod push_telemetry;
 mod raft_voters;
+mod scram_credentials;
 mod sync_group;
 mod txn_offset_commit;
 mod unregister_broker;
@@ -70,13 +72,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use protocol::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, AddRaftVoterRequest, AllocateProducerIdsRequest,
-    AlterConfigsRequest, AlterPartitionReassignmentsRequest, AlterPartitionRequest, AlterReplicaLogDirsRequest,
-    ApiVersionsRequest, AssignReplicasToDirsRequest, BeginQuorumEpochRequest, BrokerHeartbeatRequest,
-    BrokerRegistrationRequest, ConsumerGroupHeartbeatRequest, ControllerRegistrationRequest, CreateAclsRequest,
-    CreatePartitionsRequest, CreateTopicsRequest, DeleteAclsRequest, DeleteGroupsRequest, DeleteRecordsRequest,
-    DeleteTopicsRequest, DescribeAclsRequest, DescribeClusterRequest, DescribeConfigsRequest, DescribeGroupsRequest,
-    DescribeLogDirsRequest, DescribeProducersRequest, DescribeQuorumRequest, DescribeTopicPartitionsRequest,
-    DescribeTransactionsRequest, ElectLeadersRequest, EndQuorumEpochRequest, EndTxnRequest, EnvelopeRequest,
+    AlterClientQuotasRequest, AlterConfigsRequest, AlterPartitionReassignmentsRequest, AlterPartitionRequest,
+    AlterReplicaLogDirsRequest, AlterUserScramCredentialsRequest, ApiVersionsRequest, AssignReplicasToDirsRequest,
+    BeginQuorumEpochRequest, BrokerHeartbeatRequest, BrokerRegistrationRequest, ConsumerGroupHeartbeatRequest,
+    ControllerRegistrationRequest, CreateAclsRequest, CreatePartitionsRequest, CreateTopicsRequest, DeleteAclsRequest,
+    DeleteGroupsRequest, DeleteRecordsRequest, DeleteTopicsRequest, DescribeAclsRequest, DescribeClientQuotasRequest,
+    DescribeClusterRequest, DescribeConfigsRequest, DescribeGroupsRequest, DescribeLogDirsRequest,
+    DescribeProducersRequest, DescribeQuorumRequest, DescribeTopicPartitionsRequest, DescribeTransactionsRequest,
+    DescribeUserScramCredentialsRequest, ElectLeadersRequest, EndQuorumEpochRequest, EndTxnRequest, EnvelopeRequest,
     FetchRequest, FetchSnapshotRequest, FindCoordinatorRequest, GetTelemetrySubscriptionsRequest, HeartbeatRequest,
     IncrementalAlterConfigsRequest, InitProducerIdRequest, JoinGroupRequest, LeaveGroupRequest,
     ListConfigResourcesRequest, ListGroupsRequest, ListOffsetsRequest, ListPartitionReassignmentsRequest,
@@ -159,6 +162,10 @@ const ROWS: &[Row] = &[
     row::<AlterPartitionReassignmentsRequest>().on_controllers(),
     row::<ListPartitionReassignmentsRequest>().on_controllers(),
     row::<OffsetDeleteRequest>(),
+    row::<DescribeClientQuotasRequest>(),
+    row::<AlterClientQuotasRequest>().on_controllers(),
+    row::<DescribeUserScramCredentialsRequest>().on_controllers(),
+    row::<AlterUserScramCredentialsRequest>().on_controllers(),
     row::<VoteRequest>().only_on_controllers(),
     row::<BeginQuorumEpochRequest>().only_on_controllers(),
     row::<EndQuorumEpochRequest>().only_on_controllers(),
