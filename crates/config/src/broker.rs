@@ -1,5 +1,6 @@
 //! The configuration of a node: typed values from the settings table, and the rules that involve several settings.
 
+mod authorization;
 mod consistency;
 mod file;
 mod monitoring;
@@ -11,6 +12,7 @@ mod transactions;
 mod unenforced;
 mod zookeeper;
 
+pub use authorization::Authorization;
 pub use monitoring::{Monitoring, TracesEndpoint};
 pub use network::Network;
 pub use node::{Node, Roles, Voter};
@@ -34,6 +36,8 @@ pub struct BrokerConfig {
     pub node: Node,
     /// Listeners and advertised addresses.
     pub network: Network,
+    /// `None` without an authorizer: every client then has all permissions.
+    pub authorization: Option<Authorization>,
     /// Limits on connections, requests and sessions.
     pub limits: Limits,
     /// Metrics listener, slow request log and traces.
@@ -62,7 +66,8 @@ impl BrokerConfig {
     /// rules for clients that Yeoul does not enforce are errors.
     pub fn new(properties: &Properties) -> Result<(BrokerConfig, Vec<Notice>), Vec<ConfigError>> {
         zookeeper::check(properties)?;
-        let unenforced = unenforced::check(&layers_of(properties));
+        let layers = layers_of(properties);
+        let unenforced = [authorization::check(&layers), unenforced::check(&layers)].concat();
         match BrokerConfig::of_stopped_node(properties) {
             Ok(read) if unenforced.is_empty() => Ok(read),
             Ok(_) => Err(unenforced),
@@ -82,6 +87,7 @@ impl BrokerConfig {
         }
         let config = BrokerConfig::read(layers).map_err(|error| vec![error])?;
         notices.extend(config.network.notices());
+        notices.extend(authorization::notice(&config.layers));
         Ok((config, notices))
     }
 
@@ -96,6 +102,7 @@ impl BrokerConfig {
         BrokerConfig {
             node: self.node.clone(),
             network: self.network.clone(),
+            authorization: self.authorization.clone(),
             limits: Limits::read(&layers),
             monitoring: self.monitoring.with_dynamic(&layers),
             topics: Topics::read(&layers),
@@ -115,6 +122,7 @@ impl BrokerConfig {
         Ok(BrokerConfig {
             network: Network::read(&layers, &node)?,
             node,
+            authorization: Authorization::read(&layers),
             limits: Limits::read(&layers),
             monitoring: Monitoring::read(&layers)?,
             topics: Topics::read(&layers),

@@ -21,8 +21,8 @@ mod topic;
 mod value;
 
 pub use broker::{
-    BrokerConfig, Groups, Limits, Logs, Monitoring, Network, Node, OffsetsTopic, ReplicaSelector, Replication, Roles,
-    Topics, TracesEndpoint, TransactionTopic, Transactions, Voter,
+    Authorization, BrokerConfig, Groups, Limits, Logs, Monitoring, Network, Node, OffsetsTopic, ReplicaSelector,
+    Replication, Roles, Topics, TracesEndpoint, TransactionTopic, Transactions, Voter,
 };
 pub use client_metrics::{
     ClientAttribute, ClientMetricsConfig, Fault, PUSH_INTERVAL_DEFAULT_MS, validate_client_metrics,

@@ -45,6 +45,7 @@
 //! `tests/apache_kafka` replays a recording of Apache Kafka's controller, and lists the intended differences. `tests/brokers` has scenarios
 //! and random schedules with the invariants of KIP-966.
 
+mod acls;
 mod active;
 mod alter_configs;
 mod alter_partition;
@@ -70,6 +71,7 @@ mod sessions;
 mod topic_name;
 mod update_features;
 
+pub use acls::{create_acls, delete_acls, describe_acls};
 pub use active::{ActiveController, Arrival};
 pub use alter_configs::{
     Precheck, alter_configs, incremental_alter_configs, precheck_alter_configs, precheck_incremental_alter_configs,

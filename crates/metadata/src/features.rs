@@ -25,6 +25,7 @@ impl MetadataVersion {
     const V3_7_IV0: MetadataVersion = MetadataVersion(15);
     const V3_7_IV2: MetadataVersion = MetadataVersion(17);
     const V4_3_IV0: MetadataVersion = MetadataVersion(30);
+    const V4_4_IV1: MetadataVersion = MetadataVersion(32);
     const V4_4_IV2: MetadataVersion = MetadataVersion(33);
     pub(crate) const V4_0_IV1: MetadataVersion = MetadataVersion(23);
 
@@ -79,6 +80,11 @@ impl MetadataVersion {
     /// Whether broker registrations may contain cordoned log directories (KIP-1066).
     pub fn has_cordoned_directories(self) -> bool {
         self >= MetadataVersion::V4_3_IV0
+    }
+
+    /// Whether the host of an ACL may be a CIDR range (KIP-1276).
+    pub fn has_acl_ranges(self) -> bool {
+        self >= MetadataVersion::V4_4_IV1
     }
 
     /// Whether a level after `older`, up to this one, added metadata that older levels do not support.

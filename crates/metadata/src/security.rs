@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use authorizer::Index;
 use protocol::Uuid;
 use protocol::messages::client_quota_record::EntityData;
 use protocol::messages::{
@@ -15,6 +16,9 @@ use crate::ApplyError;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Security {
     acls: RedBlackTreeMapSync<Uuid, Arc<AccessControlEntryRecord>>,
+    acl_index: Index,
+    /// The exclusive or of the ids of all ACLs.
+    acl_fingerprint: u128,
     scram: RedBlackTreeMapSync<(i8, String), Arc<UserScramCredentialRecord>>,
     tokens: RedBlackTreeMapSync<String, Arc<DelegationTokenRecord>>,
 }
@@ -23,6 +27,16 @@ impl Security {
     /// Returns all ACLs, ordered by id.
     pub fn acls(&self) -> impl Iterator<Item = &Arc<AccessControlEntryRecord>> {
         self.acls.values()
+    }
+
+    /// Returns the ACLs by resource, for permission checks.
+    pub fn acl_index(&self) -> &Index {
+        &self.acl_index
+    }
+
+    /// Returns a number that changes with each added or removed ACL.
+    pub fn acl_fingerprint(&self) -> u128 {
+        self.acl_fingerprint
     }
 
     /// Returns the credential of a user for a mechanism: 1 for SCRAM-SHA-256, 2 for SCRAM-SHA-512.
@@ -41,10 +55,18 @@ impl Security {
     }
 
     pub(crate) fn add_acl(&mut self, record: &AccessControlEntryRecord) {
+        // A record with a known id replaces that ACL.
+        let _ = self.remove_acl(record.id);
         self.acls.insert_mut(record.id, Arc::new(record.clone()));
+        self.acl_index.insert(&record.into());
+        self.acl_fingerprint ^= u128::from_be_bytes(record.id.0);
     }
 
     pub(crate) fn remove_acl(&mut self, id: Uuid) -> Result<(), ApplyError> {
+        if let Some(record) = self.acls.get(&id) {
+            self.acl_index.remove(&record.as_ref().into());
+            self.acl_fingerprint ^= u128::from_be_bytes(id.0);
+        }
         removed("RemoveAccessControlEntryRecord", self.acls.remove_mut(&id))
     }
 

@@ -17,6 +17,7 @@ use protocol::{ErrorCode, Listener, Uuid};
 use quorum::{Changed, CommittedImage, Quorum, QuorumError, watch};
 use thiserror::Error;
 
+use crate::access::Authorizer;
 use crate::api::AutomaticTopics;
 use crate::broker_channel::BrokerChannel;
 use crate::client_metrics::ClientMetrics;
@@ -77,6 +78,8 @@ pub struct Broker {
     pub(crate) node_id: i32,
     pub(crate) quorum: Arc<Quorum>,
     pub(crate) membership: Membership,
+    /// None if every client has all permissions.
+    pub(crate) authorizer: Option<Arc<Authorizer>>,
     pub(crate) partitions: Arc<Partitions>,
     pub(crate) replicas: Arc<Replicas>,
     pub(crate) directories: Arc<Directories>,

@@ -10,7 +10,7 @@ use host::threads::Mutex;
 use indexmap::IndexMap;
 use protocol::messages::FetchRequest;
 use protocol::messages::fetch_request::FetchPartition;
-use protocol::{ErrorCode, Uuid};
+use protocol::{ErrorCode, Principal, Uuid};
 
 pub(crate) use self::parking::{Changes, Subscription};
 
@@ -99,9 +99,20 @@ impl Remembered {
     }
 }
 
+/// The client that sends a request.
+#[derive(Clone, Copy)]
+pub(crate) struct Owner<'a> {
+    /// Only the principal that created a session can use or close it.
+    pub(crate) principal: &'a Principal,
+    /// Changes with the ACLs. The session then reads its parked partitions again, so that the broker checks them.
+    pub(crate) acl_fingerprint: u128,
+}
+
 /// A client's fetch session.
 pub(crate) struct Session {
     id: i32,
+    principal: Principal,
+    acl_fingerprint: u128,
     /// The epoch that the next request must contain.
     next_epoch: i32,
     uses_topic_ids: bool,
@@ -142,19 +153,22 @@ impl FetchSessions {
         &self,
         request: &FetchRequest,
         version: i16,
+        owner: Owner<'_>,
         uptime_ms: i64,
         draw: u64,
     ) -> Result<Plan, ErrorCode> {
         if request.session_epoch == FINAL_EPOCH || request.session_epoch == INITIAL_EPOCH {
-            self.sessions.lock().remove(&request.session_id);
+            if self.find(request.session_id, owner).is_some() {
+                self.sessions.lock().remove(&request.session_id);
+            }
             let partitions: Vec<_> = requested_partitions(request, version).collect();
             let make = request.session_epoch == INITIAL_EPOCH;
             let session =
-                if make { self.make(&partitions, version, uptime_ms, follower_id(request), draw) } else { None };
+                if make { self.make(&partitions, version, owner, uptime_ms, follower_id(request), draw) } else { None };
             let session_id = session.as_ref().map_or(0, |session| session.lock().id);
             return Ok(Plan { session, session_id, is_incremental: false, partitions });
         }
-        self.resume(request, version, uptime_ms)
+        self.resume(request, version, owner, uptime_ms)
     }
 
     /// Ends the watches of unused sessions, which slow down appends and keep deleted logs in memory. A consumer can still continue.
@@ -169,15 +183,28 @@ impl FetchSessions {
         });
     }
 
-    fn resume(&self, request: &FetchRequest, version: i16, uptime_ms: i64) -> Result<Plan, ErrorCode> {
-        let known = self.sessions.lock().get(&request.session_id).cloned();
-        let shared = known.ok_or(ErrorCode::FetchSessionIdNotFound)?;
+    fn find(&self, id: i32, owner: Owner<'_>) -> Option<Arc<Mutex<Session>>> {
+        let known = self.sessions.lock().get(&id).cloned();
+        known.filter(|session| session.lock().principal == *owner.principal)
+    }
+
+    fn resume(
+        &self,
+        request: &FetchRequest,
+        version: i16,
+        owner: Owner<'_>,
+        uptime_ms: i64,
+    ) -> Result<Plan, ErrorCode> {
+        let shared = self.find(request.session_id, owner).ok_or(ErrorCode::FetchSessionIdNotFound)?;
         let mut session = shared.lock();
         if session.next_epoch != request.session_epoch {
             return Err(ErrorCode::InvalidFetchSessionEpoch);
         }
         if session.uses_topic_ids != (version >= TOPIC_IDS_SINCE) {
             return Err(ErrorCode::FetchSessionTopicIdError);
+        }
+        if std::mem::replace(&mut session.acl_fingerprint, owner.acl_fingerprint) != owner.acl_fingerprint {
+            session.unpark_all();
         }
         session.update(request, version);
         session.next_epoch = epoch_after(session.next_epoch);
@@ -197,6 +224,7 @@ impl FetchSessions {
         &self,
         partitions: &[(PartitionKey, RequestedPartition)],
         version: i16,
+        owner: Owner<'_>,
         uptime_ms: i64,
         follower_id: Option<i32>,
         draw: u64,
@@ -218,6 +246,8 @@ impl FetchSessions {
         let remembered = partitions.iter().map(|(key, requested)| (key.clone(), Remembered::new(*requested)));
         let session = Arc::new(Mutex::new(Session {
             id,
+            principal: owner.principal.clone(),
+            acl_fingerprint: owner.acl_fingerprint,
             next_epoch: 1,
             uses_topic_ids: version >= TOPIC_IDS_SINCE,
             follower_id,

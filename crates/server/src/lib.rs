@@ -4,6 +4,7 @@
 //! |---|---|
 //! | framing, and the order of requests and responses | [`network`] |
 //! | the supported APIs and their handlers | `api` |
+//! | the permissions of clients | `access`, `api::guards` |
 //! | applying committed metadata to logs, settings and coordinators | `publisher` |
 //! | requests to the active controller and to other brokers | `controller_channel`, `broker_channel` |
 //! | leaders and followers of partitions | `replication` |
@@ -17,6 +18,7 @@ pub mod groups;
 pub mod http;
 pub mod network;
 
+mod access;
 mod acknowledgements;
 mod api;
 mod assignments;

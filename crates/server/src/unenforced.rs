@@ -17,7 +17,6 @@ pub(crate) fn warn_at_start(broker: &Broker) {
 fn rules(image: &Image) -> Option<String> {
     let security = &image.security;
     let counts = [
-        ("ACLs", security.acls().count()),
         ("SCRAM credentials", security.scram_credentials().count()),
         ("delegation tokens", security.tokens().count()),
         ("client quotas", image.quotas.iter().count()),

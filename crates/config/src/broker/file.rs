@@ -28,6 +28,7 @@ pub(super) fn check(file: &Properties, filled: &Properties) -> (Vec<ConfigError>
                 Ok(_) => {}
                 Err(message) => errors.push(with_hint(ConfigError::new(message), row)),
             },
+            None if super::authorization::KEYS.contains(&key) => {}
             None if key.starts_with("yeoul.") => errors.push(unknown_own(key)),
             None if of_listener(key).is_some() => {
                 let checked = of_listener(key).map_or(Ok(()), |row| parse(row, value).map(drop));

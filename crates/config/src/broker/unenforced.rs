@@ -7,15 +7,13 @@ use crate::layers::Layers;
 use crate::listener::{SecurityProtocol, parse_listeners};
 
 /// Settings that must be empty or have their default, and what Yeoul does not do.
-const RULES: [(&str, &str); 8] = [
+const RULES: &[(&str, &str)] = &[
     ("alter.config.policy.class.name", "does not check changes of settings against a policy"),
-    ("authorizer.class.name", "does not check ACLs"),
     ("client.quota.callback.class", "does not call classes for quotas"),
     ("create.topic.policy.class.name", "does not check new topics against a policy"),
     ("principal.builder.class", "does not identify clients"),
     ("remote.log.storage.system.enable", "does not copy records to remote storage"),
     ("ssl.client.auth", "does not check certificates of clients"),
-    ("super.users", "does not identify clients"),
 ];
 
 /// One error for each setting, so that all of them can be changed at once. The last one says how to start without these rules.

@@ -1,5 +1,6 @@
-//! DescribeAcls, CreateAcls and DeleteAcls. The responses are those of Kafka without an authorizer: there are no ACLs. Clients such as
-//! MirrorMaker continue without them.
+//! DescribeAcls, CreateAcls and DeleteAcls (KIP-140). Each node describes its own metadata, and the controller decides changes.
+//!
+//! Without an authorizer, the error is SECURITY_DISABLED. Clients such as MirrorMaker then continue without ACLs.
 
 use std::sync::Arc;
 
@@ -11,35 +12,50 @@ use protocol::messages::{
     DescribeAclsResponse,
 };
 
+use super::forwarding::Forwardable;
 use super::{Call, Handle};
-use crate::Broker;
 use crate::network::Started;
-
-/// Returns the error code and message. The messages differ as in Kafka: brokers handle DescribeAcls, and controllers handle the other two
-/// APIs.
-fn refusal(message: &str) -> (i16, Option<String>) {
-    (ErrorCode::SecurityDisabled.code(), Some(message.to_owned()))
-}
+use crate::{Broker, ChangeError, long_work};
 
 impl Handle for DescribeAclsRequest {
-    fn start(self, _: &Arc<Broker>, call: Call) -> Started {
-        let (error_code, error_message) = refusal("No Authorizer is configured on the broker");
-        call.done(&DescribeAclsResponse { error_code, error_message, ..Default::default() })
+    fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
+        if broker.authorizer.is_none() {
+            let error_message = Some("No Authorizer is configured on the broker".to_owned());
+            let error_code = ErrorCode::SecurityDisabled.code();
+            return call.done(&DescribeAclsResponse { error_code, error_message, ..Default::default() });
+        }
+        long_work::run_blocking(|| call.done(&controller::describe_acls(&broker.quorum.image().image, &self)))
     }
 }
 
-impl Handle for CreateAclsRequest {
-    fn start(self, _: &Arc<Broker>, call: Call) -> Started {
-        let (error_code, error_message) = refusal("No Authorizer is configured.");
-        let refused = AclCreationResult { error_code, error_message };
-        call.done(&CreateAclsResponse { results: vec![refused; self.creations.len()], ..Default::default() })
+fn disabled<R: Forwardable>(request: &R, call: &Call) -> R::Response {
+    request.refused(call.version, ErrorCode::SecurityDisabled, Some("No Authorizer is configured.".to_owned()))
+}
+
+impl Forwardable for CreateAclsRequest {
+    async fn decide(&self, broker: &Broker, call: &Call) -> Result<CreateAclsResponse, ChangeError> {
+        if broker.authorizer.is_none() {
+            return Ok(disabled(self, call));
+        }
+        broker.change(|context, _| controller::create_acls(context, self)).await
+    }
+
+    fn refused(&self, _: i16, error: ErrorCode, error_message: Option<String>) -> CreateAclsResponse {
+        let refused = AclCreationResult { error_code: error.code(), error_message };
+        CreateAclsResponse { results: vec![refused; self.creations.len()], ..Default::default() }
     }
 }
 
-impl Handle for DeleteAclsRequest {
-    fn start(self, _: &Arc<Broker>, call: Call) -> Started {
-        let (error_code, error_message) = refusal("No Authorizer is configured.");
-        let refused = DeleteAclsFilterResult { error_code, error_message, ..Default::default() };
-        call.done(&DeleteAclsResponse { filter_results: vec![refused; self.filters.len()], ..Default::default() })
+impl Forwardable for DeleteAclsRequest {
+    async fn decide(&self, broker: &Broker, call: &Call) -> Result<DeleteAclsResponse, ChangeError> {
+        if broker.authorizer.is_none() {
+            return Ok(disabled(self, call));
+        }
+        broker.change(|context, _| controller::delete_acls(context.image, self)).await
+    }
+
+    fn refused(&self, _: i16, error: ErrorCode, error_message: Option<String>) -> DeleteAclsResponse {
+        let refused = DeleteAclsFilterResult { error_code: error.code(), error_message, ..Default::default() };
+        DeleteAclsResponse { filter_results: vec![refused; self.filters.len()], ..Default::default() }
     }
 }

@@ -1,5 +1,6 @@
 //! AddPartitionsToTxn (KIP-98, KIP-890): adds partitions to a transaction, or verifies that it contains them.
 
+use std::collections::BTreeMap;
 use std::future::ready;
 use std::sync::Arc;
 
@@ -19,7 +20,7 @@ use crate::long_work::join_many;
 use crate::network::Started;
 
 /// The first version with several transactions. Only brokers send it.
-const TRANSACTIONS_SINCE: i16 = 4;
+pub(super) const TRANSACTIONS_SINCE: i16 = 4;
 
 impl Handle for AddPartitionsToTxnRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
@@ -39,6 +40,17 @@ pub(crate) fn add_partitions_to_txn(
     let may_wait = transactions.len() == 1;
     let results = join_many(transactions.into_iter().map(|transaction| add(broker, version, transaction, may_wait)));
     results.map(move |results| response(version, results))
+}
+
+/// Returns the response to a producer whose request has an error for some topics. `errors` is in the order of the topics.
+pub(super) fn refused_topics(
+    request: &AddPartitionsToTxnRequest,
+    errors: Vec<Option<ErrorCode>>,
+) -> AddPartitionsToTxnResponse {
+    let names = request.v3_and_below_topics.iter().map(|topic| topic.name.as_str());
+    let errors: BTreeMap<&str, Option<ErrorCode>> = names.zip(errors).collect();
+    let error = |topic: &str, _| errors.get(topic).copied().flatten().unwrap_or(ErrorCode::OperationNotAttempted);
+    response(TRANSACTIONS_SINCE - 1, vec![result(only_transaction(request.clone()), error)])
 }
 
 fn only_transaction(request: AddPartitionsToTxnRequest) -> AddPartitionsToTxnTransaction {

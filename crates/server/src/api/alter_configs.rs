@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use authorizer::{Check, checks};
 use config::{Scope, setting};
 use controller::Precheck;
 use metadata::ResourceType;
@@ -13,6 +14,7 @@ use protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 
 use super::Call;
 use super::forwarding::{Forwardable, forward_change};
+use crate::access::Access;
 use crate::{Broker, ChangeError};
 
 /// The error code and message for a resource.
@@ -45,9 +47,31 @@ impl Forwardable for AlterConfigsRequest {
         response
     }
 
+    fn take_denied(&mut self, access: &Access, _: &Call) -> Option<AlterConfigsResponse> {
+        let mut responses = Vec::new();
+        // No node parses the values of a denied resource (CVE-2026-112375).
+        self.resources.retain(|resource| {
+            let checked = access.check(check_of(resource), &resource.resource_name);
+            checked.inspect_err(|error| responses.push(result(resource, (error.code(), None)))).is_ok()
+        });
+        Some(AlterConfigsResponse { responses, ..Default::default() })
+    }
+
+    fn add_denied(response: &mut AlterConfigsResponse, denied: AlterConfigsResponse) {
+        response.responses.extend(denied.responses);
+    }
+
     fn refused(&self, _: i16, error: ErrorCode, error_message: Option<String>) -> AlterConfigsResponse {
         let responses = self.resources.iter().map(|resource| result(resource, (error.code(), error_message.clone())));
         AlterConfigsResponse { responses: responses.collect(), ..Default::default() }
+    }
+}
+
+fn check_of(resource: &AlterConfigsResource) -> Check {
+    match ResourceType(resource.resource_type) {
+        ResourceType::TOPIC => checks::alter_configs::TOPIC,
+        ResourceType::GROUP => checks::alter_configs::GROUP,
+        _ => checks::alter_configs::CLUSTER,
     }
 }
 

@@ -27,10 +27,14 @@ impl Handle for AlterReplicaLogDirsRequest {
             let altered = quorum::spawn_blocking(move || {
                 alter(&request, &|path, topic, partition| begin(&broker, path, topic, partition))
             });
-            let refused = |_: &str, _: &str, _| Err(ErrorCode::UnknownServerError);
-            respond(altered.await.unwrap_or_else(|_| alter(&self, &refused)))
+            altered.await.map_or_else(|_| refused(&self, ErrorCode::UnknownServerError), respond)
         })
     }
+}
+
+/// Returns the same error for all partitions.
+pub(super) fn refused(request: &AlterReplicaLogDirsRequest, error: ErrorCode) -> AlterReplicaLogDirsResponse {
+    respond(alter(request, &|_, _, _| Err(error)))
 }
 
 fn respond(results: Results) -> AlterReplicaLogDirsResponse {

@@ -11,7 +11,7 @@ use protocol::{ErrorCode, Message};
 use tokio::time::timeout;
 
 use super::Call;
-use super::forwarding::{Forwardable, forward_change};
+use super::forwarding::{forward_change, send_change};
 use crate::{Broker, internal_topics};
 
 /// The time that a client waits for a controller on another node. The client's other requests wait too.
@@ -40,16 +40,19 @@ impl AutomaticTopics {
 }
 
 /// Creates topics for a client. If this fails or takes long, the topics are still unknown when the response is built.
-pub(super) async fn create(broker: &Arc<Broker>, call: &Call, names: Vec<String>) {
+///
+/// The controller checks the permissions of `creator`. Without one, the broker creates the topics of its coordinators as itself.
+pub(super) async fn create(broker: &Arc<Broker>, creator: Option<&Call>, names: Vec<String>) {
     if broker.is_active_controller() {
-        return match request(broker, names).decide(broker, call).await {
+        let request = request(broker, names);
+        return match broker.change(|context, _| controller::create_topics(context, &request)).await {
             Ok(response) => log_failures(broker, &response),
             Err(error) => tracing::warn!(%error, "cannot create topics automatically"),
         };
     }
     let request = request(broker, broker.automatic_topics.claim(names));
     if !request.topics.is_empty() {
-        let call = Call { version: CreateTopicsRequest::MAX_VERSION, ..call.clone() };
+        let call = creator.map(|call| Call { version: CreateTopicsRequest::MAX_VERSION, ..call.clone() });
         let _ = timeout(WAIT_MAX, tokio::spawn(forward(Arc::clone(broker), call, request))).await;
     }
 }
@@ -60,8 +63,12 @@ fn request(broker: &Broker, names: Vec<String>) -> CreateTopicsRequest {
     CreateTopicsRequest { topics, timeout_ms: TIMEOUT_MS, validate_only: false }
 }
 
-async fn forward(broker: Arc<Broker>, call: Call, request: CreateTopicsRequest) {
-    log_failures(&broker, &forward_change(&request, &broker, &call).await);
+async fn forward(broker: Arc<Broker>, call: Option<Call>, request: CreateTopicsRequest) {
+    let response = match call {
+        Some(call) => forward_change(&request, &broker, &call).await,
+        None => send_change(&request, &broker).await,
+    };
+    log_failures(&broker, &response);
     request.topics.iter().for_each(|topic| broker.automatic_topics.release(&topic.name));
 }
 

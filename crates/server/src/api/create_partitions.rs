@@ -1,5 +1,6 @@
 //! CreatePartitions: the controller decides, and the response is sent when the partitions accept writes.
 
+use authorizer::checks;
 use protocol::ErrorCode;
 use protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
@@ -7,6 +8,7 @@ use protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 
 use super::Call;
 use super::forwarding::Forwardable;
+use crate::access::Access;
 use crate::{Broker, ChangeError};
 
 impl Forwardable for CreatePartitionsRequest {
@@ -15,6 +17,19 @@ impl Forwardable for CreatePartitionsRequest {
             return Ok(self.refused(call.version, ErrorCode::RequestTimedOut, None));
         }
         broker.change(|context, _| controller::create_partitions(context, self)).await
+    }
+
+    fn take_denied(&mut self, access: &Access, call: &Call) -> Option<CreatePartitionsResponse> {
+        let check = checks::create_partitions::TOPIC;
+        let mut topics: Vec<_> =
+            self.topics.extract_if(.., |topic| access.check(check, &topic.name).is_err()).collect();
+        topics.sort_by(|a, b| a.name.cmp(&b.name));
+        topics.dedup_by(|a, b| a.name == b.name);
+        Some(Self { topics, ..*self }.refused(call.version, check.error, None))
+    }
+
+    fn add_denied(response: &mut CreatePartitionsResponse, denied: CreatePartitionsResponse) {
+        response.results.extend(denied.results);
     }
 
     fn refused(&self, _: i16, error: ErrorCode, error_message: Option<String>) -> CreatePartitionsResponse {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use authorizer::checks;
 use protocol::ErrorCode;
 use protocol::messages::delete_records_request::DeleteRecordsTopic;
 use protocol::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
@@ -28,10 +29,12 @@ type Submitted = (Arc<Partition>, Option<oneshot::Receiver<bool>>);
 
 impl Handle for DeleteRecordsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
+        let access = call.access(broker);
         let submitted: Vec<_> = requested_offsets(self.topics)
             .into_iter()
             .map(|((topic, number), offset)| {
-                let submitted = submit(broker, &topic, number, offset);
+                let checked = access.check(checks::delete_records::TOPIC, &topic);
+                let submitted = checked.and_then(|()| submit(broker, &topic, number, offset));
                 (topic, number, submitted)
             })
             .collect();

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use authorizer::checks;
 use protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use protocol::messages::{DescribeClusterRequest, DescribeClusterResponse, RegisterBrokerRecord};
 use protocol::{ErrorCode, Listener};
@@ -29,9 +30,10 @@ impl Handle for DescribeClusterRequest {
             cluster_id: broker.cluster_id.clone(),
             controller_id: controller_id(broker, &call, &brokers),
             brokers,
-            cluster_authorized_operations: operations::if_requested(
+            cluster_authorized_operations: operations::on_cluster(
                 self.include_cluster_authorized_operations,
-                operations::ON_CLUSTER,
+                &call.access(broker),
+                checks::describe_cluster::BROKER,
             ),
             ..Default::default()
         })

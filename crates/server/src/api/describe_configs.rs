@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use authorizer::{Check, checks};
 use config::{ConfigRow, Overrides, Synonym};
 use metadata::{ConfigResource, ResourceType};
 use protocol::ErrorCode;
@@ -13,6 +14,7 @@ use protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 
 use super::{Call, Handle};
 use crate::Broker;
+use crate::access::Access;
 use crate::loggers::Loggers;
 use crate::network::Started;
 
@@ -20,17 +22,29 @@ type Refused = (ErrorCode, String);
 
 impl Handle for DescribeConfigsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        let results = self.resources.iter().map(|resource| describe(broker, &self, resource)).collect();
+        let access = call.access(broker);
+        let results = self.resources.iter().map(|resource| describe(broker, &access, &self, resource)).collect();
         call.done(&DescribeConfigsResponse { results, ..Default::default() })
     }
 }
 
 fn describe(
     broker: &Broker,
+    access: &Access,
     request: &DescribeConfigsRequest,
     resource: &DescribeConfigsResource,
 ) -> DescribeConfigsResult {
     let (resource_type, resource_name) = (resource.resource_type, resource.resource_name.clone());
+    if let Err(error) = access.check(check_of(resource), &resource_name) {
+        let error_code = error.code();
+        return DescribeConfigsResult {
+            error_code,
+            error_message: None,
+            resource_type,
+            resource_name,
+            ..Default::default()
+        };
+    }
     match rows(broker, resource) {
         Ok(rows) => {
             let keys = &resource.configuration_keys;
@@ -53,6 +67,14 @@ fn describe(
             resource_name,
             ..Default::default()
         },
+    }
+}
+
+fn check_of(resource: &DescribeConfigsResource) -> Check {
+    match ResourceType(resource.resource_type) {
+        ResourceType::TOPIC => checks::describe_configs::TOPIC,
+        ResourceType::GROUP => checks::describe_configs::GROUP,
+        _ => checks::describe_configs::CLUSTER,
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use authorizer::checks;
 use protocol::ErrorCode;
 use protocol::messages::describe_producers_request::TopicRequest;
 use protocol::messages::describe_producers_response::{PartitionResponse, ProducerState, TopicResponse};
@@ -10,17 +11,19 @@ use storage::ProducerEntry;
 
 use super::{Call, Handle};
 use crate::Broker;
+use crate::access::Access;
 use crate::network::Started;
 
 impl Handle for DescribeProducersRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        let topics = self.topics.iter().map(|topic| describe(broker, topic)).collect();
+        let access = call.access(broker);
+        let topics = self.topics.iter().map(|topic| describe(broker, &access, topic)).collect();
         call.done(&DescribeProducersResponse { topics, ..Default::default() })
     }
 }
 
-fn describe(broker: &Broker, topic: &TopicRequest) -> TopicResponse {
-    let refusal = refusal(broker, &topic.name);
+fn describe(broker: &Broker, access: &Access, topic: &TopicRequest) -> TopicResponse {
+    let refusal = refusal(broker, access, &topic.name);
     let describe = |number: &i32| match &refusal {
         Some((error, message)) => PartitionResponse {
             partition_index: *number,
@@ -34,9 +37,12 @@ fn describe(broker: &Broker, topic: &TopicRequest) -> TopicResponse {
 }
 
 /// Returns the error for a topic that cannot be described.
-fn refusal(broker: &Broker, topic: &str) -> Option<(ErrorCode, String)> {
+fn refusal(broker: &Broker, access: &Access, topic: &str) -> Option<(ErrorCode, String)> {
     if let Err(refusal) = controller::validate_topic_name(topic) {
         return Some((refusal.error, refusal.message));
+    }
+    if let Err(error) = access.check(checks::describe_producers::TOPIC, topic) {
+        return Some((error, "Topic authorization failed.".to_owned()));
     }
     let message = "This server does not host this topic-partition.";
     let is_missing = broker.published().image.topics.by_name(topic).is_none();

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use authorizer::{ResourceType, checks};
 use metadata::{Partition, Topic};
 use protocol::messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
@@ -10,8 +11,9 @@ use protocol::messages::describe_topic_partitions_response::{
 use protocol::messages::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse};
 use protocol::{ErrorCode, Uuid};
 
-use super::{Call, ClusterView, Handle, operations};
+use super::{Call, ClusterView, Handle};
 use crate::Broker;
+use crate::access::Access;
 use crate::internal_topics::is_internal;
 use crate::network::Started;
 
@@ -21,7 +23,7 @@ impl Handle for DescribeTopicPartitionsRequest {
         let limit = limit.min(broker.config().limits.request_partitions_max).max(1);
         let committed = broker.published();
         call.done(&match check(&self) {
-            Ok(()) => Page::new(call.view(broker, &committed.image), limit).fill(&self),
+            Ok(()) => Page::new(call.view(broker, &committed.image), call.access(broker), limit).fill(&self),
             Err(error) => refused(&self, error),
         })
     }
@@ -40,25 +42,26 @@ fn check(request: &DescribeTopicPartitionsRequest) -> Result<(), ErrorCode> {
 }
 
 fn refused(request: &DescribeTopicPartitionsRequest, error: ErrorCode) -> DescribeTopicPartitionsResponse {
-    let topics = request.topics.iter().map(|topic| DescribeTopicPartitionsResponseTopic {
-        error_code: error.code(),
-        name: Some(topic.name.clone()),
-        ..Default::default()
-    });
+    let topics = request.topics.iter().map(|topic| refused_topic(&topic.name, error));
     DescribeTopicPartitionsResponse { topics: topics.collect(), ..Default::default() }
+}
+
+fn refused_topic(name: &str, error: ErrorCode) -> DescribeTopicPartitionsResponseTopic {
+    DescribeTopicPartitionsResponseTopic { error_code: error.code(), name: Some(name.to_owned()), ..Default::default() }
 }
 
 /// A page that is being filled.
 struct Page<'a> {
     cluster: ClusterView<'a>,
+    access: Access,
     /// The number of partitions that still fit.
     left: usize,
     response: DescribeTopicPartitionsResponse,
 }
 
 impl<'a> Page<'a> {
-    fn new(cluster: ClusterView<'a>, left: usize) -> Page<'a> {
-        Page { cluster, left, response: DescribeTopicPartitionsResponse::default() }
+    fn new(cluster: ClusterView<'a>, access: Access, left: usize) -> Page<'a> {
+        Page { cluster, access, left, response: DescribeTopicPartitionsResponse::default() }
     }
 
     fn fill(mut self, request: &DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse {
@@ -69,6 +72,10 @@ impl<'a> Page<'a> {
             false => request.topics.iter().map(|topic| &*topic.name).collect(),
         };
         for name in names.range(first_topic..) {
+            // The cursor must not name a denied topic either.
+            if !self.admit(name, all) {
+                continue;
+            }
             let from = if *name == first_topic { first_number } else { 0 };
             if self.left == 0 {
                 self.end_at(name, 0);
@@ -77,7 +84,7 @@ impl<'a> Page<'a> {
                     Some(topic) => self.add(topic, from),
                     // The topic was deleted in the meantime.
                     None if all => {}
-                    None => self.response.topics.push(unknown(name)),
+                    None => self.response.topics.push(self.unknown(name)),
                 }
             }
             if self.response.next_cursor.is_some() {
@@ -85,6 +92,18 @@ impl<'a> Page<'a> {
             }
         }
         self.response
+    }
+
+    /// Whether the client may see a topic. Adds an error for a denied topic that the request names.
+    fn admit(&mut self, name: &str, is_for_all: bool) -> bool {
+        let check = checks::describe_topic_partitions::TOPIC;
+        if is_for_all {
+            return self.access.allows(check, name);
+        }
+        self.access
+            .check(check, name)
+            .inspect_err(|error| self.response.topics.push(refused_topic(name, *error)))
+            .is_ok()
     }
 
     /// Makes the next page start here.
@@ -101,7 +120,7 @@ impl<'a> Page<'a> {
         self.left -= partitions_shown.len();
         self.response.topics.push(DescribeTopicPartitionsResponseTopic {
             partitions: partitions_shown,
-            ..described(&topic.name, topic.id, ErrorCode::None)
+            ..self.described(&topic.name, topic.id, ErrorCode::None)
         });
         if let Some((number, _)) = next {
             self.end_at(&topic.name, number);
@@ -122,21 +141,21 @@ impl<'a> Page<'a> {
             ..Default::default()
         }
     }
-}
 
-fn described(name: &str, topic_id: Uuid, error: ErrorCode) -> DescribeTopicPartitionsResponseTopic {
-    DescribeTopicPartitionsResponseTopic {
-        error_code: error.code(),
-        name: Some(name.to_owned()),
-        topic_id,
-        is_internal: is_internal(name),
-        topic_authorized_operations: operations::ON_TOPIC,
-        ..Default::default()
+    fn described(&self, name: &str, topic_id: Uuid, error: ErrorCode) -> DescribeTopicPartitionsResponseTopic {
+        DescribeTopicPartitionsResponseTopic {
+            error_code: error.code(),
+            name: Some(name.to_owned()),
+            topic_id,
+            is_internal: is_internal(name),
+            topic_authorized_operations: self.access.operations(ResourceType::Topic, name),
+            ..Default::default()
+        }
     }
-}
 
-fn unknown(name: &str) -> DescribeTopicPartitionsResponseTopic {
-    let valid = controller::validate_topic_name(name);
-    let error = valid.map_or_else(|refusal| refusal.error, |()| ErrorCode::UnknownTopicOrPartition);
-    described(name, Uuid::ZERO, error)
+    fn unknown(&self, name: &str) -> DescribeTopicPartitionsResponseTopic {
+        let valid = controller::validate_topic_name(name);
+        let error = valid.map_or_else(|refusal| refusal.error, |()| ErrorCode::UnknownTopicOrPartition);
+        self.described(name, Uuid::ZERO, error)
+    }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use authorizer::checks;
 use coordinator::transactions::{Reply, Request};
 use futures::FutureExt;
 use protocol::messages::describe_transactions_response::TransactionState;
@@ -10,30 +11,43 @@ use protocol::messages::{DescribeTransactionsRequest, DescribeTransactionsRespon
 
 use super::{Call, Handle};
 use crate::Broker;
+use crate::access::Access;
 use crate::coordinators::error_code_of;
 use crate::long_work::join_many;
 use crate::network::Started;
 
 impl Handle for DescribeTransactionsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        call.settling(describe_transactions(broker, &self))
+        let response = describe_transactions(broker, &call.access(broker), &self);
+        call.settling(response)
     }
 }
 
 pub(crate) fn describe_transactions(
     broker: &Broker,
+    access: &Access,
     request: &DescribeTransactionsRequest,
 ) -> impl Future<Output = DescribeTransactionsResponse> + use<> {
     // Otherwise a small request could repeat a large transaction until the memory is exhausted.
     let mut seen = BTreeSet::new();
     let ids = request.transactional_ids.iter().filter(|id| seen.insert(*id));
-    let states = join_many(ids.map(|id| describe(broker, id.clone())));
+    let states = join_many(ids.map(|id| describe(broker, access, id.clone())));
     states.map(|transaction_states| DescribeTransactionsResponse { transaction_states, ..Default::default() })
 }
 
-fn describe(broker: &Broker, transactional_id: String) -> impl Future<Output = TransactionState> + use<> {
-    broker.transactions.ask(Request::Describe(transactional_id.as_str().into())).map(|reply| match reply {
-        Ok(Reply::Described(state)) => state,
+fn describe(
+    broker: &Broker,
+    access: &Access,
+    transactional_id: String,
+) -> impl Future<Output = TransactionState> + use<> {
+    let checked = access.check(checks::describe_transactions::TRANSACTION, &transactional_id);
+    let reply = checked.map(|()| broker.transactions.ask(Request::Describe(transactional_id.as_str().into())));
+    let access = access.clone();
+    async { reply?.await }.map(move |reply| match reply {
+        Ok(Reply::Described(mut state)) => {
+            state.topics.retain(|topic| access.allows(checks::describe_transactions::TOPIC, &topic.topic));
+            state
+        }
         other => TransactionState { transactional_id, error_code: error_code_of(&other), ..Default::default() },
     })
 }

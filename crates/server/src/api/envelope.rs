@@ -52,6 +52,9 @@ fn open(envelope: EnvelopeRequest, broker: &Arc<Broker>, outer: &Call) -> Result
     if call.key.versions().is_some() && !call.key.is_forwardable() {
         return Err(ErrorCode::InvalidRequest);
     }
+    if call.is_premature(broker) {
+        return Err(ErrorCode::NotController);
+    }
     let row = rows_on(call.listener).find(|row| row.key == call.key && row.versions(broker).contains(call.version));
     Ok((call.key, (row.ok_or(ErrorCode::UnsupportedVersion)?.start)(broker, call, reader)))
 }

@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use authorizer::checks;
 use futures::future::OptionFuture;
 use protocol::messages::fetch_response::{AbortedTransaction, EpochEndOffset, FetchableTopicResponse, PartitionData};
 use protocol::messages::{FetchRequest, FetchResponse};
@@ -17,8 +18,9 @@ use self::delayed::DelayedFetch;
 use self::throttle::Throttled;
 use super::{Call, Handle, new_leaders};
 use crate::Broker;
+use crate::access::Access;
 use crate::fetch_sessions::{
-    Changes, PartitionKey, Plan, RequestedPartition, SentPartition, Subscription, TopicKey, follower_id,
+    Changes, Owner, PartitionKey, Plan, RequestedPartition, SentPartition, Subscription, TopicKey, follower_id,
 };
 use crate::meters::{Counted, Reader, SliceReads};
 use crate::network::{Done, FileSlice, ReadObserver, Started};
@@ -36,18 +38,38 @@ impl Handle for FetchRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
         let draw = broker.host.random.next_u64();
         let uptime_ms = broker.host.clock.uptime_ms();
-        let plan = match broker.fetch_sessions.begin(&self, call.version, uptime_ms, draw) {
+        let access = call.access(broker);
+        let owner = Owner { principal: &call.peer.identity.principal, acl_fingerprint: access.fingerprint() };
+        let plan = match broker.fetch_sessions.begin(&self, call.version, owner, uptime_ms, draw) {
             Ok(plan) => plan,
             Err(error) => {
                 return call.done(&FetchResponse { error_code: error.code(), ..Default::default() });
             }
         };
-        let fetch = Fetch::new(broker, call, self, plan);
+        let fetch = Fetch::new(broker, call, &access, self, plan);
         let read = (!is_cold(&fetch.targets)).then(|| read_all(&fetch.targets, fetch.bounds));
         match read {
             Some(reading) if fetch.is_complete_with(&reading) => Started::Done(fetch.respond(reading)),
             read => Started::Waiting(Box::pin(fetch.run(read))),
         }
+    }
+}
+
+/// Returns the same error for all partitions, without a session.
+pub(super) fn refused_request(request: &FetchRequest, error: ErrorCode) -> FetchResponse {
+    let responses = request.topics.iter().map(|topic| FetchableTopicResponse {
+        topic: topic.topic.clone(),
+        topic_id: topic.topic_id,
+        partitions: topic.partitions.iter().map(|requested| failed(requested.partition, error)).collect(),
+    });
+    FetchResponse { responses: responses.collect(), ..Default::default() }
+}
+
+fn check_permission(access: &Access, request: &FetchRequest, (topic, _): &PartitionKey) -> Result<(), ErrorCode> {
+    match topic {
+        _ if follower_id(request).is_some() => access.check_cluster(checks::fetch::FOLLOWER),
+        TopicKey::Name(name) => access.check(checks::fetch::TOPIC, name),
+        TopicKey::Id(id) => access.check_topic_id(checks::fetch::TOPIC, *id),
     }
 }
 
@@ -70,12 +92,14 @@ impl Target {
     fn new(
         broker: &Broker,
         call: &Call,
+        access: &Access,
         request: &FetchRequest,
         key: PartitionKey,
         requested: RequestedPartition,
     ) -> Target {
         let is_nearest_allowed = nearest::is_allowed(call, request);
-        let found = find(broker, &key, &requested, is_nearest_allowed);
+        let found =
+            check_permission(access, request, &key).and_then(|()| find(broker, &key, &requested, is_nearest_allowed));
         let noted = match (&found, follower_id(request)) {
             (Ok(partition), Some(id)) => note_follower(partition, id, request.replica_state.replica_epoch, &requested),
             _ => Ok(None),
@@ -133,6 +157,8 @@ struct Fetch {
     /// The request without its partitions.
     request: FetchRequest,
     plan: Plan,
+    /// The [fingerprint](Access::fingerprint) of the permissions at the start.
+    acl_fingerprint: u128,
     targets: Arc<Vec<Target>>,
     throttled: Option<Throttled>,
     bounds: Bounds,
@@ -196,9 +222,9 @@ impl Reading {
 }
 
 impl Fetch {
-    fn new(broker: &Arc<Broker>, call: Call, request: FetchRequest, mut plan: Plan) -> Fetch {
+    fn new(broker: &Arc<Broker>, call: Call, access: &Access, request: FetchRequest, mut plan: Plan) -> Fetch {
         let partitions = std::mem::take(&mut plan.partitions).into_iter();
-        let targets = partitions.map(|(key, requested)| Target::new(broker, &call, &request, key, requested));
+        let targets = partitions.map(|(key, requested)| Target::new(broker, &call, access, &request, key, requested));
         let mut targets: Vec<Target> = targets.collect();
         let throttled = follower_id(&request).and_then(|follower| Throttled::apply(broker, follower, &mut targets));
         let delay = throttled.as_ref().and_then(|throttled| throttled.delay).unwrap_or(Duration::MAX);
@@ -214,6 +240,7 @@ impl Fetch {
             throttled,
             call,
             plan,
+            acl_fingerprint: access.fingerprint(),
             bounds: Bounds { bytes_max, up_to },
             bytes_min: size(request.min_bytes).min(bytes_max),
             wait_max: Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)).min(delay),
@@ -246,7 +273,21 @@ impl Fetch {
             self.wait(reading, deadline).await;
             reading = read_anywhere(&self.targets, self.bounds).await;
         }
+        self.withhold_revoked(&mut reading);
         self.respond(reading)
+    }
+
+    /// Repeats the checks if the ACLs have changed. Otherwise a waiting client would receive records from after the end of its permission.
+    fn withhold_revoked(&self, reading: &mut Reading) {
+        let access = self.call.access(&self.broker);
+        if access.fingerprint() == self.acl_fingerprint {
+            return;
+        }
+        for (target, read) in self.targets.iter().zip(&mut reading.partitions) {
+            if let Err(error) = check_permission(&access, &self.request, &target.key) {
+                reading.bytes -= std::mem::replace(read, Err(error)).map_or(0, |read| read.slice.data.len());
+            }
+        }
     }
 
     /// Waits until the fetch must respond. The parked partitions of a consumer join the fetch when they change.
@@ -267,7 +308,10 @@ impl Fetch {
 
     fn unpark_changed(&self) -> Vec<Target> {
         let unparked = self.plan.session.iter().flat_map(|session| session.lock().unpark_changed());
-        unparked.map(|(key, requested)| Target::new(&self.broker, &self.call, &self.request, key, requested)).collect()
+        let access = self.call.access(&self.broker);
+        unparked
+            .map(|(key, requested)| Target::new(&self.broker, &self.call, &access, &self.request, key, requested))
+            .collect()
     }
 
     async fn wait_for(&mut self, delayed: &DelayedFetch, deadline: Instant) -> Wakeup {
@@ -572,12 +616,19 @@ fn partition_data(
 }
 
 fn refused(target: &Target, error: ErrorCode) -> PartitionData {
+    // Like Kafka: an empty list if the partition is unknown or denied, otherwise null.
+    let is_hidden = is_unknown(error) || error == ErrorCode::TopicAuthorizationFailed;
     PartitionData {
-        partition_index: target.key.1,
+        aborted_transactions: (target.partition.is_err() && is_hidden).then(Vec::new),
+        ..failed(target.key.1, error)
+    }
+}
+
+fn failed(partition_index: i32, error: ErrorCode) -> PartitionData {
+    PartitionData {
+        partition_index,
         error_code: error.code(),
         high_watermark: -1,
-        // Like Kafka: an empty list if the partition is unknown, otherwise null.
-        aborted_transactions: (target.partition.is_err() && is_unknown(error)).then(Vec::new),
         records: Records::Bytes(bytes::Bytes::new()),
         ..Default::default()
     }

@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
+use authorizer::{Check, checks};
 use protocol::ErrorCode;
 use protocol::messages::find_coordinator_response::Coordinator;
 use protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 
 use super::{Call, Handle, automatic_topics};
 use crate::Broker;
+use crate::access::Access;
 use crate::coordinators::partition_in;
 use crate::group_replicas::groups_wait;
 use crate::internal_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE};
@@ -18,14 +20,19 @@ const TRANSACTION: i8 = 1;
 const SHARE: i8 = 2;
 /// The first version with several keys.
 const KEYS_SINCE: i16 = 4;
+/// The first version with keys of share partitions.
+const SHARE_SINCE: i16 = 6;
 
 impl Handle for FindCoordinatorRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        let Some(topic) = topic_of(self.key_type).ok().filter(|topic| should_create(broker, topic)) else {
+        let Some(topic) = topic_of(self.key_type)
+            .ok()
+            .filter(|topic| should_create(broker, topic) && allows_any_key(broker, &call, &self))
+        else {
             return call.done(&respond(broker, &call, self));
         };
         call.needing_controller(broker, |broker, call| async move {
-            automatic_topics::create(&broker, &call, vec![topic.to_owned()]).await;
+            automatic_topics::create(&broker, None, vec![topic.to_owned()]).await;
             call.respond(&respond(&broker, &call, self))
         })
     }
@@ -40,13 +47,30 @@ fn topic_of(key_type: i8) -> Result<&'static str, ErrorCode> {
     }
 }
 
+fn check_of(key_type: i8, version: i16) -> Option<Check> {
+    match key_type {
+        GROUP => Some(checks::find_coordinator::GROUP),
+        TRANSACTION => Some(checks::find_coordinator::TRANSACTION),
+        SHARE if version >= SHARE_SINCE => Some(checks::find_coordinator::SHARE),
+        _ => None,
+    }
+}
+
+fn allows_any_key(broker: &Broker, call: &Call, request: &FindCoordinatorRequest) -> bool {
+    let keys =
+        if call.version >= KEYS_SINCE { &request.coordinator_keys[..] } else { std::slice::from_ref(&request.key) };
+    let access = call.access(broker);
+    check_of(request.key_type, call.version).is_some_and(|check| keys.iter().any(|key| access.allows(check, key)))
+}
+
 fn should_create(broker: &Broker, topic: &str) -> bool {
     let is_missing = broker.published().image.topics.by_name(topic).is_none();
     is_missing && !(topic == CONSUMER_OFFSETS && groups_wait(broker))
 }
 
 fn respond(broker: &Broker, call: &Call, request: FindCoordinatorRequest) -> FindCoordinatorResponse {
-    let find = |key| find(broker, call, request.key_type, key);
+    let access = call.access(broker);
+    let find = |key| find(broker, call, &access, request.key_type, key);
     if call.version >= KEYS_SINCE {
         let coordinators = request.coordinator_keys.into_iter().map(find).collect();
         return FindCoordinatorResponse { coordinators, ..Default::default() };
@@ -63,8 +87,9 @@ fn respond(broker: &Broker, call: &Call, request: FindCoordinatorRequest) -> Fin
     }
 }
 
-fn find(broker: &Broker, call: &Call, key_type: i8, key: String) -> Coordinator {
-    match topic_of(key_type).and_then(|topic| coordinator_of(broker, call, topic, &key)) {
+fn find(broker: &Broker, call: &Call, access: &Access, key_type: i8, key: String) -> Coordinator {
+    let checked = check_of(key_type, call.version).map_or(Ok(()), |check| access.check(check, &key));
+    match checked.and_then(|()| topic_of(key_type)).and_then(|topic| coordinator_of(broker, call, topic, &key)) {
         Ok(found) => Coordinator { key, ..found },
         Err(error) => Coordinator {
             key,

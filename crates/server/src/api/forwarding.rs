@@ -8,6 +8,7 @@ use quorum::QuorumError;
 use tokio::time::timeout;
 
 use super::{Call, Handle, envelope};
+use crate::access::Access;
 use crate::controller_channel::has_error;
 use crate::network::Started;
 use crate::{Broker, ChangeError};
@@ -25,16 +26,27 @@ pub(super) trait Forwardable: Request<Response: Send + Sync> + Send + Sync + 'st
         forward_change(self, broker, call)
     }
 
+    /// Removes the items that a restricted client may not change, and returns their results. APIs with a check of the whole request have none.
+    fn take_denied(&mut self, _: &Access, _: &Call) -> Option<Self::Response> {
+        None
+    }
+
+    /// Adds the results of [`Forwardable::take_denied`] to the response for the other items.
+    fn add_denied(_response: &mut Self::Response, _denied: Self::Response) {}
+
     /// Returns a response in this version with the same error for all parts of the request.
     fn refused(&self, version: i16, error: ErrorCode, error_message: Option<String>) -> Self::Response;
 }
 
 impl<R: Forwardable> Handle for R {
-    fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        call.needing_controller(
-            broker,
-            |broker, call| async move { call.respond(&answer(&self, &broker, &call).await) },
-        )
+    fn start(mut self, broker: &Arc<Broker>, call: Call) -> Started {
+        let access = Some(call.access(broker)).filter(Access::is_restricted);
+        let denied = access.and_then(|access| self.take_denied(&access, &call));
+        call.needing_controller(broker, |broker, call| async move {
+            let mut response = answer(&self, &broker, &call).await;
+            denied.into_iter().for_each(|denied| R::add_denied(&mut response, denied));
+            call.respond(&response)
+        })
     }
 }
 
@@ -51,7 +63,16 @@ async fn answer<R: Forwardable>(request: &R, broker: &Broker, call: &Call) -> R:
 
 /// Forwards a request, and waits until this broker has applied its change. Then the client's next request here sees the change.
 pub(super) async fn forward_change<R: Forwardable>(request: &R, broker: &Broker, call: &Call) -> R::Response {
-    let response = forward(request, broker, call).await;
+    applied(forward(request, broker, call).await, broker).await
+}
+
+/// Like [`forward_change`], but the controller checks the permissions of this broker.
+pub(super) async fn send_change<R: Forwardable>(request: &R, broker: &Broker) -> R::Response {
+    let failed = |error: ChangeError| request.refused(R::MAX_VERSION, error.code(), Some(error.to_string()));
+    applied(broker.ask_controller(request).await.unwrap_or_else(failed), broker).await
+}
+
+async fn applied<R: Struct>(response: R, broker: &Broker) -> R {
     if may_be_unapplied(&response) {
         // The change is committed, so the response is correct also if this wait fails.
         let _ = timeout(APPLY_WAIT_MAX, broker.catch_up()).await;

@@ -1,15 +1,17 @@
 //! IncrementalAlterConfigs (KIP-339): the controller decides, and the response is sent when this broker has applied the settings.
 
+use authorizer::{Check, checks};
 use config::LogLevel;
 use metadata::ResourceType;
-use protocol::ErrorCode;
 use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
+use protocol::{ErrorCode, Listener};
 
 use super::Call;
 use super::alter_configs::{Outcome, RemoteOutcomes, outcome, undecided, warn_unsupported};
 use super::forwarding::{Forwardable, forward_change};
+use crate::access::Access;
 use crate::{Broker, ChangeError};
 
 /// Removes a setting.
@@ -45,9 +47,33 @@ impl Forwardable for IncrementalAlterConfigsRequest {
         response
     }
 
+    fn take_denied(&mut self, access: &Access, call: &Call) -> Option<IncrementalAlterConfigsResponse> {
+        let mut responses = Vec::new();
+        // No node parses the values of a denied resource (CVE-2026-112375).
+        self.resources.retain(|resource| {
+            let checked = access.check(check_of(resource, call.listener), &resource.resource_name);
+            checked.inspect_err(|error| responses.push(result(resource, (error.code(), None)))).is_ok()
+        });
+        Some(IncrementalAlterConfigsResponse { responses, ..Default::default() })
+    }
+
+    fn add_denied(response: &mut IncrementalAlterConfigsResponse, denied: IncrementalAlterConfigsResponse) {
+        response.responses.extend(denied.responses);
+    }
+
     fn refused(&self, _: i16, error: ErrorCode, error_message: Option<String>) -> IncrementalAlterConfigsResponse {
         let responses = self.resources.iter().map(|resource| result(resource, (error.code(), error_message.clone())));
         IncrementalAlterConfigsResponse { responses: responses.collect(), ..Default::default() }
+    }
+}
+
+fn check_of(resource: &AlterConfigsResource, listener: Listener) -> Check {
+    use checks::incremental_alter_configs::{CLUSTER, CONTROLLER_LOGGER, GROUP, TOPIC};
+    match ResourceType(resource.resource_type) {
+        ResourceType::TOPIC => TOPIC,
+        ResourceType::GROUP => GROUP,
+        ResourceType::BROKER_LOGGER if listener == Listener::Controller => CONTROLLER_LOGGER,
+        _ => CLUSTER,
     }
 }
 

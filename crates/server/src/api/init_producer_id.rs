@@ -50,6 +50,6 @@ fn assigned(producer: Producer) -> InitProducerIdResponse {
     InitProducerIdResponse { producer_id: producer.id, producer_epoch: producer.epoch, ..Default::default() }
 }
 
-fn refused(error: ErrorCode) -> InitProducerIdResponse {
+pub(super) fn refused(error: ErrorCode) -> InitProducerIdResponse {
     InitProducerIdResponse { error_code: error.code(), producer_epoch: -1, ..Default::default() }
 }

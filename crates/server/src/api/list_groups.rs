@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use authorizer::checks;
 use coordinator::{Reply, Request};
 use protocol::ErrorCode;
 use protocol::messages::{ListGroupsRequest, ListGroupsResponse};
@@ -13,7 +14,12 @@ use crate::network::Started;
 impl Handle for ListGroupsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
         let replies = broker.groups.request_in_all(&Request::ListGroups(self));
-        call.settling(async move { merged(replies.await) })
+        let access = call.access(broker);
+        call.settling(async move {
+            let mut response = merged(replies.await);
+            response.groups.retain(|group| access.allows(checks::list_groups::GROUP, &group.group_id));
+            response
+        })
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use authorizer::checks;
 use host::{HashMap, HashSet};
 use protocol::ErrorCode;
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -23,21 +24,26 @@ const OFFSET_NOT_AVAILABLE_SINCE: i16 = 5;
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
 impl Handle for ListOffsetsRequest {
-    fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
+    fn start(mut self, broker: &Arc<Broker>, call: Call) -> Started {
+        let (access, check) = (call.access(broker), checks::list_offsets::TOPIC);
+        let denied = self.topics.extract_if(.., |topic| access.check(check, &topic.name).is_err());
+        let denied: Vec<_> = denied.map(|topic| failed(&topic, check.error)).collect();
         let (broker, version) = (Arc::clone(broker), call.version);
         call.working(async move {
             let (topics, shared) = (self.topics.clone(), Arc::clone(&broker));
             // Looking up a timestamp can wait for the disk.
             let topics_found = quorum::spawn_blocking(move || list(&shared, &self, version)).await;
-            let topics = topics_found.unwrap_or_else(|_| topics.iter().map(failed).collect());
+            let all_failed = |_| topics.iter().map(|topic| failed(topic, ErrorCode::UnknownServerError)).collect();
+            let mut topics = topics_found.unwrap_or_else(all_failed);
+            topics.extend(denied);
             ListOffsetsResponse { topics, ..Default::default() }
         })
     }
 }
 
-fn failed(topic: &ListOffsetsTopic) -> ListOffsetsTopicResponse {
+fn failed(topic: &ListOffsetsTopic, error: ErrorCode) -> ListOffsetsTopicResponse {
     let partitions = topic.partitions.iter();
-    let failed = |requested: &ListOffsetsPartition| refused(requested, ErrorCode::UnknownServerError);
+    let failed = |requested: &ListOffsetsPartition| refused(requested, error);
     ListOffsetsTopicResponse { name: topic.name.clone(), partitions: partitions.map(failed).collect() }
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use authorizer::checks;
 use coordinator::transactions::{ListFilter, Reply, Request};
 use protocol::ErrorCode;
 use protocol::messages::list_transactions_response::TransactionState;
@@ -10,6 +11,7 @@ use protocol::messages::{ListTransactionsRequest, ListTransactionsResponse};
 
 use super::{Call, Handle};
 use crate::Broker;
+use crate::access::Access;
 use crate::long_work::run_blocking;
 use crate::network::Started;
 
@@ -20,24 +22,32 @@ const MATCH_TIME_MAX: Duration = Duration::from_secs(5);
 
 impl Handle for ListTransactionsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        let broker = Arc::clone(broker);
-        Started::Asking(Box::pin(async move { call.respond(&list_transactions(&broker, self).await) }))
+        let (access, broker) = (call.access(broker), Arc::clone(broker));
+        Started::Asking(Box::pin(async move { call.respond(&list_transactions(&broker, &access, self).await) }))
     }
 }
 
-pub(crate) async fn list_transactions(broker: &Broker, request: ListTransactionsRequest) -> ListTransactionsResponse {
+pub(crate) async fn list_transactions(
+    broker: &Broker,
+    access: &Access,
+    request: ListTransactionsRequest,
+) -> ListTransactionsResponse {
     let _turn = match request.transactional_id_pattern.as_ref().map_or(0, String::len) {
         0 => None,
         1..=PATTERN_BYTES_MAX => Some(broker.pattern_turn.lock().await),
         _ => return refused(ErrorCode::InvalidRegularExpression),
     };
-    list(broker, request).await.unwrap_or_else(refused)
+    list(broker, access, request).await.unwrap_or_else(refused)
 }
 
-async fn list(broker: &Broker, request: ListTransactionsRequest) -> Result<ListTransactionsResponse, ErrorCode> {
+async fn list(
+    broker: &Broker,
+    access: &Access,
+    request: ListTransactionsRequest,
+) -> Result<ListTransactionsResponse, ErrorCode> {
     let filter = Arc::new(run_blocking(|| ListFilter::new(request, broker.host.clock.now_ms()))?);
     let replies = run_blocking(|| broker.transactions.request_in_all(&Request::List(Arc::clone(&filter)))).await;
-    let transaction_states = run_blocking(|| matching(broker, &filter, merged(replies)?))?;
+    let transaction_states = run_blocking(|| matching(broker, access, &filter, merged(replies)?))?;
     Ok(ListTransactionsResponse {
         transaction_states,
         unknown_state_filters: filter.unknown_states(),
@@ -47,11 +57,13 @@ async fn list(broker: &Broker, request: ListTransactionsRequest) -> Result<ListT
 
 fn matching(
     broker: &Broker,
+    access: &Access,
     filter: &ListFilter,
     mut states: Vec<TransactionState>,
 ) -> Result<Vec<TransactionState>, ErrorCode> {
     let deadline = broker.host.clock.monotonic() + MATCH_TIME_MAX;
     let has_time = || broker.host.clock.monotonic() < deadline;
+    states.retain(|state| access.allows(checks::list_transactions::TRANSACTION, &state.transactional_id));
     states.retain(|state| has_time() && filter.matches(&state.transactional_id));
     if has_time() { Ok(states) } else { Err(ErrorCode::RequestTimedOut) }
 }

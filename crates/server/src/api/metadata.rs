@@ -3,6 +3,7 @@
 use std::hash::Hash;
 use std::sync::Arc;
 
+use authorizer::{ResourceType, checks};
 use host::HashSet;
 use metadata::{Image, Partition, Topic};
 use protocol::messages::metadata_request::MetadataRequestTopic;
@@ -12,6 +13,7 @@ use protocol::{ErrorCode, Uuid};
 
 use super::{Call, ClusterView, Handle, automatic_topics, operations};
 use crate::Broker;
+use crate::access::Access;
 use crate::internal_topics::is_internal;
 use crate::network::Started;
 
@@ -24,12 +26,12 @@ const TOPIC_IDS_SINCE: i16 = 12;
 
 impl Handle for MetadataRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        let missing = missing_topics(broker, &self, call.version);
+        let missing = missing_topics(broker, &call, &self);
         if missing.is_empty() {
             return call.done(&respond(broker, &call, &self));
         }
         call.needing_controller(broker, |broker, call| async move {
-            automatic_topics::create(&broker, &call, missing).await;
+            automatic_topics::create(&broker, Some(&call), missing).await;
             call.respond(&respond(&broker, &call, &self))
         })
     }
@@ -68,20 +70,29 @@ fn without_duplicates<T: Copy + Eq + Hash>(items: impl IntoIterator<Item = T>) -
 }
 
 /// Returns the topics to create automatically.
-fn missing_topics(broker: &Broker, request: &MetadataRequest, version: i16) -> Vec<String> {
-    let wanted = request.allow_auto_topic_creation && broker.config().topics.auto_create;
-    let (true, Ok(RequestedTopics::Names(names))) = (wanted, requested_topics(request, version)) else {
+fn missing_topics(broker: &Broker, call: &Call, request: &MetadataRequest) -> Vec<String> {
+    let (true, Ok(RequestedTopics::Names(names))) =
+        (creates_topics(broker, request), requested_topics(request, call.version))
+    else {
         return Vec::new();
     };
-    let committed = broker.published();
+    let (committed, access) = (broker.published(), call.access(broker));
+    let allowed =
+        |name: &&str| access.allows(checks::metadata::TOPIC, name) && access.allows(checks::metadata::CREATION, name);
     let missing =
         |name: &&str| committed.image.topics.by_name(name).is_none() && controller::validate_topic_name(name).is_ok();
-    names.into_iter().filter(missing).map(str::to_owned).collect()
+    names.into_iter().filter(allowed).filter(missing).map(str::to_owned).collect()
+}
+
+fn creates_topics(broker: &Broker, request: &MetadataRequest) -> bool {
+    request.allow_auto_topic_creation && broker.config().topics.auto_create
 }
 
 fn respond(broker: &Broker, call: &Call, request: &MetadataRequest) -> MetadataResponse {
     let committed = broker.published();
-    let view = View { cluster: call.view(broker, &committed.image), request, version: call.version };
+    let (access, creates_topics) = (call.access(broker), creates_topics(broker, request));
+    let view =
+        View { cluster: call.view(broker, &committed.image), access, creates_topics, request, version: call.version };
     let topics = match view.topics() {
         Ok(topics) => topics,
         Err(error) => return refused(request, error),
@@ -91,9 +102,10 @@ fn respond(broker: &Broker, call: &Call, request: &MetadataRequest) -> MetadataR
         cluster_id: Some(broker.cluster_id.clone()),
         controller_id: view.cluster.controller_id(broker.node_id),
         topics,
-        cluster_authorized_operations: operations::if_requested(
+        cluster_authorized_operations: operations::on_cluster(
             request.include_cluster_authorized_operations,
-            operations::ON_CLUSTER,
+            &view.access,
+            checks::metadata::CLUSTER,
         ),
         ..Default::default()
     }
@@ -132,6 +144,9 @@ fn brokers(broker: &Broker, call: &Call, image: &Image) -> Vec<MetadataResponseB
 /// A metadata image and the request for which it is described.
 struct View<'a> {
     cluster: ClusterView<'a>,
+    access: Access,
+    /// Whether the request creates missing topics.
+    creates_topics: bool,
     version: i16,
     request: &'a MetadataRequest,
 }
@@ -139,17 +154,28 @@ struct View<'a> {
 impl View<'_> {
     fn topics(&self) -> Result<Vec<MetadataResponseTopic>, ErrorCode> {
         Ok(match requested_topics(self.request, self.version)? {
-            RequestedTopics::All => self.cluster.image.topics.iter().map(|topic| self.topic(topic)).collect(),
+            RequestedTopics::All => {
+                let topics = self.cluster.image.topics.iter();
+                let allowed = topics.filter(|topic| self.access.allows(checks::metadata::TOPIC, &topic.name));
+                allowed.map(|topic| self.topic(topic)).collect()
+            }
             RequestedTopics::Names(names) => names.into_iter().map(|name| self.by_name(name)).collect(),
             RequestedTopics::Ids(ids) => ids.into_iter().map(|id| self.by_id(id)).collect(),
         })
     }
 
     fn by_name(&self, name: &str) -> MetadataResponseTopic {
+        if let Err(error) = self.access.check(checks::metadata::TOPIC, name) {
+            return MetadataResponseTopic {
+                error_code: error.code(),
+                name: Some(name.to_owned()),
+                ..Default::default()
+            };
+        }
         match self.cluster.image.topics.by_name(name) {
             Some(topic) => self.topic(topic),
             None => MetadataResponseTopic {
-                error_code: unknown_name(name).code(),
+                error_code: self.error_of_missing(name).code(),
                 name: Some(name.to_owned()),
                 is_internal: is_internal(name),
                 ..Default::default()
@@ -157,15 +183,18 @@ impl View<'_> {
         }
     }
 
+    fn error_of_missing(&self, name: &str) -> ErrorCode {
+        let creation = self.creates_topics.then(|| self.access.check(checks::metadata::CREATION, name));
+        creation.and_then(Result::err).unwrap_or_else(|| unknown_name(name))
+    }
+
     fn by_id(&self, topic_id: Uuid) -> MetadataResponseTopic {
-        match self.cluster.image.topics.by_id(topic_id) {
-            Some(topic) => self.topic(topic),
-            None => MetadataResponseTopic {
-                error_code: ErrorCode::UnknownTopicId.code(),
-                name: None,
-                topic_id,
-                ..Default::default()
-            },
+        let checked = self.access.check_topic_id(checks::metadata::TOPIC, topic_id);
+        match checked.and_then(|()| self.cluster.image.topics.by_id(topic_id).ok_or(ErrorCode::UnknownTopicId)) {
+            Ok(topic) => self.topic(topic),
+            Err(error) => {
+                MetadataResponseTopic { error_code: error.code(), name: None, topic_id, ..Default::default() }
+            }
         }
     }
 
@@ -178,7 +207,9 @@ impl View<'_> {
             partitions: topic.partitions().map(partition).collect(),
             topic_authorized_operations: operations::if_requested(
                 self.request.include_topic_authorized_operations,
-                operations::ON_TOPIC,
+                &self.access,
+                ResourceType::Topic,
+                &topic.name,
             ),
             ..Default::default()
         }

@@ -1,12 +1,13 @@
 //! The APIs of the metadata quorum (KIP-595, KIP-630, KIP-853). Only controller listeners serve them.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use protocol::Reader;
 use protocol::messages::{
     BeginQuorumEpochRequest, EndQuorumEpochRequest, FetchRequest, FetchSnapshotRequest, UpdateRaftVoterRequest,
     VoteRequest,
 };
-use protocol::{Message, Reader};
 use quorum::RequestContext;
 
 use super::{Call, Handle};
@@ -33,10 +34,10 @@ macro_rules! answer {
 }
 
 /// Starts a fetch of the metadata log.
-pub(super) fn start_fetch(broker: &Arc<Broker>, call: Call, mut reader: Reader) -> Started {
-    match FetchRequest::decode(&mut reader, call.version) {
-        Ok(request) => Started::Waiting(answer!(broker, call, fetch, request)),
-        Err(error) => Started::Done(Done::Close(error.into())),
+pub(super) fn start_fetch(broker: &Arc<Broker>, call: Call, reader: Reader) -> Started {
+    match call.admit::<FetchRequest>(broker, reader) {
+        ControlFlow::Continue(request) => Started::Waiting(answer!(broker, call, fetch, request)),
+        ControlFlow::Break(done) => Started::Done(done),
     }
 }
 

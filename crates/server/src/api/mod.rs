@@ -35,6 +35,7 @@ mod find_coordinator;
 mod finished;
 mod forwarding;
 mod get_telemetry_subscriptions;
+mod guards;
 mod heartbeat;
 mod incremental_alter_configs;
 mod init_producer_id;
@@ -67,8 +68,10 @@ mod write_txn_markers;
 
 use std::future::Future;
 use std::net::SocketAddr;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use authorizer::checks;
 use bytes::Bytes;
 use protocol::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, AddRaftVoterRequest, AllocateProducerIdsRequest,
@@ -98,10 +101,12 @@ pub(crate) use automatic_topics::AutomaticTopics;
 use cluster_view::ClusterView;
 pub(crate) use describe_transactions::describe_transactions;
 use finished::{RequestInfo, Ticket};
+use guards::Guard;
 pub(crate) use list_transactions::list_transactions;
 pub(crate) use write_txn_markers::write_marker;
 
 use crate::Broker;
+use crate::access::Access;
 use crate::client_metrics::Client;
 use crate::long_work::{self, LARGE_REQUEST_BYTES};
 use crate::membership::active_controller;
@@ -195,19 +200,20 @@ const ROWS: &[Row] = &[
     row::<UnregisterControllerRequest>().on_controllers(),
 ];
 
-const fn row<R: Handle>() -> Row {
+const fn row<R: Handle + Guard>() -> Row {
     Row::new(R::API_KEY, start::<R>)
 }
 
-fn start<R: Handle>(broker: &Arc<Broker>, call: Call, mut reader: Reader) -> Started {
-    match R::decode(&mut reader, call.version) {
-        Ok(request) => request.start(broker, call),
-        Err(error) => Started::Done(Done::Close(error.into())),
+fn start<R: Handle + Guard>(broker: &Arc<Broker>, call: Call, reader: Reader) -> Started {
+    match call.admit::<R>(broker, reader) {
+        ControlFlow::Continue(request) => request.start(broker, call),
+        ControlFlow::Break(done) => Started::Done(done),
     }
 }
 
 impl Row {
     const fn new(key: ApiKey, start: fn(&Arc<Broker>, Call, Reader) -> Started) -> Row {
+        assert!(checks::needs_permission(key).is_some(), "add the checks of this API to schemas/permissions.tsv");
         Row { key, on_brokers: true, on_controllers: false, advertised: true, start }
     }
 
@@ -264,6 +270,30 @@ impl Call {
         let RequestHeader { request_api_key, request_api_version: version, correlation_id, client_id } = header;
         let (key, client_id) = (ApiKey(request_api_key), client_id.unwrap_or_default().into());
         Call { key, version, client_id, peer, listener, is_in_envelope: false, correlation_id, request_bytes }
+    }
+
+    /// Returns the client's current permissions.
+    pub(crate) fn access(&self, broker: &Broker) -> Access {
+        Access::of(broker, &self.peer, self.key)
+    }
+
+    /// Decodes the request and checks its [`Guard`]. Breaks with the result of a request that must not start.
+    fn admit<R: Guard>(&self, broker: &Broker, mut reader: Reader) -> ControlFlow<Done, R> {
+        let request = match R::decode(&mut reader, self.version) {
+            Ok(request) => request,
+            Err(error) => return ControlFlow::Break(Done::Close(error.into())),
+        };
+        match Some(self.access(broker)).filter(Access::is_restricted).and_then(|access| request.denial(&access, self)) {
+            Some(response) => ControlFlow::Break(self.respond(&response)),
+            None => ControlFlow::Continue(request),
+        }
+    }
+
+    /// Whether the request needs ACLs that this node has not loaded yet. Only controller listeners are open that early.
+    fn is_premature(&self, broker: &Broker) -> bool {
+        self.listener == Listener::Controller
+            && checks::needs_permission(self.key) == Some(true)
+            && self.access(broker).lacks_acls()
     }
 
     /// Returns the client's attributes for matching client metrics subscriptions.
@@ -371,6 +401,13 @@ impl Requests {
         let Some(row) = served else {
             return Err(CloseReason(format!("{} is not supported on this listener", call.key)));
         };
+        // Clients connect again after a closed connection, but they give up after a denial.
+        if call.is_premature(&self.broker) {
+            let principal = &peer.identity.principal;
+            return Err(CloseReason(format!(
+                "this node has not loaded the ACLs yet; if {principal} is a node of the cluster, add it to super.users"
+            )));
+        }
         let (key, version, client_id) = (call.key, call.version, Arc::clone(&call.client_id));
         *ticket = Some(RequestInfo { key, version, client_id, request_bytes });
         if row.versions(&self.broker).contains(call.version) {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use authorizer::{Check, checks};
 use coordinator::{Reply, Request};
 use futures::future::{BoxFuture, OptionFuture};
 use metadata::{Image, Topic};
@@ -12,6 +13,7 @@ use protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 
 use super::{Call, Handle};
 use crate::Broker;
+use crate::access::Access;
 use crate::coordinators::error_code_of;
 use crate::network::Started;
 
@@ -22,18 +24,41 @@ impl Handle for OffsetCommitRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
         let version = call.version;
         let send = |request| broker.groups.request(Request::OffsetCommit { version, request });
-        call.settling(commit(&broker.published().image, version >= TOPIC_IDS_SINCE, self, send))
+        let rules = TopicRules {
+            with_ids: version >= TOPIC_IDS_SINCE,
+            access: call.access(broker),
+            check: checks::offset_commit::TOPIC,
+        };
+        call.settling(commit(&broker.published().image, &rules, self, send))
+    }
+}
+
+/// How a request names its topics, and the permission that each of them needs.
+pub(super) struct TopicRules {
+    pub(super) with_ids: bool,
+    pub(super) access: Access,
+    pub(super) check: Check,
+}
+
+impl TopicRules {
+    fn find<'a>(&self, image: &'a Image, topic: &OffsetCommitRequestTopic) -> Result<&'a Arc<Topic>, ErrorCode> {
+        if self.with_ids {
+            self.access.check_topic_id(self.check, topic.topic_id)?;
+            return image.topics.by_id(topic.topic_id).ok_or(ErrorCode::UnknownTopicId);
+        }
+        self.access.check(self.check, &topic.name)?;
+        image.topics.by_name(&topic.name).ok_or(ErrorCode::UnknownTopicOrPartition)
     }
 }
 
 /// Passes the offsets of existing partitions to `send` now. The future returns the response for all partitions.
 pub(super) fn commit<F: Future<Output = Result<Reply, ErrorCode>> + Send + 'static>(
     image: &Image,
-    with_ids: bool,
+    rules: &TopicRules,
     request: OffsetCommitRequest,
     send: impl FnOnce(OffsetCommitRequest) -> F,
 ) -> BoxFuture<'static, OffsetCommitResponse> {
-    let (known, unknown) = split(image, with_ids, request);
+    let (known, unknown) = split(image, rules, request);
     let all = refused(&known.topics, ErrorCode::UnknownServerError.code());
     let reply = OptionFuture::from((!known.topics.is_empty()).then(|| send(known)));
     Box::pin(async move {
@@ -46,20 +71,15 @@ pub(super) fn commit<F: Future<Output = Result<Reply, ErrorCode>> + Send + 'stat
     })
 }
 
-/// Separates the existing partitions for the coordinator from the errors for unknown ones.
+/// Separates the existing partitions for the coordinator from the errors for unknown and denied ones.
 fn split(
     image: &Image,
-    with_ids: bool,
+    rules: &TopicRules,
     request: OffsetCommitRequest,
 ) -> (OffsetCommitRequest, Vec<OffsetCommitResponseTopic>) {
     let (mut known, mut unknown) = (Vec::new(), Vec::new());
     for mut topic in request.topics {
-        let found = if with_ids {
-            image.topics.by_id(topic.topic_id).ok_or(ErrorCode::UnknownTopicId)
-        } else {
-            image.topics.by_name(&topic.name).ok_or(ErrorCode::UnknownTopicOrPartition)
-        };
-        match found {
+        match rules.find(image, &topic) {
             Ok(found) => {
                 topic.topic_id = found.id;
                 topic.name = found.name.to_string();
@@ -80,6 +100,11 @@ fn take_missing_partitions(known: &Topic, topic: &mut OffsetCommitRequestTopic) 
     let (there, missing) = partitions.into_iter().partition(exists);
     topic.partitions = there;
     OffsetCommitRequestTopic { name: topic.name.clone(), topic_id: topic.topic_id, partitions: missing }
+}
+
+/// Returns the same error for all partitions.
+pub(super) fn refused_request(request: &OffsetCommitRequest, error: ErrorCode) -> OffsetCommitResponse {
+    OffsetCommitResponse { topics: refused(&request.topics, error.code()), ..Default::default() }
 }
 
 fn refused(topics: &[OffsetCommitRequestTopic], error_code: i16) -> Vec<OffsetCommitResponseTopic> {

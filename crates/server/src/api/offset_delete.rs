@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use authorizer::checks;
 use coordinator::{Reply, Request};
 use metadata::Image;
 use protocol::ErrorCode;
@@ -11,12 +12,13 @@ use protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 
 use super::{Call, Handle};
 use crate::Broker;
+use crate::access::Access;
 use crate::coordinators::error_code_of;
 use crate::network::Started;
 
 impl Handle for OffsetDeleteRequest {
     fn start(mut self, broker: &Arc<Broker>, call: Call) -> Started {
-        let unknown = take_unknown(&broker.published().image, &mut self);
+        let unknown = take_unknown(&broker.published().image, &call.access(broker), &mut self);
         // The coordinator checks the group even if no topic is left: an error of the group takes precedence.
         let reply = broker.groups.request(Request::OffsetDelete(self));
         call.settling(async move {
@@ -31,11 +33,12 @@ impl Handle for OffsetDeleteRequest {
     }
 }
 
-/// Removes unknown partitions from the request and returns errors for them.
-fn take_unknown(image: &Image, request: &mut OffsetDeleteRequest) -> Vec<OffsetDeleteResponseTopic> {
+/// Removes unknown and denied partitions from the request and returns errors for them.
+fn take_unknown(image: &Image, access: &Access, request: &mut OffsetDeleteRequest) -> Vec<OffsetDeleteResponseTopic> {
     let mut unknown = Vec::new();
     for topic in &mut request.topics {
-        let known = image.topics.by_name(&topic.name);
+        let denial = access.check(checks::offset_delete::TOPIC, &topic.name).err();
+        let known = image.topics.by_name(&topic.name).filter(|_| denial.is_none());
         let exists = |partition: &OffsetDeleteRequestPartition| {
             known.is_some_and(|known| known.partition(partition.partition_index).is_some())
         };
@@ -43,7 +46,7 @@ fn take_unknown(image: &Image, request: &mut OffsetDeleteRequest) -> Vec<OffsetD
         topic.partitions = there;
         let partitions = missing.into_iter().map(|partition| OffsetDeleteResponsePartition {
             partition_index: partition.partition_index,
-            error_code: ErrorCode::UnknownTopicOrPartition.code(),
+            error_code: denial.unwrap_or(ErrorCode::UnknownTopicOrPartition).code(),
         });
         let partitions: Vec<_> = partitions.collect();
         if !partitions.is_empty() {

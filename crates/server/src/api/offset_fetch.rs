@@ -1,8 +1,11 @@
 //! OffsetFetch (KIP-447, KIP-709, KIP-848): reads committed offsets from the coordinator of each group.
 
+use std::future::ready;
 use std::sync::Arc;
 
+use authorizer::checks;
 use coordinator::{Reply, Request, offset_fetch_groups, offset_fetch_response};
+use futures::FutureExt;
 use metadata::Image;
 use protocol::ErrorCode;
 use protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
@@ -13,6 +16,7 @@ use protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
 
 use super::{Call, Handle};
 use crate::Broker;
+use crate::access::Access;
 use crate::coordinators::error_code_of;
 use crate::long_work::join_many;
 use crate::network::Started;
@@ -24,7 +28,12 @@ impl Handle for OffsetFetchRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
         let (version, require_stable) = (call.version, self.require_stable);
         let groups = offset_fetch_groups(version, self).into_iter();
-        let fetched: Vec<_> = groups.map(|group| fetch(broker, version, group, require_stable)).collect();
+        let access = call.access(broker);
+        let fetched = groups.map(|group| match access.check(checks::offset_fetch::GROUP, &group.group_id) {
+            Ok(()) => fetch(broker, &access, version, group, require_stable).left_future(),
+            Err(error) => ready(refused_group(group, error)).right_future(),
+        });
+        let fetched: Vec<_> = fetched.collect();
         call.settling(async move {
             let groups: Vec<OffsetFetchResponseGroup> = join_many(fetched).await;
             let response: OffsetFetchResponse = offset_fetch_response(version, groups);
@@ -36,12 +45,14 @@ impl Handle for OffsetFetchRequest {
 /// Sends the request now. The future returns the response.
 fn fetch(
     broker: &Arc<Broker>,
+    access: &Access,
     version: i16,
     mut group: OffsetFetchRequestGroup,
     require_stable: bool,
 ) -> impl Future<Output = OffsetFetchResponseGroup> + use<> {
     let with_ids = version >= TOPIC_IDS_SINCE;
-    let published = broker.published();
+    let denied = take_denied(access, with_ids, &mut group);
+    let (published, is_for_all, access) = (broker.published(), group.topics.is_none(), access.clone());
     let unknown = match with_ids {
         true => name_topics(&published.image, &mut group),
         false => identify_topics(&published.image, &mut group),
@@ -55,12 +66,31 @@ fn fetch(
                 return OffsetFetchResponseGroup { group_id, error_code: error_code_of(&other), ..Default::default() };
             }
         };
+        fetched.topics.retain(|topic| !is_for_all || access.allows(checks::offset_fetch::TOPIC, &topic.name));
         if with_ids {
             fill_in_ids(&broker.published().image, &mut fetched.topics);
         }
-        fetched.topics.extend(unknown);
+        fetched.topics.extend(unknown.into_iter().chain(denied));
         fetched
     }
+}
+
+/// Old versions have no error code for the group, so they need the partitions.
+fn refused_group(group: OffsetFetchRequestGroup, error: ErrorCode) -> OffsetFetchResponseGroup {
+    let topics = group.topics.iter().flatten().map(|topic| refused_topic(topic, error)).collect();
+    OffsetFetchResponseGroup { group_id: group.group_id, topics, error_code: error.code() }
+}
+
+/// Removes the denied topics from the request and returns errors for them.
+fn take_denied(access: &Access, with_ids: bool, group: &mut OffsetFetchRequestGroup) -> Vec<OffsetFetchResponseTopics> {
+    let (mut denied, check) = (Vec::new(), checks::offset_fetch::TOPIC);
+    let mut keep = |topic: &OffsetFetchRequestTopics| {
+        let checked =
+            if with_ids { access.check_topic_id(check, topic.topic_id) } else { access.check(check, &topic.name) };
+        checked.inspect_err(|error| denied.push(refused_topic(topic, *error))).is_ok()
+    };
+    group.topics.iter_mut().for_each(|topics| topics.retain(&mut keep));
+    denied
 }
 
 /// Sets the topic names for the ids. Removes unknown topics from the request and returns errors for them.
@@ -74,7 +104,7 @@ fn name_topics(image: &Image, group: &mut OffsetFetchRequestGroup) -> Vec<Offset
                 true
             }
             None => {
-                unknown.push(unknown_topic(topic));
+                unknown.push(refused_topic(topic, ErrorCode::UnknownTopicId));
                 false
             }
         });
@@ -91,13 +121,13 @@ fn identify_topics(image: &Image, group: &mut OffsetFetchRequestGroup) -> Vec<Of
     Vec::new()
 }
 
-fn unknown_topic(topic: &OffsetFetchRequestTopics) -> OffsetFetchResponseTopics {
+fn refused_topic(topic: &OffsetFetchRequestTopics, error: ErrorCode) -> OffsetFetchResponseTopics {
     let partitions = topic.partition_indexes.iter().map(|partition| OffsetFetchResponsePartitions {
         partition_index: *partition,
         committed_offset: -1,
         committed_leader_epoch: -1,
         metadata: Some(String::new()),
-        error_code: ErrorCode::UnknownTopicId.code(),
+        error_code: error.code(),
     });
     OffsetFetchResponseTopics { name: topic.name.clone(), topic_id: topic.topic_id, partitions: partitions.collect() }
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use authorizer::checks;
 use protocol::ErrorCode;
 use protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use protocol::messages::offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderTopicResult};
@@ -13,18 +14,21 @@ use crate::network::Started;
 
 impl Handle for OffsetForLeaderEpochRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        let topic = |topic: &OffsetForLeaderTopic| OffsetForLeaderTopicResult {
-            topic: topic.topic.clone(),
-            partitions: topic.partitions.iter().map(|requested| find(broker, &topic.topic, requested)).collect(),
+        let access = call.access(broker);
+        let topic = |OffsetForLeaderTopic { topic, partitions }: &OffsetForLeaderTopic| {
+            let checked = access.check(checks::offset_for_leader_epoch::TOPIC, topic);
+            let find = |requested: &OffsetForLeaderPartition| {
+                result(requested.partition, checked.and_then(|()| end_of(broker, topic, requested)))
+            };
+            OffsetForLeaderTopicResult { topic: topic.clone(), partitions: partitions.iter().map(find).collect() }
         };
         let topics = self.topics.iter().map(topic).collect();
         call.done(&OffsetForLeaderEpochResponse { topics, ..Default::default() })
     }
 }
 
-fn find(broker: &Broker, topic: &str, requested: &OffsetForLeaderPartition) -> EpochEndOffset {
-    let partition = requested.partition;
-    match end_of(broker, topic, requested) {
+fn result(partition: i32, end: Result<Option<(i32, i64)>, ErrorCode>) -> EpochEndOffset {
+    match end {
         Ok(Some((leader_epoch, end_offset))) => {
             EpochEndOffset { partition, leader_epoch, end_offset, ..Default::default() }
         }

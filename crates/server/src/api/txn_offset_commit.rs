@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use authorizer::checks;
 use coordinator::transactions::{Producer, TransactionalApi};
 use coordinator::{Reply, Request, txn_offset_commit_request, txn_offset_commit_response};
 use protocol::ErrorCode;
-use protocol::messages::TxnOffsetCommitRequest;
+use protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use protocol::records::NO_SEQUENCE;
 use storage::Log;
 use storage::producers::{ProducerError, TransactionalWrite, VerificationGuard};
@@ -28,9 +29,16 @@ impl Handle for TxnOffsetCommitRequest {
         let send =
             |request| commit(Arc::clone(broker), verification, Request::TxnOffsetCommit { version, producer, request });
         let request = txn_offset_commit_request(self);
-        let response = offset_commit::commit(&broker.published().image, version >= TOPIC_IDS_SINCE, request, send);
+        let (access, check) = (call.access(broker), checks::txn_offset_commit::TOPIC);
+        let rules = offset_commit::TopicRules { with_ids: version >= TOPIC_IDS_SINCE, access, check };
+        let response = offset_commit::commit(&broker.published().image, &rules, request, send);
         Started::Asking(Box::pin(async move { call.respond(&txn_offset_commit_response(version, response.await)) }))
     }
+}
+
+/// Returns the same error for all partitions.
+pub(super) fn refused(request: TxnOffsetCommitRequest, version: i16, error: ErrorCode) -> TxnOffsetCommitResponse {
+    txn_offset_commit_response(version, offset_commit::refused_request(&txn_offset_commit_request(request), error))
 }
 
 async fn commit(broker: Arc<Broker>, verification: Verification, request: Request) -> Result<Reply, ErrorCode> {

@@ -37,6 +37,12 @@ impl Handle for WriteTxnMarkersRequest {
     }
 }
 
+/// Returns the same error for all partitions.
+pub(super) fn refused(request: &WriteTxnMarkersRequest, error: ErrorCode) -> WriteTxnMarkersResponse {
+    let markers = request.markers.iter().map(|marker| result(marker.clone(), &mut std::iter::repeat(error)));
+    WriteTxnMarkersResponse { markers: markers.collect() }
+}
+
 /// Returns the outcome for each partition, in the order of the request.
 async fn write_all(broker: &Arc<Broker>, markers: &[WritableTxnMarker]) -> Vec<ErrorCode> {
     let (mut in_flight, mut errors) = (FuturesOrdered::new(), Vec::new());

@@ -1,10 +1,18 @@
 //! Fetch sessions as a client uses them.
 
+use std::sync::LazyLock;
+
 use protocol::messages::fetch_request::{FetchTopic, ForgottenTopic};
 
 use super::*;
 
 const VERSION: i16 = 12;
+
+static ALICE: LazyLock<Principal> = LazyLock::new(|| Principal::user("alice"));
+
+fn alice() -> Owner<'static> {
+    Owner { principal: &ALICE, acl_fingerprint: 0 }
+}
 
 fn request(session_id: i32, session_epoch: i32, partitions: &[(i32, i64)]) -> FetchRequest {
     let partition = |(partition, fetch_offset): &(i32, i64)| FetchPartition {
@@ -41,40 +49,42 @@ fn refusal(planned: Result<Plan, ErrorCode>) -> Option<ErrorCode> {
 #[test]
 fn a_session_adds_the_partitions_that_a_request_omits() {
     let sessions = FetchSessions::new(10);
-    let first = sessions.begin(&request(0, 0, &[(0, 5), (1, 6)]), VERSION, 0, 77).unwrap();
+    let first = sessions.begin(&request(0, 0, &[(0, 5), (1, 6)]), VERSION, alice(), 0, 77).unwrap();
     assert_eq!((first.session_id, first.is_incremental), (77, false));
-    let second = sessions.begin(&request(77, 1, &[(1, 9)]), VERSION, 0, 0).unwrap();
+    let second = sessions.begin(&request(77, 1, &[(1, 9)]), VERSION, alice(), 0, 0).unwrap();
     assert!(second.is_incremental);
     assert_eq!(offsets(&second), [(0, 5), (1, 9)]);
     let mut forgetting = request(77, 2, &[]);
     forgetting.forgotten_topics_data =
         vec![ForgottenTopic { topic: "t".to_owned(), partitions: vec![0], ..Default::default() }];
-    assert_eq!(offsets(&sessions.begin(&forgetting, VERSION, 0, 0).unwrap()), [(1, 9)]);
+    assert_eq!(offsets(&sessions.begin(&forgetting, VERSION, alice(), 0, 0).unwrap()), [(1, 9)]);
 }
 
 #[test]
 fn a_new_session_of_a_follower_replaces_only_its_session_with_the_same_partition() {
     let sessions = FetchSessions::new(10);
     for (id, replica_id, partition) in [(1, 2, 0), (2, 2, 1), (3, 3, 0), (4, -1, 0), (5, -1, 0), (6, 2, 0)] {
-        sessions.begin(&FetchRequest { replica_id, ..request(0, 0, &[(partition, 5)]) }, VERSION, 0, id).unwrap();
+        sessions
+            .begin(&FetchRequest { replica_id, ..request(0, 0, &[(partition, 5)]) }, VERSION, alice(), 0, id)
+            .unwrap();
     }
-    let known = (1..=6).filter(|id| sessions.begin(&request(*id, 1, &[]), VERSION, 0, 0).is_ok());
+    let known = (1..=6).filter(|id| sessions.begin(&request(*id, 1, &[]), VERSION, alice(), 0, 0).is_ok());
     assert_eq!(Vec::from_iter(known), [2, 3, 4, 5, 6]);
 }
 
 #[test]
 fn a_session_may_begin_without_partitions() {
     let sessions = FetchSessions::new(10);
-    assert_eq!(sessions.begin(&request(0, 0, &[]), VERSION, 0, 77).unwrap().session_id, 77);
-    assert_eq!(offsets(&sessions.begin(&request(77, 1, &[(0, 5)]), VERSION, 0, 0).unwrap()), [(0, 5)]);
+    assert_eq!(sessions.begin(&request(0, 0, &[]), VERSION, alice(), 0, 77).unwrap().session_id, 77);
+    assert_eq!(offsets(&sessions.begin(&request(77, 1, &[(0, 5)]), VERSION, alice(), 0, 0).unwrap()), [(0, 5)]);
 }
 
 #[test]
 fn requests_with_a_wrong_session_or_epoch_get_kafkas_errors() {
     let sessions = FetchSessions::new(10);
     let initial = request(0, 0, &[(0, 5)]);
-    sessions.begin(&initial, VERSION, 0, 77).unwrap();
-    let refused = |id, epoch, version| refusal(sessions.begin(&request(id, epoch, &[]), version, 0, 0));
+    sessions.begin(&initial, VERSION, alice(), 0, 77).unwrap();
+    let refused = |id, epoch, version| refusal(sessions.begin(&request(id, epoch, &[]), version, alice(), 0, 0));
     assert_eq!(refused(78, 1, VERSION), Some(ErrorCode::FetchSessionIdNotFound));
     assert_eq!(refused(77, 2, VERSION), Some(ErrorCode::InvalidFetchSessionEpoch));
     assert_eq!(refused(77, 1, 13), Some(ErrorCode::FetchSessionTopicIdError));
@@ -86,7 +96,7 @@ fn requests_with_a_wrong_session_or_epoch_get_kafkas_errors() {
 #[test]
 fn responses_contain_only_changed_partitions() {
     let sessions = FetchSessions::new(10);
-    let plan = sessions.begin(&request(0, 0, &[(0, 5), (1, 6)]), VERSION, 0, 77).unwrap();
+    let plan = sessions.begin(&request(0, 0, &[(0, 5), (1, 6)]), VERSION, alice(), 0, 77).unwrap();
     let session = plan.session.unwrap();
     let note = |first: SentPartition, second: SentPartition| session.lock().note(&[(key(0), first), (key(1), second)]);
     assert_eq!(note(sent(9, false), sent(9, false)), [true, true]);
@@ -100,10 +110,10 @@ fn responses_contain_only_changed_partitions() {
 #[test]
 fn partitions_that_had_records_are_read_last_next_time() {
     let sessions = FetchSessions::new(10);
-    let plan = sessions.begin(&request(0, 0, &[(0, 0), (1, 0), (2, 0)]), VERSION, 0, 77).unwrap();
+    let plan = sessions.begin(&request(0, 0, &[(0, 0), (1, 0), (2, 0)]), VERSION, alice(), 0, 77).unwrap();
     let records = [(key(0), sent(1, true)), (key(1), sent(1, false)), (key(2), sent(1, false))];
     plan.session.unwrap().lock().note(&records);
-    let next = sessions.begin(&request(77, 1, &[]), VERSION, 0, 0).unwrap();
+    let next = sessions.begin(&request(77, 1, &[]), VERSION, alice(), 0, 0).unwrap();
     assert_eq!(offsets(&next), [(1, 0), (2, 0), (0, 0)]);
 }
 
@@ -111,16 +121,16 @@ fn partitions_that_had_records_are_read_last_next_time() {
 fn the_number_of_sessions_is_limited_and_only_idle_ones_are_evicted() {
     let sessions = FetchSessions::new(1);
     let initial = request(0, 0, &[(0, 0)]);
-    assert_eq!(sessions.begin(&initial, VERSION, 0, 77).unwrap().session_id, 77);
-    assert_eq!(sessions.begin(&initial, VERSION, UNUSED_MIN_MS, 78).unwrap().session_id, 0);
-    assert_eq!(sessions.begin(&initial, VERSION, UNUSED_MIN_MS + 1, 78).unwrap().session_id, 78);
-    let gone = sessions.begin(&request(77, 1, &[]), VERSION, 0, 0);
+    assert_eq!(sessions.begin(&initial, VERSION, alice(), 0, 77).unwrap().session_id, 77);
+    assert_eq!(sessions.begin(&initial, VERSION, alice(), UNUSED_MIN_MS, 78).unwrap().session_id, 0);
+    assert_eq!(sessions.begin(&initial, VERSION, alice(), UNUSED_MIN_MS + 1, 78).unwrap().session_id, 78);
+    let gone = sessions.begin(&request(77, 1, &[]), VERSION, alice(), 0, 0);
     assert_eq!(refusal(gone), Some(ErrorCode::FetchSessionIdNotFound));
 }
 
 /// Plans and answers a fetch in which no partition has records. Each subscription holds a clone of `watches`.
 fn fetch_idle(sessions: &FetchSessions, request: &FetchRequest, watches: &Arc<()>) -> Plan {
-    let plan = sessions.begin(request, VERSION, 0, 77).unwrap();
+    let plan = sessions.begin(request, VERSION, alice(), 0, 77).unwrap();
     let mut session = plan.session.as_ref().unwrap().lock();
     let keys = || plan.partitions.iter().map(|(key, _)| key);
     session.note(&Vec::from_iter(keys().map(|key| (key.clone(), sent(5, false)))));
@@ -150,6 +160,30 @@ fn an_unused_session_ends_its_watches_and_only_a_consumer_can_continue() {
         assert_eq!(Arc::strong_count(&watches), 2);
         sessions.release_unused(UNUSED_MIN_MS + 1);
         assert_eq!(Arc::strong_count(&watches), 1);
-        assert_eq!(sessions.begin(&request(77, 30, &[]), VERSION, 0, 0).map(|plan| offsets(&plan)), expected);
+        assert_eq!(sessions.begin(&request(77, 30, &[]), VERSION, alice(), 0, 0).map(|plan| offsets(&plan)), expected);
     }
+}
+
+#[test]
+fn another_principal_can_neither_use_nor_close_a_session() {
+    let (sessions, bob) = (FetchSessions::new(10), Principal::user("bob"));
+    let bob = Owner { principal: &bob, ..alice() };
+    sessions.begin(&request(0, 0, &[(0, 5)]), VERSION, alice(), 0, 77).unwrap();
+    assert_eq!(
+        refusal(sessions.begin(&request(77, 1, &[]), VERSION, bob, 0, 0)),
+        Some(ErrorCode::FetchSessionIdNotFound)
+    );
+    sessions.begin(&request(77, -1, &[]), VERSION, bob, 0, 0).unwrap();
+    assert_eq!(offsets(&sessions.begin(&request(77, 1, &[]), VERSION, alice(), 0, 0).unwrap()), [(0, 5)]);
+}
+
+#[test]
+fn a_change_of_the_acls_ends_the_parking() {
+    let (sessions, watches) = (FetchSessions::new(10), Arc::new(()));
+    fetch_idle(&sessions, &request(0, 0, &[(0, 5)]), &watches);
+    let plans: Vec<_> =
+        (1..30).map(|epoch| offsets(&fetch_idle(&sessions, &request(77, epoch, &[]), &watches))).collect();
+    assert_eq!(plans.last(), Some(&Vec::new()));
+    let changed = Owner { acl_fingerprint: 1, ..alice() };
+    assert_eq!(offsets(&sessions.begin(&request(77, 30, &[]), VERSION, changed, 0, 0).unwrap()), [(0, 5)]);
 }

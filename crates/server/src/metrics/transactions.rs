@@ -8,6 +8,7 @@ use protocol::messages::ListTransactionsRequest;
 use super::SERIES_MAX;
 use super::family::{Family, Value};
 use super::partitions::labels;
+use crate::access::Access;
 use crate::partitions::Partition;
 use crate::{Broker, api};
 
@@ -54,7 +55,12 @@ fn of_last_stable_offsets(partitions: &[Arc<Partition>]) -> Family {
 /// Counts the unfinished transactions that this broker coordinates. Returns `None` while a coordinator is loading.
 pub(super) async fn of_coordinators(broker: &Broker) -> Option<Family> {
     let state_filters = UNFINISHED.map(|phase| phase.name().to_owned()).into();
-    let listed = api::list_transactions(broker, ListTransactionsRequest { state_filters, ..Default::default() }).await;
+    let listed = api::list_transactions(
+        broker,
+        &Access::UNRESTRICTED,
+        ListTransactionsRequest { state_filters, ..Default::default() },
+    )
+    .await;
     let mut family = Family::gauge("yeoul_transactions", "Unfinished transactions that this broker coordinates");
     for state in UNFINISHED.map(Phase::name) {
         let count = listed.transaction_states.iter().filter(|listed| listed.transaction_state == state).count();

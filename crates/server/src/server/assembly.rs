@@ -15,6 +15,7 @@ use tokio::sync::mpsc::UnboundedSender;
 use tokio::task::JoinSet;
 
 use super::{Server, ServerOptions, StartError, log_dirs};
+use crate::access::Authorizer;
 use crate::assignments::Event;
 use crate::client_metrics::ClientMetrics;
 use crate::directories::Directories;
@@ -112,6 +113,7 @@ impl Assembly<'_> {
             node_id,
             quorum,
             membership: Membership::new(Incarnation { node_id, id: random_uuid(&host) }),
+            authorizer: config.authorization.clone().map(|rules| Authorizer::new(rules, Arc::clone(&host.clock))),
             partitions: Arc::default(),
             replicas: Replicas::new(node_id, Arc::clone(&host.clock)),
             directories,

@@ -23,8 +23,8 @@ use crate::network::{Gate, Limits};
 use crate::replacement::{self, Preparation};
 use crate::status::{BrokerStatus, Serving, Stage};
 use crate::{
-    connection_limits, fetch_session_expiry, group_replicas, journal_watch, log_settings, producer_expiry, replication,
-    retention, transactions, unenforced,
+    access, connection_limits, fetch_session_expiry, group_replicas, journal_watch, log_settings, producer_expiry,
+    replication, retention, transactions, unenforced,
 };
 
 /// The time for which clients can wait in the listen backlog while the node waits for the quorum.
@@ -155,6 +155,7 @@ impl Server {
 
     fn start_broker(&mut self, listeners: Vec<Bound>, destage: DestageMode) -> std::io::Result<()> {
         let broker = Arc::clone(&self.broker);
+        access::warn_at_start(&broker);
         // The other brokers of a cluster may register later.
         if broker.quorum.is_only_voter() {
             group_replicas::warn_at_start(&broker);

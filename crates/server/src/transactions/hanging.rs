@@ -13,6 +13,7 @@ use protocol::messages::describe_transactions_response::TransactionState;
 use protocol::messages::{DescribeTransactionsRequest, ListTransactionsRequest};
 use tokio::time::timeout;
 
+use crate::access::Access;
 use crate::internal_topics::TRANSACTION_STATE;
 use crate::partitions::Partition;
 use crate::{Broker, api};
@@ -130,13 +131,16 @@ fn coordinators(broker: &Broker) -> BTreeSet<i32> {
 async fn ask(broker: &Broker, node_id: i32, producer_ids: &BTreeSet<i64>) -> Option<Vec<TransactionState>> {
     let list =
         ListTransactionsRequest { producer_id_filters: producer_ids.iter().copied().collect(), ..Default::default() };
-    let listed = broker.ask_broker_or_self(node_id, list, |list| api::list_transactions(broker, list)).await;
+    let listed = broker
+        .ask_broker_or_self(node_id, list, |list| api::list_transactions(broker, &Access::UNRESTRICTED, list))
+        .await;
     let listed = listed.ok().filter(|listed| listed.error_code == 0)?.transaction_states;
     let describe = DescribeTransactionsRequest {
         transactional_ids: listed.into_iter().map(|state| state.transactional_id).collect(),
     };
-    let described =
-        broker.ask_broker_or_self(node_id, describe, |describe| api::describe_transactions(broker, &describe));
+    let described = broker.ask_broker_or_self(node_id, describe, |describe| {
+        api::describe_transactions(broker, &Access::UNRESTRICTED, &describe)
+    });
     Some(described.await.ok()?.transaction_states)
 }
 

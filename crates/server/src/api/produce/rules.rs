@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use authorizer::checks;
 use bytes::BytesMut;
 use protocol::ErrorCode;
 use protocol::compression::Compression;
@@ -11,6 +12,7 @@ use protocol::records::{BatchError, BatchHeader};
 
 use super::{BatchState, transaction};
 use crate::Broker;
+use crate::access::Access;
 use crate::api::Call;
 use crate::internal_topics::is_internal;
 use crate::partitions::Partition;
@@ -30,15 +32,18 @@ pub(super) struct Rules {
     pub(super) verification: Result<Option<Verification>, ErrorCode>,
     /// Whether the client can write to internal topics.
     is_admin: bool,
+    access: Access,
 }
 
 impl Rules {
     pub(super) fn of(broker: &Broker, call: &Call, request: &ProduceRequest, records: &[BytesMut]) -> Rules {
+        let access = call.access(broker);
         Rules {
             version: call.version,
             acks: request.acks,
-            verification: transaction::verification(broker, call.version, request, records),
+            verification: transaction::verification(broker, &access, call.version, request, records),
             is_admin: &*call.client_id == ADMIN_CLIENT_ID,
+            access,
         }
     }
 
@@ -65,10 +70,13 @@ impl Rules {
         index: i32,
         records: &[u8],
     ) -> Result<Arc<Partition>, ErrorCode> {
-        let partition = match self.version {
-            TOPIC_IDS_SINCE.. => broker.partition_by_id(topic.topic_id, index),
-            _ => broker.partition_by_name(&topic.name, index),
-        }?;
+        let partition = if self.version >= TOPIC_IDS_SINCE {
+            self.access.check_topic_id(checks::produce::TOPIC, topic.topic_id)?;
+            broker.partition_by_id(topic.topic_id, index)?
+        } else {
+            self.access.check(checks::produce::TOPIC, &topic.name)?;
+            broker.partition_by_name(&topic.name, index)?
+        };
         check_shape(records, self.version)?;
         if !(-1..=1).contains(&self.acks) {
             return Err(ErrorCode::InvalidRequiredAcks);

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use authorizer::checks;
 use bytes::BytesMut;
 use coordinator::transactions::{self, Partitions, Producer, TransactionalApi};
 use protocol::ErrorCode;
@@ -12,12 +13,14 @@ use storage::producers::{Origin, TransactionalWrite};
 
 use super::{BatchState, PartitionBatch, Pending, Work, refused};
 use crate::Broker;
+use crate::access::Access;
 use crate::partitions::Partition;
 use crate::verification::{Verdict, Verification};
 
 /// Returns the verification for a request's transactional batches, if they need any. An error rejects all batches.
 pub(super) fn verification(
     broker: &Broker,
+    access: &Access,
     version: i16,
     request: &ProduceRequest,
     records: &[BytesMut],
@@ -26,6 +29,7 @@ pub(super) fn verification(
     let mut producers = headers.map(|header| Producer::new(header.producer_id, header.producer_epoch));
     let Some(producer) = producers.next() else { return Ok(None) };
     let id = request.transactional_id.as_deref().ok_or(ErrorCode::TransactionalIdAuthorizationFailed)?;
+    access.check(checks::produce::TRANSACTION, id)?;
     if producers.any(|other| other != producer) {
         return Err(ErrorCode::InvalidProducerIdMapping);
     }

@@ -1,0 +1,97 @@
+//! The settings of the authorizer. Kafka's table of settings lacks two of them, because its authorizer reads them itself.
+
+use std::collections::BTreeSet;
+
+use protocol::Principal;
+
+use crate::error::{ConfigError, Notice};
+use crate::layers::Layers;
+
+const CLASS: &str = "authorizer.class.name";
+const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+const SUPER_USERS: &str = "super.users";
+const ALLOWS_WITHOUT_ACLS: &str = "allow.everyone.if.no.acl.found";
+
+/// The keys that are not in the table of settings.
+pub(super) const KEYS: [&str; 2] = [SUPER_USERS, ALLOWS_WITHOUT_ACLS];
+
+/// The rules that apply in addition to the ACLs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Authorization {
+    /// `super.users`.
+    pub super_users: BTreeSet<Principal>,
+    /// `allow.everyone.if.no.acl.found`.
+    pub allows_without_acls: bool,
+}
+
+impl Authorization {
+    /// Returns `None` if the node has no authorizer.
+    pub(super) fn read(layers: &Layers) -> Option<Authorization> {
+        (!text(layers, CLASS).is_empty()).then(|| Authorization {
+            super_users: super_users(layers).filter_map(Principal::parse).collect(),
+            allows_without_acls: text(layers, ALLOWS_WITHOUT_ACLS).eq_ignore_ascii_case("true"),
+        })
+    }
+}
+
+/// Returns the errors that prevent the start of a node.
+pub(super) fn check(layers: &Layers) -> Vec<ConfigError> {
+    let class = Some(text(layers, CLASS)).filter(|class| !["", STANDARD_AUTHORIZER].contains(class));
+    let class = class.map(|class| {
+        ConfigError::new(format!("`{CLASS}` is `{class}`, but Yeoul runs no Java classes"))
+            .with_hint(format!("set `{CLASS}={STANDARD_AUTHORIZER}` to check the ACLs in the metadata log"))
+    });
+    let users = super_users(layers).filter(|user| Principal::parse(user).is_none()).map(|user| {
+        ConfigError::new(format!("`{SUPER_USERS}` contains `{user}`, which has no principal type"))
+            .with_hint(format!("write `User:{user}`, and separate principals with semicolons"))
+    });
+    class.into_iter().chain(users).collect()
+}
+
+/// Warns about super users without an authorizer, because the file then suggests a protection that does not exist.
+pub(super) fn notice(layers: &Layers) -> Option<Notice> {
+    (text(layers, CLASS).is_empty() && super_users(layers).next().is_some()).then(|| Notice {
+        key: SUPER_USERS.to_owned(),
+        message: format!("`{SUPER_USERS}` has no effect without an authorizer: every client has all permissions"),
+        hint: Some(format!("set `{CLASS}={STANDARD_AUTHORIZER}`")),
+    })
+}
+
+fn super_users(layers: &Layers) -> impl Iterator<Item = &str> {
+    text(layers, SUPER_USERS).split(';').map(str::trim).filter(|user| !user.is_empty())
+}
+
+fn text<'a>(layers: &'a Layers, key: &str) -> &'a str {
+    layers.file.get(key).unwrap_or_default().trim()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::properties::Properties;
+
+    fn layers(lines: &[&str]) -> Layers {
+        Layers { file: Properties::parse(&lines.join("\n")).unwrap(), ..Layers::default() }
+    }
+
+    #[test]
+    fn semicolons_separate_super_users_because_certificate_names_contain_commas() {
+        let layers = layers(&[&format!("{CLASS}={STANDARD_AUTHORIZER}"), "super.users=User:CN=a,O=b; User:c;"]);
+        let super_users = BTreeSet::from([Principal::user("CN=a,O=b"), Principal::user("c")]);
+        assert_eq!(Authorization::read(&layers), Some(Authorization { super_users, allows_without_acls: false }));
+        assert!(check(&layers).is_empty() && notice(&layers).is_none());
+    }
+
+    #[test]
+    fn another_class_and_a_super_user_without_a_type_are_errors() {
+        let errors =
+            check(&layers(&["authorizer.class.name=kafka.security.authorizer.AclAuthorizer", "super.users=admin"]));
+        assert!(errors[0].to_string().contains(STANDARD_AUTHORIZER) && errors[1].to_string().contains("`User:admin`"));
+    }
+
+    #[test]
+    fn super_users_without_an_authorizer_cause_a_warning() {
+        let layers = layers(&["super.users=User:admin"]);
+        assert!(Authorization::read(&layers).is_none() && notice(&layers).is_some());
+    }
+}

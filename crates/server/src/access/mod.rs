@@ -1,0 +1,173 @@
+//! The permissions of clients. The rules are in the crate `authorizer`; this module supplies the ACLs and logs the denials.
+
+mod denial;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use authorizer::{Check, ResourceType, Subject, Verdict};
+use config::Authorization;
+use futures::FutureExt;
+use host::Clock;
+use protocol::{ApiKey, ErrorCode, Uuid};
+use quorum::{CommittedImage, Quorum};
+
+use self::denial::Denial;
+use crate::Broker;
+use crate::meters::LogLimiter;
+use crate::network::Peer;
+
+/// The state of a node that checks permissions.
+pub(crate) struct Authorizer {
+    settings: Authorization,
+    /// Whether this node has read the metadata log up to a leader's high watermark. It then stays true.
+    is_loaded: AtomicBool,
+    denials: LogLimiter,
+    clock: Arc<dyn Clock>,
+}
+
+impl Authorizer {
+    pub(crate) fn new(settings: Authorization, clock: Arc<dyn Clock>) -> Arc<Authorizer> {
+        Arc::new(Authorizer { settings, is_loaded: AtomicBool::new(false), denials: LogLimiter::default(), clock })
+    }
+
+    /// Returns the latest metadata. `None` while the node starts, because its metadata may still lack an ACL that denies something.
+    fn metadata(&self, quorum: &Quorum) -> Option<Arc<CommittedImage>> {
+        if !self.is_loaded.load(Ordering::Acquire) {
+            quorum.caught_up().now_or_never()?.ok()?;
+            self.is_loaded.store(true, Ordering::Release);
+        }
+        Some(quorum.image())
+    }
+}
+
+/// Logs a warning if the metadata contains ACLs that this node ignores.
+pub(crate) fn warn_at_start(broker: &Broker) {
+    let acls = broker.published().image.security.acls().count();
+    if acls > 0 && broker.authorizer.is_none() {
+        tracing::warn!(
+            acls,
+            hint = "set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+            "the cluster metadata contains ACLs, but this node has no authorizer: every client has all permissions"
+        );
+    }
+}
+
+/// The permissions of a client at one moment. Without an authorizer, and for super users, every check passes at once.
+#[derive(Clone)]
+pub(crate) struct Access(Option<Restricted>);
+
+/// A client to which the ACLs apply.
+#[derive(Clone)]
+struct Restricted {
+    authorizer: Arc<Authorizer>,
+    peer: Arc<Peer>,
+    api: ApiKey,
+    /// `None` denies everything.
+    metadata: Option<Arc<CommittedImage>>,
+}
+
+impl Access {
+    /// The permissions of this broker's own requests.
+    pub(crate) const UNRESTRICTED: Access = Access(None);
+
+    pub(crate) fn of(broker: &Broker, peer: &Arc<Peer>, api: ApiKey) -> Access {
+        let is_restricted =
+            |authorizer: &&Arc<Authorizer>| !authorizer.settings.super_users.contains(&peer.identity.principal);
+        Access(broker.authorizer.as_ref().filter(is_restricted).map(|authorizer| Restricted {
+            authorizer: Arc::clone(authorizer),
+            peer: Arc::clone(peer),
+            api,
+            metadata: authorizer.metadata(&broker.quorum),
+        }))
+    }
+
+    /// Whether a check can fail.
+    pub(crate) fn is_restricted(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// Whether every check fails, because this node has not loaded the ACLs yet.
+    pub(crate) fn lacks_acls(&self) -> bool {
+        self.0.as_ref().is_some_and(|client| client.metadata.is_none())
+    }
+
+    /// Returns a number that changes when the permissions of this client may have changed.
+    pub(crate) fn fingerprint(&self) -> u128 {
+        self.metadata().map_or(0, |metadata| metadata.image.security.acl_fingerprint())
+    }
+
+    /// Whether a check passes for the resource with this name. Does not log: use it for items that a list omits.
+    pub(crate) fn allows(&self, check: Check, name: &str) -> bool {
+        self.0.as_ref().is_none_or(|client| client.verdict(check, name) == Verdict::Allowed)
+    }
+
+    /// Checks the resource with this name, and logs a denial. A check of the cluster ignores the name.
+    pub(crate) fn check(&self, check: Check, name: &str) -> Result<(), ErrorCode> {
+        let Some(client) = &self.0 else { return Ok(()) };
+        match client.verdict(check, name) {
+            Verdict::Allowed => Ok(()),
+            verdict => {
+                client.log(check, name, verdict);
+                Err(check.error)
+            }
+        }
+    }
+
+    /// Performs a check that needs no name, and logs a denial.
+    pub(crate) fn check_cluster(&self, check: Check) -> Result<(), ErrorCode> {
+        debug_assert!(check.resource == ResourceType::Cluster || check.is_on_any);
+        self.check(check, "")
+    }
+
+    /// Checks a topic by its id, and logs a denial. Fails with UNKNOWN_TOPIC_ID if a restricted client names an unknown id.
+    pub(crate) fn check_topic_id(&self, check: Check, id: Uuid) -> Result<(), ErrorCode> {
+        if self.is_restricted() {
+            self.check(check, self.topic_name(id).ok_or(ErrorCode::UnknownTopicId)?)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Returns the name of a topic for the checks of a restricted client.
+    pub(crate) fn topic_name(&self, id: Uuid) -> Option<&str> {
+        self.metadata()?.image.topics.by_id(id).map(|topic| &*topic.name)
+    }
+
+    /// Whether a topic exists in the metadata of a restricted client's checks.
+    pub(crate) fn has_topic(&self, name: &str) -> bool {
+        self.metadata().is_some_and(|metadata| metadata.image.topics.by_name(name).is_some())
+    }
+
+    /// Returns the bit field of the authorized operations on a resource (KIP-430).
+    pub(crate) fn operations(&self, resource: ResourceType, name: &str) -> i32 {
+        let Some(client) = &self.0 else { return resource.operation_bits() };
+        client.subject().map_or(0, |subject| subject.operations(resource, name))
+    }
+
+    fn metadata(&self) -> Option<&CommittedImage> {
+        self.0.as_ref()?.metadata.as_deref()
+    }
+}
+
+impl Restricted {
+    fn subject(&self) -> Option<Subject<'_>> {
+        Some(Subject {
+            acls: self.metadata.as_ref()?.image.security.acl_index(),
+            allows_without_acls: self.authorizer.settings.allows_without_acls,
+            principal: &self.peer.identity.principal,
+            address: self.peer.address.ip(),
+        })
+    }
+
+    fn verdict(&self, check: Check, name: &str) -> Verdict {
+        self.subject().map_or(Verdict::NotAllowed, |subject| subject.check(check, name))
+    }
+
+    fn log(&self, check: Check, name: &str, verdict: Verdict) {
+        let Some(suppressed) = self.authorizer.denials.admit(self.authorizer.clock.monotonic()) else { return };
+        let denial = Denial { principal: self.peer.identity.principal.as_str(), check, name, verdict };
+        let (address, hint) = (self.peer.address.ip().to_canonical(), denial.hint());
+        tracing::warn!(api = %self.api, %address, suppressed, hint, "{denial}");
+    }
+}
