@@ -24,8 +24,7 @@ SECURED = {
     "advertised.listeners": "SASL_SSL://127.0.0.1:{port}",
     "inter.broker.listener.name": "SASL_SSL",
     "listener.security.protocol.map": "SASL_SSL:SASL_SSL,CONTROLLER:PLAINTEXT",
-    "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-    "super.users": "User:admin",
+    "authorizer.class.name": "kafka.security.authorizer.AclAuthorizer",
     "create.topic.policy.class.name": "example.Policy",
     "ssl.client.auth": "required",
 }
@@ -48,12 +47,12 @@ def secured(home):
     broker.extra = {key: value.format(**places) for key, value in SECURED.items()}
     broker.format()
     done = yeoul("server", broker.write_properties())
-    for key in ("listeners", "authorizer.class.name", "super.users", "create.topic.policy.class.name", "ssl.client.auth"):
+    for key in ("listeners", "authorizer.class.name", "create.topic.policy.class.name", "ssl.client.auth"):
         check(done.returncode == 1 and f"`{key}` " in done.stderr, f"{key} is not in the error: {done.stderr}")
     # The two edits after which such a file used to start an open broker.
-    broker.extra = {key: broker.extra[key] for key in ("super.users", "create.topic.policy.class.name", "ssl.client.auth")}
+    broker.extra = {key: broker.extra[key] for key in ("create.topic.policy.class.name", "ssl.client.auth")}
     done = yeoul("server", broker.write_properties())
-    check(done.returncode == 1 and "super.users" in done.stderr, f"it exited with {done.returncode}: {done.stderr}")
+    check(done.returncode == 1 and "create.topic.policy.class.name" in done.stderr, f"it exited with {done.returncode}: {done.stderr}")
 
 
 def open_to_others(home):

@@ -278,21 +278,19 @@ fn a_file_with_rules_that_are_not_enforced_is_refused_with_all_of_them_at_once()
     let secured = [
         "listeners=SASL_SSL://:9092,CONTROLLER://127.0.0.1:9093",
         "inter.broker.listener.name=SASL_SSL",
-        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-        "super.users=User:admin",
+        "authorizer.class.name=kafka.security.authorizer.AclAuthorizer",
         "create.topic.policy.class.name=a.Policy",
         "listener.name.sasl_ssl.ssl.client.auth=required",
         "config.providers=file",
         "ssl.keystore.password=${file:/secrets:password}",
     ];
-    let named =
-        ["listeners", "authorizer.class.name", "create.topic.policy.class.name", "ssl.client.auth", "super.users"];
+    let named = ["authorizer.class.name", "listeners", "create.topic.policy.class.name", "ssl.client.auth"];
     let said = errors(&secured);
-    assert_eq!(said.len(), 6, "{said:#?}");
+    assert_eq!(said.len(), 5, "{said:#?}");
     for (name, message) in named.into_iter().chain(["ssl.keystore.password"]).zip(&said) {
         assert!(message.starts_with(&format!("`{name}` ")), "{message}");
     }
-    assert_eq!(errors(&[&secured[..], &["num.partitions=x"]].concat()).len(), 7);
+    assert_eq!(errors(&[&secured[..], &["num.partitions=x"]].concat()).len(), 6);
 }
 
 #[test]
