@@ -62,6 +62,7 @@ mod directories;
 mod draft;
 mod elections;
 mod lifecycle;
+mod mutation_quota;
 mod partition_change;
 mod placement;
 mod producer_ids;
@@ -90,6 +91,7 @@ pub use directories::{
 };
 pub use elections::elect_leaders;
 pub use lifecycle::{BrokerState, Lifecycle, LifecycleRequest};
+pub use mutation_quota::{limit_created_partitions, limit_created_topics, limit_deleted_topics};
 pub use producer_ids::{PRODUCER_ID_BLOCK_SIZE, allocate_producer_ids};
 pub use reassignments::{alter_partition_reassignments, list_partition_reassignments};
 pub use scram_credentials::{alter_scram_credentials, describe_scram_credentials};

@@ -31,6 +31,7 @@ use crate::meters::Meters;
 use crate::moves::Moves;
 use crate::partitions::{Partition, Partitions};
 use crate::producer_ids::ProducerIds;
+use crate::quotas::Quotas;
 use crate::replication::Replicas;
 use crate::traces::Tracer;
 use crate::transactions::{HangingTransactions, Transactions};
@@ -95,6 +96,7 @@ pub struct Broker {
     pub(crate) producer_ids: ProducerIds,
     pub(crate) fetch_sessions: FetchSessions,
     pub(crate) client_metrics: ClientMetrics,
+    pub(crate) quotas: Arc<Quotas>,
     pub(crate) meters: Meters,
     /// The exporter of request spans. None if tracing is disabled.
     pub(crate) tracer: Option<Tracer>,

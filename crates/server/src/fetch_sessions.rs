@@ -171,6 +171,11 @@ impl FetchSessions {
         self.resume(request, version, owner, uptime_ms)
     }
 
+    /// Removes a new session whose id the client does not receive.
+    pub(crate) fn close(&self, session_id: i32) {
+        self.sessions.lock().remove(&session_id);
+    }
+
     /// Ends the watches of unused sessions, which slow down appends and keep deleted logs in memory. A consumer can still continue.
     pub(crate) fn release_unused(&self, uptime_ms: i64) {
         self.sessions.lock().retain(|_, session| {

@@ -9,6 +9,7 @@
 //! | requests to the active controller and to other brokers | `controller_channel`, `broker_channel` |
 //! | leaders and followers of partitions | `replication` |
 //! | running the coordinators | [`coordinators`], [`groups`], `transactions` |
+//! | client quotas | `quotas`, `api::throttling` |
 //! | metrics, traces and the HTTP endpoints | `meters`, `metrics`, `traces`, [`http`] |
 //! | registration, heartbeats, fencing and controlled shutdown | `membership` |
 //! | startup and shutdown of a broker | [`Server`] |
@@ -49,6 +50,7 @@ mod partitions;
 mod producer_expiry;
 mod producer_ids;
 mod publisher;
+mod quotas;
 mod rejected_batches;
 mod replacement;
 mod replica_log;

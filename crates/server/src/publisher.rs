@@ -28,6 +28,7 @@ use crate::internal_topics::METADATA;
 use crate::log_settings;
 use crate::membership::{Incarnation, stored_epoch};
 use crate::partitions::{Partition, Partitions};
+use crate::quotas::Quotas;
 use crate::replication::{LocalReplica, Replicas, Role, complete_truncation};
 use crate::transactions::Transactions;
 
@@ -94,6 +95,7 @@ pub(crate) struct Publisher {
     pub(crate) replicas: Arc<Replicas>,
     pub(crate) groups: Arc<Groups>,
     pub(crate) transactions: Arc<Transactions>,
+    pub(crate) quotas: Arc<Quotas>,
     pub(crate) config: Arc<ArcSwap<BrokerConfig>>,
     pub(crate) published: watch::Sender<Arc<CommittedImage>>,
     /// Sends changes of the log directories to the task that reports them to the controller.
@@ -119,6 +121,9 @@ impl Publisher {
                 Some(Update::Offline(dir)) => self.remove_directory(&dir),
                 Some(Update::Metadata(image, delta)) => {
                     stored_epoch::update(&self.directories, self.incarnation, &image.image);
+                    if delta.as_ref().is_none_or(|delta| delta.quotas_changed) {
+                        self.quotas.apply(&image.image.quotas);
+                    }
                     let delta = delta.filter(|_| has_partitions);
                     // Older metadata contains the leaderships of the previous process, and may lack partitions that are on disk.
                     has_partitions |= self.incarnation.registration(&image.image).is_some();

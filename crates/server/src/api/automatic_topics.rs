@@ -12,6 +12,7 @@ use tokio::time::timeout;
 
 use super::Call;
 use super::forwarding::{forward_change, send_change};
+use super::throttling::Mutations;
 use crate::{Broker, internal_topics};
 
 /// The time that a client waits for a controller on another node. The client's other requests wait too.
@@ -45,7 +46,14 @@ impl AutomaticTopics {
 pub(super) async fn create(broker: &Arc<Broker>, creator: Option<&Call>, names: Vec<String>) {
     if broker.is_active_controller() {
         let request = request(broker, names);
-        return match broker.change(|context, _| controller::create_topics(context, &request)).await {
+        let decided = broker.change(|context, _| {
+            let decision = controller::create_topics(context, &request);
+            match creator {
+                Some(call) => Mutations::of(broker, call).limit(decision, controller::limit_created_topics),
+                None => decision,
+            }
+        });
+        return match decided.await {
             Ok(response) => log_failures(broker, &response),
             Err(error) => tracing::warn!(%error, "cannot create topics automatically"),
         };

@@ -8,6 +8,7 @@ use protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 
 use super::Call;
 use super::forwarding::Forwardable;
+use super::throttling::Mutations;
 use crate::access::Access;
 use crate::{Broker, ChangeError};
 
@@ -16,7 +17,13 @@ impl Forwardable for CreatePartitionsRequest {
         if self.timeout_ms <= 0 {
             return Ok(self.refused(call.version, ErrorCode::RequestTimedOut, None));
         }
-        broker.change(|context, _| controller::create_partitions(context, self)).await
+        let mutations = Mutations::of(broker, call);
+        let decided = broker.change(|context, _| {
+            mutations.limit(controller::create_partitions(context, self), |decision, admit| {
+                controller::limit_created_partitions(context.image, self, decision, admit)
+            })
+        });
+        decided.await
     }
 
     fn take_denied(&mut self, access: &Access, call: &Call) -> Option<CreatePartitionsResponse> {

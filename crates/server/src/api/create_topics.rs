@@ -8,6 +8,7 @@ use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 
 use super::Call;
 use super::forwarding::Forwardable;
+use super::throttling::Mutations;
 use crate::access::Access;
 use crate::{Broker, ChangeError};
 
@@ -16,8 +17,11 @@ impl Forwardable for CreateTopicsRequest {
         if self.timeout_ms <= 0 {
             return Ok(self.refused(call.version, ErrorCode::RequestTimedOut, None));
         }
-        let response = broker.change(|context, _| controller::create_topics(context, self)).await?;
-        Ok(without_hidden_configs(response, &call.access(broker)))
+        let mutations = Mutations::of(broker, call);
+        let decided = broker.change(|context, _| {
+            mutations.limit(controller::create_topics(context, self), controller::limit_created_topics)
+        });
+        Ok(without_hidden_configs(decided.await?, &call.access(broker)))
     }
 
     fn take_denied(&mut self, access: &Access, call: &Call) -> Option<CreateTopicsResponse> {

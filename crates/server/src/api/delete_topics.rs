@@ -9,6 +9,7 @@ use protocol::{ErrorCode, Uuid};
 
 use super::Call;
 use super::forwarding::Forwardable;
+use super::throttling::Mutations;
 use crate::access::Access;
 use crate::{Broker, ChangeError};
 
@@ -17,7 +18,13 @@ impl Forwardable for DeleteTopicsRequest {
         if self.timeout_ms <= 0 {
             return Ok(self.refused(call.version, ErrorCode::RequestTimedOut, None));
         }
-        broker.change(|context, _| controller::delete_topics(context, self, call.version)).await
+        let mutations = Mutations::of(broker, call);
+        let decided = broker.change(|context, _| {
+            mutations.limit(controller::delete_topics(context, self, call.version), |decision, admit| {
+                controller::limit_deleted_topics(context.image, decision, admit)
+            })
+        });
+        decided.await
     }
 
     fn take_denied(&mut self, access: &Access, _: &Call) -> Option<DeleteTopicsResponse> {

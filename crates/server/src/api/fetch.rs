@@ -35,7 +35,10 @@ const READ_COMMITTED: i8 = 1;
 const COLD_THREADS: usize = 4;
 
 impl Handle for FetchRequest {
-    fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
+    fn start(self, broker: &Arc<Broker>, mut call: Call) -> Started {
+        if follower_id(&self).is_some() {
+            call.exempt_from_quotas();
+        }
         let draw = broker.host.random.next_u64();
         let uptime_ms = broker.host.clock.uptime_ms();
         let access = call.access(broker);
@@ -234,7 +237,8 @@ impl Fetch {
             None if request.isolation_level == READ_COMMITTED => ReadLimit::LastStable,
             None => ReadLimit::HighWatermark,
         };
-        let bytes_max = size(request.max_bytes).min(broker.config().limits.fetch_bytes_max);
+        let admitted_max = call.throttle.as_ref().and_then(|throttle| throttle.fetch_bytes_max()).unwrap_or(usize::MAX);
+        let bytes_max = size(request.max_bytes).min(broker.config().limits.fetch_bytes_max).min(admitted_max);
         Fetch {
             targets: Arc::new(targets),
             throttled,
@@ -329,7 +333,21 @@ impl Fetch {
         wakeup
     }
 
+    /// Responds without partitions, because the client exceeds a quota. The session must not note anything as sent.
+    fn respond_throttled(&self) -> Done {
+        // After an empty response to a full request, clients start a new session.
+        let session_id = if self.plan.is_incremental { self.plan.session_id } else { 0 };
+        if session_id != self.plan.session_id {
+            self.broker.fetch_sessions.close(self.plan.session_id);
+        }
+        let response = FetchResponse { session_id, ..Default::default() };
+        self.call.respond(&response).noting(|notes| notes.awaited = self.awaited)
+    }
+
     fn respond(&self, reading: Reading) -> Done {
+        if self.call.throttle.as_ref().is_some_and(|throttle| !throttle.admit_fetch(reading.bytes)) {
+            return self.respond_throttled();
+        }
         self.throttled.iter().for_each(|throttled| throttled.record(&self.broker, &reading));
         let mut files = Vec::new();
         let mut response = FetchResponse { session_id: self.plan.session_id, ..Default::default() };

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 
 use protocol::{ApiKey, ErrorCode};
 
+use super::Throttle;
 use crate::Broker;
 use crate::network::{Finish, Peer};
 use crate::slow::{Slowness, slowness};
@@ -21,6 +22,7 @@ pub(crate) struct RequestInfo {
     pub(super) client_id: Arc<str>,
     /// Without the length field.
     pub(super) request_bytes: usize,
+    pub(super) throttle: Option<Arc<Throttle>>,
 }
 
 /// Counts a finished request, and exports or logs it if configured.

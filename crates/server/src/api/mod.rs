@@ -60,6 +60,7 @@ mod push_telemetry;
 mod raft_voters;
 mod scram_credentials;
 mod sync_group;
+mod throttling;
 mod txn_offset_commit;
 mod unregister_broker;
 mod unregister_controller;
@@ -67,9 +68,10 @@ mod update_features;
 mod write_txn_markers;
 
 use std::future::Future;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::ops::ControlFlow;
 use std::sync::Arc;
+use std::time::Duration;
 
 use authorizer::checks;
 use bytes::Bytes;
@@ -95,6 +97,7 @@ use protocol::{
     ApiKey, Listener, Message, Reader, Request, Uuid, VersionRange, Writer, decode_request_header,
     encode_response_header,
 };
+use tokio::time::Instant;
 
 pub(crate) use add_partitions_to_txn::add_partitions_to_txn;
 pub(crate) use automatic_topics::AutomaticTopics;
@@ -103,6 +106,7 @@ pub(crate) use describe_transactions::describe_transactions;
 use finished::{RequestInfo, Ticket};
 use guards::Guard;
 pub(crate) use list_transactions::list_transactions;
+use throttling::Throttle;
 pub(crate) use write_txn_markers::write_marker;
 
 use crate::Broker;
@@ -263,13 +267,25 @@ pub(crate) struct Call {
     is_in_envelope: bool,
     correlation_id: i32,
     request_bytes: usize,
+    /// `None` if no quota applies to the request.
+    throttle: Option<Arc<Throttle>>,
 }
 
 impl Call {
     fn new(header: RequestHeader, peer: Arc<Peer>, listener: Listener, request_bytes: usize) -> Call {
         let RequestHeader { request_api_key, request_api_version: version, correlation_id, client_id } = header;
         let (key, client_id) = (ApiKey(request_api_key), client_id.unwrap_or_default().into());
-        Call { key, version, client_id, peer, listener, is_in_envelope: false, correlation_id, request_bytes }
+        Call {
+            key,
+            version,
+            client_id,
+            peer,
+            listener,
+            is_in_envelope: false,
+            correlation_id,
+            request_bytes,
+            throttle: None,
+        }
     }
 
     /// Returns the client's current permissions.
@@ -363,18 +379,21 @@ impl Call {
     }
 
     fn respond_in<R: Message>(&self, response: &R, version: i16, files: &[FileSlice]) -> Done {
+        let throttled = self.throttled(response);
+        let response = throttled.as_ref().unwrap_or(response);
         let mut writer = Writer::new();
         let parts = encode_response_header(self.correlation_id, &mut writer, self.key, version)
             .and_then(|()| response.encode(&mut writer, version))
             .and_then(|()| writer.finish_frame());
         match parts {
-            Ok(parts) => Done::Response(Response::new(parts, files)).noting(|notes| note_errors(response, notes)),
+            Ok(parts) => Done::Response(Response::new(parts, files)).noting(|notes| note_outcome(response, notes)),
             Err(error) => Done::Close(error.into()),
         }
     }
 }
 
-fn note_errors<R: Message>(response: &R, notes: &mut Notes) {
+fn note_outcome<R: Message>(response: &R, notes: &mut Notes) {
+    notes.throttled = Duration::from_millis(u64::try_from(response.throttle_time_ms()).unwrap_or(0));
     response.visit_errors(&mut |code| match code {
         0 => notes.successes += 1,
         error => notes.errors.push(error),
@@ -395,7 +414,7 @@ impl Requests {
         let request_bytes = frame.len();
         let mut reader = Reader::new(frame);
         let header = decode_request_header(&mut reader)?;
-        let call = Call::new(header, Arc::clone(peer), self.broker.listener_kind(peer.listener), request_bytes);
+        let mut call = Call::new(header, Arc::clone(peer), self.broker.listener_kind(peer.listener), request_bytes);
         tracing::trace!(api = %call.key, version = call.version, client = &*call.client_id, "request");
         let served = rows_on(call.listener).find(|row| row.key == call.key);
         let Some(row) = served else {
@@ -409,7 +428,8 @@ impl Requests {
             )));
         }
         let (key, version, client_id) = (call.key, call.version, Arc::clone(&call.client_id));
-        *ticket = Some(RequestInfo { key, version, client_id, request_bytes });
+        call.throttle = Throttle::of(&self.broker, &call);
+        *ticket = Some(RequestInfo { key, version, client_id, request_bytes, throttle: call.throttle.clone() });
         if row.versions(&self.broker).contains(call.version) {
             let start = || (row.start)(&self.broker, call, reader);
             let is_long = request_bytes > LARGE_REQUEST_BYTES && row.key != ApiKey::PRODUCE;
@@ -427,8 +447,24 @@ impl Service for Requests {
 
     fn start(&self, peer: &Arc<Peer>, frame: Bytes) -> (Ticket, Started) {
         let mut ticket = None;
-        let started = self.dispatch(peer, frame, &mut ticket);
-        (ticket, started.unwrap_or_else(|reason| Started::Done(Done::Close(reason))))
+        let mut started =
+            self.dispatch(peer, frame, &mut ticket).unwrap_or_else(|reason| Started::Done(Done::Close(reason)));
+        if let Some(RequestInfo { throttle: Some(throttle), .. }) = &ticket {
+            started = throttle.measure(started);
+        }
+        (ticket, started)
+    }
+
+    fn muted_until(&self, ticket: &Ticket) -> Option<Instant> {
+        ticket.as_ref()?.throttle.as_ref()?.muted_until()
+    }
+
+    fn admit_connection(&self, listener: usize, address: IpAddr) -> Result<(), Duration> {
+        // A default for all addresses must not keep the nodes from reaching the quorum.
+        match self.broker.listener_kind(listener) {
+            Listener::Controller => Ok(()),
+            Listener::Broker => self.broker.quotas.connect(address),
+        }
     }
 
     fn finished(&self, peer: &Peer, ticket: Ticket, finish: &Finish) {

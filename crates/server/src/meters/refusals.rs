@@ -13,7 +13,7 @@ use crate::network::Refusal;
 const SAME_REASON_AFTER: Duration = Duration::from_secs(60);
 
 /// The reasons, named after the setting to check or the cause. They are also the values of a metric label.
-const REASONS: [&str; 8] = [
+const REASONS: [&str; 9] = [
     "max.connections",
     "max.connections.per.ip",
     "max.connection.creation.rate",
@@ -22,6 +22,7 @@ const REASONS: [&str; 8] = [
     "responses not read",
     "invalid request",
     "yeoul.login.timeout.ms",
+    "connection_creation_rate",
 ];
 
 /// A counter and a log limiter for each reason.
@@ -45,6 +46,7 @@ impl Refusals {
             Refusal::SlowReader => 5,
             Refusal::Invalid(_) => 6,
             Refusal::SlowLogin => 7,
+            Refusal::TooFastFromAddress => 8,
         };
         self.counts[index].fetch_add(1, Ordering::Relaxed);
         if let Refusal::Invalid(reason) = refusal
@@ -55,7 +57,7 @@ impl Refusals {
         let Some(suppressed) = self.limiters[index].admit(now) else { return };
         let (reason, address) = (REASONS[index], address.map(|address| address.to_string()));
         match refusal {
-            Refusal::TooManyFromAddress | Refusal::Evicted | Refusal::SlowLogin => {
+            Refusal::TooManyFromAddress | Refusal::TooFastFromAddress | Refusal::Evicted | Refusal::SlowLogin => {
                 tracing::warn!(listener, address, reason, suppressed, "a connection was closed")
             }
             Refusal::SlowRequest | Refusal::SlowReader => {

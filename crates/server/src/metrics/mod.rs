@@ -5,6 +5,7 @@ mod directories;
 mod family;
 mod groups;
 mod partitions;
+mod quotas;
 mod remote_ends;
 mod requests;
 mod transactions;
@@ -55,6 +56,7 @@ fn of_serving(
     let broker = &serving.broker;
     let mut families = requests::of_apis(&broker.meters);
     families.extend(requests::of_connections(broker));
+    families.extend(quotas::of_quotas(broker));
     families.extend(partitions::of_partitions(broker));
     families.extend(cluster::of_cluster(broker));
     families.extend(cluster::of_quorum(broker));

@@ -117,6 +117,8 @@ struct Connection<S: Service> {
     /// The number of bytes sent when the client stopped reading. None while it reads.
     blocked_at: Option<u64>,
     read_closed: bool,
+    /// The end of a throttle time. Until then, the connection neither reads nor starts requests.
+    muted: Option<Pin<Box<Sleep>>>,
     /// During shutdown, also the time of the last send.
     last_read: Instant,
     idle: Pin<Box<Sleep>>,
@@ -163,6 +165,7 @@ impl<S: Service> Connection<S> {
             wait_rounds: Default::default(),
             blocked_at: None,
             read_closed: false,
+            muted: None,
             last_read: Instant::now(),
             idle: Box::pin(tokio::time::sleep(limits.idle_max)),
             // A dropped sender also means stop.
@@ -196,7 +199,7 @@ impl<S: Service> Connection<S> {
             if self.is_finished() {
                 return Pin::new(&mut self.stream).poll_shutdown(cx).map_err(Ended::Stream);
             }
-            progress |= self.poll_stop(cx) | self.poll_read(cx)?;
+            progress |= self.poll_stop(cx) | self.poll_unmute(cx) | self.poll_read(cx)?;
             if !progress {
                 return self.poll_idle(cx);
             }
@@ -220,17 +223,36 @@ impl<S: Service> Connection<S> {
         false
     }
 
+    /// Mutes the connection if the request has a throttle time.
+    fn mute_for(&mut self, ticket: &S::Ticket) {
+        let Some(end) = self.service.muted_until(ticket) else { return };
+        if end > self.muted.as_ref().map_or_else(Instant::now, |muted| muted.deadline()) {
+            self.muted = Some(Box::pin(tokio::time::sleep_until(end)));
+        }
+    }
+
+    fn poll_unmute(&mut self, cx: &mut Context<'_>) -> bool {
+        let has_ended = self.muted.take_if(|muted| muted.as_mut().poll(cx).is_ready()).is_some();
+        if has_ended {
+            // The throttle time counts neither as idle time nor as the time of a slow request.
+            self.last_read = Instant::now();
+        }
+        has_ended
+    }
+
     /// Starts requests. A working request blocks the requests behind it; a settling one does not.
     fn start_requests(&mut self) -> bool {
         let mut progress = false;
         let mut unsent_bytes = self.outbox.len() + self.requests.iter().map(Request::response_bytes).sum::<usize>();
         while self.requests.len() < IN_FLIGHT_MAX
             && unsent_bytes < UNSENT_BYTES_MAX
+            && self.muted.is_none()
             && !matches!(self.requests.back(), Some(Request { state: InFlight::Working(_), .. }))
             && let Some(frame) = self.frames.pop_front()
         {
             let begun = Instant::now();
             let (ticket, started) = self.service.start(&self.peer, frame.bytes);
+            self.mute_for(&ticket);
             let work = matches!(started, Started::Working(_)).then(|| Charge::of(&self.limits.requests, 1));
             let bytes = (!matches!(started, Started::Waiting(_))).then_some(frame.charge);
             let state = match started {
@@ -276,6 +298,7 @@ impl<S: Service> Connection<S> {
 
     fn respond(&mut self, done: Done, ticket: S::Ticket, mut timing: Timing) -> Result<(), Ended> {
         timing.turn = Instant::now();
+        self.mute_for(&ticket);
         match done {
             Done::Response(mut response) => {
                 let notes = std::mem::take(&mut response.notes);
@@ -352,6 +375,7 @@ impl<S: Service> Connection<S> {
     fn poll_read(&mut self, cx: &mut Context<'_>) -> Result<bool, Ended> {
         let reads_on = !self.read_closed
             && !self.stopping
+            && self.muted.is_none()
             && self.frames.is_empty()
             && self.requests.len() < IN_FLIGHT_MAX
             && self.has_capacity(cx);
@@ -400,7 +424,7 @@ impl<S: Service> Connection<S> {
         if !self.requests.is_empty() {
             return Poll::Pending;
         }
-        let allowed = match self.frame_reader.is_inside_frame() {
+        let allowed = match self.frame_reader.is_inside_frame() && self.muted.is_none() {
             _ if self.stopping => STOP_STALL,
             true => STALL,
             false => self.limits.idle_max,

@@ -10,6 +10,7 @@ use host::HashMap;
 use host::threads::Mutex;
 use net::{Acceptor, Budget, Stream};
 use quorum::watch;
+use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tracing::warn;
@@ -25,6 +26,8 @@ use super::shedding::{EvictionPolicy, slowest};
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// The interval of checks for slow connections while memory is short.
 const SHED_PAUSE: Duration = Duration::from_millis(100);
+/// The limit for connections of a listener that wait for their close. Further connections above a quota close at once.
+const DELAYED_CLOSES_MAX: usize = 128;
 
 /// Accepts and serves connections. Dropping it closes them all at once.
 pub struct Network<S> {
@@ -233,6 +236,7 @@ impl<S: Service> Network<S> {
             stop: stopped,
             listener,
             gate: gate.map(Arc::new),
+            delayed_closes: Arc::new(Semaphore::new(DELAYED_CLOSES_MAX)),
         };
         self.listeners.push(ServedListener {
             index: listener,
@@ -291,6 +295,7 @@ struct Spawner<S> {
     listener: usize,
     /// None for PLAINTEXT.
     gate: Option<Arc<Gate>>,
+    delayed_closes: Arc<Semaphore>,
 }
 
 impl<S: Service> Spawner<S> {
@@ -317,7 +322,20 @@ impl<S: Service> Spawner<S> {
         self.service.refused(self.listener, address, refusal);
     }
 
+    /// Delays the close, so that a client cannot reconnect at once. The connection counts towards no limit and evicts no other.
+    fn close_after(&self, delay: Duration, stream: Stream) {
+        let Ok(permit) = Arc::clone(&self.delayed_closes).try_acquire_owned() else { return };
+        tokio::spawn(async move {
+            tokio::time::sleep(delay).await;
+            drop((stream, permit));
+        });
+    }
+
     async fn admit(&self, stream: Stream, address: SocketAddr) {
+        if let Err(delay) = self.service.admit_connection(self.listener, address.ip()) {
+            self.refused(Some(address), &Refusal::TooFastFromAddress);
+            return self.close_after(delay, stream);
+        }
         let verdict = loop {
             let now = self.connections.started.elapsed();
             match self.connections.admission.lock().admit(self.listener, address.ip(), now) {

@@ -3,12 +3,14 @@
 use std::fmt;
 use std::future::Future;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use bytes::Bytes;
 use protocol::Principal;
+use tokio::time::Instant;
 
 use super::response::{Notes, Response};
 use super::timing::Finish;
@@ -67,6 +69,19 @@ pub enum Started {
     Asking(Pending),
     /// Like `Working`, but the request waits for other clients, perhaps for long. It does not count as in progress.
     Waiting(Pending),
+}
+
+impl Started {
+    /// Replaces the future of a request that is not done.
+    pub(crate) fn map_pending(self, map: impl FnOnce(Pending) -> Pending) -> Started {
+        match self {
+            Started::Done(done) => Started::Done(done),
+            Started::Settling(pending) => Started::Settling(map(pending)),
+            Started::Working(pending) => Started::Working(map(pending)),
+            Started::Asking(pending) => Started::Asking(map(pending)),
+            Started::Waiting(pending) => Started::Waiting(map(pending)),
+        }
+    }
 }
 
 /// The reason for closing a connection, for the log.
@@ -134,6 +149,8 @@ pub enum Refusal {
     TooManyFromAddress,
     /// `max.connection.creation.rate` is exceeded: the connection is delayed.
     TooFast,
+    /// The address exceeds its quota `connection_creation_rate`: the connection is closed after a delay.
+    TooFastFromAddress,
     /// The connection limit is reached, and another connection takes precedence: the connection is closed.
     Evicted,
     /// The request arrives too slowly while others need the memory: the connection is closed.
@@ -155,6 +172,17 @@ pub trait Service: Send + Sync + 'static {
 
     /// Starts a request. Called in the order of arrival. Must not block.
     fn start(&self, peer: &Arc<Peer>, frame: Bytes) -> (Self::Ticket, Started);
+
+    /// Returns the time until which the connection must start no further request (KIP-219). Called after the start of a request, and
+    /// again before its response is sent.
+    fn muted_until(&self, _ticket: &Self::Ticket) -> Option<Instant> {
+        None
+    }
+
+    /// Called for each accepted connection before its admission. An error closes the connection after that delay.
+    fn admit_connection(&self, _listener: usize, _address: IpAddr) -> Result<(), Duration> {
+        Ok(())
+    }
 
     /// Called when a response was sent, or when a request without a response is done. Not called for a request that closed its connection.
     fn finished(&self, _peer: &Peer, _ticket: Self::Ticket, _finish: &Finish) {}

@@ -29,6 +29,7 @@ use crate::moves::Moves;
 use crate::network::Network;
 use crate::producer_ids::ProducerIds;
 use crate::publisher::{Publisher, Queue, Update};
+use crate::quotas::Quotas;
 use crate::replication::Replicas;
 use crate::status::BrokerStatus;
 use crate::traces::Tracer;
@@ -132,6 +133,7 @@ impl Assembly<'_> {
             producer_ids: ProducerIds::default(),
             fetch_sessions: FetchSessions::new(config.limits.fetch_sessions_max),
             client_metrics: ClientMetrics::default(),
+            quotas: Arc::new(Quotas::new(&config, Arc::clone(&host.clock))),
             meters: Meters::new(listeners.len(), config.limits.queued_requests_max),
             tracer: Tracer::start(&config, &host),
             loggers: options.loggers.clone(),
@@ -160,6 +162,7 @@ fn publisher(
         replicas: Arc::clone(&broker.replicas),
         groups: Arc::clone(&broker.groups),
         transactions: Arc::clone(&broker.transactions),
+        quotas: Arc::clone(&broker.quotas),
         config: Arc::clone(&broker.config),
         published,
         events,
