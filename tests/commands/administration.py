@@ -95,9 +95,9 @@ SETTINGS = [
     configs("reset levels", "--alter --broker-logger 1 --delete-config server,storage"),
     configs("the levels are reset", "--describe --broker-logger 1"),
     configs("loggers of an unknown broker", "--describe --broker-logger 7"),
-    configs("quotas, not supported yet", "--describe --entity-type users", says=True),
-    configs("a quota, not supported yet", "--alter --user u --add-config producer_byte_rate=1000", says=True),
-    configs("a credential, not supported yet", "--alter --user u --add-config SCRAM-SHA-256=[password=secret]", says=True),
+    configs("set a quota", "--alter --user u-{me} --add-config producer_byte_rate=1000"),
+    configs("set a credential", "--alter --user u-{me} --add-config SCRAM-SHA-256=[password=secret]"),
+    configs("the quota and the credential are set", "--describe --user u-{me}"),
     configs("change defaults of a type without defaults", "--alter --entity-type topics --entity-default --add-config a=b", says=True),
 ]
 

@@ -1,4 +1,4 @@
-"""Compares the tools on Apache Kafka for features that Yeoul does not support yet: quotas, SCRAM credentials, and changes of the voters."""
+"""Compares the tools on Apache Kafka instead of Yeoul: quotas, SCRAM credentials, and changes of the voters."""
 
 import json
 import subprocess

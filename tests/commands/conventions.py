@@ -214,7 +214,7 @@ EXITS = [
 OF_TRANSACTIONS = {f"transactions {command}" for command in ("list", "describe", "describe-producers", "find-hanging")}
 # `tests/run quickstart` reads the JSON of `local-cluster status`, and `tests/run cluster` that of `rebalance`.
 ELSEWHERE = {"cache", "rebalance", "local-cluster status", *OF_TRANSACTIONS}
-# Fields for features that Yeoul does not support yet. They can be missing.
+# Fields that the calls of this file do not print. They can be missing.
 ELSEWHERE_FIELDS = {"configs": {"entity", "quotas", "credentials", "mechanism", "iterations"}}
 # Fields whose names are settings.
 MAPS = {"configs"}

@@ -69,6 +69,8 @@ MEANT = [
             "Yeoul returns an error for each invalid topic name. One invalid name makes Apache Kafka fail the whole request"),
     Allowed("IncrementalAlterConfigs", "rejected requests", r".*error_code",
             "For an unknown operation, Yeoul returns `INVALID_REQUEST`. Apache Kafka returns `UNKNOWN_SERVER_ERROR`"),
+    Allowed("AlterUserScramCredentials", "an empty salted password", r".*error_code",
+            "For an empty salted password, Yeoul returns `UNACCEPTABLE_CREDENTIAL`. Apache Kafka returns `UNKNOWN_SERVER_ERROR`"),
     Allowed("DescribeQuorum", ANY, r".*(leader_epoch|high_watermark|log_end_offset|_timestamp)",
             "Each metadata log has its own offsets, epochs and timestamps"),
     Allowed("GetTelemetrySubscriptions|PushTelemetry", ANY, "subscription_id",

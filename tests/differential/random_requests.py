@@ -29,7 +29,7 @@ CHOICES = {
 # Complete requests for these APIs are sometimes generated from earlier responses, because random fields never match each other.
 COHERENT_SHARE = 0.3
 # Changes that would delete the checked content, or affect more than topics.
-FIXED = {(api, "validate_only"): True for api in ("AlterConfigs", "IncrementalAlterConfigs", "UpdateFeatures")}
+FIXED = {(api, "validate_only"): True for api in ("AlterClientQuotas", "AlterConfigs", "IncrementalAlterConfigs", "UpdateFeatures")}
 
 
 class Known:

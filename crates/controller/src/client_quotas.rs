@@ -150,7 +150,11 @@ pub fn describe_client_quotas(
     };
     let selected = image.quotas.entities().filter(|(entity, _)| is_selected(entity));
     let entries = selected.map(|(entity, values)| entry(entity, values)).collect();
-    Ok(DescribeClientQuotasResponse { entries: Some(entries), ..Default::default() })
+    Ok(DescribeClientQuotasResponse {
+        error_message: Some(String::new()),
+        entries: Some(entries),
+        ..Default::default()
+    })
 }
 
 fn matches(component: &ComponentData, entity: &QuotaEntity) -> bool {

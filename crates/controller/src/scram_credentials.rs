@@ -110,7 +110,7 @@ pub fn describe_scram_credentials(
         is_repeated.extend(image.security.scram_credentials().map(|credential| (&*credential.name, false)));
     }
     let results = is_repeated.into_iter().map(|(user, is_repeated)| described(image, user, is_repeated)).collect();
-    DescribeUserScramCredentialsResponse { results, ..Default::default() }
+    DescribeUserScramCredentialsResponse { error_message: Some(String::new()), results, ..Default::default() }
 }
 
 fn described(image: &Image, user: &str, is_repeated: bool) -> DescribeUserScramCredentialsResult {
@@ -123,7 +123,7 @@ fn described(image: &Image, user: &str, is_repeated: bool) -> DescribeUserScramC
     } else if credential_infos.is_empty() {
         (ErrorCode::ResourceNotFound, "Attempt to describe a user credential that does not exist")
     } else {
-        return DescribeUserScramCredentialsResult { credential_infos, ..result };
+        return DescribeUserScramCredentialsResult { error_message: Some(String::new()), credential_infos, ..result };
     };
     let error_message = Some(format!("{message}: {user}"));
     DescribeUserScramCredentialsResult { error_code: error.code(), error_message, ..result }

@@ -1,4 +1,4 @@
-//! Access rules and quotas in the metadata of a cluster that Apache Kafka ran before. Yeoul stores them, but does not enforce them yet.
+//! Access rules in the metadata of a cluster that Apache Kafka ran before. Yeoul stores them, but does not enforce them yet.
 
 use metadata::Image;
 
@@ -19,7 +19,6 @@ fn rules(image: &Image) -> Option<String> {
     let counts = [
         ("SCRAM credentials", security.scram_credentials().count()),
         ("delegation tokens", security.tokens().count()),
-        ("client quotas", image.quotas.iter().count()),
     ];
     let found = counts.iter().filter(|(_, count)| *count > 0);
     let found: Vec<String> = found.map(|(name, count)| format!("{name} ({count})")).collect();
@@ -29,8 +28,7 @@ fn rules(image: &Image) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use metadata::Delta;
-    use protocol::messages::client_quota_record::EntityData;
-    use protocol::messages::{ClientQuotaRecord, UserScramCredentialRecord};
+    use protocol::messages::UserScramCredentialRecord;
 
     use super::*;
 
@@ -38,12 +36,8 @@ mod tests {
     fn the_warning_counts_the_rules_of_each_kind() {
         let mut image = Image::default();
         assert_eq!(rules(&image), None);
-        let entity = vec![EntityData { entity_type: "user".into(), entity_name: None }];
-        let quota = ClientQuotaRecord { entity, key: "producer_byte_rate".into(), value: 1024.0, remove: false };
         let user = UserScramCredentialRecord { name: "ann".into(), mechanism: 1, ..Default::default() };
-        for record in [quota.into(), user.into()] {
-            image.apply(&record, &mut Delta::default()).unwrap();
-        }
-        assert_eq!(rules(&image).as_deref(), Some("SCRAM credentials (1), client quotas (1)"));
+        image.apply(&user.into(), &mut Delta::default()).unwrap();
+        assert_eq!(rules(&image).as_deref(), Some("SCRAM credentials (1)"));
     }
 }
