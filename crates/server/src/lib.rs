@@ -62,7 +62,6 @@ mod small_parts;
 mod status;
 mod traces;
 mod transactions;
-mod unenforced;
 mod verification;
 
 pub use broker::{Broker, ChangeError};

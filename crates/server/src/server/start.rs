@@ -24,7 +24,7 @@ use crate::replacement::{self, Preparation};
 use crate::status::{BrokerStatus, Serving, Stage};
 use crate::{
     access, connection_limits, fetch_session_expiry, group_replicas, journal_watch, log_settings, producer_expiry,
-    replication, retention, transactions, unenforced,
+    replication, retention, transactions,
 };
 
 /// The time for which clients can wait in the listen backlog while the node waits for the quorum.
@@ -160,7 +160,6 @@ impl Server {
         if broker.quorum.is_only_voter() {
             group_replicas::warn_at_start(&broker);
         }
-        unenforced::warn_at_start(&broker);
         self.movers = Mover::start(&broker)?;
         self.retention = Some(retention::spawn(self.log_dirs(), &broker.config().logs, broker.stopping.clone()));
         producer_expiry::start(&broker);
