@@ -1,4 +1,4 @@
-//! The byte streams of connections: TCP, or another stream such as a simulated one.
+//! The byte streams of connections: TCP, TLS, or a simulated stream.
 
 use std::fmt;
 use std::io::{self, IoSlice};
@@ -21,6 +21,8 @@ pub enum Stream {
     Tcp(TcpStream),
     /// A simulated stream.
     Simulated(Box<dyn Duplex>),
+    /// TLS on another stream. It can hold written bytes back until it is flushed.
+    Tls(Box<dyn Duplex>),
 }
 
 /// The receiving direction of a stream.
@@ -29,6 +31,8 @@ pub enum ReadHalf {
     Tcp(OwnedReadHalf),
     /// Of a simulated stream.
     Simulated(tokio::io::ReadHalf<Box<dyn Duplex>>),
+    /// Of a TLS stream.
+    Tls(tokio::io::ReadHalf<Box<dyn Duplex>>),
 }
 
 /// The sending direction of a stream. Dropping it closes this direction of a TCP stream.
@@ -37,14 +41,16 @@ pub enum WriteHalf {
     Tcp(OwnedWriteHalf),
     /// Of a simulated stream.
     Simulated(tokio::io::WriteHalf<Box<dyn Duplex>>),
+    /// Of a TLS stream.
+    Tls(tokio::io::WriteHalf<Box<dyn Duplex>>),
 }
 
-/// Calls a method of the stream in either variant.
+/// Calls a method of the stream in any variant.
 macro_rules! forward {
     ($half:expr, $method:ident($($argument:expr),*)) => {
         match $half.get_mut() {
             Self::Tcp(tcp) => Pin::new(tcp).$method($($argument),*),
-            Self::Simulated(duplex) => Pin::new(duplex).$method($($argument),*),
+            Self::Simulated(duplex) | Self::Tls(duplex) => Pin::new(duplex).$method($($argument),*),
         }
     };
 }
@@ -77,7 +83,7 @@ macro_rules! forward_writes {
             fn is_write_vectored(&self) -> bool {
                 match self {
                     Self::Tcp(tcp) => tcp.is_write_vectored(),
-                    Self::Simulated(duplex) => duplex.is_write_vectored(),
+                    Self::Simulated(duplex) | Self::Tls(duplex) => duplex.is_write_vectored(),
                 }
             }
 
@@ -108,6 +114,10 @@ impl Stream {
             Stream::Simulated(duplex) => {
                 let (read, write) = tokio::io::split(duplex);
                 (ReadHalf::Simulated(read), WriteHalf::Simulated(write))
+            }
+            Stream::Tls(duplex) => {
+                let (read, write) = tokio::io::split(duplex);
+                (ReadHalf::Tls(read), WriteHalf::Tls(write))
             }
         }
     }
@@ -140,6 +150,7 @@ impl fmt::Debug for Stream {
         match self {
             Stream::Tcp(tcp) => tcp.fmt(formatter),
             Stream::Simulated(_) => formatter.write_str("Simulated"),
+            Stream::Tls(_) => formatter.write_str("Tls"),
         }
     }
 }

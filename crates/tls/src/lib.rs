@@ -1,1 +1,29 @@
 //! TLS: key stores, the settings of listeners and clients, and the names in certificates.
+//!
+//! [`Settings`] holds Kafka's `ssl.*` settings and the files that they name. A [`Connector`] secures the connections of a client, and an
+//! [`Acceptor`] those of a listener. Both turn a [`net::Stream`] into another one, which its user must flush after writing.
+
+mod acceptor;
+mod authority;
+mod certificate;
+mod connector;
+mod failure;
+mod handshakes;
+mod identity;
+mod mapping;
+mod name;
+mod settings;
+mod store;
+mod stream;
+mod trust;
+
+pub use acceptor::{Accepted, Acceptor};
+pub use authority::{Authority, Issued, Purpose};
+pub use connector::Connector;
+pub use failure::Failure;
+pub use handshakes::Handshakes;
+pub use identity::Summary;
+pub use settings::Settings;
+
+#[cfg(test)]
+mod tests;

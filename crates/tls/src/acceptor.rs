@@ -1,0 +1,162 @@
+//! TLS for the connections of a listener.
+
+use std::sync::Arc;
+use std::time::Duration;
+use std::{fmt, io};
+
+use config::ConfigError;
+use net::Stream;
+use protocol::Principal;
+use rustls::crypto::aws_lc_rs::Ticketer;
+use rustls::pki_types::UnixTime;
+use rustls::server::NoServerSessionStorage;
+use rustls::sign::SingleCertAndKey;
+use rustls::{HandshakeKind, ServerConfig, ServerConnection};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use crate::certificate::Certificate;
+use crate::failure::Failure;
+use crate::handshakes::Handshakes;
+use crate::identity::{Identity, Summary};
+use crate::mapping::Mapping;
+use crate::name;
+use crate::settings::{CLIENT_AUTH, KEY_STORE, MAPPING_RULES, Settings, unusable};
+use crate::stream::TlsStream;
+use crate::trust::{ClientVerifier, Trust};
+
+/// The first byte of a ClientHello. A Kafka request starts with it only if it has more than 350 MiB.
+const HANDSHAKE_RECORD: u8 = 0x16;
+/// How long a rejected connection stays open. Closing a socket with unread bytes resets it, and the client can then miss the alert.
+const LINGER: Duration = Duration::from_millis(100);
+
+/// Secures the connections of one listener. A renewal creates a new acceptor.
+pub struct Acceptor {
+    config: Arc<ServerConfig>,
+    mapping: Mapping,
+    certificate: Summary,
+    verifies_clients: bool,
+}
+
+/// A connection after its handshake.
+#[derive(Debug)]
+pub struct Accepted {
+    /// Flush it after each message.
+    pub stream: Stream,
+    /// The user name from the client certificate. None without a certificate.
+    pub principal: Option<Principal>,
+    /// Whether the client resumed an earlier session.
+    pub is_resumed: bool,
+}
+
+impl Acceptor {
+    /// Decodes the stores. Fails without a key store.
+    pub fn load(settings: &Settings) -> Result<Acceptor, ConfigError> {
+        let identity = Identity::load(settings)?.ok_or_else(|| {
+            ConfigError::new(format!("TLS needs a key and a certificate, but `{KEY_STORE}` is not set")).with_hint(
+                "set it to a PEM or PKCS#12 file, or create certificates and settings with `yeoul security init`",
+            )
+        })?;
+        let algorithms = settings.algorithms()?;
+        let builder = ServerConfig::builder_with_provider(Arc::clone(&algorithms.provider));
+        let builder = builder.with_protocol_versions(&algorithms.versions).map_err(unusable)?;
+        let is_required = client_auth(settings)?;
+        let builder = match is_required {
+            Some(is_required) => {
+                let trust = Trust::load(settings, &algorithms.provider)?;
+                builder.with_client_cert_verifier(Arc::new(ClientVerifier::new(
+                    trust,
+                    algorithms.provider,
+                    is_required,
+                )))
+            }
+            None => builder.with_no_client_auth(),
+        };
+        let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(identity.key)));
+        config.ignore_client_order = true;
+        config.session_storage = Arc::new(NoServerSessionStorage {});
+        // A resumed session skips the check of the client certificate. Each acceptor has its own ticket key (CVE-2025-23419 of nginx).
+        config.send_tls13_tickets = usize::from(is_required.is_none());
+        if is_required.is_none() {
+            config.ticketer = Ticketer::new().map_err(unusable)?;
+        }
+        Ok(Acceptor {
+            config: Arc::new(config),
+            mapping: Mapping::parse(settings.get(MAPPING_RULES).unwrap_or("DEFAULT"))?,
+            certificate: identity.summary,
+            verifies_clients: is_required.is_some(),
+        })
+    }
+
+    /// Returns the certificate that the listener presents.
+    pub fn certificate(&self) -> &Summary {
+        &self.certificate
+    }
+
+    /// Whether the listener asks for client certificates.
+    pub fn verifies_clients(&self) -> bool {
+        self.verifies_clients
+    }
+
+    /// Checks that the certificate of `new` is valid now, and has the names of the current one.
+    pub fn check_replacement(&self, new: &Acceptor, settings: &Settings) -> Result<(), ConfigError> {
+        new.certificate.check_replaces(&self.certificate, settings, UnixTime::now().as_secs())
+    }
+
+    /// Performs the handshake on the thread of `handshakes`. It has no time limit; dropping the future ends it.
+    ///
+    /// Returns None if the client closes the connection without a byte, as health checks do. See [`Failure::of`] for the errors.
+    pub async fn accept(self: Arc<Self>, mut stream: Stream, handshakes: &Handshakes) -> io::Result<Option<Accepted>> {
+        // A silent connection gets neither a session nor a place among the handshakes.
+        let Ok(first) = stream.read_u8().await else { return Ok(None) };
+        if first != HANDSHAKE_RECORD {
+            let message = "the client does not use TLS, but this listener does. Set `security.protocol` to SSL or SASL_SSL in the client";
+            return Err(Failure::new(message).into());
+        }
+        handshakes.run(async move { self.handshake(stream, first).await }).await?.map(Some)
+    }
+
+    async fn handshake(&self, socket: Stream, first: u8) -> io::Result<Accepted> {
+        let session = ServerConnection::new(Arc::clone(&self.config)).map_err(Failure::from)?;
+        let mut stream = TlsStream::new(socket, session, vec![first]);
+        if let Err(error) = stream.handshake().await {
+            let _ = tokio::time::timeout(LINGER, await_close(stream.into_socket())).await;
+            return Err(error);
+        }
+        let leaf = stream.session.peer_certificates().and_then(<[_]>::first);
+        let principal = leaf.map(|leaf| self.principal(leaf)).transpose()?;
+        let is_resumed = stream.session.handshake_kind() == Some(HandshakeKind::Resumed);
+        Ok(Accepted { stream: Stream::Tls(stream), principal, is_resumed })
+    }
+
+    fn principal(&self, leaf: &[u8]) -> Result<Principal, Failure> {
+        let subject = Certificate::parse(leaf).and_then(|leaf| name::rfc2253(leaf.subject));
+        let subject = subject.ok_or_else(|| Failure::new("the client certificate has a malformed subject"))?;
+        let unmatched =
+            || Failure::new(format!("no rule in `{MAPPING_RULES}` matches the client certificate {subject:?}"));
+        self.mapping.apply(&subject).map(|name| Principal::user(&name)).ok_or_else(unmatched)
+    }
+}
+
+impl fmt::Debug for Acceptor {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Acceptor").field("certificate", &self.certificate).finish()
+    }
+}
+
+/// Returns whether a client certificate is required. None if the listener does not ask for one.
+fn client_auth(settings: &Settings) -> Result<Option<bool>, ConfigError> {
+    match settings.get(CLIENT_AUTH).unwrap_or("none").to_ascii_lowercase().as_str() {
+        "none" => Ok(None),
+        "requested" => Ok(Some(false)),
+        "required" => Ok(Some(true)),
+        other => {
+            Err(ConfigError::new(format!("`{CLIENT_AUTH}` is `{other}`")).with_hint("use required, requested or none"))
+        }
+    }
+}
+
+/// Discards a limited number of bytes, until the client closes the connection.
+async fn await_close(mut socket: Stream) -> io::Result<u64> {
+    socket.shutdown().await?;
+    tokio::io::copy(&mut socket.take(64 * 1024), &mut tokio::io::sink()).await
+}

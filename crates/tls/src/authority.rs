@@ -1,0 +1,96 @@
+//! A small certificate authority, for `yeoul security init` and for tests. All keys are ECDSA P-256, whose handshakes are the cheapest.
+
+use std::ops::Range;
+use std::time::{Duration, SystemTime};
+
+use config::ConfigError;
+use protocol::Secret;
+use rcgen::{
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    KeyUsagePurpose,
+};
+use rustls::pki_types::ServerName;
+
+/// Signs certificates.
+#[derive(Debug)]
+pub struct Authority {
+    issuer: Issuer<'static, KeyPair>,
+    own: Issued,
+}
+
+/// A certificate and its private key, both in PEM.
+#[derive(Clone, Debug)]
+pub struct Issued {
+    /// The certificate.
+    pub certificate: String,
+    /// The key as PKCS#8, without encryption.
+    pub key: Secret,
+}
+
+/// The use of a certificate.
+#[derive(Clone, Copy, Debug)]
+pub enum Purpose<'a> {
+    /// A client.
+    Client,
+    /// A node with these host names and addresses. A node is also a client of other nodes.
+    Node(&'a [String]),
+}
+
+impl Authority {
+    /// Creates an authority with a new key. Its subject is `CN=<name>`.
+    pub fn new(name: &str, validity: Range<SystemTime>) -> Result<Authority, ConfigError> {
+        let mut params = params(name, &[], validity)?;
+        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+        let key = KeyPair::generate().map_err(failed)?;
+        let own =
+            Issued { certificate: params.self_signed(&key).map_err(failed)?.pem(), key: key.serialize_pem().into() };
+        Ok(Authority { issuer: Issuer::new(params, key), own })
+    }
+
+    /// Returns the certificate and the key of the authority.
+    pub fn own(&self) -> &Issued {
+        &self.own
+    }
+
+    /// Creates a key and a certificate with the subject `CN=<name>`. Fails for an invalid host name.
+    pub fn issue(&self, name: &str, purpose: Purpose<'_>, validity: Range<SystemTime>) -> Result<Issued, ConfigError> {
+        use ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
+        let (hosts, usages) = match purpose {
+            Purpose::Client => (&[][..], vec![ClientAuth]),
+            Purpose::Node(hosts) => (hosts, vec![ServerAuth, ClientAuth]),
+        };
+        let mut params = params(name, hosts, validity)?;
+        params.is_ca = IsCa::ExplicitNoCa;
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.extended_key_usages = usages;
+        params.use_authority_key_identifier_extension = true;
+        let key = KeyPair::generate().map_err(failed)?;
+        let certificate = params.signed_by(&key, &self.issuer).map_err(failed)?.pem();
+        Ok(Issued { certificate, key: key.serialize_pem().into() })
+    }
+}
+
+impl Issued {
+    /// Returns a key store in PEM: the key, then the certificate.
+    pub fn key_store(&self) -> Secret {
+        [self.key.expose(), self.certificate.as_bytes()].concat().into()
+    }
+}
+
+fn params(name: &str, hosts: &[String], validity: Range<SystemTime>) -> Result<CertificateParams, ConfigError> {
+    if let Some(host) = hosts.iter().find(|host| ServerName::try_from(host.trim_start_matches("*.")).is_err()) {
+        return Err(ConfigError::new(format!("`{host}` is neither a host name nor an IP address")));
+    }
+    let since_1970 = |time: SystemTime| time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or(Duration::ZERO);
+    let mut params = CertificateParams::new(hosts).map_err(failed)?;
+    params.not_before = rcgen::date_time_ymd(1970, 1, 1) + since_1970(validity.start);
+    params.not_after = rcgen::date_time_ymd(1970, 1, 1) + since_1970(validity.end);
+    params.distinguished_name = DistinguishedName::new();
+    params.distinguished_name.push(DnType::CommonName, name);
+    Ok(params)
+}
+
+fn failed(error: rcgen::Error) -> ConfigError {
+    ConfigError::new(format!("cannot create a certificate: {error}"))
+}

@@ -1,0 +1,109 @@
+//! TLS for outgoing connections.
+
+use std::sync::Arc;
+use std::{fmt, io};
+
+use config::ConfigError;
+use net::Stream;
+use parking_lot::Mutex;
+use rustls::client::Resumption;
+use rustls::pki_types::{ServerName, UnixTime};
+use rustls::sign::SingleCertAndKey;
+use rustls::{ClientConfig, ClientConnection};
+
+use crate::failure::Failure;
+use crate::identity::{Identity, Summary};
+use crate::settings::{IDENTIFICATION, Settings, unusable};
+use crate::stream::TlsStream;
+use crate::trust::{ServerVerifier, Trust};
+
+/// Secures outgoing connections. All clones share their certificates, so [`replace`](Connector::replace) reaches each of them.
+#[derive(Clone)]
+pub struct Connector(Arc<Mutex<Arc<Loaded>>>);
+
+struct Loaded {
+    config: Arc<ClientConfig>,
+    verifier: Arc<ServerVerifier>,
+    identity: Option<Identity>,
+}
+
+impl Connector {
+    /// Reads the `ssl.*` settings and their files. See [`Settings::read`] for `lookup`.
+    pub fn new(lookup: impl Fn(&str) -> Option<String>) -> Result<Connector, ConfigError> {
+        Connector::load(&Settings::read(lookup)?)
+    }
+
+    /// Decodes the stores. Without a trust store, the connector trusts the authorities of the operating system.
+    pub fn load(settings: &Settings) -> Result<Connector, ConfigError> {
+        let algorithms = settings.algorithms()?;
+        let trust = Trust::load(settings, &algorithms.provider)?;
+        let verifier = Arc::new(ServerVerifier { trust, checks_host: !settings.is_empty(IDENTIFICATION) });
+        let builder = ClientConfig::builder_with_provider(algorithms.provider);
+        let builder = builder.with_protocol_versions(&algorithms.versions).map_err(unusable)?;
+        let builder = builder.dangerous().with_custom_certificate_verifier(verifier.clone());
+        let identity = Identity::load(settings)?;
+        let mut config = match &identity {
+            Some(identity) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity.key.clone()))),
+            None => builder.with_no_client_auth(),
+        };
+        // Connections live long, and a resumed session would skip the check of the certificate.
+        config.resumption = Resumption::disabled();
+        Ok(Connector(Arc::new(Mutex::new(Arc::new(Loaded { config: Arc::new(config), verifier, identity })))))
+    }
+
+    fn loaded(&self) -> Arc<Loaded> {
+        Arc::clone(&self.0.lock())
+    }
+
+    /// Performs the handshake with `host`: a name or an IP address, without port. It has no time limit.
+    ///
+    /// [`Failure::of`] tells a rejected certificate from an I/O error. Flush the returned stream after each message.
+    pub async fn connect(&self, host: &str, stream: Stream) -> io::Result<Stream> {
+        let name = ServerName::try_from(host.trim_start_matches('[').trim_end_matches(']').to_owned());
+        let name = name.map_err(|_| Failure::new(format!("`{host}` is not a valid host name for TLS")))?;
+        let session = ClientConnection::new(Arc::clone(&self.loaded().config), name).map_err(Failure::from)?;
+        let mut stream = TlsStream::new(stream, session, Vec::new());
+        stream.handshake().await?;
+        Ok(Stream::Tls(stream))
+    }
+
+    /// Returns the certificate that the connector presents, if it has one.
+    pub fn certificate(&self) -> Option<Summary> {
+        self.loaded().identity.as_ref().map(|identity| identity.summary.clone())
+    }
+
+    /// Checks that a node with the settings of `new` can still connect to its peers, which usually have the same trust store.
+    pub fn check_replacement(&self, new: &Connector, settings: &Settings) -> Result<(), ConfigError> {
+        let (old, new) = (self.loaded(), new.loaded());
+        match (&old.identity, &new.identity) {
+            (Some(old), Some(new)) => new.summary.check_replaces(&old.summary, settings, UnixTime::now().as_secs())?,
+            (Some(_), None) => return Err(ConfigError::new("the key store cannot be removed while the node runs")),
+            (None, _) => {}
+        }
+        match (old.verify_itself(), new.verify_itself()) {
+            (Ok(()), Err(failure)) => Err(ConfigError::new(format!("other nodes would reject this node: {failure}"))),
+            _ => Ok(()),
+        }
+    }
+
+    /// Makes this connector and its clones use the settings of `new`. Open connections are not affected.
+    pub fn replace(&self, new: &Connector) {
+        let loaded = new.loaded();
+        *self.0.lock() = loaded;
+    }
+}
+
+impl Loaded {
+    fn verify_itself(&self) -> Result<(), Failure> {
+        let Some((leaf, rest)) = self.identity.as_ref().and_then(|own| own.key.cert.split_first()) else {
+            return Ok(());
+        };
+        Ok(self.verifier.trust.verify_server(leaf, rest, UnixTime::now())?)
+    }
+}
+
+impl fmt::Debug for Connector {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Connector").field("certificate", &self.certificate()).finish()
+    }
+}

@@ -1,0 +1,87 @@
+//! The thread for handshakes. Their signatures need up to a millisecond each, which would delay the requests of other connections.
+
+use std::io;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use tokio::runtime::{Builder, Handle};
+use tokio::sync::{Semaphore, oneshot};
+
+/// The limit for handshakes in progress. Each can hold 64 KiB of a message.
+const PLACES: usize = 2048;
+/// While other handshakes wait for a place, a handshake loses its place after this time.
+const PATIENCE: Duration = Duration::from_secs(1);
+/// The scheduler prefers the threads that serve requests.
+const NICENESS: i32 = 5;
+
+/// Runs a limited number of handshakes on one thread, which ends when this value is dropped.
+///
+/// The sockets stay registered with the runtime that accepted them, so they need not move back.
+#[derive(Debug)]
+pub struct Handshakes {
+    runtime: Handle,
+    places: Semaphore,
+    waiting: Arc<AtomicUsize>,
+    _stop: oneshot::Sender<()>,
+}
+
+impl Handshakes {
+    /// Starts the thread.
+    pub fn start() -> io::Result<Handshakes> {
+        Handshakes::with_places(PLACES)
+    }
+
+    pub(crate) fn with_places(places: usize) -> io::Result<Handshakes> {
+        let runtime = Builder::new_current_thread().enable_time().build()?;
+        let (handle, (stop, stopped)) = (runtime.handle().clone(), oneshot::channel());
+        std::thread::Builder::new().name("tls-handshakes".into()).spawn(move || {
+            // On Linux, this changes only the calling thread.
+            let _ = rustix::process::nice(NICENESS);
+            let _ = runtime.block_on(stopped);
+        })?;
+        Ok(Handshakes { runtime: handle, places: Semaphore::new(places), waiting: Arc::default(), _stop: stop })
+    }
+
+    /// Runs a handshake on the thread. Dropping the future ends the handshake.
+    pub(crate) async fn run<T: Send + 'static>(
+        &self,
+        handshake: impl Future<Output = T> + Send + 'static,
+    ) -> io::Result<T> {
+        let waiter = Waiter::new(&self.waiting);
+        let _place = self.places.acquire().await.map_err(io::Error::other)?;
+        drop(waiter);
+        let (mut done, result) = oneshot::channel();
+        let waiting = Arc::clone(&self.waiting);
+        self.runtime.spawn(async move {
+            let mut handshake = pin!(handshake);
+            loop {
+                tokio::select! {
+                    biased;
+                    () = done.closed() => return,
+                    value = &mut handshake => return drop(done.send(value)),
+                    () = tokio::time::sleep(PATIENCE) => if waiting.load(Ordering::Relaxed) > 0 { return },
+                }
+            }
+        });
+        let displaced = "the TLS handshake took too long while other handshakes were waiting";
+        result.await.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, displaced))
+    }
+}
+
+/// Counts a handshake as waiting until it is dropped.
+struct Waiter<'a>(&'a AtomicUsize);
+
+impl Waiter<'_> {
+    fn new(waiting: &AtomicUsize) -> Waiter<'_> {
+        waiting.fetch_add(1, Ordering::Relaxed);
+        Waiter(waiting)
+    }
+}
+
+impl Drop for Waiter<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}

@@ -1,0 +1,117 @@
+//! The private key and the certificate chain with which a node or a client proves its name.
+
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+use config::ConfigError;
+use rustls::crypto::aws_lc_rs::sign::any_supported_type;
+use rustls::pki_types::CertificateDer;
+use rustls::sign::{CertifiedKey, SigningKey};
+use x509_cert::der::DateTime;
+
+use crate::certificate::Certificate;
+use crate::name;
+use crate::settings::{ALLOW_DN_CHANGES, ALLOW_SAN_CHANGES, CHAIN, KEY, KEY_STORE, Settings};
+use crate::store::{Store, StoreReader};
+
+/// The facts about a certificate that logs, metrics and renewals need.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Summary {
+    /// The distinguished name, in the form of RFC 2253.
+    pub subject: String,
+    /// The host names and addresses among the subject alternative names.
+    pub hosts: Vec<String>,
+    /// The period in which it is valid, in seconds since 1970.
+    pub validity: RangeInclusive<u64>,
+}
+
+impl Summary {
+    /// Returns the end of the validity, such as `2027-12-25T18:00:00Z`.
+    pub fn expiry(&self) -> String {
+        date(*self.validity.end())
+    }
+
+    /// Checks that this certificate can replace `old` without locking out a client. `now` is in seconds since 1970.
+    pub(crate) fn check_replaces(&self, old: &Summary, settings: &Settings, now: u64) -> Result<(), ConfigError> {
+        let allow = |name| format!("to permit this, restart the node with `{name}=true`");
+        if self != old && !self.validity.contains(&now) {
+            let (start, end) = (date(*self.validity.start()), self.expiry());
+            return Err(ConfigError::new(format!("the new certificate is valid only from {start} to {end}")));
+        }
+        if !self.subject.eq_ignore_ascii_case(&old.subject) && !settings.is_true(ALLOW_DN_CHANGES) {
+            let message = format!("the new certificate has the name `{}` instead of `{}`", self.subject, old.subject);
+            return Err(ConfigError::new(message).with_hint(allow(ALLOW_DN_CHANGES)));
+        }
+        match old.hosts.iter().find(|host| !self.hosts.contains(host)) {
+            Some(host) if !settings.is_true(ALLOW_SAN_CHANGES) => {
+                let message = format!("the new certificate lacks the subject alternative name `{host}`");
+                Err(ConfigError::new(message).with_hint(allow(ALLOW_SAN_CHANGES)))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Formats seconds since 1970.
+pub(crate) fn date(seconds: u64) -> String {
+    DateTime::from_unix_duration(Duration::from_secs(seconds))
+        .map_or_else(|_| seconds.to_string(), |date| date.to_string())
+}
+
+/// A key with its chain.
+#[derive(Debug)]
+pub(crate) struct Identity {
+    pub(crate) key: Arc<CertifiedKey>,
+    pub(crate) summary: Summary,
+}
+
+impl Identity {
+    /// Loads the key store. None if the settings have none.
+    pub(crate) fn load(settings: &Settings) -> Result<Option<Identity>, ConfigError> {
+        let read = |name| StoreReader { settings, name, wants_keys: true }.read();
+        let (name, store) = match (read(KEY_STORE)?, read(KEY)?, read(CHAIN)?) {
+            (None, None, None) => return Ok(None),
+            (Some(store), None, None) => (KEY_STORE, store),
+            (None, Some(key), Some(chain)) => (KEY, Store { keys: key.keys, certificates: chain.certificates }),
+            _ => {
+                let error =
+                    ConfigError::new(format!("`{KEY}` and `{CHAIN}` need each other, and exclude `{KEY_STORE}`"));
+                return Err(error.with_hint("set either both PEM texts or the file"));
+            }
+        };
+        let error = |(problem, hint)| ConfigError::new(format!("{} {problem}", settings.source(name))).with_hint(hint);
+        Identity::of(&store).map(Some).map_err(error)
+    }
+
+    /// Uses the first key that has a certificate. The error has a problem and a hint.
+    fn of(store: &Store) -> Result<Identity, (&'static str, &'static str)> {
+        let both = "a key store needs the key and its certificate chain, for example from `cat node.key node.crt`";
+        if store.keys.is_empty() {
+            return Err(("contains no private key", both));
+        }
+        let keys: Vec<_> = store.keys.iter().filter_map(|key| any_supported_type(key).ok()).collect();
+        if keys.is_empty() {
+            let hint = "use ECDSA with P-256, P-384 or P-521, Ed25519, or RSA with at least 2048 bits: `keytool -genkeypair -keyalg EC`";
+            return Err(("contains a key of an unsupported type or size, such as DSA", hint));
+        }
+        let identity = keys.into_iter().find_map(|key| Identity::with_chain(key, &store.certificates));
+        identity.ok_or(("contains a key without a matching certificate", both))
+    }
+
+    /// Finds the certificate of a key, and then each issuer. PKCS#12 has no order, and often holds unrelated certificates.
+    fn with_chain(key: Arc<dyn SigningKey>, all: &[CertificateDer<'static>]) -> Option<Identity> {
+        let public_key = key.public_key()?;
+        let mut unused: Vec<_> = all.iter().filter_map(|der| Some((der, Certificate::parse(der)?))).collect();
+        let (der, leaf) =
+            unused.remove(unused.iter().position(|(_, one)| one.public_key.whole == public_key.as_ref())?);
+        let summary = Summary { subject: name::rfc2253(leaf.subject)?, hosts: leaf.hosts(), validity: leaf.validity };
+        let (mut chain, mut issuers) = (vec![der.clone()], vec![leaf.issuer.whole]);
+        while let Some(index) = unused.iter().position(|(_, one)| issuers.contains(&one.subject.whole)) {
+            let (der, certificate) = unused.remove(index);
+            issuers.push(certificate.issuer.whole);
+            chain.extend((!chain.contains(der)).then(|| der.clone()));
+        }
+        Some(Identity { key: Arc::new(CertifiedKey::new(chain, key)), summary })
+    }
+}

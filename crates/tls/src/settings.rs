@@ -1,0 +1,185 @@
+//! Kafka's `ssl.*` settings, and the files that they name.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::{self, Read};
+use std::sync::Arc;
+
+use aws_lc_rs::digest;
+use config::ConfigError;
+use protocol::Secret;
+use rustls::crypto::{CryptoProvider, aws_lc_rs as provider};
+use rustls::{SupportedCipherSuite, SupportedProtocolVersion, version};
+
+pub(crate) const KEY_STORE: &str = "ssl.keystore.location";
+pub(crate) const KEY_STORE_PASSWORD: &str = "ssl.keystore.password";
+pub(crate) const KEY: &str = "ssl.keystore.key";
+pub(crate) const KEY_PASSWORD: &str = "ssl.key.password";
+pub(crate) const CHAIN: &str = "ssl.keystore.certificate.chain";
+pub(crate) const TRUST_STORE: &str = "ssl.truststore.location";
+pub(crate) const TRUST_STORE_PASSWORD: &str = "ssl.truststore.password";
+pub(crate) const TRUSTED: &str = "ssl.truststore.certificates";
+pub(crate) const CLIENT_AUTH: &str = "ssl.client.auth";
+pub(crate) const MAPPING_RULES: &str = "ssl.principal.mapping.rules";
+pub(crate) const IDENTIFICATION: &str = "ssl.endpoint.identification.algorithm";
+pub(crate) const ALLOW_DN_CHANGES: &str = "ssl.allow.dn.changes";
+pub(crate) const ALLOW_SAN_CHANGES: &str = "ssl.allow.san.changes";
+const PROTOCOLS: &str = "ssl.enabled.protocols";
+const CIPHER_SUITES: &str = "ssl.cipher.suites";
+
+const NAMES: [&str; 15] = [
+    KEY_STORE,
+    KEY_STORE_PASSWORD,
+    KEY,
+    KEY_PASSWORD,
+    CHAIN,
+    TRUST_STORE,
+    TRUST_STORE_PASSWORD,
+    TRUSTED,
+    CLIENT_AUTH,
+    MAPPING_RULES,
+    IDENTIFICATION,
+    ALLOW_DN_CHANGES,
+    ALLOW_SAN_CHANGES,
+    PROTOCOLS,
+    CIPHER_SUITES,
+];
+
+/// The size limit of a store. The trusted certificates of an operating system need 250 KiB.
+const FILE_BYTES_MAX: u64 = 16 * 1024 * 1024;
+
+/// The `ssl.*` settings of a listener or a client, with the content of their files at one moment.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    values: BTreeMap<&'static str, Secret>,
+    files: BTreeMap<&'static str, Secret>,
+}
+
+impl Settings {
+    /// Reads the settings and their files. `lookup` gets a name without prefix, such as `ssl.keystore.location`, and returns None if the
+    /// setting is not set. Fails if a file is unreadable.
+    pub fn read(lookup: impl Fn(&str) -> Option<String>) -> Result<Settings, ConfigError> {
+        let values = NAMES.into_iter().filter_map(|name| Some((name, Secret::from(lookup(name)?)))).collect();
+        let mut settings = Settings { values, files: BTreeMap::new() };
+        for name in [KEY_STORE, TRUST_STORE] {
+            let Some(path) = settings.get(name) else { continue };
+            let content = read_file(path).map_err(|error| {
+                ConfigError::new(format!("cannot read {}: {error}", settings.source(name)))
+                    .with_hint("check the path, and that the user of this process may read the file")
+            })?;
+            settings.files.insert(name, content);
+        }
+        Ok(settings)
+    }
+
+    /// Returns a hash that changes with each setting and with the content of each file.
+    pub fn fingerprint(&self) -> Vec<u8> {
+        let mut hash = digest::Context::new(&digest::SHA256);
+        for (name, value) in self.values.iter().chain(&self.files) {
+            hash.update(name.as_bytes());
+            hash.update(&value.expose().len().to_be_bytes());
+            hash.update(value.expose());
+        }
+        hash.finish().as_ref().to_vec()
+    }
+
+    /// Returns a value without the white space around it, as Kafka reads it. None if it is empty.
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
+        let text = str::from_utf8(self.values.get(name)?.expose()).ok()?.trim();
+        (!text.is_empty()).then_some(text)
+    }
+
+    /// Whether a setting is set to the empty text.
+    pub(crate) fn is_empty(&self, name: &str) -> bool {
+        self.values.contains_key(name) && self.get(name).is_none()
+    }
+
+    pub(crate) fn is_true(&self, name: &str) -> bool {
+        self.get(name).is_some_and(|text| text.eq_ignore_ascii_case("true"))
+    }
+
+    /// Returns the content of the file that a setting names.
+    pub(crate) fn file(&self, name: &str) -> Option<&[u8]> {
+        self.files.get(name).map(Secret::expose)
+    }
+
+    /// Describes a setting for an error message, with the path if it names a file.
+    pub(crate) fn source(&self, name: &str) -> String {
+        match self.get(name).filter(|_| [KEY_STORE, TRUST_STORE].contains(&name)) {
+            Some(path) => format!("the file {path} of `{name}`"),
+            None => format!("`{name}`"),
+        }
+    }
+
+    fn list(&self, name: &str) -> Vec<&str> {
+        self.get(name).unwrap_or_default().split(',').map(str::trim).filter(|word| !word.is_empty()).collect()
+    }
+
+    /// Returns the enabled cipher suites and versions. Lists from Kafka may contain others, which are left out.
+    pub(crate) fn algorithms(&self) -> Result<Algorithms, ConfigError> {
+        let mut versions = self.versions()?;
+        let cipher_suites = self.cipher_suites(&versions)?;
+        versions.retain(|version| cipher_suites.iter().any(|suite| suite.version() == *version));
+        Ok(Algorithms {
+            provider: Arc::new(CryptoProvider { cipher_suites, ..provider::default_provider() }),
+            versions,
+        })
+    }
+
+    fn versions(&self) -> Result<Vec<&'static SupportedProtocolVersion>, ConfigError> {
+        let wanted = self.list(PROTOCOLS);
+        let known = [("TLSv1.3", &version::TLS13), ("TLSv1.2", &version::TLS12)];
+        let enabled = known.into_iter().filter(|(name, _)| wanted.is_empty() || wanted.contains(name));
+        let enabled: Vec<_> = enabled.map(|(_, version)| version).collect();
+        if enabled.is_empty() {
+            let message = format!("`{PROTOCOLS}` contains no supported version: {}", wanted.join(","));
+            return Err(ConfigError::new(message).with_hint("use TLSv1.3, TLSv1.2, or both"));
+        }
+        Ok(enabled)
+    }
+
+    fn cipher_suites(&self, versions: &[&SupportedProtocolVersion]) -> Result<Vec<SupportedCipherSuite>, ConfigError> {
+        let mut known = provider::DEFAULT_CIPHER_SUITES.to_vec();
+        known.retain(|suite| versions.contains(&suite.version()));
+        // AES-128 needs the least CPU.
+        known.sort_by_key(|suite| !java_name(suite).contains("AES_128"));
+        let wanted = self.list(CIPHER_SUITES);
+        if wanted.is_empty() {
+            return Ok(known);
+        }
+        let find = |name: &&str| known.iter().copied().find(|suite| java_name(suite) == *name);
+        let enabled: Vec<_> = wanted.iter().filter_map(find).collect();
+        if enabled.is_empty() {
+            let names: Vec<String> = known.iter().map(java_name).collect();
+            let message = format!("`{CIPHER_SUITES}` contains no supported suite for the versions in `{PROTOCOLS}`");
+            return Err(ConfigError::new(message).with_hint(format!("remove it, or choose from {}", names.join(", "))));
+        }
+        Ok(enabled)
+    }
+}
+
+/// The enabled cipher suites, in the order of preference, and the versions that they belong to.
+pub(crate) struct Algorithms {
+    pub(crate) provider: Arc<CryptoProvider>,
+    pub(crate) versions: Vec<&'static SupportedProtocolVersion>,
+}
+
+/// Returns the error for settings that rustls rejects.
+pub(crate) fn unusable(error: rustls::Error) -> ConfigError {
+    ConfigError::new(format!("cannot use the `ssl.*` settings: {error}"))
+}
+
+fn java_name(suite: &SupportedCipherSuite) -> String {
+    suite.suite().as_str().unwrap_or_default().replace("TLS13_", "TLS_")
+}
+
+/// Reads only regular files: AlterConfigs can name any path, and a pipe or a device would never end.
+fn read_file(path: &str) -> io::Result<Secret> {
+    let metadata = fs::metadata(path)?;
+    if !metadata.is_file() || metadata.len() > FILE_BYTES_MAX {
+        return Err(io::Error::other("it is not a regular file of at most 16 MiB"));
+    }
+    let mut content = Vec::with_capacity(metadata.len() as usize + 1);
+    fs::File::open(path)?.take(metadata.len()).read_to_end(&mut content)?;
+    Ok(content.into())
+}

@@ -1,0 +1,275 @@
+//! Connectors and acceptors against each other. `tests/security/tls.py` checks the stores of `keytool` and `openssl`.
+
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use net::Stream;
+use rcgen::{BasicConstraints, CertificateParams, DnType, GeneralSubtree, IsCa, Issuer, KeyPair, NameConstraints};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use crate::certificate::Certificate;
+use crate::settings::{CHAIN, CLIENT_AUTH, IDENTIFICATION, KEY, KEY_STORE, MAPPING_RULES, TRUSTED};
+use crate::*;
+
+type Pairs = Vec<(&'static str, String)>;
+
+const DAY: Duration = Duration::from_secs(86_400);
+
+fn current() -> Range<SystemTime> {
+    SystemTime::now() - DAY..SystemTime::now() + DAY
+}
+
+fn past() -> Range<SystemTime> {
+    SystemTime::now() - 2 * DAY..SystemTime::now() - DAY
+}
+
+fn authority() -> Authority {
+    Authority::new("authority", current()).unwrap()
+}
+
+fn node(authority: &Authority, hosts: &[&str]) -> Issued {
+    let hosts: Vec<String> = hosts.iter().map(|host| host.to_string()).collect();
+    authority.issue("node", Purpose::Node(&hosts), current()).unwrap()
+}
+
+fn pairs(own: Option<&Issued>, trusted: &Issued, more: &[(&'static str, &str)]) -> Pairs {
+    let key = |own: &Issued| String::from_utf8(own.key.expose().to_vec()).unwrap().replace('\n', " ");
+    let own = own.into_iter().flat_map(|own| [(KEY, key(own)), (CHAIN, own.certificate.clone())]);
+    let more = more.iter().map(|(name, value)| (*name, value.to_string()));
+    more.chain(own).chain([(TRUSTED, trusted.certificate.clone())]).collect()
+}
+
+fn read(pairs: &Pairs) -> Result<Settings, config::ConfigError> {
+    Settings::read(|name| pairs.iter().find(|(known, _)| *known == name).map(|(_, value)| value.clone()))
+}
+
+fn connector(pairs: &Pairs) -> Connector {
+    Connector::load(&read(pairs).unwrap()).unwrap()
+}
+
+/// Connects through a pipe that holds `pipe_bytes` bytes.
+async fn connect(
+    server: &Pairs,
+    client: &Connector,
+    host: &str,
+    pipe_bytes: usize,
+) -> (io::Result<Accepted>, io::Result<Stream>) {
+    let acceptor = Arc::new(Acceptor::load(&read(server).unwrap()).unwrap());
+    let (near, far) = tokio::io::duplex(pipe_bytes);
+    let handshakes = Handshakes::start().unwrap();
+    let accept = acceptor.accept(Stream::Simulated(Box::new(far)), &handshakes);
+    let (accepted, connected) = tokio::join!(accept, client.connect(host, Stream::Simulated(Box::new(near))));
+    (accepted.map(Option::unwrap), connected)
+}
+
+fn failure(error: io::Error) -> String {
+    Failure::of(&error).unwrap().to_string()
+}
+
+/// Returns the reason why the client rejects the server, or an empty text.
+async fn client_verdict(server: &Issued, trusted: &Issued, host: &str, more: &[(&'static str, &str)]) -> String {
+    let client = connector(&pairs(None, trusted, more));
+    connect(&pairs(Some(server), trusted, &[]), &client, host, 65_536).await.1.err().map(failure).unwrap_or_default()
+}
+
+/// Returns the principal of the client, or the reason why the server rejects it.
+async fn server_verdict(client: Option<&Issued>, trusted: &Issued, more: &[(&'static str, &str)]) -> String {
+    let of_server = authority();
+    let more = [more, &[(CLIENT_AUTH, "required")]].concat();
+    let server = pairs(Some(&node(&of_server, &["a"])), trusted, &more);
+    let accepted = connect(&server, &connector(&pairs(client, of_server.own(), &[])), "a", 65_536).await.0;
+    accepted.map_or_else(failure, |accepted| format!("{:?}", accepted.principal.as_ref().map(|one| one.as_str())))
+}
+
+/// Creates a certificate that `issuer` signs, or else its own key.
+fn custom(
+    name: &str,
+    issuer: Option<&Issuer<'_, KeyPair>>,
+    change: impl FnOnce(&mut CertificateParams),
+) -> (Issued, Issuer<'static, KeyPair>) {
+    let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+    params.distinguished_name.push(DnType::CommonName, name);
+    params.is_ca = IsCa::ExplicitNoCa;
+    change(&mut params);
+    let certificate = issuer.map_or_else(|| params.self_signed(&key), |issuer| params.signed_by(&key, issuer));
+    (Issued { certificate: certificate.unwrap().pem(), key: key.serialize_pem().into() }, Issuer::new(params, key))
+}
+
+fn as_authority(params: &mut CertificateParams) {
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+}
+
+#[tokio::test]
+async fn a_client_rejects_other_hosts_foreign_authorities_and_expired_certificates() {
+    let ours = authority();
+    let server = node(&ours, &["a.example", "::1"]);
+    let unchecked = [(IDENTIFICATION, "")];
+    assert_eq!(client_verdict(&server, ours.own(), "a.example", &[]).await, "");
+    assert_eq!(client_verdict(&server, ours.own(), "[::1]", &[]).await, "");
+    assert!(client_verdict(&server, ours.own(), "b.example", &[]).await.contains("not for `b.example`"));
+    assert!(client_verdict(&server, ours.own(), "node", &[]).await.contains("not for `node`"));
+    assert_eq!(client_verdict(&server, ours.own(), "b.example", &unchecked).await, "");
+    assert!(client_verdict(&server, authority().own(), "a.example", &unchecked).await.contains("trusted authority"));
+    let expired = ours.issue("node", Purpose::Node(&[]), past()).unwrap();
+    assert!(client_verdict(&expired, ours.own(), "node", &unchecked).await.contains("expired"));
+    let of_client = ours.issue("node", Purpose::Client, current()).unwrap();
+    assert!(client_verdict(&of_client, ours.own(), "node", &[]).await.contains("extended key usage"));
+}
+
+#[tokio::test]
+async fn the_common_name_counts_only_without_dns_names_and_name_constraints() {
+    let (root, issuer) = custom("root", None, as_authority);
+    let (server, _) = custom("*.a.example", Some(&issuer), |_| {});
+    assert_eq!(client_verdict(&server, &root, "X.a.example", &[]).await, "");
+    for host in ["a.example", "y.x.a.example", "127.0.0.1"] {
+        assert!(client_verdict(&server, &root, host, &[]).await.contains("not for"), "{host}");
+    }
+    let (root, issuer) = custom("root", None, |params| {
+        as_authority(params);
+        let permitted_subtrees = vec![GeneralSubtree::DnsName("b.example".into())];
+        params.name_constraints = Some(NameConstraints { permitted_subtrees, excluded_subtrees: Vec::new() });
+    });
+    assert!(
+        client_verdict(&custom("a.example", Some(&issuer), |_| {}).0, &root, "a.example", &[])
+            .await
+            .contains("not for")
+    );
+    assert!(
+        server_verdict(Some(&custom("ann", Some(&issuer), as_authority).0), &root, &[]).await.contains("not trusted")
+    );
+}
+
+#[tokio::test]
+async fn the_certificate_of_a_client_gives_its_principal() {
+    let ours = authority();
+    let ann = ours.issue("Ann", Purpose::Client, current()).unwrap();
+    assert_eq!(server_verdict(Some(&ann), ours.own(), &[]).await, r#"Some("User:CN=Ann")"#);
+    let rules = |rules| [(MAPPING_RULES, rules), ("ssl.enabled.protocols", "TLSv1.2,TLSv1")];
+    assert_eq!(server_verdict(Some(&ann), ours.own(), &rules("RULE:CN=(.*)/$1/L")).await, r#"Some("User:ann")"#);
+    assert!(server_verdict(Some(&ann), ours.own(), &rules("RULE:OU=(.*)/$1/")).await.contains("no rule"));
+    assert!(server_verdict(None, ours.own(), &[]).await.contains("no certificate"));
+    let requested = [(CLIENT_AUTH, "requested")];
+    assert_eq!(server_verdict(None, ours.own(), &requested).await, "None");
+    assert!(server_verdict(Some(&ann), authority().own(), &requested).await.contains("trusted authority"));
+    let expired = ours.issue("Ann", Purpose::Client, past()).unwrap();
+    assert!(server_verdict(Some(&expired), ours.own(), &[]).await.contains("expired"));
+}
+
+#[tokio::test]
+async fn a_certificate_in_the_trust_store_is_trusted_but_signs_others_only_as_an_authority() {
+    let (ann, as_issuer) = custom("ann", None, |_| {});
+    assert_eq!(server_verdict(Some(&ann), &ann, &[]).await, r#"Some("User:CN=ann")"#);
+    for change in [|_: &mut CertificateParams| {}, as_authority] {
+        let (forged, _) = custom("admin", Some(&as_issuer), change);
+        assert!(server_verdict(Some(&forged), &ann, &[]).await.contains("trusted"));
+    }
+    let (expired, _) = custom("ann", None, |params| params.not_after = rcgen::date_time_ymd(2001, 1, 1));
+    assert!(server_verdict(Some(&expired), &expired, &[]).await.contains("expired"));
+}
+
+#[tokio::test]
+async fn a_peer_with_ca_true_needs_the_signature_of_a_trusted_authority() {
+    let (root, issuer) = custom("root", None, as_authority);
+    let (ann, _) = custom("ann", Some(&issuer), as_authority);
+    assert_eq!(server_verdict(Some(&ann), &root, &[]).await, r#"Some("User:CN=ann")"#);
+    let (same_name, _) = custom("root", None, as_authority);
+    assert!(server_verdict(Some(&ann), &same_name, &[]).await.contains("not trusted"));
+}
+
+#[tokio::test]
+async fn a_client_learns_from_its_first_read_that_it_was_rejected() {
+    let ours = authority();
+    let server = pairs(Some(&node(&ours, &["a"])), ours.own(), &[(CLIENT_AUTH, "required")]);
+    let (_, stream) = connect(&server, &connector(&pairs(None, ours.own(), &[])), "a", 65_536).await;
+    assert!(failure(stream.unwrap().read_u8().await.unwrap_err()).contains("requires a certificate"));
+}
+
+#[tokio::test]
+async fn bytes_arrive_unchanged_through_pipes_and_reads_of_any_size() {
+    let ours = authority();
+    let own = pairs(Some(&node(&ours, &["a"])), ours.own(), &[(CLIENT_AUTH, "required")]);
+    // A pipe of one byte also delivers the ClientHello byte by byte (CVE-2024-11738 of rustls).
+    for (pipe_bytes, read_bytes, total) in [(1, 7, 20_000), (5_000, 100_000, 700_001), (1 << 20, 999, 700_001)] {
+        let (accepted, connected) = connect(&own, &connector(&own), "a", pipe_bytes).await;
+        let (mut reader, mut writer) = (accepted.unwrap().stream, connected.unwrap());
+        let sent: Vec<u8> = (0..total).map(|at| (at % 251) as u8).collect();
+        let receive = async {
+            let (mut received, mut piece) = (Vec::new(), vec![0; read_bytes]);
+            while let len @ 1.. = reader.read(&mut piece).await.unwrap() {
+                received.extend_from_slice(&piece[..len]);
+            }
+            received
+        };
+        let send = async { writer.write_all(&sent).await.and(writer.shutdown().await).unwrap() };
+        assert!(tokio::join!(receive, send).0 == sent);
+    }
+}
+
+#[tokio::test]
+async fn a_stalled_handshake_yields_its_place_to_a_waiting_one() {
+    let handshakes = Handshakes::with_places(1).unwrap();
+    let (stalled, next) = tokio::join!(handshakes.run(std::future::pending::<()>()), handshakes.run(async { 7 }));
+    assert_eq!((stalled.unwrap_err().kind(), next.unwrap()), (io::ErrorKind::TimedOut, 7));
+}
+
+#[tokio::test]
+async fn a_renewal_keeps_names_and_trust_and_reaches_every_clone() {
+    let ours = authority();
+    let old = connector(&pairs(Some(&node(&ours, &["a", "b"])), ours.own(), &[]));
+    let verdict = |new: &Issued, more: &[(&'static str, &str)]| {
+        let new = pairs(Some(new), ours.own(), more);
+        old.check_replacement(&connector(&new), &read(&new).unwrap())
+            .err()
+            .map(|error| error.message)
+            .unwrap_or_default()
+    };
+    let hosts = ["a".to_owned(), "b".to_owned()];
+    assert_eq!(verdict(&node(&ours, &["c", "b", "a"]), &[]), "");
+    assert!(verdict(&node(&ours, &["a"]), &[]).contains("lacks"));
+    assert_eq!(verdict(&node(&ours, &["a"]), &[("ssl.allow.san.changes", "true")]), "");
+    assert!(verdict(&ours.issue("other", Purpose::Node(&hosts), current()).unwrap(), &[]).contains("instead of"));
+    assert!(verdict(&ours.issue("node", Purpose::Node(&hosts), past()).unwrap(), &[]).contains("valid only"));
+    assert!(verdict(&node(&authority(), &["a", "b"]), &[]).contains("would reject"));
+
+    let (clone, next) = (old.clone(), authority());
+    let server = pairs(Some(&node(&next, &["a"])), next.own(), &[]);
+    assert!(connect(&server, &clone, "a", 65_536).await.1.is_err());
+    old.replace(&connector(&server));
+    assert!(connect(&server, &clone, "a", 65_536).await.1.is_ok());
+}
+
+#[test]
+fn an_unusable_setting_is_named_with_its_remedy() {
+    let ours = authority();
+    let error = |pairs: Pairs| read(&pairs).and_then(|settings| Acceptor::load(&settings)).unwrap_err().to_string();
+    let with = |name, value: &str| error(pairs(Some(&node(&ours, &[])), ours.own(), &[(name, value)]));
+    assert!(with(CHAIN, &ours.own().certificate).contains("without a matching certificate"));
+    assert!(with("ssl.enabled.protocols", "TLSv1.1").contains("use TLSv1.3"));
+    assert!(with("ssl.cipher.suites", "TLS_RSA_WITH_AES_128_CBC_SHA").contains("TLS_AES_128_GCM_SHA256"));
+    assert!(with(CLIENT_AUTH, "yes").contains("use required"));
+    assert!(with(KEY_STORE, "/dev/zero").contains("not a regular file"));
+    assert!(error(Vec::new()).contains("yeoul security init"));
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, b"\xfe\xed\xfe\xed\0\0\0\x02").unwrap();
+    assert!(
+        error(vec![(KEY_STORE, file.path().display().to_string())]).contains("keytool -importkeystore -srckeystore /")
+    );
+}
+
+#[test]
+fn a_damaged_certificate_causes_no_panic() {
+    let identity = identity::Identity::load(
+        &read(&pairs(Some(&node(&authority(), &["a", "::1"])), authority().own(), &[])).unwrap(),
+    );
+    let der = identity.unwrap().unwrap().key.cert[0].to_vec();
+    for (at, byte) in (0..der.len()).flat_map(|at| [0, 1, 0x30, 0x7f, 0x84, 0xff].map(|byte| (at, byte))) {
+        assert!(Certificate::parse(&der[..at]).is_none());
+        let mut damaged = der.clone();
+        damaged[at] = byte;
+        if let Some(one) = Certificate::parse(&damaged) {
+            let _ = (one.hosts(), one.may_issue(), one.permits(&[]), name::rfc2253(one.subject));
+        }
+    }
+}
