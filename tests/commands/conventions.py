@@ -116,7 +116,7 @@ class Conventions:
         return after.partition("\n\n")[0].replace("\\\n", " ").splitlines()[0].strip()
 
     def settings(self):
-        """Every command that connects to a broker must read client settings, report unknown ones, and reject unsupported ones."""
+        """Every command that connects to a broker must read client settings, report unknown ones, and reject incomplete ones."""
         with tempfile.TemporaryDirectory(prefix="conventions-") as home:
             file = Path(home) / "client.properties"
             file.write_text("no.such.setting=1\nsecurity.protocol=SASL_SSL\n")
@@ -130,7 +130,7 @@ class Conventions:
                                       text=True, timeout=SECONDS_MAX)
                 told = done.stdout + done.stderr
                 check("ignored: no.such.setting" in done.stderr, f"{line}: {told}")
-                check("security.protocol=SASL_SSL is not supported" in told, f"{line}: {told}")
+                check("set sasl.mechanism to PLAIN" in told, f"{line}: {told}")
                 check(done.returncode == (0 if path == ("consumer-groups",) else 1), f"{line} exited with {done.returncode}")
 
     def progress(self):

@@ -42,7 +42,7 @@ def api_versions(correlation, count=1):
 # The responses of other servers to a request with this correlation id. Empty bytes mean no response; None closes the connection.
 SAYS = {
     "HTTP": (lambda it: b"HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\n\r\n", "does not speak Kafka's protocol: it responds with HTTP"),
-    "TLS": (lambda it: b"\x15\x03\x03\x00\x02\x02\x46", "does not speak Kafka's protocol: it responds with TLS"),
+    "TLS": (lambda it: b"\x15\x03\x03\x00\x02\x02\x46", "responds with TLS. Set security.protocol=SSL or SASL_SSL"),
     "random bytes": (lambda it: b"\xff" + random.Random(it).randbytes(99), "does not speak Kafka's protocol: its response begins with"),
     "a length of 2 GiB": (lambda it: struct.pack(">i", 2**31 - 1) + bytes(99), "its response begins with the bytes [7f, ff, ff, ff]"),
     "a response to another request": (lambda it: frame(api_versions(it + 7)), "it sent a response without a request"),

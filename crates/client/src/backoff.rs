@@ -88,6 +88,7 @@ fn repeated(address: &str, error: &ClientError) -> ClientError {
             ClientError::Connect { address: address.to_owned(), source }
         }
         ClientError::TimedOut { api, after } => ClientError::TimedOut { api, after: *after },
+        ClientError::Security(error) => error.clone().into(),
         _ => ClientError::Disconnected(address.to_owned()),
     }
 }

@@ -18,6 +18,7 @@ use crate::backoff::{Backoff, Unreachable, dice};
 use crate::bootstrap;
 use crate::connection::Connection;
 use crate::error::{ClientError, check};
+use crate::security::Security;
 use crate::warnings::Warnings;
 
 /// The settings of a client.
@@ -45,6 +46,10 @@ pub struct ClientOptions {
     pub response_bytes_max: usize,
     /// The network: TCP, or a simulated one.
     pub sockets: Arc<dyn Sockets>,
+    /// TLS and SASL.
+    pub security: Security,
+    /// Whether the client opens a second connection to find out why a listener closed a new connection.
+    pub explains_disconnects: bool,
 }
 
 impl Default for ClientOptions {
@@ -61,6 +66,8 @@ impl Default for ClientOptions {
             metadata_age_max: Duration::from_secs(300),
             response_bytes_max: 128 << 20,
             sockets: Arc::new(TcpSockets),
+            security: Security::default(),
+            explains_disconnects: false,
         }
     }
 }
@@ -226,26 +233,32 @@ impl Cluster {
         known.dedup();
         match &known[..] {
             [only] => self.open(only).await,
-            several => self.open_first(several).await.ok_or_else(|| ClientError::NoBroker(known.join(","))),
+            several => self.open_first(several).await,
         }
     }
 
     /// Returns the first connection that succeeds. The attempts overlap, so that a silent broker does not hide the other brokers.
-    async fn open_first(&mut self, addresses: &[String]) -> Option<Connection> {
+    ///
+    /// If all attempts fail and one failed for its security settings, that is the error, because a retry would fail again.
+    async fn open_first(&mut self, addresses: &[String]) -> Result<Connection, ClientError> {
         let due = addresses.iter().filter(|address| self.unreachable.check(address, Instant::now()).is_ok());
         let mut untried: VecDeque<String> = due.cloned().collect();
-        let mut attempts = JoinSet::new();
+        let (mut attempts, mut failure) = (JoinSet::new(), ClientError::NoBroker(addresses.join(",")));
         loop {
             if let Some(address) = untried.pop_front() {
                 let options = self.options.clone();
                 attempts.spawn(async move { (Connection::open(&address, options).await, address) });
             }
             let Ok(ended) = timeout(NEXT_ADDRESS_AFTER, attempts.join_next()).await else { continue };
-            let (tried, address) = ended?.ok()?;
+            let Some(Ok((tried, address))) = ended else { return Err(failure) };
             self.unreachable.note(&address, &tried, Instant::now(), self.options.reconnect_backoff, dice());
-            if let Ok(connection) = tried {
-                self.connections.insert(address, connection.clone());
-                return Some(connection);
+            match tried {
+                Ok(connection) => {
+                    self.connections.insert(address, connection.clone());
+                    return Ok(connection);
+                }
+                Err(error @ ClientError::Security(_)) => failure = error,
+                Err(_) => {}
             }
         }
     }

@@ -1,9 +1,12 @@
 //! A connection to a broker. Requests are sent in order; the correlation id matches each response with its request.
 
+mod diagnosis;
+mod session;
+
 use std::collections::{HashMap, VecDeque};
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
-use std::sync::atomic::{AtomicI32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -17,15 +20,19 @@ use protocol::{
 use tokio::io::AsyncWriteExt;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::AbortHandle;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::ClientOptions;
 use crate::error::{ClientError, unsupported};
+use crate::security::{start_tls, tls_failure};
+use crate::{ClientOptions, SecurityError};
+use session::Session;
 
 /// Frames in the send queue. When it is full, callers wait.
 const QUEUE_FRAMES: usize = 64;
 /// The size of a read, unless a large response is being received.
 const SCRATCH_BYTES: usize = 4 * 1024;
+/// The longest pause that a broker can demand.
+const THROTTLE_MAX: Duration = Duration::from_secs(300);
 
 /// A connection to one broker, shared by its clones. It closes when the last clone is dropped, after the queued requests are sent.
 #[derive(Clone, Debug)]
@@ -40,6 +47,8 @@ pub struct Connection {
 struct Frame {
     parts: Vec<Part>,
     written: Option<oneshot::Sender<()>>,
+    /// False for the first ApiVersions requests, which precede the login.
+    needs_login: bool,
 }
 
 /// The task that reads responses. Dropping this aborts the task, which would otherwise wait forever for a silent broker.
@@ -60,6 +69,8 @@ struct Shared {
     versions: Mutex<HashMap<ApiKey, VersionRange>>,
     waiting: Mutex<Waiting>,
     has_closed: Notify,
+    /// Whether the broker has answered a request that is not permitted before a login.
+    is_admitted: AtomicBool,
 }
 
 /// The requests that wait for a response, and when the last one was sent.
@@ -69,10 +80,12 @@ struct Waiting {
     closed: Option<Closed>,
     by_id: HashMap<i32, oneshot::Sender<Bytes>>,
     last_request: Instant,
+    /// The end of the pause that the broker demands (KIP-219).
+    throttled_until: Option<Instant>,
 }
 
 /// Why a connection was closed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 enum Closed {
     /// The connection ended, or a request timed out.
     Lost,
@@ -80,12 +93,26 @@ enum Closed {
     InvalidLength([u8; 4]),
     /// A response without a matching request.
     UnexpectedResponse,
+    /// TLS or a login failed.
+    Security(Box<SecurityError>),
 }
 
-impl From<ReadError> for Closed {
-    fn from(error: ReadError) -> Closed {
+impl Closed {
+    /// The reason after a failed login.
+    fn by(error: ClientError) -> Closed {
         match error {
-            ReadError::Stream(_) => Closed::Lost,
+            ClientError::Security(error) => Closed::Security(error.into()),
+            error if error.is_retriable() => Closed::Lost,
+            error => Closed::Security(SecurityError::Settings(format!("the login failed: {error}")).into()),
+        }
+    }
+
+    fn after(error: ReadError, address: &str) -> Closed {
+        match error {
+            // With TLS 1.3, a server rejects the client's certificate after the handshake.
+            ReadError::Stream(error) => tls_failure(&error).map_or(Closed::Lost, |why| {
+                Closed::Security(SecurityError::Tls { address: address.to_owned(), why }.into())
+            }),
             ReadError::Length(InvalidLength { bytes: [0, 0, 0, 0], .. }) => Closed::UnexpectedResponse,
             ReadError::Length(InvalidLength { bytes, .. }) => Closed::InvalidLength(bytes),
         }
@@ -105,9 +132,79 @@ impl Shared {
     /// Closes the connection and fails all requests that wait for a response.
     fn close(&self, why: Closed) {
         let mut waiting = locked(&self.waiting);
-        waiting.closed.get_or_insert(why);
+        // A broker closes the connection after a failed login, and the reader can notice that first.
+        if waiting.closed.is_none() || matches!(why, Closed::Security(_)) {
+            waiting.closed = Some(why);
+        }
         waiting.by_id.clear();
         self.has_closed.notify_waiters();
+    }
+
+    fn version<R: Request>(&self, max: i16) -> Result<i16, ClientError> {
+        let versions = locked(&self.versions);
+        let supported = versions.get(&R::API_KEY).ok_or_else(|| self.unsupported_api(R::API_KEY))?;
+        let stable = R::MAX_VERSION - i16::from(R::API_KEY.is_latest_version_unstable());
+        let version = supported.max.min(stable).min(max);
+        if version < supported.min.max(R::MIN_VERSION) {
+            return Err(unsupported(R::API_KEY));
+        }
+        Ok(version)
+    }
+
+    fn unsupported_api(&self, api: ApiKey) -> ClientError {
+        match api {
+            // All brokers support this API.
+            ApiKey::METADATA => ClientError::ControllerPort(self.address.clone()),
+            api => unsupported(api),
+        }
+    }
+
+    fn expect_answer(&self, id: i32) -> Result<oneshot::Receiver<Bytes>, ClientError> {
+        let mut waiting = locked(&self.waiting);
+        if let Some(why) = waiting.closed.clone() {
+            return Err(self.ended(why));
+        }
+        waiting.last_request = Instant::now();
+        let (sender, receiver) = oneshot::channel();
+        waiting.by_id.insert(id, sender);
+        Ok(receiver)
+    }
+
+    fn frame<R: Request>(&self, request: &R, version: i16, id: i32) -> Result<Vec<Part>, ClientError> {
+        let header = RequestHeader {
+            request_api_key: R::API_KEY.0,
+            request_api_version: version,
+            correlation_id: id,
+            client_id: Some(self.options.client_id.clone()),
+        };
+        let mut writer = Writer::new();
+        encode_request_header(&header, &mut writer)?;
+        request.encode(&mut writer, version)?;
+        Ok(writer.finish_frame()?)
+    }
+
+    fn next_id(&self) -> i32 {
+        self.correlation_id.fetch_add(1, Ordering::Relaxed)
+    }
+
+    fn lost(&self) -> ClientError {
+        let why = locked(&self.waiting).closed.clone();
+        self.ended(why.unwrap_or(Closed::Lost))
+    }
+
+    fn ended(&self, why: Closed) -> ClientError {
+        let address = self.address.clone();
+        let is_new = locked(&self.versions).is_empty();
+        match why {
+            Closed::Security(error) => (*error).into(),
+            Closed::InvalidLength([0x15 | 0x16, 3, ..]) if is_new => SecurityError::TlsRequired(address).into(),
+            Closed::InvalidLength(first) if is_new => ClientError::NotKafka { address, why: describe_protocol(first) },
+            Closed::InvalidLength(first) => ClientError::TooLarge { address, bytes: u32::from_be_bytes(first) },
+            Closed::UnexpectedResponse if is_new => {
+                ClientError::NotKafka { address, why: "it sent a response without a request".to_owned() }
+            }
+            Closed::UnexpectedResponse | Closed::Lost => ClientError::Disconnected(address),
+        }
     }
 }
 
@@ -116,16 +213,20 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Connection {
-    /// Connects to `host:port` and requests the API versions that the broker supports.
+    /// Connects to `host:port`, requests the API versions that the broker supports, and logs in if the options require it.
     pub async fn open(address: &str, options: ClientOptions) -> Result<Connection, ClientError> {
-        let fail = |source| ClientError::Connect { address: address.to_owned(), source };
-        let stream = timeout(options.connect_timeout, options.sockets.connect(address))
-            .await
-            .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
-            .map_err(fail)?;
-        let connection = Connection::over(stream, address, options);
-        connection.negotiate().await?;
-        Ok(connection)
+        let security = options.security.clone();
+        let opened = async {
+            security.check_usable()?;
+            let connection = Connection::over(connect(address, &options).await?, address, options);
+            connection.negotiate().await?;
+            if security.login().is_some() {
+                // The writer logs in before it sends this empty frame.
+                connection.write(Vec::new()).await?;
+            }
+            Ok(connection)
+        };
+        opened.await.inspect_err(|error| security.report(error))
     }
 
     fn over(stream: Stream, address: &str, options: ClientOptions) -> Connection {
@@ -137,9 +238,15 @@ impl Connection {
             correlation_id: AtomicI32::new(0),
             versions: Mutex::default(),
             has_closed: Notify::new(),
-            waiting: Mutex::new(Waiting { closed: None, by_id: HashMap::new(), last_request: Instant::now() }),
+            waiting: Mutex::new(Waiting {
+                closed: None,
+                by_id: HashMap::new(),
+                last_request: Instant::now(),
+                throttled_until: None,
+            }),
+            is_admitted: AtomicBool::new(false),
         });
-        tokio::spawn(write_frames(write, queue));
+        tokio::spawn(write_frames(write, queue, shared.clone()));
         let reader = tokio::spawn(read_frames(read, shared.clone())).abort_handle();
         Connection { shared, frames, _reader: Arc::new(Reading(reader)) }
     }
@@ -181,21 +288,21 @@ impl Connection {
 
     /// Returns the version to use for this type of request, at most `max`.
     pub fn version<R: Request>(&self, max: i16) -> Result<i16, ClientError> {
-        let versions = locked(&self.shared.versions);
-        let supported = versions.get(&R::API_KEY).ok_or_else(|| self.unsupported_api(R::API_KEY))?;
-        let stable = R::MAX_VERSION - i16::from(R::API_KEY.is_latest_version_unstable());
-        let version = supported.max.min(stable).min(max);
-        if version < supported.min.max(R::MIN_VERSION) {
-            return Err(unsupported(R::API_KEY));
-        }
-        Ok(version)
+        self.shared.version::<R>(max)
     }
 
-    fn unsupported_api(&self, api: ApiKey) -> ClientError {
-        match api {
-            // All brokers support this API.
-            ApiKey::METADATA => ClientError::ControllerPort(self.shared.address.clone()),
-            api => unsupported(api),
+    /// Delays later requests by the `throttle_time_ms` of a response. The broker would not read them, and they could time out (KIP-219).
+    pub(crate) fn throttle(&self, throttle_time_ms: i32) {
+        if let Ok(millis @ 1..) = u64::try_from(throttle_time_ms) {
+            let pause = Duration::from_millis(millis).min(THROTTLE_MAX);
+            locked(&self.shared.waiting).throttled_until = Some(Instant::now() + pause);
+        }
+    }
+
+    async fn wait_while_throttled(&self) {
+        let until = locked(&self.shared.waiting).throttled_until;
+        if let Some(until) = until.filter(|until| *until > Instant::now()) {
+            let _ = timeout_at(until, self.closed()).await;
         }
     }
 
@@ -216,16 +323,33 @@ impl Connection {
         max: i16,
         after: Duration,
     ) -> Result<R::Response, ClientError> {
-        self.call_version(request, self.version::<R>(max)?, after).await
+        self.wait_while_throttled().await;
+        match self.call_version(request, self.version::<R>(max)?, after).await {
+            Err(lost @ ClientError::Disconnected(_)) if self.may_lack_login() => {
+                let explanation = diagnosis::needs_login(&self.shared.address, &self.shared.options).await;
+                Err(explanation.map_or(lost, ClientError::from))
+            }
+            response => response.inspect(|_| {
+                self.shared.is_admitted.fetch_or(R::API_KEY != ApiKey::API_VERSIONS, Ordering::Relaxed);
+            }),
+        }
+    }
+
+    fn may_lack_login(&self) -> bool {
+        let Shared { options, is_admitted, .. } = &*self.shared;
+        options.explains_disconnects && options.security.login().is_none() && !is_admitted.load(Ordering::Relaxed)
     }
 
     /// Sends a request that has no response: Produce with acks=0. Returns when the operating system has all of it.
     pub async fn send_without_response<R: Request>(&self, request: &R, max: i16) -> Result<(), ClientError> {
-        let parts = self.frame(request, self.version::<R>(max)?, self.next_id())?;
+        self.write(self.shared.frame(request, self.version::<R>(max)?, self.shared.next_id())?).await
+    }
+
+    async fn write(&self, parts: Vec<Part>) -> Result<(), ClientError> {
         let (written, done) = oneshot::channel();
-        let frame = Frame { parts, written: Some(written) };
-        self.frames.send(frame).await.map_err(|_| self.lost())?;
-        done.await.map_err(|_| self.lost())
+        let frame = Frame { parts, written: Some(written), needs_login: true };
+        self.frames.send(frame).await.map_err(|_| self.shared.lost())?;
+        done.await.map_err(|_| self.shared.lost())
     }
 
     async fn call_version<R: Request>(
@@ -234,12 +358,13 @@ impl Connection {
         version: i16,
         after: Duration,
     ) -> Result<R::Response, ClientError> {
-        let id = self.next_id();
-        let frame = Frame { parts: self.frame(request, version, id)?, written: None };
-        let answer = self.expect_answer(id)?;
+        let shared = &self.shared;
+        let (id, needs_login) = (shared.next_id(), !locked(&shared.versions).is_empty());
+        let frame = Frame { parts: shared.frame(request, version, id)?, written: None, needs_login };
+        let answer = shared.expect_answer(id)?;
         let exchange = async {
-            self.frames.send(frame).await.map_err(|_| self.lost())?;
-            answer.await.map_err(|_| self.lost())
+            self.frames.send(frame).await.map_err(|_| shared.lost())?;
+            answer.await.map_err(|_| shared.lost())
         };
         match timeout(after, exchange).await {
             Ok(body) => read_answer::<R>(body?, version),
@@ -250,52 +375,26 @@ impl Connection {
             }
         }
     }
+}
 
-    fn expect_answer(&self, id: i32) -> Result<oneshot::Receiver<Bytes>, ClientError> {
-        let mut waiting = locked(&self.shared.waiting);
-        if let Some(why) = waiting.closed {
-            return Err(self.ended(why));
-        }
-        waiting.last_request = Instant::now();
-        let (sender, receiver) = oneshot::channel();
-        waiting.by_id.insert(id, sender);
-        Ok(receiver)
-    }
-
-    fn frame<R: Request>(&self, request: &R, version: i16, id: i32) -> Result<Vec<Part>, ClientError> {
-        let header = RequestHeader {
-            request_api_key: R::API_KEY.0,
-            request_api_version: version,
-            correlation_id: id,
-            client_id: Some(self.shared.options.client_id.clone()),
-        };
-        let mut writer = Writer::new();
-        encode_request_header(&header, &mut writer)?;
-        request.encode(&mut writer, version)?;
-        Ok(writer.finish_frame()?)
-    }
-
-    fn next_id(&self) -> i32 {
-        self.shared.correlation_id.fetch_add(1, Ordering::Relaxed)
-    }
-
-    fn lost(&self) -> ClientError {
-        let why = locked(&self.shared.waiting).closed;
-        self.ended(why.unwrap_or(Closed::Lost))
-    }
-
-    fn ended(&self, why: Closed) -> ClientError {
-        let address = self.shared.address.clone();
-        let is_new = locked(&self.shared.versions).is_empty();
-        match why {
-            Closed::InvalidLength(first) if is_new => ClientError::NotKafka { address, why: describe_protocol(first) },
-            Closed::InvalidLength(first) => ClientError::TooLarge { address, bytes: u32::from_be_bytes(first) },
-            Closed::UnexpectedResponse if is_new => {
-                ClientError::NotKafka { address, why: "it sent a response without a request".to_owned() }
-            }
-            Closed::UnexpectedResponse | Closed::Lost => ClientError::Disconnected(address),
-        }
-    }
+/// Opens the socket and performs the TLS handshake. Each step has `connect_timeout`.
+async fn connect(address: &str, options: &ClientOptions) -> Result<Stream, ClientError> {
+    let fail = |source| ClientError::Connect { address: address.to_owned(), source };
+    let connected = timeout(options.connect_timeout, options.sockets.connect(address)).await;
+    let stream = connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map_err(fail)?;
+    let Some(tls) = options.security.tls() else { return Ok(stream) };
+    // The box keeps the large state of a handshake out of the callers' futures.
+    let (error, why) = match timeout(options.connect_timeout, Box::pin(start_tls(tls, address, stream))).await {
+        Ok(Ok(stream)) => return Ok(stream),
+        Ok(Err(error)) => (error, "the server closed the connection during the TLS handshake"),
+        Err(elapsed) => (elapsed.into(), "the TLS handshake timed out"),
+    };
+    let explanation = match tls_failure(&error) {
+        Some(why) => Some(SecurityError::Tls { address: address.to_owned(), why }),
+        None if options.explains_disconnects => diagnosis::lacks_tls(address, options).await,
+        None => None,
+    };
+    Err(explanation.map_or_else(|| fail(io::Error::new(error.kind(), why)), ClientError::from))
 }
 
 /// The ApiVersions request, with the name and version of this client (KIP-511).
@@ -318,15 +417,25 @@ fn read_answer<R: Request>(frame: Bytes, version: i16) -> Result<R::Response, Cl
     Ok(R::Response::decode(&mut reader, version)?)
 }
 
-async fn write_frames(mut stream: WriteHalf, mut queue: mpsc::Receiver<Frame>) {
-    let mut frames = Vec::new();
+async fn write_frames(mut stream: WriteHalf, mut queue: mpsc::Receiver<Frame>, shared: Arc<Shared>) {
+    let (mut frames, mut session) = (Vec::new(), Session::expired());
     while queue.recv_many(&mut frames, QUEUE_FRAMES).await > 0 {
+        if frames.iter().any(|frame| frame.needs_login)
+            && let Err(error) = session.renew(&shared, &mut stream).await
+        {
+            shared.options.security.report(&error);
+            return shared.close(Closed::by(error));
+        }
         if write_parts(&mut stream, frames.iter().flat_map(|frame| &frame.parts)).await.is_err() {
             return;
         }
         for written in frames.drain(..).filter_map(|frame| frame.written) {
             let _ = written.send(());
         }
+    }
+    if shared.options.security.has_tls() {
+        // Without the closing message of TLS, the broker cannot distinguish this end from a failure.
+        let _ = timeout(shared.options.connect_timeout, stream.shutdown()).await;
     }
 }
 
@@ -345,14 +454,14 @@ async fn write_parts(stream: &mut WriteHalf, parts: impl Iterator<Item = &Part> 
             written => IoSlice::advance_slices(&mut rest, written),
         }
     }
-    Ok(())
+    // TLS keeps the bytes that the socket did not accept.
+    stream.flush().await
 }
 
 /// Describes a server that responds with bytes that cannot be a length.
 fn describe_protocol(first: [u8; 4]) -> String {
     match first {
         [b'H', b'T', b'T', b'P'] => "it responds with HTTP".to_owned(),
-        [0x15 | 0x16, 3, ..] => "it responds with TLS, which this client does not support".to_owned(),
         _ => format!("its response begins with the bytes {first:02x?}"),
     }
 }
@@ -364,7 +473,7 @@ async fn read_frames(mut stream: ReadHalf, shared: Arc<Shared>) {
         let read = poll_fn(|cx| reader.poll_read(&mut stream, cx, &mut scratch, &mut frames)).await;
         // Responses before an invalid length are valid.
         let answered = frames.drain(..).try_for_each(|frame| shared.answer(frame.bytes));
-        match answered.and(read.map_err(Closed::from)) {
+        match answered.and(read.map_err(|error| Closed::after(error, &shared.address))) {
             Ok(0) => break Closed::Lost,
             Ok(_) => {}
             Err(why) => break why,
@@ -380,7 +489,6 @@ mod tests {
     #[test]
     fn the_first_bytes_of_a_response_identify_other_protocols() {
         assert_eq!(describe_protocol(*b"HTTP"), "it responds with HTTP");
-        assert_eq!(describe_protocol([0x15, 3, 3, 0]), "it responds with TLS, which this client does not support");
         assert_eq!(describe_protocol(*b"SSH-"), "its response begins with the bytes [53, 53, 48, 2d]");
     }
 }

@@ -5,6 +5,8 @@ use std::time::Duration;
 use protocol::{ApiKey, DecodeError, EncodeError, ErrorCode};
 use thiserror::Error;
 
+use crate::SecurityError;
+
 /// Why a request failed.
 #[derive(Debug, Error)]
 pub enum ClientError {
@@ -17,7 +19,7 @@ pub enum ClientError {
     /// No bootstrap server resolves to an address. The message is that of Kafka's client.
     #[error("No resolvable bootstrap urls given in bootstrap.servers: `{0}`")]
     NoServer(String),
-    /// The server at this address is not a Kafka broker, or this client does not support the protocol of its listener.
+    /// The server at this address is not a Kafka broker.
     #[error("the server at `{address}` does not speak Kafka's protocol: {why}")]
     NotKafka {
         /// Host and port.
@@ -41,6 +43,9 @@ pub enum ClientError {
         /// The error of the operating system.
         source: std::io::Error,
     },
+    /// TLS or the login failed.
+    #[error(transparent)]
+    Security(#[from] SecurityError),
     /// The connection ended, or received an invalid response, before this request was answered.
     #[error("the connection to `{0}` was lost")]
     Disconnected(String),
@@ -126,7 +131,7 @@ impl ClientError {
         }
     }
 
-    /// Whether there is no Kafka cluster at the given addresses.
+    /// Whether there is no Kafka cluster at the given addresses, or none that admits this client.
     pub fn is_no_cluster(&self) -> bool {
         matches!(
             self,
@@ -135,6 +140,7 @@ impl ClientError {
                 | ClientError::NoServer(_)
                 | ClientError::NotKafka { .. }
                 | ClientError::TooLarge { .. }
+                | ClientError::Security(_)
         )
     }
 
@@ -145,6 +151,7 @@ impl ClientError {
             ClientError::NoBroker(_)
             | ClientError::Disconnected(_)
             | ClientError::Connect { .. }
+            | ClientError::Security(SecurityError::ProviderUnavailable { .. })
             | ClientError::TimedOut { .. } => true,
             _ => false,
         }

@@ -10,8 +10,10 @@ mod cluster;
 mod connection;
 mod consumer;
 mod error;
+pub mod http;
 mod partitioner;
 mod producer;
+mod security;
 mod warnings;
 
 pub use admin::{
@@ -34,3 +36,4 @@ pub use producer::{
     Delivery, DeliveryResult, GroupMember, Producer, ProducerOptions, ProducerRecord, Receipt, TransactionError,
     TransactionOptions, TransactionRefusal, TransactionalProducer,
 };
+pub use security::{LoginKeys, Lookup, Security, SecurityError, jaas_file};

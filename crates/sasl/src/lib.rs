@@ -1,5 +1,7 @@
 //! SASL logins, for servers and clients: PLAIN, SCRAM, OAUTHBEARER and JAAS lines (pure).
 
+pub mod client;
+
 mod delegation;
 mod jaas;
 

@@ -111,6 +111,7 @@ impl Fetcher {
             self.outstanding.push(broker);
             self.requests.spawn(async move {
                 let response = connection.call_up_to(&request, FETCH_VERSION_MAX).await;
+                connection.throttle(response.as_ref().map_or(0, |response| response.throttle_time_ms));
                 FetchResult { broker, requested, response }
             });
         }

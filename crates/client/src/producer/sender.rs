@@ -315,7 +315,9 @@ async fn send(
         connection.send_without_response(&request, version_max).await?;
         return Ok(ProduceResponse::default());
     }
-    connection.call_up_to(&request, version_max).await
+    let response = connection.call_up_to(&request, version_max).await?;
+    connection.throttle(response.throttle_time_ms);
+    Ok(response)
 }
 
 fn partition_response<'a>(response: &'a ProduceResponse, tp: &TopicPartition) -> Option<&'a PartitionProduceResponse> {
@@ -336,6 +338,7 @@ fn outcome(response: &PartitionProduceResponse) -> Result<i64, ClientError> {
 fn copy_error(error: &ClientError) -> ClientError {
     match error {
         ClientError::Refused { code, message } => ClientError::Refused { code: *code, message: message.clone() },
+        ClientError::Security(error) => error.clone().into(),
         error if error.is_retriable() => {
             ClientError::Refused { code: ErrorCode::NetworkException, message: Some(error.to_string()) }
         }

@@ -6,8 +6,8 @@ use std::str::FromStr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Args;
-use client::{Backoff, ClientError, ClientOptions, Cluster, ProducerOptions, TransactionOptions};
-use config::Properties;
+use client::{Backoff, ClientError, ClientOptions, Cluster, LoginKeys, ProducerOptions, Security, TransactionOptions};
+use config::{Properties, SecurityProtocol};
 use protocol::compression::Compression;
 
 pub use super::table::Output;
@@ -19,7 +19,7 @@ use crate::progress::waiting;
 const CONNECT_FOR: Duration = Duration::from_secs(3);
 
 /// Client settings that Yeoul's client accepts and ignores without a warning.
-const IGNORED: [&str; 10] = [
+const IGNORED: [&str; 13] = [
     "bootstrap.servers",
     "client.dns.lookup",
     "enable.metrics.push",
@@ -28,12 +28,14 @@ const IGNORED: [&str; 10] = [
     "metric.reporters",
     "receive.buffer.bytes",
     "send.buffer.bytes",
+    "ssl.keystore.type",
+    "ssl.protocol",
+    "ssl.truststore.type",
     "value.deserializer",
     "value.serializer",
 ];
 
-/// The values of `security.protocol`. Only `PLAINTEXT` is supported: the other values must fail, so that no connection is unprotected by
-/// accident.
+/// The values of `security.protocol`.
 const SECURITY_PROTOCOLS: [&str; 4] = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
 
 /// The supported client settings.
@@ -73,12 +75,35 @@ const SUPPORTED: &[&str] = &[
     "retries",
     "retry.backoff.max.ms",
     "retry.backoff.ms",
+    "sasl.jaas.config",
+    "sasl.login.connect.timeout.ms",
+    "sasl.login.read.timeout.ms",
+    "sasl.mechanism",
+    "sasl.oauthbearer.client.credentials.client.id",
+    "sasl.oauthbearer.client.credentials.client.secret",
+    "sasl.oauthbearer.header.urlencode",
+    "sasl.oauthbearer.scope",
+    "sasl.oauthbearer.token.endpoint.url",
     "security.protocol",
     "session.timeout.ms",
     "socket.connection.setup.timeout.ms",
+    "ssl.cipher.suites",
+    "ssl.enabled.protocols",
+    "ssl.endpoint.identification.algorithm",
+    "ssl.key.password",
+    "ssl.keystore.certificate.chain",
+    "ssl.keystore.key",
+    "ssl.keystore.location",
+    "ssl.keystore.password",
+    "ssl.truststore.certificates",
+    "ssl.truststore.location",
+    "ssl.truststore.password",
     "transaction.timeout.ms",
     "transactional.id",
 ];
+
+/// The package of Kafka's classes that get OAuth tokens. Yeoul's client chooses the source of a token by its URL.
+const KAFKA_OAUTH_CLASSES: &str = "org.apache.kafka.common.security.oauthbearer.";
 
 /// The heading of the connection flags in the help.
 pub const CLUSTER: &str = "Cluster";
@@ -114,7 +139,6 @@ impl Nodes {
         let servers: Vec<String> = self.bootstrap_server.iter().chain(&self.bootstrap_controller).cloned().collect();
         let supported = server.iter().filter(|(key, _)| SUPPORTED.contains(key));
         let settings = Settings { properties: supported.collect() };
-        settings.check_supported()?;
         connect(&servers, settings.client("yeoul-admin", "default.api.timeout.ms")?).await
     }
 }
@@ -162,7 +186,7 @@ impl Settings {
     /// Reads the file, if any, and overrides its settings with `pairs`.
     ///
     /// # Errors
-    /// Fails if the file cannot be read, or if a setting requires an unsupported feature.
+    /// Fails if the file cannot be read, or if a pair has no key.
     pub fn read(file: Option<&Path>, pairs: &[String]) -> Result<Settings, Failure> {
         let mut properties = match file {
             Some(file) => read_properties(file)?,
@@ -172,22 +196,26 @@ impl Settings {
             properties.set(key, value);
         }
         let settings = Settings { properties };
-        settings.check_supported()?;
+        settings.warn_of_unsupported();
         Ok(settings)
     }
 
-    fn check_supported(&self) -> Result<(), Failure> {
-        for (key, _) in self.properties.iter() {
-            if !SUPPORTED.contains(&key) && !IGNORED.contains(&key) {
+    fn warn_of_unsupported(&self) {
+        for (key, value) in self.properties.iter() {
+            let is_built_in = key.ends_with(".class") && value.trim().starts_with(KAFKA_OAUTH_CLASSES);
+            if !SUPPORTED.contains(&key) && !IGNORED.contains(&key) && !is_built_in {
                 tracing::warn!("not supported, ignored: {key}");
             }
         }
-        let protocol = self.one_of("security.protocol", &SECURITY_PROTOCOLS)?;
-        if let Some(protocol) = protocol.filter(|protocol| !protocol.eq_ignore_ascii_case("PLAINTEXT")) {
-            let message = format!("security.protocol={protocol} is not supported yet: use PLAINTEXT");
-            return Err(Failure::Failed(self.properties.located(&message)));
-        }
-        Ok(())
+    }
+
+    /// Reads the certificates and the credentials that `security.protocol` requires.
+    fn security(&self) -> Result<Security, Failure> {
+        let protocol = self.one_of("security.protocol", &SECURITY_PROTOCOLS)?.and_then(SecurityProtocol::from_name);
+        let keys = LoginKeys { mechanism: "sasl.mechanism", jaas: "sasl.jaas.config" };
+        let modules = || Ok(client::jaas_file()?.section("KafkaClient").unwrap_or_default().to_vec());
+        Security::new(protocol.unwrap_or(SecurityProtocol::Plaintext), keys, &|key| self.text(key), modules)
+            .map_err(|message| Failure::Failed(self.properties.located(&message)))
     }
 
     /// Sets the value of a flag. The default applies only if neither the flag nor the setting is given.
@@ -277,6 +305,8 @@ impl Settings {
             reconnect_backoff: self.backoff("reconnect.backoff", default.reconnect_backoff)?,
             idle_max: self.idle_max(default.idle_max)?,
             metadata_age_max: self.millis("metadata.max.age.ms", default.metadata_age_max)?,
+            security: self.security()?,
+            explains_disconnects: true,
             ..default
         })
     }
@@ -424,12 +454,11 @@ mod tests {
     }
 
     #[test]
-    fn unsupported_security_protocols_are_rejected() {
-        let words = "security.protocol=SASL_SSL is not supported yet: use PLAINTEXT";
-        let result = settings(&["security.protocol=SASL_SSL"]).map(|_| ());
-        assert_eq!(result, Err(Failure::Failed(words.to_owned())));
-        assert!(settings(&["security.protocol=nonsense"]).is_err());
-        assert!(settings(&["security.protocol=PLAINTEXT"]).is_ok());
+    fn incomplete_security_settings_never_yield_a_plaintext_client() {
+        let is_plaintext = |pair| settings(&[pair])?.client("", "").map(|options| options.security.is_plaintext());
+        assert!(is_plaintext("security.protocol=SASL_SSL").unwrap_err().into_reason().contains("sasl.mechanism"));
+        assert!(is_plaintext("security.protocol=nonsense").is_err());
+        assert_eq!(is_plaintext("security.protocol=plaintext"), Ok(true));
     }
 
     #[test]

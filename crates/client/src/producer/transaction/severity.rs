@@ -17,6 +17,7 @@ pub(in crate::producer) enum Severity {
 pub(in crate::producer) fn of_delivery(error: &ClientError) -> Severity {
     match error {
         ClientError::UnsupportedApi(_) => Severity::Fatal,
+        ClientError::Security(_) if !error.is_retriable() => Severity::Fatal,
         error => match error.code() {
             Some(
                 ErrorCode::ClusterAuthorizationFailed

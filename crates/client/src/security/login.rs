@@ -1,0 +1,159 @@
+//! The mechanism and the credentials with which a client logs in.
+
+use protocol::Secret;
+use protocol::scram::ScramMechanism;
+use sasl::LoginModule;
+use sasl::client::{Exchange, Extensions, ScramPassword};
+
+use super::Lookup;
+use super::tokens::TokenSource;
+use crate::ClientError;
+
+/// The mechanisms of this client.
+const MECHANISMS: &str = "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER";
+
+/// A SASL mechanism with credentials. All connections of a client share it, and with it the salted password or the token.
+#[derive(Debug)]
+pub(crate) struct Login {
+    mechanism: String,
+    mechanism_key: String,
+    credentials: Credentials,
+    /// The advice after a rejection.
+    remedy: String,
+}
+
+#[derive(Debug)]
+enum Credentials {
+    Plain { user: String, password: Secret },
+    Scram(ScramPassword),
+    OAuthBearer(Box<TokenSource>, Extensions),
+}
+
+/// The names of the settings for a login, which differ between tools and nodes. Errors contain them.
+#[derive(Clone, Copy, Debug)]
+pub struct LoginKeys<'a> {
+    /// Such as `sasl.mechanism`.
+    pub mechanism: &'a str,
+    /// Such as `sasl.jaas.config`.
+    pub jaas: &'a str,
+}
+
+impl Login {
+    /// Reads the credentials. `from_file` has the modules of a JAAS file, which apply if the JAAS setting is absent.
+    pub(super) fn new(keys: LoginKeys<'_>, settings: Lookup<'_>, from_file: &[LoginModule]) -> Result<Login, String> {
+        let LoginKeys { mechanism: mechanism_key, jaas: jaas_key } = keys;
+        let mechanism = settings(mechanism_key).unwrap_or("GSSAPI");
+        let class = module_class(mechanism).ok_or_else(|| {
+            let origin = if settings(mechanism_key).is_some() { "" } else { ", the default," };
+            format!("the SASL mechanism {mechanism}{origin} is not supported: set {mechanism_key} to {MECHANISMS}")
+        })?;
+        let module = match settings(jaas_key) {
+            Some(line) => Some(LoginModule::parse(line).map_err(|error| format!("{jaas_key} is invalid: {error}"))?),
+            None => from_file.iter().find(|module| module.class == class).cloned(),
+        };
+        let (credentials, remedy) = if mechanism == "OAUTHBEARER" {
+            let source = Box::new(TokenSource::new(settings, module.as_ref())?);
+            let remedy = "Check the expiry, the issuer and the audience of the token".to_owned();
+            (Credentials::OAuthBearer(source, extensions(module.as_ref(), jaas_key)?), remedy)
+        } else {
+            let credentials = module.and_then(|module| with_password(mechanism, &module)).ok_or_else(|| {
+                format!(
+                    "{mechanism} needs a user: set {jaas_key}={class} required username=\"NAME\" password=\"PASSWORD\";"
+                )
+            })?;
+            (credentials, format!("Check the username and the password in {jaas_key}"))
+        };
+        Ok(Login { mechanism: mechanism.to_owned(), mechanism_key: mechanism_key.to_owned(), credentials, remedy })
+    }
+
+    pub(crate) fn mechanism(&self) -> &str {
+        &self.mechanism
+    }
+
+    pub(crate) fn mechanism_key(&self) -> &str {
+        &self.mechanism_key
+    }
+
+    pub(crate) fn remedy(&self) -> &str {
+        &self.remedy
+    }
+
+    /// Returns a new exchange with its first message.
+    pub(crate) async fn start(&self) -> Result<(Exchange<'_>, Secret), ClientError> {
+        Ok(match &self.credentials {
+            Credentials::Plain { user, password } => Exchange::plain(user, password),
+            Credentials::Scram(password) => Exchange::scram(password, random()),
+            Credentials::OAuthBearer(source, extensions) => Exchange::oauth_bearer(&source.token().await?, extensions),
+        })
+    }
+}
+
+/// Returns the class of Kafka's login module for a supported mechanism.
+fn module_class(mechanism: &str) -> Option<&'static str> {
+    match mechanism {
+        "PLAIN" => Some("org.apache.kafka.common.security.plain.PlainLoginModule"),
+        "OAUTHBEARER" => Some("org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule"),
+        other => ScramMechanism::from_name(other).map(|_| "org.apache.kafka.common.security.scram.ScramLoginModule"),
+    }
+}
+
+fn with_password(mechanism: &str, module: &LoginModule) -> Option<Credentials> {
+    let (user, password) = (module.text("username")?, module.option("password")?.clone());
+    let is_token = module.text("tokenauth").is_some_and(|text| text.eq_ignore_ascii_case("true"));
+    Some(match ScramMechanism::from_name(mechanism) {
+        Some(mechanism) => Credentials::Scram(ScramPassword::new(mechanism, user, password, is_token)),
+        None => Credentials::Plain { user: user.to_owned(), password },
+    })
+}
+
+/// Reads the options `extension_NAME`.
+fn extensions(module: Option<&LoginModule>, jaas_key: &str) -> Result<Extensions, String> {
+    let mut extensions = Extensions::default();
+    for (key, value) in module.into_iter().flat_map(LoginModule::options) {
+        if key.strip_prefix("extension_").is_some_and(|name| !extensions.add(name, value.expose())) {
+            return Err(format!(
+                "{jaas_key} has the invalid extension {key}: use letters in names and ASCII in values"
+            ));
+        }
+    }
+    Ok(extensions)
+}
+
+fn random() -> [u8; 24] {
+    let mut bytes = [0; 24];
+    getrandom::fill(&mut bytes).expect("the operating system provides random numbers");
+    bytes
+}
+
+#[cfg(test)]
+mod tests {
+    use config::Properties;
+
+    use super::*;
+
+    fn login(text: &str) -> Result<Login, String> {
+        let properties = Properties::parse(text).unwrap();
+        Login::new(LoginKeys { mechanism: "sasl.mechanism", jaas: "sasl.jaas.config" }, &|key| properties.get(key), &[])
+    }
+
+    #[test]
+    fn an_error_names_the_missing_setting() {
+        assert!(
+            login("").unwrap_err().contains("GSSAPI, the default, is not supported: set sasl.mechanism to PLAIN, ")
+        );
+        assert!(login("sasl.mechanism=PLAIN").unwrap_err().contains("set sasl.jaas.config=org.apache.kafka."));
+        assert!(login("sasl.mechanism=OAUTHBEARER").unwrap_err().contains("sasl.oauthbearer.token.endpoint.url"));
+    }
+
+    #[test]
+    fn no_password_appears_in_an_error_or_in_debug_output() {
+        for mechanism in ["PLAIN", "SCRAM-SHA-512", "OAUTHBEARER"] {
+            let text = format!(
+                "sasl.mechanism={mechanism}\nsasl.oauthbearer.token.endpoint.url=http://h/\n\
+                 sasl.jaas.config=M required username=a password=hunter2 clientId=a clientSecret=hunter2"
+            );
+            assert!(!login(&text).unwrap_err().contains("hunter2"));
+            assert!(!format!("{:?}", login(&format!("{text};")).unwrap()).contains("hunter2"));
+        }
+    }
+}
