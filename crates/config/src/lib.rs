@@ -35,7 +35,7 @@ pub use dynamic::{Level, validate_dynamic};
 pub use error::{ConfigError, Notice};
 pub use group::validate_group_configs;
 pub use layers::{Layers, Overrides};
-pub use listener::{HostPort, Listener, SecurityProtocol, parse_host_port};
+pub use listener::{HostPort, Listener, SecurityProtocol, is_loopback, parse_host_port};
 pub use logger::{LOGGERS, LogLevel, LogLevels, ROOT_LOGGER, is_logger};
 pub use pattern::Pattern;
 pub use properties::{Properties, PropertiesError};

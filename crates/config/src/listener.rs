@@ -68,9 +68,14 @@ pub struct Listener {
 impl Listener {
     /// Whether only programs on the same machine can connect.
     pub fn is_loopback(&self) -> bool {
-        self.host.eq_ignore_ascii_case("localhost")
-            || self.host.parse().is_ok_and(|address: IpAddr| address.to_canonical().is_loopback())
+        is_loopback(&self.host)
     }
+}
+
+/// Whether only programs on the same machine can connect to a listener with this host.
+pub fn is_loopback(host: &str) -> bool {
+    host.eq_ignore_ascii_case("localhost")
+        || host.parse().is_ok_and(|address: IpAddr| address.to_canonical().is_loopback())
 }
 
 impl fmt::Display for Listener {

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use client::Security;
 use config::{BrokerConfig, HostPort};
 use kraft::{Destination, Listener, Machine};
 use net::{Sockets, TcpSockets};
@@ -30,6 +31,8 @@ impl fmt::Display for Address {
 pub struct QuorumNetwork {
     /// TCP, or a simulated network.
     pub sockets: Arc<dyn Sockets>,
+    /// TLS and SASL for the connections to controllers.
+    pub security: Security,
     /// The cluster id of the log directories. The quorum rejects requests of other clusters.
     pub cluster_id: String,
     /// The first of `controller.listener.names`. This node connects to the listeners with this name.
@@ -42,11 +45,17 @@ pub struct QuorumNetwork {
 
 impl QuorumNetwork {
     /// Reads the addresses from a node's configuration. If an endpoint has no host or the port 0, the caller must complete it.
-    pub fn of(config: &BrokerConfig, cluster_id: String, sockets: Arc<dyn Sockets>) -> QuorumNetwork {
+    pub fn of(
+        config: &BrokerConfig,
+        cluster_id: String,
+        sockets: Arc<dyn Sockets>,
+        security: Security,
+    ) -> QuorumNetwork {
         let endpoint = |config::Listener { name, host, port, .. }| Endpoint { name, host, port };
         let address = |(host, port)| Address { host, port };
         QuorumNetwork {
             sockets,
+            security,
             cluster_id,
             listener_name: config.network.controller_listener_names.first().cloned().unwrap_or_default(),
             endpoints: config.network.advertised_controllers.iter().cloned().map(endpoint).collect(),
@@ -58,6 +67,7 @@ impl QuorumNetwork {
     pub(crate) fn isolated() -> QuorumNetwork {
         QuorumNetwork {
             sockets: Arc::new(TcpSockets),
+            security: Security::default(),
             cluster_id: String::new(),
             listener_name: String::new(),
             endpoints: Vec::new(),

@@ -58,6 +58,7 @@ impl Peers {
             connect_timeout: Duration::from_millis(request_timeout_ms),
             request_timeout: Duration::from_millis(request_timeout_ms),
             sockets: network.sockets.clone(),
+            security: network.security.clone(),
             ..ClientOptions::default()
         };
         let cluster_id = network.cluster_id.clone();
@@ -100,7 +101,9 @@ impl Peer {
     }
 
     fn warn(&mut self, address: &Address, error: &Failure) {
-        if self.warning.replace(error.to_string()) != self.warning {
+        // The client logs the failures of TLS and SASL itself.
+        let is_logged = matches!(error, Failure::Connection(ClientError::Security(_)));
+        if !is_logged && self.warning.replace(error.to_string()) != self.warning {
             tracing::warn!(%address, %error, "a request to a controller failed");
         }
     }

@@ -29,6 +29,7 @@ use crate::loggers::Loggers;
 use crate::membership::Membership;
 use crate::meters::Meters;
 use crate::moves::Moves;
+use crate::outgoing::{Outgoing, Route};
 use crate::partitions::{Partition, Partitions};
 use crate::producer_ids::ProducerIds;
 use crate::quotas::Quotas;
@@ -75,6 +76,7 @@ pub struct Broker {
     pub(crate) host: Host,
     /// Opens the connections to other nodes.
     pub(crate) sockets: Arc<dyn Sockets>,
+    pub(crate) outgoing: Outgoing,
     pub(crate) cluster_id: String,
     pub(crate) node_id: i32,
     pub(crate) quorum: Arc<Quorum>,
@@ -125,9 +127,16 @@ impl Broker {
     }
 
     /// Returns the options of a connection to another node. `timeout` limits the connection attempt and each request.
-    pub fn client_options(&self, client_id: String, timeout: Duration) -> ClientOptions {
-        let sockets = Arc::clone(&self.sockets);
-        ClientOptions { client_id, connect_timeout: timeout, request_timeout: timeout, sockets, ..Default::default() }
+    pub(crate) fn client_options(&self, route: Route, client_id: String, timeout: Duration) -> ClientOptions {
+        let (sockets, security) = (Arc::clone(&self.sockets), self.outgoing.security(route));
+        ClientOptions {
+            client_id,
+            connect_timeout: timeout,
+            request_timeout: timeout,
+            sockets,
+            security,
+            ..Default::default()
+        }
     }
 
     /// Returns the dynamic configuration of a resource.

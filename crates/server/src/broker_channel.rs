@@ -14,6 +14,7 @@ use tokio::time::timeout;
 
 use crate::Broker;
 use crate::connection_pool::{ConnectionPool, Destination};
+use crate::outgoing::Route;
 
 /// The limit for the requests in flight, for each broker and API.
 const CONNECTIONS_MAX: usize = 64;
@@ -26,7 +27,7 @@ pub(crate) struct BrokerChannel(Mutex<BTreeMap<(i32, ApiKey), Arc<ConnectionPool
 
 impl BrokerChannel {
     fn pool(&self, node_id: i32, key: ApiKey) -> Arc<ConnectionPool> {
-        let new = || Arc::new(ConnectionPool::new(CONNECTIONS_MAX));
+        let new = || Arc::new(ConnectionPool::new(Route::InterBroker, CONNECTIONS_MAX));
         Arc::clone(self.0.lock().entry((node_id, key)).or_insert_with(new))
     }
 }

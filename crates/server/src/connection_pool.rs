@@ -9,8 +9,9 @@ use quorum::Address;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::Broker;
+use crate::outgoing::Route;
 
-/// The time for a connection and its ApiVersions request.
+/// The time for each step of opening a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A node in one epoch: the epoch of the quorum's leader, or of a broker's registration.
@@ -22,20 +23,21 @@ pub(crate) struct Destination {
 
 /// Opens connections on demand, and keeps them for later requests.
 pub(crate) struct ConnectionPool {
+    route: Route,
     permits: Semaphore,
     /// Connections without a request in flight.
     idle: Mutex<Vec<(Destination, Connection)>>,
 }
 
 impl ConnectionPool {
-    pub(crate) fn new(connections_max: usize) -> ConnectionPool {
-        ConnectionPool { permits: Semaphore::new(connections_max), idle: Mutex::default() }
+    pub(crate) fn new(route: Route, connections_max: usize) -> ConnectionPool {
+        ConnectionPool { route, permits: Semaphore::new(connections_max), idle: Mutex::default() }
     }
 
     /// Returns a connection for one request. Waits while all connections are in use.
     pub(crate) async fn lease(&self, broker: &Broker, destination: &Destination) -> Result<Lease<'_>, ClientError> {
         let _permit = self.permits.acquire().await.expect("the pool never closes its semaphore");
-        let options = || broker.client_options(broker.node_id.to_string(), CONNECT_TIMEOUT);
+        let options = || broker.client_options(self.route, broker.node_id.to_string(), CONNECT_TIMEOUT);
         let connection = match self.take(destination) {
             Some(connection) => connection,
             None => Connection::open(&destination.address.to_string(), options()).await?,

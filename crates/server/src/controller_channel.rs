@@ -16,6 +16,7 @@ use tokio::time::timeout;
 
 use crate::connection_pool::{ConnectionPool, Destination};
 use crate::internal_topics::METADATA;
+use crate::outgoing::Route;
 use crate::{Broker, ChangeError};
 
 /// The limit for the connections of a pool.
@@ -36,7 +37,7 @@ pub(crate) struct ControllerChannel {
 
 impl Default for ControllerChannel {
     fn default() -> ControllerChannel {
-        let pool = || ConnectionPool::new(CONNECTIONS_MAX);
+        let pool = || ConnectionPool::new(Route::Controller, CONNECTIONS_MAX);
         ControllerChannel { in_sync_replicas: pool(), forwarded: pool(), others: pool() }
     }
 }

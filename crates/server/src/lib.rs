@@ -6,7 +6,7 @@
 //! | the supported APIs and their handlers | `api` |
 //! | the permissions of clients | `access`, `api::guards` |
 //! | applying committed metadata to logs, settings and coordinators | `publisher` |
-//! | requests to the active controller and to other brokers | `controller_channel`, `broker_channel` |
+//! | requests to the active controller and to other brokers | `controller_channel`, `broker_channel`, `outgoing` |
 //! | leaders and followers of partitions | `replication` |
 //! | running the coordinators | [`coordinators`], [`groups`], `transactions` |
 //! | client quotas | `quotas`, `api::throttling` |
@@ -46,6 +46,7 @@ mod memory;
 mod meters;
 mod metrics;
 mod moves;
+mod outgoing;
 mod partitions;
 mod producer_expiry;
 mod producer_ids;

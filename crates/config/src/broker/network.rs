@@ -22,6 +22,10 @@ pub struct Network {
     pub controller_listener_names: Vec<String>,
     /// `inter.broker.listener.name`, or the name of `security.inter.broker.protocol`.
     pub inter_broker_listener: String,
+    /// The protocol with which this node connects to other brokers.
+    pub inter_broker_protocol: SecurityProtocol,
+    /// The protocol of the first controller listener, with which this node connects to controllers.
+    pub controller_protocol: SecurityProtocol,
 }
 
 impl Network {
@@ -33,10 +37,17 @@ impl Network {
         let (controllers, brokers): (Vec<_>, Vec<_>) =
             all.into_iter().partition(|listener| names.contains(&listener.name));
         let (of_controllers, of_brokers) = advertised(layers, &protocols, &names)?;
+        let inter_broker_listener = inter_broker_listener(layers, &protocols)?;
         let network = Network {
             advertised: if layers.list("advertised.listeners").is_empty() { brokers.clone() } else { of_brokers },
             advertised_controllers: advertised_or_bound(&controllers, &of_controllers),
-            inter_broker_listener: inter_broker_listener(layers, &protocols)?,
+            // `check_advertised` rejects a broker without this listener.
+            inter_broker_protocol: protocols
+                .get(&inter_broker_listener)
+                .copied()
+                .unwrap_or(SecurityProtocol::Plaintext),
+            inter_broker_listener,
+            controller_protocol: controller_protocol(&names, &protocols)?,
             listeners: brokers,
             controller_listeners: controllers,
             controller_listener_names: names,
@@ -165,6 +176,16 @@ fn advertised_or_bound(listeners: &[Listener], advertised: &[Listener]) -> Vec<L
         advertised.cloned().unwrap_or_else(|| Listener { host, ..listener.clone() })
     };
     listeners.iter().map(address).collect()
+}
+
+fn controller_protocol(names: &[String], protocols: &ProtocolMap) -> Result<SecurityProtocol, ConfigError> {
+    let Some(name) = names.first() else { return Ok(SecurityProtocol::Plaintext) };
+    protocols.get(name).copied().ok_or_else(|| {
+        ConfigError::new(format!(
+            "`controller.listener.names` has {name}, but `listener.security.protocol.map` has no protocol for it"
+        ))
+        .with_hint(format!("add the protocol that the controllers use, for example `{name}:PLAINTEXT` or `{name}:SSL`"))
+    })
 }
 
 fn inter_broker_listener(layers: &Layers, protocols: &ProtocolMap) -> Result<String, ConfigError> {

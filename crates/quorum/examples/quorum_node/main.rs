@@ -59,7 +59,7 @@ async fn join(config: &BrokerConfig) -> Result<(Arc<Quorum>, Arc<LogDir>), Failu
     let directory = load_directories(&host, std::slice::from_ref(dir), dir, config.node.id)?.directories.remove(0);
     let (log_dir, _) = LogDir::open(host.clone(), dir, LogDirOptions::default())?;
     let settings = QuorumSettings::of(config, directory.directory_id);
-    let network = QuorumNetwork::of(config, directory.cluster_id.clone(), Arc::new(TcpSockets));
+    let network = QuorumNetwork::of(config, directory.cluster_id.clone(), Arc::new(TcpSockets), Default::default());
     let quorum = Quorum::join(host, log_dir.clone(), settings, network, |records| records, Arc::new(Logger)).await?;
     if let Some(bound) = config.network.controller_listeners.first() {
         let options = SocketOptions { backlog: 50, ..Default::default() };

@@ -147,6 +147,7 @@ impl Cluster {
         let configured = (0..voters).filter(|_| kraft_version == 0).map(voter).collect();
         let network = QuorumNetwork {
             sockets: Arc::new(sockets.clone()),
+            security: Default::default(),
             cluster_id: CLUSTER.to_owned(),
             listener_name: listener::NAME.to_owned(),
             endpoints: (id != voters).then(|| endpoint(id)).into_iter().collect(),

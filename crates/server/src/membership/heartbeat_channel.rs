@@ -12,6 +12,7 @@ use tokio::time::timeout;
 
 use super::active_controller;
 use crate::Broker;
+use crate::outgoing::Route;
 
 /// The broker in the process of the active controller needs no connection.
 const LOCAL: HeartbeatConnection = HeartbeatConnection { id: u64::MAX, is_yeoul: true };
@@ -78,7 +79,7 @@ impl HeartbeatChannel {
     }
 
     async fn call(&mut self, address: &Address, request: LifecycleRequest) -> Result<LifecycleResponse, ClientError> {
-        let options = || self.broker.client_options(self.broker.node_id.to_string(), self.timeout);
+        let options = || self.broker.client_options(Route::Controller, self.broker.node_id.to_string(), self.timeout);
         let connection = match &self.connection {
             Some(connection) => connection,
             None => self.connection.insert(Connection::open(&address.to_string(), options()).await?),

@@ -11,6 +11,7 @@ use quorum::{Address, OtherVoters, VoterStatus};
 use tokio::time::{sleep, timeout};
 
 use crate::Broker;
+use crate::outgoing::Route;
 
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 /// The interval of the checks while this node stops.
@@ -25,14 +26,18 @@ const OBSERVER_WARNING_INTERVAL: Duration = Duration::from_secs(600);
 const CONTROLLERS: i8 = 2;
 
 fn probe_options(broker: &Broker) -> ClientOptions {
-    broker.client_options(broker.node_id.to_string(), PROBE_TIMEOUT)
+    broker.client_options(Route::Controller, broker.node_id.to_string(), PROBE_TIMEOUT)
 }
 
 /// Whether no process serves a controller's address. Silence is no evidence. A proxy accepts the connection and then closes it.
+///
+/// A running node also closes a connection during a failed handshake or login. So on a secured listener, only a refusal is evidence.
 pub(super) async fn has_ended(broker: &Broker, address: &Address) -> bool {
-    match Connection::open(&address.to_string(), probe_options(broker)).await {
+    let options = probe_options(broker);
+    let is_plaintext = options.security.is_plaintext();
+    match Connection::open(&address.to_string(), options).await {
         Err(ClientError::Connect { source, .. }) => source.kind() == ErrorKind::ConnectionRefused,
-        result => matches!(result, Err(ClientError::Disconnected(_))),
+        result => is_plaintext && matches!(result, Err(ClientError::Disconnected(_))),
     }
 }
 

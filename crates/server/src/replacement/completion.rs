@@ -14,6 +14,7 @@ use tokio::time::sleep;
 use super::{REQUEST_TIMEOUT, RETRY, survey};
 use crate::Broker;
 use crate::meters::LogLimiter;
+use crate::outgoing::Route;
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -49,7 +50,7 @@ async fn become_voter(broker: &Broker, endpoints: &[Listener]) {
 /// Removes the predecessor first, because two voters cannot have the same node id.
 async fn replace_voter(broker: &Broker, endpoints: &[Listener]) -> Result<(), Failure> {
     let (voter_id, own_directory) = (broker.node_id, broker.quorum.directory_id());
-    let options = broker.client_options(voter_id.to_string(), REQUEST_TIMEOUT);
+    let options = broker.client_options(Route::Controller, voter_id.to_string(), REQUEST_TIMEOUT);
     let survey = survey(&broker.quorum, &broker.config(), &options).await?;
     survey.check_vacancy(voter_id, Some(own_directory))?;
     if let Some(voter_directory_id) = survey.voter_directory(voter_id) {

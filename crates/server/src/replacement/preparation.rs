@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::ClientOptions;
+use client::{ClientOptions, Security};
 use config::BrokerConfig;
 use futures::future::join_all;
 use host::Host;
@@ -35,6 +35,8 @@ const NO_NODE: i32 = -1;
 pub(crate) struct Preparation<'a> {
     pub(crate) host: &'a Host,
     pub(crate) sockets: &'a Arc<dyn Sockets>,
+    /// For the connections to controllers.
+    pub(crate) security: Security,
     pub(crate) config: &'a BrokerConfig,
     pub(crate) options: &'a ServerOptions,
     pub(crate) replacement: Replacement,
@@ -68,7 +70,7 @@ impl Preparation<'_> {
 
     /// Learns the cluster id from the other controllers.
     async fn find_cluster(&self) -> Result<QuorumNetwork, StartError> {
-        let network = QuorumNetwork::of(self.config, String::new(), Arc::clone(self.sockets));
+        let network = QuorumNetwork::of(self.config, String::new(), Arc::clone(self.sockets), self.security.clone());
         let bootstrap_servers = network.servers_to_ask(&QuorumSettings::of(self.config, Uuid::ZERO));
         let cluster_id = self.retry(|| self.cluster_id(&bootstrap_servers)).await?;
         Ok(QuorumNetwork { cluster_id, bootstrap_servers, endpoints: Vec::new(), ..network })
@@ -155,6 +157,7 @@ impl Preparation<'_> {
         let sockets = Arc::clone(self.sockets);
         ClientOptions {
             sockets,
+            security: self.security.clone(),
             connect_timeout: REQUEST_TIMEOUT,
             request_timeout: REQUEST_TIMEOUT,
             ..Default::default()

@@ -25,6 +25,7 @@ use super::local_replica::DiskWork;
 use super::{LocalReplica, PartitionId, by_topic, truncations};
 use crate::Broker;
 use crate::inbox::Inbox;
+use crate::outgoing::Route;
 use crate::small_parts::SmallParts;
 
 /// The timestamps with which ListOffsets asks for the log start offset and the log end offset.
@@ -215,7 +216,7 @@ impl Fetcher {
         let address = self.broker.inter_broker_address(&committed, self.id.leader);
         let address = address.ok_or_else(|| Failure::NoListener(config.network.inter_broker_listener.clone()))?;
         let client_id = format!("broker-{}-fetcher-{}", self.broker.node_id, self.id.number);
-        let mut options = self.broker.client_options(client_id, config.replication.socket_timeout);
+        let mut options = self.broker.client_options(Route::InterBroker, client_id, config.replication.socket_timeout);
         // The first batch of a response can exceed `replica.fetch.response.max.bytes`.
         let requested = usize::try_from(config.replication.fetch_response_bytes_max).unwrap_or(0);
         options.response_bytes_max += requested.max(config.limits.request_bytes_max);

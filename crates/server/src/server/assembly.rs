@@ -27,6 +27,7 @@ use crate::membership::{Incarnation, Membership};
 use crate::meters::Meters;
 use crate::moves::Moves;
 use crate::network::Network;
+use crate::outgoing::{Outgoing, Route};
 use crate::producer_ids::ProducerIds;
 use crate::publisher::{Publisher, Queue, Update};
 use crate::quotas::Quotas;
@@ -40,6 +41,7 @@ use crate::{Broker, api};
 pub(super) struct Assembly<'a> {
     pub(super) host: Host,
     pub(super) sockets: Arc<dyn Sockets>,
+    pub(super) outgoing: Outgoing,
     pub(super) config: BrokerConfig,
     pub(super) options: &'a ServerOptions,
     pub(super) cluster_id: String,
@@ -87,7 +89,12 @@ impl Assembly<'_> {
         let endpoint = |Listener { name, host, port, .. }| Endpoint { name, host, port };
         let network = QuorumNetwork {
             endpoints: self.listeners.advertised_controllers.iter().cloned().map(endpoint).collect(),
-            ..QuorumNetwork::of(&config, self.cluster_id.clone(), Arc::clone(&self.sockets))
+            ..QuorumNetwork::of(
+                &config,
+                self.cluster_id.clone(),
+                Arc::clone(&self.sockets),
+                self.outgoing.security(Route::Controller),
+            )
         };
         let first_records = move |formatted| controller::bootstrap(formatted, &config);
         let joined =
@@ -106,10 +113,11 @@ impl Assembly<'_> {
         published: watch::Receiver<Arc<CommittedImage>>,
         stopping: watch::Receiver<bool>,
     ) -> Broker {
-        let Assembly { host, sockets, config, options, cluster_id, directories, listeners } = self;
+        let Assembly { host, sockets, outgoing, config, options, cluster_id, directories, listeners } = self;
         let (node_id, listeners) = (config.node.id, listeners.kinds());
         Broker {
             sockets,
+            outgoing,
             cluster_id,
             node_id,
             quorum,

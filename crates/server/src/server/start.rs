@@ -20,6 +20,7 @@ use crate::membership::{active_controller, registration, single_node, stored_epo
 use crate::memory::MemoryShares;
 use crate::moves::Mover;
 use crate::network::{Gate, Limits};
+use crate::outgoing::{Outgoing, Route};
 use crate::replacement::{self, Preparation};
 use crate::status::{BrokerStatus, Serving, Stage};
 use crate::{
@@ -42,8 +43,10 @@ impl Server {
         config: BrokerConfig,
         options: ServerOptions,
     ) -> Result<Server, StartError> {
+        let outgoing = Outgoing::new(&config).map_err(StartError::Join)?;
         if let Some(replacement) = options.replacement {
-            Preparation { host: &host, sockets: &sockets, config: &config, options: &options, replacement }
+            let security = outgoing.security(Route::Controller);
+            Preparation { host: &host, sockets: &sockets, security, config: &config, options: &options, replacement }
                 .run()
                 .await?;
         }
@@ -56,8 +59,16 @@ impl Server {
         let directories = Arc::new(log_dirs::open(&host, &config, &loaded, &options)?);
         let cluster_id = loaded.directories.into_iter().next().map(|first| first.cluster_id).unwrap_or_default();
         let (event_sender, events) = unbounded_channel();
-        let assembly =
-            Assembly { host, sockets, config, options: &options, cluster_id, directories, listeners: &listeners };
+        let assembly = Assembly {
+            host,
+            sockets,
+            outgoing,
+            config,
+            options: &options,
+            cluster_id,
+            directories,
+            listeners: &listeners,
+        };
         let mut server = assembly.finish(event_sender, status, http).await?;
         let Err(error) = server.serve(listeners, events, &options).await else { return Ok(server) };
         match (error, server.stop().await) {

@@ -2,6 +2,7 @@
 
 mod background;
 mod environment;
+mod exposure;
 mod java;
 mod watchdog;
 
@@ -10,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use config::{BrokerConfig, ConfigError, HostPort, Listener, Notice, Properties};
+use config::{BrokerConfig, ConfigError, HostPort, Listener, Notice, Properties, SecurityProtocol};
 use host::{DeniedDirectory, Host};
 use net::TcpSockets;
 use protocol::Uuid;
@@ -114,7 +115,7 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
     let (config, notices) = read_config(&properties)?;
     warn_of_utf8(&properties);
     log_notices(&notices);
-    warn_of_open_listeners(&config);
+    exposure::warn(&config);
     java::warn_of_variables();
     if !args.environment {
         environment::warn_of_unused();
@@ -385,18 +386,6 @@ fn log_notices(notices: &[Notice]) {
     }
 }
 
-/// Yeoul has no encryption and no authentication yet, so that a listener is as open as the network around it.
-fn warn_of_open_listeners(config: &BrokerConfig) {
-    let reachable: Vec<String> = config.network.reachable().map(Listener::to_string).collect();
-    if !reachable.is_empty() {
-        tracing::warn!(
-            hint = "allow only trusted hosts in the firewall, or listen on 127.0.0.1",
-            "no encryption, no authentication: everyone who can connect to {} may read and change all data",
-            reachable.join(", ")
-        );
-    }
-}
-
 /// Logs the limit on open files. A connection needs one file, a segment that is being read up to two.
 fn log_open_files_limit(limit: u64) {
     if limit < OPEN_FILES_MIN {
@@ -475,9 +464,9 @@ fn greet(server: &Server, reads_environment: bool, data: &str) {
     let is_local = server.addresses().iter().all(|(_, bound)| bound.ip().is_loopback());
     let other_address = (!is_local || !advertised.is_loopback()).then(|| other_address(advertised, reads_environment));
     if crate::logging::is_json() {
-        tracing::info!(address, data, hint = other_address, "ready: any Kafka client can connect");
+        tracing::info!(address, data, hint = other_address, "ready: {}", clients(advertised.protocol));
     } else {
-        crate::logging::print(&greeting(&program(), address, other_address.as_deref(), data));
+        crate::logging::print(&greeting(&program(), address, advertised.protocol, other_address.as_deref(), data));
     }
 }
 
@@ -488,13 +477,30 @@ fn other_address(advertised: &Listener, reads_environment: bool) -> String {
     format!("if clients cannot reach this address, set another one: {setting}={name}://HOST:PORT")
 }
 
-fn greeting(program: &str, address: &str, other_address: Option<&str>, data: &str) -> String {
+fn clients(protocol: SecurityProtocol) -> String {
+    match protocol {
+        SecurityProtocol::Plaintext => "any Kafka client can connect".to_owned(),
+        secured => format!("Kafka clients with security.protocol={} can connect", secured.name()),
+    }
+}
+
+fn greeting(
+    program: &str,
+    address: &str,
+    protocol: SecurityProtocol,
+    other_address: Option<&str>,
+    data: &str,
+) -> String {
     let version = env!("CARGO_PKG_VERSION");
     let other_address = other_address.map(|text| format!("({text})\n")).unwrap_or_default();
-    let broker = if address == DEFAULT_BROKER { String::new() } else { format!(" --bootstrap-server {address}") };
+    let mut broker = if address == DEFAULT_BROKER { String::new() } else { format!(" --bootstrap-server {address}") };
+    if protocol != SecurityProtocol::Plaintext {
+        broker.push_str(" --command-config client.properties");
+    }
+    let clients = clients(protocol);
     format!(
         "\n\
-         Yeoul {version} is ready: any Kafka client can connect to {address}\n\
+         Yeoul {version} is ready: {clients} to {address}\n\
          {other_address}\
          Data directory: {data}\n\
          The broker acknowledges a record once it is on disk.\n\
@@ -557,12 +563,17 @@ mod tests {
 
     #[test]
     fn the_greeting_names_the_address_and_a_command_that_works_with_it() {
-        let text = greeting("bin/yeoul", "127.0.0.1:9092", None, "/data");
+        let text = greeting("bin/yeoul", "127.0.0.1:9092", SecurityProtocol::Plaintext, None, "/data");
         assert!(text.contains("connect to 127.0.0.1:9092"));
         assert!(text.contains("bin/yeoul topics --create --topic greetings"));
         assert!(text.contains("/data"));
-        let text = greeting("yeoul", "127.0.0.1:9192", None, "/data");
+        let text = greeting("yeoul", "127.0.0.1:9192", SecurityProtocol::Plaintext, None, "/data");
         assert!(text.contains("yeoul topics --bootstrap-server 127.0.0.1:9192 --create --topic greetings"));
+        let text = greeting("yeoul", "127.0.0.1:9092", SecurityProtocol::SaslSsl, None, "/data");
+        assert!(
+            text.contains("=SASL_SSL can connect")
+                && text.contains("topics --command-config client.properties --create")
+        );
     }
 
     #[tokio::test]

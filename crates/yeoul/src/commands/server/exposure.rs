@@ -1,0 +1,83 @@
+//! Warnings about listeners that other machines can use without authentication.
+
+use config::{BrokerConfig, HostPort, Listener, SecurityProtocol};
+
+/// Logs one line for Kafka's listeners, and one for the HTTP listener.
+pub fn warn(config: &BrokerConfig) {
+    for warning in [open_listeners(config), open_http_listener(config)].into_iter().flatten() {
+        tracing::warn!("{warning}");
+    }
+}
+
+fn open_listeners(config: &BrokerConfig) -> Option<String> {
+    let open: Vec<&Listener> = config.network.reachable().filter(|listener| !authenticates(config, listener)).collect();
+    let is_plaintext = open.iter().all(|listener| listener.protocol == SecurityProtocol::Plaintext);
+    let lack = if is_plaintext { "no encryption, no authentication" } else { "no authentication" };
+    let has_authorizer = config.values().text("authorizer.class.name").is_some_and(|name| !name.is_empty());
+    let result = if has_authorizer { "has the permissions of User:ANONYMOUS" } else { "may read and change all data" };
+    let addresses = open.iter().map(ToString::to_string).reduce(|all, next| format!("{all}, {next}"))?;
+    Some(format!(
+        "{lack}: everyone who can connect to {addresses} {result}. Run `yeoul security init` to set up TLS and logins, or listen on 127.0.0.1"
+    ))
+}
+
+fn authenticates(config: &BrokerConfig, listener: &Listener) -> bool {
+    let file = &config.values().file;
+    let own = file.get(&format!("listener.name.{}.ssl.client.auth", listener.name.to_lowercase()));
+    match listener.protocol {
+        SecurityProtocol::Plaintext => false,
+        SecurityProtocol::Ssl => {
+            own.or(file.get("ssl.client.auth")).is_some_and(|text| text.eq_ignore_ascii_case("required"))
+        }
+        SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl => true,
+    }
+}
+
+fn open_http_listener(config: &BrokerConfig) -> Option<String> {
+    let (host, port) = config.monitoring.http_listener.as_ref().filter(|(host, _)| !config::is_loopback(host))?;
+    Some(format!(
+        "the HTTP listener has no authentication: everyone who can connect to {} can read metrics and the names of topics, groups and \
+         clients. Allow only trusted hosts in the firewall, or set yeoul.http.listener=127.0.0.1:{port}",
+        HostPort(host, *port)
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+
+    fn config(pairs: &[&str]) -> BrokerConfig {
+        let mut properties = BrokerConfig::standalone(Path::new("/data"));
+        pairs.iter().for_each(|pair| properties.set_pair(pair).unwrap());
+        BrokerConfig::of_stopped_node(&properties).unwrap().0
+    }
+
+    fn warning(protocol: &str, setting: &str) -> Option<String> {
+        let map = format!("listener.security.protocol.map=OUT:{protocol},CONTROLLER:PLAINTEXT");
+        open_listeners(&config(&[
+            "listeners=OUT://:9092,CONTROLLER://127.0.0.1:9093",
+            "inter.broker.listener.name=OUT",
+            &map,
+            setting,
+        ]))
+    }
+
+    #[test]
+    fn only_a_reachable_listener_without_authentication_causes_a_warning() {
+        assert_eq!(open_listeners(&config(&[])), None);
+        let plaintext = warning("PLAINTEXT", "ssl.client.auth=required").unwrap();
+        assert!(plaintext.contains("OUT://:9092 may read") && plaintext.contains("yeoul security init"));
+        assert!(warning("SSL", "ssl.client.auth=requested").unwrap().starts_with("no authentication"));
+        assert_eq!(warning("SSL", "listener.name.out.ssl.client.auth=required"), None);
+        assert_eq!(warning("SASL_SSL", "ssl.client.auth=none"), None);
+    }
+
+    #[test]
+    fn an_http_listener_beyond_loopback_causes_a_warning() {
+        assert!(open_http_listener(&config(&["yeoul.http.listener=:9095"])).is_some());
+        assert_eq!(open_http_listener(&config(&["yeoul.http.listener=[::1]:9095"])), None);
+        assert_eq!(open_http_listener(&config(&[])), None);
+    }
+}
