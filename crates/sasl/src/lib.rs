@@ -1,6 +1,7 @@
 //! SASL logins, for servers and clients: PLAIN, SCRAM, OAUTHBEARER and JAAS lines (pure).
 
 pub mod client;
+pub mod server;
 
 mod delegation;
 mod jaas;
