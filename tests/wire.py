@@ -1,5 +1,9 @@
 """Sends requests and receives responses over one connection."""
 
+import base64
+import hashlib
+import hmac
+import os
 import socket
 import struct
 
@@ -43,6 +47,36 @@ class Closed(Exception):
     """The broker has closed the connection."""
 
 
+class LoginFailed(Exception):
+    """The broker has rejected a login. The arguments are the error code and the message."""
+
+
+def scram_messages(mechanism, user, password, extension=""):
+    """A generator of the client's SCRAM messages, which receives the server's messages. It checks the server's signature."""
+    digest = mechanism.removeprefix("SCRAM-").replace("-", "").lower()
+    bare = f"n={user.replace('=', '=3D').replace(',', '=2C')},r={os.urandom(12).hex()}{extension}"
+    challenge = (yield f"n,,{bare}".encode()).decode()
+    fields = dict(field.split("=", 1) for field in challenge.split(","))
+    salted = hashlib.pbkdf2_hmac(digest, password.encode(), base64.b64decode(fields["s"]), int(fields["i"]))
+    client_key, last = hmac.digest(salted, b"Client Key", digest), f"c=biws,r={fields['r']}"
+    signed = f"{bare},{challenge},{last}".encode()
+    signature = hmac.digest(hashlib.new(digest, client_key).digest(), signed, digest)
+    verifier = yield f"{last},p=".encode() + base64.b64encode(bytes(a ^ b for a, b in zip(client_key, signature)))
+    if verifier != b"v=" + base64.b64encode(hmac.digest(hmac.digest(salted, b"Server Key", digest), signed, digest)):
+        raise Malformed(f"the server's signature {verifier} is wrong")
+
+
+def login_messages(mechanism, user, password, extension=""):
+    """Like scram_messages, for any mechanism. For OAUTHBEARER, the password is the token."""
+    if mechanism == "PLAIN":
+        yield f"\0{user}\0{password}".encode()
+    elif mechanism == "OAUTHBEARER":
+        if (yield f"n,,\1auth=Bearer {password}\1\1".encode()):
+            yield b"\1"
+    else:
+        yield from scram_messages(mechanism, user, password, extension)
+
+
 class Connection:
     """A connection to a broker. Correlation ids start at 1."""
 
@@ -51,6 +85,7 @@ class Connection:
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.asked = []
         self.last_id = 0
+        self.session_lifetime_ms = 0
 
     def send(self, api, version, fields, client_id=CLIENT_ID):
         """Sends a request without waiting for the response."""
@@ -88,6 +123,26 @@ class Connection:
         """Sends a request, and returns its response."""
         self.send(api, version, fields)
         return self.receive()
+
+    def log_in(self, user, password, mechanism="PLAIN", is_token=False):
+        """Logs in or authenticates again, and returns the connection. For a delegation token, pass its id and its HMAC in Base64."""
+        code = self.ask("SaslHandshake", 1, {"mechanism": mechanism})["error_code"]
+        if code:
+            raise LoginFailed(code, None)
+        messages, reply = login_messages(mechanism, user, password, ",tokenauth=true" if is_token else ""), None
+        while True:
+            try:
+                reply = self.authenticate(messages.send(reply))
+            except StopIteration:
+                return self
+
+    def authenticate(self, token):
+        """Sends a SASL token, and returns the server's token."""
+        answer = self.ask("SaslAuthenticate", 2, {"auth_bytes": token})
+        if answer["error_code"]:
+            raise LoginFailed(answer["error_code"], answer["error_message"])
+        self.session_lifetime_ms = answer["session_lifetime_ms"]
+        return answer["auth_bytes"]
 
     def close(self):
         """Closes the connection."""

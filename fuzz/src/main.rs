@@ -3,6 +3,7 @@
 mod batches;
 #[path = "../../crates/protocol/tests/dispatch/mod.rs"]
 mod dispatch;
+mod login;
 mod mutate;
 mod targets;
 #[path = "../../crates/protocol/tests/wire/mod.rs"]
@@ -125,9 +126,9 @@ impl Run {
             let copy = Encoded { bytes: kept.input.bytes.clone(), lengths: kept.input.lengths.clone() };
             return (kept.target, kept.version, copy);
         }
-        // Batches are the last of hundreds of targets, but contain more code than most, so they are chosen more often.
-        let last = self.targets.len() - 1;
-        let target = if self.source.one_in(15) { last } else { self.source.below(self.targets.len()) };
+        // Logins and batches are the last of hundreds of targets, but contain more code than most, so they are chosen more often.
+        let last = self.targets.len() - 1 - self.source.below(2);
+        let target = if self.source.one_in(8) { last } else { self.source.below(self.targets.len()) };
         let version = self.targets[target].random_version(&mut self.source);
         let seed = self.targets[target].seed(version, &mut self.source);
         (target, version, seed)

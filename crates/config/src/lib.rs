@@ -14,6 +14,7 @@ mod listener;
 mod logger;
 mod pattern;
 mod properties;
+mod providers;
 mod reference;
 mod setting;
 mod throttled_replicas;
@@ -39,6 +40,7 @@ pub use listener::{HostPort, Listener, SecurityProtocol, is_loopback, parse_host
 pub use logger::{LOGGERS, LogLevel, LogLevels, ROOT_LOGGER, is_logger};
 pub use pattern::Pattern;
 pub use properties::{Properties, PropertiesError};
+pub use providers::{Sources, resolve_references};
 pub use reference::reference_page;
 pub use setting::{Bounds, Importance, Kind, Preset, Scope, Setting, Update, nearest, setting, settings};
 pub use throttled_replicas::ThrottledReplicas;

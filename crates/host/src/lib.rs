@@ -28,7 +28,7 @@ pub use other_processes::{
     OtherProcess, end_with_parent, is_paused, other_processes, own_program, pause, resume, terminate,
     terminate_and_wait,
 };
-pub use process::{ProcessUsage, ignores_signal, process_usage, raise_open_files};
+pub use process::{ProcessUsage, forbid_core_dumps, ignores_signal, process_usage, raise_open_files};
 pub use random::{OsRandom, Random};
 pub use real_disk::RealDisk;
 

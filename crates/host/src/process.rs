@@ -34,6 +34,12 @@ pub fn raise_open_files() -> u64 {
     limit.unwrap_or(u64::MAX)
 }
 
+/// Keeps passwords and keys out of core dumps. The soft limit becomes 1, because Linux ignores 0 if it pipes dumps to a program.
+pub fn forbid_core_dumps() {
+    // With a hard limit of 0, the call fails and the soft limit stays 0.
+    let _ = setrlimit(Resource::Core, Rlimit { current: Some(1), ..getrlimit(Resource::Core) });
+}
+
 /// Whether the parent process made this process ignore a signal, as `nohup` does with SIGHUP.
 pub fn ignores_signal(number: i32) -> bool {
     fs::read_to_string("/proc/self/status").is_ok_and(|status| is_ignored(&status, number))

@@ -49,6 +49,11 @@ impl Security {
         self.scram.values()
     }
 
+    /// Returns the delegation token with this id.
+    pub fn token(&self, id: &str) -> Option<&Arc<DelegationTokenRecord>> {
+        self.tokens.get(id)
+    }
+
     /// Returns all delegation tokens, ordered by id.
     pub fn tokens(&self) -> impl Iterator<Item = &Arc<DelegationTokenRecord>> {
         self.tokens.values()

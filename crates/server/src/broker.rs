@@ -26,6 +26,7 @@ use crate::directories::Directories;
 use crate::fetch_sessions::FetchSessions;
 use crate::groups::Groups;
 use crate::loggers::Loggers;
+use crate::logins::Logins;
 use crate::membership::Membership;
 use crate::meters::Meters;
 use crate::moves::Moves;
@@ -99,6 +100,7 @@ pub struct Broker {
     pub(crate) fetch_sessions: FetchSessions,
     pub(crate) client_metrics: ClientMetrics,
     pub(crate) quotas: Arc<Quotas>,
+    pub(crate) logins: Logins,
     pub(crate) meters: Meters,
     /// The exporter of request spans. None if tracing is disabled.
     pub(crate) tracer: Option<Tracer>,

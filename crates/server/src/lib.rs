@@ -5,6 +5,7 @@
 //! | framing, and the order of requests and responses | [`network`] |
 //! | the supported APIs and their handlers | `api` |
 //! | the permissions of clients | `access`, `api::guards` |
+//! | SASL logins and their credentials | `logins`, `api::sasl` |
 //! | applying committed metadata to logs, settings and coordinators | `publisher` |
 //! | requests to the active controller and to other brokers | `controller_channel`, `broker_channel`, `outgoing` |
 //! | leaders and followers of partitions | `replication` |
@@ -40,6 +41,7 @@ mod journal_watch;
 mod listeners;
 mod log_settings;
 mod loggers;
+mod logins;
 mod long_work;
 mod membership;
 mod memory;

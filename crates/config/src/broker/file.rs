@@ -30,6 +30,8 @@ pub(super) fn check(file: &Properties, filled: &Properties) -> (Vec<ConfigError>
             },
             None if super::authorization::KEYS.contains(&key) => {}
             None if key.starts_with("yeoul.") => errors.push(unknown_own(key)),
+            None if key.starts_with("config.providers.") => {}
+            None if let Some(row) = of_login(key) => errors.extend(parse(row, value).err().map(ConfigError::new)),
             None if of_listener(key).is_some() => {
                 let checked = of_listener(key).map_or(Ok(()), |row| parse(row, value).map(drop));
                 errors.extend(checked.err().map(ConfigError::new));
@@ -103,6 +105,13 @@ fn of_listener(key: &str) -> Option<&'static Setting> {
     let (_, name) = key.strip_prefix("listener.name.")?.split_once('.')?;
     let acts = matches!(name, "max.connections" | "max.connection.creation.rate");
     setting(Scope::Broker, name).filter(|_| acts)
+}
+
+/// The SASL setting that a key sets for one listener or one of its mechanisms, as `listener.name.external.plain.sasl.jaas.config`.
+fn of_login(key: &str) -> Option<&'static Setting> {
+    let (_, name) = key.strip_prefix("listener.name.")?.split_once('.')?;
+    let row = setting(Scope::Broker, name).or_else(|| setting(Scope::Broker, name.split_once('.')?.1))?;
+    (row.supported && (row.name.starts_with("sasl.") || row.name == "connections.max.reauth.ms")).then_some(row)
 }
 
 // Kafka passes unknown keys to its plugins, so existing files contain them: an unknown key must not prevent the start.

@@ -281,16 +281,14 @@ fn a_file_with_rules_that_are_not_enforced_is_refused_with_all_of_them_at_once()
         "authorizer.class.name=kafka.security.authorizer.AclAuthorizer",
         "create.topic.policy.class.name=a.Policy",
         "listener.name.sasl_ssl.ssl.client.auth=required",
-        "config.providers=file",
-        "ssl.keystore.password=${file:/secrets:password}",
     ];
     let named = ["authorizer.class.name", "listeners", "create.topic.policy.class.name", "ssl.client.auth"];
     let said = errors(&secured);
-    assert_eq!(said.len(), 5, "{said:#?}");
-    for (name, message) in named.into_iter().chain(["ssl.keystore.password"]).zip(&said) {
+    assert_eq!(said.len(), 4, "{said:#?}");
+    for (name, message) in named.into_iter().zip(&said) {
         assert!(message.starts_with(&format!("`{name}` ")), "{message}");
     }
-    assert_eq!(errors(&[&secured[..], &["num.partitions=x"]].concat()).len(), 6);
+    assert_eq!(errors(&[&secured[..], &["num.partitions=x"]].concat()).len(), 5);
 }
 
 #[test]

@@ -20,7 +20,7 @@ const RULES: &[(&str, &str)] = &[
 pub(super) fn check(layers: &Layers) -> Vec<ConfigError> {
     let rules = RULES.iter().filter(|(name, _)| is_set(layers, name));
     let rules = rules.map(|(name, lacking)| ConfigError::new(format!("`{name}` is set, but Yeoul {lacking} yet")));
-    let mut errors: Vec<ConfigError> = listeners(layers).into_iter().chain(rules).chain(providers(layers)).collect();
+    let mut errors: Vec<ConfigError> = listeners(layers).into_iter().chain(rules).collect();
     if let Some(last) = errors.pop() {
         errors.push(last.with_hint(
             "every client that can reach Yeoul may read and change everything. If that is acceptable, remove these settings and use \
@@ -47,20 +47,12 @@ fn listeners(layers: &Layers) -> Vec<ConfigError> {
     let protocols = protocols(layers, &controller_names(layers)).unwrap_or_default();
     // Listeners that cannot be parsed have an error of their own.
     let listeners = parse_listeners(&layers.list("listeners"), &protocols, true).unwrap_or_default();
-    let protected = listeners.iter().filter(|listener| listener.protocol != SecurityProtocol::Plaintext);
+    let protected = listeners
+        .iter()
+        .filter(|listener| matches!(listener.protocol, SecurityProtocol::Ssl | SecurityProtocol::SaslSsl));
     let refused = |listener: &crate::Listener| {
         let (name, protocol) = (&listener.name, listener.protocol.name());
-        ConfigError::new(format!("`listeners` has `{name}` with {protocol}, but Yeoul supports only PLAINTEXT yet"))
+        ConfigError::new(format!("`listeners` has `{name}` with {protocol}, but Yeoul does not support TLS yet"))
     };
     protected.map(refused).collect()
-}
-
-/// Values such as `${file:/secrets:password}`, which Yeoul would read as they are written.
-fn providers(layers: &Layers) -> Vec<ConfigError> {
-    let starts: Vec<String> = layers.list("config.providers").iter().map(|name| format!("${{{name}:")).collect();
-    let used = layers.file.iter().filter(|(_, value)| starts.iter().any(|start| value.contains(start)));
-    let refused = |(key, _)| {
-        ConfigError::new(format!("`{key}` takes its value from `config.providers`, but Yeoul calls none yet"))
-    };
-    used.map(refused).collect()
 }

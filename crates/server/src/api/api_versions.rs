@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
-use protocol::{ApiKey, ErrorCode};
+use protocol::{ApiKey, DecodeError, ErrorCode, Message, Reader};
 
 use super::{Call, Handle, Row, rows_on};
 use crate::Broker;
@@ -12,6 +12,8 @@ use crate::network::{Done, Software, Started};
 
 /// The first version with the name and version of the client software.
 const SOFTWARE_SINCE: i16 = 3;
+/// The limit for the stored name or version of the client software.
+const SOFTWARE_CHARS_MAX: usize = 256;
 /// The first version with the cluster and node that the client expects.
 const TARGET_SINCE: i16 = 5;
 /// The first version that lists supported features whose minimum level is 0, which means disabled.
@@ -19,18 +21,34 @@ const LEVEL_ZERO_SINCE: i16 = 4;
 
 impl Handle for ApiVersionsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        let response = match refusal(&self, broker, &call) {
-            None if call.version >= SOFTWARE_SINCE => {
-                let (name, version) = (self.client_software_name, self.client_software_version);
-                // Fails if the client has sent its software before, which changes nothing.
-                let _ = call.peer.software.set(Software { name, version });
-                supported(broker, &call)
-            }
-            Some(error) => ApiVersionsResponse { error_code: error.code(), ..Default::default() },
-            None => supported(broker, &call),
-        };
-        call.done(&response)
+        call.done(&answer(self, broker, &call))
     }
+}
+
+/// Answers a client that has not logged in. As in Kafka, the response does not reveal whether the client has guessed the cluster id.
+pub(super) fn before_login(broker: &Broker, call: &Call, mut reader: Reader) -> Result<Done, DecodeError> {
+    if !rows_on(call.listener).any(|row| row.key == call.key && row.versions(broker).contains(call.version)) {
+        return Ok(unsupported(broker, call));
+    }
+    let request = ApiVersionsRequest::decode(&mut reader, call.version)?;
+    Ok(call.respond(&answer(ApiVersionsRequest { cluster_id: None, node_id: -1, ..request }, broker, call)))
+}
+
+fn answer(request: ApiVersionsRequest, broker: &Broker, call: &Call) -> ApiVersionsResponse {
+    if let Some(error) = refusal(&request, broker, call) {
+        return ApiVersionsResponse { error_code: error.code(), ..Default::default() };
+    }
+    if call.version >= SOFTWARE_SINCE {
+        let [name, version] = [request.client_software_name, request.client_software_version].map(shortened);
+        // Fails if the client has sent its software before, which changes nothing.
+        let _ = call.peer.software.set(Software { name, version });
+    }
+    supported(broker, call)
+}
+
+/// Limits the memory that a connection keeps, even before its login.
+fn shortened(name: String) -> String {
+    name.chars().take(SOFTWARE_CHARS_MAX).collect()
 }
 
 fn refusal(request: &ApiVersionsRequest, broker: &Broker, call: &Call) -> Option<ErrorCode> {

@@ -44,6 +44,7 @@ fn open(envelope: EnvelopeRequest, broker: &Arc<Broker>, outer: &Call) -> Result
         address: SocketAddr::new(address, 0),
         identity,
         software: OnceLock::new(),
+        session: None,
         rejected_batches: Default::default(),
         ..*outer.peer
     };

@@ -58,6 +58,7 @@ mod operations;
 mod produce;
 mod push_telemetry;
 mod raft_voters;
+mod sasl;
 mod scram_credentials;
 mod sync_group;
 mod throttling;
@@ -90,8 +91,8 @@ use protocol::messages::{
     ListConfigResourcesRequest, ListGroupsRequest, ListOffsetsRequest, ListPartitionReassignmentsRequest,
     ListTransactionsRequest, MetadataRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest,
     OffsetForLeaderEpochRequest, ProduceRequest, PushTelemetryRequest, RemoveRaftVoterRequest, RequestHeader,
-    SyncGroupRequest, TxnOffsetCommitRequest, UnregisterBrokerRequest, UnregisterControllerRequest,
-    UpdateFeaturesRequest, UpdateRaftVoterRequest, VoteRequest, WriteTxnMarkersRequest,
+    SaslAuthenticateRequest, SaslHandshakeRequest, SyncGroupRequest, TxnOffsetCommitRequest, UnregisterBrokerRequest,
+    UnregisterControllerRequest, UpdateFeaturesRequest, UpdateRaftVoterRequest, VoteRequest, WriteTxnMarkersRequest,
 };
 use protocol::{
     ApiKey, Listener, Message, Reader, Request, Uuid, VersionRange, Writer, decode_request_header,
@@ -146,6 +147,7 @@ const ROWS: &[Row] = &[
     row::<SyncGroupRequest>(),
     row::<DescribeGroupsRequest>(),
     row::<ListGroupsRequest>(),
+    row::<SaslHandshakeRequest>().on_controllers(),
     row::<ApiVersionsRequest>().on_controllers(),
     row::<CreateTopicsRequest>().on_controllers(),
     row::<DeleteTopicsRequest>().on_controllers(),
@@ -164,6 +166,7 @@ const ROWS: &[Row] = &[
     row::<AlterConfigsRequest>().on_controllers(),
     row::<AlterReplicaLogDirsRequest>(),
     row::<DescribeLogDirsRequest>(),
+    row::<SaslAuthenticateRequest>().on_controllers(),
     row::<CreatePartitionsRequest>().on_controllers(),
     row::<DeleteGroupsRequest>(),
     row::<ElectLeadersRequest>().on_controllers(),
@@ -446,6 +449,9 @@ impl Service for Requests {
     type Ticket = Ticket;
 
     fn start(&self, peer: &Arc<Peer>, frame: Bytes) -> (Ticket, Started) {
+        if let Some(login) = sasl::intercept(&self.broker, peer, &frame) {
+            return (None, login);
+        }
         let mut ticket = None;
         let mut started =
             self.dispatch(peer, frame, &mut ticket).unwrap_or_else(|reason| Started::Done(Done::Close(reason)));

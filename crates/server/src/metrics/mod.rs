@@ -57,6 +57,7 @@ fn of_serving(
     let mut families = requests::of_apis(&broker.meters);
     families.extend(requests::of_connections(broker));
     families.extend(quotas::of_quotas(broker));
+    families.extend(requests::of_logins(broker));
     families.extend(partitions::of_partitions(broker));
     families.extend(cluster::of_cluster(broker));
     families.extend(cluster::of_quorum(broker));

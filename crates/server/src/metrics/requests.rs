@@ -6,6 +6,7 @@ use meter::{Histogram, HistogramReading};
 
 use super::family::{Family, Labels, Value};
 use crate::Broker;
+use crate::logins::Outcome;
 use crate::meters::{ApiMeter, Meters};
 
 /// A phase of requests: metric name, help text and histogram.
@@ -43,6 +44,39 @@ const SIZES: [Phase; 2] = [
     ("kafka_network_requestmetrics_requestbytes", "Size of requests", |api| &api.request_bytes),
     ("yeoul_requestmetrics_responsebytes", "Size of responses", |api| &api.response_bytes),
 ];
+
+const LOGINS: [(&str, &str, Outcome); 5] = [
+    ("kafka_server_socket_server_metrics_successful_authentication", "Successful SASL logins", Outcome::Authenticated),
+    ("kafka_server_socket_server_metrics_failed_authentication", "Failed SASL logins", Outcome::FailedAuthentication),
+    (
+        "kafka_server_socket_server_metrics_successful_reauthentication",
+        "Successful re-authentications",
+        Outcome::Reauthenticated,
+    ),
+    (
+        "kafka_server_socket_server_metrics_failed_reauthentication",
+        "Failed re-authentications",
+        Outcome::FailedReauthentication,
+    ),
+    (
+        "kafka_server_socket_server_metrics_expired_connections_killed_count",
+        "Connections that were closed because their session had ended",
+        Outcome::Expired,
+    ),
+];
+
+/// Returns the metrics of logins, for each listener with SASL.
+pub(super) fn of_logins(broker: &Broker) -> Vec<Family> {
+    let family = |(name, help, outcome)| {
+        let mut family = Family::counter(name, help);
+        for (index, (name, _)) in broker.listeners.iter().enumerate() {
+            let Some(listener) = broker.logins.listener(index) else { continue };
+            family.add(vec![("listener", name.clone())], Value::Counter(listener.count(outcome)));
+        }
+        family
+    };
+    LOGINS.map(family).into()
+}
 
 /// Returns the metrics by API: requests, errors, phases and sizes.
 pub(super) fn of_apis(meters: &Meters) -> Vec<Family> {

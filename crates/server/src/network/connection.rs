@@ -302,6 +302,10 @@ impl<S: Service> Connection<S> {
         match done {
             Done::Response(mut response) => {
                 let notes = std::mem::take(&mut response.notes);
+                if notes.ends_connection {
+                    self.read_closed = true;
+                    self.frames.clear();
+                }
                 let bytes = response.len();
                 let memory = Charge::of(&self.limits.responses, response.memory_bytes());
                 self.outbox.push(response);

@@ -10,6 +10,7 @@ use quorum::watch;
 
 use super::connection::Limits;
 use super::connection_state::ConnectionState;
+use super::login::log_in;
 use super::service::{Peer, Refusal, Service};
 
 /// The security of a listener. A PLAINTEXT listener has no gate.
@@ -18,6 +19,8 @@ pub struct Gate {
     pub timeout: Duration,
     /// The limits before the login. Their memory budget is separate from that of clients that have logged in.
     pub limits: Arc<Limits>,
+    /// Whether clients must log in with SASL.
+    pub has_sasl: bool,
 }
 
 /// The reason why a connection did not pass the gate.
@@ -52,7 +55,7 @@ impl Gate {
             _ = stop.wait_for(|stop| *stop) => Err(Stopped::Quietly),
             eviction = poll_fn(|cx| state.poll_evicted(cx)) => Err(Stopped::Refused(eviction.refusal())),
             () = tokio::time::sleep(self.timeout) => Err(Stopped::Refused(Refusal::SlowLogin)),
-            passed = self.run_steps(stream, peer) => passed,
+            passed = self.run_steps(stream, peer, service, state) => passed,
         };
         if let Err(Stopped::Refused(refusal)) = &passed {
             service.refused(listener, Some(address), refusal);
@@ -61,7 +64,16 @@ impl Gate {
     }
 
     /// Each step can replace the stream and the identity. Dropping the future closes the connection.
-    async fn run_steps(&self, stream: Stream, peer: Peer) -> Result<(Stream, Peer), Stopped> {
+    async fn run_steps<S: Service>(
+        &self,
+        mut stream: Stream,
+        mut peer: Peer,
+        service: &S,
+        state: &ConnectionState,
+    ) -> Result<(Stream, Peer), Stopped> {
+        if self.has_sasl {
+            peer = log_in(&mut stream, peer, service, state, &self.limits).await?;
+        }
         Ok((stream, peer))
     }
 }

@@ -382,6 +382,7 @@ impl<S: Service> Spawner<S> {
             connection_id,
             identity: Identity::anonymous(),
             software: OnceLock::new(),
+            session: None,
             rejected_batches: Default::default(),
         };
         match &self.gate {

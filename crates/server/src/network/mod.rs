@@ -10,6 +10,7 @@ mod connection_state;
 mod frame_error;
 mod gate;
 mod listener;
+mod login;
 mod outbox;
 mod response;
 mod service;

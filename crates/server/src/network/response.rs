@@ -91,6 +91,8 @@ pub struct Notes {
     pub errors: Vec<i16>,
     /// The number of error codes in the response that are 0.
     pub successes: u32,
+    /// Whether the broker closes the connection after this response.
+    pub ends_connection: bool,
 }
 
 impl Response {

@@ -9,7 +9,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use host::threads::Mutex;
 use protocol::Principal;
+use sasl::server::Session;
 use tokio::time::Instant;
 
 use super::response::{Notes, Response};
@@ -112,6 +114,8 @@ pub struct Peer {
     pub identity: Identity,
     /// The name and version of the client software, once the client has sent them (KIP-511).
     pub software: OnceLock<Software>,
+    /// None on a listener without SASL.
+    pub(crate) session: Option<Arc<Mutex<Session>>>,
     pub(crate) rejected_batches: RejectedBatches,
 }
 
@@ -132,7 +136,7 @@ impl Identity {
 }
 
 /// The client software.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Software {
     /// The name.
     pub name: String,

@@ -23,6 +23,7 @@ use crate::fetch_sessions::FetchSessions;
 use crate::groups::{self, Groups};
 use crate::http::HttpListener;
 use crate::listeners::Listeners;
+use crate::logins::Logins;
 use crate::membership::{Incarnation, Membership};
 use crate::meters::Meters;
 use crate::moves::Moves;
@@ -44,6 +45,7 @@ pub(super) struct Assembly<'a> {
     pub(super) outgoing: Outgoing,
     pub(super) config: BrokerConfig,
     pub(super) options: &'a ServerOptions,
+    pub(super) logins: Logins,
     pub(super) cluster_id: String,
     pub(super) directories: Arc<Directories>,
     pub(super) listeners: &'a Listeners,
@@ -113,7 +115,7 @@ impl Assembly<'_> {
         published: watch::Receiver<Arc<CommittedImage>>,
         stopping: watch::Receiver<bool>,
     ) -> Broker {
-        let Assembly { host, sockets, outgoing, config, options, cluster_id, directories, listeners } = self;
+        let Assembly { host, sockets, outgoing, config, options, logins, cluster_id, directories, listeners } = self;
         let (node_id, listeners) = (config.node.id, listeners.kinds());
         Broker {
             sockets,
@@ -142,6 +144,7 @@ impl Assembly<'_> {
             fetch_sessions: FetchSessions::new(config.limits.fetch_sessions_max),
             client_metrics: ClientMetrics::default(),
             quotas: Arc::new(Quotas::new(&config, Arc::clone(&host.clock))),
+            logins,
             meters: Meters::new(listeners.len(), config.limits.queued_requests_max),
             tracer: Tracer::start(&config, &host),
             loggers: options.loggers.clone(),

@@ -15,6 +15,9 @@ pub enum StartError {
     /// [`ServerOptions::interrupt`](crate::ServerOptions::interrupt) ended the start. The node has shut down cleanly.
     #[error("the node was stopped while it waited for its cluster")]
     Interrupted,
+    /// The settings of a listener are invalid.
+    #[error(transparent)]
+    Settings(#[from] config::ConfigError),
     /// The log directories belong to another node.
     #[error(transparent)]
     Directories(#[from] VerifyError),

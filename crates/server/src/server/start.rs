@@ -15,6 +15,7 @@ use super::{Server, ServerOptions, StartError, log_dirs};
 use crate::assignments::{self, Event};
 use crate::http::{self, HttpListener};
 use crate::listeners::{BindError, Bound, Listeners};
+use crate::logins::Logins;
 use crate::membership::heartbeats::Heartbeats;
 use crate::membership::{active_controller, registration, single_node, stored_epoch, voters};
 use crate::memory::MemoryShares;
@@ -44,6 +45,7 @@ impl Server {
         options: ServerOptions,
     ) -> Result<Server, StartError> {
         let outgoing = Outgoing::new(&config).map_err(StartError::Join)?;
+        let logins = Logins::start(&config)?;
         if let Some(replacement) = options.replacement {
             let security = outgoing.security(Route::Controller);
             Preparation { host: &host, sockets: &sockets, security, config: &config, options: &options, replacement }
@@ -65,6 +67,7 @@ impl Server {
             outgoing,
             config,
             options: &options,
+            logins,
             cluster_id,
             directories,
             listeners: &listeners,
@@ -201,6 +204,7 @@ impl Server {
         let request_bytes_max = config.values().size("sasl.server.max.receive.size");
         let bytes = Budget::new(LOGIN_BYTES_MAX.max(request_bytes_max));
         Some(Gate {
+            has_sasl: matches!(listener.protocol, SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl),
             timeout: Duration::from_millis(timeout_ms),
             limits: Arc::new(Limits { request_bytes_max, bytes, responses: Budget::new(usize::MAX), ..limits.clone() }),
         })

@@ -324,6 +324,12 @@ pub fn read_properties(file: &Path) -> Result<Properties, Failure> {
     Properties::read(file.display().to_string(), &content).map_err(|error| fail(&error))
 }
 
+/// Replaces references such as `${file:/etc/secrets:password}` with their values.
+pub fn resolve_references(properties: &Properties) -> Result<Properties, String> {
+    let sources = config::Sources { file: &|path| std::fs::read(path), variable: &|name| std::env::var(name).ok() };
+    config::resolve_references(properties, &sources).map_err(|error| properties.located(&error.to_string()))
+}
+
 /// Parses `key=value`. A key without an equals sign has an empty value.
 pub fn parse_pairs(pairs: &[String]) -> Result<Vec<(String, String)>, Failure> {
     let parse = |pair: &String| match pair.split_once('=').unwrap_or((pair, "")) {

@@ -21,7 +21,7 @@ use server::{Loggers, Replacement, Server, ServerOptions, StartError};
 use storage::StorageError;
 use tokio::task::JoinHandle;
 
-use super::cluster::read_properties;
+use super::cluster::{read_properties, resolve_references};
 use super::running_brokers::running_brokers;
 use crate::command_line::{self, DEFAULT_BROKER};
 use crate::failure::{self, Failure};
@@ -111,6 +111,7 @@ pub fn run(args: &ServerArgs, loggers: Loggers) -> Result<(), Failure> {
 }
 
 fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
+    host::forbid_core_dumps();
     let properties = properties(args)?;
     let (config, notices) = read_config(&properties)?;
     warn_of_utf8(&properties);
@@ -300,7 +301,7 @@ fn already_running(error: &StartError) -> Option<String> {
 
 /// Parses the settings. The error has a line for each invalid setting.
 pub fn read_config(properties: &Properties) -> Result<(BrokerConfig, Vec<Notice>), String> {
-    BrokerConfig::new(properties).map_err(|errors| all(properties, &errors))
+    BrokerConfig::new(&resolve_references(properties)?).map_err(|errors| all(properties, &errors))
 }
 
 /// The settings of a broker that was started with these arguments in this directory; none if they cannot be read any more.

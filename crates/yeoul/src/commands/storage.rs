@@ -15,7 +15,7 @@ use host::{Host, Random};
 use protocol::Uuid;
 
 use super::HELP;
-use super::cluster::read_properties;
+use super::cluster::{read_properties, resolve_references};
 use super::feature_levels;
 use super::table::Form;
 use crate::failure::Failure;
@@ -112,7 +112,7 @@ pub fn run(args: StorageArgs) -> Result<(), Failure> {
 
 /// Reads the settings of a node. The error has a line for each invalid setting.
 fn read_config(file: &Path) -> Result<BrokerConfig, Failure> {
-    let properties = read_properties(file)?;
+    let properties = resolve_references(&read_properties(file)?).map_err(Failure::Failed)?;
     let (config, notices) = BrokerConfig::of_stopped_node(&properties).map_err(|errors| {
         let lines: Vec<String> = errors.iter().map(|error| properties.located(&error.to_string())).collect();
         Failure::Failed(lines.join("\n"))

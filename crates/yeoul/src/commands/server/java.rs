@@ -14,7 +14,9 @@ const VARIABLES: [&str; 9] = [
 
 /// Logs one warning with all of them that are set.
 pub fn warn_of_variables() {
-    if let Some((names, hint)) = notice(|name| std::env::var_os(name).is_some_and(|value| !value.is_empty())) {
+    // The broker reads the JAAS file that `KAFKA_OPTS` names.
+    let is_ignored = |value: String| !value.is_empty() && !value.contains("-Djava.security.auth.login.config=");
+    if let Some((names, hint)) = notice(|name| std::env::var(name).is_ok_and(is_ignored)) {
         tracing::warn!(hint, "these environment variables have no effect, because Yeoul does not run on Java: {names}");
     }
 }

@@ -1,0 +1,240 @@
+//! Reads the SASL settings of a listener from the properties file and the JAAS file.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use client::http::{Endpoint, Url};
+use config::{ConfigError, Layers};
+use protocol::Secret;
+use sasl::LoginModule;
+use sasl::server::{JwtRules, Mechanism, Rules};
+
+use super::signing_keys::{Location, Provider};
+
+const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
+const BEARER_MODULE: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule";
+/// Settings that name a Java class for the check of credentials.
+const CLASS_SETTINGS: [&str; 2] = ["sasl.server.callback.handler.class", "sasl.oauthbearer.jwt.validator.class"];
+/// Kafka's classes whose checks Yeoul performs, below `org.apache.kafka.common.security`.
+const BUILT_IN_CLASSES: [&str; 6] = [
+    "plain.internals.PlainServerCallbackHandler",
+    "scram.internals.ScramServerCallbackHandler",
+    "oauthbearer.OAuthBearerValidatorCallbackHandler",
+    "oauthbearer.secured.OAuthBearerValidatorCallbackHandler",
+    "oauthbearer.DefaultJwtValidator",
+    "oauthbearer.BrokerJwtValidator",
+];
+const JWKS_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
+/// The time for a request to the OAuth provider.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Returns the rules of a listener, and its OAuth provider if it has one.
+pub(super) fn read(values: &Layers, listener: &str) -> Result<(Rules, Option<Provider>), ConfigError> {
+    let common = Settings::new(values, listener, None);
+    let request_bytes_max = common.values.size("sasl.server.max.receive.size");
+    let mut rules = Rules { mechanisms: common.mechanisms()?, request_bytes_max, ..Rules::default() };
+    let mut provider = None;
+    for mechanism in rules.mechanisms.clone() {
+        let settings = Settings::new(values, listener, Some(mechanism));
+        settings.check_classes()?;
+        let session_ms_max = settings.values.long("connections.max.reauth.ms");
+        rules.session_ms_max.extend((session_ms_max > 0).then_some((mechanism, session_ms_max)));
+        match mechanism {
+            Mechanism::Plain => rules.passwords = settings.passwords()?,
+            Mechanism::Scram(_) => {}
+            Mechanism::OAuthBearer => (provider, rules.jwt) = (Some(settings.provider()?), settings.jwt_rules()?),
+        }
+    }
+    Ok((rules, provider))
+}
+
+fn is_loopback(url: &str) -> bool {
+    url.parse()
+        .is_ok_and(|uri: hyper::Uri| uri.host().is_some_and(|host| config::is_loopback(host.trim_matches(['[', ']']))))
+}
+
+fn supported_mechanisms() -> String {
+    Mechanism::ALL.map(Mechanism::name).join(", ")
+}
+
+/// The settings of a listener, or of one of its mechanisms.
+struct Settings<'a> {
+    listener: &'a str,
+    /// `listener.name.LISTENER.`, followed by `MECHANISM.` if there is one.
+    prefix: String,
+    /// The properties file, in which the settings with a prefix have replaced the common ones.
+    values: Layers,
+}
+
+impl<'a> Settings<'a> {
+    fn new(all: &Layers, listener: &'a str, mechanism: Option<Mechanism>) -> Settings<'a> {
+        let of_listener = format!("listener.name.{}.", listener.to_lowercase());
+        let of_mechanism = mechanism.map(|mechanism| format!("{}.", mechanism.name().to_lowercase()));
+        let prefix = format!("{of_listener}{}", of_mechanism.unwrap_or_default());
+        let mut file = all.file.clone();
+        for prefix in [&of_listener, &prefix] {
+            let prefixed = all.file.iter().filter_map(|(key, value)| Some((key.strip_prefix(prefix.as_str())?, value)));
+            prefixed.for_each(|(key, value)| file.set(key, value));
+        }
+        Settings { listener, prefix, values: Layers { file, ..Layers::default() } }
+    }
+
+    fn text(&self, name: &str) -> Option<&str> {
+        self.values.text(name).map(str::trim).filter(|text| !text.is_empty())
+    }
+
+    fn error(&self, problem: impl std::fmt::Display, hint: impl Into<String>) -> ConfigError {
+        ConfigError::new(format!("listener {}: {problem}", self.listener)).with_hint(hint)
+    }
+
+    fn mechanisms(&self) -> Result<Vec<Mechanism>, ConfigError> {
+        let hint = || format!("set `{}sasl.enabled.mechanisms` to some of {}", self.prefix, supported_mechanisms());
+        let default = if self.values.is_set("sasl.enabled.mechanisms") { "" } else { ", Kafka's default" };
+        let parse = |name: &String| {
+            let unknown = || self.error(format!("Yeoul does not support the SASL mechanism {name}{default}"), hint());
+            Mechanism::from_name(name).ok_or_else(unknown)
+        };
+        let names = self.values.list("sasl.enabled.mechanisms");
+        if names.is_empty() {
+            return Err(self.error("No SASL mechanisms are enabled", hint()));
+        }
+        names.iter().map(parse).collect()
+    }
+
+    fn check_classes(&self) -> Result<(), ConfigError> {
+        let is_built_in = |class: &str| {
+            let name = class.trim_start_matches("class ").strip_prefix("org.apache.kafka.common.security.");
+            name.is_some_and(|name| BUILT_IN_CLASSES.contains(&name))
+        };
+        let mut classes = CLASS_SETTINGS.into_iter().filter_map(|name| Some((name, self.text(name)?)));
+        let Some((name, class)) = classes.find(|(_, class)| !is_built_in(class)) else { return Ok(()) };
+        let hint = format!("remove the setting. Yeoul itself checks logins with {}", supported_mechanisms());
+        Err(self.error(format!("`{name}` is {class}, but Yeoul cannot run this Java class"), hint))
+    }
+
+    /// Returns the login modules of a class. As in Kafka, `sasl.jaas.config` counts only with the prefix of a mechanism.
+    fn modules(&self, class: &str) -> Result<Vec<LoginModule>, ConfigError> {
+        let key = format!("{}sasl.jaas.config", self.prefix);
+        let hint = || format!("the form is `{class} required KEY=\"VALUE\";`");
+        let modules = match self.values.file.get(&key).map(LoginModule::parse) {
+            Some(parsed) => vec![parsed.map_err(|error| self.error(format!("invalid `{key}`: {error}"), hint()))?],
+            None => {
+                client::jaas_file().map_err(ConfigError::new)?.of_listener(self.listener).unwrap_or_default().to_vec()
+            }
+        };
+        Ok(modules.into_iter().filter(|module| module.class == class).collect())
+    }
+
+    fn passwords(&self) -> Result<BTreeMap<String, Secret>, ConfigError> {
+        let modules = self.modules(PLAIN_MODULE)?;
+        if modules.is_empty() {
+            let hint = format!("set `{}sasl.jaas.config={PLAIN_MODULE} required user_NAME=\"PASSWORD\";`", self.prefix);
+            return Err(
+                self.error("PLAIN is enabled, but no JAAS configuration with a PlainLoginModule lists its users", hint)
+            );
+        }
+        // The first module with a user wins.
+        let options = modules.iter().rev().flat_map(LoginModule::options);
+        Ok(options.filter_map(|(key, value)| Some((key.strip_prefix("user_")?.to_owned(), value.clone()))).collect())
+    }
+
+    fn jwt_rules(&self) -> Result<JwtRules, ConfigError> {
+        let audiences = self.values.list("sasl.oauthbearer.expected.audience");
+        let issuer = self.text("sasl.oauthbearer.expected.issuer").map(str::to_owned);
+        self.require_claim("audience", !audiences.is_empty())?;
+        self.require_claim("issuer", issuer.is_some())?;
+        let subject_claim = self.text("sasl.oauthbearer.sub.claim.name").unwrap_or("sub").to_owned();
+        let clock_skew_ms = self.values.long("sasl.oauthbearer.clock.skew.seconds").max(0) * 1000;
+        Ok(JwtRules { audiences, issuer, subject_claim, clock_skew_ms })
+    }
+
+    fn require_claim(&self, claim: &str, is_expected: bool) -> Result<(), ConfigError> {
+        let (key, waiver) =
+            (format!("sasl.oauthbearer.expected.{claim}"), format!("sasl.oauthbearer.allow.unverified.{claim}"));
+        if is_expected {
+            return Ok(());
+        }
+        if self.values.boolean(&waiver) {
+            tracing::warn!(
+                listener = self.listener,
+                "the broker accepts tokens of any {claim}, because {key} is not set"
+            );
+            return Ok(());
+        }
+        let hint =
+            format!("set it to the {claim} in the provider's tokens. To accept any {claim}, set `{waiver}=true`");
+        Err(self.error(format!("OAUTHBEARER requires `{key}`"), hint))
+    }
+
+    fn provider(&self) -> Result<Provider, ConfigError> {
+        let time = |name| self.values.long(&format!("sasl.oauthbearer.jwks.endpoint.{name}")).max(1).unsigned_abs();
+        let [refresh, backoff, backoff_max] =
+            ["refresh.ms", "retry.backoff.ms", "retry.backoff.max.ms"].map(|name| Duration::from_millis(time(name)));
+        Ok(Provider { location: self.location()?, refresh, backoff, backoff_max: backoff_max.max(backoff) })
+    }
+
+    fn location(&self) -> Result<Location, ConfigError> {
+        let hint = "set it to the provider's public keys: `https://HOST/PATH` or `file:/PATH`";
+        let missing = format!("OAUTHBEARER requires `{JWKS_URL}`, because Yeoul accepts no unsigned tokens");
+        let text = self.text(JWKS_URL).ok_or_else(|| self.error(missing, hint))?;
+        if let Some(path) = text.strip_prefix("file:") {
+            return Ok(Location::File(path.strip_prefix("//").unwrap_or(path).into()));
+        }
+        let url = Url::parse(text).ok_or_else(|| self.error(format!("`{JWKS_URL}` is not a valid URL"), hint))?;
+        if !url.is_https() && !is_loopback(text) {
+            let problem = format!("`{JWKS_URL}` uses HTTP to another machine, so an attacker could replace the keys");
+            return Err(self.error(problem, hint));
+        }
+        // Kafka takes the trust store for the provider from the options of the login module.
+        let module = self.modules(BEARER_MODULE)?.into_iter().next();
+        let option = |key: &str| Some(module.as_ref()?.text(key)?.to_owned());
+        let tls = url.is_https().then(|| tls::Connector::new(option)).transpose()?;
+        Ok(Location::Http(Box::new(Endpoint { url, tls, timeout: FETCH_TIMEOUT })))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use config::Properties;
+    use protocol::scram::ScramMechanism;
+
+    use super::*;
+
+    const OAUTH: &str = "sasl.enabled.mechanisms=OAUTHBEARER\nsasl.oauthbearer.jwks.endpoint.url=file:/keys\n";
+
+    fn rules(text: &str) -> Result<Rules, String> {
+        let values = Layers { file: Properties::parse(text).unwrap(), ..Layers::default() };
+        read(&values, "OUT").map(|(rules, _)| rules).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn the_setting_with_the_longest_prefix_wins() {
+        let text = "sasl.enabled.mechanisms=GSSAPI\nlistener.name.out.sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512\n\
+                    connections.max.reauth.ms=1\nlistener.name.out.connections.max.reauth.ms=2\n\
+                    listener.name.out.scram-sha-512.connections.max.reauth.ms=3\nlistener.name.in.connections.max.reauth.ms=4";
+        let expected = ScramMechanism::ALL.map(Mechanism::Scram).into_iter().zip([2, 3]).collect();
+        assert_eq!(rules(text).unwrap().session_ms_max, expected);
+    }
+
+    #[test]
+    fn settings_that_would_weaken_the_login_are_errors_with_advice() {
+        for (text, advice) in [
+            (
+                "",
+                "GSSAPI, Kafka's default\nhint: set `listener.name.out.sasl.enabled.mechanisms` to some of PLAIN, SCRAM",
+            ),
+            ("sasl.enabled.mechanisms=PLAIN", "listener.name.out.plain.sasl.jaas.config="),
+            (
+                "sasl.enabled.mechanisms=PLAIN\nlistener.name.out.plain.sasl.server.callback.handler.class=a.Ldap",
+                "a.Ldap",
+            ),
+            ("sasl.enabled.mechanisms=OAUTHBEARER", "no unsigned tokens"),
+            (&format!("{OAUTH}sasl.oauthbearer.expected.issuer=i"), "expected.audience"),
+            (&format!("{OAUTH}sasl.oauthbearer.allow.unverified.audience=true"), "expected.issuer"),
+            (&format!("{OAUTH}{JWKS_URL}=http://example.com/keys"), "uses HTTP"),
+        ] {
+            let error = rules(text).unwrap_err();
+            assert!(error.contains(advice), "{error}");
+        }
+    }
+}
