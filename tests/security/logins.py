@@ -31,7 +31,7 @@ TOKEN_KEY = "token-key-Zq7"
 WITH_PASSWORD = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"]
 MECHANISMS = [*WITH_PASSWORD, "OAUTHBEARER"]
 SESSION_MS = 1500
-LOGIN_TIMEOUT_MS = 3000
+LOGIN_TIMEOUT_MS = 10_000
 UNSUPPORTED_SASL_MECHANISM, ILLEGAL_SASL_STATE, SASL_AUTHENTICATION_FAILED = 33, 34, 58
 METADATA = ("Metadata", 1, {"topics": []})
 SOFTWARE = {"client_software_name": "logins", "client_software_version": "1"}
@@ -49,18 +49,41 @@ def openssl(*words, given=None):
 class SigningKey:
     """An RSA key of an OAuth provider."""
 
+    algorithm = "RS256"
+
     def __init__(self, home, name):
         self.name, self.path = name, home / f"{name}.pem"
+        self.jwks = json.dumps({"keys": [{"use": "sig", "kid": name, **self.generate()}]})
+
+    def generate(self):
         openssl("genrsa", "-out", self.path, "2048")
         modulus = bytes.fromhex(openssl("rsa", "-in", self.path, "-noout", "-modulus").decode().split("=")[1])
-        self.jwks = json.dumps({"keys": [{"kty": "RSA", "use": "sig", "kid": name, "n": encoded(modulus), "e": "AQAB"}]})
+        return {"kty": "RSA", "n": encoded(modulus), "e": "AQAB"}
+
+    def sign(self, data):
+        return openssl("dgst", "-sha256", "-sign", self.path, given=data)
 
     def token(self, header=None, **changes):
         now = int(time.time())
         claims = {"sub": "ann", "iss": "provider", "aud": "kafka", "iat": now, "exp": now + 600, **changes}
-        parts = ({"alg": "RS256", "kid": self.name, **(header or {})}, claims)
+        parts = ({"alg": self.algorithm, "kid": self.name, **(header or {})}, claims)
         signed = ".".join(encoded(json.dumps(part).encode()) for part in parts)
-        return f"{signed}.{encoded(openssl('dgst', '-sha256', '-sign', self.path, given=signed.encode()))}"
+        return f"{signed}.{encoded(self.sign(signed.encode()))}"
+
+
+class CurveKey(SigningKey):
+    """A P-256 key of an OAuth provider."""
+
+    algorithm = "ES256"
+
+    def generate(self):
+        openssl("ecparam", "-genkey", "-name", "prime256v1", "-out", self.path)
+        point = openssl("ec", "-in", self.path, "-pubout", "-outform", "DER")[-64:]
+        return {"kty": "EC", "crv": "P-256", "x": encoded(point[:32]), "y": encoded(point[32:])}
+
+    def sign(self, data):
+        listed = openssl("asn1parse", "-inform", "DER", given=super().sign(data)).decode()
+        return b"".join(int(number, 16).to_bytes(32) for number in re.findall(r"INTEGER +:(\w+)", listed))
 
 
 def oauth_settings(listener, url):
@@ -104,7 +127,6 @@ class SaslBroker(Broker):
             **oauth_settings("out", f"file:{self.jwks}"),
             "delegation.token.secret.key": TOKEN_KEY,
             "yeoul.http.listener": f"127.0.0.1:{self.http}",
-            "yeoul.login.timeout.ms": LOGIN_TIMEOUT_MS,
             **self.extra,
         }
         return {key: value for key, value in settings.items() if value is not None}
@@ -128,7 +150,8 @@ def is_served(connection):
 
 
 def is_closed(connection):
-    """Whether the broker closes the connection without another response."""
+    """Whether the broker closes the connection without another response, before the deadline of the login would."""
+    connection.socket.settimeout(LOGIN_TIMEOUT_MS / 1000 - 1)
     with contextlib.suppress(Closed):
         connection.receive_frame()
         return False
@@ -370,17 +393,20 @@ def unfinished_requests(broker):
     return f"{grown} MiB"
 
 
-def slow_login(broker):
-    connection = after_handshake(broker.out, "PLAIN")
-    connection.send_bytes(struct.pack(">i", 100_000))
-
+def slow_login(home):
     def drips_in_vain():
         try:
-            connection.send_bytes(b"\0")
+            slow.send_bytes(b"\0")
         except Closed:
             return True
 
-    wait_until(drips_in_vain, LOGIN_TIMEOUT_MS / 1000 + 5, "the broker closes a connection that never completes its login", 0.1)
+    with SaslBroker(home / "slow", {"yeoul.login.timeout.ms": 1000}) as broker:
+        logged_in, silent = Connection(broker.out).log_in("ann", PASSWORD), Connection(broker.out)
+        slow = after_handshake(broker.out, "PLAIN")
+        slow.send_bytes(struct.pack(">i", 100_000))
+        wait_until(drips_in_vain, 8, "the broker closes a connection that never completes its login", 0.1)
+        check(is_closed(silent) and is_served(logged_in), "the deadline applies to the wrong connections")
+        check("yeoul.login.timeout.ms" in broker.log.read_text(), broker.last_words())
 
 
 def many_tags(broker):
@@ -407,7 +433,7 @@ def reports(broker):
 
 
 def changed_key_file(broker):
-    second = SigningKey(broker.home, "second")
+    second = CurveKey(broker.home, "second")
     broker.jwks.write_text(second.jwks)
     wait_until(lambda: not accepts(broker.out, "", broker.key.token(), "OAUTHBEARER"), 30, "the removed key fails")
     check(accepts(broker.out, "", second.token(), "OAUTHBEARER"), "the new key fails")
@@ -444,7 +470,7 @@ def keys_over_https(home):
     with provider(home) as server:
         settings = {**oauth_settings("out", f"https://127.0.0.1:{server.server_port}/keys"), "listener.name.out.oauthbearer.sasl.jaas.config": trust}
         with SaslBroker(home / "https", {**settings, "connection.failed.authentication.delay.ms": 0}) as broker:
-            second = SigningKey(home, "second")
+            second = CurveKey(home, "second")
             tokens = {key: key.token() for key in (broker.key, second)}
             check(not accepts(broker.out, "", tokens[broker.key], "OAUTHBEARER"), "a login succeeded without keys")
             for key, token in tokens.items():
@@ -511,7 +537,6 @@ ONLY_IN_YEOUL = [
     ("millions of announced tags cost no memory", many_tags),
     ("silent connections keep no client out", silent_connections),
     ("unfinished requests keep no client out", unfinished_requests),
-    ("a slow login is closed", slow_login),
     ("a changed JWKS file takes effect", changed_key_file),
     ("log and metrics report logins, and no secret", reports),
 ]
@@ -526,6 +551,7 @@ def run(suite):
                 suite.step(title, action, broker)
             suite.last_words_of(broker)
         if is_yeoul:
+            suite.step("a slow login is closed", slow_login, home)
             suite.step("the keys of an OAuth provider arrive over HTTPS", keys_over_https, home)
             suite.step("passwords can be in a JAAS file or come from a provider", passwords_from_other_files, home)
             suite.step("settings that Yeoul cannot honour prevent the start", refused_settings, home)

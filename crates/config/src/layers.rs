@@ -1,6 +1,7 @@
 //! The layers of broker settings: this node's dynamic settings, the cluster's, the properties file, and the defaults.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use crate::properties::Properties;
 use crate::setting::{Scope, Setting, setting};
@@ -10,7 +11,7 @@ use crate::value::{Value, parse};
 pub type Overrides = BTreeMap<String, String>;
 
 /// The layers of a broker's settings. The first valid value wins.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct Layers {
     /// Dynamic settings of this node.
     pub node: Overrides,
@@ -18,6 +19,19 @@ pub struct Layers {
     pub cluster: Overrides,
     /// The properties file and the command line.
     pub file: Properties,
+}
+
+/// Prints only the keys, because the values include passwords.
+impl fmt::Debug for Layers {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (node, cluster) = (self.node.keys(), self.cluster.keys());
+        formatter
+            .debug_struct("Layers")
+            .field("node", &node)
+            .field("cluster", &cluster)
+            .field("file", &self.file)
+            .finish()
+    }
 }
 
 impl Layers {

@@ -1,19 +1,27 @@
 //! The format of Java's properties files, as documented for `java.util.Properties`.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::iter::Peekable;
 use std::str::Chars;
 
 use thiserror::Error;
 
 /// The keys and values of a properties file. If a key occurs twice, the last value is used.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct Properties {
     entries: BTreeMap<String, String>,
     /// The file from which the properties were read.
     file: Option<String>,
     /// The line on which each key is set.
     lines: BTreeMap<String, usize>,
+}
+
+/// Prints only the keys, because the values include passwords.
+impl fmt::Debug for Properties {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_set().entries(self.entries.keys()).finish()
+    }
 }
 
 /// A line that is not a valid property.

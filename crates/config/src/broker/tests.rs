@@ -304,6 +304,16 @@ fn a_rule_that_is_empty_or_as_kafka_has_it_by_default_is_no_rule() {
 }
 
 #[test]
+fn settings_of_a_mechanism_are_checked_and_their_secrets_are_never_printed() {
+    let (config, notices) =
+        read(&["listener.name.out.plain.sasl.jaas.config=hunter2", "delegation.token.secret.key=hunter2"]);
+    let dynamic = crate::Overrides::from([("listener.name.out.ssl.key.password".to_owned(), "hunter2".to_owned())]);
+    let printed = format!("{:?} {notices:?}", config.with_dynamic(&Default::default(), &dynamic));
+    assert!(!printed.contains("hunter2") && !format!("{notices:?}").contains("jaas"), "{printed}");
+    assert!(errors(&["listener.name.out.scram-sha-256.connections.max.reauth.ms=1h"])[0].contains("Not a number"));
+}
+
+#[test]
 fn only_listeners_beyond_the_loopback_can_be_reached_from_elsewhere() {
     let reachable = |listeners: &str| {
         let (config, _) = read(&[listeners]);

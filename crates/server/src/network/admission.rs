@@ -309,6 +309,25 @@ mod tests {
     const AT_ONCE: Verdict = Verdict::Serve(Duration::ZERO);
 
     #[test]
+    fn connections_before_their_login_displace_only_each_other() {
+        let mut admission = admission(|limits| limits.sustained_max = 32);
+        let clients: Vec<_> = (0..32).map(|last| connect(&mut admission, 0, last, 0)).collect();
+        let mut arrive = |last| {
+            assert_eq!(try_admit(&mut admission, 0, last), AT_ONCE);
+            let state = Arc::new(ConnectionState::new(Instant::now(), Instant::now() + Duration::from_secs(1)));
+            admission.enter_gate(0, u64::from(last), &state);
+            admission.close_excess();
+            state
+        };
+        let strangers = [100, 101, 102, 103].map(&mut arrive);
+        assert_eq!(strangers.each_ref().map(|state| is_evicted(state)), [true, true, false, false]);
+        assert!(!clients.iter().any(|state| is_evicted(state)));
+        admission.leave_gate(0, 103, &strangers[3]);
+        admission.close_excess();
+        assert_eq!(clients.iter().filter(|state| is_evicted(state)).count(), 1);
+    }
+
+    #[test]
     fn the_limit_of_an_address_can_be_overridden() {
         let mut admission = admission(|limits| {
             limits.per_address_max = 2;
