@@ -212,8 +212,9 @@ EXITS = [
 ]
 # `tests/run seen` checks the JSON of `cache`. `transactions.py` checks the commands that need a broker with transactions.
 OF_TRANSACTIONS = {f"transactions {command}" for command in ("list", "describe", "describe-producers", "find-hanging")}
+# `tests/run security` reads the JSON of `acls`, which needs an authorizer.
 # `tests/run quickstart` reads the JSON of `local-cluster status`, and `tests/run cluster` that of `rebalance`.
-ELSEWHERE = {"cache", "rebalance", "local-cluster status", *OF_TRANSACTIONS}
+ELSEWHERE = {"acls", "cache", "rebalance", "local-cluster status", *OF_TRANSACTIONS}
 # Fields that the calls of this file do not print. They can be missing.
 ELSEWHERE_FIELDS = {"configs": {"entity", "quotas", "credentials", "mechanism", "iterations"}}
 # Fields whose names are settings.

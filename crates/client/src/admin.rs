@@ -1,5 +1,6 @@
 //! Admin API: topics in this file, everything else in one file for each area.
 
+mod acls;
 mod configs;
 mod credentials;
 mod elections;

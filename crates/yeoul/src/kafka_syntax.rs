@@ -7,7 +7,8 @@ use clap::{Arg, ArgAction, Command, Parser};
 use crate::{commands, deprecated_flags};
 
 /// The commands whose Kafka tools parse their flags with jopt-simple. The other tools use argparse4j, which parses like clap.
-const BY_JOPT: [&str; 16] = [
+const BY_JOPT: [&str; 17] = [
+    "acls",
     "broker-api-versions",
     "client-metrics",
     "configs",

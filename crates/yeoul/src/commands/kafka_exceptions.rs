@@ -16,6 +16,13 @@ fn known(code: ErrorCode) -> Option<(&'static str, &'static str)> {
             ("InvalidTopic", "The request attempted to perform an operation on an invalid topic.")
         }
         ErrorCode::PolicyViolation => ("PolicyViolation", "Request parameters do not satisfy the configured policy."),
+        ErrorCode::TopicAuthorizationFailed => ("TopicAuthorization", "Topic authorization failed."),
+        ErrorCode::GroupAuthorizationFailed => ("GroupAuthorization", "Group authorization failed."),
+        ErrorCode::ClusterAuthorizationFailed => ("ClusterAuthorization", "Cluster authorization failed."),
+        ErrorCode::TransactionalIdAuthorizationFailed => {
+            ("TransactionalIdAuthorization", "Transactional Id authorization failed.")
+        }
+        ErrorCode::SecurityDisabled => ("SecurityDisabled", "Security features are disabled."),
         ErrorCode::InvalidGroupId => ("InvalidGroupId", "The group id is invalid."),
         ErrorCode::NonEmptyGroup => ("GroupNotEmpty", "The group is not empty."),
         ErrorCode::GroupIdNotFound => ("GroupIdNotFound", "The group id does not exist."),

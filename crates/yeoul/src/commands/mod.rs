@@ -1,5 +1,6 @@
 //! The commands, one file for each. The file contains the command's flags and does its I/O; the files beside it contain the pure rules.
 
+mod acls;
 mod automatic_topics;
 mod broker_api_versions;
 mod cache;
@@ -61,9 +62,10 @@ pub use scripts::{command_called, is_script, unsupported};
 pub const HELP: &str = "{about}\n\nExamples:\n  {before-help}{usage-heading} {usage}\n\n{all-args}";
 
 /// The commands that replace a Kafka tool. They accept its flags, print the same text and return the same exit codes.
-pub const KAFKA_TOOLS: [&str; 24] = [
+pub const KAFKA_TOOLS: [&str; 25] = [
     "storage",
     "topics",
+    "acls",
     "console-producer",
     "console-consumer",
     "consumer-groups",
@@ -140,6 +142,8 @@ pub enum Command {
     GetOffsets(get_offsets::GetOffsetsArgs),
     /// Delete the records before a given offset
     DeleteRecords(delete_records::DeleteRecordsArgs),
+    /// Add, remove and list the permissions of users (ACLs)
+    Acls(Box<acls::AclsArgs>),
     /// Describe and change client metrics subscriptions
     ClientMetrics(client_metrics::ClientMetricsArgs),
     /// Show the API versions that each broker supports
@@ -211,6 +215,7 @@ impl Command {
             Command::GetOffsets(args) => get_offsets::run(&args),
             Command::DeleteRecords(args) => delete_records::run(&args),
             Command::Configs(args) => configs::run(&args),
+            Command::Acls(args) => acls::run(&args),
             Command::ClientMetrics(args) => client_metrics::run(&args),
             Command::BrokerApiVersions(args) => broker_api_versions::run(&args),
             Command::Cluster(args) => cluster_tool::run(&args),

@@ -1,0 +1,35 @@
+//! Access control lists (KIP-140, KIP-290).
+
+use protocol::messages::create_acls_request::AclCreation;
+use protocol::messages::delete_acls_request::DeleteAclsFilter;
+use protocol::messages::describe_acls_response::DescribeAclsResource;
+use protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
+
+use crate::cluster::Cluster;
+use crate::error::{ClientError, check};
+
+impl Cluster {
+    /// Returns the ACLs that match a filter, grouped by resource pattern.
+    pub async fn describe_acls(
+        &mut self,
+        filter: &DescribeAclsRequest,
+    ) -> Result<Vec<DescribeAclsResource>, ClientError> {
+        let response = self.call_controller(filter).await?;
+        check(response.error_code, response.error_message.as_deref())?;
+        Ok(response.resources)
+    }
+
+    /// Creates ACLs. Returns the first error; the other ACLs may exist then.
+    pub async fn create_acls(&mut self, creations: Vec<AclCreation>) -> Result<(), ClientError> {
+        let response = self.call_controller(&CreateAclsRequest { creations }).await?;
+        response.results.iter().try_for_each(|result| check(result.error_code, result.error_message.as_deref()))
+    }
+
+    /// Deletes the ACLs that match any of the filters, and returns their number.
+    pub async fn delete_acls(&mut self, filters: Vec<DeleteAclsFilter>) -> Result<usize, ClientError> {
+        let results = self.call_controller(&DeleteAclsRequest { filters }).await?.filter_results;
+        results.iter().try_for_each(|result| check(result.error_code, result.error_message.as_deref()))?;
+        let mut deleted = results.iter().flat_map(|result| &result.matching_acls);
+        deleted.try_fold(0, |count, acl| check(acl.error_code, acl.error_message.as_deref()).map(|()| count + 1))
+    }
+}
