@@ -125,7 +125,7 @@ class Conventions:
                 if path in OFFLINE:
                     continue
                 # A dry run may not need the cluster.
-                line = f"{self.example(path).replace(' --dry-run', '')} --command-config {file}"
+                line = re.sub(r" --dry-run| --command-config \S+", "", self.example(path)) + f" --command-config {file}"
                 done = subprocess.run(["bash", "-c", f"yeoul() {{ '{yeoul_binary()}' \"$@\"; }}; {line}"], cwd=home, capture_output=True,
                                       text=True, timeout=SECONDS_MAX)
                 told = done.stdout + done.stderr
@@ -212,9 +212,9 @@ EXITS = [
 ]
 # `tests/run seen` checks the JSON of `cache`. `transactions.py` checks the commands that need a broker with transactions.
 OF_TRANSACTIONS = {f"transactions {command}" for command in ("list", "describe", "describe-producers", "find-hanging")}
-# `tests/run security` reads the JSON of `acls`, which needs an authorizer.
+# `tests/run security` reads the JSON of `acls` and `delegation-tokens`, which need an authorizer or a login.
 # `tests/run quickstart` reads the JSON of `local-cluster status`, and `tests/run cluster` that of `rebalance`.
-ELSEWHERE = {"acls", "cache", "rebalance", "local-cluster status", *OF_TRANSACTIONS}
+ELSEWHERE = {"acls", "cache", "delegation-tokens", "rebalance", "local-cluster status", *OF_TRANSACTIONS}
 # Fields that the calls of this file do not print. They can be missing.
 ELSEWHERE_FIELDS = {"configs": {"entity", "quotas", "credentials", "mechanism", "iterations"}}
 # Fields whose names are settings.

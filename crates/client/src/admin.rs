@@ -3,6 +3,7 @@
 mod acls;
 mod configs;
 mod credentials;
+mod delegation_tokens;
 mod elections;
 mod features;
 mod log_dirs;
@@ -41,6 +42,7 @@ pub use offsets::{ByPartition, FoundOffset, OffsetSpec};
 
 pub use configs::{ConfigResource, ConfigResourceType};
 pub use credentials::{ScramChange, ScramUser};
+pub use delegation_tokens::DelegationToken;
 pub use elections::ElectionType;
 pub use features::{DescribedFeature, DescribedFeatures, UpgradeType};
 pub use log_dirs::{Replica, ReplicaLogDirs};

@@ -17,11 +17,11 @@ mod security;
 mod warnings;
 
 pub use admin::{
-    AbortSpec, ByPartition, ConfigResource, ConfigResourceType, DescribedFeature, DescribedFeatures, DescribedGroup,
-    DescribedMember, DescribedPartition, DescribedProducer, DescribedQuorum, DescribedQuotas, DescribedTopic,
-    DescribedTransaction, ElectionType, FoundOffset, ListedTransaction, NewTopic, OffsetSpec, PartitionReassignment,
-    QuotaEntity, QuotaEntityType, QuotaMatch, Replica, ReplicaLogDirs, ScramChange, ScramUser, TransactionFilter,
-    UpgradeType,
+    AbortSpec, ByPartition, ConfigResource, ConfigResourceType, DelegationToken, DescribedFeature, DescribedFeatures,
+    DescribedGroup, DescribedMember, DescribedPartition, DescribedProducer, DescribedQuorum, DescribedQuotas,
+    DescribedTopic, DescribedTransaction, ElectionType, FoundOffset, ListedTransaction, NewTopic, OffsetSpec,
+    PartitionReassignment, QuotaEntity, QuotaEntityType, QuotaMatch, Replica, ReplicaLogDirs, ScramChange, ScramUser,
+    TransactionFilter, UpgradeType,
 };
 pub use backoff::Backoff;
 pub use cluster::{ClientOptions, Cluster, Coordinator, CoordinatorType, Partition};

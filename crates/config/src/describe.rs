@@ -249,6 +249,12 @@ fn described(row: &'static Setting, value: Option<String>, synonyms: Vec<Synonym
     }
 }
 
+/// Whether the value of a key must stay secret: that of a password, and that of an unknown setting.
+pub fn is_sensitive(scope: Scope, key: &str) -> bool {
+    let of_listener = || key.strip_prefix("listener.name.").and_then(base_of);
+    crate::setting(scope, key).or_else(of_listener).is_none_or(Setting::is_sensitive)
+}
+
 /// Describes a key without a row in the table. A key with a listener prefix has the type of the setting without the prefix, and falls back
 /// to it.
 fn unknown_row(layers: &Layers, key: &str) -> ConfigRow {

@@ -30,7 +30,7 @@ pub use client_metrics::{
 };
 pub use describe::{
     ConfigRow, Source, Synonym, describe_broker, describe_client_metrics, describe_cluster_defaults, describe_group,
-    describe_loggers, describe_topic,
+    describe_loggers, describe_topic, is_sensitive,
 };
 pub use dynamic::{Level, validate_dynamic};
 pub use error::{ConfigError, Notice};

@@ -56,6 +56,7 @@ mod controllers;
 mod coordinator_topics;
 mod create_partitions;
 mod create_topics;
+mod delegation_tokens;
 mod delete_topics;
 mod departures;
 mod directories;
@@ -84,6 +85,7 @@ pub use client_quotas::{alter_client_quotas, describe_client_quotas, quota_addre
 pub use controllers::{controller_registration, register_controller, unregister_controller};
 pub use create_partitions::create_partitions;
 pub use create_topics::create_topics;
+pub use delegation_tokens::{NewToken, TokenChange, create_token, expire_token, remove_expired_tokens, renew_token};
 pub use delete_topics::delete_topics;
 pub use departures::unregister_broker;
 pub use directories::{

@@ -19,6 +19,7 @@ use thiserror::Error;
 
 use crate::access::Authorizer;
 use crate::api::AutomaticTopics;
+use crate::audit::AuditTrail;
 use crate::broker_channel::BrokerChannel;
 use crate::client_metrics::ClientMetrics;
 use crate::controller_channel::ControllerChannel;
@@ -99,6 +100,8 @@ pub struct Broker {
     pub(crate) producer_ids: ProducerIds,
     pub(crate) fetch_sessions: FetchSessions,
     pub(crate) client_metrics: ClientMetrics,
+    /// None if the audit trail is off.
+    pub(crate) audit: Option<Arc<AuditTrail>>,
     pub(crate) quotas: Arc<Quotas>,
     pub(crate) logins: Logins,
     pub(crate) meters: Meters,

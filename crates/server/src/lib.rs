@@ -11,10 +11,12 @@
 //! | leaders and followers of partitions | `replication` |
 //! | running the coordinators | [`coordinators`], [`groups`], `transactions` |
 //! | client quotas | `quotas`, `api::throttling` |
+//! | the audit trail | [`audit`], `api::auditing` |
 //! | metrics, traces and the HTTP endpoints | `meters`, `metrics`, `traces`, [`http`] |
 //! | registration, heartbeats, fencing and controlled shutdown | `membership` |
 //! | startup and shutdown of a broker | [`Server`] |
 
+pub mod audit;
 pub mod coordinators;
 pub mod groups;
 pub mod http;
@@ -31,6 +33,7 @@ mod client_metrics;
 mod connection_limits;
 mod connection_pool;
 mod controller_channel;
+mod delegation_tokens;
 mod directories;
 mod fetch_session_expiry;
 mod fetch_sessions;

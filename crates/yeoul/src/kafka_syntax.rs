@@ -7,7 +7,7 @@ use clap::{Arg, ArgAction, Command, Parser};
 use crate::{commands, deprecated_flags};
 
 /// The commands whose Kafka tools parse their flags with jopt-simple. The other tools use argparse4j, which parses like clap.
-const BY_JOPT: [&str; 17] = [
+const BY_JOPT: [&str; 18] = [
     "acls",
     "broker-api-versions",
     "client-metrics",
@@ -16,6 +16,7 @@ const BY_JOPT: [&str; 17] = [
     "console-producer",
     "consumer-groups",
     "consumer-perf-test",
+    "delegation-tokens",
     "delete-records",
     "dump-log",
     "e2e-latency",

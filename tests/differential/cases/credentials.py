@@ -1,4 +1,4 @@
-"""The APIs for SCRAM credentials."""
+"""The APIs for SCRAM credentials and delegation tokens. tests/security/tokens.py checks tokens on listeners with logins."""
 
 from script import Ask, Case
 
@@ -41,4 +41,8 @@ CASES = [
     Case("AlterUserScramCredentials", "a user twice",
          alter(upsertion(), upsertion(mechanism=SHA_512)), alter(deletion(), upsertion()), alter(upsertion()), alter(deletion(), upsertion()),
          alter(deletion(), deletion()), alter(upsertion(), upsertion(iterations=1)), alter(upsertion(iterations=1), upsertion())),
+    Case("CreateDelegationToken", "without a login", Ask("CreateDelegationToken", {"max_lifetime_ms": -1}),
+         Ask("CreateDelegationToken", {"owner_principal_type": "User", "owner_principal_name": "ann"})),
+    *[Case(api, "without a login", Ask(api, {"hmac": b"h" * 64})) for api in ("RenewDelegationToken", "ExpireDelegationToken")],
+    Case("DescribeDelegationToken", "without a login", Ask("DescribeDelegationToken", {"owners": None})),
 ]

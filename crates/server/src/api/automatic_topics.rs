@@ -11,6 +11,7 @@ use protocol::{ErrorCode, Message};
 use tokio::time::timeout;
 
 use super::Call;
+use super::auditing::record_automatic_topics;
 use super::forwarding::{forward_change, send_change};
 use super::throttling::Mutations;
 use crate::{Broker, internal_topics};
@@ -40,28 +41,34 @@ impl AutomaticTopics {
     }
 }
 
+/// The principal whose permissions and quota the controller checks.
+#[derive(Clone, Copy)]
+pub(super) enum Creator {
+    Client,
+    /// The broker creates the topics of its coordinators as itself.
+    Broker,
+}
+
 /// Creates topics for a client. If this fails or takes long, the topics are still unknown when the response is built.
-///
-/// The controller checks the permissions of `creator`. Without one, the broker creates the topics of its coordinators as itself.
-pub(super) async fn create(broker: &Arc<Broker>, creator: Option<&Call>, names: Vec<String>) {
+pub(super) async fn create(broker: &Arc<Broker>, call: &Call, creator: Creator, names: Vec<String>) {
     if broker.is_active_controller() {
         let request = request(broker, names);
         let decided = broker.change(|context, _| {
             let decision = controller::create_topics(context, &request);
             match creator {
-                Some(call) => Mutations::of(broker, call).limit(decision, controller::limit_created_topics),
-                None => decision,
+                Creator::Client => Mutations::of(broker, call).limit(decision, controller::limit_created_topics),
+                Creator::Broker => decision,
             }
         });
         return match decided.await {
-            Ok(response) => log_failures(broker, &response),
+            Ok(response) => report(broker, call, &request, &response),
             Err(error) => tracing::warn!(%error, "cannot create topics automatically"),
         };
     }
     let request = request(broker, broker.automatic_topics.claim(names));
     if !request.topics.is_empty() {
-        let call = creator.map(|call| Call { version: CreateTopicsRequest::MAX_VERSION, ..call.clone() });
-        let _ = timeout(WAIT_MAX, tokio::spawn(forward(Arc::clone(broker), call, request))).await;
+        let call = Call { version: CreateTopicsRequest::MAX_VERSION, ..call.clone() };
+        let _ = timeout(WAIT_MAX, tokio::spawn(forward(Arc::clone(broker), call, creator, request))).await;
     }
 }
 
@@ -71,16 +78,18 @@ fn request(broker: &Broker, names: Vec<String>) -> CreateTopicsRequest {
     CreateTopicsRequest { topics, timeout_ms: TIMEOUT_MS, validate_only: false }
 }
 
-async fn forward(broker: Arc<Broker>, call: Option<Call>, request: CreateTopicsRequest) {
-    let response = match call {
-        Some(call) => forward_change(&request, &broker, &call).await,
-        None => send_change(&request, &broker).await,
+async fn forward(broker: Arc<Broker>, call: Call, creator: Creator, request: CreateTopicsRequest) {
+    let response = match creator {
+        Creator::Client => forward_change(&request, &broker, &call).await,
+        Creator::Broker => send_change(&request, &broker).await,
     };
-    log_failures(&broker, &response);
+    report(&broker, &call, &request, &response);
     request.topics.iter().for_each(|topic| broker.automatic_topics.release(&topic.name));
 }
 
-fn log_failures(broker: &Broker, response: &CreateTopicsResponse) {
+/// Records the new topics in the audit trail, and logs the failures.
+fn report(broker: &Broker, call: &Call, request: &CreateTopicsRequest, response: &CreateTopicsResponse) {
+    record_automatic_topics(broker, call, request, response);
     let exists = |code: i16| matches!(code.into(), ErrorCode::None | ErrorCode::TopicAlreadyExists);
     response.topics.iter().filter(|topic| !exists(topic.error_code)).for_each(|topic| log_uncreated(broker, topic));
 }

@@ -57,7 +57,7 @@ fn open(envelope: EnvelopeRequest, broker: &Arc<Broker>, outer: &Call) -> Result
         return Err(ErrorCode::NotController);
     }
     let row = rows_on(call.listener).find(|row| row.key == call.key && row.versions(broker).contains(call.version));
-    Ok((call.key, (row.ok_or(ErrorCode::UnsupportedVersion)?.start)(broker, call, reader)))
+    Ok((call.key, row.ok_or(ErrorCode::UnsupportedVersion)?.run(broker, call, reader, Some(&outer.peer))))
 }
 
 fn decode_principal(bytes: Bytes) -> Option<Identity> {
@@ -82,7 +82,7 @@ fn enclose(key: ApiKey, done: Done) -> EnvelopeResponse {
     EnvelopeResponse { response_data: Some(without_length(&response)), ..Default::default() }
 }
 
-fn without_length(response: &Response) -> Bytes {
+pub(super) fn without_length(response: &Response) -> Bytes {
     let in_memory = response.pieces.iter().filter_map(|piece| match piece {
         Piece::Bytes(bytes) => Some(&bytes[..]),
         // Only responses to Fetch contain files.
@@ -143,7 +143,7 @@ fn encode_address(address: IpAddr) -> Bytes {
     }
 }
 
-fn decode_response<R: Request>(bytes: Bytes, version: i16) -> Result<R::Response, DecodeError> {
+pub(super) fn decode_response<R: Request>(bytes: Bytes, version: i16) -> Result<R::Response, DecodeError> {
     let mut reader = Reader::new(bytes);
     decode_response_header(&mut reader, R::API_KEY, version)?;
     R::Response::decode(&mut reader, version)

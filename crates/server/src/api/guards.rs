@@ -67,8 +67,10 @@ macro_rules! check {
 unguarded! {
     ApiVersionsRequest,
     ConsumerGroupHeartbeatRequest,
+    ExpireDelegationTokenRequest,
     GetTelemetrySubscriptionsRequest,
     PushTelemetryRequest,
+    RenewDelegationTokenRequest,
     SaslAuthenticateRequest,
     SaslHandshakeRequest,
 }
@@ -76,12 +78,14 @@ unguarded! {
 // The handlers of these APIs check each item.
 unguarded! {
     AlterConfigsRequest,
+    CreateDelegationTokenRequest,
     CreatePartitionsRequest,
     CreateTopicsRequest,
     DeleteGroupsRequest,
     DeleteRecordsRequest,
     DeleteTopicsRequest,
     DescribeConfigsRequest,
+    DescribeDelegationTokenRequest,
     DescribeGroupsRequest,
     DescribeProducersRequest,
     DescribeTopicPartitionsRequest,

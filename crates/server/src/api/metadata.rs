@@ -31,7 +31,7 @@ impl Handle for MetadataRequest {
             return call.done(&respond(broker, &call, &self));
         }
         call.needing_controller(broker, |broker, call| async move {
-            automatic_topics::create(&broker, Some(&call), missing).await;
+            automatic_topics::create(&broker, &call, automatic_topics::Creator::Client, missing).await;
             call.respond(&respond(&broker, &call, &self))
         })
     }

@@ -10,12 +10,14 @@ mod alter_configs;
 mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
 mod api_versions;
+mod auditing;
 mod automatic_topics;
 mod client_quotas;
 mod cluster_view;
 mod consumer_group_heartbeat;
 mod create_partitions;
 mod create_topics;
+mod delegation_tokens;
 mod delete_groups;
 mod delete_records;
 mod delete_topics;
@@ -81,18 +83,20 @@ use protocol::messages::{
     AlterClientQuotasRequest, AlterConfigsRequest, AlterPartitionReassignmentsRequest, AlterPartitionRequest,
     AlterReplicaLogDirsRequest, AlterUserScramCredentialsRequest, ApiVersionsRequest, AssignReplicasToDirsRequest,
     BeginQuorumEpochRequest, BrokerHeartbeatRequest, BrokerRegistrationRequest, ConsumerGroupHeartbeatRequest,
-    ControllerRegistrationRequest, CreateAclsRequest, CreatePartitionsRequest, CreateTopicsRequest, DeleteAclsRequest,
-    DeleteGroupsRequest, DeleteRecordsRequest, DeleteTopicsRequest, DescribeAclsRequest, DescribeClientQuotasRequest,
-    DescribeClusterRequest, DescribeConfigsRequest, DescribeGroupsRequest, DescribeLogDirsRequest,
-    DescribeProducersRequest, DescribeQuorumRequest, DescribeTopicPartitionsRequest, DescribeTransactionsRequest,
+    ControllerRegistrationRequest, CreateAclsRequest, CreateDelegationTokenRequest, CreatePartitionsRequest,
+    CreateTopicsRequest, DeleteAclsRequest, DeleteGroupsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
+    DescribeAclsRequest, DescribeClientQuotasRequest, DescribeClusterRequest, DescribeConfigsRequest,
+    DescribeDelegationTokenRequest, DescribeGroupsRequest, DescribeLogDirsRequest, DescribeProducersRequest,
+    DescribeQuorumRequest, DescribeTopicPartitionsRequest, DescribeTransactionsRequest,
     DescribeUserScramCredentialsRequest, ElectLeadersRequest, EndQuorumEpochRequest, EndTxnRequest, EnvelopeRequest,
-    FetchRequest, FetchSnapshotRequest, FindCoordinatorRequest, GetTelemetrySubscriptionsRequest, HeartbeatRequest,
-    IncrementalAlterConfigsRequest, InitProducerIdRequest, JoinGroupRequest, LeaveGroupRequest,
-    ListConfigResourcesRequest, ListGroupsRequest, ListOffsetsRequest, ListPartitionReassignmentsRequest,
-    ListTransactionsRequest, MetadataRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest,
-    OffsetForLeaderEpochRequest, ProduceRequest, PushTelemetryRequest, RemoveRaftVoterRequest, RequestHeader,
-    SaslAuthenticateRequest, SaslHandshakeRequest, SyncGroupRequest, TxnOffsetCommitRequest, UnregisterBrokerRequest,
-    UnregisterControllerRequest, UpdateFeaturesRequest, UpdateRaftVoterRequest, VoteRequest, WriteTxnMarkersRequest,
+    ExpireDelegationTokenRequest, FetchRequest, FetchSnapshotRequest, FindCoordinatorRequest,
+    GetTelemetrySubscriptionsRequest, HeartbeatRequest, IncrementalAlterConfigsRequest, InitProducerIdRequest,
+    JoinGroupRequest, LeaveGroupRequest, ListConfigResourcesRequest, ListGroupsRequest, ListOffsetsRequest,
+    ListPartitionReassignmentsRequest, ListTransactionsRequest, MetadataRequest, OffsetCommitRequest,
+    OffsetDeleteRequest, OffsetFetchRequest, OffsetForLeaderEpochRequest, ProduceRequest, PushTelemetryRequest,
+    RemoveRaftVoterRequest, RenewDelegationTokenRequest, RequestHeader, SaslAuthenticateRequest, SaslHandshakeRequest,
+    SyncGroupRequest, TxnOffsetCommitRequest, UnregisterBrokerRequest, UnregisterControllerRequest,
+    UpdateFeaturesRequest, UpdateRaftVoterRequest, VoteRequest, WriteTxnMarkersRequest,
 };
 use protocol::{
     ApiKey, Listener, Message, Reader, Request, Uuid, VersionRange, Writer, decode_request_header,
@@ -101,6 +105,7 @@ use protocol::{
 use tokio::time::Instant;
 
 pub(crate) use add_partitions_to_txn::add_partitions_to_txn;
+use auditing::Recording;
 pub(crate) use automatic_topics::AutomaticTopics;
 use cluster_view::ClusterView;
 pub(crate) use describe_transactions::describe_transactions;
@@ -168,6 +173,10 @@ const ROWS: &[Row] = &[
     row::<DescribeLogDirsRequest>(),
     row::<SaslAuthenticateRequest>().on_controllers(),
     row::<CreatePartitionsRequest>().on_controllers(),
+    row::<CreateDelegationTokenRequest>().on_controllers(),
+    row::<RenewDelegationTokenRequest>().on_controllers(),
+    row::<ExpireDelegationTokenRequest>().on_controllers(),
+    row::<DescribeDelegationTokenRequest>().on_controllers(),
     row::<DeleteGroupsRequest>(),
     row::<ElectLeadersRequest>().on_controllers(),
     row::<IncrementalAlterConfigsRequest>().on_controllers(),
@@ -235,6 +244,14 @@ impl Row {
     /// Hides the API in the ApiVersions response. Clients must not push metrics while there is no receiver for them (KIP-714).
     const fn unadvertised(self) -> Row {
         Row { advertised: false, ..self }
+    }
+
+    /// Starts a request, and records it in the audit trail. `forwarder` is the sender of its envelope.
+    fn run(&self, broker: &Arc<Broker>, call: Call, reader: Reader, forwarder: Option<&Peer>) -> Started {
+        match Recording::begin(broker, &call, &reader, forwarder) {
+            Some(recording) => recording.follow((self.start)(broker, call, reader)),
+            None => (self.start)(broker, call, reader),
+        }
     }
 
     /// Returns the versions in the schema. An unstable latest version needs `unstable.api.versions.enable`.
@@ -434,7 +451,7 @@ impl Requests {
         call.throttle = Throttle::of(&self.broker, &call);
         *ticket = Some(RequestInfo { key, version, client_id, request_bytes, throttle: call.throttle.clone() });
         if row.versions(&self.broker).contains(call.version) {
-            let start = || (row.start)(&self.broker, call, reader);
+            let start = || row.run(&self.broker, call, reader, None);
             let is_long = request_bytes > LARGE_REQUEST_BYTES && row.key != ApiKey::PRODUCE;
             return Ok(if is_long { long_work::run_blocking(start) } else { start() });
         }

@@ -1,5 +1,6 @@
 //! Metrics as OpenMetrics text, collected when they are requested. `docs/metrics.md` describes the names, which are Kafka's.
 
+mod audit;
 mod cluster;
 mod directories;
 mod family;
@@ -56,6 +57,7 @@ fn of_serving(
     let broker = &serving.broker;
     let mut families = requests::of_apis(&broker.meters);
     families.extend(requests::of_connections(broker));
+    families.extend(broker.audit.iter().flat_map(|trail| audit::of_trail(trail)));
     families.extend(quotas::of_quotas(broker));
     families.extend(requests::of_logins(broker));
     families.extend(partitions::of_partitions(broker));

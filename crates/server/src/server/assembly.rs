@@ -17,6 +17,7 @@ use tokio::task::JoinSet;
 use super::{Server, ServerOptions, StartError, log_dirs};
 use crate::access::Authorizer;
 use crate::assignments::Event;
+use crate::audit::AuditTrail;
 use crate::client_metrics::ClientMetrics;
 use crate::directories::Directories;
 use crate::fetch_sessions::FetchSessions;
@@ -47,6 +48,7 @@ pub(super) struct Assembly<'a> {
     pub(super) options: &'a ServerOptions,
     pub(super) logins: Logins,
     pub(super) cluster_id: String,
+    pub(super) audit: Option<Arc<AuditTrail>>,
     pub(super) directories: Arc<Directories>,
     pub(super) listeners: &'a Listeners,
 }
@@ -115,7 +117,8 @@ impl Assembly<'_> {
         published: watch::Receiver<Arc<CommittedImage>>,
         stopping: watch::Receiver<bool>,
     ) -> Broker {
-        let Assembly { host, sockets, outgoing, config, options, logins, cluster_id, directories, listeners } = self;
+        let Assembly { host, sockets, outgoing, config, options, logins, cluster_id, audit, directories, listeners } =
+            self;
         let (node_id, listeners) = (config.node.id, listeners.kinds());
         Broker {
             sockets,
@@ -143,6 +146,7 @@ impl Assembly<'_> {
             producer_ids: ProducerIds::default(),
             fetch_sessions: FetchSessions::new(config.limits.fetch_sessions_max),
             client_metrics: ClientMetrics::default(),
+            audit,
             quotas: Arc::new(Quotas::new(&config, Arc::clone(&host.clock))),
             logins,
             meters: Meters::new(listeners.len(), config.limits.queued_requests_max),

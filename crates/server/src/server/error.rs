@@ -33,6 +33,16 @@ pub enum StartError {
     /// The controller rejected the registration.
     #[error("the controller rejected the broker's registration: {0}")]
     Registration(String),
+    /// The file of the audit trail cannot be opened.
+    #[error(
+        "cannot open the audit trail {path}: {source}; create its directory with write access, or change yeoul.audit.file"
+    )]
+    Audit {
+        /// The value of `yeoul.audit.file`.
+        path: String,
+        /// The cause.
+        source: std::io::Error,
+    },
     /// A thread could not be started.
     #[error("cannot start a thread: {0}")]
     Thread(std::io::Error),

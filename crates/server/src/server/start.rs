@@ -13,6 +13,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use super::assembly::Assembly;
 use super::{Server, ServerOptions, StartError, log_dirs};
 use crate::assignments::{self, Event};
+use crate::audit::AuditTrail;
 use crate::http::{self, HttpListener};
 use crate::listeners::{BindError, Bound, Listeners};
 use crate::logins::Logins;
@@ -25,8 +26,8 @@ use crate::outgoing::{Outgoing, Route};
 use crate::replacement::{self, Preparation};
 use crate::status::{BrokerStatus, Serving, Stage};
 use crate::{
-    access, connection_limits, fetch_session_expiry, group_replicas, journal_watch, log_settings, producer_expiry,
-    replication, retention, transactions,
+    access, connection_limits, delegation_tokens, fetch_session_expiry, group_replicas, journal_watch, log_settings,
+    producer_expiry, replication, retention, transactions,
 };
 
 /// The time for which clients can wait in the listen backlog while the node waits for the quorum.
@@ -56,6 +57,7 @@ impl Server {
             quorum::load_directories(&host, &config.node.log_dirs, &config.node.metadata_log_dir, config.node.id)?;
         // Bind first: a port conflict must not leave changes on disk.
         let listeners = Listeners::bind(&*sockets, &config).await?;
+        let audit = AuditTrail::start(&config, &host.clock)?;
         let status = BrokerStatus::new(Arc::clone(&host.clock));
         let http = serve_http(&config, &status).await?;
         let directories = Arc::new(log_dirs::open(&host, &config, &loaded, &options)?);
@@ -69,6 +71,7 @@ impl Server {
             options: &options,
             logins,
             cluster_id,
+            audit,
             directories,
             listeners: &listeners,
         };
@@ -162,6 +165,7 @@ impl Server {
         self.membership_tasks.spawn(active_controller::run(Arc::clone(&self.broker)));
         self.membership_tasks.spawn(registration::register_controller(Arc::clone(&self.broker), advertised));
         self.membership_tasks.spawn(voters::warn_while_observer(Arc::clone(&self.broker)));
+        self.membership_tasks.spawn(delegation_tokens::remove_expired(Arc::clone(&self.broker)));
         // Changes wait for the fetches of the voters, so a limit on requests would block their commit. The memory budget still applies.
         let requests = Budget::new(usize::MAX);
         self.listen(listeners, self.addresses.len(), requests);

@@ -22,6 +22,9 @@ impl Server {
         let Server { broker, network, cleaner, queue, publisher, http, .. } = self;
         stop_quorum(&broker).await;
         network.stop(STOP_TIMEOUT).await;
+        if let Some(audit) = &broker.audit {
+            audit.stop().await;
+        }
         queue.close();
         broker.partitions.clear();
         let epoch = broker.epoch();

@@ -14,6 +14,7 @@ mod console_consumer;
 mod console_producer;
 mod consumer_groups;
 mod consumer_settings;
+mod delegation_tokens;
 mod delete_records;
 mod dump_log;
 mod feature_levels;
@@ -62,7 +63,7 @@ pub use scripts::{command_called, is_script, unsupported};
 pub const HELP: &str = "{about}\n\nExamples:\n  {before-help}{usage-heading} {usage}\n\n{all-args}";
 
 /// The commands that replace a Kafka tool. They accept its flags, print the same text and return the same exit codes.
-pub const KAFKA_TOOLS: [&str; 25] = [
+pub const KAFKA_TOOLS: [&str; 26] = [
     "storage",
     "topics",
     "acls",
@@ -85,6 +86,7 @@ pub const KAFKA_TOOLS: [&str; 25] = [
     "consumer-perf-test",
     "e2e-latency",
     "client-metrics",
+    "delegation-tokens",
     "leader-election",
     "transactions",
     "reassign-partitions",
@@ -146,6 +148,8 @@ pub enum Command {
     Acls(Box<acls::AclsArgs>),
     /// Describe and change client metrics subscriptions
     ClientMetrics(client_metrics::ClientMetricsArgs),
+    /// Create, renew, expire and describe delegation tokens
+    DelegationTokens(delegation_tokens::DelegationTokensArgs),
     /// Show the API versions that each broker supports
     BrokerApiVersions(broker_api_versions::BrokerApiVersionsArgs),
     /// Show the cluster ID and endpoints, and unregister brokers; to run a cluster, see local-cluster
@@ -217,6 +221,7 @@ impl Command {
             Command::Configs(args) => configs::run(&args),
             Command::Acls(args) => acls::run(&args),
             Command::ClientMetrics(args) => client_metrics::run(&args),
+            Command::DelegationTokens(args) => delegation_tokens::run(&args),
             Command::BrokerApiVersions(args) => broker_api_versions::run(&args),
             Command::Cluster(args) => cluster_tool::run(&args),
             Command::Features(args) => features::run(&args),

@@ -9,14 +9,13 @@ const CONNECT: &str = "run the script of Apache Kafka, which works with a Yeoul 
 const SHARE_GROUPS: &str = "use a consumer group, for example with kafka-console-consumer.sh";
 
 /// Scripts that Yeoul does not support yet, without `.sh`, and what to use instead.
-const UNSUPPORTED: [(&str, &str); 17] = [
+const UNSUPPORTED: [(&str, &str); 16] = [
     ("connect-distributed", CONNECT),
     ("connect-internal-topics", CONNECT),
     ("connect-mirror-maker", CONNECT),
     ("connect-plugin-path", CONNECT),
     ("connect-standalone", CONNECT),
     ("kafka-console-share-consumer", SHARE_GROUPS),
-    ("kafka-delegation-tokens", "allow only trusted hosts to connect, for example in the firewall"),
     ("kafka-jmx", "set yeoul.http.listener and read the metrics over HTTP"),
     ("kafka-metadata-shell", "use kafka-dump-log.sh --cluster-metadata-decoder"),
     ("kafka-replica-verification", "use kafka-topics.sh --describe, which shows the replicas in sync"),

@@ -1,0 +1,91 @@
+//! The entries for topics and their records.
+
+use std::collections::BTreeMap;
+
+use metadata::ResourceType;
+use protocol::Uuid;
+use protocol::messages::create_topics_request::CreatableTopic;
+use protocol::messages::create_topics_response::CreatableTopicResult;
+use protocol::messages::{
+    CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest, CreateTopicsResponse, DeleteRecordsRequest,
+    DeleteRecordsResponse, DeleteTopicsRequest, DeleteTopicsResponse,
+};
+
+use super::{Audited, Before, Results, cut, partition, settings};
+use crate::audit::{Change, Entries, Resource, SettingOperation};
+
+impl Audited for CreateTopicsRequest {
+    fn is_dry_run(&self) -> bool {
+        self.validate_only
+    }
+
+    fn describe(&self, response: &CreateTopicsResponse, _: &Before, entries: &mut Entries<'_>) {
+        let results: BTreeMap<&str, _> = response.topics.iter().map(|result| (&*result.name, result)).collect();
+        for topic in &self.topics {
+            let result = results.get(&*topic.name).copied();
+            let (resource, change) = creation(topic, result);
+            entries.add(resource, change, result.map(|result| result.error_code));
+        }
+    }
+}
+
+/// Takes the numbers from the result if it has them, because the request can leave them to the defaults.
+pub(super) fn creation(topic: &CreatableTopic, result: Option<&CreatableTopicResult>) -> (Resource, Change) {
+    let (partitions, replication_factor) = match result {
+        Some(result) if result.num_partitions > 0 => (result.num_partitions, result.replication_factor),
+        _ => (topic.num_partitions, topic.replication_factor),
+    };
+    let settings = topic.configs.iter().map(|config| {
+        settings::setting(ResourceType::TOPIC, &config.name, SettingOperation::Set, config.value.as_deref(), None)
+    });
+    let change = Change::CreateTopic { partitions, replication_factor, settings: settings.collect() };
+    (Resource::Topic { name: cut(&topic.name) }, change)
+}
+
+impl Audited for DeleteTopicsRequest {
+    fn describe(&self, response: &DeleteTopicsResponse, before: &Before, entries: &mut Entries<'_>) {
+        let mut add = |name: Option<&str>, id, error_code| {
+            let name = name.map_or_else(|| before.topic_name("", id), cut);
+            entries.add(Resource::Topic { name }, Change::DeleteTopic, error_code);
+        };
+        // The results contain all details of this request.
+        response
+            .responses
+            .iter()
+            .for_each(|result| add(result.name.as_deref(), result.topic_id, Some(result.error_code)));
+        if response.responses.is_empty() {
+            self.topic_names.iter().for_each(|name| add(Some(name), Uuid::ZERO, None));
+            self.topics.iter().for_each(|topic| add(topic.name.as_deref(), topic.topic_id, None));
+        }
+    }
+}
+
+impl Audited for CreatePartitionsRequest {
+    fn is_dry_run(&self) -> bool {
+        self.validate_only
+    }
+
+    fn describe(&self, response: &CreatePartitionsResponse, _: &Before, entries: &mut Entries<'_>) {
+        let results = Results::new(0, response.results.iter().map(|result| (&result.name, result.error_code)));
+        for topic in &self.topics {
+            let change = Change::AddPartitions { total: topic.count };
+            entries.add(Resource::Topic { name: cut(&topic.name) }, change, results.of(&topic.name));
+        }
+    }
+}
+
+impl Audited for DeleteRecordsRequest {
+    fn describe(&self, response: &DeleteRecordsResponse, _: &Before, entries: &mut Entries<'_>) {
+        let results = response.topics.iter().flat_map(|topic| {
+            topic.partitions.iter().map(|result| ((&topic.name, result.partition_index), result.error_code))
+        });
+        let results = Results::new(0, results);
+        for topic in &self.topics {
+            for requested in &topic.partitions {
+                let (index, change) =
+                    (requested.partition_index, Change::DeleteRecords { before_offset: requested.offset });
+                entries.add(partition(&topic.name, index), change, results.of((&topic.name, index)));
+            }
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! The audit trail: a file with a JSON [`Line`] for each change that a client requests. Without `yeoul.audit.file`, it is off.
+//!
+//! A request only joins a bounded queue. A thread turns it into entries and appends them to the file. `api::auditing` has the table of the
+//! audited APIs.
+
+mod entry;
+mod file;
+mod writer;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use chrono::{DateTime, SecondsFormat};
+use config::BrokerConfig;
+use host::Clock;
+use host::threads::{self, Sender};
+use tokio::sync::oneshot;
+
+pub use entry::{Acl, Change, Entry, Forwarder, Line, Origin, Outcome, Resource, Setting, SettingOperation};
+pub(crate) use writer::Entries;
+
+use crate::StartError;
+use file::AuditFile;
+use writer::Writer;
+
+/// The queue accepts no further request above this size.
+const QUEUED_BYTES_MAX: usize = 16 << 20;
+/// The memory of a queued request besides its bytes, including its share of an old metadata image.
+const OVERHEAD_BYTES: usize = 2 << 10;
+/// The time that a stopping node waits for the last lines.
+const STOP_WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// Adds the entries of a request. Runs on the thread of the trail.
+pub(crate) type Describe = Box<dyn FnOnce(&mut Entries<'_>) + Send>;
+
+enum Message {
+    Request {
+        origin: Box<Origin>,
+        describe: Describe,
+        bytes: usize,
+    },
+    /// Requests a signal when all earlier requests are written.
+    Flush(oneshot::Sender<()>),
+}
+
+/// The state that the queue and the writer share.
+#[derive(Default)]
+pub(crate) struct Progress {
+    queued_bytes: AtomicUsize,
+    is_stopping: AtomicBool,
+    /// The lines in the file.
+    pub(crate) written_lines: AtomicU64,
+    /// The requests whose entries are missing or incomplete.
+    pub(crate) lost_requests: AtomicU64,
+    /// Whether the last write failed.
+    pub(crate) is_failing: AtomicBool,
+}
+
+/// The audit trail of a node.
+pub(crate) struct AuditTrail {
+    queue: Sender<Message>,
+    pub(crate) progress: Arc<Progress>,
+    /// `yeoul.audit.offset.commits.enable`.
+    pub(crate) records_offset_commits: bool,
+}
+
+impl AuditTrail {
+    /// Starts the trail, if it is enabled. Fails if the file cannot be opened, so that a node never starts without its trail.
+    pub(crate) fn start(config: &BrokerConfig, clock: &Arc<dyn Clock>) -> Result<Option<Arc<AuditTrail>>, StartError> {
+        let values = config.values();
+        let Some(path) = values.text("yeoul.audit.file").map(str::trim).filter(|path| !path.is_empty()) else {
+            return Ok(None);
+        };
+        let file = AuditFile::create(path.into()).map_err(|source| StartError::Audit { path: path.into(), source })?;
+        let ((queue, messages), progress) = (threads::channel(), Arc::<Progress>::default());
+        let writer = Writer::new(file, config.node.id, Arc::clone(clock), Arc::clone(&progress));
+        threads::spawn("yeoul-audit", move || writer.run(&messages)).map_err(StartError::Thread)?;
+        let records_offset_commits = values.boolean("yeoul.audit.offset.commits.enable");
+        Ok(Some(Arc::new(AuditTrail { queue, progress, records_offset_commits })))
+    }
+
+    /// Queues a request that holds `bytes` of memory, or counts it as lost. The size of a request alone never causes its loss.
+    pub(crate) fn record(&self, origin: Origin, bytes: usize, describe: Describe) {
+        let bytes = bytes + OVERHEAD_BYTES;
+        let reserve = |queued: usize| (queued < QUEUED_BYTES_MAX).then_some(queued + bytes);
+        let is_queued = self.progress.queued_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, reserve).is_ok()
+            && self.queue.send(Message::Request { origin: Box::new(origin), describe, bytes }).is_ok();
+        self.progress.lost_requests.fetch_add(u64::from(!is_queued), Ordering::Relaxed);
+    }
+
+    /// Waits for the queued requests. From now on, the writer does not repeat a failed write.
+    pub(crate) async fn stop(&self) {
+        self.progress.is_stopping.store(true, Ordering::Relaxed);
+        let (flushed, signal) = oneshot::channel();
+        let _ = self.queue.send(Message::Flush(flushed));
+        if tokio::time::timeout(STOP_WAIT_MAX, signal).await.is_err() {
+            tracing::error!("the audit trail may lack its last lines, because a write to yeoul.audit.file hangs");
+        }
+    }
+}
+
+impl Drop for AuditTrail {
+    fn drop(&mut self) {
+        self.progress.is_stopping.store(true, Ordering::Relaxed);
+    }
+}
+
+/// Formats milliseconds since 1970 for [`Origin::time`].
+pub(crate) fn time_text(ms: i64) -> String {
+    DateTime::from_timestamp_millis(ms).unwrap_or_default().to_rfc3339_opts(SecondsFormat::Millis, true)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,158 @@
+//! The thread that writes the audit trail. While the file cannot be written, it keeps its lines and repeats the write.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use host::Clock;
+use host::threads::{self, Receiver};
+use protocol::ErrorCode;
+
+use super::file::AuditFile;
+use super::{Change, Describe, Entry, Line, Message, Origin, Outcome, Progress, Resource, time_text};
+
+/// The writer appends its lines when it has this many bytes, or when the queue is empty.
+const BATCH_BYTES: usize = 256 << 10;
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
+/// The limit for denied and failed entries of a request. Otherwise a client without any permission could fill the disk quickly.
+pub(super) const REJECTIONS_MAX: usize = 100;
+/// The limit for entries of a request whose outcome is unknown. The controller accepts no larger change.
+const UNKNOWN_MAX: usize = 10_000;
+
+pub(super) struct Writer {
+    file: AuditFile,
+    node: i32,
+    clock: Arc<dyn Clock>,
+    progress: Arc<Progress>,
+    lines: Vec<u8>,
+    line_count: u64,
+    /// The lost requests that earlier lines have reported.
+    reported_losses: u64,
+}
+
+/// Receives the entries of a request.
+pub(crate) struct Entries<'a> {
+    writer: &'a mut Writer,
+    origin: Origin,
+    /// False if the request has no response. All outcomes are then unknown.
+    pub(crate) is_answered: bool,
+    rejections: usize,
+    unknown: usize,
+}
+
+impl Entries<'_> {
+    /// Returns the principal of the request.
+    pub(crate) fn principal(&self) -> &str {
+        &self.origin.principal
+    }
+
+    /// Adds an entry. `error_code` is `None` if the response has no result for the resource.
+    pub(crate) fn add(&mut self, resource: Resource, change: Change, error_code: Option<i16>) {
+        let error = error_code.filter(|_| self.is_answered).map(ErrorCode::from);
+        let outcome = Outcome::of(error);
+        if self.admits(outcome) {
+            let error = error.filter(|error| error.is_error()).map(|error| error.name().to_owned());
+            let entry = Entry { origin: self.origin.clone(), resource, change, outcome, error };
+            self.writer.push(&Line::Entry(Box::new(entry)));
+        }
+    }
+
+    fn admits(&mut self, outcome: Outcome) -> bool {
+        let (count, count_max) = match outcome {
+            Outcome::Succeeded => return true,
+            Outcome::Denied | Outcome::Failed => (&mut self.rejections, REJECTIONS_MAX),
+            Outcome::Unknown => (&mut self.unknown, UNKNOWN_MAX),
+        };
+        *count += 1;
+        *count <= count_max
+    }
+}
+
+impl Writer {
+    pub(super) fn new(file: AuditFile, node: i32, clock: Arc<dyn Clock>, progress: Arc<Progress>) -> Writer {
+        Writer { file, node, clock, progress, lines: Vec::new(), line_count: 0, reported_losses: 0 }
+    }
+
+    /// Writes requests until the queue is closed.
+    pub(super) fn run(mut self, messages: &Receiver<Message>) {
+        while let Some(message) = messages.recv_timeout(Duration::ZERO).ok().or_else(|| self.flush_and_wait(messages)) {
+            match message {
+                Message::Request { origin, describe, bytes } => {
+                    self.describe(*origin, describe);
+                    self.progress.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
+                }
+                Message::Flush(flushed) => {
+                    self.flush();
+                    let _ = flushed.send(());
+                }
+            }
+        }
+    }
+
+    fn flush_and_wait(&mut self, messages: &Receiver<Message>) -> Option<Message> {
+        self.flush();
+        messages.recv().ok()
+    }
+
+    fn describe(&mut self, origin: Origin, describe: Describe) {
+        let mut entries = Entries { writer: self, origin, is_answered: true, rejections: 0, unknown: 0 };
+        describe(&mut entries);
+        let is_incomplete = entries.rejections > REJECTIONS_MAX || entries.unknown > UNKNOWN_MAX;
+        self.progress.lost_requests.fetch_add(u64::from(is_incomplete), Ordering::Relaxed);
+    }
+
+    fn push(&mut self, line: &Line) {
+        self.encode(line);
+        if self.lines.len() >= BATCH_BYTES {
+            self.flush();
+        }
+    }
+
+    fn encode(&mut self, line: &Line) {
+        serde_json::to_writer(&mut self.lines, line)
+            .expect("a line has only text keys, and a vector accepts all bytes");
+        self.lines.push(b'\n');
+        self.line_count += 1;
+    }
+
+    /// Appends the lines, and a line about new losses.
+    fn flush(&mut self) {
+        let losses = self.progress.lost_requests.load(Ordering::Relaxed);
+        let lost_requests = losses - std::mem::replace(&mut self.reported_losses, losses);
+        if lost_requests > 0 {
+            self.encode(&Line::Gap { time: time_text(self.clock.now_ms()), node: self.node, lost_requests });
+        }
+        let (lines, count) = (std::mem::take(&mut self.lines), std::mem::take(&mut self.line_count));
+        if count == 0 {
+            return;
+        }
+        while !self.append(&lines) {
+            if self.progress.is_stopping.load(Ordering::Relaxed) {
+                return tracing::error!(
+                    lines = count,
+                    lost_requests,
+                    "the node stops, so lines of the audit trail are lost"
+                );
+            }
+            threads::sleep(RETRY_PAUSE);
+        }
+        self.progress.written_lines.fetch_add(count, Ordering::Relaxed);
+    }
+
+    /// Returns whether the write succeeded. Logs only the first failure and the recovery.
+    fn append(&self, lines: &[u8]) -> bool {
+        let (appended, path) = (self.file.append(lines), self.file.path.display());
+        match (&appended, self.progress.is_failing.swap(appended.is_err(), Ordering::Relaxed)) {
+            (Err(error), false) => {
+                let hint = "free disk space or repair yeoul.audit.file; the node keeps 16 MiB of requests meanwhile";
+                tracing::error!(%path, %error, hint, "cannot write the audit trail");
+            }
+            (Ok(()), true) => {
+                let lost_requests = self.progress.lost_requests.load(Ordering::Relaxed) - self.reported_losses;
+                tracing::warn!(%path, lost_requests, "the audit trail can be written again");
+            }
+            _ => {}
+        }
+        appended.is_ok()
+    }
+}
