@@ -54,9 +54,8 @@ struct ClientFirst<'a> {
     header: &'a str,
     bare: &'a str,
     authorization_id: Option<String>,
-    user: String,
+    account: Account,
     nonce: &'a str,
-    is_token: bool,
 }
 
 impl ClientFirst<'_> {
@@ -67,14 +66,29 @@ impl ClientFirst<'_> {
             named => Some(unescaped(named.strip_prefix("a=")?)?),
         };
         let mut attributes = bare.split(',');
-        let user = unescaped(attributes.next()?.strip_prefix("n=")?)?;
+        let name = unescaped(attributes.next()?.strip_prefix("n=")?)?;
         let is_printable = |nonce: &&str| !nonce.is_empty() && nonce.bytes().all(|byte| byte.is_ascii_graphic());
         let nonce = attributes.next()?.strip_prefix("r=").filter(is_printable)?;
         let is_true = |value: &str| value.eq_ignore_ascii_case("true");
         let is_token = attributes.any(|extension| extension.strip_prefix("tokenauth=").is_some_and(is_true));
-        Some(ClientFirst { header: text.strip_suffix(bare)?, bare, authorization_id, user, nonce, is_token })
+        Some(ClientFirst {
+            header: text.strip_suffix(bare)?,
+            bare,
+            authorization_id,
+            account: Account { name, is_token },
+            nonce,
+        })
     }
+}
 
+/// The user or the delegation token that a client names.
+#[derive(Debug)]
+struct Account {
+    name: String,
+    is_token: bool,
+}
+
+impl Account {
     /// Returns the credential, and the login or the cause of its failure.
     fn look_up(
         &self,
@@ -83,18 +97,18 @@ impl ClientFirst<'_> {
         now_ms: i64,
     ) -> (Result<Login, &'static str>, ScramKeys) {
         let found = if self.is_token {
-            let token = credentials.delegation_token(mechanism, &self.user);
+            let token = credentials.delegation_token(mechanism, &self.name);
             token.ok_or("no such delegation token, or delegation.token.secret.key is not set")
         } else {
-            let keys = credentials.scram(mechanism, &self.user);
-            keys.map(|keys| (Login::of_user(&self.user), keys)).ok_or("the user has no credential for this mechanism")
+            let keys = credentials.scram(mechanism, &self.name);
+            keys.map(|keys| (Login::of_user(&self.name), keys)).ok_or("the user has no credential for this mechanism")
         };
         match found {
             Ok((login, keys)) if login.expires_ms.is_some_and(|expires_ms| expires_ms <= now_ms) => {
                 (Err("the delegation token has expired"), keys)
             }
             Ok((login, keys)) => (Ok(login), keys),
-            Err(cause) => (Err(cause), ScramKeys::decoy(derived_salt(credentials.salt_key(), mechanism, &self.user))),
+            Err(cause) => (Err(cause), ScramKeys::decoy(derived_salt(credentials.salt_key(), mechanism, &self.name))),
         }
     }
 }
@@ -115,9 +129,7 @@ fn unescaped(name: &str) -> Option<String> {
 #[derive(Debug)]
 pub(super) struct Challenge {
     mechanism: ScramMechanism,
-    user: String,
-    login: Result<Login, &'static str>,
-    keys: ScramKeys,
+    account: Account,
     /// The header of the client's first message, in Base64.
     header: String,
     client_nonce: String,
@@ -138,28 +150,36 @@ impl Challenge {
         let text = str::from_utf8(message).ok().filter(|text| text.len() <= FIRST_MESSAGE_BYTES_MAX);
         let first = text.and_then(ClientFirst::parse).ok_or_else(|| Failure::new("invalid first SCRAM message"))?;
         // CVE-2017-12610
-        if first.authorization_id.as_ref().is_some_and(|id| *id != first.user) {
-            return Err(Failure::public(OTHER_AUTHORIZATION_ID).of_user(&first.user));
+        if first.authorization_id.as_ref().is_some_and(|id| *id != first.account.name) {
+            return Err(Failure::public(OTHER_AUTHORIZATION_ID).of_user(&first.account.name));
         }
-        let (login, keys) = first.look_up(mechanism, credentials, now_ms);
+        let (_, keys) = first.account.look_up(mechanism, credentials, now_ms);
         let mut random = [0; 16];
         credentials.fill_random(&mut random);
         let nonce = format!("{}{}", first.nonce, HEXLOWER.encode(&random));
         let reply = format!("r={nonce},s={},i={}", BASE64.encode(&keys.salt), keys.iterations);
         let (header, transcript) = (BASE64.encode(first.header.as_bytes()), format!("{},{reply}", first.bare));
         let client_nonce = first.nonce.to_owned();
-        Ok((Challenge { mechanism, user: first.user, login, keys, header, client_nonce, nonce, transcript }, reply))
+        Ok((Challenge { mechanism, account: first.account, header, client_nonce, nonce, transcript }, reply))
     }
 
     /// Checks the client's final message, and returns the server's final message.
-    pub(super) fn verify(&self, message: &[u8]) -> Result<(Login, String), Failure> {
-        let signature = self.check_proof(message);
-        let verified = self.login.clone().and_then(|login| Ok((login, format!("v={}", BASE64.encode(&signature?)))));
-        verified.map_err(|cause| Failure::new(cause).of_user(&self.user))
+    ///
+    /// It looks the credential up again. Otherwise a client could pause a re-authentication, and complete it after a revocation.
+    pub(super) fn verify(
+        &self,
+        message: &[u8],
+        credentials: &dyn Credentials,
+        now_ms: i64,
+    ) -> Result<(Login, String), Failure> {
+        let (login, keys) = self.account.look_up(self.mechanism, credentials, now_ms);
+        let signature = self.check_proof(message, &keys);
+        let verified = login.and_then(|login| Ok((login, format!("v={}", BASE64.encode(&signature?)))));
+        verified.map_err(|cause| Failure::new(cause).of_user(&self.account.name))
     }
 
     /// Returns the server's signature.
-    fn check_proof(&self, message: &[u8]) -> Result<Vec<u8>, &'static str> {
+    fn check_proof(&self, message: &[u8], keys: &ScramKeys) -> Result<Vec<u8>, &'static str> {
         let last = ClientFinal::parse(message).ok_or("invalid final SCRAM message")?;
         // CVE-2024-56128. Before version 2.6.1, librdkafka repeats its own nonce in front.
         if last.nonce != self.nonce && last.nonce.strip_prefix(&self.client_nonce) != Some(&self.nonce) {
@@ -169,7 +189,7 @@ impl Challenge {
         if last.header != self.header && last.header != PLAIN_HEADER {
             return Err("the final SCRAM message has another channel binding");
         }
-        let (ScramKeys { stored_key, server_key, .. }, mechanism) = (&self.keys, self.mechanism);
+        let (ScramKeys { stored_key, server_key, .. }, mechanism) = (keys, self.mechanism);
         let signed = format!("{},{}", self.transcript, last.without_proof);
         let signature = mechanism.keyed(stored_key.expose(), signed.as_bytes());
         let client_key = Secret::from(signature.iter().zip(&last.proof).map(|(a, b)| a ^ b).collect::<Vec<u8>>());

@@ -204,7 +204,7 @@ impl Session {
                 self.state = State::ScramProof(Box::new(challenge));
                 return Ok(Step::Continue(framing.token(&reply, 0)?));
             }
-            (State::ScramProof(challenge), _) => challenge.verify(&token),
+            (State::ScramProof(challenge), _) => challenge.verify(&token, credentials, now.wall_ms),
             (State::FirstToken { may_fetch_keys }, Some(Mechanism::OAuthBearer)) => {
                 return self.verify_bearer(&token, may_fetch_keys, &framing, context);
             }

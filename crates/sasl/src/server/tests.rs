@@ -217,6 +217,15 @@ fn a_delegation_token_logs_in_its_owner_until_it_expires() {
 }
 
 #[test]
+fn a_credential_must_still_be_valid_at_the_final_message() {
+    let mut connection = Connection::with("SCRAM-SHA-256");
+    connection.token("n,,n=700,r=client,tokenauth=true");
+    let last = frame(&SaslAuthenticateRequest { auth_bytes: "c=biws,r=client,p=AAAA".into() });
+    let later = Now { wall_ms: NOW_S * 1000 + 700, uptime_ms: 700 };
+    assert!(cause(&connection.session.receive(&last, &connection.rules, &Accounts, later)).contains("expired"));
+}
+
+#[test]
 fn a_json_web_token_needs_every_claim() {
     for valid in [json!({}), json!({"aud": "kafka", "nbf": NOW_S + 30}), json!({"exp": NOW_S - 29})] {
         assert!(matches!(Connection::with("OAUTHBEARER").bearer(&jwt(header(), valid)), Step::Accept(_)));
