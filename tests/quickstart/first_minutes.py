@@ -26,7 +26,7 @@ SECURED = {
     "listener.security.protocol.map": "SASL_SSL:SASL_SSL,CONTROLLER:PLAINTEXT",
     "authorizer.class.name": "kafka.security.authorizer.AclAuthorizer",
     "create.topic.policy.class.name": "example.Policy",
-    "ssl.client.auth": "required",
+    "ssl.engine.factory.class": "com.example.Engines",
 }
 
 
@@ -47,10 +47,10 @@ def secured(home):
     broker.extra = {key: value.format(**places) for key, value in SECURED.items()}
     broker.format()
     done = yeoul("server", broker.write_properties())
-    for key in ("listeners", "authorizer.class.name", "create.topic.policy.class.name", "ssl.client.auth"):
+    for key in ("listeners", "authorizer.class.name", "create.topic.policy.class.name", "ssl.engine.factory.class"):
         check(done.returncode == 1 and f"`{key}` " in done.stderr, f"{key} is not in the error: {done.stderr}")
     # The two edits after which such a file used to start an open broker.
-    broker.extra = {key: broker.extra[key] for key in ("create.topic.policy.class.name", "ssl.client.auth")}
+    broker.extra = {key: broker.extra[key] for key in ("create.topic.policy.class.name", "ssl.engine.factory.class")}
     done = yeoul("server", broker.write_properties())
     check(done.returncode == 1 and "create.topic.policy.class.name" in done.stderr, f"it exited with {done.returncode}: {done.stderr}")
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use crate::properties::Properties;
-use crate::setting::{Scope, Setting, setting};
+use crate::setting::{Scope, Setting, Update, setting};
 use crate::value::{Value, parse};
 
 /// Settings by key, as in the ConfigRecords of the metadata log.
@@ -68,6 +68,15 @@ impl Layers {
             Ok(Value::Number(number)) => Some(number),
             _ => None,
         })
+    }
+
+    /// The text that is set for one listener, as `listener.name.external.ssl.keystore.location`, without the general setting. For a
+    /// read-only setting, only the file counts.
+    pub fn own_text_of_listener(&self, listener: &str, name: &str) -> Option<&str> {
+        let key = format!("listener.name.{}.{name}", listener.to_lowercase());
+        let can_change = setting(Scope::Broker, name)?.update != Update::ReadOnly;
+        let dynamic = self.node.get(&key).or_else(|| self.cluster.get(&key)).filter(|_| can_change);
+        dynamic.map(String::as_str).or_else(|| self.file.get(&key))
     }
 
     /// The value of a numeric setting, if it has one.

@@ -59,6 +59,40 @@ pub fn precheck_alter_configs(
     precheck(image, config, &requested, listener)
 }
 
+/// A change of this node's `ssl.*` settings. Only the node itself can check the files that they name.
+#[derive(Debug)]
+pub struct TlsChange {
+    /// The position of the resource in the request.
+    pub index: usize,
+    /// The settings of the node after the change.
+    pub proposed: BrokerConfig,
+}
+
+impl TlsChange {
+    /// Finds the change in IncrementalAlterConfigs. None if there is none, or if other checks reject it.
+    pub fn of_incremental(
+        image: &Image,
+        config: &BrokerConfig,
+        request: &IncrementalAlterConfigsRequest,
+    ) -> Option<TlsChange> {
+        TlsChange::find(image, config, request.resources.iter().map(RequestedResource::incremental).collect())
+    }
+
+    /// Finds the change in AlterConfigs, which also removes the settings that it does not name.
+    pub fn of_replacing(image: &Image, config: &BrokerConfig, request: &AlterConfigsRequest) -> Option<TlsChange> {
+        TlsChange::find(image, config, request.resources.iter().map(RequestedResource::replacing).collect())
+    }
+
+    fn find(image: &Image, config: &BrokerConfig, all: Vec<RequestedResource<'_>>) -> Option<TlsChange> {
+        let own = ConfigResource::broker(config.node.id);
+        let mut found = all.iter().enumerate().filter(|(_, requested)| requested.resource == own);
+        let ((index, requested), None) = (found.next()?, found.next()) else { return None };
+        let removed = config.values().node.keys().map(String::as_str).filter(|_| requested.replaces);
+        requested.changes.iter().map(|change| change.name).chain(removed).find(|name| name.contains("ssl."))?;
+        Some(TlsChange { index, proposed: broker::check_broker(image, config, requested).ok()? })
+    }
+}
+
 /// Decides an incremental change of settings. Each resource has its own result: if it is rejected, none of its settings change.
 pub fn incremental_alter_configs(
     context: &Context<'_>,

@@ -21,6 +21,7 @@ use crate::access::Authorizer;
 use crate::api::AutomaticTopics;
 use crate::audit::AuditTrail;
 use crate::broker_channel::BrokerChannel;
+use crate::certificates::Certificates;
 use crate::client_metrics::ClientMetrics;
 use crate::controller_channel::ControllerChannel;
 use crate::directories::Directories;
@@ -79,6 +80,8 @@ pub struct Broker {
     /// Opens the connections to other nodes.
     pub(crate) sockets: Arc<dyn Sockets>,
     pub(crate) outgoing: Outgoing,
+    /// The listeners that use TLS.
+    pub(crate) certificates: Certificates,
     pub(crate) cluster_id: String,
     pub(crate) node_id: i32,
     pub(crate) quorum: Arc<Quorum>,

@@ -29,6 +29,7 @@ mod assignments;
 mod broker;
 mod broker_channel;
 mod caches;
+mod certificates;
 mod client_metrics;
 mod connection_limits;
 mod connection_pool;

@@ -145,7 +145,10 @@ impl AsyncWrite for TlsStream {
     ) -> Poll<io::Result<usize>> {
         let stream = self.get_mut();
         ready!(stream.poll_send(cx))?;
-        let written = stream.session.writer().write_vectored(slices)?;
+        // rustls visits all slices for each record, so it gets only those that fit.
+        let starts = slices.iter().scan(0, |start, slice| Some(std::mem::replace(start, *start + slice.len())));
+        let fitting = starts.take_while(|start| *start < WRITE_BYTES_MAX).count();
+        let written = stream.session.writer().write_vectored(&slices[..fitting])?;
         let _pending = stream.poll_send(cx)?;
         Poll::Ready(Ok(written))
     }

@@ -104,7 +104,7 @@ fn unknown_own(key: &str) -> ConfigError {
 fn of_listener(key: &str) -> Option<&'static Setting> {
     let (_, name) = key.strip_prefix("listener.name.")?.split_once('.')?;
     let acts = matches!(name, "max.connections" | "max.connection.creation.rate");
-    setting(Scope::Broker, name).filter(|_| acts)
+    setting(Scope::Broker, name).filter(|row| acts || row.supported && name.starts_with("ssl."))
 }
 
 /// The SASL setting that a key sets for one listener or one of its mechanisms, as `listener.name.external.plain.sasl.jaas.config`.

@@ -280,15 +280,15 @@ fn a_file_with_rules_that_are_not_enforced_is_refused_with_all_of_them_at_once()
         "inter.broker.listener.name=SASL_SSL",
         "authorizer.class.name=kafka.security.authorizer.AclAuthorizer",
         "create.topic.policy.class.name=a.Policy",
-        "listener.name.sasl_ssl.ssl.client.auth=required",
+        "listener.name.sasl_ssl.ssl.engine.factory.class=a.B",
     ];
-    let named = ["authorizer.class.name", "listeners", "create.topic.policy.class.name", "ssl.client.auth"];
+    let named = ["authorizer.class.name", "create.topic.policy.class.name", "ssl.engine.factory.class"];
     let said = errors(&secured);
-    assert_eq!(said.len(), 4, "{said:#?}");
+    assert_eq!(said.len(), 3, "{said:#?}");
     for (name, message) in named.into_iter().zip(&said) {
         assert!(message.starts_with(&format!("`{name}` ")), "{message}");
     }
-    assert_eq!(errors(&[&secured[..], &["num.partitions=x"]].concat()).len(), 5);
+    assert_eq!(errors(&[&secured[..], &["num.partitions=x"]].concat()).len(), 4);
 }
 
 #[test]

@@ -19,7 +19,7 @@ pub(super) fn check(image: &Image, config: &BrokerConfig, requested: &RequestedR
     check_names(&requested.changes)?;
     check_nulls(&requested.changes)?;
     match requested.resource.resource_type {
-        ResourceType::BROKER => check_broker(image, config, requested),
+        ResourceType::BROKER => check_broker(image, config, requested).map(drop),
         ResourceType::BROKER_LOGGER if !requested.replaces => loggers::check(config.node.id, requested),
         known if known.is_configurable() => Ok(()),
         ResourceType(number) => Err(invalid(format!("Unknown resource type {number}"))),
@@ -43,7 +43,12 @@ fn check_nulls(changes: &[Change<'_>]) -> Result<(), Refusal> {
 }
 
 /// Checks the settings of one broker or of all brokers together, as they would be after the change.
-fn check_broker(image: &Image, config: &BrokerConfig, requested: &RequestedResource<'_>) -> Result<(), Refusal> {
+/// Returns the settings of this broker after the change.
+pub(super) fn check_broker(
+    image: &Image,
+    config: &BrokerConfig,
+    requested: &RequestedResource<'_>,
+) -> Result<BrokerConfig, Refusal> {
     let name = &requested.resource.name;
     let level = if name.is_empty() { Level::Cluster } else { Level::Node };
     if level == Level::Node {
@@ -60,7 +65,11 @@ fn check_broker(image: &Image, config: &BrokerConfig, requested: &RequestedResou
     for change in &requested.changes {
         apply(&mut proposed, change)?;
     }
-    validate_dynamic(&now, &proposed, level).map_err(invalid)
+    validate_dynamic(&now, &proposed, level).map_err(invalid)?;
+    Ok(match level {
+        Level::Node => config.with_dynamic(&cluster, &proposed),
+        Level::Cluster => config.with_dynamic(&proposed, &node),
+    })
 }
 
 fn check_node_id(own: i32, name: &str) -> Result<(), Refusal> {

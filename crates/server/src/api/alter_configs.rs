@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use authorizer::{Check, checks};
 use config::{Scope, setting};
-use controller::Precheck;
+use controller::{Precheck, TlsChange};
 use metadata::ResourceType;
 use protocol::ErrorCode;
 use protocol::messages::alter_configs_request::AlterConfigsResource;
@@ -59,6 +59,15 @@ impl Forwardable for AlterConfigsRequest {
 
     fn add_denied(response: &mut AlterConfigsResponse, denied: AlterConfigsResponse) {
         response.responses.extend(denied.responses);
+    }
+
+    fn tls_change(&self, broker: &Broker) -> Option<TlsChange> {
+        TlsChange::of_replacing(&broker.published().image, &broker.config(), self)
+    }
+
+    fn take_invalid(&mut self, index: usize, message: String) -> Option<AlterConfigsResponse> {
+        let invalid = result(&self.resources.remove(index), (ErrorCode::InvalidRequest.code(), Some(message)));
+        Some(AlterConfigsResponse { responses: vec![invalid], ..Default::default() })
     }
 
     fn refused(&self, _: i16, error: ErrorCode, error_message: Option<String>) -> AlterConfigsResponse {

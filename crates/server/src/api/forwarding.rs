@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use controller::TlsChange;
 use protocol::{ErrorCode, Listener, Request, Struct};
 use quorum::QuorumError;
 use tokio::time::timeout;
@@ -11,7 +12,7 @@ use super::{Call, Handle, envelope};
 use crate::access::Access;
 use crate::controller_channel::has_error;
 use crate::network::Started;
-use crate::{Broker, ChangeError};
+use crate::{Broker, ChangeError, certificates};
 
 /// The time that a response waits until this broker has applied the change.
 const APPLY_WAIT_MAX: Duration = Duration::from_secs(2);
@@ -34,6 +35,16 @@ pub(super) trait Forwardable: Request<Response: Send + Sync> + Send + Sync + 'st
     /// Adds the results of [`Forwardable::take_denied`] to the response for the other items.
     fn add_denied(_response: &mut Self::Response, _denied: Self::Response) {}
 
+    /// Returns the change of this node's `ssl.*` settings in the request. Only this node can check it, before the controller decides.
+    fn tls_change(&self, _: &Broker) -> Option<TlsChange> {
+        None
+    }
+
+    /// Removes the resource of a [`TlsChange`], and returns its result for [`Forwardable::add_denied`].
+    fn take_invalid(&mut self, _index: usize, _message: String) -> Option<Self::Response> {
+        None
+    }
+
     /// Returns a response in this version with the same error for all parts of the request.
     fn refused(&self, version: i16, error: ErrorCode, error_message: Option<String>) -> Self::Response;
 }
@@ -43,7 +54,10 @@ impl<R: Forwardable> Handle for R {
         let access = Some(call.access(broker)).filter(Access::is_restricted);
         let denied = access.and_then(|access| self.take_denied(&access, &call));
         call.needing_controller(broker, |broker, call| async move {
-            let mut response = answer(&self, &broker, &call).await;
+            let mut response = match self.tls_change(&broker) {
+                Some(change) => Box::pin(answer_tls_change(self, change, &broker, &call)).await,
+                None => answer(&self, &broker, &call).await,
+            };
             denied.into_iter().for_each(|denied| R::add_denied(&mut response, denied));
             call.respond(&response)
         })
@@ -59,6 +73,23 @@ async fn answer<R: Forwardable>(request: &R, broker: &Broker, call: &Call) -> R:
         }
     }
     request.delegate(broker, call).await
+}
+
+/// Checks the stores first. They are read again afterwards, because a request can name the same path for a new file.
+async fn answer_tls_change<R: Forwardable>(
+    mut request: R,
+    change: TlsChange,
+    broker: &Arc<Broker>,
+    call: &Call,
+) -> R::Response {
+    let invalid = certificates::validate(broker, change.proposed).await.err();
+    let invalid = invalid.and_then(|message| request.take_invalid(change.index, message));
+    let mut response = answer(&request, broker, call).await;
+    match invalid {
+        Some(invalid) => R::add_denied(&mut response, invalid),
+        None => certificates::renew(broker).await,
+    }
+    response
 }
 
 /// Forwards a request, and waits until this broker has applied its change. Then the client's next request here sees the change.

@@ -2,6 +2,7 @@
 
 use authorizer::{Check, checks};
 use config::LogLevel;
+use controller::TlsChange;
 use metadata::ResourceType;
 use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
@@ -59,6 +60,15 @@ impl Forwardable for IncrementalAlterConfigsRequest {
 
     fn add_denied(response: &mut IncrementalAlterConfigsResponse, denied: IncrementalAlterConfigsResponse) {
         response.responses.extend(denied.responses);
+    }
+
+    fn tls_change(&self, broker: &Broker) -> Option<TlsChange> {
+        TlsChange::of_incremental(&broker.published().image, &broker.config(), self)
+    }
+
+    fn take_invalid(&mut self, index: usize, message: String) -> Option<IncrementalAlterConfigsResponse> {
+        let invalid = result(&self.resources.remove(index), (ErrorCode::InvalidRequest.code(), Some(message)));
+        Some(IncrementalAlterConfigsResponse { responses: vec![invalid], ..Default::default() })
     }
 
     fn refused(&self, _: i16, error: ErrorCode, error_message: Option<String>) -> IncrementalAlterConfigsResponse {

@@ -13,7 +13,7 @@ use crate::network::Refusal;
 const SAME_REASON_AFTER: Duration = Duration::from_secs(60);
 
 /// The reasons, named after the setting to check or the cause. They are also the values of a metric label.
-const REASONS: [&str; 9] = [
+const REASONS: [&str; 10] = [
     "max.connections",
     "max.connections.per.ip",
     "max.connection.creation.rate",
@@ -23,6 +23,7 @@ const REASONS: [&str; 9] = [
     "invalid request",
     "yeoul.login.timeout.ms",
     "connection_creation_rate",
+    "TLS handshake",
 ];
 
 /// A counter and a log limiter for each reason.
@@ -47,14 +48,19 @@ impl Refusals {
             Refusal::Invalid(_) => 6,
             Refusal::SlowLogin => 7,
             Refusal::TooFastFromAddress => 8,
+            Refusal::Handshake(_) => 9,
         };
         self.counts[index].fetch_add(1, Ordering::Relaxed);
-        if let Refusal::Invalid(reason) = refusal
+        if let Refusal::Invalid(reason) | Refusal::Handshake(reason) = refusal
             && self.is_repeated(reason, now)
         {
             return;
         }
-        let Some(suppressed) = self.limiters[index].admit(now) else { return };
+        let Some(suppressed) = self.limiters[index].admit(now) else {
+            // The reason did not reach the log, so its next occurrence is no repetition.
+            *self.last_invalid.lock() = None;
+            return;
+        };
         let (reason, address) = (REASONS[index], address.map(|address| address.to_string()));
         match refusal {
             Refusal::TooManyFromAddress | Refusal::TooFastFromAddress | Refusal::Evicted | Refusal::SlowLogin => {
@@ -69,6 +75,9 @@ impl Refusals {
             }
             Refusal::Invalid(reason) => {
                 tracing::warn!(listener, address, reason, suppressed, "closing a connection")
+            }
+            Refusal::Handshake(reason) => {
+                tracing::warn!(listener, address, reason, suppressed, "a TLS handshake failed")
             }
             Refusal::AcceptFailed(error) => {
                 tracing::warn!(listener, %error, suppressed, "cannot accept a connection")

@@ -1,6 +1,7 @@
 //! Metrics as OpenMetrics text, collected when they are requested. `docs/metrics.md` describes the names, which are Kafka's.
 
 mod audit;
+mod certificates;
 mod cluster;
 mod directories;
 mod family;
@@ -60,6 +61,7 @@ fn of_serving(
     families.extend(broker.audit.iter().flat_map(|trail| audit::of_trail(trail)));
     families.extend(quotas::of_quotas(broker));
     families.extend(requests::of_logins(broker));
+    families.extend(certificates::of_listeners(&broker.certificates));
     families.extend(partitions::of_partitions(broker));
     families.extend(cluster::of_cluster(broker));
     families.extend(cluster::of_quorum(broker));

@@ -10,6 +10,7 @@ use quorum::watch;
 
 use super::connection::Limits;
 use super::connection_state::ConnectionState;
+use super::handshake::ListenerTls;
 use super::login::log_in;
 use super::service::{Peer, Refusal, Service};
 
@@ -21,6 +22,8 @@ pub struct Gate {
     pub limits: Arc<Limits>,
     /// Whether clients must log in with SASL.
     pub has_sasl: bool,
+    /// None for SASL_PLAINTEXT.
+    pub tls: Option<Arc<ListenerTls>>,
 }
 
 /// The reason why a connection did not pass the gate.
@@ -71,6 +74,9 @@ impl Gate {
         service: &S,
         state: &ConnectionState,
     ) -> Result<(Stream, Peer), Stopped> {
+        if let Some(tls) = &self.tls {
+            stream = tls.accept(stream, &mut peer).await?;
+        }
         if self.has_sasl {
             peer = log_in(&mut stream, peer, service, state, &self.limits).await?;
         }

@@ -21,6 +21,8 @@ const SLICES_MAX: usize = 1024;
 const READS_MAX: usize = 2;
 /// How many queue items are searched for the next file piece.
 const LOOK_AHEAD: usize = 12;
+/// The size of a read from the page cache for a stream without `sendfile`. The bytes stay in the CPU cache until TLS encrypts them.
+const COPY_BYTES: usize = 112 * 1024;
 
 /// Blocking file work that runs on another thread.
 type FileWork = Pin<Box<dyn Future<Output = io::Result<()>> + Send>>;
@@ -63,6 +65,8 @@ pub struct Outbox {
     work: Option<FileWork>,
     /// Bytes at the start of the first slice that are in the page cache.
     warm_bytes: usize,
+    /// Whether the stream may still hold bytes back, as TLS does while the socket is full.
+    needs_flush: bool,
 }
 
 impl Outbox {
@@ -88,12 +92,13 @@ impl Outbox {
 
     /// Whether everything was sent.
     pub fn is_empty(&self) -> bool {
-        self.items.is_empty()
+        self.items.is_empty() && !self.needs_flush
     }
 
     /// Adds a response.
     pub fn push(&mut self, response: Response) {
         let len = response.len();
+        self.needs_flush = true;
         self.bytes += len;
         self.added += len as u64;
         self.items.extend(response.pieces.into_iter().filter(|piece| !piece.is_empty()).map(Item::from));
@@ -103,7 +108,7 @@ impl Outbox {
     pub fn poll_send(&mut self, stream: &mut Stream, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         loop {
             let sent = match self.items.front_mut() {
-                None => return Poll::Ready(self.rest()),
+                None => return Pin::new(stream).poll_flush(cx).map_ok(|()| self.rest()),
                 Some(Item::Bytes(_)) => ready!(self.poll_send_bytes(stream, cx))?,
                 Some(Item::Reading(read)) => {
                     let bytes = ready!(read.poll(cx))?;
@@ -122,11 +127,11 @@ impl Outbox {
     }
 
     /// Releases the memory of the queue, so that an idle connection holds none.
-    fn rest(&mut self) -> io::Result<()> {
+    fn rest(&mut self) {
+        self.needs_flush = false;
         if self.items.capacity() > 0 {
             self.items = VecDeque::new();
         }
-        Ok(())
     }
 
     fn poll_send_bytes(&self, stream: &mut Stream, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
@@ -169,7 +174,7 @@ impl Outbox {
         match ready!(stream.poll_send_file(cx, slice.file.as_ref(), slice.position, len)) {
             Some(Ok(0)) => Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into())),
             Some(sent) => Poll::Ready(sent),
-            None => Poll::Ready(self.read_front(slice, len)),
+            None => Poll::Ready(self.read_front(slice, len.min(COPY_BYTES))),
         }
     }
 
@@ -183,7 +188,7 @@ impl Outbox {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         bytes.truncate(read);
-        self.warm_bytes = 0;
+        self.warm_bytes -= read;
         self.replace(0, read, Item::Bytes(bytes.into()));
         Ok(0)
     }
@@ -232,7 +237,6 @@ impl Outbox {
             }
             if front.len() == 0 {
                 self.items.pop_front();
-                self.warm_bytes = 0;
             }
             sent -= taken;
         }

@@ -163,6 +163,8 @@ pub enum Refusal {
     SlowReader,
     /// The client sent an invalid or unsupported request, for this reason: the connection is closed.
     Invalid(String),
+    /// The TLS handshake failed, for this reason: the connection is closed.
+    Handshake(String),
     /// The client has not completed the TLS handshake and the login within `yeoul.login.timeout.ms`: the connection is closed.
     SlowLogin,
     /// Accepting a connection failed, usually because the process has no free file descriptors.

@@ -18,6 +18,7 @@ use super::{Server, ServerOptions, StartError, log_dirs};
 use crate::access::Authorizer;
 use crate::assignments::Event;
 use crate::audit::AuditTrail;
+use crate::certificates::Certificates;
 use crate::client_metrics::ClientMetrics;
 use crate::directories::Directories;
 use crate::fetch_sessions::FetchSessions;
@@ -51,6 +52,7 @@ pub(super) struct Assembly<'a> {
     pub(super) audit: Option<Arc<AuditTrail>>,
     pub(super) directories: Arc<Directories>,
     pub(super) listeners: &'a Listeners,
+    pub(super) certificates: Certificates,
 }
 
 impl Assembly<'_> {
@@ -117,13 +119,25 @@ impl Assembly<'_> {
         published: watch::Receiver<Arc<CommittedImage>>,
         stopping: watch::Receiver<bool>,
     ) -> Broker {
-        let Assembly { host, sockets, outgoing, config, options, logins, cluster_id, audit, directories, listeners } =
-            self;
+        let Assembly {
+            host,
+            sockets,
+            outgoing,
+            config,
+            options,
+            logins,
+            cluster_id,
+            audit,
+            directories,
+            certificates,
+            listeners,
+        } = self;
         let (node_id, listeners) = (config.node.id, listeners.kinds());
         Broker {
             sockets,
             outgoing,
             cluster_id,
+            certificates,
             node_id,
             quorum,
             membership: Membership::new(Incarnation { node_id, id: random_uuid(&host) }),

@@ -14,6 +14,7 @@ use super::assembly::Assembly;
 use super::{Server, ServerOptions, StartError, log_dirs};
 use crate::assignments::{self, Event};
 use crate::audit::AuditTrail;
+use crate::certificates::{self, Certificates};
 use crate::http::{self, HttpListener};
 use crate::listeners::{BindError, Bound, Listeners};
 use crate::logins::Logins;
@@ -53,6 +54,7 @@ impl Server {
                 .run()
                 .await?;
         }
+        let certificates = Certificates::load(&config, host.clock.now_ms())?;
         let loaded =
             quorum::load_directories(&host, &config.node.log_dirs, &config.node.metadata_log_dir, config.node.id)?;
         // Bind first: a port conflict must not leave changes on disk.
@@ -74,6 +76,7 @@ impl Server {
             audit,
             directories,
             listeners: &listeners,
+            certificates,
         };
         let mut server = assembly.finish(event_sender, status, http).await?;
         let Err(error) = server.serve(listeners, events, &options).await else { return Ok(server) };
@@ -105,7 +108,10 @@ impl Server {
         if roles.controller {
             self.start_controller(listeners.controllers, listeners.advertised_controllers.clone());
         }
+        certificates::follow(&broker);
         self.catch_up(&mut listeners.clients, options).await?;
+        // The first client must already get the certificates of the dynamic settings.
+        certificates::renew(&broker).await;
         if roles.broker {
             registration::prepare(&broker).await;
             self.heartbeats = Some(Heartbeats::start(&broker, request()));
@@ -209,6 +215,7 @@ impl Server {
         let bytes = Budget::new(LOGIN_BYTES_MAX.max(request_bytes_max));
         Some(Gate {
             has_sasl: matches!(listener.protocol, SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl),
+            tls: self.broker.certificates.of_listener(&listener.name),
             timeout: Duration::from_millis(timeout_ms),
             limits: Arc::new(Limits { request_bytes_max, bytes, responses: Budget::new(usize::MAX), ..limits.clone() }),
         })

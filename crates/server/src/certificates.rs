@@ -1,0 +1,252 @@
+//! The certificates of a node, and their renewal when a file or a dynamic setting changes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use config::{BrokerConfig, ConfigError, Layers, Listener, SecurityProtocol};
+use host::threads::Mutex;
+use tls::{Acceptor, Connector, Handshakes, Settings};
+use tracing::{info, warn};
+
+use crate::network::ListenerTls;
+use crate::{Broker, StartError};
+
+/// The interval at which the node compares the content of its key stores and trust stores.
+const CHECK_INTERVAL: Duration = Duration::from_secs(30);
+const CLIENT_AUTH: &str = "ssl.client.auth";
+
+/// The listeners of a node that use TLS.
+#[derive(Default)]
+pub(crate) struct Certificates {
+    listeners: Vec<(Listener, Arc<ListenerTls>)>,
+    /// By listener name. Its lock also keeps renewals in order.
+    states: Mutex<BTreeMap<String, State>>,
+}
+
+#[derive(Default)]
+struct State {
+    /// Of the settings in effect.
+    fingerprint: Vec<u8>,
+    /// The reason why newer settings are not in effect. It is already in the log.
+    failure: Option<ConfigError>,
+}
+
+/// The users of the `ssl.*` settings of one listener name: the listener, the connections to this listener on other nodes, or both.
+struct Endpoint<'a> {
+    name: &'a str,
+    listener: Option<(&'a Listener, &'a ListenerTls)>,
+    connector: Option<&'a Connector>,
+}
+
+/// New certificates of an endpoint, after all checks.
+struct Renewal {
+    fingerprint: Vec<u8>,
+    acceptor: Option<Acceptor>,
+    connector: Option<Connector>,
+}
+
+impl Certificates {
+    /// Loads the stores of all listeners with TLS. The thread for handshakes starts only if there is such a listener.
+    pub(crate) fn load(config: &BrokerConfig, now_ms: i64) -> Result<Certificates, StartError> {
+        let all = config.network.listeners.iter().chain(&config.network.controller_listeners);
+        let uses_tls =
+            |listener: &&Listener| matches!(listener.protocol, SecurityProtocol::Ssl | SecurityProtocol::SaslSsl);
+        let secured: Vec<&Listener> = all.filter(uses_tls).collect();
+        let mut certificates = Certificates::default();
+        if secured.is_empty() {
+            return Ok(certificates);
+        }
+        let handshakes = Arc::new(Handshakes::start().map_err(StartError::Thread)?);
+        for listener in secured {
+            let failed = |error| StartError::Settings(of_listener(&listener.name, error));
+            let settings = settings(config.values(), &listener.name, Some(listener)).map_err(failed)?;
+            let acceptor = Acceptor::load(&settings).map_err(failed)?;
+            log_start(listener, &acceptor, config.values(), now_ms);
+            let state = State { fingerprint: settings.fingerprint(), failure: None };
+            certificates.states.lock().insert(listener.name.clone(), state);
+            certificates
+                .listeners
+                .push((listener.clone(), Arc::new(ListenerTls::new(acceptor, Arc::clone(&handshakes)))));
+        }
+        Ok(certificates)
+    }
+
+    /// Returns the listeners that use TLS, with their names.
+    pub(crate) fn listeners(&self) -> impl Iterator<Item = (&str, &Arc<ListenerTls>)> {
+        self.listeners.iter().map(|(listener, tls)| (listener.name.as_str(), tls))
+    }
+
+    /// Returns None for a listener without TLS.
+    pub(crate) fn of_listener(&self, name: &str) -> Option<Arc<ListenerTls>> {
+        self.listeners().find(|(known, _)| *known == name).map(|(_, tls)| Arc::clone(tls))
+    }
+}
+
+/// Follows the settings and the files until the broker stops.
+pub(crate) fn follow(broker: &Arc<Broker>) {
+    if endpoints(broker, &broker.config()).is_empty() {
+        return;
+    }
+    let (mut published, mut known) = (broker.published.clone(), broker.config());
+    let broker = Arc::downgrade(broker);
+    tokio::spawn(async move {
+        let mut due = tokio::time::Instant::now() + CHECK_INTERVAL;
+        loop {
+            let changed = tokio::time::timeout_at(due, published.changed()).await;
+            let Some(broker) = broker.upgrade().filter(|_| !matches!(changed, Ok(Err(_)))) else { return };
+            let (config, now) = (broker.config(), tokio::time::Instant::now());
+            if now >= due || !Arc::ptr_eq(&config, &known) {
+                (known, due) = (config, now + CHECK_INTERVAL);
+                renew(&broker).await;
+            }
+        }
+    });
+}
+
+/// Reads the stores again. An endpoint keeps its certificates if the new ones fail a check.
+pub(crate) async fn renew(broker: &Arc<Broker>) {
+    if endpoints(broker, &broker.config()).is_empty() {
+        return;
+    }
+    let broker = Arc::clone(broker);
+    let renew_all = move || {
+        let mut states = broker.certificates.states.lock();
+        let config = broker.config();
+        for endpoint in endpoints(&broker, &config) {
+            endpoint.renew(config.values(), states.entry(endpoint.name.to_owned()).or_default());
+        }
+    };
+    let _ = quorum::spawn_blocking(renew_all).await;
+}
+
+/// Checks the stores that `proposed` names, without using them.
+pub(crate) async fn validate(broker: &Arc<Broker>, proposed: BrokerConfig) -> Result<(), String> {
+    let broker = Arc::clone(broker);
+    let validate_all = move || {
+        let states = broker.certificates.states.lock();
+        endpoints(&broker, &proposed).iter().try_for_each(|endpoint| {
+            let fingerprint = states.get(endpoint.name).map_or(&[][..], |state| &state.fingerprint);
+            let prepared = endpoint.prepare(proposed.values(), fingerprint);
+            prepared
+                .map(drop)
+                .map_err(|error| of_listener(endpoint.name, error).to_string().replace("\nhint:", ". Hint:"))
+        })
+    };
+    quorum::spawn_blocking(validate_all).await.map_err(|error| error.to_string())?
+}
+
+fn endpoints<'a>(broker: &'a Broker, config: &'a BrokerConfig) -> Vec<Endpoint<'a>> {
+    let (network, listeners) = (&config.network, &broker.certificates.listeners);
+    let outgoing = network.controller_listener_names.iter().take(1).chain([&network.inter_broker_listener]);
+    let mut names: Vec<&String> = listeners.iter().map(|(listener, _)| &listener.name).chain(outgoing).collect();
+    names.sort();
+    names.dedup();
+    let endpoint = |name: &'a String| Endpoint {
+        name,
+        listener: listeners
+            .iter()
+            .find(|(listener, _)| listener.name == *name)
+            .map(|(listener, tls)| (listener, &**tls)),
+        connector: broker.outgoing.connector(name),
+    };
+    names.into_iter().map(endpoint).filter(|one| one.listener.is_some() || one.connector.is_some()).collect()
+}
+
+impl Endpoint<'_> {
+    /// Loads and checks new certificates. None if the settings still have this fingerprint.
+    fn prepare(&self, layers: &Layers, known: &[u8]) -> Result<Option<Renewal>, ConfigError> {
+        let settings = settings(layers, self.name, self.listener.map(|(listener, _)| listener))?;
+        let mut renewal = Renewal { fingerprint: settings.fingerprint(), acceptor: None, connector: None };
+        if renewal.fingerprint == known {
+            return Ok(None);
+        }
+        if let Some((_, tls)) = self.listener {
+            tls.acceptor.load().check_replacement(renewal.acceptor.insert(Acceptor::load(&settings)?), &settings)?;
+        }
+        if let Some(connector) = self.connector {
+            connector.check_replacement(renewal.connector.insert(Connector::load(&settings)?), &settings)?;
+        }
+        Ok(Some(renewal))
+    }
+
+    fn renew(&self, layers: &Layers, state: &mut State) {
+        match self.prepare(layers, &state.fingerprint) {
+            Ok(None) => state.failure = None,
+            Ok(Some(renewal)) => {
+                if !state.fingerprint.is_empty() {
+                    let expires = renewal.acceptor.as_ref().map(|acceptor| acceptor.certificate().expiry());
+                    info!(
+                        listener = self.name,
+                        expires, "new connections use the changed certificates or TLS settings"
+                    );
+                }
+                *state = State { fingerprint: self.apply(renewal), failure: None };
+            }
+            Err(error) if state.failure.as_ref() == Some(&error) => {}
+            Err(error) => {
+                let (reason, hint) = (&error.message, error.hint.as_deref());
+                warn!(
+                    listener = self.name,
+                    reason, hint, "cannot renew the certificates, so the previous ones stay in use"
+                );
+                state.failure = Some(error);
+            }
+        }
+    }
+
+    /// Returns the new fingerprint.
+    fn apply(&self, renewal: Renewal) -> Vec<u8> {
+        if let Some(((_, tls), new)) = self.listener.zip(renewal.acceptor) {
+            tls.acceptor.store(Arc::new(new));
+        }
+        if let Some((connector, new)) = self.connector.zip(renewal.connector) {
+            connector.replace(&new);
+        }
+        renewal.fingerprint
+    }
+}
+
+/// On SASL_SSL, the login gives the principal. As in Kafka, only its own `ssl.client.auth` makes such a listener ask for certificates.
+fn settings(layers: &Layers, name: &str, listener: Option<&Listener>) -> Result<Settings, ConfigError> {
+    let uses_sasl = listener.is_some_and(|listener| listener.protocol == SecurityProtocol::SaslSsl);
+    Settings::read(|key| {
+        let text = match key {
+            "ssl.principal.mapping.rules" if uses_sasl => None,
+            CLIENT_AUTH if uses_sasl => layers.own_text_of_listener(name, key),
+            _ => layers.own_text_of_listener(name, key).or_else(|| layers.text(key)),
+        };
+        text.map(str::to_owned)
+    })
+}
+
+fn of_listener(name: &str, error: ConfigError) -> ConfigError {
+    ConfigError { message: format!("TLS of the listener {name}: {}", error.message), ..error }
+}
+
+fn log_start(listener: &Listener, acceptor: &Acceptor, layers: &Layers, now_ms: i64) {
+    let (name, certificate) = (listener.name.as_str(), acceptor.certificate());
+    let (subject, expires) = (certificate.subject.as_str(), certificate.expiry());
+    if certificate.validity.contains(&(now_ms.unsigned_abs() / 1000)) {
+        info!(listener = name, subject, expires, "loaded the certificate");
+    } else {
+        warn!(
+            listener = name,
+            subject, expires, "clients will reject the certificate: it has expired or is not valid yet"
+        );
+    }
+    let is_set = |key| layers.own_text_of_listener(name, key).is_some() || layers.is_set(key);
+    if acceptor.verifies_clients() && !is_set("ssl.truststore.location") && !is_set("ssl.truststore.certificates") {
+        let hint = "set ssl.truststore.location to the certificate of your own authority";
+        warn!(
+            listener = name,
+            hint, "client certificates of every authority that the operating system trusts are accepted"
+        );
+    }
+    let is_general =
+        layers.text(CLIENT_AUTH) != Some("none") && layers.own_text_of_listener(name, CLIENT_AUTH).is_none();
+    if listener.protocol == SecurityProtocol::SaslSsl && is_general {
+        let hint = format!("set listener.name.{}.{CLIENT_AUTH}", name.to_lowercase());
+        warn!(listener = name, hint, "{CLIENT_AUTH} without a prefix does not apply to a SASL_SSL listener");
+    }
+}
