@@ -40,6 +40,7 @@ mod reassign_partitions;
 mod rebalance;
 mod running_brokers;
 mod scripts;
+mod security;
 mod send_rate;
 mod server;
 mod stop;
@@ -116,6 +117,8 @@ pub enum Command {
     Stop(stop::StopArgs),
     /// Run a cluster on this machine, and kill, pause and restart its nodes
     LocalCluster(local_cluster::LocalClusterArgs),
+    /// Set up TLS, logins and permissions
+    Security(security::SecurityArgs),
     /// Spread partitions evenly over brokers and racks, or drain and remove brokers
     Rebalance(rebalance::RebalanceArgs),
     /// Show how much of each partition is in memory, and where consumers read
@@ -193,6 +196,7 @@ impl Command {
             Command::Server(_)
                 | Command::Stop(_)
                 | Command::LocalCluster(_)
+                | Command::Security(_)
                 | Command::Rebalance(_)
                 | Command::Cache(_)
                 | Command::InstallTools(_)
@@ -206,6 +210,7 @@ impl Command {
             Command::Server(args) => server::run(&args, loggers),
             Command::Stop(args) => stop::run(&args),
             Command::LocalCluster(args) => local_cluster::run(&args),
+            Command::Security(args) => security::run(&args),
             Command::Rebalance(args) => rebalance::run(&args),
             Command::Cache(args) => cache::run(&args),
             Command::InstallTools(args) => install_tools::run(&args),

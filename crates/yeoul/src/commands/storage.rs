@@ -20,6 +20,8 @@ use super::feature_levels;
 use super::table::Form;
 use crate::failure::Failure;
 
+pub use format::scram_credential;
+
 const EXAMPLES: &str = "\
   yeoul storage format --cluster-id $(yeoul storage random-uuid) --config server.properties --standalone
   yeoul storage info --config server.properties

@@ -101,12 +101,13 @@ fn formatting(args: &FormatArgs, config: &BrokerConfig, random: &dyn Random) -> 
         metadata_version,
         features,
         voters: voters(args, config)?,
-        records: args.add_scram.iter().map(|text| credential(text, random)).collect::<Result<_, _>>()?,
+        records: args.add_scram.iter().map(|text| scram_credential(text, random)).collect::<Result<_, _>>()?,
         ..Formatting::of(config, args.cluster_id.clone())
     })
 }
 
-fn credential(text: &str, random: &dyn Random) -> Result<MetadataRecord, Failure> {
+/// Returns the record for the argument of `--add-scram`, with a random salt unless the argument has one.
+pub fn scram_credential(text: &str, random: &dyn Random) -> Result<MetadataRecord, Failure> {
     let mut salt = [0; SALT_BYTES];
     random.fill(&mut salt);
     Ok(Credential::parse(text)?.record(&salt).into())

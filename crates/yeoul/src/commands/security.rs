@@ -1,0 +1,150 @@
+//! `yeoul security init`: creates everything that a secured broker or cluster and its first client need.
+
+mod plan;
+
+use std::fs::{self, DirBuilder, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use clap::{Args, Subcommand};
+use config::{BrokerConfig, ConfigError, Properties};
+use data_encoding::HEXLOWER;
+use host::Host;
+use protocol::{Secret, Uuid};
+use quorum::Formatting;
+use tls::{Authority, Purpose};
+
+use super::storage::scram_credential;
+use crate::failure::Failure;
+use plan::{AUTHORITY, CLIENT_KEY_STORE, MECHANISMS, NODE_KEY_STORE, NODE_NAME, Node, Plan, SERVER_SETTINGS};
+
+const EXAMPLES: &str = "\
+  yeoul security init
+  yeoul security init /etc/yeoul --host kafka.example.com --host 10.0.0.5
+  yeoul security init /var/lib/yeoul --nodes one.example.com,two.example.com,three.example.com";
+
+const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+/// The authority outlives several generations of certificates.
+const AUTHORITY_DAYS: u32 = 3650;
+
+/// The arguments of `security`.
+#[derive(Args, Debug)]
+#[command(help_template = super::HELP, before_help = EXAMPLES)]
+pub struct SecurityArgs {
+    #[command(subcommand)]
+    command: SecurityCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum SecurityCommand {
+    /// Create certificates, a first user, settings and log directories for a new secured broker or cluster
+    Init(InitArgs),
+}
+
+#[derive(Args, Debug)]
+#[command(help_template = super::HELP, before_help = EXAMPLES)]
+struct InitArgs {
+    /// Directory for the files; created if it does not exist. No file is overwritten
+    #[arg(value_name = "DIR", default_value = "yeoul-security")]
+    directory: PathBuf,
+    /// Host name or address for the certificates; can be repeated. A single node advertises the first [default: 127.0.0.1]
+    #[arg(long = "host", value_name = "HOST", value_delimiter = ',')]
+    hosts: Vec<String>,
+    /// Host of each node of a cluster, separated by commas; a host can occur several times
+    #[arg(long, value_name = "HOSTS", value_delimiter = ',')]
+    nodes: Vec<String>,
+    /// Port for logins with a password; nodes use the next two ports. Each further node on the same host adds 10
+    #[arg(long, default_value_t = 9092, value_parser = clap::value_parser!(u16).range(1..))]
+    port: u16,
+    /// Name of the first user, which has all permissions
+    #[arg(long, value_name = "NAME", default_value = "admin", value_parser = plan::user_name)]
+    user: String,
+    /// Days until the certificates of the nodes and the client expire
+    #[arg(long, default_value_t = 825, value_parser = clap::value_parser!(u32).range(1..=i64::from(AUTHORITY_DAYS)))]
+    days: u32,
+}
+
+/// Writes the files, formats the log directories, and prints the next commands.
+pub fn run(args: &SecurityArgs) -> Result<(), Failure> {
+    let SecurityCommand::Init(args) = &args.command;
+    let host = Host::real();
+    let plan = Plan {
+        nodes: plan::nodes(&args.nodes, &args.hosts, args.port).map_err(Failure::Failed)?,
+        directory: plan::directory(&std::path::absolute(&args.directory)?).map_err(Failure::Failed)?,
+        user: args.user.clone(),
+        password: HEXLOWER.encode(&random(&host)),
+    };
+    let files = files(&plan, args.days).map_err(Failure::failed)?;
+    check_absent(
+        files.iter().map(|(path, _)| path.clone()).chain(plan.nodes.iter().map(|node| plan.data(node).into())),
+    )?;
+    for (path, content) in &files {
+        write(path, content).map_err(|error| Failure::failed(format_args!("{}: {error}", path.display())))?;
+    }
+    let cluster_id = Uuid::from_random(random(&host)).to_string();
+    plan.nodes.iter().try_for_each(|node| format(&host, &plan, node, &cluster_id))?;
+    Ok(write!(io::stdout(), "{}", plan.instructions(&super::server::program()))?)
+}
+
+fn random(host: &Host) -> [u8; 16] {
+    let mut bytes = [0; 16];
+    host.random.fill(&mut bytes);
+    bytes
+}
+
+/// Returns the path and the content of each file.
+fn files(plan: &Plan, days: u32) -> Result<Vec<(PathBuf, Secret)>, ConfigError> {
+    // The clock of another machine can be behind.
+    let validity = |days: u32| SystemTime::now() - DAY..SystemTime::now() + DAY * days;
+    let authority = Authority::new("Yeoul certificate authority", validity(AUTHORITY_DAYS))?;
+    let trusted = Secret::from(authority.own().certificate.as_str());
+    let root = Path::new(&plan.directory);
+    let mut files = vec![
+        (root.join(AUTHORITY), trusted.clone()),
+        (root.join("ca.key"), authority.own().key.clone()),
+        (root.join(CLIENT_KEY_STORE), authority.issue(&plan.user, Purpose::Client, validity(days))?.key_store()),
+    ];
+    files.extend(plan.client_files().map(|(name, text)| (root.join(name), text.into())));
+    for node in &plan.nodes {
+        let folder = PathBuf::from(plan.folder(node));
+        let issued = authority.issue(NODE_NAME, Purpose::Node(&node.names), validity(days))?;
+        files.extend((folder != root).then(|| (folder.join(AUTHORITY), trusted.clone())));
+        files.push((folder.join(NODE_KEY_STORE), issued.key_store()));
+        files.push((folder.join(SERVER_SETTINGS), plan.server_settings(node).into()));
+    }
+    Ok(files)
+}
+
+fn check_absent(mut paths: impl Iterator<Item = PathBuf>) -> Result<(), Failure> {
+    let Some(path) = paths.find(|path| fs::symlink_metadata(path).is_ok()) else { return Ok(()) };
+    Err(Failure::failed(format_args!(
+        "nothing was created, because {} exists\nhint: use the existing files, or name another directory: yeoul security init DIR",
+        path.display()
+    )))
+}
+
+/// Creates a file that only its owner can read.
+fn write(path: &Path, content: &Secret) -> io::Result<()> {
+    path.parent().map_or(Ok(()), create_folder)?;
+    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
+    file.write_all(content.expose())?;
+    file.sync_all()
+}
+
+fn create_folder(path: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(path)
+}
+
+/// Formats the log directory with the credentials of the user. The password then never appears on a command line.
+fn format(host: &Host, plan: &Plan, node: &Node, cluster_id: &str) -> Result<(), Failure> {
+    let properties = Properties::parse(&plan.server_settings(node)).map_err(Failure::failed)?;
+    let (config, _) = BrokerConfig::of_stopped_node(&properties).map_err(|errors| Failure::failed(&errors[0]))?;
+    let credential =
+        |name| scram_credential(&format!("{name}=[name={},password={}]", plan.user, plan.password), &*host.random);
+    let records = MECHANISMS.into_iter().map(credential).collect::<Result<_, _>>()?;
+    create_folder(Path::new(&plan.data(node)))?;
+    let formatting = Formatting { records, ..Formatting::of(&config, cluster_id.to_owned()) };
+    quorum::format(host, &formatting, false).map(drop).map_err(Failure::failed)
+}

@@ -1,0 +1,282 @@
+//! The nodes, settings and instructions of `yeoul security init`. Pure.
+
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+
+use config::HostPort;
+
+pub const AUTHORITY: &str = "ca.crt";
+pub const CLIENT_KEY_STORE: &str = "client.pem";
+pub const NODE_KEY_STORE: &str = "node.pem";
+pub const SERVER_SETTINGS: &str = "server.properties";
+pub const MECHANISMS: [&str; 2] = ["SCRAM-SHA-256", "SCRAM-SHA-512"];
+/// The common name of all nodes, so that a new node needs no change of `super.users`.
+pub const NODE_NAME: &str = "node";
+
+const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
+const LOOPBACK: [&str; 3] = ["127.0.0.1", "localhost", "::1"];
+/// The nodes after this number are only brokers.
+const CONTROLLERS_MAX: usize = 3;
+
+/// A node with three listeners: CLIENTS on `port`, CONTROLLER on the next port, and NODES on the port after that.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Node {
+    id: usize,
+    host: String,
+    port: u16,
+    /// The subject alternative names of its certificate.
+    pub names: Vec<String>,
+}
+
+impl Node {
+    fn address(&self, offset: u16) -> String {
+        HostPort(&self.host, self.port + offset).to_string()
+    }
+
+    fn is_local(&self) -> bool {
+        self.host == "localhost" || self.host.parse().is_ok_and(|address: IpAddr| address.is_loopback())
+    }
+
+    /// A node for other machines listens on all interfaces, because its name can belong to a proxy or a gateway.
+    fn bound(&self, offset: u16) -> String {
+        let all = if self.host.contains(':') { "::" } else { "" };
+        HostPort(if self.is_local() { &self.host } else { all }, self.port + offset).to_string()
+    }
+}
+
+/// Returns the nodes on the hosts of `cluster`, or else one node on the first of `names`.
+pub fn nodes(cluster: &[String], names: &[String], first_port: u16) -> Result<Vec<Node>, String> {
+    let single = [names.first().map_or(LOOPBACK[0], String::as_str).to_owned()];
+    let hosts = if cluster.is_empty() { &single[..] } else { cluster };
+    let node = |(index, host): (usize, &String)| {
+        if host.contains('*') || host.parse().is_ok_and(|address: IpAddr| address.is_unspecified()) {
+            return Err(format!("clients cannot connect to `{host}`: name the host or address of the node"));
+        }
+        let port = usize::from(first_port) + 10 * hosts[..index].iter().filter(|earlier| *earlier == host).count();
+        let port = u16::try_from(port).ok().filter(|port| *port < u16::MAX - 1);
+        let mut names: Vec<String> = names.iter().chain([host]).cloned().chain(LOOPBACK.map(str::to_owned)).collect();
+        names.sort();
+        names.dedup();
+        Ok(Node { id: index + 1, host: host.clone(), port: port.ok_or("the ports exceed 65535: lower --port")?, names })
+    };
+    hosts.iter().enumerate().map(node).collect()
+}
+
+/// Accepts names that need no escapes in certificates, JAAS lines and `super.users`.
+pub fn user_name(text: &str) -> Result<String, &'static str> {
+    let is_plain = |character: char| character.is_ascii_alphanumeric() || "._-@".contains(character);
+    match text {
+        NODE_NAME | "ANONYMOUS" => Err("this name is reserved"),
+        _ if (1..=64).contains(&text.len()) && text.chars().all(is_plain) => Ok(text.to_owned()),
+        _ => Err("a name has up to 64 letters, digits and the characters . _ - @"),
+    }
+}
+
+/// Returns an absolute path as the text for settings.
+pub fn directory(path: &Path) -> Result<String, String> {
+    let path: PathBuf = path.components().collect();
+    let text = path.to_str().filter(|text| !text.contains(',') && !text.contains(char::is_control));
+    let unusable = || {
+        format!("`log.dirs` cannot contain the path {path:?}: choose a directory without commas and control characters")
+    };
+    text.map(str::to_owned).ok_or_else(unusable)
+}
+
+/// All choices.
+pub struct Plan {
+    /// An absolute path.
+    pub directory: String,
+    pub nodes: Vec<Node>,
+    pub user: String,
+    pub password: String,
+}
+
+impl Plan {
+    /// Returns the folder with all files that a node needs.
+    pub fn folder(&self, node: &Node) -> String {
+        if self.nodes.len() == 1 { self.directory.clone() } else { format!("{}/node-{}", self.directory, node.id) }
+    }
+
+    /// Returns the log directory of a node.
+    pub fn data(&self, node: &Node) -> String {
+        format!("{}/data", self.folder(node))
+    }
+
+    fn bootstrap_servers(&self, offset: u16) -> String {
+        self.nodes.iter().map(|node| node.address(offset)).collect::<Vec<_>>().join(",")
+    }
+
+    /// Returns the `server.properties` of a node.
+    pub fn server_settings(&self, node: &Node) -> String {
+        let (id, user, folder, data) = (node.id, &self.user, escaped(&self.folder(node)), escaped(&self.data(node)));
+        let is_controller = id <= CONTROLLERS_MAX;
+        let roles = if is_controller { "broker,controller" } else { "broker" };
+        let listeners = |address: fn(&Node, u16) -> String| {
+            let all =
+                [("CLIENTS", 0), ("NODES", 2), ("CONTROLLER", 1)].into_iter().take(2 + usize::from(is_controller));
+            all.map(|(name, offset)| format!("{name}://{}", address(node, offset))).collect::<Vec<_>>().join(",")
+        };
+        let (bound, advertised) = (listeners(Node::bound), listeners(Node::address));
+        let voters = self.nodes.iter().take(CONTROLLERS_MAX).map(|node| format!("{}@{}", node.id, node.address(1)));
+        let voters = voters.collect::<Vec<_>>().join(",");
+        let (mechanisms, replicas) = (MECHANISMS.join(","), self.nodes.len().min(3));
+        let in_sync = replicas.div_ceil(2);
+        format!(
+            "process.roles={roles}
+node.id={id}
+controller.quorum.voters={voters}
+# This directory is formatted and contains the first user. To use another disk, move it there while the node is stopped.
+log.dirs={data}
+
+# Clients log in on CLIENTS with a password. NODES and CONTROLLER require a certificate.
+listeners={bound}
+advertised.listeners={advertised}
+listener.security.protocol.map=CLIENTS:SASL_SSL,NODES:SSL,CONTROLLER:SSL
+inter.broker.listener.name=NODES
+controller.listener.names=CONTROLLER
+
+ssl.keystore.type=PEM
+ssl.keystore.location={folder}/{NODE_KEY_STORE}
+ssl.truststore.type=PEM
+ssl.truststore.location={folder}/{AUTHORITY}
+listener.name.nodes.ssl.client.auth=required
+listener.name.controller.ssl.client.auth=required
+
+sasl.enabled.mechanisms={mechanisms}
+listener.name.clients.scram-sha-256.sasl.jaas.config={SCRAM_MODULE} required;
+listener.name.clients.scram-sha-512.sasl.jaas.config={SCRAM_MODULE} required;
+
+# All other users need ACLs: see `yeoul acls --help`.
+authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
+super.users=User:{user};User:CN={user};User:CN={NODE_NAME}
+
+default.replication.factor={replicas}
+min.insync.replicas={in_sync}
+offsets.topic.replication.factor={replicas}
+transaction.state.log.replication.factor={replicas}
+transaction.state.log.min.isr={in_sync}
+"
+        )
+    }
+
+    /// Returns the names and contents of the files with client settings.
+    pub fn client_files(&self) -> [(&'static str, String); 3] {
+        let Plan { directory, user, password, .. } = self;
+        let (folder, mechanism) = (escaped(directory), MECHANISMS[1]);
+        let (with_password, with_certificate) = (self.bootstrap_servers(0), self.bootstrap_servers(2));
+        let trust = format!("ssl.truststore.type=PEM\nssl.truststore.location={folder}/{AUTHORITY}");
+        let client = format!(
+            "# For Java clients, and the tools of Yeoul and Apache Kafka, with the bootstrap servers {with_password}
+security.protocol=SASL_SSL
+sasl.mechanism={mechanism}
+sasl.jaas.config={SCRAM_MODULE} required username=\"{user}\" password=\"{password}\";
+{trust}
+"
+        );
+        let certificate = format!(
+            "# Logs in with a certificate. For the bootstrap servers {with_certificate}, and for --bootstrap-controller
+security.protocol=SSL
+ssl.keystore.type=PEM
+ssl.keystore.location={folder}/{CLIENT_KEY_STORE}
+{trust}
+"
+        );
+        let librdkafka = format!(
+            "# For librdkafka and its bindings, and for `kcat -F`
+bootstrap.servers={with_password}
+security.protocol=SASL_SSL
+sasl.mechanism={mechanism}
+sasl.username={user}
+sasl.password={password}
+ssl.ca.location={directory}/{AUTHORITY}
+"
+        );
+        [("client.properties", client), ("certificate.properties", certificate), ("librdkafka.properties", librdkafka)]
+    }
+
+    /// Describes the files and the next commands. `program` is the command that runs this program.
+    pub fn instructions(&self, program: &str) -> String {
+        let (directory, user) = (&self.directory, &self.user);
+        let start = |node: &Node| {
+            let place = if node.is_local() { String::new() } else { format!("   # on {}", node.host) };
+            format!("  {program} server {}{place}\n", quoted(&format!("{}/{SERVER_SETTINGS}", self.folder(node))))
+        };
+        let heading = match &self.nodes[..] {
+            [_] => "Start the broker:",
+            nodes if nodes.iter().all(Node::is_local) => "Start each node in its own terminal:",
+            _ => "Copy each folder node-N to the same path on its host, and start all nodes:",
+        };
+        let starts: String = self.nodes.iter().map(start).collect();
+        let settings = quoted(&format!("{directory}/client.properties"));
+        let connect = format!("--bootstrap-server {} --command-config {settings}", quoted(&self.bootstrap_servers(0)));
+        format!(
+            "Created a certificate authority, certificates and the user {user} in {directory}:
+  client.properties       the password of {user}, for Java clients and the tools of Yeoul and Apache Kafka
+  librdkafka.properties   the same for librdkafka and `kcat -F`
+  certificate.properties  a login with the certificate {CLIENT_KEY_STORE}
+  {AUTHORITY}                  the certificate that all clients must trust
+  ca.key                  signs further certificates. No node needs it, so move it to a safe place
+
+{heading}
+{starts}
+Connect as {user}:
+  {program} topics {connect} --create --topic orders
+
+Add a user, and give it permissions:
+  {program} configs {connect} --alter --user shop --add-config 'SCRAM-SHA-512=[password=CHOOSE-ONE]'
+  {program} acls {connect} --add --allow-principal User:shop --producer --topic orders
+"
+        )
+    }
+}
+
+/// Escapes a value of a properties file, which Java reads as ISO 8859-1.
+fn escaped(value: &str) -> String {
+    let escape = |unit: u16| match u8::try_from(unit) {
+        Ok(byte) if byte.is_ascii() && byte != b'\\' => char::from(byte).to_string(),
+        _ => format!("\\u{unit:04x}"),
+    };
+    value.encode_utf16().map(escape).collect()
+}
+
+/// Quotes a word for a shell, if necessary.
+fn quoted(word: &str) -> String {
+    let is_plain = word.chars().all(|character| character.is_alphanumeric() || "/._-:,".contains(character));
+    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
+}
+
+#[cfg(test)]
+mod tests {
+    use config::{BrokerConfig, Properties};
+
+    use super::*;
+
+    fn plan(cluster: &[&str], names: &[&str]) -> Plan {
+        let owned = |words: &[&str]| words.iter().map(|word| word.to_string()).collect::<Vec<_>>();
+        let nodes = nodes(&owned(cluster), &owned(names), 9092).unwrap();
+        Plan { directory: r"/여울 a\b".into(), nodes, user: "admin".into(), password: "secret".into() }
+    }
+
+    fn config(plan: &Plan, index: usize) -> BrokerConfig {
+        let properties = Properties::read("file", plan.server_settings(&plan.nodes[index]).as_bytes()).unwrap();
+        BrokerConfig::of_stopped_node(&properties).unwrap().0
+    }
+
+    #[test]
+    fn a_node_listens_beyond_loopback_only_if_it_has_another_host() {
+        let bound = |names| config(&plan(&[], names), 0).network.listeners[0].host.clone();
+        assert_eq!([bound(&[]), bound(&["a.example", "::1"]), bound(&["fd00::1"])], ["127.0.0.1", "", "::"]);
+        assert!(nodes(&[], &["0.0.0.0".into()], 9092).is_err() && nodes(&[], &[], 65_534).is_err());
+    }
+
+    #[test]
+    fn a_cluster_has_three_controllers_and_separate_ports_on_each_host() {
+        let plan = plan(&["a", "b", "a", "c"], &["all.example"]);
+        assert_eq!(plan.bootstrap_servers(0), "a:9092,b:9092,a:9102,c:9092");
+        assert_eq!(plan.nodes[1].names, ["127.0.0.1", "::1", "all.example", "b", "localhost"]);
+        let last = config(&plan, 3).node;
+        assert_eq!((last.roles.controller, last.voters.len()), (false, 3));
+        assert_eq!(last.log_dirs, [PathBuf::from(r"/여울 a\b/node-4/data")]);
+        assert!(!plan.instructions("yeoul").contains("secret"));
+    }
+}
