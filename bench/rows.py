@@ -16,6 +16,7 @@ import measure
 import reassignment
 import replication
 import throughput
+import tls
 import tools
 import transactions
 from broker import wait_until
@@ -294,6 +295,8 @@ ROWS = {
     "behind": Row(behind, 5),
     "cleaner": Row(cleaner, 3),
     "tools": Row(tools.tools, 12),
+    "tls": Row(tls.rates, 5),
+    "tls-handshakes": Row(tls.handshakes),
     "transactions": Row(functools.partial(transactions.run, 1), is_cluster=True),
     "cluster-transactions": Row(functools.partial(transactions.run, 3), is_cluster=True),
     "cluster-kill": Row(functools.partial(replication.failover, "kill"), is_cluster=True),

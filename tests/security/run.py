@@ -12,6 +12,7 @@ from broker import Suite  # noqa: E402
 AREAS = """
 quotas
 logins
+tls
 """.split()
 
 

@@ -148,7 +148,7 @@ fn endpoints<'a>(broker: &'a Broker, config: &'a BrokerConfig) -> Vec<Endpoint<'
             .iter()
             .find(|(listener, _)| listener.name == *name)
             .map(|(listener, tls)| (listener, &**tls)),
-        connector: None,
+        connector: broker.outgoing.connector(name),
     };
     names.into_iter().map(endpoint).filter(|one| one.listener.is_some() || one.connector.is_some()).collect()
 }
