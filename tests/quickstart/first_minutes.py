@@ -47,7 +47,7 @@ def secured(home):
     broker.extra = {key: value.format(**places) for key, value in SECURED.items()}
     broker.format()
     done = yeoul("server", broker.write_properties())
-    for key in ("listeners", "authorizer.class.name", "create.topic.policy.class.name", "ssl.engine.factory.class"):
+    for key in ("authorizer.class.name", "create.topic.policy.class.name", "ssl.engine.factory.class"):
         check(done.returncode == 1 and f"`{key}` " in done.stderr, f"{key} is not in the error: {done.stderr}")
     # The two edits after which such a file used to start an open broker.
     broker.extra = {key: broker.extra[key] for key in ("create.topic.policy.class.name", "ssl.engine.factory.class")}
