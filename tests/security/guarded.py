@@ -4,7 +4,7 @@ import contextlib
 import socket
 
 import wire
-from broker import Broker, check, wait_until
+from broker import Broker, Failure, check, wait_until
 from clusters import assign_ports
 from schema import errors
 
@@ -73,7 +73,7 @@ class Client(wire.Connection):
         def succeeds():
             responses.append(self.ask(api, version, fields))
             return not errors_in(responses[-1])
-        with contextlib.suppress(Exception):
+        with contextlib.suppress(Failure):
             wait_until(succeeds, SECONDS_MAX, "")
         check(responses and not errors_in(responses[-1]), f"{api} keeps failing: {responses[-1:]}")
         return responses[-1]

@@ -9,7 +9,7 @@ import uuid
 from collections import namedtuple
 
 from batch import batch, record
-from broker import REPOSITORY, check
+from broker import REPOSITORY, check, default_kind
 from guarded import ALL_ACLS, ALLOW, DENY, PREFIXED, Client, acl, errors_in
 from schema import apis
 
@@ -30,6 +30,7 @@ PROPERTIES = {"unstable.api.versions.enable": "true", "transaction.two.phase.com
 BROKER, CONTROLLER = "broker", "controller"
 BOTH = (BROKER, CONTROLLER)
 TRANSACTIONAL_BATCH = 0x10
+SOFTWARE = {"client_software_name": "test", "client_software_version": "1"}
 
 # `checks` names the lines that the request needs, in their order. `fields` can be a function of a super user's connection.
 # `shows` tells whether a response contains the part that the last check hides.
@@ -164,12 +165,14 @@ def cluster_probes():
         "DescribeAcls": {**ALL_ACLS, "resource_name_filter": "none"}, "CreateAcls": {"creations": [acl("bob", "READ", "TOPIC", "")]},
         "DeleteAcls": {"filters": [{**ALL_ACLS, "resource_name_filter": "none"}]}, "ElectLeaders": {"topic_partitions": []},
         "AlterPartitionReassignments": {}, "ListPartitionReassignments": {}, "AlterClientQuotas": quota,
-        "DescribeUserScramCredentials": {"users": [{"name": "bob"}]}, "AlterUserScramCredentials": {"deletions": [{"name": "bob", "mechanism": 1}]},
+        "AlterUserScramCredentials": {"deletions": [{"name": "bob", "mechanism": 1}]},
         "DescribeQuorum": {}, "UpdateFeatures": {"validate_only": True}, "UnregisterBroker": stranger, "AddRaftVoter": stranger,
         "RemoveRaftVoter": stranger, "UnregisterController": stranger}
     on_brokers = {
         "AlterReplicaLogDirs": {"dirs": [{"path": "/missing", "topics": [{"name": TOPIC, "partitions": [0]}]}]},
         "DescribeLogDirs": {"topics": []}, "DescribeClientQuotas": {}, "ListConfigResources": {}}
+    # Kafka's controllers list this API, but fail every request.
+    (on_both if default_kind() == "yeoul" else on_brokers)["DescribeUserScramCredentials"] = {"users": [{"name": "bob"}]}
     of_nodes = ("Vote BeginQuorumEpoch EndQuorumEpoch AlterPartition Envelope FetchSnapshot BrokerRegistration BrokerHeartbeat "
                 "AllocateProducerIds ControllerRegistration AssignReplicasToDirs UpdateRaftVoter").split()
     versions = {"AlterPartition": 3, "DescribeAcls": 3, "CreateAcls": 3, "DeleteAcls": 3, "ElectLeaders": 2, "DescribeLogDirs": 4,
@@ -270,9 +273,6 @@ class Table:
     def close(self):
         for client in (self.admin, *self.clients.values()):
             client.close()
-
-
-SOFTWARE = {"client_software_name": "test", "client_software_version": "1"}
 
 
 def lines_of(probe):
