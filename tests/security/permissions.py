@@ -12,7 +12,7 @@ import permission_table
 import wire
 from batch import batch, record
 from broker import NIGHTLY, check, default_kind, wait_until
-from clusters import BROKER, CONTROLLER, Cluster
+from clusters import BROKER, COMBINED, CONTROLLER, Cluster
 from confluent_kafka import Consumer, Producer
 from guarded import ALL_ACLS, DENY, MATCH, PREFIXED, SECONDS_MAX, Client, acl, add_logins, errors_in, expect, guarded_broker
 from kafka_tools import KafkaTools
@@ -255,7 +255,7 @@ def reader_cannot_act_as_follower(cluster):
 
 
 def controller_serves_only_super_users_before_its_acls(home):
-    cluster = Cluster(home, (CONTROLLER, CONTROLLER), properties={"allow.everyone.if.no.acl.found": "true"})
+    cluster = Cluster(home, (CONTROLLER, COMBINED), properties={"allow.everyone.if.no.acl.found": "true"})
     first, second = (add_logins(node, node.roles) for node in cluster.nodes)
 
     def is_refused(user):
