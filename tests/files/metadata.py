@@ -31,14 +31,14 @@ CHANGES = [
 ]
 LISTS = [
     ("ConfigCommand", "--describe --entity-type users"),
-    ("AclCommand", "--list"),
     ("FeatureCommand", "describe"),
     ("ConfigCommand", "--describe --entity-type groups --entity-name g"),
     ("ClientMetricsCommand", "--describe"),
+    ("AclCommand", "--list"),
     ("TopicCommand", "--describe"),
 ]
 # Yeoul does not support the first lists yet.
-SERVED = LISTS[3:]
+SERVED = LISTS[2:]
 
 
 class Node(Broker):
@@ -54,8 +54,8 @@ class Node(Broker):
             self.format_flags += [INITIAL, f"1@127.0.0.1:{self.controller_port}:{VOTER_DIRECTORY}"]
 
     def properties(self):
-        """Only Apache Kafka can have an authorizer, which it needs to store ACLs."""
-        properties = super().properties() | (AUTHORIZER if self.kind == "apache-kafka" else {})
+        """Both brokers need an authorizer for the requests about ACLs."""
+        properties = super().properties() | AUTHORIZER
         if self.voters != STATIC:
             del properties[STATIC]
             properties["controller.quorum.bootstrap.servers"] = f"127.0.0.1:{self.controller_port}"
