@@ -453,3 +453,20 @@ fn a_metadata_log_that_kafka_formatted_gets_its_reserved_topic_id() {
     let text = storage::files::load_whole(&disk, &partition.join("partition.metadata")).unwrap();
     assert_eq!(text.as_deref(), Some(&b"version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAAAQ"[..]));
 }
+
+#[test]
+fn a_checkpoint_of_hundreds_of_logs_evicts_the_quiet_logs() {
+    for (count, evicts) in [(5, false), (600, true)] {
+        let options =
+            storage::LogDirOptions { checkpoint_interval: std::time::Duration::from_secs(3600), ..Default::default() };
+        let (dir, _) = storage::LogDir::open(host(&SimDisk::new(), 1), Path::new(DIR), options).unwrap();
+        let logs: Vec<_> =
+            (0..count).map(|number| dir.lead_log(&id("t", number), Default::default()).unwrap()).collect();
+        let sizes = std::iter::once(20_000).chain(std::iter::repeat(10));
+        let appends = logs.iter().zip(sizes).map(|(log, size)| log.append(batch(0, 1, size), info()).unwrap());
+        appends.collect::<Vec<_>>().into_iter().for_each(|appended| appended.position.wait().unwrap());
+        dir.checkpoint().unwrap();
+        assert!(!logs[0].is_cold(0));
+        assert!(logs[1..].iter().all(|log| log.is_cold(0) == evicts && read_all(log, 0).len() == 1));
+    }
+}

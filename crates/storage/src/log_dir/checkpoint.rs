@@ -15,6 +15,8 @@ use crate::log::{Log, SegmentWriter};
 
 /// A checkpoint flushes fewer logs in turn, which delays the writes of the journal less.
 const PARALLEL_LOGS_MIN: usize = 512;
+/// A log with fewer bytes in memory is quiet: a single small read would restore them all.
+const QUIET_TAIL_BYTES: usize = 16 * 1024;
 
 impl Context {
     /// Writes all batches that are durable now to the segments, and frees their part of the journal. If a log fails, all logs stay dirty
@@ -124,7 +126,14 @@ fn flush_logs(logs: &[Arc<Log>], writer: &mut SegmentWriter) -> Result<(), Stora
     if logs.len() < PARALLEL_LOGS_MIN {
         logs.iter().map(flush).fold(Ok(()), Result::and)
     } else {
-        in_parallel(logs, || flush)
+        in_parallel(logs, || |log| flush(log).inspect(|()| evict_if_quiet(log)))
+    }
+}
+
+/// In thousands of quiet logs, the entries of the tails would use as much memory as the records.
+fn evict_if_quiet(log: &Log) {
+    if log.tail_bytes().total < QUIET_TAIL_BYTES {
+        log.evict_below(log.recovery_point().min(log.high_watermark()));
     }
 }
 
