@@ -22,8 +22,16 @@ pub(super) struct NextFetch {
     pub(super) position: FetchPosition,
     /// The number of fetches that failed in a row.
     pub(super) failures: u32,
-    /// Whether the replica needs larger responses to catch up with the producers.
-    pub(super) is_slow: bool,
+    pub(super) producers: Producers,
+}
+
+/// The writes to a partition between the last two responses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Producers {
+    Idle,
+    Writing,
+    /// The replica needs larger responses without pauses to catch up.
+    Outpacing,
 }
 
 /// All times are those of the monotonic clock.
@@ -98,7 +106,7 @@ impl FetchPlan {
     /// Returns the next request without the follower's id and the size of the response, or `None` if there is nothing to fetch now.
     pub(super) fn next_request(&mut self, now: Duration) -> Option<FetchRequest> {
         while let Some(&(_, id)) = self.retries.first().filter(|(until, _)| *until <= now) {
-            self.insert(id, NextFetch { position: self.delayed[&id].1, failures: 0, is_slow: false }, now);
+            self.insert(id, NextFetch { position: self.delayed[&id].1, failures: 0, producers: Producers::Idle }, now);
         }
         if self.positions.is_empty() {
             return None;
@@ -171,7 +179,7 @@ mod tests {
         NextFetch {
             position: FetchPosition { leader_epoch: 1, offset, last_fetched_epoch: None, log_start: 0 },
             failures,
-            is_slow: false,
+            producers: Producers::Idle,
         }
     }
 

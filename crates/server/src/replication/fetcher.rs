@@ -19,7 +19,7 @@ use storage::Log;
 use thiserror::Error;
 use tokio::time::{Instant, timeout};
 
-use super::fetch_plan::{FAILURES_BEFORE_WARNING, FetchPlan, NextFetch};
+use super::fetch_plan::{FAILURES_BEFORE_WARNING, FetchPlan, NextFetch, Producers};
 use super::lanes::Lane;
 use super::local_replica::DiskWork;
 use super::{LocalReplica, PartitionId, by_topic, truncations};
@@ -93,14 +93,14 @@ struct Fetcher {
     connection: Option<Connection>,
     /// The number of requests that failed in a row.
     failures: u32,
-    /// The pause before the next request, unless a replica is too slow for its producers.
-    rest: Duration,
+    /// The duration of the last fetch and its flush, until the fetcher has paused for it.
+    work: Option<Duration>,
 }
 
 /// Runs until it is canceled.
 pub(super) async fn run(broker: Arc<Broker>, id: FetcherId, inbox: Arc<FetcherInbox>) {
     let plan = FetchPlan::new(broker.config().replication.clone());
-    let mut fetcher = Fetcher { broker, id, plan, connection: None, failures: 0, rest: Duration::ZERO };
+    let mut fetcher = Fetcher { broker, id, plan, connection: None, failures: 0, work: None };
     let mut was_interrupted = false;
     loop {
         let mut request = fetcher.next_request(&inbox).await;
@@ -120,7 +120,7 @@ pub(super) async fn run(broker: Arc<Broker>, id: FetcherId, inbox: Arc<FetcherIn
         match fetched {
             Some(Ok(response)) => {
                 store(fetcher.read(response).await).await;
-                fetcher.rest = id.lane.rest_after(sent.elapsed());
+                fetcher.work = (id.lane == Lane::Reassignment).then(|| sent.elapsed());
             }
             Some(Err(failure)) => fetcher.pause_after(&failure, &inbox).await,
             None => fetcher.plan.restart_session(),
@@ -134,16 +134,17 @@ impl Fetcher {
         loop {
             let allowed_bytes = self.wait_for_quota().await;
             let (now, changes) = (self.broker.host.clock.monotonic(), inbox.take());
-            let is_slow = changes.values().flatten().any(|next| next.is_slow);
+            let producers = changes.values().flatten().map(|next| next.producers).max().unwrap_or(Producers::Idle);
+            let is_slow = producers == Producers::Outpacing;
             for (id, next) in changes {
                 match next {
                     Some(next) => self.plan.insert(id, next, now),
                     None => self.plan.remove(id),
                 }
             }
-            let rest = std::mem::take(&mut self.rest);
-            if !is_slow && !rest.is_zero() {
-                tokio::time::sleep(rest).await;
+            let pause = self.pause_for(producers, now);
+            if !pause.is_zero() {
+                tokio::time::sleep(pause).await;
                 continue;
             }
             if let Some(request) = self.plan.next_request(now) {
@@ -158,6 +159,16 @@ impl Fetcher {
                 }
             }
         }
+    }
+
+    /// Returns the time until the turn of a reassignment. The fetchers of all lanes report their producers.
+    fn pause_for(&mut self, producers: Producers, now: Duration) -> Duration {
+        let mut pace = self.broker.replicas.move_pace.lock();
+        if producers != Producers::Idle {
+            pace.note_producers(now);
+        }
+        let work = self.work.take().filter(|_| producers != Producers::Outpacing);
+        work.map_or(Duration::ZERO, |work| pace.reserve_turn(now, work))
     }
 
     fn response_bytes_max(&self, has_slow_replica: bool) -> i32 {

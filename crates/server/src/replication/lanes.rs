@@ -4,16 +4,12 @@
 //! replicas that copy old records.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use replica::{FetchAnswer, FetchPosition};
 
-use super::fetch_plan::NextFetch;
+use super::fetch_plan::{NextFetch, Producers};
 use super::fetcher::{FetcherId, FetcherInbox};
 use super::{PartitionId, Shared};
-
-/// A longer fetch has mostly waited for the network or for records, which costs the producers nothing.
-const REST_MAX: Duration = Duration::from_millis(25);
 
 /// The kind of replicas that a fetcher serves.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,11 +36,6 @@ impl Lane {
             Lane::Recovery
         }
     }
-
-    /// Returns the pause after a fetch and its flush. A move without a throttle leaves two thirds of the time to the producers.
-    pub(super) fn rest_after(self, work: Duration) -> Duration {
-        if self == Lane::Reassignment { REST_MAX.min(work * 2) } else { Duration::ZERO }
-    }
 }
 
 /// The offsets of a follower and its leader in a response.
@@ -55,9 +46,19 @@ struct Progress {
 }
 
 impl Progress {
-    /// Whether the follower has copied less than twice the records that producers wrote in the same time.
-    fn is_slow_since(self, earlier: Progress) -> bool {
-        (self.offset - earlier.offset) / 2 < self.high_watermark.saturating_sub(earlier.high_watermark)
+    /// Ignores a response that other partitions have filled. Otherwise, any write would seem to outpace a follower that waits for its turn.
+    fn of(offset: i64, answer: FetchAnswer) -> Option<Progress> {
+        let FetchAnswer::Records { empty, high_watermark, .. } = answer else { return None };
+        (!empty || offset >= high_watermark).then_some(Progress { offset, high_watermark })
+    }
+
+    /// Producers outpace a follower that has copied less than twice their records in the same time.
+    fn producers_since(self, earlier: Progress) -> Producers {
+        match self.high_watermark.saturating_sub(earlier.high_watermark) {
+            ..=0 => Producers::Idle,
+            written if written <= (self.offset - earlier.offset) / 2 => Producers::Writing,
+            _ => Producers::Outpacing,
+        }
     }
 }
 
@@ -70,7 +71,7 @@ pub(super) struct FetcherLink {
     unanswered: Option<NextFetch>,
     /// `None` before the first response in this lane.
     progress: Option<Progress>,
-    is_slow: bool,
+    producers: Producers,
     /// The follower has reached the high watermark, so the leader waits for it. The metadata does not show it in the ISR yet.
     is_joining: bool,
 }
@@ -78,7 +79,15 @@ pub(super) struct FetcherLink {
 impl FetcherLink {
     pub(super) fn new(shared: &Shared, partition: PartitionId, fetcher: FetcherId) -> FetcherLink {
         let inbox = shared.fetcher(fetcher);
-        FetcherLink { partition, fetcher, inbox, unanswered: None, progress: None, is_slow: false, is_joining: false }
+        FetcherLink {
+            partition,
+            fetcher,
+            inbox,
+            unanswered: None,
+            progress: None,
+            producers: Producers::Idle,
+            is_joining: false,
+        }
     }
 
     /// Applies the lane that follows from the metadata.
@@ -98,14 +107,14 @@ impl FetcherLink {
             self.switch(shared, Lane::InSync);
             self.is_joining = true;
         }
-        self.send(NextFetch { position, failures, is_slow: self.is_slow });
+        self.send(NextFetch { position, failures, producers: self.producers });
     }
 
     pub(super) fn answered(&mut self, position: &FetchPosition, answer: FetchAnswer) {
         let is_awaited = self.unanswered.take_if(|next| next.position == *position).is_some();
-        if is_awaited && let FetchAnswer::Records { high_watermark, .. } = answer {
-            let progress = Progress { offset: position.offset, high_watermark };
-            self.is_slow = self.progress.replace(progress).is_some_and(|earlier| progress.is_slow_since(earlier));
+        if is_awaited && let Some(progress) = Progress::of(position.offset, answer) {
+            let earlier = self.progress.replace(progress);
+            self.producers = earlier.map_or(Producers::Idle, |earlier| progress.producers_since(earlier));
         }
     }
 
@@ -122,5 +131,31 @@ impl FetcherLink {
 impl Drop for FetcherLink {
     fn drop(&mut self) {
         self.inbox.put(self.partition, None);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each response has the fetch offset, the high watermark, and whether it is empty.
+    fn producers(responses: &[(i64, i64, bool)]) -> Vec<Producers> {
+        let of = |&(offset, high_watermark, empty)| {
+            Progress::of(offset, FetchAnswer::Records { empty, high_watermark, log_start: 0 })
+        };
+        let progress: Vec<_> = responses.iter().filter_map(of).collect();
+        progress.windows(2).map(|pair| pair[1].producers_since(pair[0])).collect()
+    }
+
+    #[test]
+    fn producers_do_not_outpace_a_follower_that_waits_for_its_turn() {
+        let responses = [(0, 900, false), (100, 905, true), (100, 910, true), (100, 915, false), (200, 915, false)];
+        assert_eq!(producers(&responses), [Producers::Writing, Producers::Idle]);
+    }
+
+    #[test]
+    fn producers_outpace_a_follower_that_copies_less_than_twice_their_records() {
+        let responses = [(0, 900, false), (100, 950, false), (200, 1001, false)];
+        assert_eq!(producers(&responses), [Producers::Writing, Producers::Outpacing]);
     }
 }

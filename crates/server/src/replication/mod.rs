@@ -16,6 +16,7 @@ mod fetch_plan;
 mod fetcher;
 mod lanes;
 mod local_replica;
+mod move_pace;
 mod proposals;
 mod truncations;
 mod withdrawals;
@@ -35,6 +36,7 @@ use tokio::task::JoinSet;
 
 use self::fetcher::{FetcherId, FetcherInbox};
 pub(crate) use self::local_replica::{LocalReplica, Role};
+use self::move_pace::MovePace;
 use self::proposals::Proposal;
 pub(crate) use self::truncations::complete as complete_truncation;
 use crate::Broker;
@@ -57,6 +59,7 @@ pub(crate) struct Replicas {
     pub(crate) leader_quota: Mutex<Quota<i32>>,
     /// `follower.replication.throttled.rate`, which the fetchers share.
     follower_quota: Mutex<Quota<FetcherId>>,
+    move_pace: Mutex<MovePace>,
 }
 
 /// The parts that all replicas share. The inboxes pass effects to the tasks that use the network.
@@ -90,6 +93,7 @@ impl Replicas {
             shared,
             leader_quota: Mutex::default(),
             follower_quota: Mutex::default(),
+            move_pace: Mutex::default(),
         })
     }
 
