@@ -80,6 +80,9 @@ fn main() -> ExitCode {
             return report_unparsed(&error, line);
         }
     };
+    if cli.command.is_server() {
+        commands::limit_arenas();
+    }
     let imitates_kafka = cli.command.imitates_kafka();
     let loggers = match logging::start(&cli.log, cli.command.is_server()) {
         Ok(loggers) => loggers,

@@ -56,6 +56,7 @@ use clap::Subcommand;
 
 use ::server::Loggers;
 
+pub use self::server::limit_arenas;
 use crate::failure::Failure;
 
 pub use scripts::{command_called, is_script, unsupported};

@@ -1,5 +1,6 @@
 //! `yeoul server`: runs a broker, with or without a properties file.
 
+mod arenas;
 mod background;
 mod environment;
 mod exposure;
@@ -21,6 +22,7 @@ use server::{Loggers, Replacement, Server, ServerOptions, StartError};
 use storage::StorageError;
 use tokio::task::JoinHandle;
 
+pub use self::arenas::limit_arenas;
 use super::cluster::{read_properties, resolve_references};
 use super::running_brokers::running_brokers;
 use crate::command_line::{self, DEFAULT_BROKER};
