@@ -219,7 +219,9 @@ impl Connection {
         let opened = async {
             security.check_usable()?;
             let connection = Connection::over(connect(address, &options).await?, address, options);
-            connection.negotiate().await?;
+            if let Err(error) = connection.negotiate().await {
+                return Err(connection.explain_rejection(error).await);
+            }
             if security.login().is_some() {
                 // The writer logs in before it sends this empty frame.
                 connection.write(Vec::new()).await?;
@@ -227,6 +229,16 @@ impl Connection {
             Ok(connection)
         };
         opened.await.inspect_err(|error| security.report(error))
+    }
+
+    /// Some TLS listeners close a plaintext connection without an alert.
+    async fn explain_rejection(&self, error: ClientError) -> ClientError {
+        let Shared { address, options, .. } = &*self.shared;
+        if matches!(error, ClientError::Disconnected(_)) && options.explains_disconnects && !options.security.has_tls()
+        {
+            return diagnosis::needs_tls(address, options).await.map_or(error, ClientError::from);
+        }
+        error
     }
 
     fn over(stream: Stream, address: &str, options: ClientOptions) -> Connection {
@@ -485,6 +497,17 @@ async fn read_frames(mut stream: ReadHalf, shared: Arc<Shared>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_throttled_request_waits_before_its_timeout_begins() {
+        let (stream, _silent_broker) = tokio::io::duplex(1024);
+        let connection = Connection::over(Stream::Simulated(Box::new(stream)), "b:1", ClientOptions::default());
+        locked(&connection.shared.versions).insert(ApiKey::API_VERSIONS, VersionRange { min: 0, max: 3 });
+        let begin = Instant::now();
+        connection.throttle(50_000);
+        assert!(matches!(connection.call(&api_versions_request()).await, Err(ClientError::TimedOut { .. })));
+        assert_eq!(begin.elapsed().as_secs(), 50 + 30);
+    }
 
     #[test]
     fn the_first_bytes_of_a_response_identify_other_protocols() {

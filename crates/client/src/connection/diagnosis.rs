@@ -7,12 +7,17 @@ use std::time::Duration;
 
 use protocol::ErrorCode;
 use protocol::messages::SaslHandshakeRequest;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
 use super::Connection;
 use crate::{ClientOptions, Security, SecurityError};
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// A TLS record with an empty ClientHello. Each TLS server answers it with an alert.
+const EMPTY_HELLO: [u8; 9] = [0x16, 3, 1, 0, 4, 1, 0, 0, 0];
+/// The type of a TLS record with an alert, and the major version.
+const ALERT: u16 = 0x1503;
 
 /// A probe opens a connection, and opening a connection can start a probe. Such a recursion needs a box.
 type Probe<'a> = Pin<Box<dyn Future<Output = Option<Vec<String>>> + Send + 'a>>;
@@ -23,6 +28,17 @@ pub(super) async fn lacks_tls(address: &str, options: &ClientOptions) -> Option<
     let protocol = if mechanisms.is_empty() { "PLAINTEXT" } else { "SASL_PLAINTEXT" };
     let why = format!("the listener does not use TLS. Connect to another port, or set security.protocol={protocol}");
     Some(SecurityError::Tls { address: address.to_owned(), why })
+}
+
+/// Explains a plaintext connection that closed before any response, if the listener uses TLS.
+pub(super) async fn needs_tls(address: &str, options: &ClientOptions) -> Option<SecurityError> {
+    let exchange = async {
+        let mut stream = options.sockets.connect(address).await?;
+        stream.write_all(&EMPTY_HELLO).await?;
+        stream.read_u16().await
+    };
+    let first = timeout(PROBE_TIMEOUT.min(options.request_timeout), exchange).await.ok()?.ok()?;
+    (first == ALERT).then(|| SecurityError::TlsRequired(address.to_owned()))
 }
 
 /// Explains a connection that closed at its first request, if the listener requires a login.
