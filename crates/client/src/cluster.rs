@@ -446,7 +446,7 @@ impl Cluster {
             let code = if code == 0 { ErrorCode::LeaderNotAvailable } else { ErrorCode::from(code) };
             let hopeless = !code.is_retriable() || (!may_create && code == ErrorCode::UnknownTopicOrPartition);
             if hopeless || !self.pause(deadline).await {
-                return Err(ClientError::refused(code));
+                return Err(ClientError::refused_for(topic, code));
             }
         }
     }
@@ -511,6 +511,9 @@ impl Cluster {
             _ => request.coordinator_keys.push(key.to_owned()),
         }
         let found = only_coordinator(connection.call(&request).await?);
+        if found.error_code == ErrorCode::GroupAuthorizationFailed.code() {
+            return Err(ClientError::refused_for(key, ErrorCode::GroupAuthorizationFailed));
+        }
         check(found.error_code, found.error_message.as_deref())?;
         let port = u16::try_from(found.port).unwrap_or(0);
         let address = HostPort(&found.host, port).to_string();

@@ -123,6 +123,16 @@ impl ClientError {
         ClientError::Refused { code, message: None }
     }
 
+    /// A rejection for a topic or a group. A missing permission has the message of Kafka's client, which contains the name.
+    pub(crate) fn refused_for(name: &str, code: ErrorCode) -> ClientError {
+        let message = match code {
+            ErrorCode::TopicAuthorizationFailed => Some(format!("Not authorized to access topics: [{name}]")),
+            ErrorCode::GroupAuthorizationFailed => Some(format!("Not authorized to access group: {name}")),
+            _ => None,
+        };
+        ClientError::Refused { code, message }
+    }
+
     /// The error code of the response, if there was a response.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {

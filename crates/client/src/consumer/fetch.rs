@@ -229,7 +229,7 @@ impl Fetcher {
                         let here = positions.get_mut(&tp).filter(|here| **here == Position::At(from));
                         result = result.and(here.map_or(Ok(()), |here| reset(options, &tp, here)));
                     }
-                    code => result = result.and(Err(ClientError::refused(code))),
+                    code => result = result.and(Err(ClientError::refused_for(&tp.0, code))),
                 }
             }
         }

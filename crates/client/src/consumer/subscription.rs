@@ -115,7 +115,7 @@ pub(super) fn counts(topics: &[MetadataResponseTopic], wanted: impl Fn(&str) -> 
             ErrorCode::None if wanted(&name) => {
                 counts.insert(name, i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX));
             }
-            code if code.is_error() && !code.is_retriable() => return Err(ClientError::refused(code)),
+            code if code.is_error() && !code.is_retriable() => return Err(ClientError::refused_for(&name, code)),
             _ => {}
         }
     }

@@ -257,7 +257,7 @@ impl SenderTask {
     fn complete_each(&mut self, batches: Vec<(TopicPartition, Batch)>, response: &ProduceResponse) {
         for (tp, batch) in batches {
             let result = match partition_response(response, &tp) {
-                Some(response) => outcome(response),
+                Some(response) => outcome(&tp.0, response),
                 None if self.options.acks == 0 => Ok(-1),
                 None => Err(ClientError::refused(ErrorCode::UnknownServerError)),
             };
@@ -326,10 +326,11 @@ fn partition_response<'a>(response: &'a ProduceResponse, tp: &TopicPartition) ->
 }
 
 /// Returns the base offset. A duplicate without a known offset is a success.
-fn outcome(response: &PartitionProduceResponse) -> Result<i64, ClientError> {
+fn outcome(topic: &str, response: &PartitionProduceResponse) -> Result<i64, ClientError> {
     match ErrorCode::from(response.error_code) {
         ErrorCode::None => Ok(response.base_offset),
         ErrorCode::DuplicateSequenceNumber => Ok(-1),
+        code @ ErrorCode::TopicAuthorizationFailed => Err(ClientError::refused_for(topic, code)),
         code => Err(ClientError::Refused { code, message: response.error_message.clone() }),
     }
 }

@@ -29,15 +29,19 @@ fn probe_options(broker: &Broker) -> ClientOptions {
     broker.client_options(Route::Controller, broker.node_id.to_string(), PROBE_TIMEOUT)
 }
 
-/// Whether no process serves a controller's address. Silence is no evidence. A proxy accepts the connection and then closes it.
-///
-/// A running node also closes a connection during a failed handshake or login. So on a secured listener, only a refusal is evidence.
+/// Whether no process serves a controller's address.
 pub(super) async fn has_ended(broker: &Broker, address: &Address) -> bool {
     let options = probe_options(broker);
     let is_plaintext = options.security.is_plaintext();
-    match Connection::open(&address.to_string(), options).await {
-        Err(ClientError::Connect { source, .. }) => source.kind() == ErrorKind::ConnectionRefused,
-        result => is_plaintext && matches!(result, Err(ClientError::Disconnected(_))),
+    Connection::open(&address.to_string(), options).await.is_err_and(|error| shows_end(&error, is_plaintext))
+}
+
+/// Silence is no evidence. A proxy without a process behind it accepts the connection and then closes it. A running node does the same
+/// after a failed handshake or login, so on a secured listener only a refusal is evidence.
+fn shows_end(error: &ClientError, is_plaintext: bool) -> bool {
+    match error {
+        ClientError::Connect { source, .. } => source.kind() == ErrorKind::ConnectionRefused,
+        error => is_plaintext && matches!(error, ClientError::Disconnected(_)),
     }
 }
 
@@ -124,6 +128,16 @@ mod tests {
     fn diagnosis(cluster_ids: [Option<&str>; 2]) -> Result<String, String> {
         let nodes = [2, 3].map(|id| (Some(id), Address { host: format!("host{id}"), port: 9093 })).into();
         diagnose("ours", &OtherVoters { nodes, failures_max: 1 }, &cluster_ids.map(|id| id.map(str::to_owned)))
+    }
+
+    #[test]
+    fn a_failed_login_is_no_evidence_of_death() {
+        let (address, mechanism, why) = Default::default();
+        assert!(!shows_end(&client::SecurityError::Login { address, mechanism, why }.into(), false));
+        let closed = ClientError::Disconnected(String::new());
+        assert!(shows_end(&closed, true) && !shows_end(&closed, false));
+        let refused = ClientError::Connect { address: String::new(), source: ErrorKind::ConnectionRefused.into() };
+        assert!(shows_end(&refused, false));
     }
 
     #[test]

@@ -15,18 +15,18 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Lets the broker create the topic if it does not exist. Fails with the reason if the broker does not create it.
 pub async fn create_if_missing(cluster: &mut Cluster, topic: &str) -> Result<(), Failure> {
-    if exists(cluster, topic, false).await? { Ok(()) } else { create(cluster, topic).await }
+    if is_missing(lookup(cluster, topic, false).await?) { create(cluster, topic).await } else { Ok(()) }
 }
 
 /// Reports in the background whether the broker creates the topic of a consumer.
 pub async fn report_if_missing(servers: &[String], options: &ClientOptions, topic: &str) {
     let options = ClientOptions { connect_for: Duration::ZERO, ..options.clone() };
-    let lookup = async {
+    let search = async {
         let mut cluster = Cluster::connect(&servers.join(","), options).await?;
-        let exists = exists(&mut cluster, topic, false).await?;
-        Ok::<_, ClientError>((cluster, exists))
+        let is_missing = is_missing(lookup(&mut cluster, topic, false).await?);
+        Ok::<_, ClientError>((cluster, is_missing))
     };
-    if let Ok(Ok((mut cluster, false))) = timeout(LOOKUP_TIMEOUT, lookup).await {
+    if let Ok(Ok((mut cluster, true))) = timeout(LOOKUP_TIMEOUT, search).await {
         let topic = topic.to_owned();
         tokio::spawn(async move {
             if let Err(failure) = create(&mut cluster, &topic).await {
@@ -36,14 +36,24 @@ pub async fn report_if_missing(servers: &[String], options: &ClientOptions, topi
     }
 }
 
-async fn exists(cluster: &mut Cluster, topic: &str, may_create: bool) -> Result<bool, ClientError> {
+/// Returns the error code of a topic in the metadata.
+async fn lookup(cluster: &mut Cluster, topic: &str, may_create: bool) -> Result<ErrorCode, ClientError> {
     let response = cluster.metadata(Some(&[topic.to_owned()]), may_create).await?;
-    let is_missing = |code: i16| ErrorCode::from(code) == ErrorCode::UnknownTopicOrPartition;
-    Ok(!response.topics.iter().any(|topic| is_missing(topic.error_code)))
+    Ok(response.topics.first().map_or(ErrorCode::None, |topic| topic.error_code.into()))
+}
+
+fn is_missing(code: ErrorCode) -> bool {
+    code == ErrorCode::UnknownTopicOrPartition
 }
 
 async fn create(cluster: &mut Cluster, topic: &str) -> Result<(), Failure> {
-    if !exists(cluster, topic, true).await? {
+    let code = lookup(cluster, topic, true).await?;
+    if code == ErrorCode::TopicAuthorizationFailed {
+        return Err(Failure::Failed(format!(
+            "the topic `{topic}` does not exist, and this user is not authorized to create it"
+        )));
+    }
+    if is_missing(code) {
         let new = NewTopic { name: topic.to_owned(), ..NewTopic::default() };
         match cluster.validate_topic(&new).await {
             Err(error) if error.code() != Some(ErrorCode::TopicAlreadyExists) => {

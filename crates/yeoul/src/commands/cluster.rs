@@ -137,6 +137,7 @@ impl Nodes {
     /// Connects with the client settings in a server's properties. Other settings are ignored.
     pub async fn connect_by(&self, server: &Properties) -> Result<Cluster, Failure> {
         let servers: Vec<String> = self.bootstrap_server.iter().chain(&self.bootstrap_controller).cloned().collect();
+        let server = resolve_references(server).map_err(Failure::Failed)?;
         let supported = server.iter().filter(|(key, _)| SUPPORTED.contains(key));
         let settings = Settings { properties: supported.collect() };
         connect(&servers, settings.client("yeoul-admin", "default.api.timeout.ms")?).await
@@ -186,7 +187,7 @@ impl Settings {
     /// Reads the file, if any, and overrides its settings with `pairs`.
     ///
     /// # Errors
-    /// Fails if the file cannot be read, or if a pair has no key.
+    /// Fails if the file cannot be read, if a pair has no key, or if a reference such as `${file:…}` has no value.
     pub fn read(file: Option<&Path>, pairs: &[String]) -> Result<Settings, Failure> {
         let mut properties = match file {
             Some(file) => read_properties(file)?,
@@ -195,14 +196,15 @@ impl Settings {
         for (key, value) in parse_pairs(pairs)? {
             properties.set(key, value);
         }
-        let settings = Settings { properties };
+        let settings = Settings { properties: resolve_references(&properties).map_err(Failure::Failed)? };
         settings.warn_of_unsupported();
         Ok(settings)
     }
 
     fn warn_of_unsupported(&self) {
         for (key, value) in self.properties.iter() {
-            let is_built_in = key.ends_with(".class") && value.trim().starts_with(KAFKA_OAUTH_CLASSES);
+            let is_built_in = key.starts_with("config.providers")
+                || (key.ends_with(".class") && value.starts_with(KAFKA_OAUTH_CLASSES));
             if !SUPPORTED.contains(&key) && !IGNORED.contains(&key) && !is_built_in {
                 tracing::warn!("not supported, ignored: {key}");
             }
