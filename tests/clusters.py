@@ -159,10 +159,12 @@ class Node(Broker):
 class Cluster:
     """Nodes with the ids 1 to N, in `home/ID`. As a context it starts and kills them, and prints their logs after an exception."""
 
+    node_class = Node
+
     def __init__(self, home, roles=(COMBINED,) * 3, kinds=None, properties=None, jvm=TEST_JVM):
         self.home, self.properties, self.jvm = home, properties or {}, jvm
         kinds = kinds or [default_kind()] * len(roles)
-        self.nodes = [Node(self, node_id, *pair) for node_id, pair in enumerate(zip(roles, kinds, strict=True), 1)]
+        self.nodes = [self.node_class(self, node_id, *pair) for node_id, pair in enumerate(zip(roles, kinds, strict=True), 1)]
         self.brokers = [node for node in self.nodes if BROKER in node.roles]
         self.controllers = [node for node in self.nodes if CONTROLLER in node.roles]
         for node in self.nodes:
@@ -193,7 +195,7 @@ class Cluster:
 
     def add(self, roles=BROKER, kind=None, extra=None):
         """Adds a node with the next id and the settings `extra`, and returns it. The node is down until `start(node.id)`."""
-        node = Node(self, len(self.nodes) + 1, roles, kind or self.nodes[-1].kind)
+        node = self.node_class(self, len(self.nodes) + 1, roles, kind or self.nodes[-1].kind)
         node.format_flags, node.extra = self.nodes[-1].format_flags, extra or {}
         self.nodes.append(node)
         for role, nodes in ((BROKER, self.brokers), (CONTROLLER, self.controllers)):

@@ -13,9 +13,9 @@ FOLDER = Path(__file__).resolve().parent / "go"
 class GoClient(LineClient):
     """A subclass sets the name of its program and the tested module."""
 
-    def __init__(self, bootstrap, cluster_id):
+    def __init__(self, bootstrap, cluster_id, security=None):
         self.version = re.search(rf"{re.escape(self.module)} v(\S+)", (FOLDER / "go.mod").read_text())[1]
-        super().__init__(bootstrap, cluster_id)
+        super().__init__(bootstrap, cluster_id, security)
 
     def command(self):
         program = Path(os.environ["YEOUL_CACHE"]) / "clients" / self.program

@@ -26,9 +26,9 @@ def install():
 class JavaScriptClient(LineClient):
     """A subclass sets the name of its program and the tested package."""
 
-    def __init__(self, bootstrap, cluster_id):
+    def __init__(self, bootstrap, cluster_id, security=None):
         self.version = json.loads((FOLDER / "package.json").read_text())["dependencies"][self.package]
-        super().__init__(bootstrap, cluster_id)
+        super().__init__(bootstrap, cluster_id, security)
 
     def command(self):
         install()

@@ -15,6 +15,8 @@ with only \".\". A line that starts with \"!\" is an error. Bytes are \"x\" and 
     transact PRODUCER init TRANSACTIONAL_ID | begin | send TOPIC PARTITION TEXT | consume TOPIC GROUP | commit | abort | close
 """
 
+import json
+import os
 import subprocess
 import uuid
 from functools import partial
@@ -29,9 +31,12 @@ class LineClient:
 
     lacks = {}
 
-    def __init__(self, bootstrap, cluster_id):
+    def __init__(self, bootstrap, cluster_id, security=None):
+        """`security` is for the clients in Go and JavaScript: the PEM files `ca`, `certificate` and `key`, and a SASL `mechanism` with
+        `username` and `password`, or with `token`."""
         self.bootstrap, self.cluster_id = bootstrap, cluster_id
-        self.process = subprocess.Popen(self.command(), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        environment = {**os.environ, "CLIENT_SECURITY": json.dumps(security or {}, default=str)}
+        self.process = subprocess.Popen(self.command(), env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
 
     def __enter__(self):
         return self

@@ -14,6 +14,9 @@ permissions
 quotas
 logins
 tls
+tools
+other_clients
+secured_cluster
 """.split()
 
 

@@ -3,10 +3,12 @@ import kafkajs from "kafkajs";
 import SnappyCodec from "kafkajs-snappy";
 import lz4 from "lz4-napi";
 import { ZstdCodec } from "zstd-codec";
-import { Shares, bootstrap, inTime, pairs, print, records, serve, show, transactions } from "./lines.mjs";
+import { Shares, bootstrap, inTime, pairs, print, records, security, serve, show, tls, transactions } from "./lines.mjs";
 
 const { CompressionCodecs, CompressionTypes, ConfigResourceTypes, Kafka, logLevel } = kafkajs;
-const kafka = new Kafka({ clientId: "kafkajs", brokers: [bootstrap], logLevel: logLevel.NOTHING });
+const { mechanism, username, password, token } = security;
+const sasl = mechanism && { mechanism: mechanism.toLowerCase(), username, password, oauthBearerProvider: async () => ({ value: token }) };
+const kafka = new Kafka({ clientId: "kafkajs", brokers: [bootstrap], ssl: tls, sasl, logLevel: logLevel.NOTHING });
 const CODECS = {
   none: CompressionTypes.None,
   gzip: CompressionTypes.GZIP,

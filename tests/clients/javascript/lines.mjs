@@ -1,10 +1,16 @@
 // Serves the requests that tests/clients/lines.py describes.
+import fs from "node:fs";
 import readline from "node:readline";
 
 const PATIENCE_MS = 60000;
 const input = readline.createInterface({ input: process.stdin, crlfDelay: Infinity })[Symbol.asyncIterator]();
 
 export const bootstrap = process.argv[2];
+
+// The settings for TLS and SASL that tests/clients/lines.py describes.
+export const security = JSON.parse(process.env.CLIENT_SECURITY ?? "{}");
+const pem = (path) => path && fs.readFileSync(path);
+export const tls = security.ca && { ca: pem(security.ca), cert: pem(security.certificate), key: pem(security.key) };
 
 // Writes a line of the response.
 export const print = (...words) => process.stdout.write(words.join("\t") + "\n");

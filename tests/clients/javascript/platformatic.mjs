@@ -2,9 +2,11 @@
 import {
   Admin, Consumer, MessagesStreamFallbackModes, MessagesStreamModes, ProduceAcks, Producer,
 } from "@platformatic/kafka";
-import { Shares, bootstrap, inTime, pairs, print, records, serve, show, transactions } from "./lines.mjs";
+import { Shares, bootstrap, inTime, pairs, print, records, security, serve, show, tls, transactions } from "./lines.mjs";
 
-const who = { clientId: "platformatic", bootstrapBrokers: [bootstrap] };
+const { mechanism, username, password, token } = security;
+const sasl = mechanism && (token ? { mechanism, token } : { mechanism, username, password });
+const who = { clientId: "platformatic", bootstrapBrokers: [bootstrap], ...(tls && { tls }), ...(sasl && { sasl }) };
 const TOPIC_RESOURCE = 2;
 const SET = 0;
 const TIMES = { earliest: -2n, latest: -1n };

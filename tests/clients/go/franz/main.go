@@ -10,6 +10,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl/oauth"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
 	"yeoul.io/tests/clients/lines"
 )
 
@@ -31,7 +34,26 @@ func (c *client) connect(options ...kgo.Opt) (*kgo.Client, error) {
 }
 
 func (c *client) options(more ...kgo.Opt) []kgo.Opt {
+	more = append(more, securityOptions(lines.ReadSecurity())...)
 	return append(more, kgo.SeedBrokers(c.bootstrap), kgo.ClientID("franz-go"), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+}
+
+func securityOptions(security lines.Security) (options []kgo.Opt) {
+	if config := security.TLS(); config != nil {
+		options = append(options, kgo.DialTLSConfig(config))
+	}
+	salted := scram.Auth{User: security.Username, Pass: security.Password}
+	switch security.Mechanism {
+	case "PLAIN":
+		return append(options, kgo.SASL(plain.Auth{User: security.Username, Pass: security.Password}.AsMechanism()))
+	case "SCRAM-SHA-256":
+		return append(options, kgo.SASL(salted.AsSha256Mechanism()))
+	case "SCRAM-SHA-512":
+		return append(options, kgo.SASL(salted.AsSha512Mechanism()))
+	case "OAUTHBEARER":
+		return append(options, kgo.SASL(oauth.Auth{Token: security.Token}.AsMechanism()))
+	}
+	return options
 }
 
 func (c *client) answer(ctx context.Context, words []string) error {

@@ -10,6 +10,9 @@ import (
 	"time"
 
 	"github.com/segmentio/kafka-go"
+	"github.com/segmentio/kafka-go/sasl"
+	"github.com/segmentio/kafka-go/sasl/plain"
+	"github.com/segmentio/kafka-go/sasl/scram"
 	"yeoul.io/tests/clients/lines"
 )
 
@@ -27,15 +30,29 @@ type client struct {
 }
 
 func main() {
-	address, dialer := os.Args[1], &kafka.Dialer{ClientID: name}
+	security := lines.ReadSecurity()
+	address, dialer := os.Args[1], &kafka.Dialer{ClientID: name, TLS: security.TLS(), SASLMechanism: mechanism(security)}
 	lines.Serve(func(l *lines.Lines) lines.Answer {
 		return func(ctx context.Context, words []string) error { // a new transport has no cached metadata
-			transport := &kafka.Transport{ClientID: name}
+			transport := &kafka.Transport{ClientID: name, TLS: dialer.TLS, SASL: dialer.SASLMechanism}
 			defer transport.CloseIdleConnections()
 			c := &client{l, kafka.Client{Addr: kafka.TCP(address), Transport: transport}, address, dialer, transport}
 			return c.answer(ctx, words)
 		}
 	})
+}
+
+// mechanism returns nil without a login. The client has no OAUTHBEARER.
+func mechanism(security lines.Security) sasl.Mechanism {
+	switch security.Mechanism {
+	case "PLAIN":
+		return plain.Mechanism{Username: security.Username, Password: security.Password}
+	case "SCRAM-SHA-256":
+		return lines.Must(scram.Mechanism(scram.SHA256, security.Username, security.Password))
+	case "SCRAM-SHA-512":
+		return lines.Must(scram.Mechanism(scram.SHA512, security.Username, security.Password))
+	}
+	return nil
 }
 
 func (c *client) answer(ctx context.Context, words []string) error {
