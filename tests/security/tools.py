@@ -214,7 +214,8 @@ def without_permission(tools, broker):
     guest = {**tools.login("SCRAM-SHA-512"), "sasl.jaas.config": jaas("SCRAM-SHA-512", username="guest", password=PASSWORD)}
     tools.fails(broker.bootstrap, guest, "Not authorized to access topics: [hidden]", line="produce --topic hidden")
     tools.fails(broker.bootstrap, guest, "not authorized to create it", line="produce --topic missing")
-    tools.fails(broker.bootstrap, guest, "Not authorized to access group: g", line="verifiable-consumer --topic all --group-id g")
+    done = tools.run("consume --topic all --group g", broker.bootstrap, guest)
+    check("Not authorized to access group: g" in done.stderr, done.stderr)
 
 
 def run(suite):
