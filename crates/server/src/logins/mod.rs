@@ -17,7 +17,7 @@ use protocol::{Principal, Secret};
 use sasl::server::{Credentials, KeySet, Login, Rules, ScramKeys, derived_salt};
 
 use crate::meters::LogLimiter;
-use crate::{Broker, long_work};
+use crate::{Broker, delegation_tokens, long_work};
 use signing_keys::SigningKeys;
 
 /// The result of an attempt, as the metrics count it.
@@ -46,6 +46,7 @@ pub(crate) struct Logins {
 
 /// The settings and counters of a listener with SASL.
 pub(crate) struct SaslListener {
+    name: String,
     pub(crate) rules: Rules,
     /// None without OAUTHBEARER.
     signing_keys: Option<Arc<SigningKeys>>,
@@ -61,20 +62,25 @@ impl Logins {
             SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl => {
                 let (rules, provider) = settings::read(values, &listener.name)?;
                 let signing_keys = provider.map(SigningKeys::follow).transpose()?;
-                Ok(Some(SaslListener { rules, signing_keys, counts: Default::default() }))
+                Ok(Some(SaslListener { name: listener.name.clone(), rules, signing_keys, counts: Default::default() }))
             }
         };
         let listeners = config.network.listeners.iter().chain(&config.network.controller_listeners);
-        let token_key = values.text("delegation.token.secret.key").map(str::trim).filter(|key| !key.is_empty());
         Ok(Logins {
             listeners: listeners.map(read).collect::<Result<_, ConfigError>>()?,
             failure_delay: Duration::from_millis(
                 values.long("connection.failed.authentication.delay.ms").unsigned_abs(),
             ),
             failure_log: LogLimiter::default(),
-            token_key: token_key.map(Secret::from),
+            token_key: delegation_tokens::secret_key(config),
             token_keys: Mutex::default(),
         })
+    }
+
+    /// Returns `sasl.server.max.receive.size` of a listener by its name. 0 if it does not use SASL.
+    pub(crate) fn request_bytes_max(&self, name: &str) -> usize {
+        let listener = self.listeners.iter().flatten().find(|listener| listener.name == name);
+        listener.map_or(0, |listener| listener.rules.request_bytes_max)
     }
 
     /// Returns a listener by its index. None if it does not use SASL.

@@ -31,7 +31,9 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 /// Returns the rules of a listener, and its OAuth provider if it has one.
 pub(super) fn read(values: &Layers, listener: &str) -> Result<(Rules, Option<Provider>), ConfigError> {
     let common = Settings::new(values, listener, None);
-    let request_bytes_max = common.values.size("sasl.server.max.receive.size");
+    // In Kafka, -1 means no limit.
+    let request_bytes_max = usize::try_from(common.values.long("sasl.server.max.receive.size"));
+    let request_bytes_max = request_bytes_max.unwrap_or_else(|_| values.size("socket.request.max.bytes"));
     let mut rules = Rules { mechanisms: common.mechanisms()?, request_bytes_max, ..Rules::default() };
     let mut provider = None;
     for mechanism in rules.mechanisms.clone() {

@@ -9,8 +9,8 @@ use net::Stream;
 use quorum::watch;
 
 use super::connection::Limits;
-use super::connection_state::ConnectionState;
 use super::handshake::ListenerTls;
+use super::connection_state::{ConnectionState, Eviction};
 use super::login::log_in;
 use super::service::{Peer, Refusal, Service};
 
@@ -42,6 +42,16 @@ impl From<io::Error> for Stopped {
     }
 }
 
+/// `queued.max.request.bytes` does not apply before the login, so the log must not recommend it.
+fn refusal_of(eviction: Eviction) -> Refusal {
+    match eviction {
+        Eviction::SlowRequest => Refusal::Invalid(
+            "a large request before the login arrives too slowly, and other logins need its memory".into(),
+        ),
+        Eviction::TooManyConnections | Eviction::SlowReader => eviction.refusal(),
+    }
+}
+
 impl Gate {
     /// Returns the stream for requests, and the peer with its identity. None if the connection is closed.
     pub(super) async fn pass<S: Service>(
@@ -56,7 +66,7 @@ impl Gate {
         let passed = tokio::select! {
             biased;
             _ = stop.wait_for(|stop| *stop) => Err(Stopped::Quietly),
-            eviction = poll_fn(|cx| state.poll_evicted(cx)) => Err(Stopped::Refused(eviction.refusal())),
+            eviction = poll_fn(|cx| state.poll_evicted(cx)) => Err(Stopped::Refused(refusal_of(eviction))),
             () = tokio::time::sleep(self.timeout) => Err(Stopped::Refused(Refusal::SlowLogin)),
             passed = self.run_steps(stream, peer, service, state) => passed,
         };

@@ -211,7 +211,7 @@ impl Server {
         }
         let config = self.broker.config();
         let timeout_ms = u64::try_from(config.values().long("yeoul.login.timeout.ms")).unwrap_or_default();
-        let request_bytes_max = config.values().size("sasl.server.max.receive.size");
+        let request_bytes_max = self.broker.logins.request_bytes_max(&listener.name);
         let bytes = Budget::new(LOGIN_BYTES_MAX.max(request_bytes_max));
         Some(Gate {
             has_sasl: matches!(listener.protocol, SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl),
