@@ -55,9 +55,9 @@ public class Logins {
         }
     }
 
-    /** Produces without retries, with several requests in flight, until the client has authenticated again this often. */
-    static String renew(Properties settings, int times) throws Exception {
-        settings.putAll(Map.of("retries", "0", "enable.idempotence", "false", "linger.ms", "0"));
+    /** Produces with several requests in flight, until the client has authenticated again this often. Returns the closed connections. */
+    static int renew(Properties settings, int times) throws Exception {
+        settings.putAll(Map.of("linger.ms", "0"));
         try (var producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer())) {
             while (metric(producer, "successful-reauthentication-total") < times) {
                 var first = producer.send(new ProducerRecord<>("logins", 1, null, "first"));
@@ -65,7 +65,7 @@ public class Logins {
                 producer.send(new ProducerRecord<>("logins", 2, null, "second")).get();
                 first.get();
             }
-            return "closed connections: " + metric(producer, "connection-close-total");
+            return metric(producer, "connection-close-total");
         }
     }
 

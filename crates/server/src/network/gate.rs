@@ -9,8 +9,8 @@ use net::Stream;
 use quorum::watch;
 
 use super::connection::Limits;
-use super::handshake::ListenerTls;
 use super::connection_state::{ConnectionState, Eviction};
+use super::handshake::ListenerTls;
 use super::login::log_in;
 use super::service::{Peer, Refusal, Service};
 
