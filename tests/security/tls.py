@@ -58,7 +58,8 @@ class Files:
         self.export("legacy.p12", "v1", "-legacy")
         for name, scheme in {"aes": ["-v2", "aes256"], "3des": ["-v1", "PBE-SHA1-3DES"]}.items():
             self.run("openssl", "pkcs8", "-topk8", *scheme, "-in", "node.key", "-out", f"{name}.key", "-passout", f"pass:{PASSWORD}")
-        self.join("encrypted.pem", "node.crt", "aes.key")
+        # Java 17 cannot decrypt this PBES2 key.
+        self.join("encrypted.pem", "node.crt", "aes.key" if default_kind() == "yeoul" else "3des.key")
         self.keytool("-genkeypair", "keytool.jks", "self", "-keyalg", "RSA", "-dname", "CN=localhost, OU=Self")
         self.run("openssl", "pkcs12", "-in", "keytool.jks", "-passin", f"pass:{PASSWORD}", "-nodes", "-out", "self.pem")
         self.run("openssl", "x509", "-in", "self.pem", "-out", "self.crt")
