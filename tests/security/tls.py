@@ -378,8 +378,9 @@ def renewal(broker, files):
     expiry = ssl.cert_time_to_seconds(broker.connect("RENEWED", files.context()).socket.getpeercert()["notAfter"])
     check(f'expiry_timestamp_seconds{{listener="RENEWED"}} {expiry}' in broker.metrics(), "the metric has another expiry")
     broker.stop()
+    files.export("openssl.jks", "other")
     broker.start()
-    check(serves("chained"), "the dynamic settings are not in use after a restart")
+    check(serves("other"), "a restart does not accept another name in the store of the dynamic settings")
     check(PASSWORD not in broker.log.read_text(), "the log contains a password")
 
 

@@ -76,7 +76,7 @@ impl BrokerConfig {
     }
 
     /// Reads the settings of a node that is not started, as for work on its log directories. They may contain what this broker does not
-    /// support yet: TLS, SASL, an authorizer.
+    /// support, such as Java classes for policies.
     pub fn of_stopped_node(properties: &Properties) -> Result<(BrokerConfig, Vec<Notice>), Vec<ConfigError>> {
         zookeeper::check(properties)?;
         let layers = layers_of(properties);

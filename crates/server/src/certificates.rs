@@ -39,6 +39,13 @@ struct Endpoint<'a> {
     connector: Option<&'a Connector>,
 }
 
+/// Only a serving node compares new certificates with the previous ones. A restart may change names and authorities.
+#[derive(Clone, Copy)]
+enum Stage {
+    Starting,
+    Serving,
+}
+
 /// New certificates of an endpoint, after all checks.
 struct Renewal {
     fingerprint: Vec<u8>,
@@ -83,12 +90,13 @@ impl Certificates {
     }
 }
 
-/// Follows the settings and the files until the broker stops.
-pub(crate) fn follow(broker: &Arc<Broker>) {
+/// Applies the dynamic settings, and then follows the settings and the files until the broker stops.
+pub(crate) async fn follow(broker: &Arc<Broker>) {
     if endpoints(broker, &broker.config()).is_empty() {
         return;
     }
     let (mut published, mut known) = (broker.published.clone(), broker.config());
+    reload(broker, Stage::Starting).await;
     let broker = Arc::downgrade(broker);
     tokio::spawn(async move {
         let mut due = tokio::time::Instant::now() + CHECK_INTERVAL;
@@ -106,15 +114,16 @@ pub(crate) fn follow(broker: &Arc<Broker>) {
 
 /// Reads the stores again. An endpoint keeps its certificates if the new ones fail a check.
 pub(crate) async fn renew(broker: &Arc<Broker>) {
-    if endpoints(broker, &broker.config()).is_empty() {
-        return;
-    }
+    reload(broker, Stage::Serving).await;
+}
+
+async fn reload(broker: &Arc<Broker>, stage: Stage) {
     let broker = Arc::clone(broker);
     let renew_all = move || {
         let mut states = broker.certificates.states.lock();
         let config = broker.config();
         for endpoint in endpoints(&broker, &config) {
-            endpoint.renew(config.values(), states.entry(endpoint.name.to_owned()).or_default());
+            endpoint.renew(config.values(), states.entry(endpoint.name.to_owned()).or_default(), stage);
         }
     };
     let _ = quorum::spawn_blocking(renew_all).await;
@@ -127,7 +136,7 @@ pub(crate) async fn validate(broker: &Arc<Broker>, proposed: BrokerConfig) -> Re
         let states = broker.certificates.states.lock();
         endpoints(&broker, &proposed).iter().try_for_each(|endpoint| {
             let fingerprint = states.get(endpoint.name).map_or(&[][..], |state| &state.fingerprint);
-            let prepared = endpoint.prepare(proposed.values(), fingerprint);
+            let prepared = endpoint.prepare(proposed.values(), fingerprint, Stage::Serving);
             prepared
                 .map(drop)
                 .map_err(|error| of_listener(endpoint.name, error).to_string().replace("\nhint:", ". Hint:"))
@@ -155,23 +164,25 @@ fn endpoints<'a>(broker: &'a Broker, config: &'a BrokerConfig) -> Vec<Endpoint<'
 
 impl Endpoint<'_> {
     /// Loads and checks new certificates. None if the settings still have this fingerprint.
-    fn prepare(&self, layers: &Layers, known: &[u8]) -> Result<Option<Renewal>, ConfigError> {
+    fn prepare(&self, layers: &Layers, known: &[u8], stage: Stage) -> Result<Option<Renewal>, ConfigError> {
         let settings = settings(layers, self.name, self.listener.map(|(listener, _)| listener))?;
-        let mut renewal = Renewal { fingerprint: settings.fingerprint(), acceptor: None, connector: None };
-        if renewal.fingerprint == known {
+        let fingerprint = settings.fingerprint();
+        if fingerprint == known {
             return Ok(None);
         }
-        if let Some((_, tls)) = self.listener {
-            tls.acceptor.load().check_replacement(renewal.acceptor.insert(Acceptor::load(&settings)?), &settings)?;
+        let acceptor = self.listener.map(|_| Acceptor::load(&settings)).transpose()?;
+        let connector = self.connector.map(|_| Connector::load(&settings)).transpose()?;
+        if let (Stage::Serving, Some((_, tls)), Some(new)) = (stage, self.listener, &acceptor) {
+            tls.acceptor.load().check_replacement(new, &settings)?;
         }
-        if let Some(connector) = self.connector {
-            connector.check_replacement(renewal.connector.insert(Connector::load(&settings)?), &settings)?;
+        if let (Stage::Serving, Some(old), Some(new)) = (stage, self.connector, &connector) {
+            old.check_replacement(new, &settings)?;
         }
-        Ok(Some(renewal))
+        Ok(Some(Renewal { fingerprint, acceptor, connector }))
     }
 
-    fn renew(&self, layers: &Layers, state: &mut State) {
-        match self.prepare(layers, &state.fingerprint) {
+    fn renew(&self, layers: &Layers, state: &mut State, stage: Stage) {
+        match self.prepare(layers, &state.fingerprint, stage) {
             Ok(None) => state.failure = None,
             Ok(Some(renewal)) => {
                 if !state.fingerprint.is_empty() {

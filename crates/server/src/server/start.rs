@@ -108,10 +108,9 @@ impl Server {
         if roles.controller {
             self.start_controller(listeners.controllers, listeners.advertised_controllers.clone());
         }
-        certificates::follow(&broker);
         self.catch_up(&mut listeners.clients, options).await?;
         // The first client must already get the certificates of the dynamic settings.
-        certificates::renew(&broker).await;
+        certificates::follow(&broker).await;
         if roles.broker {
             registration::prepare(&broker).await;
             self.heartbeats = Some(Heartbeats::start(&broker, request()));
