@@ -23,10 +23,12 @@ SUITES = {
     "AddRaftVoter": "cluster", "RemoveRaftVoter": "cluster", "UnregisterController": "cluster, commands",
     "ListPartitionReassignments": "commands", "GetTelemetrySubscriptions": "settings",
     **dict.fromkeys(("AddPartitionsToTxn", "EndTxn", "WriteTxnMarkers", "DescribeTransactions", "ListTransactions"), "commands"),
+    **dict.fromkeys(("AlterClientQuotas", "DescribeClientQuotas", "AlterUserScramCredentials", "DescribeUserScramCredentials"), "commands"),
+    **dict.fromkeys(("SaslHandshake", "SaslAuthenticate", "DescribeAcls", "CreateAcls", "DeleteAcls"), "security"),
+    **{f"{verb}DelegationToken": "security" for verb in ("Create", "Renew", "Expire", "Describe")},
 }
 # The missing feature of each unsupported API.
 MISSING_FEATURES = {
-    "security": {17, 36, 38, 39, 40, 41, 50, 51}, "quotas": {48, 49},
     "the new consumer group protocol": {69},
     "share groups": {76, 77, 78, 79, 83, 84, 85, 86, 87, 90, 91, 92}, "streams groups": {88, 89, 93},
 }

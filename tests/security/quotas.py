@@ -262,6 +262,17 @@ def java_is_slowed(broker):
     return check_slowed(500 / float(summary.split()[3]), "producing")
 
 
+def java_consumer_is_slowed(broker):
+    """Reads the records of the Java producer."""
+    set_quota(broker, {"client-id": "java"}, "consumer_byte_rate", 100_000)
+    words = ["--topic", "java", "--num-records", "500", "--fetch-size", "20000", "--bootstrap-server", broker.bootstrap, "--hide-header",
+             "--command-property", "client.id=java"]
+    done = subprocess.run(java(["org.apache.kafka.tools.ConsumerPerformance", *words]), capture_output=True, text=True, timeout=60)
+    figures = done.stdout.strip().split(", ")
+    check(len(figures) == 10 and figures[4] == "500", f"the consumer failed: {done.stdout[-500:]}{done.stderr[-500:]}")
+    return check_slowed(int(figures[7]) / 1000, "consuming")
+
+
 def throttle_times(broker):
     """The throttle times of fixed requests with the default windows, in milliseconds."""
     create_topic(broker, "compared", batches=1)
@@ -296,6 +307,7 @@ CHECKS = [
     ("connections above the rate of their address are closed", connections_are_limited),
     ("librdkafka is slowed to its quotas", librdkafka_is_slowed),
     ("the Java producer is slowed to its quota", java_is_slowed),
+    *[("the Java consumer is slowed to its quota", java_consumer_is_slowed)] * NIGHTLY,
 ]
 
 

@@ -12,6 +12,8 @@ from broker import Suite  # noqa: E402
 AREAS = """
 permissions
 quotas
+tokens
+audit
 logins
 tls
 tools

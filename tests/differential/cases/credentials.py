@@ -1,4 +1,4 @@
-"""The APIs for SCRAM credentials and delegation tokens. tests/security/tokens.py checks tokens on listeners with logins."""
+"""The APIs for SCRAM credentials and delegation tokens. The suite `security` checks tokens on listeners with SASL."""
 
 from script import Ask, Case
 
