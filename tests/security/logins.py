@@ -268,10 +268,10 @@ def raw_tokens(broker):
     check(is_closed(connection), "the broker answered a wrong raw token")
 
 
-def pipelined(broker):
+def pipelined(broker, connect=Connection):
     for password, answers in ((PASSWORD, 3), ("wrong", 2)):
         requests = [("SaslHandshake", 1, {"mechanism": "PLAIN"}), ("SaslAuthenticate", 2, {"auth_bytes": f"\0ann\0{password}".encode()}), METADATA]
-        connection, received = Connection(broker.out), []
+        connection, received = connect(broker.out), []
         connection.send_bytes(b"".join(whole_request(*request, 1) for request in requests))
         with contextlib.suppress(Closed):
             received.extend(connection.receive_frame() for _ in requests)
@@ -442,6 +442,39 @@ def changed_key_file(broker):
     check(accepts(broker.out, "", second.token(), "OAUTHBEARER"), "the new key fails")
 
 
+def self_signed(home, name):
+    openssl("req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", f"/CN={name}",
+            "-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=CA:FALSE",
+            "-keyout", home / f"{name}.key", "-out", home / f"{name}.crt")
+
+
+def over_tls(home):
+    self_signed(home, "node")
+    (home / "node.pem").write_text((home / "node.key").read_text() + (home / "node.crt").read_text())
+    settings = {
+        "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,OUT:SASL_SSL,BRIEF:SASL_PLAINTEXT",
+        "ssl.keystore.type": "PEM", "ssl.keystore.location": home / "node.pem",
+        "ssl.truststore.type": "PEM", "ssl.truststore.location": home / "node.crt",
+        "listener.name.out.ssl.client.auth": "required",
+    }
+    context = ssl.create_default_context(cafile=home / "node.crt")
+    context.load_cert_chain(home / "node.pem")
+
+    def connect(port):
+        connection = Connection(port)
+        connection.socket = context.wrap_socket(connection.socket, server_hostname="127.0.0.1")
+        return connection
+
+    with SaslBroker(home / "tls", settings) as broker:
+        check(not is_served(connect(broker.out)), "a client certificate replaces the login")
+        pipelined(broker, connect)
+        rejection(connect(broker.out), lambda connection: connection.log_in("ann", "wrong"))
+        for mechanism in MECHANISMS:
+            connection = connect(broker.out).log_in("ann", broker.secret(mechanism), mechanism)
+            owner = connection.ask("CreateDelegationToken", 2, {"renewers": []})["principal_name"]
+            check(owner == "ann", f"the principal after {mechanism} is {owner}")
+
+
 @contextlib.contextmanager
 def provider(home):
     """Serves `server.jwks` over HTTPS with the certificate `home/provider.crt`, and counts the requests."""
@@ -456,9 +489,7 @@ def provider(home):
         def log_message(self, *_):
             pass
 
-    openssl("req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=provider",
-            "-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=CA:FALSE",
-            "-keyout", home / "provider.key", "-out", home / "provider.crt")
+    self_signed(home, "provider")
     context, server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ThreadingHTTPServer(("127.0.0.1", 0), Handler)
     context.load_cert_chain(home / "provider.crt", home / "provider.key")
     server.socket, server.jwks, server.requests = context.wrap_socket(server.socket, server_side=True), "", 0
@@ -554,6 +585,7 @@ def run(suite):
                 suite.step(title, action, broker)
             suite.last_words_of(broker)
         if is_yeoul:
+            suite.step("with SASL_SSL, the login decides the principal", over_tls, home)
             suite.step("a slow login is closed", slow_login, home)
             suite.step("the keys of an OAuth provider arrive over HTTPS", keys_over_https, home)
             suite.step("passwords can be in a JAAS file or come from a provider", passwords_from_other_files, home)
