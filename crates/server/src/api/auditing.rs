@@ -251,7 +251,8 @@ mod tests {
     #[test]
     fn each_request_that_brokers_forward_is_audited_unless_it_only_reads() {
         let is_audited = |key: &ApiKey| TABLE.iter().any(|(audited, _)| audited == key);
-        let others = ApiKey::all().filter(|key| key.is_forwardable() && !is_audited(key));
+        let of_clients = ApiKey::all().filter(|key| key.is_served_on(protocol::Listener::Broker));
+        let others = of_clients.filter(|key| key.is_forwardable() && !is_audited(key));
         assert_eq!(others.map(ApiKey::name).collect::<Vec<_>>(), ["ListPartitionReassignments", "DescribeQuorum"]);
     }
 
