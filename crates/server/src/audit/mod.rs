@@ -91,7 +91,7 @@ impl AuditTrail {
 
     /// Waits for the queued requests. From now on, the writer does not repeat a failed write.
     pub(crate) async fn stop(&self) {
-        self.progress.is_stopping.store(true, Ordering::Relaxed);
+        self.progress.is_stopping.store(true, Ordering::Release);
         let (flushed, signal) = oneshot::channel();
         let _ = self.queue.send(Message::Flush(flushed));
         if tokio::time::timeout(STOP_WAIT_MAX, signal).await.is_err() {
@@ -102,7 +102,7 @@ impl AuditTrail {
 
 impl Drop for AuditTrail {
     fn drop(&mut self) {
-        self.progress.is_stopping.store(true, Ordering::Relaxed);
+        self.progress.is_stopping.store(true, Ordering::Release);
     }
 }
 

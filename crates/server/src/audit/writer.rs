@@ -126,17 +126,23 @@ impl Writer {
         if count == 0 {
             return;
         }
-        while !self.append(&lines) {
-            if self.progress.is_stopping.load(Ordering::Relaxed) {
-                return tracing::error!(
-                    lines = count,
-                    lost_requests,
-                    "the node stops, so lines of the audit trail are lost"
-                );
+        if self.append_until_stop(&lines) {
+            self.progress.written_lines.fetch_add(count, Ordering::Relaxed);
+        } else {
+            tracing::error!(lines = count, lost_requests, "the node stops, so lines of the audit trail are lost");
+        }
+    }
+
+    /// Repeats the write until it succeeds. The last attempt begins after the stop, because the disk may have space by then.
+    fn append_until_stop(&self, lines: &[u8]) -> bool {
+        loop {
+            let is_last = self.progress.is_stopping.load(Ordering::Acquire);
+            let is_written = self.append(lines);
+            if is_written || is_last {
+                return is_written;
             }
             threads::sleep(RETRY_PAUSE);
         }
-        self.progress.written_lines.fetch_add(count, Ordering::Relaxed);
     }
 
     /// Returns whether the write succeeded. Logs only the first failure and the recovery.
