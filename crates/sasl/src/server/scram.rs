@@ -38,9 +38,11 @@ impl ScramKeys {
     }
 }
 
-/// Returns a stable salt for a name. It looks like the salts of Kafka's tools: 130 bits in base 36.
-pub fn derived_salt(key: &[u8], mechanism: ScramMechanism, name: &str) -> Vec<u8> {
-    let hash = mechanism.keyed(key, name.as_bytes());
+/// Returns a stable salt for a user or a token id. It looks like the salts of Kafka's tools: 130 bits in base 36.
+///
+/// A user and a token with the same name get different salts. Otherwise equal salts would reveal that the user is unknown.
+pub fn derived_salt(key: &[u8], mechanism: ScramMechanism, name: &str, is_token: bool) -> Vec<u8> {
+    let hash = mechanism.keyed(key, &[&[u8::from(is_token)], name.as_bytes()].concat());
     // 2^130 is about 61 times 36^24.
     let top = u32::from(hash[24]) * 61 / 256;
     let digits = [top / 36, top % 36].into_iter().chain(hash[..24].iter().map(|byte| u32::from(*byte) % 36));
@@ -108,7 +110,10 @@ impl Account {
                 (Err("the delegation token has expired"), keys)
             }
             Ok((login, keys)) => (Ok(login), keys),
-            Err(cause) => (Err(cause), ScramKeys::decoy(derived_salt(credentials.salt_key(), mechanism, &self.name))),
+            Err(cause) => (
+                Err(cause),
+                ScramKeys::decoy(derived_salt(credentials.salt_key(), mechanism, &self.name, self.is_token)),
+            ),
         }
     }
 }

@@ -202,6 +202,8 @@ fn scram_does_not_reveal_whether_a_user_exists() {
     let challenge = |user| text(&Connection::with("SCRAM-SHA-256").token(&format!("n,,n={user},r=x")));
     assert_eq!(challenge("eve"), challenge("eve"));
     assert_ne!(challenge("eve"), challenge("mallory"));
+    // The salt of a user that exists differs from that of an unknown token with this name.
+    assert_ne!(challenge("eve"), text(&Connection::with("SCRAM-SHA-256").token("n,,n=eve,r=x,tokenauth=true")));
     assert_eq!(response(&scram("eve", "", "pencil")), response(&scram("ann", "", "wrong")));
 }
 

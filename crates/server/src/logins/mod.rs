@@ -120,7 +120,7 @@ impl Accounts<'_> {
             return Some(keys.clone());
         }
         let password = sasl::token_password(logins.token_key.as_ref()?, id);
-        let salt = derived_salt(self.salt_key(), mechanism, id);
+        let salt = derived_salt(self.salt_key(), mechanism, id, true);
         let keys = long_work::run_blocking(|| ScramKeys::derive(mechanism, &password, salt));
         let mut known = logins.token_keys.lock();
         known.retain(|(_, id), _| security.token(id).is_some());
