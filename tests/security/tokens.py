@@ -10,7 +10,7 @@ import time
 
 from broker import NIGHTLY, Broker, check, default_kind, wait_until, yeoul_binary
 from clusters import BROKER, CONTROLLER, Cluster
-from guarded import SECONDS_MAX, Client, acl, add_logins, errors_in, expect
+from guarded import DENY, SECONDS_MAX, Client, acl, add_logins, errors_in, expect
 from kafka_tools import KafkaTools
 
 KEY = "key-of-the-tokens"
@@ -91,6 +91,19 @@ def tokens_of_others_need_acls(node):
         check(found == [[token["token_id"]], [], []], f"the filters select {found}")
 
 
+def another_owner_type_evades_no_denial(node):
+    """A login uses only the name of the owner, so a token of `Group:admin` would log in as `User:admin`."""
+    with Client(node.login_port, "alice") as alice, Client(node.login_port, "admin") as admin:
+        admin.set_acls(acl("alice", "CREATE_TOKENS", "USER", "*"), acl("alice", "CREATE_TOKENS", "USER", "User:admin", permission=DENY))
+        for kind, error in (("User", "DELEGATION_TOKEN_AUTHORIZATION_FAILED"), ("Group", "INVALID_PRINCIPAL_TYPE"), (None, "INVALID_PRINCIPAL_TYPE")):
+            expect(alice.ask("CreateDelegationToken", 3, {"owner_principal_type": kind, "owner_principal_name": "admin"}), error)
+
+
+def renewers_cannot_fill_the_metadata(node):
+    with Client(node.login_port, "bob") as bob:
+        expect(bob.ask("CreateDelegationToken", 2, {"renewers": principals(*["x" * 1_000] * 100)}), "INVALID_REQUEST")
+
+
 def controller_removes_expired_tokens(node):
     with Client(node.login_port, "alice") as alice:
         expired, valid = create(alice), create(alice)
@@ -156,7 +169,7 @@ def tokens_need_a_secret_key(home):
 
 
 CHECKS = [settings_limit_the_times, only_owner_and_renewers_change_a_token, anonymous_clients_have_no_tokens, tokens_of_others_need_acls,
-          controller_removes_expired_tokens]
+          another_owner_type_evades_no_denial, renewers_cannot_fill_the_metadata, controller_removes_expired_tokens]
 
 
 def run(suite):

@@ -28,6 +28,8 @@ use crate::{Broker, ChangeError, long_work};
 const REQUESTER_SINCE: i16 = 3;
 /// The timestamps in the response to a request that did not reach the rules of the controller.
 const NO_TIMESTAMP: i64 = -1;
+/// The limit for the owner and the renewers of a token together. A user needs no ACL for a token, and every node keeps it in memory.
+const PRINCIPALS_BYTES_MAX: usize = 8 * 1024;
 
 /// A token must not prolong itself, and an anonymous client has no identity to delegate.
 fn check_login(call: &Call) -> Result<(), ErrorCode> {
@@ -106,7 +108,13 @@ fn check_creation(token: &NewToken, broker: &Broker, call: &Call) -> Result<(), 
     if token.owner != token.requester {
         call.access(broker).check(checks::create_delegation_token::USER, token.owner.as_str())?;
     }
-    token.renewers.iter().all(Principal::is_user).then_some(()).ok_or(ErrorCode::InvalidPrincipalType)
+    let principals = || token.renewers.iter().chain([&token.owner]);
+    // An owner such as `Group:admin` would evade an ACL that denies tokens for `User:admin`.
+    if !principals().all(Principal::is_user) {
+        return Err(ErrorCode::InvalidPrincipalType);
+    }
+    let bytes: usize = principals().map(|principal| principal.as_str().len()).sum();
+    (bytes <= PRINCIPALS_BYTES_MAX).then_some(()).ok_or(ErrorCode::InvalidRequest)
 }
 
 fn created(record: DelegationTokenRecord, key: &Secret) -> CreateDelegationTokenResponse {

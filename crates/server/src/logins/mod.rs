@@ -140,7 +140,8 @@ impl Credentials for Accounts<'_> {
     fn delegation_token(&self, mechanism: ScramMechanism, id: &str) -> Option<(Login, ScramKeys)> {
         let committed = self.broker.quorum.image();
         let token = committed.image.security.token(id)?;
-        let principal = Principal::user(Principal::parse(&token.owner)?.name());
+        // Apache Kafka stores owners of any type. Such a token must not log in as the user with that name.
+        let principal = Principal::parse(&token.owner).filter(Principal::is_user)?;
         let expires_ms = Some(token.expiration_timestamp.min(token.max_timestamp));
         let keys = self.token_keys(mechanism, id, &committed.image.security)?;
         Some((Login { principal, is_from_token: true, expires_ms }, keys))
