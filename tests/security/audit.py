@@ -181,6 +181,19 @@ def denied_attempts(broker, trail, _):
     check(re.search(r"^yeoul_audit_lost_requests_total 1$", metrics, re.MULTILINE), "the metrics do not report the loss")
 
 
+def flood_of_denials_hides_no_change(broker, trail, admin):
+    """The denied request is larger than the queue, and the trail needs a while for its partitions."""
+    admin.succeed("CreateAcls", 3, {"creations": [acl("alice", "CREATE", "TOPIC", "covert")]})
+    partitions = [{"partition_index": index, "committed_metadata": "x" * 4_000} for index in range(5_000)]
+    with Client(broker.login_port, "alice") as alice:
+        alice.send("OffsetCommit", 8, {"group_id": "flood", "topics": [{"name": "x" * 30_000, "partitions": partitions}]})
+        alice.send("CreateTopics", 7, new_topic("covert"))
+        alice.receive_frame(), alice.receive_frame()
+    # The ACL, 100 denials, the gap for the other denials, and the topic.
+    resources = [line.get("resource") for line in trail.take(102)]
+    check(named("topic", "covert") in resources + [trail.take()[0].get("resource")], "the trail lacks the topic")
+
+
 def rotation_and_shutdown(broker, trail, admin):
     rotated = trail.path.rename(trail.path.with_suffix(".1"))
     trail.position, size = 0, rotated.stat().st_size
@@ -212,7 +225,7 @@ def broken_connection_hides_no_change(cluster, trails):
 
 
 CHECKS = [topics_and_records, settings_without_secrets, acls_credentials_tokens_and_quotas, offsets_but_no_commits_of_members,
-          replicas_features_and_nodes, denied_attempts, rotation_and_shutdown]
+          replicas_features_and_nodes, denied_attempts, flood_of_denials_hides_no_change, rotation_and_shutdown]
 
 
 def run(suite):

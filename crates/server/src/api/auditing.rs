@@ -19,9 +19,9 @@ use protocol::{ApiKey, Message, Reader, Request, Uuid};
 use quorum::CommittedImage;
 
 use super::{Call, envelope};
-use crate::Broker;
 use crate::audit::{AuditTrail, Entries, Forwarder, Origin, Resource, time_text};
 use crate::network::{Done, Peer, Started};
+use crate::{Broker, long_work};
 
 /// Longer names and values are cut, because a request can repeat a long name in many entries.
 const TEXT_BYTES_MAX: usize = 1024;
@@ -149,8 +149,20 @@ impl Recording {
         }))
     }
 
-    /// Records the request when it is done.
-    pub(super) fn follow(self: Box<Self>, started: Started) -> Started {
+    /// Starts the request when the trail has room for it, and records it when it is done.
+    pub(super) fn run(mut self: Box<Self>, start: impl FnOnce() -> Started + Send + 'static) -> Started {
+        let Some((origin, exchange)) = self.unrecorded.take_if(|(origin, _)| !self.trail.has_room(&origin.principal))
+        else {
+            return self.follow(start());
+        };
+        Started::Asking(Box::pin(async move {
+            self.trail.room(&origin.principal).await;
+            self.unrecorded = Some((origin, exchange));
+            self.follow(long_work::run_blocking(start)).done().await
+        }))
+    }
+
+    fn follow(self: Box<Self>, started: Started) -> Started {
         match started {
             Started::Done(done) => Started::Done(self.finish(done)),
             started => started.map_pending(|pending| Box::pin(async move { self.finish(pending.await) })),

@@ -249,7 +249,10 @@ impl Row {
     /// Starts a request, and records it in the audit trail. `forwarder` is the sender of its envelope.
     fn run(&self, broker: &Arc<Broker>, call: Call, reader: Reader, forwarder: Option<&Peer>) -> Started {
         match Recording::begin(broker, &call, &reader, forwarder) {
-            Some(recording) => recording.follow((self.start)(broker, call, reader)),
+            Some(recording) => {
+                let (start, broker) = (self.start, Arc::clone(broker));
+                recording.run(move || start(&broker, call, reader))
+            }
             None => (self.start)(broker, call, reader),
         }
     }

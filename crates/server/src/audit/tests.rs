@@ -14,9 +14,8 @@ fn start(file: &Path) -> Result<Option<Arc<AuditTrail>>, StartError> {
     AuditTrail::start(&BrokerConfig::new(&properties).unwrap().0, &clock)
 }
 
-/// Records a request that deletes a topic for each error code.
-fn record(trail: &AuditTrail, bytes: usize, errors: Vec<ErrorCode>) {
-    let origin = Origin {
+fn origin() -> Origin {
+    Origin {
         time: time_text(0),
         node: 1,
         principal: "User:ann".into(),
@@ -25,13 +24,17 @@ fn record(trail: &AuditTrail, bytes: usize, errors: Vec<ErrorCode>) {
         client_id: "line\nbreak".into(),
         api: "DeleteTopics".into(),
         forwarded_by: None,
-    };
+    }
+}
+
+/// Records a request that deletes a topic for each error code.
+fn record(trail: &AuditTrail, bytes: usize, errors: Vec<ErrorCode>) {
     let describe = move |entries: &mut Entries<'_>| {
         for error in errors {
             entries.add(Resource::Topic { name: "t".into() }, Change::DeleteTopic, Some(error.code()));
         }
     };
-    trail.record(origin, bytes, Box::new(describe));
+    trail.record(origin(), bytes, Box::new(describe));
 }
 
 /// Returns the outcomes of the entries, and the sum of the reported losses.
@@ -66,6 +69,21 @@ async fn many_denials_do_not_hide_a_change_in_the_same_request() {
 }
 
 #[tokio::test]
+async fn a_flood_delays_only_its_own_principal_and_loses_no_request() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("audit.jsonl");
+    let trail = start(&file).unwrap().unwrap();
+    let (release, released) = oneshot::channel::<()>();
+    trail.record(origin(), QUEUED_BYTES_MAX, Box::new(|_| drop(released.blocking_recv())));
+    assert!(!trail.has_room("User:ann") && trail.has_room("User:bob"));
+    record(&trail, 0, vec![ErrorCode::None]);
+    drop(release);
+    trail.room("User:ann").await;
+    trail.stop().await;
+    assert_eq!(read(&file), (vec![Outcome::Succeeded], 0));
+}
+
+#[tokio::test]
 async fn a_full_disk_delays_a_bounded_number_of_requests_and_the_trail_reports_the_others() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("audit.jsonl");
@@ -76,6 +94,7 @@ async fn a_full_disk_delays_a_bounded_number_of_requests_and_the_trail_reports_t
         tokio::task::yield_now().await;
     }
     (0..10).for_each(|_| record(&trail, QUEUED_BYTES_MAX / 4, vec![ErrorCode::None]));
+    assert!(trail.has_room("User:ann"));
     fs::remove_file(&file).unwrap();
     trail.stop().await;
     assert_eq!(read(&file), (vec![Outcome::Succeeded; 5], 6));

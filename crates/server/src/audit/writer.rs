@@ -78,8 +78,9 @@ impl Writer {
         while let Some(message) = messages.recv_timeout(Duration::ZERO).ok().or_else(|| self.flush_and_wait(messages)) {
             match message {
                 Message::Request { origin, describe, bytes } => {
+                    let principal = origin.principal.clone();
                     self.describe(*origin, describe);
-                    self.progress.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
+                    self.progress.queued.lock().remove(&principal, bytes);
                 }
                 Message::Flush(flushed) => {
                     self.flush();
@@ -147,7 +148,9 @@ impl Writer {
 
     /// Returns whether the write succeeded. Logs only the first failure and the recovery.
     fn append(&self, lines: &[u8]) -> bool {
+        *self.progress.writing_since.lock() = Some(self.clock.monotonic());
         let (appended, path) = (self.file.append(lines), self.file.path.display());
+        *self.progress.writing_since.lock() = None;
         match (&appended, self.progress.is_failing.swap(appended.is_err(), Ordering::Relaxed)) {
             (Err(error), false) => {
                 let hint = "free disk space or repair yeoul.audit.file; the node keeps 16 MiB of requests meanwhile";

@@ -49,14 +49,7 @@ pub(super) async fn log_in<S: Service>(
 }
 
 async fn response_of(started: Started) -> Result<Response, Stopped> {
-    let done = match started {
-        Started::Done(done) => done,
-        Started::Settling(pending)
-        | Started::Working(pending)
-        | Started::Asking(pending)
-        | Started::Waiting(pending) => pending.await,
-    };
-    match done {
+    match started.done().await {
         Done::Response(response) => Ok(response),
         Done::Close(reason) => Err(invalid(reason)),
         Done::NoResponse | Done::Replicating(_) => Err(invalid("a request before the login has no response")),

@@ -74,6 +74,17 @@ pub enum Started {
 }
 
 impl Started {
+    /// Waits until the request is done.
+    pub(crate) async fn done(self) -> Done {
+        match self {
+            Started::Done(done) => done,
+            Started::Settling(pending)
+            | Started::Working(pending)
+            | Started::Asking(pending)
+            | Started::Waiting(pending) => pending.await,
+        }
+    }
+
     /// Replaces the future of a request that is not done.
     pub(crate) fn map_pending(self, map: impl FnOnce(Pending) -> Pending) -> Started {
         match self {
