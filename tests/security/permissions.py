@@ -270,6 +270,33 @@ def controller_serves_only_super_users_before_its_acls(home):
         cluster.kill()
 
 
+def long_name_is_not_copied_for_each_partition(broker, admin):
+    """Each request has at most 100 kB. A copy of the name for each partition would need 150 MB."""
+    def peak_mb():
+        return int(re.search(r"VmHWM:\s+(\d+)", Path(f"/proc/{broker.pid()}/status").read_text())[1]) // 1024
+    admin.set_acls()
+    topic = {"name": "x" * 30_000, "partition_indexes": list(range(5_000)), "partitions": [{"partition_index": index} for index in range(5_000)]}
+    with Client(broker.login_port, "bob") as bob:
+        for api, field in (("DeleteRecords", "partitions"), ("DescribeProducers", "partition_indexes")):
+            before = peak_mb()
+            bob.send(api, 0, {"topics": [{key: topic[key] for key in ("name", field)}]})
+            bob.receive_frame()
+            check(peak_mb() - before < 30, f"{api} needs {peak_mb() - before} MB")
+
+
+def denied_request_of_nodes_is_throttled(broker, admin):
+    def set_quota(**change):
+        entity = [{"entity_type": "user", "entity_name": "bob"}]
+        admin.succeed("AlterClientQuotas", 1, {"entries": [{"entity": entity, "ops": [{"key": "request_percentage", **change}]}]})
+    admin.set_acls()
+    set_quota(value=0.000001)
+    try:
+        with Client(broker.login_port, "bob") as bob:
+            wait_until(lambda: expect(bob.ask("AddPartitionsToTxn", 4, {}), CLUSTER_DENIED)["throttle_time_ms"], 10, "bob is throttled")
+    finally:
+        set_quota(remove=True)
+
+
 def run_on_a_broker(suite, home):
     is_yeoul = default_kind() == "yeoul"
     with guarded_broker(home, **permission_table.PROPERTIES) as broker:
@@ -277,7 +304,8 @@ def run_on_a_broker(suite, home):
             steps = [only_denied_items_fail, transactional_batch_needs_its_id, hosts_are_ranges, acl_apis_validate,
                      parked_partition_is_checked_again]
             # Kafka 4.4.0 does not have these properties.
-            own = [denied_setting_opens_no_file, session_has_an_owner, waiting_fetch_is_checked_again]
+            own = [denied_setting_opens_no_file, session_has_an_owner, waiting_fetch_is_checked_again,
+                   long_name_is_not_copied_for_each_partition, denied_request_of_nodes_is_throttled]
             for step in [hint_allows_the_request, *steps, *own] if is_yeoul else steps:
                 suite.step(f"permissions: {step.__name__.replace('_', ' ')}", step, broker, admin)
         table = permission_table.Table(broker)

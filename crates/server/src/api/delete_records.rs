@@ -21,8 +21,8 @@ use crate::partitions::Partition;
 /// The response contains this if the request failed.
 const NO_LOW_WATERMARK: i64 = -1;
 
-/// The requested offsets by partition. If a partition occurs several times, the last one counts, as in Kafka.
-type RequestedOffsets = BTreeMap<(String, i32), i64>;
+/// The requested offsets by topic and partition. If a partition occurs several times, the last one counts, as in Kafka.
+type RequestedOffsets = BTreeMap<String, BTreeMap<i32, i64>>;
 
 /// A partition, and the result of the flush of its new log start offset.
 type Submitted = (Arc<Partition>, Option<oneshot::Receiver<bool>>);
@@ -32,19 +32,23 @@ impl Handle for DeleteRecordsRequest {
         let access = call.access(broker);
         let submitted: Vec<_> = requested_offsets(self.topics)
             .into_iter()
-            .map(|((topic, number), offset)| {
+            .map(|(topic, offsets)| {
                 let checked = access.check(checks::delete_records::TOPIC, &topic);
-                let submitted = checked.and_then(|()| submit(broker, &topic, number, offset));
-                (topic, number, submitted)
+                let submit = |(number, offset)| (number, checked.and_then(|()| submit(broker, &topic, number, offset)));
+                let partitions: Vec<_> = offsets.into_iter().map(submit).collect();
+                (topic, partitions)
             })
             .collect();
         let deadline = Instant::now() + Duration::from_millis(u64::try_from(self.timeout_ms).unwrap_or(0));
         // The followers can take long, and their fetches must not wait behind this request.
         Started::Waiting(Box::pin(async move {
             let mut response = DeleteRecordsResponse::default();
-            for (topic, number, submitted) in submitted {
-                let result = settle(number, submitted, deadline).await;
-                of_topic(&mut response, topic).partitions.push(result);
+            for (name, submitted) in submitted {
+                let mut partitions = Vec::new();
+                for (number, submitted) in submitted {
+                    partitions.push(settle(number, submitted, deadline).await);
+                }
+                response.topics.push(DeleteRecordsTopicResult { name, partitions });
             }
             call.respond(&response)
         }))
@@ -52,11 +56,12 @@ impl Handle for DeleteRecordsRequest {
 }
 
 fn requested_offsets(topics: Vec<DeleteRecordsTopic>) -> RequestedOffsets {
-    let of = |topic: DeleteRecordsTopic| {
-        let name = topic.name;
-        topic.partitions.into_iter().map(move |partition| ((name.clone(), partition.partition_index), partition.offset))
-    };
-    topics.into_iter().flat_map(of).collect()
+    let mut requested = RequestedOffsets::new();
+    for topic in topics.into_iter().filter(|topic| !topic.partitions.is_empty()) {
+        let offsets = topic.partitions.iter().map(|partition| (partition.partition_index, partition.offset));
+        requested.entry(topic.name).or_default().extend(offsets);
+    }
+    requested
 }
 
 fn submit(broker: &Broker, topic: &str, number: i32, offset: i64) -> Result<Submitted, ErrorCode> {
@@ -94,13 +99,4 @@ async fn low_watermark(submitted: Result<Submitted, ErrorCode>, deadline: Instan
         replica.deleted_below(log_start, deadline).await?;
     }
     Ok(log_start)
-}
-
-fn of_topic(response: &mut DeleteRecordsResponse, name: String) -> &mut DeleteRecordsTopicResult {
-    let topics = &mut response.topics;
-    if topics.last().is_none_or(|last| last.name != name) {
-        topics.push(DeleteRecordsTopicResult { name, ..Default::default() });
-    }
-    let last = topics.len() - 1;
-    &mut topics[last]
 }

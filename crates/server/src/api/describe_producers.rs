@@ -14,6 +14,9 @@ use crate::Broker;
 use crate::access::Access;
 use crate::network::Started;
 
+/// An error message does not quote a longer name.
+const QUOTED_NAME_BYTES_MAX: usize = 32;
+
 impl Handle for DescribeProducersRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
         let access = call.access(broker);
@@ -39,7 +42,9 @@ fn describe(broker: &Broker, access: &Access, topic: &TopicRequest) -> TopicResp
 /// Returns the error for a topic that cannot be described.
 fn refusal(broker: &Broker, access: &Access, topic: &str) -> Option<(ErrorCode, String)> {
     if let Err(refusal) = controller::validate_topic_name(topic) {
-        return Some((refusal.error, refusal.message));
+        // Each partition repeats the message, which contains the name.
+        let is_long = topic.len() > QUOTED_NAME_BYTES_MAX;
+        return Some((refusal.error, if is_long { "Topic name is invalid.".to_owned() } else { refusal.message }));
     }
     if let Err(error) = access.check(checks::describe_producers::TOPIC, topic) {
         return Some((error, "Topic authorization failed.".to_owned()));

@@ -7,6 +7,7 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
+use authorizer::checks;
 use controller::Decision;
 use host::threads::Mutex;
 use protocol::{ApiKey, Listener, Message};
@@ -45,7 +46,7 @@ impl Throttle {
             return None;
         }
         let quota = |kind| call.quota(broker, kind);
-        let request_time = quota(Kind::Request).filter(|_| !is_between_nodes(call));
+        let request_time = quota(Kind::Request).filter(|_| !is_between_nodes(broker, call));
         let (bytes, mutations) = match call.key {
             ApiKey::PRODUCE => (quota(Kind::Produce), None),
             ApiKey::FETCH if call.listener == Listener::Broker => (quota(Kind::Fetch), None),
@@ -135,10 +136,18 @@ impl Throttle {
 }
 
 /// Whether only nodes send the request. A quota for the default user must not delay heartbeats, markers or elections.
-fn is_between_nodes(call: &Call) -> bool {
-    call.listener == Listener::Controller
-        || call.key == ApiKey::WRITE_TXN_MARKERS
-        || (call.key == ApiKey::ADD_PARTITIONS_TO_TXN && call.version >= ADD_PARTITIONS_OF_BROKERS_SINCE)
+///
+/// A client without the permission for such a request is not exempt.
+fn is_between_nodes(broker: &Broker, call: &Call) -> bool {
+    let check = match call.key {
+        _ if call.listener == Listener::Controller => return true,
+        ApiKey::WRITE_TXN_MARKERS => checks::write_txn_markers::CLUSTER,
+        ApiKey::ADD_PARTITIONS_TO_TXN if call.version >= ADD_PARTITIONS_OF_BROKERS_SINCE => {
+            checks::add_partitions_to_txn::BROKER
+        }
+        _ => return false,
+    };
+    call.access(broker).allows(check, "")
 }
 
 impl Call {
