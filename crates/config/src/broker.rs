@@ -87,6 +87,7 @@ impl BrokerConfig {
         }
         let config = BrokerConfig::read(layers).map_err(|error| vec![error])?;
         notices.extend(config.network.notices());
+        notices.extend(file::unused_prefixes(&config.layers));
         notices.extend(authorization::notice(&config.layers));
         Ok((config, notices))
     }

@@ -1,6 +1,9 @@
 //! Checks each key of a properties file.
 
+use std::collections::BTreeSet;
+
 use crate::error::{ConfigError, Notice};
+use crate::layers::Layers;
 use crate::properties::Properties;
 use crate::setting::{Preset, Scope, Setting, nearest, setting, settings};
 use crate::value::parse;
@@ -112,6 +115,23 @@ fn of_login(key: &str) -> Option<&'static Setting> {
     let (_, name) = key.strip_prefix("listener.name.")?.split_once('.')?;
     let row = setting(Scope::Broker, name).or_else(|| setting(Scope::Broker, name.split_once('.')?.1))?;
     (row.supported && (row.name.starts_with("sasl.") || row.name == "connections.max.reauth.ms")).then_some(row)
+}
+
+/// Returns a notice for each prefix that applies to no listener. A misspelled prefix of `ssl.client.auth` would leave a listener open.
+pub(super) fn unused_prefixes(layers: &Layers) -> Vec<Notice> {
+    let lists = ["listener.security.protocol.map", "controller.listener.names"].map(|name| layers.list(name));
+    let names = lists.iter().flatten().filter_map(|entry| entry.split(':').next());
+    let known: BTreeSet<String> = names.map(|name| name.trim().to_lowercase()).collect();
+    let keys = layers.file.iter().map(|(key, _)| key).filter(|key| of_listener(key).or(of_login(key)).is_some());
+    let used: BTreeSet<&str> = keys.filter_map(|key| key.split('.').nth(2)).collect();
+    let notice = |name| Notice {
+        key: format!("listener.name.{name}"),
+        message: format!(
+            "the settings with the prefix `listener.name.{name}.` apply to no listener, so they are ignored"
+        ),
+        hint: Some("use a name from `listener.security.protocol.map`, in lower case".to_owned()),
+    };
+    used.into_iter().filter(|name| !known.contains(*name)).map(notice).collect()
 }
 
 // Kafka passes unknown keys to its plugins, so existing files contain them: an unknown key must not prevent the start.

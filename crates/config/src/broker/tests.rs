@@ -314,6 +314,16 @@ fn settings_of_a_mechanism_are_checked_and_their_secrets_are_never_printed() {
 }
 
 #[test]
+fn a_prefix_that_applies_to_no_listener_is_a_notice() {
+    let notices = |name: &str| read(&[&format!("listener.name.{name}.ssl.client.auth=required")]).1;
+    for name in ["CONTROLLER", "controler"] {
+        let ([notice], prefix) = (&notices(name)[..], format!("`listener.name.{name}.`")) else { panic!("{name}") };
+        assert!(notice.message.contains(&prefix), "{notice:?}");
+    }
+    assert!(notices("controller").is_empty());
+}
+
+#[test]
 fn only_listeners_beyond_the_loopback_can_be_reached_from_elsewhere() {
     let reachable = |listeners: &str| {
         let (config, _) = read(&[listeners]);
