@@ -64,7 +64,7 @@ impl Certificates {
         if secured.is_empty() {
             return Ok(certificates);
         }
-        let handshakes = Arc::new(Handshakes::start().map_err(StartError::Thread)?);
+        let handshakes = Handshakes::start().map_err(StartError::Thread)?;
         for listener in secured {
             let failed = |error| StartError::Settings(of_listener(&listener.name, error));
             let settings = settings(config.values(), &listener.name, Some(listener)).map_err(failed)?;
@@ -72,9 +72,7 @@ impl Certificates {
             log_start(listener, &acceptor, config.values(), now_ms);
             let state = State { fingerprint: settings.fingerprint(), failure: None };
             certificates.states.lock().insert(listener.name.clone(), state);
-            certificates
-                .listeners
-                .push((listener.clone(), Arc::new(ListenerTls::new(acceptor, Arc::clone(&handshakes)))));
+            certificates.listeners.push((listener.clone(), Arc::new(ListenerTls::new(acceptor, handshakes.sibling()))));
         }
         Ok(certificates)
     }

@@ -9,14 +9,14 @@ use std::time::Duration;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::{Semaphore, oneshot};
 
-/// The limit for handshakes in progress. Each can hold 64 KiB of a message.
+/// The limit for handshakes in progress on a listener. Each can hold 64 KiB of a message.
 const PLACES: usize = 2048;
 /// While other handshakes wait for a place, a handshake loses its place after this time.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// The scheduler prefers the threads that serve requests.
 const NICENESS: i32 = 5;
 
-/// Runs a limited number of handshakes on one thread, which ends when this value is dropped.
+/// Runs a limited number of handshakes on one thread, which ends when this value and its siblings are dropped.
 ///
 /// The sockets stay registered with the runtime that accepted them, so they need not move back.
 #[derive(Debug)]
@@ -24,7 +24,7 @@ pub struct Handshakes {
     runtime: Handle,
     places: Semaphore,
     waiting: Arc<AtomicUsize>,
-    _stop: oneshot::Sender<()>,
+    stop: Arc<oneshot::Sender<()>>,
 }
 
 impl Handshakes {
@@ -41,7 +41,18 @@ impl Handshakes {
             let _ = rustix::process::nice(NICENESS);
             let _ = runtime.block_on(stopped);
         })?;
-        Ok(Handshakes { runtime: handle, places: Semaphore::new(places), waiting: Arc::default(), _stop: stop })
+        Ok(Handshakes {
+            runtime: handle,
+            places: Semaphore::new(places),
+            waiting: Arc::default(),
+            stop: Arc::new(stop),
+        })
+    }
+
+    /// Returns separate places on the same thread, so that a flood on one listener does not delay the handshakes of another.
+    pub fn sibling(&self) -> Handshakes {
+        let (runtime, stop) = (self.runtime.clone(), Arc::clone(&self.stop));
+        Handshakes { runtime, places: Semaphore::new(PLACES), waiting: Arc::default(), stop }
     }
 
     /// Runs a handshake on the thread. Dropping the future ends the handshake.

@@ -215,6 +215,17 @@ async fn a_stalled_handshake_yields_its_place_to_a_waiting_one() {
 }
 
 #[tokio::test]
+async fn a_listener_without_places_does_not_delay_its_sibling() {
+    let full = Handshakes::with_places(0).unwrap();
+    let sibling = full.sibling();
+    tokio::select! {
+        biased;
+        _ = full.run(async {}) => panic!("a handshake ran without a place"),
+        result = sibling.run(async { 7 }) => assert_eq!(result.unwrap(), 7),
+    }
+}
+
+#[tokio::test]
 async fn a_renewal_keeps_names_and_trust_and_reaches_every_clone() {
     let ours = authority();
     let old = connector(&pairs(Some(&node(&ours, &["a", "b"])), ours.own(), &[]));

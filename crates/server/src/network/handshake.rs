@@ -1,6 +1,5 @@
 //! The TLS step of the gate.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
@@ -15,14 +14,14 @@ use super::service::{Peer, Refusal};
 pub struct ListenerTls {
     /// A renewal replaces it. Open connections keep their sessions.
     pub(crate) acceptor: ArcSwap<Acceptor>,
-    handshakes: Arc<Handshakes>,
+    handshakes: Handshakes,
     full: AtomicU64,
     resumed: AtomicU64,
     failed: AtomicU64,
 }
 
 impl ListenerTls {
-    pub(crate) fn new(acceptor: Acceptor, handshakes: Arc<Handshakes>) -> ListenerTls {
+    pub(crate) fn new(acceptor: Acceptor, handshakes: Handshakes) -> ListenerTls {
         let [full, resumed, failed] = Default::default();
         ListenerTls { acceptor: ArcSwap::from_pointee(acceptor), handshakes, full, resumed, failed }
     }
