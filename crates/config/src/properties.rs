@@ -81,7 +81,7 @@ impl Properties {
     /// Parses the text of a properties file.
     pub fn parse(text: &str) -> Result<Properties, PropertiesError> {
         let mut properties = Properties::new();
-        let mut lines = text.split(['\n', '\r']).enumerate();
+        let mut lines = text.lines().flat_map(|line| line.split('\r')).enumerate();
         while let Some((at, line)) = lines.next() {
             let start = line.trim_start_matches(BLANK);
             if start.is_empty() || start.starts_with(['#', '!']) {
@@ -90,12 +90,8 @@ impl Properties {
             let mut logical = start.to_owned();
             while continues(&logical) {
                 logical.pop();
-                // Splitting at "\r
-                // " yields an extra empty line.
-                let next = lines.next().map(|(_, line)| line);
-                let next = if next == Some("") { lines.next().map(|(_, line)| line) } else { next };
-                match next {
-                    Some(next) => logical.push_str(next.trim_start_matches(BLANK)),
+                match lines.next() {
+                    Some((_, next)) => logical.push_str(next.trim_start_matches(BLANK)),
                     None => break,
                 }
             }
@@ -196,6 +192,14 @@ fn escape(chars: &mut Peekable<Chars<'_>>, units: &mut Vec<u16>) -> Option<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_empty_line_ends_a_continued_value() {
+        for end in ["\n", "\r\n", "\r"] {
+            let properties = Properties::parse(&["a=1\\", " 2\\", "", "b=3"].join(end)).unwrap();
+            assert_eq!((properties.get("a"), properties.get("b"), properties.lines["b"]), (Some("12"), Some("3"), 4));
+        }
+    }
 
     fn parsed(text: &str) -> Vec<(String, String)> {
         let properties = Properties::parse(text).unwrap();
