@@ -58,9 +58,12 @@ impl LoginModule {
 pub struct JaasFile(Vec<(String, Vec<LoginModule>)>);
 
 impl JaasFile {
-    /// Parses a file. Unlike Java, it does not replace `${...}` with system properties.
-    pub fn parse(text: &str) -> Result<JaasFile, JaasError> {
-        let (mut scanner, mut sections) = (Scanner::new(text), Vec::new());
+    /// Parses a file, and replaces each `${NAME}` in a value with `-DNAME=VALUE` from the options for Java.
+    ///
+    /// As in Java, a name without a value is an error. Otherwise the name itself would become a password.
+    pub fn parse(text: &str, java_options: &str) -> Result<JaasFile, JaasError> {
+        let mut scanner = Scanner { java_options: Some(java_options), ..Scanner::new(text) };
+        let mut sections = Vec::new();
         while scanner.peek().is_some() {
             sections.push(scanner.section()?);
         }
@@ -79,15 +82,34 @@ impl JaasFile {
 
     /// Returns the path of the JAAS file in options for Java, such as the value of `KAFKA_OPTS`.
     pub fn path_in(java_options: &str) -> Option<&str> {
-        let mut options = java_options.split_whitespace().map(|option| option.trim_matches(['"', '\'']));
-        let path = options.rfind(|option| option.starts_with("-Djava.security.auth.login.config="))?.split_once('=')?.1;
+        let path = system_property(java_options, "java.security.auth.login.config")?;
         // Java also accepts a second `=` and a file URL.
         let path = path.trim_start_matches(['=', '"', '\'']);
         Some(path.strip_prefix("file:").unwrap_or(path))
     }
 }
 
+/// Returns the value of the last `-DNAME=VALUE`.
+fn system_property<'a>(java_options: &'a str, name: &str) -> Option<&'a str> {
+    let mut options = java_options.split_whitespace().rev().map(|option| option.trim_matches(['"', '\'']));
+    options.find_map(|option| option.strip_prefix("-D")?.strip_prefix(name)?.strip_prefix('='))
+}
+
+/// Replaces each `${NAME}`. None if a name has no value.
+fn expanded(mut text: &str, java_options: &str) -> Option<String> {
+    let mut result = String::new();
+    while let Some((before, reference)) = text.split_once("${")
+        && let Some((name, after)) = reference.split_once('}')
+    {
+        result.extend([before, if name == "/" { name } else { system_property(java_options, name)? }]);
+        text = after;
+    }
+    Some(result + text)
+}
+
 struct Scanner<'a> {
+    /// None for `sasl.jaas.config`, in which Kafka does not replace system properties.
+    java_options: Option<&'a str>,
     chars: Peekable<Chars<'a>>,
     line: usize,
     column: usize,
@@ -95,7 +117,7 @@ struct Scanner<'a> {
 
 impl Scanner<'_> {
     fn new(text: &str) -> Scanner<'_> {
-        Scanner { chars: text.chars().peekable(), line: 1, column: 1 }
+        Scanner { java_options: None, chars: text.chars().peekable(), line: 1, column: 1 }
     }
 
     fn error(&self, expected: &'static str) -> JaasError {
@@ -179,6 +201,12 @@ impl Scanner<'_> {
         char::from_u32(code)
     }
 
+    fn value(&mut self) -> Result<String, JaasError> {
+        let value = self.word("a value in double quotes")?;
+        let Some(java_options) = self.java_options else { return Ok(value) };
+        expanded(&value, java_options).ok_or(self.error("`-DNAME=VALUE` in KAFKA_OPTS for each `${NAME}`"))
+    }
+
     fn module(&mut self) -> Result<LoginModule, JaasError> {
         let class = self.word("the class of a login module")?;
         let flag = "the flag `required` after the class";
@@ -189,7 +217,7 @@ impl Scanner<'_> {
         while !self.accept(';') {
             let key = self.word("an option or the final `;`")?;
             self.expect('=', "`=` after the name of an option")?;
-            options.push((key, self.word("a value in double quotes")?.into()));
+            options.push((key, self.value()?.into()));
         }
         Ok(LoginModule { class, options })
     }
@@ -233,10 +261,19 @@ mod tests {
     #[test]
     fn the_section_of_a_listener_precedes_the_common_section() {
         let file =
-            JaasFile::parse("KafkaServer { A required; B optional x=\"1\"; };\nout.KafkaServer { C required; };");
+            JaasFile::parse("KafkaServer { A required; B optional x=\"1\"; };\nout.KafkaServer { C required; };", "");
         let file = file.unwrap();
         let classes = |listener| file.of_listener(listener).unwrap().iter().map(|m| &*m.class).collect::<Vec<_>>();
         assert_eq!((classes("OUT"), classes("IN")), (vec!["C"], vec!["A", "B"]));
+    }
+
+    #[test]
+    fn only_a_file_refers_to_system_properties() {
+        let module = "M required p=\"<${a.b}>${\";";
+        let file = |options| JaasFile::parse(&format!("S {{ {module} }};"), options);
+        assert_eq!(file("-Da.b=1 -Da.b=2 -Da.bc=3").unwrap().section("S").unwrap()[0].text("p"), Some("<2>${"));
+        assert!(file("-Da=1").unwrap_err().to_string().contains("KAFKA_OPTS"));
+        assert_eq!(LoginModule::parse(module).unwrap().text("p"), Some("<${a.b}>${"));
     }
 
     #[test]
