@@ -320,7 +320,7 @@ fn properties(args: &ServerArgs) -> Result<Properties, String> {
         None => Properties::new(),
     };
     if args.environment {
-        environment::apply(&mut properties);
+        environment::apply(&mut properties)?;
     }
     for pair in &args.overrides {
         properties.set_pair(pair).map_err(|error| format!("--override {pair}: {error}"))?;

@@ -1,14 +1,33 @@
 //! Settings in environment variables: `KAFKA_ADVERTISED_LISTENERS` for `advertised.listeners`, as in Apache Kafka's container image.
 
+use std::path::Path;
+
 use config::{Properties, Scope};
+
+/// The keys, and the prefixes of keys, that are not in the table of settings.
+const OTHER_KEYS: [&str; 4] = ["super.users", "allow.everyone.if.no.acl.found", "listener.name.", "config.providers."];
+/// The images of Apache Kafka and Confluent expect stores and their passwords in this directory.
+const SECRETS: &str = "/etc/kafka/secrets";
+/// The variables that name a file in [`SECRETS`], and their settings. A password is the content of its file.
+const FILE_VARIABLES: [(&str, &str); 5] = [
+    ("KAFKA_SSL_KEYSTORE_FILENAME", "ssl.keystore.location"),
+    ("KAFKA_SSL_KEYSTORE_CREDENTIALS", "ssl.keystore.password"),
+    ("KAFKA_SSL_KEY_CREDENTIALS", "ssl.key.password"),
+    ("KAFKA_SSL_TRUSTSTORE_FILENAME", "ssl.truststore.location"),
+    ("KAFKA_SSL_TRUSTSTORE_CREDENTIALS", "ssl.truststore.password"),
+];
 
 /// Returns the setting of a variable. `__` stands for `_`, and `___` for `-`. Some images write `KAFKA_CFG_` instead of `KAFKA_`.
 fn setting_of(variable: &str) -> Option<String> {
     let name = variable.strip_prefix("KAFKA_")?;
-    let name = name.strip_prefix("CFG_").unwrap_or(name).to_lowercase();
+    // Bitnami's image accepts these two listener names with a single `_`.
+    let of_bitnami =
+        |name: &str| name.replace("_SASL_SSL_", "_SASL__SSL_").replace("_SASL_PLAINTEXT_", "_SASL__PLAINTEXT_");
+    let name = name.strip_prefix("CFG_").map_or_else(|| name.to_owned(), of_bitnami).to_lowercase();
     let key = name.replace("___", "-").replace("__", "\0").replace('_', ".").replace('\0', "_");
     // Other variables belong to Java, or to Kubernetes, such as KAFKA_SERVICE_HOST.
-    let is_known = config::setting(Scope::Broker, &key).is_some();
+    let is_known =
+        config::setting(Scope::Broker, &key).is_some() || OTHER_KEYS.iter().any(|other| key.starts_with(other));
     (is_known || config::nearest(Scope::Broker, &key).is_some()).then_some(key)
 }
 
@@ -17,12 +36,35 @@ fn variables() -> impl Iterator<Item = (String, String)> {
 }
 
 /// Sets all settings that are in environment variables.
-pub fn apply(properties: &mut Properties) {
+pub fn apply(properties: &mut Properties) -> Result<(), String> {
+    let mut found = Properties::new();
     for (name, value) in variables() {
-        if let Some(key) = setting_of(&name) {
-            properties.set(&key, &value);
-        }
+        let Some(key) = setting_of(&name) else { continue };
+        found.set(key, unescaped(&value).ok_or_else(|| format!("{name} has a malformed \\uxxxx encoding"))?);
     }
+    for (name, key) in FILE_VARIABLES {
+        let is_needed = |file: &String| !file.is_empty() && found.get(key).is_none();
+        let Some(file) = std::env::var(name).ok().filter(is_needed) else { continue };
+        found.set(key, of_file(name, &Path::new(SECRETS).join(file))?);
+    }
+    found.iter().for_each(|(key, value)| properties.set(key, value));
+    Ok(())
+}
+
+/// Other images copy the value into a properties file, so its backslashes are escapes or continue a line.
+fn unescaped(value: &str) -> Option<String> {
+    let line = value.lines().collect::<Vec<_>>().join("\n").replace("\\\n", "").replace('\n', "\\n");
+    Some(Properties::parse(&format!("value={line}")).ok()?.get("value")?.to_owned())
+}
+
+/// Returns the value for a variable of [`FILE_VARIABLES`].
+fn of_file(variable: &str, path: &Path) -> Result<String, String> {
+    if variable.ends_with("_FILENAME") {
+        return Ok(path.display().to_string());
+    }
+    // The error omits the path, because operators often write the password itself into the variable.
+    std::fs::read_to_string(path)
+        .map_err(|error| format!("cannot read the file in {SECRETS} that {variable} names: {error}"))
 }
 
 /// Returns the id with which the node formats new log directories.
@@ -59,6 +101,10 @@ mod tests {
             ("KAFKA_CFG_NODE_ID", Some("node.id")),
             ("KAFKA_YEOUL_ACKS_FLUSH", Some("yeoul.acks.flush")),
             ("KAFKA_ADVERTISED_LISTENER", Some("advertised.listener")),
+            ("KAFKA_SUPER_USERS", Some("super.users")),
+            ("KAFKA_LISTENER_NAME_SASL_SSL_CLIENT_AUTH", Some("listener.name.sasl.ssl.client.auth")),
+            ("KAFKA_CFG_LISTENER_NAME_SASL_SSL_SSL_CLIENT_AUTH", Some("listener.name.sasl_ssl.ssl.client.auth")),
+            ("KAFKA_SSL_KEYSTORE_FILENAME", None),
             ("KAFKA_HEAP_OPTS", None),
             ("KAFKA_OPTS", None),
             ("KAFKA_VERSION", None),
@@ -70,6 +116,12 @@ mod tests {
         ] {
             assert_eq!(setting_of(variable).as_deref(), expected, "{variable}");
         }
+    }
+
+    #[test]
+    fn a_value_has_the_escapes_of_a_properties_file_and_keeps_its_lines() {
+        assert_eq!(unescaped("a \\\nb\\ c\\\\,\nd\n").as_deref(), Some("a b c\\,\nd"));
+        assert_eq!((unescaped(""), unescaped("\\u1")), (Some(String::new()), None));
     }
 
     #[test]
