@@ -17,6 +17,7 @@ audit
 logins
 tls
 tools
+reported
 other_clients
 secured_cluster
 """.split()
