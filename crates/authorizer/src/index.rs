@@ -1,12 +1,12 @@
-//! The ACLs by resource and principal. Clones share their data, so a change costs time in proportion to its own size.
+//! The ACLs by resource and principal. Clones share their data, so a change copies only a small part of the index.
 
 use std::collections::BTreeMap;
-use std::hash::{BuildHasherDefault, Hasher};
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use rpds::HashTrieMapSync;
 
+use crate::by_name::{ByName, NameHashes};
 use crate::hosts::Hosts;
 use crate::{Acl, Operation, PatternType, Permission, ResourceType, WILDCARD, WILDCARD_PRINCIPAL};
 
@@ -29,10 +29,16 @@ pub(crate) struct Patterns {
 }
 
 /// The ACLs of one pattern.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Principals {
     /// Each list is sorted, so that the order of changes does not affect equality.
-    entries: ByName<Vec<Entry>>,
+    entries: HashTrieMapSync<Box<str>, Vec<Entry>, NameHashes>,
+}
+
+impl Default for Principals {
+    fn default() -> Principals {
+        Principals { entries: HashTrieMapSync::new_with_hasher_and_ptr_kind(NameHashes::new()) }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -84,8 +90,12 @@ impl Index {
         let before = entries.len();
         edit(&mut entries);
         let after = entries.len();
-        principals.entries.set(acl.principal, (after > 0).then_some(entries));
-        by_name.set(acl.name, Some(principals).filter(|principals| !principals.entries.0.is_empty()));
+        if after > 0 {
+            principals.entries.insert_mut(acl.principal.into(), entries);
+        } else {
+            principals.entries.remove_mut(acl.principal);
+        }
+        by_name.set(acl.name, Some(principals).filter(|principals| !principals.entries.is_empty()));
         if acl.pattern == PatternType::Prefixed {
             let count = patterns.prefix_lengths.remove(&acl.name.len()).unwrap_or(0) + after - before;
             patterns.prefix_lengths.extend((count > 0).then_some((acl.name.len(), count)));
@@ -128,56 +138,5 @@ impl Grants {
     fn add(&mut self, entry: &Entry) {
         let bits = entry.operation.covered_bits(entry.permission);
         if entry.permission == Permission::Allow { self.allowed |= bits } else { self.denied |= bits }
-    }
-}
-
-/// A persistent map with texts as keys.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) struct ByName<V>(HashTrieMapSync<Box<str>, V, BuildHasherDefault<NameHasher>>);
-
-impl<V> ByName<V> {
-    pub(crate) fn get(&self, name: &str) -> Option<&V> {
-        self.0.get(name)
-    }
-
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &V)> {
-        self.0.iter().map(|(name, value)| (&**name, value))
-    }
-
-    fn set(&mut self, name: &str, value: Option<V>) {
-        match value {
-            Some(value) => self.0.insert_mut(name.into(), value),
-            None => drop(self.0.remove_mut(name)),
-        }
-    }
-}
-
-impl<V> Default for ByName<V> {
-    fn default() -> ByName<V> {
-        ByName(HashTrieMapSync::new_with_hasher_and_ptr_kind(BuildHasherDefault::new()))
-    }
-}
-
-/// A hash without a secret, and much faster than SipHash for short names. Only administrators choose the keys, so clients cannot cause
-/// collisions.
-#[derive(Clone, Default)]
-struct NameHasher(u64);
-
-impl NameHasher {
-    fn mix(&mut self, word: u64) {
-        let product = u128::from(self.0 ^ word) * 0x9e37_79b9_7f4a_7c15;
-        self.0 = product as u64 ^ (product >> 64) as u64;
-    }
-}
-
-impl Hasher for NameHasher {
-    fn write(&mut self, bytes: &[u8]) {
-        let (words, rest) = bytes.as_chunks();
-        words.iter().for_each(|word| self.mix(u64::from_le_bytes(*word)));
-        self.mix(rest.iter().fold(1, |word, byte| word << 8 | u64::from(*byte)));
-    }
-
-    fn finish(&self) -> u64 {
-        self.0
     }
 }

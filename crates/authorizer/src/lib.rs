@@ -4,6 +4,7 @@
 //! each request, the broker builds a [`Subject`] and passes it the constants in [`checks`].
 
 mod acl;
+mod by_name;
 pub mod checks;
 mod decision;
 mod filter;
