@@ -2,6 +2,7 @@
 
 mod arguments;
 mod entries;
+mod mistakes;
 
 use std::collections::BTreeSet;
 use std::io::{self, Write};
@@ -11,6 +12,7 @@ use serde_json::json;
 
 pub use self::arguments::AclsArgs;
 use self::entries::{Acls, Entry, Pattern, described, description, lines};
+use self::mistakes::mistakes;
 use super::cluster::block_on;
 use super::kafka_exceptions::exception;
 use super::table::{Output, Table};
@@ -57,7 +59,13 @@ async fn add(args: &AclsArgs, acls: Acls) -> Result<(), Failure> {
                 .map_err(failure)?;
         }
     }
+    warn_of_mistakes(&acls);
     Ok(())
+}
+
+fn warn_of_mistakes(acls: &Acls) {
+    let all = acls.iter().flat_map(|(pattern, entries)| entries.iter().flat_map(|entry| mistakes(pattern, entry)));
+    all.collect::<BTreeSet<_>>().iter().for_each(|mistake| say(format_args!("WARNING: {mistake}")));
 }
 
 /// Returns the ACLs whose removal the user has confirmed.
