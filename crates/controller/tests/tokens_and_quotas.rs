@@ -14,7 +14,7 @@ fn with_token() -> (TestCluster, DelegationTokenRecord) {
     let mut cluster = TestCluster::new(1, &[("delegation.token.expiry.time.ms", "100")]);
     let owner = Principal::user("ann");
     let token = NewToken { owner, requester: Principal::user("bob"), renewers: Vec::new(), lifetime_max_ms: 150 };
-    let record = cluster.run(|context| controller::create_token(context, &token, 0).unwrap());
+    let record = cluster.run(|context| controller::create_token(context, &token, 0).expect("the token is valid"));
     (cluster, record)
 }
 

@@ -45,7 +45,11 @@ pub(super) fn check(layers: &Layers) -> Vec<ConfigError> {
         ConfigError::new(format!("`{SUPER_USERS}` contains `{user}`, which has no principal type"))
             .with_hint(format!("write `User:{user}`, and separate principals with semicolons"))
     });
-    class.into_iter().chain(users).collect()
+    let joined = super_users(layers).filter(|user| user.replace(' ', "").contains(",User:")).map(|user| {
+        ConfigError::new(format!("`{SUPER_USERS}` contains `{user}`, which is a single principal with commas"))
+            .with_hint("separate principals with semicolons")
+    });
+    class.into_iter().chain(users).chain(joined).collect()
 }
 
 /// Warns about super users without an authorizer, because the file then suggests a protection that does not exist.
@@ -87,6 +91,11 @@ mod tests {
         let errors =
             check(&layers(&["authorizer.class.name=kafka.security.authorizer.AclAuthorizer", "super.users=admin"]));
         assert!(errors[0].to_string().contains(STANDARD_AUTHORIZER) && errors[1].to_string().contains("`User:admin`"));
+    }
+
+    #[test]
+    fn commas_between_super_users_are_an_error() {
+        assert!(check(&layers(&["super.users=User:CN=a, User:b"]))[0].to_string().contains("semicolons"));
     }
 
     #[test]

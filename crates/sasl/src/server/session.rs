@@ -176,7 +176,9 @@ impl Session {
         };
         let Some(chosen) = rules.mechanisms.iter().copied().find(|mechanism| mechanism.name() == name) else {
             let cause = format!("the mechanism {} is not in sasl.enabled.mechanisms", shortened(name));
-            return Err(Step::Reject(Some(reply(ErrorCode::UnsupportedSaslMechanism)?), Some(Failure::new(cause))));
+            // Yeoul's tools send an empty name to learn the mechanisms, which is no attempt to log in.
+            let failure = (!name.is_empty()).then(|| Failure::new(cause));
+            return Err(Step::Reject(Some(reply(ErrorCode::UnsupportedSaslMechanism)?), failure));
         };
         self.has_raw_tokens = header.request_api_version == 0;
         let first = self.mechanism.get_or_insert(chosen).name();

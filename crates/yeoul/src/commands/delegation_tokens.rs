@@ -4,9 +4,9 @@ use std::io::{self, Write};
 
 use chrono::{DateTime, Local};
 use clap::Args;
-use client::{Cluster, DelegationToken};
+use client::{ClientError, Cluster, DelegationToken};
 use data_encoding::BASE64;
-use protocol::{Principal, Secret};
+use protocol::{ErrorCode, Principal, Secret};
 use serde_json::json;
 
 use super::HELP;
@@ -145,7 +145,7 @@ impl DelegationTokensArgs {
         self.form
             .remark(format!("Calling create token operation with renewers :{listed} , {LIFETIME} :{lifetime_ms}"))?;
         let creation = cluster.create_delegation_token(self.owner_principal.first(), renewers, lifetime_ms);
-        let token = waiting("creating the token", creation).await?;
+        let token = waiting("creating the token", creation).await.map_err(explained)?;
         self.print(&format!("Created delegation token with tokenId : {}\n", token.id), &[token])
     }
 
@@ -153,7 +153,8 @@ impl DelegationTokensArgs {
         let owners = Some(&self.owner_principal[..]).filter(|owners| !owners.is_empty());
         let whose = owners.map_or("current user.".to_owned(), |owners| format!("owners: {}", list(owners)));
         self.form.remark(format!("Calling describe token operation for {whose}"))?;
-        let tokens = waiting("describing tokens", cluster.describe_delegation_tokens(owners)).await?;
+        let tokens =
+            waiting("describing tokens", cluster.describe_delegation_tokens(owners)).await.map_err(explained)?;
         self.print(&format!("Total number of tokens : {}", tokens.len()), &tokens)
     }
 
@@ -169,8 +170,12 @@ impl DelegationTokensArgs {
         let invalid = |_| Failure::failed("--hmac is not Base64: copy the column HMAC of --describe");
         let hmac = Secret::from(BASE64.decode(text.as_bytes()).map_err(invalid)?);
         let expiry_ms = match self.renew {
-            true => waiting("renewing the token", cluster.renew_delegation_token(&hmac, period_ms)).await?,
-            false => waiting("expiring the token", cluster.expire_delegation_token(&hmac, period_ms)).await?,
+            true => waiting("renewing the token", cluster.renew_delegation_token(&hmac, period_ms))
+                .await
+                .map_err(explained)?,
+            false => waiting("expiring the token", cluster.expire_delegation_token(&hmac, period_ms))
+                .await
+                .map_err(explained)?,
         };
         let shown = match self.form.output {
             Output::Text => format!("Completed {action} operation. New expiry date : {}", date(expiry_ms)),
@@ -186,6 +191,19 @@ impl DelegationTokensArgs {
         };
         Ok(write!(io::stdout(), "{shown}")?)
     }
+}
+
+/// Adds the remedy, because the responses have no message.
+fn explained(error: ClientError) -> Failure {
+    let remedy = match error.code() {
+        Some(ErrorCode::DelegationTokenAuthDisabled) => "Set the same delegation.token.secret.key on all nodes",
+        Some(ErrorCode::DelegationTokenRequestNotAllowed) => "Log in with a password, a certificate or OAuth",
+        Some(ErrorCode::DelegationTokenOwnerMismatch) => {
+            "Only its owner and its renewers can change it. To block the token, deny its owner all operations with `yeoul acls`"
+        }
+        _ => return error.into(),
+    };
+    Failure::failed(format_args!("{error}. {remedy}"))
 }
 
 fn list(principals: &[Principal]) -> String {
