@@ -1,21 +1,16 @@
 """The benchmarks of TLS: throughput with Yeoul's performance tools, and the latency of other clients during many handshakes."""
 
-import concurrent.futures
 import os
-import socket
-import ssl
-import time
+import subprocess
 
 import measure
 import throughput
 import tools
-from broker import frame, free_ports, yeoul_binary
+from broker import free_ports, yeoul_binary
 from throughput import GB, whole
 
 RECORD_BYTES = 1024
 HANDSHAKES_PER_S = 1000
-# Each process opens one connection at a time.
-HANDSHAKE_PROCESSES = 4
 
 
 def secure(broker):
@@ -54,21 +49,11 @@ def rates(make, scale):
     return results
 
 
-def connect_steadily(port, seconds):
-    """Opens connections on a schedule, each with a full handshake and one request. Returns their number."""
-    # The clients stand for other machines, so they get only the CPU time that is left.
-    os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-    begin, count = time.monotonic(), 0
-    while time.monotonic() < begin + seconds:
-        time.sleep(max(0, begin + count * HANDSHAKE_PROCESSES / HANDSHAKES_PER_S - time.monotonic()))
-        with socket.create_connection(("127.0.0.1", port), timeout=30) as plain:
-            plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            with context.wrap_socket(plain) as connection:
-                connection.sendall(frame(18, 0, b""))
-                count += bool(connection.recv(16384))
-    return count
+def connect_steadily(broker, port, seconds):
+    """Starts a program that opens connections, each with a full handshake and one request. It prints their number."""
+    words = [os.environ["TLS_CONNECT"], f"127.0.0.1:{port}", broker.home / "security" / "ca.crt", str(HANDSHAKES_PER_S), str(seconds)]
+    # The clients stand for other machines, so the measured programs take precedence.
+    return subprocess.Popen(["nice", *words], stdout=subprocess.PIPE, text=True)
 
 
 def handshakes(make, scale):
@@ -79,11 +64,11 @@ def handshakes(make, scale):
     stream = {"topic": "paced", "partitions": tools.PARTITIONS, "rate": 5_000, "bytes": RECORD_BYTES, "linger": 5, "seconds": seconds}
 
     def disturbed():
-        connecting = [pool.submit(connect_steadily, port, seconds) for _ in range(HANDSHAKE_PROCESSES)]
+        connecting = connect_steadily(broker, port, seconds)
         result = measure.driven_with_use(broker, "paced", **stream)
-        return result, sum(future.result() for future in connecting)
+        return result, int(measure.finish(connecting))
 
-    with broker, concurrent.futures.ProcessPoolExecutor(HANDSHAKE_PROCESSES) as pool:
+    with broker:
         measure.drive("create", broker.bootstrap, topic="paced", partitions=tools.PARTITIONS)
         disturbed()
         quiet = measure.driven_with_use(broker, "paced", **stream)
