@@ -143,20 +143,19 @@ impl<'a> Settings<'a> {
     fn jwt_rules(&self) -> Result<JwtRules, ConfigError> {
         let audiences = self.values.list("sasl.oauthbearer.expected.audience");
         let issuer = self.text("sasl.oauthbearer.expected.issuer").map(str::to_owned);
-        self.require_claim("audience", !audiences.is_empty())?;
-        self.require_claim("issuer", issuer.is_some())?;
+        self.require_claim("audience", "sasl.oauthbearer.allow.unverified.audience", !audiences.is_empty())?;
+        self.require_claim("issuer", "sasl.oauthbearer.allow.unverified.issuer", issuer.is_some())?;
         let subject_claim = self.text("sasl.oauthbearer.sub.claim.name").unwrap_or("sub").to_owned();
         let clock_skew_ms = self.values.long("sasl.oauthbearer.clock.skew.seconds").max(0) * 1000;
         Ok(JwtRules { audiences, issuer, subject_claim, clock_skew_ms })
     }
 
-    fn require_claim(&self, claim: &str, is_expected: bool) -> Result<(), ConfigError> {
-        let (key, waiver) =
-            (format!("sasl.oauthbearer.expected.{claim}"), format!("sasl.oauthbearer.allow.unverified.{claim}"));
+    fn require_claim(&self, claim: &str, waiver: &str, is_expected: bool) -> Result<(), ConfigError> {
+        let key = format!("sasl.oauthbearer.expected.{claim}");
         if is_expected {
             return Ok(());
         }
-        if self.values.boolean(&waiver) {
+        if self.values.boolean(waiver) {
             tracing::warn!(
                 listener = self.listener,
                 "the broker accepts tokens of any {claim}, because {key} is not set"
@@ -169,9 +168,10 @@ impl<'a> Settings<'a> {
     }
 
     fn provider(&self) -> Result<Provider, ConfigError> {
-        let time = |name| self.values.long(&format!("sasl.oauthbearer.jwks.endpoint.{name}")).max(1).unsigned_abs();
-        let [refresh, backoff, backoff_max] =
-            ["refresh.ms", "retry.backoff.ms", "retry.backoff.max.ms"].map(|name| Duration::from_millis(time(name)));
+        let time = |name| Duration::from_millis(self.values.long(name).max(1).unsigned_abs());
+        let refresh = time("sasl.oauthbearer.jwks.endpoint.refresh.ms");
+        let backoff = time("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms");
+        let backoff_max = time("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms");
         Ok(Provider { location: self.location()?, refresh, backoff, backoff_max: backoff_max.max(backoff) })
     }
 
