@@ -7,7 +7,7 @@ REPLACEMENTS = [
     (r"^cargo install .*", "true", "the program is built already"),
     (r"^cargo run --release -p yeoul --", "yeoul", "the program is built already"),
     (r"^python3 -m venv \.venv$", "ln -s {venv} .venv", "the suites have an environment with the same packages"),
-    (r"\byeoul (topics|produce|consume)\b(?!.*--bootstrap-server)", r"yeoul \1 --bootstrap-server 127.0.0.1:9092", "the next row"),
+    (r"\byeoul (topics|produce|consume|acls)\b(?!.*--bootstrap-server)", r"yeoul \1 --bootstrap-server 127.0.0.1:9092", "the next row"),
     (r"127\.0\.0\.1:9092,127\.0\.0\.1:9094,127\.0\.0\.1:9096", "{brokers}", "other suites run at the same time"),
     (r"^yeoul local-cluster start$", "another_terminal yeoul local-cluster start --port {port}", "it serves until Ctrl-C"),
     (r":9092\b", ":{port}", "other suites run at the same time"),
@@ -17,8 +17,10 @@ REPLACEMENTS = [
     (r"^yeoul server --port 9192", "yeoul server --port {port}", "other suites run at the same time"),
     (r"^yeoul stop\b.*", "stop_broker", "it would stop the brokers of other suites"),
     (r"/tmp/kraft-combined-logs", "{home}/kraft-combined-logs", "the suite leaves nothing behind"),
-    (r"(?<![\w.}}])/(usr|var)/", r"{home}/\1/", "the suite leaves nothing behind"),
+    (r"(?<![\w.}}])/(usr|var|etc)/", r"{home}/\1/", "the suite leaves nothing behind"),
     (r"(?<![\w.}}])/data/", "{home}/.local/share/yeoul/", "the broker of the suite keeps its data there"),
+    (r"^(yeoul acls .*--remove.*)", r"echo y | \1", "it asks for a confirmation"),
+    (r"--hmac HMAC", "--hmac $(cat hmac)", "each token has another HMAC"),
     (r"--num-records \d+", "--num-records 150", "it takes less time"),
     (r"^yeoul rebalance\b", "yeoul rebalance --sample-seconds 0", "it takes less time"),
     (r"--watch 10", "--watch 1", "it takes less time"),
@@ -31,6 +33,18 @@ REPLACEMENTS = [
 
 # These run before the matching examples of `--help`.
 SERVER = "another_terminal yeoul server --port {port} --override yeoul.http.listener=127.0.0.1:{http_port}"
+AUTHORIZER = SERVER + " --override super.users=User:ANONYMOUS \
+--override authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+LOGIN = SERVER + """ --override delegation.token.secret.key=key --override sasl.enabled.mechanisms=PLAIN \
+--override listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT \
+--override 'listener.name.plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="a";'
+printf '%s\\n' security.protocol=SASL_PLAINTEXT sasl.mechanism=PLAIN \
+'sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username="alice" password="a";' > client.properties
+"""
+TOKEN = """
+yeoul delegation-tokens --bootstrap-server 127.0.0.1:{port} --command-config client.properties --create --max-life-time-period -1 \
+| grep -oE '[A-Za-z0-9+/]{{86}}==' > hmac
+"""
 TOPICS = """
 for topic in flights airports measured; do
   yeoul topics --bootstrap-server 127.0.0.1:{port} --create --if-not-exists --topic $topic --partitions 6
@@ -72,6 +86,10 @@ GIVEN = [
     (r"lines\.txt", "seq 10 > lines.txt", "the file"),
     (r"^yeoul console-consumer .*--group airports", WRITING, "new records"),
     (r"^yeoul console-consumer .*--key-format long", NO_FLIGHTS + TOPICS, "records without text as keys"),
+    (r"^yeoul acls .*User:shop --producer", AUTHORIZER, "a broker with an authorizer"),
+    (r"^yeoul delegation-tokens .*--create", LOGIN, "a broker with logins and tokens"),
+    (r"^yeoul delegation-tokens .*--hmac", TOKEN, "a token"),
+    (r"^yeoul broker-api-versions", SERVER, "a broker without logins"),
     (r"^yeoul transactions .*--topic orders", ORDERS, "the topic"),
     (r"^yeoul transactions .* describe ", TRANSACTIONAL_ID, "the transactional id"),
     (r"^yeoul verifiable-consumer .*--max-messages", NUMBERS, "as many new records"),
@@ -81,8 +99,6 @@ GIVEN = [
 
 # (pattern, a part of the error, reason) of examples that fail on a broker of this suite
 REJECTED = [
-    (r"^yeoul configs .*--user alice --add-config SCRAM", "does not support", "Yeoul has no authentication yet"),
-    (r"^yeoul configs .*producer_byte_rate", "does not support", "Yeoul has no quotas yet"),
     (r"^yeoul reassign-partitions .*--(execute|verify)", "roker", "there is no second broker"),
     (r"^yeoul rebalance .*--(drain|remove)", "there is no broker 4", "there is no second broker"),
     (r"^yeoul cluster unregister", "not currently registered", "there is no second node"),
