@@ -4,6 +4,7 @@
 //! `docs/large-clusters.md`.
 
 use std::os::unix::process::CommandExt;
+use std::path::Path;
 use std::process::Command;
 
 const VARIABLE: &str = "MALLOC_ARENA_MAX";
@@ -22,9 +23,13 @@ fn command_with_limit() -> Option<Command> {
         return None;
     }
     let arenas = std::thread::available_parallelism().ok()?.get().div_ceil(CORES_PER_ARENA);
-    // After a start through the dynamic loader, the executable is that loader.
-    let program = std::env::current_exe().ok().filter(|path| path.ends_with(env!("CARGO_BIN_NAME")))?;
+    let program = std::env::current_exe().ok().filter(|path| !is_loader(path))?;
     let (mut command, mut words) = (Command::new(program), std::env::args_os());
     command.arg0(words.next()?).args(words).env(VARIABLE, arenas.to_string());
     Some(command)
+}
+
+/// After a start such as `ld-linux-x86-64.so.2 ./yeoul`, the executable is the dynamic loader.
+fn is_loader(program: &Path) -> bool {
+    program.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"ld-"))
 }
