@@ -18,10 +18,9 @@ struct Line<'a> {
 }
 
 fn main() {
-    let manifest = env::var_os("CARGO_MANIFEST_DIR").expect("cargo sets CARGO_MANIFEST_DIR for build scripts");
-    let path = Path::new(&manifest).join("../../schemas/permissions.tsv");
+    let path = Path::new("../../schemas/permissions.tsv");
     println!("cargo::rerun-if-changed={}", path.display());
-    let table = fs::read_to_string(&path).unwrap_or_else(|error| panic!("cannot read {}: {error}", path.display()));
+    let table = fs::read_to_string(path).unwrap_or_else(|error| panic!("cannot read {}: {error}", path.display()));
     let lines: Vec<Line<'_>> = table.lines().skip(1).map(parse).collect();
     let apis: Vec<&[Line<'_>]> = lines.chunk_by(|a, b| a.api == b.api).collect();
     write("checks.rs", apis.iter().map(|lines| module(lines)).chain([list(&apis)]).collect());

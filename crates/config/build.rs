@@ -20,9 +20,7 @@ const SCOPES: [(&str, &str); 5] = [
 type Docs = BTreeMap<(String, String), (bool, String)>;
 
 fn main() {
-    let schemas =
-        Path::new(&std::env::var_os("CARGO_MANIFEST_DIR").expect("cargo sets CARGO_MANIFEST_DIR for build scripts"))
-            .join("../../schemas");
+    let schemas = Path::new("../../schemas");
     let files = ["settings.tsv", "settings-yeoul.tsv", "settings-docs.tsv"];
     for file in files {
         println!("cargo::rerun-if-changed={}", schemas.join(file).display());

@@ -21,15 +21,13 @@ use std::path::{Path, PathBuf};
 use std::{env, fs};
 
 fn main() {
-    let schemas =
-        Path::new(&std::env::var_os("CARGO_MANIFEST_DIR").expect("cargo sets CARGO_MANIFEST_DIR for build scripts"))
-            .join("../../schemas");
+    let schemas = Path::new("../../schemas");
     println!("cargo::rerun-if-changed={}", schemas.display());
     println!("cargo::rerun-if-changed=build");
     let out = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets OUT_DIR for build scripts"));
-    write(&out, "api_keys.rs", tables::api_keys(&read(&schemas, "api_keys.tsv")));
-    write(&out, "error_codes.rs", tables::error_codes(&read(&schemas, "error_codes.tsv")));
-    write(&out, "messages.rs", generate(&schemas));
+    write(&out, "api_keys.rs", tables::api_keys(&read(schemas, "api_keys.tsv")));
+    write(&out, "error_codes.rs", tables::error_codes(&read(schemas, "error_codes.tsv")));
+    write(&out, "messages.rs", generate(schemas));
 }
 
 /// The generated enums over messages with keys: file, kind, name, documentation, and the suffix that the variant names omit.
