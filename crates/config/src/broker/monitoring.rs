@@ -1,4 +1,4 @@
-//! Settings for metrics, slow requests and traces.
+//! Settings for metrics, the console, slow requests and traces.
 
 use std::time::Duration;
 
@@ -7,11 +7,21 @@ use crate::layers::Layers;
 use crate::listener::parse_host_port;
 use crate::value::Value;
 
-/// Metrics listener, slow request log and traces.
+/// HTTP listener, console, slow request log and traces.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Monitoring {
     /// `yeoul.http.listener`: the host, empty for all interfaces, and the port, 0 for a free one.
     pub http_listener: Option<(String, u16)>,
+    /// `yeoul.http.ssl.enable`.
+    pub http_uses_tls: bool,
+    /// `yeoul.console.enable`.
+    pub has_console: bool,
+    /// `yeoul.console.readonly`.
+    pub is_console_readonly: bool,
+    /// `yeoul.console.listener.name`, in upper case.
+    pub console_listener: Option<String>,
+    /// `yeoul.cluster.name`.
+    pub cluster_name: Option<String>,
     /// `yeoul.slow.request.ms`; `None` disables the log.
     pub slow_request: Option<Duration>,
     /// `yeoul.traces.endpoint`.
@@ -35,6 +45,11 @@ impl Monitoring {
     pub(super) fn read(layers: &Layers) -> Result<Monitoring, ConfigError> {
         Ok(Monitoring {
             http_listener: text(layers, "yeoul.http.listener").map(listener).transpose()?,
+            http_uses_tls: layers.boolean("yeoul.http.ssl.enable"),
+            has_console: layers.boolean("yeoul.console.enable"),
+            is_console_readonly: layers.boolean("yeoul.console.readonly"),
+            console_listener: text(layers, "yeoul.console.listener.name").map(str::to_uppercase),
+            cluster_name: text(layers, "yeoul.cluster.name").map(str::to_owned),
             slow_request: slow_request(layers),
             traces_endpoint: text(layers, "yeoul.traces.endpoint").map(endpoint).transpose()?,
             traces_ratio: match layers.value("yeoul.traces.ratio") {
