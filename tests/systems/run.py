@@ -1,7 +1,7 @@
 """Tests Kafka Connect, Kafka Streams and MirrorMaker 2 with the broker. All three use classic groups.
 
 Each system runs as in production. The test kills it and the broker with `kill -9`, and no data may be missing afterwards.
-`tests/systems/run.py streams mirror` runs only these two.
+`tests/systems/run.py streams mirror` runs only these two. MirrorMaker takes the most time, so it runs only by name or with NIGHTLY=1.
 """
 
 import sys
@@ -14,7 +14,7 @@ import connect  # noqa: E402
 import mirror  # noqa: E402
 import streams  # noqa: E402
 
-from broker import Broker, Suite  # noqa: E402
+from broker import NIGHTLY, Broker, Suite  # noqa: E402
 
 SYSTEMS = {"standalone": connect.standalone, "distributed": connect.distributed, "streams": streams.streams, "mirror": mirror.mirror}
 
@@ -22,7 +22,7 @@ SYSTEMS = {"standalone": connect.standalone, "distributed": connect.distributed,
 def main(names):
     suite = Suite("systems")
     with tempfile.TemporaryDirectory(prefix="yeoul-systems-") as home, Broker(home, properties=streams.BROKER_PROPERTIES) as broker:
-        for name in names or SYSTEMS:
+        for name in names or [name for name in SYSTEMS if NIGHTLY or name != "mirror"]:
             SYSTEMS[name](suite, home, broker)
         suite.last_words_of(broker)
     return suite.end()
