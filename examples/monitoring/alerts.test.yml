@@ -1,0 +1,228 @@
+# Unit tests of alerts.yml. Each problem begins in minute 10. Each alert is silent until a minute before it must fire.
+rule_files: [alerts.yml]
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="shop",instance="a:9095"}', values: 1x9 0x50}
+      - {series: 'yeoul_build_info{job="shop",instance="a:9095",version="1"}', values: 1x9 stale}
+      - {series: 'up{job="other",instance="c:9100"}', values: 0x60}
+    alert_rule_test:
+      - {alertname: YeoulNodeDown, eval_time: 11m}
+      - alertname: YeoulNodeDown
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: shop, instance: "a:9095"}
+            exp_annotations:
+              summary: "Node a:9095 does not answer"
+              description: "Check whether the process runs, and read its log. The alert ends a day after the last answer."
+
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_controller_kafkacontroller_activecontrollercount{job="shop",instance="a:9095"}', values: 1x9 0x50}
+      - {series: 'kafka_controller_kafkacontroller_activecontrollercount{job="shop",instance="b:9095"}', values: 0x60}
+    alert_rule_test:
+      - {alertname: YeoulNoActiveController, eval_time: 10m}
+      - alertname: YeoulNoActiveController
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: shop}
+            exp_annotations:
+              summary: "The metadata quorum of shop has 0 leaders"
+              description: "The cluster cannot create topics or replace a failed leader. Start a majority of the controllers."
+
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_controller_kafkacontroller_offlinepartitionscount{job="shop",instance="a:9095"}', values: 0x9 2x50}
+      - {series: 'kafka_controller_kafkacontroller_offlinepartitionscount{job="shop",instance="b:9095"}', values: 0x9 1x50}
+    alert_rule_test:
+      - {alertname: YeoulPartitionsWithoutLeader, eval_time: 10m}
+      - alertname: YeoulPartitionsWithoutLeader
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: shop}
+            exp_annotations:
+              summary: "2 partitions of shop have no leader"
+              description: "Clients cannot read or write them. Start a broker that has a replica. `yeoul topics --describe --unavailable-partitions` lists them."
+
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_server_replicamanager_underminisrpartitioncount{job="shop",instance="a:9095"}', values: 0x9 2x50}
+      - {series: 'kafka_server_replicamanager_underminisrpartitioncount{job="shop",instance="b:9095"}', values: 0x9 1x50}
+    alert_rule_test:
+      - {alertname: YeoulPartitionsBelowMinIsr, eval_time: 11m}
+      - alertname: YeoulPartitionsBelowMinIsr
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: shop}
+            exp_annotations:
+              summary: "3 partitions of shop reject writes with acks=all"
+              description: "They have fewer in-sync replicas than min.insync.replicas. `yeoul topics --describe --under-min-isr-partitions` lists them."
+
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_server_replicamanager_underreplicatedpartitions{job="shop",instance="a:9095"}', values: 0x9 2x50}
+      - {series: 'kafka_server_replicamanager_underreplicatedpartitions{job="shop",instance="b:9095"}', values: 0x9 1x50}
+    alert_rule_test:
+      - {alertname: YeoulUnderReplicatedPartitions, eval_time: 19m}
+      - alertname: YeoulUnderReplicatedPartitions
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: shop}
+            exp_annotations:
+              summary: "3 partitions of shop are under-replicated"
+              description: "Followers are down or behind. Do not restart another node. `yeoul topics --describe --under-replicated-partitions` lists them."
+
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_controller_kafkacontroller_fencedbrokercount{job="shop",instance="a:9095"}', values: 0x9 2x50}
+      - {series: 'kafka_controller_kafkacontroller_fencedbrokercount{job="shop",instance="b:9095"}', values: 0x9 1x50}
+    alert_rule_test:
+      - {alertname: YeoulBrokerFenced, eval_time: 14m}
+      - alertname: YeoulBrokerFenced
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: shop}
+            exp_annotations:
+              summary: "2 brokers of shop are fenced"
+              description: "They are down, or cannot reach the active controller. Start them, or unregister brokers that will not return."
+
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_log_logmanager_offlinelogdirectorycount{job="shop",instance="a:9095"}', values: 0x9 1x50}
+    alert_rule_test:
+      - {alertname: YeoulLogDirectoryOffline, eval_time: 9m}
+      - alertname: YeoulLogDirectoryOffline
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: shop, instance: "a:9095"}
+            exp_annotations:
+              summary: "A disk of a:9095 has failed"
+              description: "The log of the broker names the directory and the error. Replace the disk, then restart the broker."
+
+  - interval: 1m
+    input_series:
+      - {series: 'yeoul_journal_stalls_total{job="shop",instance="a:9095",logDirectory="/data"}', values: 0x9 1x50}
+    alert_rule_test:
+      - {alertname: YeoulDiskStalls, eval_time: 9m}
+      - alertname: YeoulDiskStalls
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: shop, instance: "a:9095", logDirectory: /data}
+            exp_annotations:
+              summary: "Disk /data of a:9095 stalls"
+              description: "Producers waited while the disk made no progress for 10 seconds. The log of the broker contains the cause."
+
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_server_brokertopicmetrics_failedproducerequests_total{job="shop",instance="a:9095"}', values: 0x9 50+50x50}
+      - {series: 'kafka_server_brokertopicmetrics_totalproducerequests_total{job="shop",instance="a:9095"}', values: 0+100x60}
+      - {series: 'kafka_server_brokertopicmetrics_failedproducerequests_total{job="shop",instance="a:9095",topic="orders"}', values: 0x9 50+50x50}
+      - {series: 'kafka_server_brokertopicmetrics_totalproducerequests_total{job="shop",instance="a:9095",topic="orders"}', values: 0+100x60}
+    alert_rule_test:
+      - {alertname: YeoulProduceFails, eval_time: 14m}
+      - alertname: YeoulProduceFails
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: shop, instance: "a:9095"}
+            exp_annotations:
+              summary: "More than 1 % of the writes to a:9095 fail"
+              description: "Check the free space of the disks, and the in-sync replicas. The dashboard shows the error codes."
+
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_network_requestmetrics_totaltimems_bucket{job="shop",instance="a:9095",request="Produce",le="1024.0"}', values: 0+100x9 900x50}
+      - {series: 'kafka_network_requestmetrics_totaltimems_bucket{job="shop",instance="a:9095",request="Produce",le="2048.0"}', values: 0+100x60}
+      - {series: 'kafka_network_requestmetrics_totaltimems_bucket{job="shop",instance="a:9095",request="Produce",le="+Inf"}', values: 0+100x60}
+    alert_rule_test:
+      - {alertname: YeoulProduceIsSlow, eval_time: 19m}
+      - alertname: YeoulProduceIsSlow
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: shop, instance: "a:9095"}
+            exp_annotations:
+              summary: "More than 1 % of the writes to a:9095 take over a second"
+              description: "The broker logs each slow request with its longest phase."
+
+  - interval: 1m
+    input_series:
+      - {series: 'yeoul_partitions_with_hanging_transactions{job="shop",instance="a:9095"}', values: 0x9 2x50}
+      - {series: 'yeoul_partitions_with_hanging_transactions{job="shop",instance="b:9095"}', values: 0x9 1x50}
+    alert_rule_test:
+      - {alertname: YeoulHangingTransaction, eval_time: 14m}
+      - alertname: YeoulHangingTransaction
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: shop}
+            exp_annotations:
+              summary: "A transaction blocks 3 partitions of shop"
+              description: "Consumers with read_committed cannot continue. The log of the broker contains the command that aborts the transaction."
+
+  - interval: 1m
+    input_series:
+      - {series: 'yeoul_consumergroup_lag_seconds{job="shop",instance="a:9095",consumergroup="billing",topic="orders",partition="0"}', values: 30x9 1000x50}
+      - {series: 'yeoul_consumergroup_lag_seconds{job="shop",instance="a:9095",consumergroup="billing",topic="orders",partition="1"}', values: 0x60}
+    alert_rule_test:
+      - {alertname: YeoulGroupIsBehind, eval_time: 24m}
+      - alertname: YeoulGroupIsBehind
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: shop, consumergroup: billing, topic: orders}
+            exp_annotations:
+              summary: "Group billing is more than 15 minutes behind in orders"
+              description: "The page of the group in the console shows the cause."
+
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_consumergroup_current_offset{job="shop",instance="a:9095",consumergroup="billing",topic="orders",partition="0"}', values: 100x60}
+      - {series: 'kafka_log_log_logstartoffset{job="shop",instance="a:9095",topic="orders",partition="0"}', values: 100x9 101x50}
+      - {series: 'kafka_log_log_logstartoffset{job="shop",instance="b:9095",topic="orders",partition="0"}', values: 0x60}
+    alert_rule_test:
+      - {alertname: YeoulGroupLostMessages, eval_time: 14m}
+      - alertname: YeoulGroupLostMessages
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: shop, consumergroup: billing, topic: orders}
+            exp_annotations:
+              summary: "Topic orders deleted messages that group billing has not read"
+              description: "Increase the retention of the topic, or make the group faster. Delete the group if no application uses it."
+
+  - interval: 1m
+    input_series:
+      - {series: 'yeoul_tls_certificate_expiry_timestamp_seconds{job="shop",instance="a:9095",listener="SSL"}', values: 1210170x60}
+    alert_rule_test:
+      - {alertname: YeoulCertificateExpires, eval_time: 9m}
+      - alertname: YeoulCertificateExpires
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: shop, instance: "a:9095", listener: SSL}
+            exp_annotations:
+              summary: "The certificate of listener SSL of a:9095 expires within 14 days"
+              description: "Renew the certificate. Clients cannot connect after it has expired."
+
+  - interval: 1m
+    input_series:
+      - {series: 'yeoul_audit_failing{job="shop",instance="a:9095"}', values: 0x9 1x50}
+    alert_rule_test:
+      - {alertname: YeoulAuditTrailFails, eval_time: 10m}
+      - alertname: YeoulAuditTrailFails
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: shop, instance: "a:9095"}
+            exp_annotations:
+              summary: "a:9095 cannot write its audit trail"
+              description: "Check the free space and the permissions of yeoul.audit.file."
+
+  - interval: 1m
+    input_series:
+      - {series: 'process_open_fds{job="shop",instance="a:9095"}', values: 80x9 81x50}
+      - {series: 'process_max_fds{job="shop",instance="a:9095"}', values: 100x60}
+      - {series: 'yeoul_build_info{job="shop",instance="a:9095",version="1"}', values: 1x60}
+    alert_rule_test:
+      - {alertname: YeoulTooManyOpenFiles, eval_time: 14m}
+      - alertname: YeoulTooManyOpenFiles
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: shop, instance: "a:9095"}
+            exp_annotations:
+              summary: "a:9095 uses more than 80 % of its file descriptors"
+              description: "Raise the limit (LimitNOFILE in systemd), or find the client that leaks connections."

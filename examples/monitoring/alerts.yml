@@ -1,0 +1,137 @@
+# Alert rules for Prometheus. Scrape all nodes of a cluster in one job: the rules aggregate by `job`.
+# After a change, run `promtool test rules alerts.test.yml`.
+groups:
+  - name: yeoul
+    rules:
+      - alert: YeoulNodeDown
+        expr: up == 0 and on (job, instance) last_over_time(yeoul_build_info[1d])
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Node {{ $labels.instance }} does not answer"
+          description: "Check whether the process runs, and read its log. The alert ends a day after the last answer."
+
+      - alert: YeoulNoActiveController
+        expr: sum by (job) (kafka_controller_kafkacontroller_activecontrollercount) != 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The metadata quorum of {{ $labels.job }} has {{ $value }} leaders"
+          description: "The cluster cannot create topics or replace a failed leader. Start a majority of the controllers."
+
+      - alert: YeoulPartitionsWithoutLeader
+        expr: max by (job) (kafka_controller_kafkacontroller_offlinepartitionscount) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} partitions of {{ $labels.job }} have no leader"
+          description: "Clients cannot read or write them. Start a broker that has a replica. `yeoul topics --describe --unavailable-partitions` lists them."
+
+      - alert: YeoulPartitionsBelowMinIsr
+        expr: sum by (job) (kafka_server_replicamanager_underminisrpartitioncount) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} partitions of {{ $labels.job }} reject writes with acks=all"
+          description: "They have fewer in-sync replicas than min.insync.replicas. `yeoul topics --describe --under-min-isr-partitions` lists them."
+
+      - alert: YeoulUnderReplicatedPartitions
+        expr: sum by (job) (kafka_server_replicamanager_underreplicatedpartitions) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} partitions of {{ $labels.job }} are under-replicated"
+          description: "Followers are down or behind. Do not restart another node. `yeoul topics --describe --under-replicated-partitions` lists them."
+
+      - alert: YeoulBrokerFenced
+        expr: max by (job) (kafka_controller_kafkacontroller_fencedbrokercount) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} brokers of {{ $labels.job }} are fenced"
+          description: "They are down, or cannot reach the active controller. Start them, or unregister brokers that will not return."
+
+      - alert: YeoulLogDirectoryOffline
+        expr: kafka_log_logmanager_offlinelogdirectorycount > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "A disk of {{ $labels.instance }} has failed"
+          description: "The log of the broker names the directory and the error. Replace the disk, then restart the broker."
+
+      - alert: YeoulDiskStalls
+        expr: increase(yeoul_journal_stalls_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Disk {{ $labels.logDirectory }} of {{ $labels.instance }} stalls"
+          description: "Producers waited while the disk made no progress for 10 seconds. The log of the broker contains the cause."
+
+      - alert: YeoulProduceFails
+        expr: |
+          rate(kafka_server_brokertopicmetrics_failedproducerequests_total{topic=""}[5m])
+            / rate(kafka_server_brokertopicmetrics_totalproducerequests_total{topic=""}[5m]) > 0.01
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "More than 1 % of the writes to {{ $labels.instance }} fail"
+          description: "Check the free space of the disks, and the in-sync replicas. The dashboard shows the error codes."
+
+      - alert: YeoulProduceIsSlow
+        expr: |
+          histogram_quantile(0.99, sum by (job, instance, le) (
+            rate(kafka_network_requestmetrics_totaltimems_bucket{request="Produce"}[5m]))) > 1024
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "More than 1 % of the writes to {{ $labels.instance }} take over a second"
+          description: "The broker logs each slow request with its longest phase."
+
+      - alert: YeoulHangingTransaction
+        expr: sum by (job) (yeoul_partitions_with_hanging_transactions) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "A transaction blocks {{ $value }} partitions of {{ $labels.job }}"
+          description: "Consumers with read_committed cannot continue. The log of the broker contains the command that aborts the transaction."
+
+      - alert: YeoulGroupIsBehind
+        expr: max by (job, consumergroup, topic) (yeoul_consumergroup_lag_seconds) > 900
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Group {{ $labels.consumergroup }} is more than 15 minutes behind in {{ $labels.topic }}"
+          description: "The page of the group in the console shows the cause."
+
+      - alert: YeoulGroupLostMessages
+        expr: |
+          count by (job, consumergroup, topic) (
+            max by (job, consumergroup, topic, partition) (kafka_consumergroup_current_offset)
+            < on (job, topic, partition) group_left ()
+            max by (job, topic, partition) (kafka_log_log_logstartoffset))
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Topic {{ $labels.topic }} deleted messages that group {{ $labels.consumergroup }} has not read"
+          description: "Increase the retention of the topic, or make the group faster. Delete the group if no application uses it."
+
+      - alert: YeoulCertificateExpires
+        expr: yeoul_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of listener {{ $labels.listener }} of {{ $labels.instance }} expires within 14 days"
+          description: "Renew the certificate. Clients cannot connect after it has expired."
+
+      - alert: YeoulAuditTrailFails
+        expr: yeoul_audit_failing == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write its audit trail"
+          description: "Check the free space and the permissions of yeoul.audit.file."
+
+      - alert: YeoulTooManyOpenFiles
+        expr: process_open_fds / process_max_fds > 0.8 and on (job, instance) yeoul_build_info
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} uses more than 80 % of its file descriptors"
+          description: "Raise the limit (LimitNOFILE in systemd), or find the client that leaks connections."

@@ -1,0 +1,8 @@
+# A configuration for `prometheus --config.file=prometheus.yml`. Use one job for each cluster, and list all of its nodes.
+global:
+  scrape_interval: 15s
+rule_files: [alerts.yml]
+scrape_configs:
+  - job_name: yeoul
+    static_configs:
+      - targets: ["127.0.0.1:9095"]
