@@ -1,0 +1,111 @@
+//! The figures of brokers and their disks.
+
+use std::sync::Arc;
+
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::Traffic;
+
+/// A registered broker.
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct Broker {
+    /// The node id.
+    pub id: i32,
+    /// Whether the broker runs.
+    pub state: BrokerState,
+    /// The number of partitions that it leads.
+    pub leader_partitions: usize,
+    /// The sum over the partitions that it leads, without internal topics.
+    pub traffic: Option<Traffic>,
+    /// `None` if the broker did not answer, or if the viewer may not describe the cluster.
+    pub process: Option<Process>,
+    /// The log directories. Empty if `process` is `None`.
+    pub disks: Vec<Disk>,
+}
+
+/// The state of a broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub enum BrokerState {
+    /// The broker is active and answered.
+    Running,
+    /// The controller considers the broker active, but it did not answer in time.
+    Silent,
+    /// The broker is fenced or shuts down.
+    Down {
+        /// The time of the first sample that found it down; `None` if no sample found it active before.
+        since_ms: Option<i64>,
+    },
+}
+
+/// The process of a broker.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct Process {
+    /// The time of its start.
+    pub started_ms: i64,
+    /// The version of Yeoul.
+    pub version: String,
+    /// Open connections, on all listeners.
+    pub connections: u64,
+}
+
+/// A log directory of a broker.
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct Disk {
+    /// The id of the broker.
+    pub broker: i32,
+    /// The path of the log directory.
+    pub path: String,
+    /// Whether the disk works.
+    pub state: DiskState,
+    /// The number of replicas in the directory. For a failed disk, the number before the failure.
+    pub partitions: usize,
+    /// The size of the file system.
+    pub total_bytes: Option<u64>,
+    /// The space that the broker can still use.
+    pub free_bytes: Option<u64>,
+    /// The growth of the used space, over up to 7 days. Negative if it shrinks; `None` during the first hour.
+    pub growth_bytes_per_day: Option<i64>,
+    /// The time until the disk is full; `None` if the growth is unknown or not positive.
+    pub full_in_ms: Option<i64>,
+    /// The topic that grows fastest on this disk.
+    pub growing_topic: Option<GrowingTopic>,
+}
+
+impl Disk {
+    /// Returns the used part of the file system, from 0 to 1.
+    pub fn used_share(&self) -> Option<f64> {
+        let total = self.total_bytes.filter(|total| *total > 0)?;
+        Some(total.saturating_sub(self.free_bytes?) as f64 / total as f64)
+    }
+}
+
+/// The state of a log directory.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub enum DiskState {
+    /// The directory accepts messages.
+    #[default]
+    Online,
+    /// The directory rejects messages until there is space.
+    Full,
+    /// The directory is offline until the broker restarts.
+    Failed {
+        /// The error, in English.
+        error: String,
+        /// The time of the first sample that found the failure; `None` if no sample found the disk working before.
+        since_ms: Option<i64>,
+    },
+}
+
+/// A topic that fills a disk.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct GrowingTopic {
+    /// The name of the topic.
+    pub topic: Arc<str>,
+    /// The growth of its replicas on this disk.
+    pub bytes_per_day: u64,
+    /// Whether the topic keeps all messages forever.
+    pub never_deletes: bool,
+}

@@ -1,0 +1,238 @@
+//! The sample of a whole cluster, its sums, and its restriction to a viewer.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::Arc;
+
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::history::{Day, combined};
+use crate::topic::{TrafficHistory, known_sum};
+use crate::{Broker, BrokerState, Disk, Forecast, Group, GroupTopic, Health, Point, Problem, Topic, Traffic, problem};
+
+/// The figures of a cluster at a point in time.
+#[derive(Clone, Debug, Default)]
+pub struct Sample {
+    /// The time of the sample.
+    pub at_ms: i64,
+    /// The topics, ordered by name.
+    pub topics: Vec<Arc<Topic>>,
+    /// The groups, ordered by id.
+    pub groups: Vec<Arc<Group>>,
+    /// The registered brokers, ordered by id.
+    pub brokers: Vec<Broker>,
+    /// The active brokers that did not answer.
+    pub silent: Vec<SilentBroker>,
+    /// The sums.
+    pub totals: Totals,
+    /// The problems, worst first.
+    pub problems: Vec<Problem>,
+    /// For each topic with groups: the indexes of each group and of the topic in that group, largest lag first.
+    pub(crate) readers: HashMap<Arc<str>, Vec<(u32, u32)>>,
+    /// The coordinator and the id of each group that an earlier sample had, and whose coordinator is silent.
+    pub(crate) missing_groups: Vec<(i32, Arc<str>)>,
+    /// Includes deleted topics. `None` in a sample that lacks some topics.
+    pub(crate) history: Option<TrafficHistory>,
+}
+
+/// Sums over a sample.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct Totals {
+    /// The rates of all topics but the internal topics.
+    pub traffic: Option<Traffic>,
+    /// The partitions of all topics.
+    pub health: Health,
+    /// The open connections of the brokers that answered.
+    pub connections: Option<u64>,
+    /// 99 % of the recent Produce requests took less than this many milliseconds. `None` if there were no requests.
+    pub produce_latency_ms: Option<f64>,
+}
+
+/// An active broker that did not answer, with the figures that are missing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct SilentBroker {
+    /// The id of the broker.
+    pub broker: i32,
+    /// The number of partitions that it leads.
+    pub partitions: usize,
+    /// The number of groups that it coordinated when it last answered.
+    pub groups: usize,
+}
+
+/// The resources that a viewer may describe.
+#[derive(Clone, Copy)]
+pub struct Permissions<'a> {
+    /// Whether the viewer may describe a topic.
+    pub topic: &'a dyn Fn(&str) -> bool,
+    /// Whether the viewer may describe a group.
+    pub group: &'a dyn Fn(&str) -> bool,
+    /// Whether the viewer may describe the cluster: processes, disks, connections and latency.
+    pub cluster: bool,
+}
+
+impl Sample {
+    /// Returns a topic by name.
+    pub fn topic(&self, name: &str) -> Option<&Topic> {
+        Some(&self.topics[self.topics.binary_search_by(|topic| (*topic.name).cmp(name)).ok()?])
+    }
+
+    /// Returns a group by id.
+    pub fn group(&self, id: &str) -> Option<&Group> {
+        Some(&self.groups[self.groups.binary_search_by(|group| (*group.id).cmp(id)).ok()?])
+    }
+
+    /// Returns a broker by id.
+    pub fn broker(&self, id: i32) -> Option<&Broker> {
+        self.brokers.iter().find(|broker| broker.id == id)
+    }
+
+    /// Returns the disks of all brokers.
+    pub fn disks(&self) -> impl Iterator<Item = &Disk> {
+        self.brokers.iter().flat_map(|broker| &broker.disks)
+    }
+
+    /// Returns the groups that read a topic, largest lag first.
+    pub fn readers(&self, topic: &str) -> impl Iterator<Item = (&Group, &GroupTopic)> + use<'_> {
+        self.readers.get(topic).into_iter().flatten().filter_map(|(group, topic)| {
+            let group = self.groups.get(*group as usize)?;
+            Some((&**group, group.topics.get(*topic as usize)?))
+        })
+    }
+
+    /// Whether a topic has a partition that is not in sync, or a group that loses its messages.
+    pub fn has_problem(&self, topic: &Topic) -> bool {
+        let loses = |read: &GroupTopic| {
+            matches!(read.progress.forecast, Forecast::LosesMessages { .. } | Forecast::LostMessages { .. })
+        };
+        topic.health.in_sync < topic.health.partitions
+            || topic.health.refusing_producers > 0
+            || self.readers(&topic.name).any(|(_, read)| loses(read))
+    }
+
+    /// Returns the produced bytes a second during the last 24 hours, oldest first. The last point is the current rate.
+    pub fn produced_history(&self) -> Vec<Point> {
+        self.line(|history| &history.produced, |traffic| traffic.produced_bytes_per_second)
+    }
+
+    /// Returns the consumed bytes a second, like [`produced_history`](Sample::produced_history).
+    pub fn consumed_history(&self) -> Vec<Point> {
+        self.line(|history| &history.consumed, |traffic| traffic.consumed_bytes_per_second)
+    }
+
+    fn line(&self, series: fn(&TrafficHistory) -> &Day, rate: fn(Traffic) -> f64) -> Vec<Point> {
+        let mut line = match &self.history {
+            Some(history) => series(history).points().collect(),
+            None => combined(self.user_topics().flat_map(|topic| series(&topic.history).points()), |a, b| a + b),
+        };
+        line.retain(|point| point.at_ms < self.at_ms);
+        line.extend(self.totals.traffic.map(|traffic| Point { at_ms: self.at_ms, value: rate(traffic) }));
+        line
+    }
+
+    fn user_topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
+        self.topics.iter().filter(|topic| !topic.is_internal)
+    }
+
+    /// Returns the sample without the resources that a viewer may not describe. Sums, lags, histories and problems cover only the rest.
+    /// Checks each topic and each group once, and copies nothing if the viewer may describe everything.
+    pub fn visible_to(self: &Arc<Self>, may: Permissions<'_>) -> Arc<Sample> {
+        let topics: Vec<_> = self.topics.iter().filter(|topic| (may.topic)(&topic.name)).cloned().collect();
+        let mut groups: Vec<_> = self.groups.iter().filter(|group| (may.group)(&group.id)).cloned().collect();
+        let missing_groups: Vec<_> = self.missing_groups.iter().filter(|(_, id)| (may.group)(id)).cloned().collect();
+        let has_all_topics = topics.len() == self.topics.len();
+        let has_all_groups = groups.len() + missing_groups.len() == self.groups.len() + self.missing_groups.len();
+        if has_all_topics && has_all_groups && may.cluster {
+            return Arc::clone(self);
+        }
+        if !has_all_topics {
+            hide_other_topics(&mut groups, &topics);
+        }
+        let sample = Sample {
+            at_ms: self.at_ms,
+            brokers: self.brokers.iter().map(|broker| restricted_broker(broker, may)).collect(),
+            totals: Totals {
+                produce_latency_ms: self.totals.produce_latency_ms.filter(|_| may.cluster),
+                ..Totals::default()
+            },
+            history: self.history.clone().filter(|_| has_all_topics),
+            topics,
+            groups,
+            missing_groups,
+            ..Sample::default()
+        };
+        Arc::new(sample.summed())
+    }
+
+    /// Derives the sums, the readers of the topics and the problems.
+    pub(crate) fn summed(mut self) -> Sample {
+        self.sum_by_leader();
+        let has_no_topics = self.user_topics().next().is_none();
+        let traffic = known_sum(self.user_topics().map(|topic| topic.traffic));
+        self.totals.traffic = traffic.or(has_no_topics.then(Traffic::default));
+        self.totals.health = self.topics.iter().fold(Health::default(), |sum, topic| sum + topic.health);
+        self.totals.connections =
+            known_sum(self.brokers.iter().map(|broker| Some(broker.process.as_ref()?.connections)));
+        let silent = self.brokers.iter().filter(|broker| broker.state == BrokerState::Silent);
+        self.silent = silent.map(|broker| self.missing_of(broker)).collect();
+        self.readers = readers(&self.groups);
+        self.problems = problem::of_sample(&self);
+        self
+    }
+
+    fn missing_of(&self, broker: &Broker) -> SilentBroker {
+        let groups = self.missing_groups.iter().filter(|(coordinator, _)| *coordinator == broker.id).count();
+        SilentBroker { broker: broker.id, partitions: broker.leader_partitions, groups }
+    }
+
+    fn sum_by_leader(&mut self) {
+        // The led partitions, those of them that belong to users, and the sum of their rates.
+        let mut sums = BTreeMap::<Option<i32>, (usize, usize, Option<Traffic>)>::new();
+        for topic in &self.topics {
+            for partition in &topic.partitions {
+                let (led, of_users, traffic) = sums.entry(partition.leader).or_default();
+                *led += 1;
+                if !topic.is_internal {
+                    *of_users += 1;
+                    *traffic = known_sum([*traffic, partition.traffic].into_iter());
+                }
+            }
+        }
+        for broker in &mut self.brokers {
+            let (led, of_users, traffic) = sums.remove(&Some(broker.id)).unwrap_or_default();
+            broker.leader_partitions = led;
+            broker.traffic = traffic.or((of_users == 0 && broker.state == BrokerState::Running).then(Traffic::default));
+        }
+    }
+}
+
+fn hide_other_topics(groups: &mut [Arc<Group>], topics: &[Arc<Topic>]) {
+    let visible: HashSet<&str> = topics.iter().map(|topic| &*topic.name).collect();
+    for group in groups {
+        if !group.topics.iter().all(|read| visible.contains(&*read.topic)) {
+            *group = Arc::new(group.restricted(|topic| visible.contains(topic)));
+        }
+    }
+}
+
+fn restricted_broker(broker: &Broker, may: Permissions<'_>) -> Broker {
+    if !may.cluster {
+        return Broker { process: None, disks: Vec::new(), ..*broker };
+    }
+    let mut broker = broker.clone();
+    for disk in &mut broker.disks {
+        disk.growing_topic.take_if(|growing| !(may.topic)(&growing.topic));
+    }
+    broker
+}
+
+fn readers(groups: &[Arc<Group>]) -> HashMap<Arc<str>, Vec<(u32, u32)>> {
+    let mut readers = HashMap::<_, Vec<_>>::new();
+    for (group, group_index) in groups.iter().zip(0..) {
+        for (read, topic_index) in group.topics.iter().zip(0..) {
+            readers.entry(read.topic.clone()).or_default().push((group_index, topic_index));
+        }
+    }
+    let lag = |(group, topic): &(u32, u32)| groups[*group as usize].topics[*topic as usize].progress.lag;
+    readers.values_mut().for_each(|of_topic| of_topic.sort_by_key(|reader| std::cmp::Reverse(lag(reader).rank())));
+    readers
+}

@@ -1,0 +1,103 @@
+//! Finds the reason why a group is behind.
+
+use std::collections::BTreeSet;
+
+use crate::{Application, Diagnosis, Forecast, Group, GroupPartition, GroupTopic, Sample};
+
+/// Kafka's states of a group whose members wait for an assignment.
+const REBALANCING: [&str; 4] = ["PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling"];
+
+impl Sample {
+    /// Returns the reason why a group is behind. `None` if the group keeps up or catches up, or if the figures show no reason.
+    pub fn diagnosis(&self, group: &Group) -> Option<Diagnosis> {
+        let is_at_risk =
+            matches!(group.progress.forecast, Forecast::LosesMessages { .. } | Forecast::LostMessages { .. });
+        if !is_at_risk && !group.progress.lag.is_behind() {
+            return None;
+        }
+        if group.members.is_empty() {
+            return Some(Diagnosis::NoMembers { committed_ms: group.committed_ms() });
+        }
+        if REBALANCING.contains(&&*group.state) {
+            return Some(Diagnosis::Rebalancing);
+        }
+        let (topic, worst) = group.partitions().max_by_key(|(_, read)| read.lag.ms())?;
+        let Some(member) = worst.member else { return Some(Diagnosis::Unassigned { topic: topic.topic.clone() }) };
+        if worst.is_stalled() {
+            return group.other_application(member).or_else(|| group.stalled_member(member));
+        }
+        if matches!(group.progress.forecast, Forecast::KeepsUp | Forecast::CatchesUp { .. }) {
+            return None;
+        }
+        self.hot_partition(topic, worst).or_else(|| group.too_slow())
+    }
+
+    fn hot_partition(&self, read: &GroupTopic, worst: &GroupPartition) -> Option<Diagnosis> {
+        let hot = self.topic(&read.topic)?.hot_partition().filter(|hot| hot.partition == worst.partition)?;
+        Some(Diagnosis::HotPartition { topic: read.topic.clone(), partition: hot.partition, share: hot.share })
+    }
+}
+
+impl GroupPartition {
+    /// Whether there are unread messages, and the committed offset does not advance.
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.consumed_per_second == Some(0.0) && self.messages_behind > Some(0) && self.lag.ms() != Some(0)
+    }
+}
+
+impl Group {
+    /// Returns the time of the last commit.
+    pub fn committed_ms(&self) -> Option<i64> {
+        self.partitions().filter_map(|(_, read)| read.committed_ms).max()
+    }
+
+    /// Whether the first two applications compete for messages. They do not if each reads its own topics.
+    pub(crate) fn splits_messages(&self) -> bool {
+        let [first, second, ..] = &self.applications[..] else { return false };
+        let topics = |application| self.held_by(application).map(|(read, _)| &read.topic).collect::<BTreeSet<_>>();
+        let (first, second) = (topics(first), topics(second));
+        first.is_empty() != second.is_empty() || !first.is_disjoint(&second)
+    }
+
+    fn held_by(&self, application: &Application) -> impl Iterator<Item = (&GroupTopic, &GroupPartition)> {
+        let is_held = |member: u32| application.members.binary_search(&member).is_ok();
+        self.partitions().filter(move |(_, read)| read.member.is_some_and(is_held))
+    }
+
+    fn other_application(&self, stalled_member: u32) -> Option<Diagnosis> {
+        let (main, others) = self.applications.split_first()?;
+        let other = others.iter().find(|application| application.members.contains(&stalled_member))?;
+        let advances = self.held_by(other).any(|(_, read)| read.consumed_per_second > Some(0.0));
+        (!advances && self.splits_messages()).then(|| Diagnosis::OtherApplication {
+            application: other.name.clone(),
+            joined_ms: other.joined_ms,
+            held_partitions: self.held_by(other).count(),
+            partitions: self.partitions().count(),
+            main_application: main.name.clone(),
+        })
+    }
+
+    fn stalled_member(&self, index: u32) -> Option<Diagnosis> {
+        let member = self.members.get(index as usize)?;
+        let stalled = || self.partitions().filter(|(_, read)| read.member == Some(index) && read.is_stalled());
+        Some(Diagnosis::StalledMember {
+            client_id: member.client_id.clone(),
+            host: member.host.clone(),
+            committed_ms: stalled().filter_map(|(_, read)| read.committed_ms).max(),
+            stalled_partitions: stalled().count(),
+            partitions: self.partitions().count(),
+        })
+    }
+
+    fn too_slow(&self) -> Option<Diagnosis> {
+        let (consumed_per_second, produced_per_second) =
+            self.progress.consumed_per_second.zip(self.progress.produced_per_second)?;
+        let (members, partitions) = (self.members.len(), self.partitions().count());
+        (consumed_per_second < produced_per_second).then_some(Diagnosis::TooSlow {
+            consumed_per_second,
+            produced_per_second,
+            members,
+            partitions,
+        })
+    }
+}

@@ -1,0 +1,276 @@
+//! The figures of groups.
+
+use std::sync::Arc;
+
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::history::{Day, Hour, Point, combined};
+use crate::topic::known_sum;
+use crate::{Forecast, Lag, Reason};
+
+/// The progress of a group in a topic, or in all its topics.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct Progress {
+    /// The largest lag of the partitions.
+    pub lag: Lag,
+    /// The change of the lag during the last hour, or since the first sample if that is younger. Positive if the lag grew.
+    pub last_hour_ms: Option<i64>,
+    /// The worst forecast of the topics.
+    pub forecast: Forecast,
+    /// The sum of the offsets between the committed offsets and the high watermarks, as Kafka's tools count it.
+    pub messages_behind: Option<u64>,
+    /// Messages a second by which the committed offsets advance.
+    pub consumed_per_second: Option<f64>,
+    /// Messages a second that producers add to the group's partitions.
+    pub produced_per_second: Option<f64>,
+}
+
+/// A consumer group, or another kind of group such as the workers of Kafka Connect.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Group {
+    /// The group id.
+    pub id: Arc<str>,
+    /// The id of the broker that coordinates the group.
+    pub coordinator: i32,
+    /// Kafka's name of the state, such as `Stable` or `Empty`.
+    pub state: Arc<str>,
+    /// The time at which the group entered this state.
+    pub state_since_ms: Option<i64>,
+    /// `consumer`, `connect` or another protocol type; empty for a group that only commits offsets.
+    pub protocol_type: Arc<str>,
+    /// The progress in all topics.
+    pub progress: Progress,
+    /// The topics with a committed offset or an assigned partition, ordered by name.
+    pub topics: Vec<GroupTopic>,
+    /// The members, ordered by client id.
+    pub members: Vec<Member>,
+    /// The applications of the members, oldest first. Client ids tell them apart.
+    pub applications: Vec<Application>,
+}
+
+/// A topic that a group reads.
+#[derive(Clone, Debug, PartialEq)]
+pub struct GroupTopic {
+    /// The name of the topic.
+    pub topic: Arc<str>,
+    /// `retention.ms` of the topic; `None` if it does not delete by age.
+    pub retention_ms: Option<i64>,
+    /// The progress in this topic.
+    pub progress: Progress,
+    /// The partitions with a committed offset or a member, ordered by number.
+    pub partitions: Vec<GroupPartition>,
+    /// The time of the last sample before the group lost messages.
+    pub(crate) lost_since_ms: Option<i64>,
+    pub(crate) history: LagHistory,
+}
+
+/// The lag of earlier samples, in milliseconds.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct LagHistory {
+    pub(crate) day: Day,
+    pub(crate) hour: Hour,
+    /// The time and the value of the first known lag.
+    pub(crate) first: Option<Point>,
+}
+
+/// A partition that a group reads.
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct GroupPartition {
+    /// The number of the partition.
+    pub partition: i32,
+    /// The age of the next message.
+    pub lag: Lag,
+    /// The offsets between the committed offset and the high watermark.
+    pub messages_behind: Option<u64>,
+    /// Messages a second by which the committed offset advances.
+    pub consumed_per_second: Option<f64>,
+    /// Messages a second that producers add.
+    pub produced_per_second: Option<f64>,
+    /// The committed offset.
+    pub committed_offset: Option<i64>,
+    /// The time of the last commit.
+    pub committed_ms: Option<i64>,
+    /// Whether the next message is no longer in the leader's memory. `None` if the leader was not asked or did not answer.
+    pub reads_from_disk: Option<bool>,
+    /// The index of the assigned member in the group's members.
+    #[serde(skip)]
+    pub member: Option<u32>,
+}
+
+/// A member of a group.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct Member {
+    /// The member id.
+    pub member_id: String,
+    /// `group.instance.id` of a static member (KIP-345).
+    pub instance_id: Option<String>,
+    /// `client.id`.
+    pub client_id: String,
+    /// The address of the client, without Kafka's leading slash.
+    pub host: String,
+    /// The name and version of the client library (KIP-511); `None` if the client sent none, or after the coordinator moved.
+    pub software: Option<String>,
+    /// The time at which the member joined; `None` after the coordinator moved.
+    pub joined_ms: Option<i64>,
+}
+
+/// The members of a group whose client ids have the same stem.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct Application {
+    /// The stem: `report-job` for `report-job-a` and `report-job-b`.
+    pub name: String,
+    /// The time at which its oldest member joined.
+    pub joined_ms: Option<i64>,
+    /// The indexes of its members in the group's members.
+    #[serde(skip)]
+    pub members: Vec<u32>,
+}
+
+/// The reason why a group is behind.
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub enum Diagnosis {
+    /// No consumer runs.
+    NoMembers {
+        /// The time of the group's last commit.
+        committed_ms: Option<i64>,
+    },
+    /// The members wait for a new assignment.
+    Rebalancing,
+    /// A second application holds partitions, and its committed offsets do not advance.
+    OtherApplication {
+        /// The name of that application.
+        application: String,
+        /// The time at which it joined.
+        joined_ms: Option<i64>,
+        /// The number of partitions that it holds.
+        held_partitions: usize,
+        /// The number of the group's partitions.
+        partitions: usize,
+        /// The application that gets the partitions when the second application leaves.
+        main_application: String,
+    },
+    /// A member holds partitions with unread messages, and its committed offsets do not advance.
+    StalledMember {
+        /// The client id of the member with the largest lag.
+        client_id: String,
+        /// Its address.
+        host: String,
+        /// The time of the last commit for its stalled partitions.
+        committed_ms: Option<i64>,
+        /// The number of its stalled partitions.
+        stalled_partitions: usize,
+        /// The number of the group's partitions.
+        partitions: usize,
+    },
+    /// The group has committed offsets for a topic, but no member reads the partition with the largest lag.
+    Unassigned {
+        /// The name of the topic.
+        topic: Arc<str>,
+    },
+    /// The partition with the largest lag gets far more than its share of the messages. More members do not help.
+    HotPartition {
+        /// The name of the topic.
+        topic: Arc<str>,
+        /// The number of the partition.
+        partition: i32,
+        /// Its share of the topic's messages, from 0 to 1.
+        share: f64,
+    },
+    /// The members read more slowly than producers write. More members help if there are fewer members than partitions.
+    TooSlow {
+        /// Consumed messages a second.
+        consumed_per_second: f64,
+        /// Produced messages a second.
+        produced_per_second: f64,
+        /// The number of members.
+        members: usize,
+        /// The number of the group's partitions.
+        partitions: usize,
+    },
+}
+
+impl Group {
+    /// Returns the group's figures for a topic.
+    pub fn topic(&self, name: &str) -> Option<&GroupTopic> {
+        self.topics.get(self.topics.binary_search_by(|read| (*read.topic).cmp(name)).ok()?)
+    }
+
+    /// Returns the member that reads a partition of this group.
+    pub fn member_of(&self, partition: &GroupPartition) -> Option<&Member> {
+        self.members.get(partition.member? as usize)
+    }
+
+    /// Returns the topics and partitions of the member with this index.
+    pub fn assignment(&self, member: usize) -> impl Iterator<Item = (&Arc<str>, i32)> {
+        let held = self.partitions().filter(move |(_, read)| read.member.is_some_and(|index| index as usize == member));
+        held.map(|(topic, read)| (&topic.topic, read.partition))
+    }
+
+    /// Returns the partitions of all topics.
+    pub fn partitions(&self) -> impl Iterator<Item = (&GroupTopic, &GroupPartition)> {
+        self.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |partition| (topic, partition)))
+    }
+
+    /// Returns the lag in milliseconds during the last 24 hours, oldest first. The last point is at `now_ms`, the time of the sample.
+    pub fn lag_history(&self, now_ms: i64) -> Vec<Point> {
+        let mut line = combined(self.topics.iter().flat_map(|topic| topic.history.day.points()), f64::max);
+        let first = self.topics.iter().filter_map(|topic| topic.history.first).min_by_key(|first| first.at_ms);
+        let is_shown = |first: &Point| {
+            first.at_ms > now_ms - crate::DAY_MS && line.first().is_none_or(|next| first.at_ms < next.at_ms)
+        };
+        if let Some(first) = first.filter(is_shown) {
+            line.insert(0, first);
+        }
+        line.retain(|point| point.at_ms < now_ms);
+        line.extend(self.progress.lag.ms().map(|ms| Point { at_ms: now_ms, value: ms as f64 }));
+        line
+    }
+
+    /// Returns the group without the topics that a viewer may not describe.
+    pub(crate) fn restricted(&self, is_visible: impl Fn(&str) -> bool) -> Group {
+        let topics: Vec<_> = self.topics.iter().filter(|read| is_visible(&read.topic)).cloned().collect();
+        Group {
+            id: self.id.clone(),
+            coordinator: self.coordinator,
+            state: self.state.clone(),
+            state_since_ms: self.state_since_ms,
+            protocol_type: self.protocol_type.clone(),
+            progress: Progress::of_topics(&topics, !self.members.is_empty()),
+            topics,
+            members: self.members.clone(),
+            applications: self.applications.clone(),
+        }
+    }
+}
+
+impl GroupTopic {
+    /// Returns a partition by its number.
+    pub fn partition(&self, number: i32) -> Option<&GroupPartition> {
+        self.partitions.get(self.partitions.binary_search_by_key(&number, |read| read.partition).ok()?)
+    }
+}
+
+impl Progress {
+    pub(crate) fn of_topics(topics: &[GroupTopic], has_members: bool) -> Progress {
+        let all = || topics.iter().map(|topic| &topic.progress);
+        let lag = Lag::worst(all().map(|progress| progress.lag));
+        let earlier_ms = all().filter_map(|progress| Some(progress.lag.ms()? - progress.last_hour_ms?)).max();
+        let lost = known_sum(all().map(|progress| match progress.forecast {
+            Forecast::LostMessages { messages } => Some(messages),
+            _ => None,
+        }));
+        let worst = all().map(|progress| progress.forecast).max_by_key(|forecast| forecast.rank());
+        let without_topics =
+            if has_members { Forecast::Unknown { reason: Reason::NoCommittedOffset } } else { Forecast::NoMembers };
+        Progress {
+            lag,
+            last_hour_ms: lag.ms().zip(earlier_ms).map(|(now, earlier)| now - earlier),
+            forecast: lost.map(|messages| Forecast::LostMessages { messages }).or(worst).unwrap_or(without_topics),
+            messages_behind: known_sum(all().map(|progress| progress.messages_behind)),
+            consumed_per_second: known_sum(all().map(|progress| progress.consumed_per_second)),
+            produced_per_second: known_sum(all().map(|progress| progress.produced_per_second)),
+        }
+    }
+}

@@ -1,0 +1,330 @@
+//! The problems of a cluster, as data without text.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::{
+    Broker, BrokerState, DAY_MS, Disk, DiskState, Forecast, Group, GroupTopic, GrowingTopic, Lag, Partition, Sample,
+    Topic,
+};
+
+/// A risk that is further away than this is no problem yet.
+pub(crate) const WARNING_MS: i64 = 14 * DAY_MS;
+/// A risk within this time is critical.
+pub(crate) const CRITICAL_MS: i64 = DAY_MS;
+
+/// The urgency of a problem. `Critical` sorts first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Severity {
+    /// Data or service is at risk within 24 hours.
+    Critical,
+    /// Data or service is at risk within 14 days, or redundancy is lost.
+    Warning,
+}
+
+/// The part of the console that explains a problem.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Subject {
+    /// The topics.
+    Topics,
+    /// The groups.
+    Groups,
+    /// The brokers and their disks.
+    Brokers,
+}
+
+/// A problem of the cluster.
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub enum Problem {
+    /// Partitions have no leader.
+    NoLeader {
+        /// The number of these partitions.
+        partitions: usize,
+        /// The topic with the most of them.
+        topic: Arc<str>,
+        /// The number of further topics.
+        more_topics: usize,
+        /// The brokers with a replica that is down or out of sync.
+        brokers: Vec<i32>,
+    },
+    /// Partitions have fewer replicas in sync than `min.insync.replicas`.
+    ProducersFail {
+        /// The number of these partitions.
+        partitions: usize,
+        /// The topic with the most of them.
+        topic: Arc<str>,
+        /// The replicas in sync of such a partition.
+        in_sync: u16,
+        /// `min.insync.replicas` of that partition.
+        in_sync_min: u16,
+        /// The brokers with a replica that is down or out of sync.
+        brokers: Vec<i32>,
+    },
+    /// A log directory is offline.
+    DiskFailed {
+        /// The id of the broker.
+        broker: i32,
+        /// The path of the log directory.
+        path: String,
+        /// The error, in English.
+        error: String,
+        /// The time of the first sample that found the failure.
+        since_ms: Option<i64>,
+        /// The number of replicas that the directory had.
+        partitions: usize,
+    },
+    /// A log directory rejects messages.
+    DiskFull {
+        /// The id of the broker.
+        broker: i32,
+        /// The path of the log directory.
+        path: String,
+        /// The number of replicas in the directory.
+        partitions: usize,
+    },
+    /// A log directory is full within 14 days.
+    DiskFills {
+        /// The id of the broker.
+        broker: i32,
+        /// The path of the log directory.
+        path: String,
+        /// The time until it is full.
+        in_ms: i64,
+        /// The growth of the used space.
+        growth_bytes_per_day: i64,
+        /// The topic that grows fastest there.
+        growing_topic: Option<GrowingTopic>,
+        /// The path and the free bytes of a disk of the same broker with at least twice the free space.
+        spare_disk: Option<(String, u64)>,
+    },
+    /// Retention will delete messages that a group has not read.
+    LosesMessages {
+        /// The group id.
+        group: Arc<str>,
+        /// The topic with the earliest loss.
+        topic: Arc<str>,
+        /// The earliest possible time of the loss, from now; 0 if it can happen at any moment.
+        in_ms: i64,
+        /// The group's lag in that topic.
+        lag: Lag,
+        /// `retention.ms` of that topic.
+        retention_ms: i64,
+        /// Whether the group has no members and no commit from the last 24 hours. The problem is then only a warning.
+        is_abandoned: bool,
+    },
+    /// A topic deleted messages that a group had not read.
+    LostMessages {
+        /// The group id.
+        group: Arc<str>,
+        /// The topic with the largest loss.
+        topic: Arc<str>,
+        /// The number of lost messages in that topic.
+        messages: u64,
+        /// The time of the last sample before the loss; `None` if the first sample already found it.
+        since_ms: Option<i64>,
+        /// Whether the group has no members and no commit from the last 24 hours. The problem is then only a warning.
+        is_abandoned: bool,
+    },
+    /// A broker is fenced or shuts down.
+    BrokerDown {
+        /// The id of the broker.
+        broker: i32,
+        /// The time of the first sample that found it down.
+        since_ms: Option<i64>,
+        /// The number of partitions with a replica on this broker.
+        partitions: usize,
+        /// The replicas in sync of the partition with the fewest.
+        in_sync: u16,
+        /// The replicas of that partition.
+        replicas: u16,
+        /// Whether all these partitions still have a leader and accept producers.
+        clients_work: bool,
+    },
+    /// Two applications use the same `group.id`, so each gets a part of the messages.
+    SharedGroup {
+        /// The group id.
+        group: Arc<str>,
+        /// The application that joined first.
+        first: String,
+        /// The other application.
+        second: String,
+    },
+}
+
+impl Problem {
+    /// Returns the urgency.
+    pub fn severity(&self) -> Severity {
+        match self {
+            Problem::BrokerDown { .. }
+            | Problem::SharedGroup { .. }
+            | Problem::LosesMessages { is_abandoned: true, .. }
+            | Problem::LostMessages { is_abandoned: true, .. } => Severity::Warning,
+            Problem::DiskFills { in_ms, .. } | Problem::LosesMessages { in_ms, .. } if *in_ms > CRITICAL_MS => {
+                Severity::Warning
+            }
+            _ => Severity::Critical,
+        }
+    }
+
+    /// Returns the part of the console that explains the problem.
+    pub fn subject(&self) -> Subject {
+        match self {
+            Problem::NoLeader { .. } | Problem::ProducersFail { .. } => Subject::Topics,
+            _ if self.group().is_some() => Subject::Groups,
+            _ => Subject::Brokers,
+        }
+    }
+
+    /// Returns the id of the group that has the problem.
+    pub fn group(&self) -> Option<&str> {
+        match self {
+            Problem::LosesMessages { group, .. }
+            | Problem::LostMessages { group, .. }
+            | Problem::SharedGroup { group, .. } => Some(group),
+            _ => None,
+        }
+    }
+
+    /// Failures come before forecasts, and the nearest forecast first.
+    fn order(&self) -> (Severity, u8, i64) {
+        let severity = self.severity();
+        let (kind, in_ms) = match self {
+            Problem::NoLeader { .. } => (0, 0),
+            Problem::ProducersFail { .. } => (1, 0),
+            Problem::DiskFailed { .. } => (2, 0),
+            Problem::DiskFull { .. } => (3, 0),
+            Problem::BrokerDown { .. } => (4, 0),
+            Problem::SharedGroup { .. } => (5, 0),
+            Problem::DiskFills { in_ms, .. } => (6, *in_ms),
+            Problem::LosesMessages { in_ms, .. } => (7, *in_ms),
+            Problem::LostMessages { .. } => (8, 0),
+        };
+        (severity, kind, in_ms)
+    }
+}
+
+/// Returns the problems of a sample, worst first.
+pub(crate) fn of_sample(sample: &Sample) -> Vec<Problem> {
+    let mut problems: Vec<_> = no_leader(&sample.topics).into_iter().chain(producers_fail(&sample.topics)).collect();
+    for broker in &sample.brokers {
+        problems.extend(broker_down(broker, &sample.topics));
+        problems.extend(broker.disks.iter().filter_map(|disk| of_disk(disk, broker)));
+    }
+    problems.extend(sample.groups.iter().filter_map(|group| of_group(group, sample.at_ms)));
+    problems.sort_by_key(Problem::order);
+    problems
+}
+
+/// The partitions with the same fault.
+struct Affected<'a> {
+    partitions: usize,
+    topics: usize,
+    worst: &'a Topic,
+    brokers: Vec<i32>,
+}
+
+fn affected(
+    topics: &[Arc<Topic>],
+    count: fn(&Topic) -> usize,
+    has_fault: fn(&Partition) -> bool,
+) -> Option<Affected<'_>> {
+    let topics: Vec<&Topic> = topics.iter().map(|topic| &**topic).filter(|topic| count(topic) > 0).collect();
+    let worst = topics.iter().rev().max_by_key(|topic| (!topic.is_internal, count(topic)))?;
+    let absent = topics.iter().flat_map(|topic| absent_replicas(topic));
+    let brokers: BTreeSet<_> = absent.filter(|(partition, _)| has_fault(partition)).map(|(_, id)| id).collect();
+    let partitions = topics.iter().map(|topic| count(topic)).sum();
+    Some(Affected { partitions, topics: topics.len(), worst, brokers: brokers.into_iter().collect() })
+}
+
+fn absent_replicas(topic: &Topic) -> impl Iterator<Item = (&Partition, i32)> {
+    topic.absent_replicas.iter().filter_map(|(number, broker)| Some((topic.partition(*number)?, *broker)))
+}
+
+fn no_leader(topics: &[Arc<Topic>]) -> Option<Problem> {
+    let Affected { partitions, topics, worst, brokers } =
+        affected(topics, |topic| topic.health.without_leader, |partition| partition.leader.is_none())?;
+    Some(Problem::NoLeader { partitions, topic: worst.name.clone(), more_topics: topics - 1, brokers })
+}
+
+fn producers_fail(topics: &[Arc<Topic>]) -> Option<Problem> {
+    let Affected { partitions, worst, brokers, .. } =
+        affected(topics, |topic| topic.health.refusing_producers, Partition::refuses_producers)?;
+    let &Partition { in_sync, in_sync_min, .. } = worst.partitions.iter().find(|found| found.refuses_producers())?;
+    Some(Problem::ProducersFail { partitions, topic: worst.name.clone(), in_sync, in_sync_min, brokers })
+}
+
+fn broker_down(broker: &Broker, topics: &[Arc<Topic>]) -> Option<Problem> {
+    let BrokerState::Down { since_ms } = broker.state else { return None };
+    let absent = topics.iter().flat_map(|topic| absent_replicas(topic));
+    let partitions: Vec<_> = absent.filter(|(_, id)| *id == broker.id).map(|(partition, _)| partition).collect();
+    let fewest = partitions.iter().map(|partition| (partition.in_sync, partition.replicas)).min();
+    let (in_sync, replicas) = fewest.unwrap_or_default();
+    let clients_work = partitions.iter().all(|partition| partition.leader.is_some() && !partition.refuses_producers());
+    Some(Problem::BrokerDown {
+        broker: broker.id,
+        since_ms,
+        partitions: partitions.len(),
+        in_sync,
+        replicas,
+        clients_work,
+    })
+}
+
+fn of_disk(disk: &Disk, owner: &Broker) -> Option<Problem> {
+    let (broker, path, partitions) = (disk.broker, disk.path.clone(), disk.partitions);
+    Some(match disk.state.clone() {
+        DiskState::Failed { error, since_ms } => Problem::DiskFailed { broker, path, error, since_ms, partitions },
+        DiskState::Full => Problem::DiskFull { broker, path, partitions },
+        DiskState::Online => Problem::DiskFills {
+            broker,
+            path,
+            in_ms: disk.full_in_ms.filter(|in_ms| *in_ms <= WARNING_MS)?,
+            growth_bytes_per_day: disk.growth_bytes_per_day?,
+            growing_topic: disk.growing_topic.clone(),
+            spare_disk: spare_disk(disk, owner),
+        },
+    })
+}
+
+fn spare_disk(filling: &Disk, owner: &Broker) -> Option<(String, u64)> {
+    let online = owner.disks.iter().filter(|disk| disk.state == DiskState::Online);
+    let emptiest = online.max_by_key(|disk| disk.free_bytes)?;
+    let free_bytes = emptiest.free_bytes.filter(|free| Some(free / 2) > filling.free_bytes)?;
+    Some((emptiest.path.clone(), free_bytes))
+}
+
+/// A group has at most a single problem. Its diagnosis names a second application as the cause of a loss.
+fn of_group(group: &Group, now_ms: i64) -> Option<Problem> {
+    loss(group, now_ms).or_else(|| {
+        let [first, second, ..] = &group.applications[..] else { return None };
+        let (first, second) = (first.name.clone(), second.name.clone());
+        group.splits_messages().then(|| Problem::SharedGroup { group: group.id.clone(), first, second })
+    })
+}
+
+fn loss(group: &Group, now_ms: i64) -> Option<Problem> {
+    if !matches!(group.progress.forecast, Forecast::LosesMessages { .. } | Forecast::LostMessages { .. }) {
+        return None;
+    }
+    let size = |read: &&GroupTopic| match read.progress.forecast {
+        Forecast::LostMessages { messages } => (read.progress.forecast.rank(), messages),
+        other => (other.rank(), 0),
+    };
+    let read = group.topics.iter().max_by_key(size)?;
+    let is_abandoned = group.members.is_empty() && group.committed_ms().is_none_or(|at_ms| at_ms < now_ms - DAY_MS);
+    let (group, topic, lag) = (group.id.clone(), read.topic.clone(), read.progress.lag);
+    match read.progress.forecast {
+        Forecast::LostMessages { messages } => {
+            Some(Problem::LostMessages { group, topic, messages, since_ms: read.lost_since_ms, is_abandoned })
+        }
+        Forecast::LosesMessages { in_ms } => {
+            Some(Problem::LosesMessages { group, topic, in_ms, lag, retention_ms: read.retention_ms?, is_abandoned })
+        }
+        _ => None,
+    }
+}
