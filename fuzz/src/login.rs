@@ -24,7 +24,7 @@ const EXCHANGES: [(&str, &[&str]); 3] = [
     ("OAUTHBEARER", &["n,a=ann,\x01auth=Bearer eyJhbGciOiJFZERTQSJ9.eyJzdWIiOiJhbm4ifQ.AAAA\x01k=v\x01\x01", "\x01"]),
 ];
 
-/// Every name has a SCRAM credential, whose password nobody knows.
+/// Every name has a SCRAM credential, with a password that the input cannot guess.
 struct Accounts;
 
 impl Credentials for Accounts {

@@ -1,4 +1,4 @@
-//! Requests to an OAuth provider, over HTTP or HTTPS. They follow no redirects and use no proxy.
+//! The HTTP client for OAuth providers, trace collectors and a broker's HTTP listener. It follows no redirects and uses no proxy.
 
 use std::io;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use protocol::Secret;
 use tls::Connector;
 use tokio::time::timeout;
 
-/// The largest accepted response, in bytes.
+const TIMEOUT: Duration = Duration::from_secs(30);
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
 /// An `http://` or `https://` address.
@@ -27,6 +27,13 @@ impl Url {
         let uri: Uri = text.parse().ok()?;
         let has_host = !uri.host()?.is_empty() && !uri.authority()?.as_str().contains('@');
         (has_host && matches!(uri.scheme_str(), Some("http" | "https"))).then_some(Url(uri))
+    }
+
+    /// Returns an `http://` address. `path` starts with a slash. Fails if a part contains characters that a URL cannot have.
+    pub fn plain(host: &str, port: u16, path: &str) -> io::Result<Url> {
+        let text = format!("http://{}{path}", config::HostPort(host, port));
+        Url::parse(&text)
+            .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, format!("`{text}` is not a valid URL")))
     }
 
     /// Whether requests use TLS.
@@ -60,8 +67,16 @@ impl std::fmt::Display for Url {
 pub struct Response {
     /// The status, such as 200.
     pub status: StatusCode,
-    /// At most 1 MiB.
+    /// At most [`Endpoint::response_bytes_max`] bytes.
     pub body: Bytes,
+}
+
+impl Response {
+    /// Returns the body. Fails unless the status is 2xx.
+    pub fn success(self) -> io::Result<Bytes> {
+        let failed = || io::Error::other(format!("the response has status {}", self.status));
+        self.status.is_success().then_some(self.body).ok_or_else(failed)
+    }
 }
 
 /// A server and the trusted certificates for it.
@@ -73,9 +88,16 @@ pub struct Endpoint {
     pub tls: Option<Connector>,
     /// The time for the connection, the request and the response together.
     pub timeout: Duration,
+    /// The largest accepted body, in bytes.
+    pub response_bytes_max: usize,
 }
 
 impl Endpoint {
+    /// Returns an endpoint without trusted certificates, with a timeout of 30 s and bodies of at most 1 MiB.
+    pub fn new(url: Url) -> Endpoint {
+        Endpoint { url, tls: None, timeout: TIMEOUT, response_bytes_max: RESPONSE_BYTES_MAX }
+    }
+
     /// Sends a GET request.
     pub async fn get(&self) -> io::Result<Response> {
         self.send(self.url.request("GET").body(Full::default()).map_err(io::Error::other)?).await
@@ -90,8 +112,15 @@ impl Endpoint {
         self.send(request.body(form.into()).map_err(io::Error::other)?).await
     }
 
+    /// Sends a POST request with JSON.
+    pub async fn post_json(&self, json: Bytes) -> io::Result<Response> {
+        let request = self.url.request("POST").header(header::CONTENT_TYPE, "application/json");
+        self.send(request.body(json.into()).map_err(io::Error::other)?).await
+    }
+
     async fn send(&self, request: Request<Full<Bytes>>) -> io::Result<Response> {
-        timeout(self.timeout, self.exchange(request)).await?
+        let late = |_| io::Error::new(io::ErrorKind::TimedOut, format!("no response within {:?}", self.timeout));
+        timeout(self.timeout, self.exchange(request)).await.map_err(late)?
     }
 
     async fn exchange(&self, request: Request<Full<Bytes>>) -> io::Result<Response> {
@@ -104,7 +133,7 @@ impl Endpoint {
         let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
         let response = async move {
             let (head, body) = sender.send_request(request).await.map_err(io::Error::other)?.into_parts();
-            let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await.map_err(io::Error::other)?;
+            let body = Limited::new(body, self.response_bytes_max).collect().await.map_err(io::Error::other)?;
             Ok(Response { status: head.status, body: body.to_bytes() })
         };
         // The response reports the errors of the connection.

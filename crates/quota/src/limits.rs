@@ -42,7 +42,7 @@ impl Kind {
 pub enum Name<'a> {
     /// Only this name.
     Exact(&'a str),
-    /// Each name without a quota of its own. Each has a separate rate.
+    /// The default for names that have no quota. Each name has a separate rate.
     Default,
     /// The entity has no such part. All names share a rate.
     Absent,

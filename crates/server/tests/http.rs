@@ -8,15 +8,15 @@ mod support;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use client::http::{Endpoint, Url};
 use server::Server;
-use server::http::{HttpError, get};
 use support::{Client, batch, fetch, produce, start_with_http};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-async fn text(server: &Server, path: &str) -> Result<String, HttpError> {
+async fn text(server: &Server, path: &str) -> std::io::Result<String> {
     let address = address(server);
-    let body = get(&address.ip().to_string(), address.port(), path).await?;
+    let body = Endpoint::new(Url::plain(&address.ip().to_string(), address.port(), path)?).get().await?.success()?;
     Ok(String::from_utf8(body.to_vec()).expect("it is text"))
 }
 
@@ -108,7 +108,7 @@ async fn a_running_broker_is_live_and_ready_and_unknown_paths_return_404() {
     assert_eq!(text(&server, "/health/live").await.unwrap(), "{\"status\":\"live\"}\n");
     assert_eq!(text(&server, "/health/ready").await.unwrap(), "{\"status\":\"ready\"}\n");
     let unknown = text(&server, "/").await.unwrap_err();
-    assert!(matches!(&unknown, HttpError::Status(status) if status.as_u16() == 404), "{unknown}");
+    assert_eq!(unknown.to_string(), "the response has status 404 Not Found");
     server.stop().await.unwrap();
 }
 

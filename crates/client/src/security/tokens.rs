@@ -64,7 +64,8 @@ impl TokenSource {
         let tls = url.is_https().then(|| connector(&option)).transpose()?;
         let timeout =
             millis(settings, "sasl.login.connect.timeout.ms")? + millis(settings, "sasl.login.read.timeout.ms")?;
-        let (endpoint, credentials) = (Endpoint { url, tls, timeout }, client_credentials(settings, &option)?);
+        let (endpoint, credentials) =
+            (Endpoint { tls, timeout, ..Endpoint::new(url) }, client_credentials(settings, &option)?);
         Ok(TokenSource::Provider(Box::new(Provider { endpoint, credentials, cached: Mutex::default() })))
     }
 

@@ -171,7 +171,7 @@ impl Recording {
 
     fn finish(mut self: Box<Self>, done: Done) -> Done {
         if let (Some((_, exchange)), Done::Response(response)) = (&mut self.unrecorded, &done) {
-            exchange.response = Some(envelope::without_length(response));
+            exchange.response = Some(response.without_length());
         }
         done
     }

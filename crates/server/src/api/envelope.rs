@@ -12,7 +12,7 @@ use protocol::{
 };
 
 use super::{Call, Handle, rows_on};
-use crate::network::{Done, Identity, Peer, Piece, Response, Started};
+use crate::network::{Done, Identity, Peer, Started};
 use crate::{Broker, ChangeError};
 
 /// The version of the principal's encoding.
@@ -79,16 +79,7 @@ fn enclose(key: ApiKey, done: Done) -> EnvelopeResponse {
     if has(ErrorCode::NotController) || (is_of_quorum && has(ErrorCode::NotLeaderOrFollower)) {
         return refused(ErrorCode::NotController);
     }
-    EnvelopeResponse { response_data: Some(without_length(&response)), ..Default::default() }
-}
-
-pub(super) fn without_length(response: &Response) -> Bytes {
-    let in_memory = response.pieces.iter().filter_map(|piece| match piece {
-        Piece::Bytes(bytes) => Some(&bytes[..]),
-        // Only responses to Fetch contain files.
-        Piece::File(_) => None,
-    });
-    in_memory.flatten().skip(size_of::<i32>()).copied().collect()
+    EnvelopeResponse { response_data: Some(response.without_length()), ..Default::default() }
 }
 
 fn refused(error: ErrorCode) -> EnvelopeResponse {

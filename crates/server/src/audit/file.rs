@@ -38,7 +38,7 @@ impl AuditFile {
 
 fn flush(file: &File) -> io::Result<()> {
     match file.sync_data() {
-        // A pipe, such as /dev/stdout in a container, has nothing to flush.
+        // The kernel cannot flush a pipe, such as /dev/stdout in a container.
         Err(error) if error.kind() == ErrorKind::InvalidInput => Ok(()),
         flushed => flushed,
     }

@@ -7,10 +7,8 @@
 //! | `/health/ready` | 200 while the broker serves clients, otherwise 503 with the reasons |
 //! | `/cache` | JSON: the location of each partition's bytes, and the sources of each reader |
 
-mod client;
 mod routes;
 mod serve;
 
-pub use client::{HttpError, get, post};
 pub(crate) use routes::router;
 pub(crate) use serve::HttpListener;

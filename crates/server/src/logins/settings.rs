@@ -191,7 +191,7 @@ impl<'a> Settings<'a> {
         let module = self.modules(BEARER_MODULE)?.into_iter().next();
         let option = |key: &str| Some(module.as_ref()?.text(key)?.to_owned());
         let tls = url.is_https().then(|| tls::Connector::new(option)).transpose()?;
-        Ok(Location::Http(Box::new(Endpoint { url, tls, timeout: FETCH_TIMEOUT })))
+        Ok(Location::Http(Box::new(Endpoint { tls, timeout: FETCH_TIMEOUT, ..Endpoint::new(url) })))
     }
 }
 

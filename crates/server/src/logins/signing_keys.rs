@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use client::http::Endpoint;
+use client::http::{Endpoint, Response};
 use config::ConfigError;
 use host::threads::uptime;
 use sasl::server::KeySet;
@@ -30,10 +30,9 @@ impl Location {
                 let path = path.clone();
                 quorum::spawn_blocking(move || read_file(&path)).await.map_err(|error| error.to_string())?
             }
-            Location::Http(endpoint) => match endpoint.get().await.map_err(|error| error.to_string())? {
-                response if response.status.is_success() => parse(&response.body),
-                response => Err(format!("the response has status {}", response.status)),
-            },
+            Location::Http(endpoint) => {
+                parse(&endpoint.get().await.and_then(Response::success).map_err(|error| error.to_string())?)
+            }
         }
     }
 }

@@ -15,7 +15,7 @@ use super::connection::Limits;
 use super::connection_state::ConnectionState;
 use super::frame_error::FrameError;
 use super::gate::Stopped;
-use super::response::{Piece, Response};
+use super::response::Response;
 use super::service::{Done, Identity, Peer, Refusal, Service, Started};
 
 /// A frame of up to this size needs no share of the budget, so other clients cannot delay it. The limit for connections covers its memory.
@@ -61,12 +61,7 @@ fn invalid(reason: impl ToString) -> Stopped {
 }
 
 async fn write(stream: &mut Stream, response: &Response) -> Result<(), Stopped> {
-    let pieces = response.pieces.iter().filter_map(|piece| match piece {
-        Piece::Bytes(bytes) => Some(&bytes[..]),
-        Piece::File(_) => None,
-    });
-    let frame = pieces.collect::<Vec<_>>().concat();
-    stream.write_all(&frame).await?;
+    stream.write_all(&response.joined()).await?;
     stream.flush().await?;
     if response.notes.ends_connection {
         stream.shutdown().await?;

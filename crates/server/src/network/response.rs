@@ -110,6 +110,24 @@ impl Response {
         self.pieces.iter().map(Piece::len).sum()
     }
 
+    /// Returns the frame in one piece, including its length. Omits slices of files, which only responses to Fetch contain.
+    pub(crate) fn joined(&self) -> Bytes {
+        if let [Piece::Bytes(bytes)] = &self.pieces[..] {
+            return bytes.clone();
+        }
+        let in_memory = self.pieces.iter().filter_map(|piece| match piece {
+            Piece::Bytes(bytes) => Some(&bytes[..]),
+            Piece::File(_) => None,
+        });
+        in_memory.collect::<Vec<_>>().concat().into()
+    }
+
+    /// Like [`joined`](Response::joined), but only the header and the body.
+    pub(crate) fn without_length(&self) -> Bytes {
+        let frame = self.joined();
+        frame.slice(size_of::<i32>().min(frame.len())..)
+    }
+
     /// Returns the size of the pieces that are in memory, in bytes.
     pub(super) fn memory_bytes(&self) -> usize {
         let in_memory = self.pieces.iter().filter(|piece| matches!(piece, Piece::Bytes(_)));

@@ -22,6 +22,7 @@ use tokio::time::{Instant, timeout};
 use super::fetch_plan::{FAILURES_BEFORE_WARNING, FetchPlan, NextFetch, Producers};
 use super::lanes::Lane;
 use super::local_replica::DiskWork;
+use super::move_pace::REPORT_INTERVAL;
 use super::{LocalReplica, PartitionId, by_topic, truncations};
 use crate::Broker;
 use crate::inbox::Inbox;
@@ -95,12 +96,15 @@ struct Fetcher {
     failures: u32,
     /// The duration of the last fetch and its flush, until the fetcher has paused for it.
     work: Option<Duration>,
+    /// The earliest time of the next report about producers, on the monotonic clock.
+    next_report: Duration,
 }
 
 /// Runs until it is canceled.
 pub(super) async fn run(broker: Arc<Broker>, id: FetcherId, inbox: Arc<FetcherInbox>) {
     let plan = FetchPlan::new(broker.config().replication.clone());
-    let mut fetcher = Fetcher { broker, id, plan, connection: None, failures: 0, work: None };
+    let mut fetcher =
+        Fetcher { broker, id, plan, connection: None, failures: 0, work: None, next_report: Duration::ZERO };
     let mut was_interrupted = false;
     loop {
         let mut request = fetcher.next_request(&inbox).await;
@@ -163,12 +167,13 @@ impl Fetcher {
 
     /// Returns the time until the turn of a reassignment. The fetchers of all lanes report their producers.
     fn pause_for(&mut self, producers: Producers, now: Duration) -> Duration {
-        let mut pace = self.broker.replicas.move_pace.lock();
-        if producers != Producers::Idle {
-            pace.note_producers(now);
+        let pace = &self.broker.replicas.move_pace;
+        if producers != Producers::Idle && self.next_report <= now {
+            self.next_report = now + REPORT_INTERVAL;
+            pace.lock().note_producers(now);
         }
         let work = self.work.take().filter(|_| producers != Producers::Outpacing);
-        work.map_or(Duration::ZERO, |work| pace.reserve_turn(now, work))
+        work.map_or(Duration::ZERO, |work| pace.lock().reserve_turn(now, work))
     }
 
     fn response_bytes_max(&self, has_slow_replica: bool) -> i32 {

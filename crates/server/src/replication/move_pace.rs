@@ -11,6 +11,8 @@ const TURN_FACTOR: u32 = 4;
 const TURN_MAX: Duration = Duration::from_millis(25);
 /// Moves return to full speed when producers have written nothing for this long.
 const PRODUCING: Duration = Duration::from_secs(1);
+/// A fetcher reports its producers at most this often, because all fetchers share the lock of the schedule.
+pub(super) const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The schedule of a broker. All times are those of the monotonic clock.
 #[derive(Default)]

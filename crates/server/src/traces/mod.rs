@@ -4,17 +4,19 @@
 
 mod otlp;
 
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use bytes::Bytes;
+use client::http::{Endpoint, Url};
 use config::{BrokerConfig, TracesEndpoint};
 use host::{Host, Random};
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 
 pub(crate) use otlp::RequestSpan;
 
-use crate::http;
 use crate::meters::LogLimiter;
 
 /// The limit for spans that wait to be sent.
@@ -98,10 +100,14 @@ impl Exporter {
         }
     }
 
+    async fn post(&self, json: Bytes) -> io::Result<Bytes> {
+        let TracesEndpoint { host, port, path } = &self.endpoint;
+        Endpoint::new(Url::plain(host, *port, path)?).post_json(json).await?.success()
+    }
+
     async fn send(&self, batch: &[RequestSpan]) {
         let payload = otlp::payload(self.node_id, batch, &mut || self.host.random.next_u64());
-        let TracesEndpoint { host, port, path } = &self.endpoint;
-        let sent = http::post(host, *port, path, payload.into()).await;
+        let sent = self.post(payload.into()).await;
         let count = batch.len() as u64;
         match sent {
             Ok(_) => {

@@ -2,15 +2,18 @@
 
 mod table;
 
-use std::io::Write;
+use std::io::{self, Write};
 
+use client::http::{Endpoint, Response, Url};
 use config::parse_host_port;
 use serde_json::Value;
-use server::http;
 
 use super::table::{Form, Output};
 use crate::failure::Failure;
 use table::{View, tables};
+
+/// The response has an entry for each partition.
+const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
 const EXAMPLES: &str = "\
   yeoul cache --http 127.0.0.1:9095
@@ -37,7 +40,9 @@ pub fn run(args: &CacheArgs) -> Result<(), Failure> {
         .ok_or_else(|| Failure::Usage(format!("--http {}: expected host:port", args.http)))?;
     let host = if host.is_empty() { "127.0.0.1".to_owned() } else { host };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let response = runtime.block_on(http::get(&host, port, "/cache"));
+    let url = Url::plain(&host, port, "/cache").map_err(|error| request_failed(&args.http, &error))?;
+    let endpoint = Endpoint { response_bytes_max: RESPONSE_BYTES_MAX, ..Endpoint::new(url) };
+    let response = runtime.block_on(endpoint.get()).and_then(Response::success);
     let response = response.map_err(|error| request_failed(&args.http, &error))?;
     let mut view: Value = serde_json::from_slice(&response).map_err(|error| invalid_response(&error))?;
     if let Some(topic) = &args.topic {
@@ -47,11 +52,11 @@ pub fn run(args: &CacheArgs) -> Result<(), Failure> {
         Output::Json => format!("{view:#}\n"),
         Output::Text => tables(&View::deserialize_from(view).map_err(|error| invalid_response(&error))?),
     };
-    std::io::stdout().lock().write_all(text.as_bytes())?;
+    io::stdout().lock().write_all(text.as_bytes())?;
     Ok(())
 }
 
-fn request_failed(address: &str, error: &http::HttpError) -> Failure {
+fn request_failed(address: &str, error: &io::Error) -> Failure {
     Failure::failed(format_args!(
         "yeoul cache: {address}: {error}. Use the address in the broker's setting `yeoul.http.listener`"
     ))

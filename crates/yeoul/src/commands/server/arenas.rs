@@ -1,7 +1,7 @@
 //! Limits the arenas of glibc's allocator.
 //!
 //! By default, nearly every thread has its own arena, and each arena keeps the memory of its largest burst. For measurements, see
-//! `docs/large-clusters.md`.
+//! `bench/README.md`.
 
 use std::os::unix::process::CommandExt;
 use std::path::Path;
