@@ -425,6 +425,14 @@ def free_range(count):
     return next(first for first, last in zip(ports, ports[count - 1:], strict=False) if last - first == count - 1)
 
 
+def authority_names(home):
+    def subject(name):
+        subprocess.run([yeoul_binary(), "security", "init", home / name], check=True, capture_output=True)
+        return ssl.create_default_context(cafile=home / name / "ca.crt").get_ca_certs()[0]["subject"]
+
+    check(subject("first-authority") != subject("second-authority"), "two authorities have the same name")
+
+
 def initialized(home, tools, nodes):
     """Runs the commands that `yeoul security init` prints, and then other clients with its files."""
     home, port = home / f"init {nodes}", free_range(10 * nodes)
@@ -481,5 +489,6 @@ def run(suite):
                 suite.step("testssl.sh finds no weakness", scanner, broker, files)
             suite.last_words_of(broker)
         suite.step("an unusable store stops the start with a remedy", start_errors, home, files)
+        suite.step("each authority of security init has its own name", authority_names, home)
         suite.step("security init gives a working broker", initialized, home, tools, 1)
         suite.step("security init gives a working cluster", initialized, home, tools, 3)

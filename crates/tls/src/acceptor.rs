@@ -26,6 +26,10 @@ use crate::trust::{ClientVerifier, Trust};
 
 /// The first byte of a ClientHello. A Kafka request starts with it only if it has more than 350 MiB.
 const HANDSHAKE_RECORD: u8 = 0x16;
+/// A TLS record with an empty ClientHello. Each TLS server answers it with an alert, so a client can find out whether a port uses TLS.
+pub const EMPTY_HELLO: [u8; 9] = [HANDSHAKE_RECORD, 3, 1, 0, 4, 1, 0, 0, 0];
+/// A TLS record with the fatal alert `decode_error`.
+const DECODE_ERROR: [u8; 7] = [0x15, 3, 3, 0, 2, 2, 50];
 /// How long a rejected connection stays open. Closing a socket with unread bytes resets it, and the client can then miss the alert.
 const LINGER: Duration = Duration::from_millis(100);
 
@@ -104,20 +108,25 @@ impl Acceptor {
 
     /// Performs the handshake on the thread of `handshakes`. It has no time limit; dropping the future ends it.
     ///
-    /// Returns None if the client closes the connection without a byte, as health checks do. See [`Failure::of`] for the errors.
+    /// Returns None if the client closes the connection without a byte, as health checks do, or sends [`EMPTY_HELLO`].
+    /// See [`Failure::of`] for the errors.
     pub async fn accept(self: Arc<Self>, mut stream: Stream, handshakes: &Handshakes) -> io::Result<Option<Accepted>> {
         // A silent connection gets neither a session nor a place among the handshakes.
-        let Ok(first) = stream.read_u8().await else { return Ok(None) };
-        if first != HANDSHAKE_RECORD {
+        let mut start = [0; EMPTY_HELLO.len()];
+        let Ok(len @ 1..) = stream.read(&mut start).await else { return Ok(None) };
+        if start[..len] == EMPTY_HELLO {
+            return stream.write_all(&DECODE_ERROR).await.map(|()| None);
+        }
+        if start[0] != HANDSHAKE_RECORD {
             let message = "the client does not use TLS, but this listener does. Set `security.protocol` to SSL or SASL_SSL in the client";
             return Err(Failure::new(message).into());
         }
-        handshakes.run(async move { self.handshake(stream, first).await }).await?.map(Some)
+        handshakes.run(async move { self.handshake(stream, &start[..len]).await }).await?.map(Some)
     }
 
-    async fn handshake(&self, socket: Stream, first: u8) -> io::Result<Accepted> {
+    async fn handshake(&self, socket: Stream, received: &[u8]) -> io::Result<Accepted> {
         let session = ServerConnection::new(Arc::clone(&self.config)).map_err(Failure::from)?;
-        let mut stream = TlsStream::new(socket, session, vec![first]);
+        let mut stream = TlsStream::new(socket, session, received.to_vec());
         if let Err(error) = stream.handshake().await {
             let _ = tokio::time::timeout(LINGER, await_close(stream.into_socket())).await;
             return Err(error);

@@ -42,7 +42,7 @@ impl Authority {
         let mut params = params(name, &[], validity)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        let key = KeyPair::generate().map_err(failed)?;
+        let key = new_key()?;
         let own =
             Issued { certificate: params.self_signed(&key).map_err(failed)?.pem(), key: key.serialize_pem().into() };
         Ok(Authority { issuer: Issuer::new(params, key), own })
@@ -65,7 +65,7 @@ impl Authority {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = usages;
         params.use_authority_key_identifier_extension = true;
-        let key = KeyPair::generate().map_err(failed)?;
+        let key = new_key()?;
         let certificate = params.signed_by(&key, &self.issuer).map_err(failed)?.pem();
         Ok(Issued { certificate, key: key.serialize_pem().into() })
     }
@@ -76,6 +76,11 @@ impl Issued {
     pub fn key_store(&self) -> Secret {
         [self.key.expose(), self.certificate.as_bytes()].concat().into()
     }
+}
+
+/// Names the curve, because the default of `rcgen` is P-384.
+fn new_key() -> Result<KeyPair, ConfigError> {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(failed)
 }
 
 fn params(name: &str, hosts: &[String], validity: Range<SystemTime>) -> Result<CertificateParams, ConfigError> {

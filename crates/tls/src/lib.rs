@@ -17,7 +17,7 @@ mod store;
 mod stream;
 mod trust;
 
-pub use acceptor::{Accepted, Acceptor};
+pub use acceptor::{Accepted, Acceptor, EMPTY_HELLO};
 pub use authority::{Authority, Issued, Purpose};
 pub use connector::Connector;
 pub use failure::Failure;

@@ -101,6 +101,26 @@ fn as_authority(params: &mut CertificateParams) {
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
 }
 
+#[test]
+fn an_authority_creates_keys_on_the_curve_p256() {
+    let ours = authority();
+    for issued in [ours.own(), &node(&ours, &["a"])] {
+        let key = KeyPair::from_pem(str::from_utf8(issued.key.expose()).unwrap()).unwrap();
+        assert_eq!(key.algorithm(), &rcgen::PKCS_ECDSA_P256_SHA256);
+    }
+}
+
+#[tokio::test]
+async fn a_probe_for_tls_receives_an_alert_and_is_no_failure() {
+    let ours = authority();
+    let acceptor = Acceptor::load(&read(&pairs(Some(&node(&ours, &["a"])), ours.own(), &[])).unwrap()).unwrap();
+    let (mut near, far) = tokio::io::duplex(64);
+    near.write_all(&EMPTY_HELLO).await.unwrap();
+    let accepted = Arc::new(acceptor).accept(Stream::Simulated(Box::new(far)), &Handshakes::start().unwrap()).await;
+    assert!(accepted.unwrap().is_none());
+    assert_eq!(near.read_u16().await.unwrap(), 0x1503);
+}
+
 #[tokio::test]
 async fn a_client_rejects_other_hosts_foreign_authorities_and_expired_certificates() {
     let ours = authority();

@@ -14,8 +14,6 @@ use super::Connection;
 use crate::{ClientOptions, Security, SecurityError};
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
-/// A TLS record with an empty ClientHello. Each TLS server answers it with an alert.
-const EMPTY_HELLO: [u8; 9] = [0x16, 3, 1, 0, 4, 1, 0, 0, 0];
 /// The type of a TLS record with an alert, and the major version.
 const ALERT: u16 = 0x1503;
 
@@ -34,7 +32,7 @@ pub(super) async fn lacks_tls(address: &str, options: &ClientOptions) -> Option<
 pub(super) async fn needs_tls(address: &str, options: &ClientOptions) -> Option<SecurityError> {
     let exchange = async {
         let mut stream = options.sockets.connect(address).await?;
-        stream.write_all(&EMPTY_HELLO).await?;
+        stream.write_all(&tls::EMPTY_HELLO).await?;
         stream.read_u16().await
     };
     let first = timeout(PROBE_TIMEOUT.min(options.request_timeout), exchange).await.ok()?.ok()?;

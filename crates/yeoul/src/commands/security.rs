@@ -76,7 +76,7 @@ pub fn run(args: &SecurityArgs) -> Result<(), Failure> {
         user: args.user.clone(),
         password: HEXLOWER.encode(&random(&host)),
     };
-    let files = files(&plan, args.days).map_err(Failure::failed)?;
+    let files = files(&host, &plan, args.days).map_err(Failure::failed)?;
     check_absent(
         files.iter().map(|(path, _)| path.clone()).chain(plan.nodes.iter().map(|node| plan.data(node).into())),
     )?;
@@ -95,10 +95,12 @@ fn random(host: &Host) -> [u8; 16] {
 }
 
 /// Returns the path and the content of each file.
-fn files(plan: &Plan, days: u32) -> Result<Vec<(PathBuf, Secret)>, ConfigError> {
+fn files(host: &Host, plan: &Plan, days: u32) -> Result<Vec<(PathBuf, Secret)>, ConfigError> {
     // The clock of another machine can be behind.
     let validity = |days: u32| SystemTime::now() - DAY..SystemTime::now() + DAY * days;
-    let authority = Authority::new("Yeoul certificate authority", validity(AUTHORITY_DAYS))?;
+    // Libraries search a trust store by name, and some try only the first authority with that name.
+    let name = format!("Yeoul certificate authority {}", HEXLOWER.encode(&random(host)[..8]));
+    let authority = Authority::new(&name, validity(AUTHORITY_DAYS))?;
     let trusted = Secret::from(authority.own().certificate.as_str());
     let root = Path::new(&plan.directory);
     let mut files = vec![
