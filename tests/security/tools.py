@@ -176,6 +176,7 @@ class Tools:
 
     def wrong_protocols(self):
         self.fails("TLS", {}, "security.protocol=SSL or SASL_SSL")
+        check("does not speak TLS" not in self.broker.log.read_text(), "the broker logs the probe of the tool as a failed handshake")
         self.fails("LOGIN", {}, "security.protocol=SASL_PLAINTEXT", "SCRAM-SHA-512")
         self.fails("LOGIN", {}, "security.protocol=SASL_PLAINTEXT", line="consume --topic all")
         self.fails("BOTH", self.tls, "security.protocol=SASL_SSL")
@@ -214,8 +215,7 @@ def without_permission(tools, broker):
     guest = {**tools.login("SCRAM-SHA-512"), "sasl.jaas.config": jaas("SCRAM-SHA-512", username="guest", password=PASSWORD)}
     tools.fails(broker.bootstrap, guest, "Not authorized to access topics: [hidden]", line="produce --topic hidden")
     tools.fails(broker.bootstrap, guest, "not authorized to create it", line="produce --topic missing")
-    done = tools.run("consume --topic all --group g", broker.bootstrap, guest)
-    check("Not authorized to access group: g" in done.stderr, done.stderr)
+    tools.fails(broker.bootstrap, guest, "Not authorized to access group: g", line="consume --topic all --group g")
 
 
 def run(suite):

@@ -154,6 +154,11 @@ impl ClientError {
         )
     }
 
+    /// Whether the client lacks a permission.
+    pub fn is_denied(&self) -> bool {
+        self.code().is_some_and(|code| code.name().ends_with("_AUTHORIZATION_FAILED"))
+    }
+
     /// Whether the same request may succeed later.
     pub fn is_retriable(&self) -> bool {
         match self {

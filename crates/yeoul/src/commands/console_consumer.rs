@@ -58,6 +58,7 @@ struct Printer {
 enum End {
     Enough,
     /// The records cannot be read, for this reason. Like Kafka's tool, the command returns success.
+    /// A missing permission belongs here only under the name of Kafka's script.
     CannotRead(String),
     Failed(Failure),
 }
@@ -88,7 +89,9 @@ impl Printer {
             let records = match next(consumer, self.plan.timeout).await {
                 Ok(Some(records)) => records,
                 Ok(None) => return End::CannotRead("no record arrived before the timeout".to_owned()),
-                Err(error) if error.is_no_cluster() => return End::Failed(error.into()),
+                Err(error) if error.is_no_cluster() || (error.is_denied() && !is_called_as_script()) => {
+                    return End::Failed(error.into());
+                }
                 Err(error) => return End::CannotRead(error.to_string()),
             };
             if let Err(failure) = self.write(consumer, &records) {
