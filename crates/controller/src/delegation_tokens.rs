@@ -11,6 +11,10 @@ use crate::{Context, Decision};
 
 /// The limit for expired tokens that a decision removes.
 const REMOVALS_MAX: usize = 1_000;
+/// The limit for the tokens of an owner. A user needs no ACL for a token, and every node keeps it in memory.
+const OWNED_TOKENS_MAX: usize = 5_000;
+/// The limit for the tokens of a cluster. A renewal compares its HMAC with that of each token.
+const TOKENS_MAX: usize = 100_000;
 
 /// A token to create.
 #[derive(Clone, Debug)]
@@ -37,12 +41,15 @@ pub struct TokenChange<'a> {
 }
 
 /// Creates a token, and returns its record. `now_ms` is the time since 1970.
+///
+/// Fails with POLICY_VIOLATION if the owner has 5,000 valid tokens, or the cluster 100,000.
 pub fn create_token(
     context: &mut Context<'_>,
     token: &NewToken,
     now_ms: i64,
 ) -> Result<Decision<DelegationTokenRecord>, ErrorCode> {
     check_supported(context.image)?;
+    let mut records = make_room(context.image, &token.owner, now_ms)?;
     let lifetime_ms = at_most(context.config, "delegation.token.max.lifetime.ms", token.lifetime_max_ms);
     let max_timestamp = now_ms.saturating_add(lifetime_ms);
     let record = DelegationTokenRecord {
@@ -54,7 +61,21 @@ pub fn create_token(
         expiration_timestamp: renewed_expiry(context.config, -1, now_ms).min(max_timestamp),
         token_id: context.random_uuid().to_string(),
     };
-    Ok(Decision { records: vec![record.clone().into()], reply: record })
+    records.push(record.clone().into());
+    Ok(Decision { records, reply: record })
+}
+
+/// Returns the removals of expired tokens that a new token needs. Expired tokens count, because they stay until the next check.
+fn make_room(image: &Image, owner: &Principal, now_ms: i64) -> Result<Vec<MetadataRecord>, ErrorCode> {
+    let tokens = || image.security.tokens();
+    let is_owner_full = tokens().filter(|token| token.owner == owner.as_str()).count() >= OWNED_TOKENS_MAX;
+    if !is_owner_full && tokens().count() < TOKENS_MAX {
+        return Ok(Vec::new());
+    }
+    let candidates = tokens().filter(|token| !is_owner_full || token.owner == owner.as_str());
+    let expired = candidates.filter(|token| check_unexpired(token, now_ms).is_err());
+    let removals: Vec<_> = expired.take(REMOVALS_MAX).map(|token| removal(token)).collect();
+    if removals.is_empty() { Err(ErrorCode::PolicyViolation) } else { Ok(removals) }
 }
 
 /// Extends a token by at most `delegation.token.expiry.time.ms`, and returns its new expiry. A period of 0 or less stands for that setting.

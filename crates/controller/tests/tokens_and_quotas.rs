@@ -2,7 +2,7 @@
 
 mod support;
 
-use controller::{NewToken, TokenChange};
+use controller::{Decision, NewToken, TokenChange};
 use metadata::ConfigResource;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::messages::{CreateTopicsRequest, DelegationTokenRecord};
@@ -42,6 +42,24 @@ fn the_controller_removes_a_token_only_after_its_expiry() {
     let removed =
         [100, 101, 102].map(|now_ms| cluster.run(|context| controller::remove_expired_tokens(context.image, now_ms)));
     assert_eq!(removed, [0, 1, 0]);
+}
+
+#[test]
+fn an_owner_with_5000_tokens_gets_another_only_in_place_of_expired_ones() {
+    let (mut cluster, first) = with_token();
+    let copy = |number: i32| DelegationTokenRecord { token_id: number.to_string(), ..first.clone() }.into();
+    cluster.run(|_| Decision { records: (1..5_000).map(copy).collect(), reply: () });
+    let mut create = |name, now_ms| {
+        let owner = Principal::user(name);
+        let token = NewToken { requester: owner.clone(), owner, renewers: Vec::new(), lifetime_max_ms: -1 };
+        cluster.run(|context| {
+            Decision::unchanged(controller::create_token(context, &token, now_ms).map(|created| created.records.len()))
+        })
+    };
+    assert_eq!(
+        [create("ann", 100), create("bob", 100), create("ann", 101)],
+        [Err(ErrorCode::PolicyViolation), Ok(1), Ok(1_001)]
+    );
 }
 
 #[test]
