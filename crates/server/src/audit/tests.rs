@@ -69,6 +69,21 @@ async fn many_denials_do_not_hide_a_change_in_the_same_request() {
 }
 
 #[tokio::test]
+async fn a_request_without_a_response_has_a_line_for_each_resource() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("audit.jsonl");
+    let trail = start(&file).unwrap().unwrap();
+    let describe = |entries: &mut Entries<'_>| {
+        entries.is_answered = false;
+        (0..10_001).for_each(|_| entries.add(Resource::Topic { name: "t".into() }, Change::DeleteTopic, None));
+    };
+    trail.record(origin(), 0, Box::new(describe));
+    trail.stop().await;
+    let (outcomes, lost) = read(&file);
+    assert_eq!((outcomes.len(), lost), (10_001, 0));
+}
+
+#[tokio::test]
 async fn a_flood_delays_only_its_own_principal_and_loses_no_request() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("audit.jsonl");

@@ -16,8 +16,6 @@ const BATCH_BYTES: usize = 256 << 10;
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// The limit for denied and failed entries of a request. Otherwise a client without any permission could fill the disk quickly.
 pub(super) const REJECTIONS_MAX: usize = 100;
-/// The limit for entries of a request whose outcome is unknown. The controller accepts no larger change.
-const UNKNOWN_MAX: usize = 10_000;
 
 pub(super) struct Writer {
     file: AuditFile,
@@ -37,7 +35,6 @@ pub(crate) struct Entries<'a> {
     /// False if the request has no response. All outcomes are then unknown.
     pub(crate) is_answered: bool,
     rejections: usize,
-    unknown: usize,
 }
 
 impl Entries<'_> {
@@ -57,14 +54,15 @@ impl Entries<'_> {
         }
     }
 
+    /// An entry with an unknown outcome can be a change, so no limit applies to it.
     fn admits(&mut self, outcome: Outcome) -> bool {
-        let (count, count_max) = match outcome {
-            Outcome::Succeeded => return true,
-            Outcome::Denied | Outcome::Failed => (&mut self.rejections, REJECTIONS_MAX),
-            Outcome::Unknown => (&mut self.unknown, UNKNOWN_MAX),
-        };
-        *count += 1;
-        *count <= count_max
+        match outcome {
+            Outcome::Succeeded | Outcome::Unknown => true,
+            Outcome::Denied | Outcome::Failed => {
+                self.rejections += 1;
+                self.rejections <= REJECTIONS_MAX
+            }
+        }
     }
 }
 
@@ -96,9 +94,9 @@ impl Writer {
     }
 
     fn describe(&mut self, origin: Origin, describe: Describe) {
-        let mut entries = Entries { writer: self, origin, is_answered: true, rejections: 0, unknown: 0 };
+        let mut entries = Entries { writer: self, origin, is_answered: true, rejections: 0 };
         describe(&mut entries);
-        let is_incomplete = entries.rejections > REJECTIONS_MAX || entries.unknown > UNKNOWN_MAX;
+        let is_incomplete = entries.rejections > REJECTIONS_MAX;
         self.progress.lost_requests.fetch_add(u64::from(is_incomplete), Ordering::Relaxed);
     }
 
