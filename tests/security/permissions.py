@@ -140,6 +140,18 @@ def parked_partition_is_checked_again(broker, admin):
         expect(alice.ask("Fetch", 12, fetch(session_id=session_id, session_epoch=IDLE_FETCHES)), TOPIC_DENIED)
 
 
+def session_keeps_few_denied_partitions(broker, _):
+    def denied(numbers, **fields):
+        return {**fetch(**fields), "topics": [{"topic": "denied", "partitions": [{"partition": number} for number in numbers]}]}
+
+    with Client(broker.login_port, "bob") as bob:
+        response = bob.ask("Fetch", 12, denied(range(1_000), session_epoch=0))
+        check(response["session_id"] == 0 and len(response["responses"][0]["partitions"]) == 1_000, "1,000 denied partitions got a session")
+        session_id = bob.ask("Fetch", 12, denied(range(200), session_epoch=0))["session_id"]
+        check(session_id != 0, "200 denied partitions got no session")
+        expect(bob.ask("Fetch", 12, denied(range(200, 400), session_id=session_id, session_epoch=1)), "FETCH_SESSION_ID_NOT_FOUND")
+
+
 def session_has_an_owner(broker, admin):
     admin.set_acls(acl("*", "READ", "TOPIC", "quiet"))
     with Client(broker.login_port, "alice") as alice, Client(broker.login_port, "bob") as bob:
@@ -304,7 +316,8 @@ def run_on_a_broker(suite, home):
             steps = [only_denied_items_fail, transactional_batch_needs_its_id, hosts_are_ranges, acl_apis_validate,
                      parked_partition_is_checked_again]
             # Kafka 4.4.0 does not have these properties.
-            own = [denied_setting_opens_no_file, session_has_an_owner, waiting_fetch_is_checked_again,
+            own = [denied_setting_opens_no_file, session_has_an_owner, session_keeps_few_denied_partitions,
+                   waiting_fetch_is_checked_again,
                    long_name_is_not_copied_for_each_partition, denied_request_of_nodes_is_throttled]
             for step in [hint_allows_the_request, *steps, *own] if is_yeoul else steps:
                 suite.step(f"permissions: {step.__name__.replace('_', ' ')}", step, broker, admin)

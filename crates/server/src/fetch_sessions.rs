@@ -171,7 +171,7 @@ impl FetchSessions {
         self.resume(request, version, owner, uptime_ms)
     }
 
-    /// Removes a new session whose id the client does not receive.
+    /// Removes a session. Its client then starts with a full request.
     pub(crate) fn close(&self, session_id: i32) {
         self.sessions.lock().remove(&session_id);
     }
@@ -269,6 +269,12 @@ impl FetchSessions {
 /// Returns the broker id of the follower that sent a request, or `None` for a consumer.
 pub(crate) fn follower_id(request: &FetchRequest) -> Option<i32> {
     Some(request.replica_id.max(request.replica_state.replica_id)).filter(|id| *id >= 0)
+}
+
+/// Returns the most memory that a session needs for a partition, in bytes.
+pub(crate) fn remembered_bytes((topic, _): &PartitionKey) -> usize {
+    let name_bytes = if let TopicKey::Name(name) = topic { name.len() } else { 0 };
+    size_of::<(PartitionKey, Remembered)>() + name_bytes
 }
 
 /// Evicts the session that has been unused longest, if that is long enough.

@@ -21,6 +21,7 @@ use crate::Broker;
 use crate::access::Access;
 use crate::fetch_sessions::{
     Changes, Owner, PartitionKey, Plan, RequestedPartition, SentPartition, Subscription, TopicKey, follower_id,
+    remembered_bytes,
 };
 use crate::meters::{Counted, Reader, SliceReads};
 use crate::network::{Done, FileSlice, ReadObserver, Started};
@@ -33,6 +34,8 @@ mod throttle;
 const READ_COMMITTED: i8 = 1;
 /// The number of threads that look up the partitions of one fetch in files.
 const COLD_THREADS: usize = 4;
+/// The memory of a session for denied and unknown partitions. Above it, the consumer continues without a session.
+const USELESS_SESSION_BYTES_MAX: usize = 32 << 10;
 
 impl Handle for FetchRequest {
     fn start(self, broker: &Arc<Broker>, mut call: Call) -> Started {
@@ -49,7 +52,15 @@ impl Handle for FetchRequest {
                 return call.done(&FetchResponse { error_code: error.code(), ..Default::default() });
             }
         };
-        let fetch = Fetch::new(broker, call, &access, self, plan);
+        let mut fetch = Fetch::new(broker, call, &access, self, plan);
+        if fetch.has_wasteful_session() {
+            broker.fetch_sessions.close(fetch.plan.session_id);
+            if fetch.plan.is_incremental {
+                let error_code = ErrorCode::FetchSessionIdNotFound.code();
+                return fetch.call.done(&FetchResponse { error_code, ..Default::default() });
+            }
+            (fetch.plan.session, fetch.plan.session_id) = (None, 0);
+        }
         let read = (!is_cold(&fetch.targets)).then(|| read_all(&fetch.targets, fetch.bounds));
         match read {
             Some(reading) if fetch.is_complete_with(&reading) => Started::Done(fetch.respond(reading)),
@@ -257,6 +268,19 @@ impl Fetch {
 
     fn logs(&self) -> impl Iterator<Item = (&Arc<Log>, &RequestedPartition)> {
         logs(&self.targets)
+    }
+
+    /// Whether the session of a consumer keeps too many denied or unknown partitions. The metadata limits only the other partitions.
+    fn has_wasteful_session(&self) -> bool {
+        use ErrorCode::{TopicAuthorizationFailed, UnknownTopicId, UnknownTopicOrPartition};
+        let is_useless = |target: &&Target| {
+            matches!(target.partition, Err(TopicAuthorizationFailed | UnknownTopicId | UnknownTopicOrPartition))
+        };
+        let useless_bytes =
+            || self.targets.iter().filter(is_useless).map(|target| remembered_bytes(&target.key)).sum::<usize>();
+        self.plan.session.is_some()
+            && follower_id(&self.request).is_none()
+            && useless_bytes() > USELESS_SESSION_BYTES_MAX
     }
 
     /// Whether the response can be sent without waiting.
