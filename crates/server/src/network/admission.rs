@@ -87,8 +87,8 @@ pub(super) struct Admission {
     clients: HashMap<u64, Arc<ConnectionState>>,
     /// The number of evicted client connections that are still open.
     evicted: usize,
-    /// Connections before their login that are not being evicted, oldest first.
-    at_gate: BTreeMap<u64, Arc<ConnectionState>>,
+    /// Connections before their login that are not being evicted, by listener and then oldest first.
+    at_gate: BTreeMap<usize, BTreeMap<u64, Arc<ConnectionState>>>,
     /// The part of `total` that has not logged in yet.
     total_at_gate: usize,
     by_listener: HashMap<usize, usize>,
@@ -178,23 +178,26 @@ impl Admission {
     /// Tracks a connection before its login, instead of [`track`](Admission::track). It cannot displace a client that has logged in.
     pub(super) fn enter_gate(&mut self, listener: usize, id: u64, state: &Arc<ConnectionState>) {
         self.total_at_gate += usize::from(self.limits.listener(listener).role != Role::Controllers);
-        self.at_gate.insert(id, Arc::clone(state));
+        self.at_gate.entry(listener).or_default().insert(id, Arc::clone(state));
     }
 
     /// Reports the end of a login, whether or not it has succeeded.
     pub(super) fn leave_gate(&mut self, listener: usize, id: u64, state: &Arc<ConnectionState>) {
         let is_counted = self.limits.listener(listener).role != Role::Controllers;
         self.total_at_gate = self.total_at_gate.saturating_sub(usize::from(is_counted));
-        self.at_gate.remove(&id);
+        self.at_gate.entry(listener).or_default().remove(&id);
         self.track(listener, id, state);
     }
 
     /// Evicts the oldest connections before their login, until they fit beside the other `open` connections.
+    ///
+    /// The listener with the most such connections loses them, so that a flood of clients cannot interrupt the logins of nodes.
     fn close_excess_at_gate(&mut self, open: usize) {
         let sustained_max = self.limits.sustained_max;
         let room = sustained_max.saturating_sub(open).max(sustained_max / GATE_SHARE).max(1);
-        while self.at_gate.len() > room
-            && let Some((_, state)) = self.at_gate.pop_first()
+        while self.at_gate.values().map(BTreeMap::len).sum::<usize>() > room
+            && let Some(fullest) = self.at_gate.values_mut().max_by_key(|waiting| waiting.len())
+            && let Some((_, state)) = fullest.pop_first()
         {
             state.evict(Eviction::TooManyConnections);
         }
@@ -325,6 +328,22 @@ mod tests {
         admission.leave_gate(0, 103, &strangers[3]);
         admission.close_excess();
         assert_eq!(clients.iter().filter(|state| is_evicted(state)).count(), 1);
+    }
+
+    #[test]
+    fn a_flood_before_the_login_displaces_no_connection_of_another_listener() {
+        let mut admission = admission(|limits| limits.sustained_max = 8);
+        let mut arrive = |listener, last| {
+            assert_eq!(try_admit(&mut admission, listener, last), AT_ONCE);
+            let state = Arc::new(ConnectionState::new(Instant::now(), Instant::now()));
+            admission.enter_gate(listener, u64::from(last), &state);
+            admission.close_excess();
+            state
+        };
+        let brokers = [0, 1].map(|last| arrive(BROKERS, last));
+        let strangers: Vec<_> = (2..102).map(|last| arrive(0, last)).collect();
+        assert!(!brokers.iter().any(|state| is_evicted(state)));
+        assert_eq!(strangers.iter().filter(|state| !is_evicted(state)).count(), 6);
     }
 
     #[test]
