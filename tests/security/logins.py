@@ -435,6 +435,18 @@ def reports(broker):
     check(re.search(r"Max core file size\s+[01]\s", limits), limits)
 
 
+def dynamic_settings(broker):
+    def alter(name, operation, value=None):
+        resource = {"resource_type": 4, "resource_name": "1", "configs": [{"name": name, "config_operation": operation, "value": value}]}
+        return Connection(broker.port).ask("IncrementalAlterConfigs", 1, {"resources": [resource]})["responses"][0]
+
+    users = f'{PACKAGE}.plain.PlainLoginModule required user_ann="{PASSWORD}";'
+    for name, value in (("listener.name.out.plain.sasl.jaas.config", users), ("sasl.enabled.mechanisms", "PLAIN")):
+        result = alter(name, 0, value)
+        check(result["error_code"] == 42 and "properties file" in result["error_message"], f"setting {name} gives {result}")
+        check(alter(name, 1)["error_code"] == 0, f"{name} cannot be deleted")
+
+
 def changed_key_file(broker):
     second = CurveKey(broker.home, "second")
     broker.jwks.write_text(second.jwks)
@@ -572,6 +584,7 @@ ONLY_IN_YEOUL = [
     ("silent connections keep no client out", silent_connections),
     ("unfinished requests keep no client out", unfinished_requests),
     ("a changed JWKS file takes effect", changed_key_file),
+    ("a dynamic SASL setting is rejected", dynamic_settings),
     ("log and metrics report logins, and no secret", reports),
 ]
 

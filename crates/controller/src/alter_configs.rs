@@ -59,38 +59,50 @@ pub fn precheck_alter_configs(
     precheck(image, config, &requested, listener)
 }
 
-/// A change of this node's `ssl.*` settings. Only the node itself can check the files that they name.
+/// A change of this node's TLS or SASL settings. Only the node itself knows its listeners, and can check the files that the settings name.
 #[derive(Debug)]
-pub struct TlsChange {
+pub struct SecurityChange {
     /// The position of the resource in the request.
     pub index: usize,
     /// The settings of the node after the change.
     pub proposed: BrokerConfig,
 }
 
-impl TlsChange {
+impl SecurityChange {
     /// Finds the change in IncrementalAlterConfigs. None if there is none, or if other checks reject it.
     pub fn of_incremental(
         image: &Image,
         config: &BrokerConfig,
         request: &IncrementalAlterConfigsRequest,
-    ) -> Option<TlsChange> {
-        TlsChange::find(image, config, request.resources.iter().map(RequestedResource::incremental).collect())
+    ) -> Option<SecurityChange> {
+        SecurityChange::find(image, config, request.resources.iter().map(RequestedResource::incremental).collect())
     }
 
     /// Finds the change in AlterConfigs, which also removes the settings that it does not name.
-    pub fn of_replacing(image: &Image, config: &BrokerConfig, request: &AlterConfigsRequest) -> Option<TlsChange> {
-        TlsChange::find(image, config, request.resources.iter().map(RequestedResource::replacing).collect())
+    pub fn of_replacing(image: &Image, config: &BrokerConfig, request: &AlterConfigsRequest) -> Option<SecurityChange> {
+        SecurityChange::find(image, config, request.resources.iter().map(RequestedResource::replacing).collect())
     }
 
-    fn find(image: &Image, config: &BrokerConfig, all: Vec<RequestedResource<'_>>) -> Option<TlsChange> {
+    fn find(image: &Image, config: &BrokerConfig, all: Vec<RequestedResource<'_>>) -> Option<SecurityChange> {
         let own = ConfigResource::broker(config.node.id);
         let mut found = all.iter().enumerate().filter(|(_, requested)| requested.resource == own);
         let ((index, requested), None) = (found.next()?, found.next()) else { return None };
         let removed = config.values().node.keys().map(String::as_str).filter(|_| requested.replaces);
-        requested.changes.iter().map(|change| change.name).chain(removed).find(|name| name.contains("ssl."))?;
-        Some(TlsChange { index, proposed: broker::check_broker(image, config, requested).ok()? })
+        requested
+            .changes
+            .iter()
+            .map(|change| change.name)
+            .chain(removed)
+            .find(|name| name.contains("ssl.") || is_sasl_setting(name))?;
+        Some(SecurityChange { index, proposed: broker::check_broker(image, config, requested).ok()? })
     }
+}
+
+/// Whether a key, with or without the prefix of a listener, is a setting of SASL logins.
+pub fn is_sasl_setting(key: &str) -> bool {
+    let of_listener = key.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.'));
+    let is_prefixed = |(_, name): (_, &str)| name.contains("sasl.") || name.ends_with("connections.max.reauth.ms");
+    key.starts_with("sasl.") || of_listener.is_some_and(is_prefixed)
 }
 
 /// Decides an incremental change of settings. Each resource has its own result: if it is rejected, none of its settings change.

@@ -76,7 +76,7 @@ mod update_features;
 pub use acls::{create_acls, delete_acls, describe_acls};
 pub use active::{ActiveController, Arrival};
 pub use alter_configs::{
-    Precheck, TlsChange, alter_configs, incremental_alter_configs, precheck_alter_configs,
+    Precheck, SecurityChange, alter_configs, incremental_alter_configs, is_sasl_setting, precheck_alter_configs,
     precheck_incremental_alter_configs,
 };
 pub use alter_partition::{alter_partition, withdrawal};

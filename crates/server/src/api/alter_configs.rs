@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use authorizer::{Check, checks};
 use config::{Scope, setting};
-use controller::{Precheck, TlsChange};
+use controller::{Precheck, SecurityChange};
 use metadata::ResourceType;
 use protocol::ErrorCode;
 use protocol::messages::alter_configs_request::AlterConfigsResource;
@@ -61,8 +61,8 @@ impl Forwardable for AlterConfigsRequest {
         response.responses.extend(denied.responses);
     }
 
-    fn tls_change(&self, broker: &Broker) -> Option<TlsChange> {
-        TlsChange::of_replacing(&broker.published().image, &broker.config(), self)
+    fn security_change(&self, broker: &Broker) -> Option<SecurityChange> {
+        SecurityChange::of_replacing(&broker.published().image, &broker.config(), self)
     }
 
     fn take_invalid(&mut self, index: usize, message: String) -> Option<AlterConfigsResponse> {

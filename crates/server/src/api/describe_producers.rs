@@ -20,18 +20,18 @@ const QUOTED_NAME_BYTES_MAX: usize = 32;
 impl Handle for DescribeProducersRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
         let access = call.access(broker);
-        let topics = self.topics.iter().map(|topic| describe(broker, &access, topic)).collect();
+        let topics = self.topics.iter().map(|topic| describe(broker, &call, &access, topic)).collect();
         call.done(&DescribeProducersResponse { topics, ..Default::default() })
     }
 }
 
-fn describe(broker: &Broker, access: &Access, topic: &TopicRequest) -> TopicResponse {
-    let refusal = refusal(broker, access, &topic.name);
+fn describe(broker: &Broker, call: &Call, access: &Access, topic: &TopicRequest) -> TopicResponse {
+    let refusal = refusal(broker, access, &topic.name).map(|(error, message)| (error, call.message_for_items(message)));
     let describe = |number: &i32| match &refusal {
         Some((error, message)) => PartitionResponse {
             partition_index: *number,
             error_code: error.code(),
-            error_message: Some(message.clone()),
+            error_message: message.clone(),
             ..Default::default()
         },
         None => describe_partition(broker, &topic.name, *number),

@@ -15,7 +15,7 @@ const ERROR_CODE_SINCE: i16 = 1;
 
 impl Forwardable for ElectLeadersRequest {
     async fn decide(&self, broker: &Broker, call: &Call) -> Result<ElectLeadersResponse, ChangeError> {
-        let refused = |error, message| self.refused(call.version, error, Some(message));
+        let refused = |error, message| self.refused(call.version, error, call.message_for_items(message));
         if self.timeout_ms <= 0 {
             return Ok(refused(ErrorCode::RequestTimedOut, ErrorCode::RequestTimedOut.message().to_owned()));
         }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use controller::TlsChange;
+use controller::SecurityChange;
 use protocol::{ErrorCode, Listener, Request, Struct};
 use quorum::QuorumError;
 use tokio::time::timeout;
@@ -35,12 +35,12 @@ pub(super) trait Forwardable: Request<Response: Send + Sync> + Send + Sync + 'st
     /// Adds the results of [`Forwardable::take_denied`] to the response for the other items.
     fn add_denied(_response: &mut Self::Response, _denied: Self::Response) {}
 
-    /// Returns the change of this node's `ssl.*` settings in the request. Only this node can check it, before the controller decides.
-    fn tls_change(&self, _: &Broker) -> Option<TlsChange> {
+    /// Returns the change of this node's TLS or SASL settings in the request. Only this node can check it, before the controller decides.
+    fn security_change(&self, _: &Broker) -> Option<SecurityChange> {
         None
     }
 
-    /// Removes the resource of a [`TlsChange`], and returns its result for [`Forwardable::add_denied`].
+    /// Removes the resource of a [`SecurityChange`], and returns its result for [`Forwardable::add_denied`].
     fn take_invalid(&mut self, _index: usize, _message: String) -> Option<Self::Response> {
         None
     }
@@ -54,8 +54,8 @@ impl<R: Forwardable> Handle for R {
         let access = Some(call.access(broker)).filter(Access::is_restricted);
         let denied = access.and_then(|access| self.take_denied(&access, &call));
         call.needing_controller(broker, |broker, call| async move {
-            let mut response = match self.tls_change(&broker) {
-                Some(change) => Box::pin(answer_tls_change(self, change, &broker, &call)).await,
+            let mut response = match self.security_change(&broker) {
+                Some(change) => Box::pin(answer_security_change(self, change, &broker, &call)).await,
                 None => answer(&self, &broker, &call).await,
             };
             denied.into_iter().for_each(|denied| R::add_denied(&mut response, denied));
@@ -76,13 +76,16 @@ async fn answer<R: Forwardable>(request: &R, broker: &Broker, call: &Call) -> R:
 }
 
 /// Checks the stores first. They are read again afterwards, because a request can name the same path for a new file.
-async fn answer_tls_change<R: Forwardable>(
+async fn answer_security_change<R: Forwardable>(
     mut request: R,
-    change: TlsChange,
+    change: SecurityChange,
     broker: &Arc<Broker>,
     call: &Call,
 ) -> R::Response {
-    let invalid = certificates::validate(broker, change.proposed).await.err();
+    let invalid = match broker.logins.check_unchanged(&broker.config(), &change.proposed) {
+        Ok(()) => certificates::validate(broker, change.proposed).await.err(),
+        Err(message) => Some(message),
+    };
     let invalid = invalid.and_then(|message| request.take_invalid(change.index, message));
     let mut response = answer(&request, broker, call).await;
     match invalid {
@@ -114,7 +117,11 @@ async fn applied<R: Struct>(response: R, broker: &Broker) -> R {
 /// Forwards a request of a client listener. A controller listener answers NOT_CONTROLLER, so that no request travels in a circle.
 pub(super) async fn forward<R: Forwardable>(request: &R, broker: &Broker, call: &Call) -> R::Response {
     if call.listener == Listener::Controller {
-        return request.refused(call.version, ErrorCode::NotController, Some(active_controller_hint(broker)));
+        return request.refused(
+            call.version,
+            ErrorCode::NotController,
+            call.message_for_items(active_controller_hint(broker)),
+        );
     }
     relay(request, broker, call).await
 }
@@ -135,7 +142,7 @@ pub(super) async fn forward_to_leader<R: Forwardable>(request: &R, broker: &Brok
 }
 
 fn failed<R: Forwardable>(request: &R, call: &Call, error: &ChangeError) -> R::Response {
-    request.refused(call.version, error.code(), Some(error.to_string()))
+    request.refused(call.version, error.code(), call.message_for_items(error.to_string()))
 }
 
 /// Whether the response reports a change, or a topic that another client may have created a moment ago.

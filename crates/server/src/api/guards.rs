@@ -34,7 +34,7 @@ macro_rules! forwardable {
         impl Guard for m::$request {
             fn denial(&self, access: &Access, call: &Call) -> Option<Self::Response> {
                 let error = access.check_cluster($check).err()?;
-                Some(self.refused(call.version, error, Some(cluster_message($check))))
+                Some(self.refused(call.version, error, call.message_for_items(cluster_message($check))))
             }
         }
     )*};

@@ -2,7 +2,7 @@
 
 use authorizer::{Check, checks};
 use config::LogLevel;
-use controller::TlsChange;
+use controller::SecurityChange;
 use metadata::ResourceType;
 use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
@@ -62,8 +62,8 @@ impl Forwardable for IncrementalAlterConfigsRequest {
         response.responses.extend(denied.responses);
     }
 
-    fn tls_change(&self, broker: &Broker) -> Option<TlsChange> {
-        TlsChange::of_incremental(&broker.published().image, &broker.config(), self)
+    fn security_change(&self, broker: &Broker) -> Option<SecurityChange> {
+        SecurityChange::of_incremental(&broker.published().image, &broker.config(), self)
     }
 
     fn take_invalid(&mut self, index: usize, message: String) -> Option<IncrementalAlterConfigsResponse> {

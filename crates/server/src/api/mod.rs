@@ -48,6 +48,7 @@ mod list_groups;
 mod list_offsets;
 mod list_partition_reassignments;
 mod list_transactions;
+mod lists;
 mod metadata;
 mod metadata_quorum;
 mod new_leaders;
@@ -112,6 +113,7 @@ pub(crate) use describe_transactions::describe_transactions;
 use finished::{RequestInfo, Ticket};
 use guards::Guard;
 pub(crate) use list_transactions::list_transactions;
+use lists::Listing;
 use throttling::Throttle;
 pub(crate) use write_txn_markers::write_marker;
 
@@ -142,20 +144,20 @@ const ROWS: &[Row] = &[
     row::<FetchRequest>(),
     Row::new(FetchRequest::API_KEY, metadata_quorum::start_fetch).only_on_controllers(),
     row::<ListOffsetsRequest>(),
-    row::<MetadataRequest>(),
+    listing::<MetadataRequest>(),
     row::<OffsetCommitRequest>(),
-    row::<OffsetFetchRequest>(),
-    row::<FindCoordinatorRequest>(),
+    listing::<OffsetFetchRequest>(),
+    listing::<FindCoordinatorRequest>(),
     row::<JoinGroupRequest>(),
     row::<HeartbeatRequest>(),
     row::<LeaveGroupRequest>(),
     row::<SyncGroupRequest>(),
-    row::<DescribeGroupsRequest>(),
+    listing::<DescribeGroupsRequest>(),
     row::<ListGroupsRequest>(),
     row::<SaslHandshakeRequest>().on_controllers(),
     row::<ApiVersionsRequest>().on_controllers(),
     row::<CreateTopicsRequest>().on_controllers(),
-    row::<DeleteTopicsRequest>().on_controllers(),
+    listing::<DeleteTopicsRequest>().on_controllers(),
     row::<DeleteRecordsRequest>(),
     row::<InitProducerIdRequest>(),
     row::<OffsetForLeaderEpochRequest>(),
@@ -167,7 +169,7 @@ const ROWS: &[Row] = &[
     row::<DescribeAclsRequest>().on_controllers(),
     row::<CreateAclsRequest>().on_controllers(),
     row::<DeleteAclsRequest>().on_controllers(),
-    row::<DescribeConfigsRequest>().on_controllers(),
+    listing::<DescribeConfigsRequest>().on_controllers(),
     row::<AlterConfigsRequest>().on_controllers(),
     row::<AlterReplicaLogDirsRequest>(),
     row::<DescribeLogDirsRequest>(),
@@ -177,7 +179,7 @@ const ROWS: &[Row] = &[
     row::<RenewDelegationTokenRequest>().on_controllers(),
     row::<ExpireDelegationTokenRequest>().on_controllers(),
     row::<DescribeDelegationTokenRequest>().on_controllers(),
-    row::<DeleteGroupsRequest>(),
+    listing::<DeleteGroupsRequest>(),
     row::<ElectLeadersRequest>().on_controllers(),
     row::<IncrementalAlterConfigsRequest>().on_controllers(),
     row::<AlterPartitionReassignmentsRequest>().on_controllers(),
@@ -196,11 +198,11 @@ const ROWS: &[Row] = &[
     row::<EnvelopeRequest>().only_on_controllers(),
     row::<FetchSnapshotRequest>().only_on_controllers(),
     row::<DescribeClusterRequest>().on_controllers(),
-    row::<DescribeProducersRequest>(),
+    listing::<DescribeProducersRequest>(),
     row::<BrokerRegistrationRequest>().only_on_controllers(),
     row::<BrokerHeartbeatRequest>().only_on_controllers(),
     row::<UnregisterBrokerRequest>().on_controllers(),
-    row::<DescribeTransactionsRequest>(),
+    listing::<DescribeTransactionsRequest>(),
     row::<ListTransactionsRequest>(),
     row::<AllocateProducerIdsRequest>().only_on_controllers(),
     row::<ConsumerGroupHeartbeatRequest>(),
@@ -209,7 +211,7 @@ const ROWS: &[Row] = &[
     row::<PushTelemetryRequest>().unadvertised(),
     row::<AssignReplicasToDirsRequest>().only_on_controllers(),
     row::<ListConfigResourcesRequest>(),
-    row::<DescribeTopicPartitionsRequest>(),
+    listing::<DescribeTopicPartitionsRequest>(),
     row::<AddRaftVoterRequest>().on_controllers(),
     row::<RemoveRaftVoterRequest>().on_controllers(),
     row::<UpdateRaftVoterRequest>().only_on_controllers(),
@@ -225,6 +227,17 @@ fn start<R: Handle + Guard>(broker: &Arc<Broker>, call: Call, reader: Reader) ->
         ControlFlow::Continue(request) => request.start(broker, call),
         ControlFlow::Break(done) => Started::Done(done),
     }
+}
+
+/// Like [`row`], and closes the connection if the request lists too many resources.
+const fn listing<R: Handle + Guard + Listing>() -> Row {
+    Row::new(R::API_KEY, |broker, call, reader| match call.admit::<R>(broker, reader) {
+        ControlFlow::Continue(request) => match lists::check(&request, broker) {
+            Ok(()) => request.start(broker, call),
+            Err(reason) => Started::Done(Done::Close(reason)),
+        },
+        ControlFlow::Break(done) => Started::Done(done),
+    })
 }
 
 impl Row {
@@ -314,6 +327,11 @@ impl Call {
     /// Returns the client's current permissions.
     pub(crate) fn access(&self, broker: &Broker) -> Access {
         Access::of(broker, &self.peer, self.key)
+    }
+
+    /// Returns an error message for each item of the response. `None` for a large request, because the copies would multiply its size.
+    fn message_for_items(&self, message: String) -> Option<String> {
+        (self.request_bytes <= LARGE_REQUEST_BYTES).then_some(message)
     }
 
     /// Decodes the request and checks its [`Guard`]. Breaks with the result of a request that must not start.

@@ -77,6 +77,14 @@ impl Logins {
         })
     }
 
+    /// Rejects a new dynamic SASL setting on a node with SASL. Otherwise an operator could believe that a removed user is locked out.
+    pub(crate) fn check_unchanged(&self, current: &BrokerConfig, proposed: &BrokerConfig) -> Result<(), String> {
+        let is_new = |(key, value): &(&String, &String)| current.values().node.get(*key) != Some(*value);
+        let changed = proposed.values().node.iter().filter(is_new).find(|(key, _)| controller::is_sasl_setting(key));
+        let Some((key, _)) = changed.filter(|_| self.listeners.iter().any(Option::is_some)) else { return Ok(()) };
+        Err(format!("{key} cannot change while the node runs: set it in the properties file, and restart the node"))
+    }
+
     /// Returns `sasl.server.max.receive.size` of a listener by its name. 0 if it does not use SASL.
     pub(crate) fn request_bytes_max(&self, name: &str) -> usize {
         let listener = self.listeners.iter().flatten().find(|listener| listener.name == name);

@@ -129,18 +129,7 @@ impl Client {
 
     async fn try_send<R: Request>(&mut self, request: &R, version: i16) -> Option<()> {
         self.correlation_id += 1;
-        let header = RequestHeader {
-            request_api_key: R::API_KEY.0,
-            request_api_version: version,
-            correlation_id: self.correlation_id,
-            client_id: Some("test".to_owned()),
-        };
-        let mut writer = Writer::new();
-        encode_request_header(&header, &mut writer).expect("a header can be written");
-        request.encode(&mut writer, version).expect("the request can be written");
-        let body = writer.into_bytes();
-        let length = i32::try_from(body.len()).expect("the request is small").to_be_bytes();
-        self.stream.write_all(&[&length[..], &body].concat()).await.ok()
+        self.stream.write_all(&frame(request, version, self.correlation_id)).await.ok()
     }
 
     /// Receives the next response. None if the connection was closed.
@@ -171,6 +160,22 @@ impl Client {
     pub async fn create_topic(&mut self, name: &str, partitions: i32) -> i16 {
         self.try_create_topic(name, partitions).await.expect("the broker responds")
     }
+}
+
+/// Encodes a request with its header and its length.
+pub fn frame<R: Request>(request: &R, version: i16, correlation_id: i32) -> Vec<u8> {
+    let header = RequestHeader {
+        request_api_key: R::API_KEY.0,
+        request_api_version: version,
+        correlation_id,
+        client_id: Some("test".to_owned()),
+    };
+    let mut writer = Writer::new();
+    encode_request_header(&header, &mut writer).expect("a header can be written");
+    request.encode(&mut writer, version).expect("the request can be written");
+    let body = writer.into_bytes();
+    let length = i32::try_from(body.len()).expect("the request is small").to_be_bytes();
+    [&length[..], &body].concat()
 }
 
 /// Returns a batch with one record. `producer` contains the producer id and the first sequence number.
