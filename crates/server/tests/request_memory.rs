@@ -9,7 +9,7 @@ use protocol::messages::{self as m, ProduceRequest};
 use protocol::{Records, Request};
 use server::Server;
 use support::Client;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::sync::Mutex;
 
@@ -61,7 +61,9 @@ async fn amplification<R: Request>(server: &Server, request: R, version: i16) ->
     MEMORY.reset_peak_usage();
     let before = MEMORY.current_usage();
     stream.write_all(&frame).await.expect("the broker reads the request");
-    let is_answered = stream.read_i32().await.is_ok();
+    stream.shutdown().await.expect("the connection is open");
+    // The end of the connection shows that the broker has released the response, which would otherwise lower the next measurement.
+    let is_answered = tokio::io::copy(&mut stream, &mut tokio::io::sink()).await.is_ok_and(|bytes| bytes > 0);
     (MEMORY.peak_usage().saturating_sub(before) / frame.len(), is_answered)
 }
 
