@@ -61,6 +61,7 @@ mod error;
 mod events;
 mod features;
 mod format;
+mod history;
 mod listener;
 mod load;
 mod log_writer;
@@ -84,6 +85,7 @@ pub use features::FeatureError;
 pub use format::{
     DirectoryKind, Endpoint, FormatError, Formatted, FormattedDirectory, Formatting, InitialVoter, VoterSet, format,
 };
+pub use history::PastBatch;
 pub use listener::{CommittedImage, MetadataListener};
 pub use network::{Address, QuorumNetwork};
 pub use requests::RequestContext;

@@ -22,6 +22,7 @@ use crate::api::AutomaticTopics;
 use crate::audit::AuditTrail;
 use crate::broker_channel::BrokerChannel;
 use crate::certificates::Certificates;
+use crate::changes::ChangeLog;
 use crate::client_metrics::ClientMetrics;
 use crate::controller_channel::ControllerChannel;
 use crate::directories::Directories;
@@ -105,6 +106,8 @@ pub struct Broker {
     pub(crate) client_metrics: ClientMetrics,
     /// None if the audit trail is off.
     pub(crate) audit: Option<Arc<AuditTrail>>,
+    /// None if the program has no console.
+    pub(crate) changes: Option<Arc<ChangeLog>>,
     pub(crate) quotas: Arc<Quotas>,
     pub(crate) logins: Logins,
     pub(crate) meters: Meters,
@@ -234,6 +237,15 @@ impl Broker {
     /// Returns the name of a listener by its index.
     pub(crate) fn listener_name(&self, listener: usize) -> &str {
         self.listeners.get(listener).map_or("", |(name, _)| name)
+    }
+
+    /// Returns the index of the inter-broker listener. None on a node that is not a broker.
+    pub(crate) fn inter_broker_listener(&self) -> Option<usize> {
+        let config = self.config.load();
+        let is_it = |(name, kind): &(String, Listener)| {
+            *kind == Listener::Broker && *name == config.network.inter_broker_listener
+        };
+        self.listeners.iter().position(is_it)
     }
 
     /// Returns the endpoint of a broker for clients that connect through this listener.

@@ -14,21 +14,34 @@ use tokio::time::timeout;
 
 use crate::Broker;
 use crate::connection_pool::{ConnectionPool, Destination};
+use crate::inspection::wire::{BROKER_CLIENT_ID, Kind};
 use crate::outgoing::Route;
 
 /// The limit for the requests in flight, for each broker and API.
 const CONNECTIONS_MAX: usize = 64;
+/// The same limit for each kind of Inspect.
+const INSPECTIONS_MAX: usize = 8;
 /// The time for a request, with the wait for a connection. Clients wait 30 seconds by default, and must receive an error before that.
 const TIMEOUT: Duration = Duration::from_secs(25);
 
 /// The connections to other brokers, by node id and API.
 #[derive(Default)]
-pub(crate) struct BrokerChannel(Mutex<BTreeMap<(i32, ApiKey), Arc<ConnectionPool>>>);
+pub(crate) struct BrokerChannel {
+    pools: Mutex<BTreeMap<(i32, ApiKey), Arc<ConnectionPool>>>,
+    /// Each kind of Inspect has its own connections, so that searches for messages do not delay the sample.
+    inspection_pools: Mutex<BTreeMap<(i32, Kind), Arc<ConnectionPool>>>,
+}
 
 impl BrokerChannel {
     fn pool(&self, node_id: i32, key: ApiKey) -> Arc<ConnectionPool> {
         let new = || Arc::new(ConnectionPool::new(Route::InterBroker, CONNECTIONS_MAX));
-        Arc::clone(self.0.lock().entry((node_id, key)).or_insert_with(new))
+        Arc::clone(self.pools.lock().entry((node_id, key)).or_insert_with(new))
+    }
+
+    pub(crate) fn inspection_pool(&self, node_id: i32, kind: Kind) -> Arc<ConnectionPool> {
+        let new =
+            || Arc::new(ConnectionPool::new(Route::InterBroker, INSPECTIONS_MAX).with_client_id(BROKER_CLIENT_ID));
+        Arc::clone(self.inspection_pools.lock().entry((node_id, kind)).or_insert_with(new))
     }
 }
 
@@ -38,13 +51,23 @@ impl Broker {
     /// # Errors
     /// `NETWORK_EXCEPTION` if there is no response. The request may still take effect.
     pub(crate) async fn ask_broker<R: Request>(&self, node_id: i32, request: &R) -> Result<R::Response, ErrorCode> {
+        self.ask_through(&self.broker_channel.pool(node_id, R::API_KEY), node_id, request, TIMEOUT).await
+    }
+
+    /// Like [`ask_broker`](Broker::ask_broker), with other connections and another time limit.
+    pub(crate) async fn ask_through<R: Request>(
+        &self,
+        pool: &ConnectionPool,
+        node_id: i32,
+        request: &R,
+        time_limit: Duration,
+    ) -> Result<R::Response, ErrorCode> {
         let destination = self.destination(node_id).ok_or(ErrorCode::NetworkException)?;
-        let pool = self.broker_channel.pool(node_id, R::API_KEY);
-        let exchange = async { pool.lease(self, &destination).await?.call(request, TIMEOUT).await };
+        let exchange = async { pool.lease(self, &destination).await?.call(request, time_limit).await };
         let (mut published, mut stopping) = (self.published.clone(), self.stopping.clone());
         let reason = tokio::select! {
             biased;
-            outcome = timeout(TIMEOUT, exchange) => match outcome {
+            outcome = timeout(time_limit, exchange) => match outcome {
                 Ok(Ok(response)) => return Ok(response),
                 Ok(Err(error)) => error.to_string(),
                 Err(_) => "it did not respond in time".to_owned(),

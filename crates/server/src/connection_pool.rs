@@ -24,6 +24,8 @@ pub(crate) struct Destination {
 /// Opens connections on demand, and keeps them for later requests.
 pub(crate) struct ConnectionPool {
     route: Route,
+    /// `None` stands for the node id.
+    client_id: Option<&'static str>,
     permits: Semaphore,
     /// Connections without a request in flight.
     idle: Mutex<Vec<(Destination, Connection)>>,
@@ -31,13 +33,18 @@ pub(crate) struct ConnectionPool {
 
 impl ConnectionPool {
     pub(crate) fn new(route: Route, connections_max: usize) -> ConnectionPool {
-        ConnectionPool { route, permits: Semaphore::new(connections_max), idle: Mutex::default() }
+        ConnectionPool { route, client_id: None, permits: Semaphore::new(connections_max), idle: Mutex::default() }
+    }
+
+    pub(crate) fn with_client_id(self, client_id: &'static str) -> ConnectionPool {
+        ConnectionPool { client_id: Some(client_id), ..self }
     }
 
     /// Returns a connection for one request. Waits while all connections are in use.
     pub(crate) async fn lease(&self, broker: &Broker, destination: &Destination) -> Result<Lease<'_>, ClientError> {
         let _permit = self.permits.acquire().await.expect("the pool never closes its semaphore");
-        let options = || broker.client_options(self.route, broker.node_id.to_string(), CONNECT_TIMEOUT);
+        let client_id = || self.client_id.map_or_else(|| broker.node_id.to_string(), str::to_owned);
+        let options = || broker.client_options(self.route, client_id(), CONNECT_TIMEOUT);
         let connection = match self.take(destination) {
             Some(connection) => connection,
             None => Connection::open(&destination.address.to_string(), options()).await?,
@@ -63,8 +70,11 @@ pub(crate) struct Lease<'a> {
 
 impl Lease<'_> {
     pub(crate) async fn call<R: Request>(self, request: &R, timeout: Duration) -> Result<R::Response, ClientError> {
-        let response = self.connection.call_within(request, R::MAX_VERSION, timeout).await?;
-        self.pool.idle.lock().push((self.destination, self.connection));
-        Ok(response)
+        let response = self.connection.call_within(request, R::MAX_VERSION, timeout).await;
+        // An unsupported request was not sent.
+        if matches!(response, Ok(_) | Err(ClientError::UnsupportedApi(_))) {
+            self.pool.idle.lock().push((self.destination, self.connection));
+        }
+        response
     }
 }

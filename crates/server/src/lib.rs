@@ -13,6 +13,7 @@
 //! | client quotas | `quotas`, `api::throttling` |
 //! | the audit trail | [`audit`], `api::auditing` |
 //! | metrics, traces and the HTTP endpoints | `meters`, `metrics`, `traces`, [`http`] |
+//! | the console's access to the broker, and the list of changes | [`inspection`], `api::inspect`, `changes` |
 //! | registration, heartbeats, fencing and controlled shutdown | `membership` |
 //! | startup and shutdown of a broker | [`Server`] |
 
@@ -20,6 +21,7 @@ pub mod audit;
 pub mod coordinators;
 pub mod groups;
 pub mod http;
+pub mod inspection;
 pub mod network;
 
 mod access;
@@ -30,6 +32,7 @@ mod broker;
 mod broker_channel;
 mod caches;
 mod certificates;
+mod changes;
 mod client_metrics;
 mod connection_limits;
 mod connection_pool;

@@ -5,7 +5,7 @@ mod denial;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use authorizer::{Check, ResourceType, Subject, Verdict};
+use authorizer::{CLUSTER_NAME, Check, Operation, ResourceType, Subject, Verdict};
 use config::Authorization;
 use futures::FutureExt;
 use host::Clock;
@@ -100,6 +100,13 @@ impl Access {
     /// Whether a check passes for the resource with this name. Does not log: use it for items that a list omits.
     pub(crate) fn allows(&self, check: Check, name: &str) -> bool {
         self.0.as_ref().is_none_or(|client| client.verdict(check, name) == Verdict::Allowed)
+    }
+
+    /// Whether the ACLs allow an operation on a resource. Does not log. The cluster needs no name.
+    pub(crate) fn allows_operation(&self, operation: Operation, resource: ResourceType, name: &str) -> bool {
+        let name = if resource == ResourceType::Cluster { CLUSTER_NAME } else { name };
+        let is_allowed = |subject: Subject<'_>| subject.decide(resource, name, operation) == Verdict::Allowed;
+        self.0.as_ref().is_none_or(|client| client.subject().is_some_and(is_allowed))
     }
 
     /// Checks the resource with this name, and logs a denial. A check of the cluster ignores the name.

@@ -6,7 +6,7 @@ use protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey,
 use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use protocol::{ApiKey, DecodeError, ErrorCode, Message, Reader};
 
-use super::{Call, Handle, Row, rows_on};
+use super::{Call, Handle, Row, inspect, rows_on};
 use crate::Broker;
 use crate::network::{Done, Software, Started};
 
@@ -85,8 +85,9 @@ fn supported(broker: &Broker, call: &Call) -> ApiVersionsResponse {
     // `kraft.version` is not in the metadata records. Like all features, it is omitted at level 0.
     let kraft_version = Some(("kraft.version", broker.quorum.kraft_version())).filter(|(_, level)| *level > 0);
     let shown = |feature: &(&str, i16, i16)| feature.1 > 0 || call.version >= LEVEL_ZERO_SINCE;
+    let apis = rows_on(call.listener).filter(|row| row.advertised).map(|row| advertised(broker, row));
     ApiVersionsResponse {
-        api_keys: rows_on(call.listener).filter(|row| row.advertised).map(|row| advertised(broker, row)).collect(),
+        api_keys: apis.chain(inspect::advertised(broker, call)).collect(),
         supported_features: metadata::served_features().filter(shown).map(feature).collect(),
         finalized_features: committed.image.features.iter().chain(kraft_version).filter_map(finalized).collect(),
         finalized_features_epoch: committed.offset - 1,

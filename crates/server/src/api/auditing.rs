@@ -4,6 +4,7 @@
 
 mod cluster;
 mod groups;
+mod noting;
 mod security;
 mod settings;
 mod topics;
@@ -18,6 +19,7 @@ use protocol::messages::{self as m, CreateTopicsRequest, CreateTopicsResponse, O
 use protocol::{ApiKey, Message, Reader, Request, Uuid};
 use quorum::CommittedImage;
 
+pub(super) use self::noting::Noting;
 use super::{Call, envelope};
 use crate::audit::{AuditTrail, Entries, Forwarder, Origin, Resource, time_text};
 use crate::network::{Done, Peer, Started};
@@ -191,19 +193,31 @@ fn is_without_member(mut body: Reader, version: i16) -> bool {
 }
 
 /// Records the topics that the broker has created because of another request. Clients repeat failed attempts, so those are omitted.
+///
+/// `start_offset` is the high watermark of the metadata log before the creation.
 pub(super) fn record_automatic_topics(
     broker: &Broker,
     call: &Call,
     request: &CreateTopicsRequest,
     response: &CreateTopicsResponse,
+    start_offset: i64,
 ) {
-    let Some(trail) = &broker.audit else { return };
     let results = response.topics.iter().filter(|result| result.error_code == 0);
     let results: BTreeMap<&str, _> = results.map(|result| (&*result.name, result)).collect();
     for topic in &request.topics {
         let Some(result) = results.get(&*topic.name) else { continue };
         let (resource, change) = topics::creation(topic, Some(result));
-        trail.record(origin(broker, call, None), 0, Box::new(|entries| entries.add(resource, change, Some(0))));
+        let describe = Box::new(|entries: &mut Entries<'_>| entries.add(resource, change, Some(0)));
+        if let Some(changes) = &broker.changes {
+            changes.note_request(
+                origin(broker, call, None),
+                start_offset..broker.quorum.high_watermark(),
+                describe.clone(),
+            );
+        }
+        if let Some(trail) = &broker.audit {
+            trail.record(origin(broker, call, None), 0, describe);
+        }
     }
 }
 

@@ -53,6 +53,7 @@ pub(super) enum Creator {
 pub(super) async fn create(broker: &Arc<Broker>, call: &Call, creator: Creator, names: Vec<String>) {
     if broker.is_active_controller() {
         let request = request(broker, names);
+        let start_offset = broker.quorum.high_watermark();
         let decided = broker.change(|context, _| {
             let decision = controller::create_topics(context, &request);
             match creator {
@@ -61,7 +62,7 @@ pub(super) async fn create(broker: &Arc<Broker>, call: &Call, creator: Creator, 
             }
         });
         return match decided.await {
-            Ok(response) => report(broker, call, &request, &response),
+            Ok(response) => report(broker, call, &request, &response, start_offset),
             Err(error) => tracing::warn!(%error, "cannot create topics automatically"),
         };
     }
@@ -79,17 +80,24 @@ fn request(broker: &Broker, names: Vec<String>) -> CreateTopicsRequest {
 }
 
 async fn forward(broker: Arc<Broker>, call: Call, creator: Creator, request: CreateTopicsRequest) {
+    let start_offset = broker.quorum.high_watermark();
     let response = match creator {
         Creator::Client => forward_change(&request, &broker, &call).await,
         Creator::Broker => send_change(&request, &broker).await,
     };
-    report(&broker, &call, &request, &response);
+    report(&broker, &call, &request, &response, start_offset);
     request.topics.iter().for_each(|topic| broker.automatic_topics.release(&topic.name));
 }
 
 /// Records the new topics in the audit trail, and logs the failures.
-fn report(broker: &Broker, call: &Call, request: &CreateTopicsRequest, response: &CreateTopicsResponse) {
-    record_automatic_topics(broker, call, request, response);
+fn report(
+    broker: &Broker,
+    call: &Call,
+    request: &CreateTopicsRequest,
+    response: &CreateTopicsResponse,
+    start_offset: i64,
+) {
+    record_automatic_topics(broker, call, request, response, start_offset);
     let exists = |code: i16| matches!(code.into(), ErrorCode::None | ErrorCode::TopicAlreadyExists);
     response.topics.iter().filter(|topic| !exists(topic.error_code)).for_each(|topic| log_uncreated(broker, topic));
 }

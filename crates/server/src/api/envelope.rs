@@ -1,7 +1,7 @@
 //! Envelope (KIP-590): a client's request with its principal and address, which a broker forwards to the active controller.
 
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::FutureExt;
@@ -41,12 +41,8 @@ fn open(envelope: EnvelopeRequest, broker: &Arc<Broker>, outer: &Call) -> Result
     let mut reader = Reader::new(envelope.request_data);
     let header = decode_request_header(&mut reader).map_err(|_| ErrorCode::UnsupportedVersion)?;
     let peer = Peer {
-        address: SocketAddr::new(address, 0),
-        identity,
-        software: OnceLock::new(),
-        session: None,
-        rejected_batches: Default::default(),
-        ..*outer.peer
+        connection_id: outer.peer.connection_id,
+        ..Peer::without_connection(SocketAddr::new(address, 0), outer.peer.listener, identity)
     };
     let call =
         Call { is_in_envelope: true, ..Call::new(header, Arc::new(peer), Listener::Controller, outer.request_bytes) };
@@ -60,14 +56,14 @@ fn open(envelope: EnvelopeRequest, broker: &Arc<Broker>, outer: &Call) -> Result
     Ok((call.key, row.ok_or(ErrorCode::UnsupportedVersion)?.run(broker, call, reader, Some(&outer.peer))))
 }
 
-fn decode_principal(bytes: Bytes) -> Option<Identity> {
+pub(super) fn decode_principal(bytes: Bytes) -> Option<Identity> {
     let mut reader = Reader::new(bytes);
     let version = reader.i16().ok()?;
     let data = DefaultPrincipalData::decode(&mut reader, version).ok()?;
     Some(Identity { principal: Principal::new(&data.r#type, &data.name), is_from_token: data.token_authenticated })
 }
 
-fn decode_address(bytes: &[u8]) -> Option<IpAddr> {
+pub(super) fn decode_address(bytes: &[u8]) -> Option<IpAddr> {
     <[u8; 4]>::try_from(bytes).map(IpAddr::from).or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()
 }
 
@@ -107,10 +103,15 @@ fn seal<R: Request>(request: &R, call: &Call) -> Result<EnvelopeRequest, EncodeE
     let mut writer = Writer::new();
     encode_request_header(&header, &mut writer)?;
     request.encode(&mut writer, call.version)?;
-    let client_host_address = encode_address(call.peer.address.ip());
+    around(writer.into_bytes(), &call.peer)
+}
+
+/// Returns the envelope for a client's frame without its length.
+pub(super) fn around(request_data: Bytes, client: &Peer) -> Result<EnvelopeRequest, EncodeError> {
+    let client_host_address = encode_address(client.address.ip());
     Ok(EnvelopeRequest {
-        request_data: writer.into_bytes(),
-        request_principal: Some(encode_principal(&call.peer.identity)?),
+        request_data,
+        request_principal: Some(encode_principal(&client.identity)?),
         client_host_address,
     })
 }
@@ -134,7 +135,7 @@ fn encode_address(address: IpAddr) -> Bytes {
     }
 }
 
-pub(super) fn decode_response<R: Request>(bytes: Bytes, version: i16) -> Result<R::Response, DecodeError> {
+pub(crate) fn decode_response<R: Request>(bytes: Bytes, version: i16) -> Result<R::Response, DecodeError> {
     let mut reader = Reader::new(bytes);
     decode_response_header(&mut reader, R::API_KEY, version)?;
     R::Response::decode(&mut reader, version)

@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use coordinator::{Caller, Reply, Request};
 use host::Random;
+use protocol::ErrorCode;
 use protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 
 use super::{Call, Handle};
-use crate::Broker;
 use crate::coordinators::error_code_of;
 use crate::network::Started;
+use crate::{Broker, changes};
 
 impl Handle for JoinGroupRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
@@ -22,10 +23,19 @@ impl Handle for JoinGroupRequest {
         if let Some(reason) = self.reason.as_deref() {
             tracing::debug!(group = self.group_id, member = self.member_id, reason, "a member joins a group");
         }
+        let newcomer =
+            self.member_id.is_empty().then(|| (Arc::clone(broker), self.group_id.clone(), Arc::clone(&call.client_id)));
         let reply = broker.groups.request(Request::JoinGroup { version: call.version, caller, request: self });
         call.settling(async move {
             match reply.await {
-                Ok(Reply::JoinGroup(response)) => response,
+                Ok(Reply::JoinGroup(response)) => {
+                    let is_admitted =
+                        matches!(response.error_code.into(), ErrorCode::None | ErrorCode::MemberIdRequired);
+                    if let Some((broker, group, client_id)) = newcomer.filter(|_| is_admitted) {
+                        changes::note_join(&broker, &group, &client_id);
+                    }
+                    response
+                }
                 other => JoinGroupResponse {
                     error_code: error_code_of(&other),
                     protocol_name: Some(String::new()),

@@ -41,6 +41,7 @@ mod guards;
 mod heartbeat;
 mod incremental_alter_configs;
 mod init_producer_id;
+pub(crate) mod inspect;
 mod join_group;
 mod leave_group;
 mod list_config_resources;
@@ -106,7 +107,7 @@ use protocol::{
 use tokio::time::Instant;
 
 pub(crate) use add_partitions_to_txn::add_partitions_to_txn;
-use auditing::Recording;
+use auditing::{Noting, Recording};
 pub(crate) use automatic_topics::AutomaticTopics;
 use cluster_view::ClusterView;
 pub(crate) use describe_transactions::describe_transactions;
@@ -120,6 +121,7 @@ pub(crate) use write_txn_markers::write_marker;
 use crate::Broker;
 use crate::access::Access;
 use crate::client_metrics::Client;
+use crate::inspection::wire::INSPECT;
 use crate::long_work::{self, LARGE_REQUEST_BYTES};
 use crate::membership::active_controller;
 use crate::network::{
@@ -259,15 +261,27 @@ impl Row {
         Row { advertised: false, ..self }
     }
 
-    /// Starts a request, and records it in the audit trail. `forwarder` is the sender of its envelope.
+    /// Starts a request, and records it in the audit trail and the list of changes. `forwarder` is the sender of its envelope.
     fn run(&self, broker: &Arc<Broker>, call: Call, reader: Reader, forwarder: Option<&Peer>) -> Started {
-        match Recording::begin(broker, &call, &reader, forwarder) {
+        let noting = Noting::begin(broker, &call, &reader);
+        let started = match Recording::begin(broker, &call, &reader, forwarder) {
             Some(recording) => {
                 let (start, broker) = (self.start, Arc::clone(broker));
                 recording.run(move || start(&broker, call, reader))
             }
             None => (self.start)(broker, call, reader),
+        };
+        match noting {
+            Some(noting) => noting.follow(started),
+            None => started,
         }
+    }
+
+    /// Like [`run`](Row::run), but a large request does not block the other connections of its worker thread.
+    fn run_in_turn(&self, broker: &Arc<Broker>, call: Call, reader: Reader, forwarder: Option<&Peer>) -> Started {
+        let is_long = call.request_bytes > LARGE_REQUEST_BYTES && self.key != ApiKey::PRODUCE;
+        let start = || self.run(broker, call, reader, forwarder);
+        if is_long { long_work::run_blocking(start) } else { start() }
     }
 
     /// Returns the versions in the schema. An unstable latest version needs `unstable.api.versions.enable`.
@@ -457,6 +471,9 @@ impl Requests {
         let header = decode_request_header(&mut reader)?;
         let mut call = Call::new(header, Arc::clone(peer), self.broker.listener_kind(peer.listener), request_bytes);
         tracing::trace!(api = %call.key, version = call.version, client = &*call.client_id, "request");
+        if call.key == INSPECT && inspect::is_offered(&self.broker, &call) {
+            return inspect::start(&self.broker, call, reader);
+        }
         let served = rows_on(call.listener).find(|row| row.key == call.key);
         let Some(row) = served else {
             return Err(CloseReason(format!("{} is not supported on this listener", call.key)));
@@ -472,9 +489,7 @@ impl Requests {
         call.throttle = Throttle::of(&self.broker, &call);
         *ticket = Some(RequestInfo { key, version, client_id, request_bytes, throttle: call.throttle.clone() });
         if row.versions(&self.broker).contains(call.version) {
-            let start = || row.run(&self.broker, call, reader, None);
-            let is_long = request_bytes > LARGE_REQUEST_BYTES && row.key != ApiKey::PRODUCE;
-            return Ok(if is_long { long_work::run_blocking(start) } else { start() });
+            return Ok(row.run_in_turn(&self.broker, call, reader, None));
         }
         match call.key {
             ApiKey::API_VERSIONS => Ok(Started::Done(api_versions::unsupported(&self.broker, &call))),

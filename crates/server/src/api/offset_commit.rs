@@ -14,6 +14,7 @@ use protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 use super::{Call, Handle};
 use crate::Broker;
 use crate::access::Access;
+use crate::changes::PossibleReset;
 use crate::coordinators::error_code_of;
 use crate::network::Started;
 
@@ -23,13 +24,22 @@ const TOPIC_IDS_SINCE: i16 = 10;
 impl Handle for OffsetCommitRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
         let version = call.version;
-        let send = |request| broker.groups.request(Request::OffsetCommit { version, request });
+        let send = |request| {
+            let reset = PossibleReset::begin(broker, &call.peer, &request);
+            let reply = broker.groups.request(Request::OffsetCommit { version, request });
+            async move {
+                let reply = reply.await;
+                OptionFuture::from(reset.map(|reset| Box::pin(reset.finish(&reply)))).await;
+                reply
+            }
+        };
         let rules = TopicRules {
             with_ids: version >= TOPIC_IDS_SINCE,
             access: call.access(broker),
             check: checks::offset_commit::TOPIC,
         };
-        call.settling(commit(&broker.published().image, &rules, self, send))
+        let response = commit(&broker.published().image, &rules, self, send);
+        call.settling(response)
     }
 }
 

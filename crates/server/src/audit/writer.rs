@@ -30,7 +30,7 @@ pub(super) struct Writer {
 
 /// Receives the entries of a request.
 pub(crate) struct Entries<'a> {
-    writer: &'a mut Writer,
+    sink: &'a mut dyn FnMut(Entry),
     origin: Origin,
     /// False if the request has no response. All outcomes are then unknown.
     pub(crate) is_answered: bool,
@@ -38,6 +38,13 @@ pub(crate) struct Entries<'a> {
 }
 
 impl Entries<'_> {
+    /// Passes the entries of a request to `sink`. Returns false if some exceed the limits.
+    pub(crate) fn describe(origin: Origin, describe: Describe, sink: &mut dyn FnMut(Entry)) -> bool {
+        let mut entries = Entries { sink, origin, is_answered: true, rejections: 0 };
+        describe(&mut entries);
+        entries.rejections <= REJECTIONS_MAX
+    }
+
     /// Returns the principal of the request.
     pub(crate) fn principal(&self) -> &str {
         &self.origin.principal
@@ -50,7 +57,7 @@ impl Entries<'_> {
         if self.admits(outcome) {
             let error = error.filter(|error| error.is_error()).map(|error| error.name().to_owned());
             let entry = Entry { origin: self.origin.clone(), resource, change, outcome, error };
-            self.writer.push(&Line::Entry(Box::new(entry)));
+            (self.sink)(entry);
         }
     }
 
@@ -94,10 +101,8 @@ impl Writer {
     }
 
     fn describe(&mut self, origin: Origin, describe: Describe) {
-        let mut entries = Entries { writer: self, origin, is_answered: true, rejections: 0 };
-        describe(&mut entries);
-        let is_incomplete = entries.rejections > REJECTIONS_MAX;
-        self.progress.lost_requests.fetch_add(u64::from(is_incomplete), Ordering::Relaxed);
+        let is_complete = Entries::describe(origin, describe, &mut |entry| self.push(&Line::Entry(Box::new(entry))));
+        self.progress.lost_requests.fetch_add(u64::from(!is_complete), Ordering::Relaxed);
     }
 
     fn push(&mut self, line: &Line) {

@@ -1,4 +1,4 @@
-//! The HTTP endpoints for operators: metrics, health and cache contents. There is no authentication.
+//! The HTTP endpoints for operators. Only the console has a login.
 //!
 //! | path | response |
 //! |---|---|
@@ -6,9 +6,14 @@
 //! | `/health/live` | 200 while the process responds |
 //! | `/health/ready` | 200 while the broker serves clients, otherwise 503 with the reasons |
 //! | `/cache` | JSON: the location of each partition's bytes, and the sources of each reader |
+//! | all others | the console, if the program provides it |
 
+mod connections;
+mod console_limits;
 mod routes;
 mod serve;
+mod start;
 
-pub(crate) use routes::router;
 pub(crate) use serve::HttpListener;
+pub(crate) use start::start;
+pub use start::{Console, DEFAULT_PORT};

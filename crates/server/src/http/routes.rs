@@ -16,7 +16,7 @@ use crate::{caches, metrics};
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 /// Returns the routes of a broker.
-pub(crate) fn router(status: Arc<BrokerStatus>) -> Router {
+pub(super) fn router(status: Arc<BrokerStatus>) -> Router {
     Router::new()
         .route("/metrics", get(metrics))
         .route("/cache", get(cache))

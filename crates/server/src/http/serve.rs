@@ -1,30 +1,47 @@
 //! An HTTP server for a few clients, with limits on its resources.
 
-use std::collections::VecDeque;
+use std::convert::Infallible;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::Router;
+use axum::body::Body;
+use axum::http::{HeaderValue, Request, header};
+use axum::response::Response;
+use host::threads::Mutex;
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
+use net::Stream;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::task::{AbortHandle, JoinHandle, JoinSet};
+use tokio::task::{JoinHandle, JoinSet};
+use tokio::time::{Instant, sleep, timeout};
 
-/// The limit for connections. A new connection replaces one without a current request, or waits if there is none.
-const CONNECTIONS_MAX: usize = 64;
-/// The timeout for the header of a request, and for an idle connection.
+use super::connections::{Busy, Connections, Stage};
+use crate::inspection::HttpPeer;
+use crate::network::ListenerTls;
+
+/// The timeout for the TLS handshake, for the header of a request, and for an idle connection.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
-/// The longest lifetime of a connection, so that slow readers do not block others.
+/// After this time, a connection closes as soon as its response is complete.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(60);
+/// The time for that last response.
+const LAST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
+/// The kernel closes a connection whose client accepts no bytes for this time, in milliseconds.
+const STALL_TIMEOUT_MS: u32 = 30_000;
 /// The largest header of a request, in bytes.
 const HEADER_BYTES_MAX: usize = 16 * 1024;
 const HEADERS_MAX: usize = 64;
 /// The pause after a failed accept. Usually the process has no free file descriptors, and some are released soon.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// The interval at which a new connection checks for room.
+const ROOM_PAUSE: Duration = Duration::from_millis(5);
 
 /// A running HTTP listener. Dropping it stops the server.
 pub(crate) struct HttpListener {
@@ -32,13 +49,24 @@ pub(crate) struct HttpListener {
     task: JoinHandle<()>,
 }
 
+/// The state that all connections share.
+struct Site {
+    routes: TowerToHyperService<Router>,
+    tls: Option<Arc<ListenerTls>>,
+    /// Whether a new connection waits for room. Connections then close after their response.
+    is_crowded: AtomicBool,
+}
+
 impl HttpListener {
-    /// Binds a listener and starts serving.
-    pub(crate) async fn start(host: &str, port: u16, router: Router) -> std::io::Result<HttpListener> {
-        let host = if host.is_empty() { "0.0.0.0" } else { host };
-        let listener = TcpListener::bind((host, port)).await?;
-        let address = listener.local_addr()?;
-        Ok(HttpListener { address, task: tokio::spawn(accept_all(listener, router)) })
+    /// Starts serving on a bound listener.
+    pub(crate) fn start(
+        listener: TcpListener,
+        address: SocketAddr,
+        router: Router,
+        tls: Option<Arc<ListenerTls>>,
+    ) -> HttpListener {
+        let site = Site { routes: TowerToHyperService::new(router), tls, is_crowded: AtomicBool::new(false) };
+        HttpListener { address, task: tokio::spawn(accept_all(listener, Arc::new(site))) }
     }
 
     /// Returns the bound address.
@@ -53,89 +81,82 @@ impl Drop for HttpListener {
     }
 }
 
-async fn accept_all(listener: TcpListener, router: Router) {
+async fn accept_all(listener: TcpListener, site: Arc<Site>) {
     let mut served = JoinSet::new();
     let mut connections = Connections::default();
     loop {
-        let Ok((stream, _)) = listener.accept().await else {
-            tokio::time::sleep(ACCEPT_PAUSE).await;
+        let Ok((stream, address)) = listener.accept().await else {
+            sleep(ACCEPT_PAUSE).await;
             continue;
         };
         while served.try_join_next().is_some() {}
         while !connections.make_room() {
-            served.join_next().await;
+            site.is_crowded.store(true, Ordering::Relaxed);
+            let _ = timeout(ROOM_PAUSE, served.join_next()).await;
         }
-        let stage = Arc::new(Stage::default());
-        let serving = serve(stream, router.clone(), Arc::clone(&stage));
-        let end = served.spawn(async move { drop(tokio::time::timeout(CONNECTION_TIMEOUT, serving).await) });
-        connections.0.push_back(Connection { stage, end });
+        site.is_crowded.store(false, Ordering::Relaxed);
+        let stage = Arc::new(Mutex::new(Stage::New(Instant::now())));
+        let end = served.spawn(serve(stream, address, Arc::clone(&site), Arc::clone(&stage)));
+        connections.add(stage, end);
     }
 }
 
-/// The state of a connection.
-#[derive(Debug, Default)]
-struct Stage(AtomicU8);
-
-impl Stage {
-    /// No request was received yet.
-    const NEW: u8 = 0;
-    /// The last request was answered.
-    const IDLE: u8 = 1;
-    /// A request is being handled.
-    const BUSY: u8 = 2;
-
-    fn set(&self, stage: u8) {
-        self.0.store(stage, Ordering::Relaxed);
+async fn serve(socket: TcpStream, address: SocketAddr, site: Arc<Site>, stage: Arc<Mutex<Stage>>) {
+    let Some(stream) = site.open(socket).await else { return };
+    let peer = HttpPeer { address, uses_tls: site.tls.is_some() };
+    let service = service_fn(|request| Arc::clone(&site).respond(request, peer, Busy::begin(&stage)));
+    let mut connection = pin!(
+        http1::Builder::new()
+            .timer(TokioTimer::new())
+            .header_read_timeout(HEADER_TIMEOUT)
+            .max_headers(HEADERS_MAX)
+            .max_buf_size(HEADER_BYTES_MAX)
+            .serve_connection(TokioIo::new(stream), service)
+    );
+    let mut ended = timeout(CONNECTION_TIMEOUT, connection.as_mut()).await;
+    if ended.is_err() {
+        connection.as_mut().graceful_shutdown();
+        ended = timeout(LAST_RESPONSE_TIMEOUT, connection).await;
     }
-
-    fn is(&self, stage: u8) -> bool {
-        self.0.load(Ordering::Relaxed) == stage
-    }
-}
-
-struct Connection {
-    stage: Arc<Stage>,
-    end: AbortHandle,
-}
-
-/// The served connections, oldest first.
-#[derive(Default)]
-struct Connections(VecDeque<Connection>);
-
-impl Connections {
-    /// Makes room for a new connection: closes the oldest one without a request, otherwise the oldest idle one. Returns false if all are
-    /// handling requests.
-    fn make_room(&mut self) -> bool {
-        self.0.retain(|connection| !connection.end.is_finished());
-        if self.0.len() < CONNECTIONS_MAX {
-            return true;
-        }
-        let first = |stage| self.0.iter().position(|connection| connection.stage.is(stage));
-        let index = first(Stage::NEW).or_else(|| first(Stage::IDLE));
-        let connection = index.and_then(|index| self.0.remove(index));
-        connection.map(|connection| connection.end.abort()).is_some()
-    }
-}
-
-async fn serve(stream: TcpStream, router: Router, stage: Arc<Stage>) {
-    let routes = TowerToHyperService::new(router);
-    let staged = service_fn(move |request| {
-        stage.set(Stage::BUSY);
-        let (response, stage) = (routes.call(request), Arc::clone(&stage));
-        async move {
-            let response = response.await;
-            stage.set(Stage::IDLE);
-            response
-        }
-    });
-    let served = http1::Builder::new()
-        .timer(TokioTimer::new())
-        .header_read_timeout(HEADER_TIMEOUT)
-        .max_headers(HEADERS_MAX)
-        .max_buf_size(HEADER_BYTES_MAX)
-        .serve_connection(TokioIo::new(stream), staged)
-        .await;
-    if let Err(error) = served {
+    if let Ok(Err(error)) = ended {
         tracing::debug!(%error, "an HTTP connection ended");
     }
+}
+
+impl Site {
+    /// Returns `None` if the TLS handshake fails.
+    async fn open(&self, socket: TcpStream) -> Option<Stream> {
+        // A streamed page has many small writes.
+        let _ = socket.set_nodelay(true);
+        let _ = rustix::net::sockopt::set_tcp_user_timeout(&socket, STALL_TIMEOUT_MS);
+        match &self.tls {
+            Some(tls) => timeout(HEADER_TIMEOUT, tls.accept_http(Stream::Tcp(socket))).await.ok()?,
+            None => Some(Stream::Tcp(socket)),
+        }
+    }
+
+    async fn respond(
+        self: Arc<Self>,
+        mut request: Request<Incoming>,
+        peer: HttpPeer,
+        busy: Busy,
+    ) -> Result<Response, Infallible> {
+        request.extensions_mut().insert(peer);
+        let mut response = self.routes.call(request).await?;
+        if self.is_crowded.load(Ordering::Relaxed) {
+            response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+        }
+        Ok(holding(response, busy))
+    }
+}
+
+/// Keeps a guard until the body of a response is complete or abandoned.
+pub(super) fn holding(response: Response, guard: impl Send + 'static) -> Response {
+    // Unlike the other adapters, `map_err` keeps the length of the body.
+    response.map(|body| {
+        Body::new(body.map_err(move |error| {
+            let _held = &guard;
+            error
+        }))
+    })
 }

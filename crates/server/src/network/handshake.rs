@@ -1,5 +1,6 @@
 //! The TLS step of the gate.
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
@@ -15,6 +16,8 @@ pub struct ListenerTls {
     /// A renewal replaces it. Open connections keep their sessions.
     pub(crate) acceptor: ArcSwap<Acceptor>,
     handshakes: Handshakes,
+    /// The places for HTTPS, so that browsers do not delay Kafka clients.
+    http_handshakes: OnceLock<Handshakes>,
     full: AtomicU64,
     resumed: AtomicU64,
     failed: AtomicU64,
@@ -23,13 +26,27 @@ pub struct ListenerTls {
 impl ListenerTls {
     pub(crate) fn new(acceptor: Acceptor, handshakes: Handshakes) -> ListenerTls {
         let [full, resumed, failed] = Default::default();
-        ListenerTls { acceptor: ArcSwap::from_pointee(acceptor), handshakes, full, resumed, failed }
+        ListenerTls {
+            acceptor: ArcSwap::from_pointee(acceptor),
+            handshakes,
+            http_handshakes: OnceLock::new(),
+            full,
+            resumed,
+            failed,
+        }
     }
 
     /// Returns the number of handshakes by result.
     pub(crate) fn counts(&self) -> [(&'static str, u64); 3] {
         let counters = [("full", &self.full), ("resumed", &self.resumed), ("failed", &self.failed)];
         counters.map(|(result, counter)| (result, counter.load(Ordering::Relaxed)))
+    }
+
+    /// Performs the handshake of an HTTPS connection. Browsers abort it for an unknown authority, so a failure is no warning.
+    pub(crate) async fn accept_http(&self, stream: Stream) -> Option<Stream> {
+        let handshakes = self.http_handshakes.get_or_init(|| self.handshakes.sibling());
+        let accepted = self.acceptor.load_full().accept(stream, handshakes).await;
+        Some(accepted.inspect_err(|error| tracing::debug!(%error, "an HTTPS handshake failed")).ok()??.stream)
     }
 
     /// Performs the handshake, and gives the peer the principal of its certificate.

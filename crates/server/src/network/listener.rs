@@ -384,6 +384,7 @@ impl<S: Service> Spawner<S> {
             software: OnceLock::new(),
             session: None,
             rejected_batches: Default::default(),
+            forward_commits: Default::default(),
         };
         match &self.gate {
             Some(gate) => self.serve_behind(Arc::clone(gate), stream, peer, open),

@@ -43,7 +43,8 @@ pub(super) async fn log_in<S: Service>(
         if let Some(login) = session.lock().login() {
             let identity = Identity { principal: login.principal.clone(), is_from_token: login.is_from_token };
             let (software, session) = (OnceLock::clone(&peer.software), peer.session.clone());
-            return Ok(Peer { identity, software, session, rejected_batches: Default::default(), ..*peer });
+            let (rejected_batches, forward_commits) = Default::default();
+            return Ok(Peer { identity, software, session, rejected_batches, forward_commits, ..*peer });
         }
     }
 }

@@ -11,6 +11,7 @@ mod frame_error;
 mod gate;
 mod handshake;
 mod listener;
+mod loading;
 mod login;
 mod outbox;
 mod response;

@@ -5,6 +5,7 @@ use std::future::Future;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
+use std::sync::atomic::AtomicU8;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -128,6 +129,24 @@ pub struct Peer {
     /// None on a listener without SASL.
     pub(crate) session: Option<Arc<Mutex<Session>>>,
     pub(crate) rejected_batches: RejectedBatches,
+    /// The commits without a member that have moved offsets forward, in a row. They distinguish consumers from tools.
+    pub(crate) forward_commits: AtomicU8,
+}
+
+impl Peer {
+    /// Returns a client whose request arrives in another request, or from the console.
+    pub(crate) fn without_connection(address: SocketAddr, listener: usize, identity: Identity) -> Peer {
+        Peer {
+            address,
+            listener,
+            connection_id: u64::MAX,
+            identity,
+            software: OnceLock::new(),
+            session: None,
+            rejected_batches: RejectedBatches::default(),
+            forward_commits: AtomicU8::new(0),
+        }
+    }
 }
 
 /// The identity of a client.

@@ -19,6 +19,7 @@ use crate::access::Authorizer;
 use crate::assignments::Event;
 use crate::audit::AuditTrail;
 use crate::certificates::Certificates;
+use crate::changes::ChangeLog;
 use crate::client_metrics::ClientMetrics;
 use crate::directories::Directories;
 use crate::fetch_sessions::FetchSessions;
@@ -161,6 +162,7 @@ impl Assembly<'_> {
             fetch_sessions: FetchSessions::new(config.limits.fetch_sessions_max),
             client_metrics: ClientMetrics::default(),
             audit,
+            changes: options.console.map(|_| ChangeLog::new(&host)),
             quotas: Arc::new(Quotas::new(&config, Arc::clone(&host.clock))),
             logins,
             meters: Meters::new(listeners.len(), config.limits.queued_requests_max),

@@ -18,7 +18,7 @@ use tokio::task::{JoinHandle as JoinTask, JoinSet};
 
 pub use error::StartError;
 
-use crate::http::HttpListener;
+use crate::http::{Console, HttpListener};
 use crate::loggers::Loggers;
 use crate::membership::heartbeats::Heartbeats;
 use crate::network::Network;
@@ -41,6 +41,8 @@ pub struct ServerOptions {
     pub on_wait: Option<fn(&str)>,
     /// If set, the node takes the place of a dead node with the same node id, and formats its new log directories itself.
     pub replacement: Option<Replacement>,
+    /// With a console, the node notes changes for it, and the HTTP listener has a default address.
+    pub console: Option<Console>,
 }
 
 /// A running node.

@@ -15,8 +15,8 @@ use super::{Server, ServerOptions, StartError, log_dirs};
 use crate::assignments::{self, Event};
 use crate::audit::AuditTrail;
 use crate::certificates::{self, Certificates};
-use crate::http::{self, HttpListener};
-use crate::listeners::{BindError, Bound, Listeners};
+use crate::http;
+use crate::listeners::{Bound, Listeners};
 use crate::logins::Logins;
 use crate::membership::heartbeats::Heartbeats;
 use crate::membership::{active_controller, registration, single_node, stored_epoch, voters};
@@ -61,7 +61,8 @@ impl Server {
         let listeners = Listeners::bind(&*sockets, &config).await?;
         let audit = AuditTrail::start(&config, &host.clock)?;
         let status = BrokerStatus::new(Arc::clone(&host.clock));
-        let http = serve_http(&config, &status).await?;
+        // Health checks are available before the logs are loaded.
+        let http = http::start(&host, &config, &status, &certificates, options.console).await?;
         let directories = Arc::new(log_dirs::open(&host, &config, &loaded, &options)?);
         let cluster_id = loaded.directories.into_iter().next().map(|first| first.cluster_id).unwrap_or_default();
         let (event_sender, events) = unbounded_channel();
@@ -227,15 +228,6 @@ async fn close_connections(listeners: &mut [Bound]) -> Infallible {
     let close_all = async |bound: &mut Bound| while let Some(Ok(_)) = bound.acceptor.accept().await {};
     futures::future::join_all(listeners.iter_mut().map(close_all)).await;
     std::future::pending().await
-}
-
-/// Starts the HTTP listener, if it is enabled. It is available before the logs are loaded.
-async fn serve_http(config: &BrokerConfig, status: &Arc<BrokerStatus>) -> Result<Option<HttpListener>, StartError> {
-    let Some((host, port)) = &config.monitoring.http_listener else { return Ok(None) };
-    let started = HttpListener::start(host, *port, http::router(Arc::clone(status))).await;
-    let listener = started.map_err(|source| BindError::http(host, *port, source))?;
-    tracing::info!(address = %listener.address(), "serving metrics and health");
-    Ok(Some(listener))
 }
 
 /// Starts the log cleaner threads, unless the log cleaner is disabled.

@@ -1,0 +1,132 @@
+//! The requests of the console: those of viewers on this broker, and Inspect from the console of another broker.
+//!
+//! Inspect can name any principal, so its sender must pass three checks. It must use the inter-broker listener, have ClusterAction, and know
+//! the incarnation id of a registered broker. Without the last check, any user of a cluster without ACLs could forge audit entries.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use authorizer::checks;
+use bytes::Bytes;
+use protocol::messages::api_versions_response::ApiVersion;
+use protocol::messages::{EnvelopeRequest, RequestHeader};
+use protocol::{
+    EncodeError, ErrorCode, Listener, Message, Reader, Request, Secret, Writer, decode_request_header,
+    encode_request_header,
+};
+use tokio::time::{Instant, sleep_until};
+
+pub(crate) use super::envelope::decode_response as decode;
+use super::{Call, Throttle, envelope, rows_on};
+use crate::inspection::CLIENT_ID;
+use crate::inspection::wire::{BROKER_CLIENT_ID, INSPECT, InspectRequest, InspectResponse, Kind};
+use crate::network::{CloseReason, Done, Peer, Started};
+use crate::{Broker, changes};
+
+/// The longest delay of a response because of a quota. A longer one would turn a completed change into a timeout.
+const THROTTLE_MAX: Duration = Duration::from_secs(5);
+
+/// Whether a call comes from a connection that another broker has opened for Inspect, as far as its header shows.
+pub(super) fn is_offered(broker: &Broker, call: &Call) -> bool {
+    &*call.client_id == BROKER_CLIENT_ID && broker.inter_broker_listener() == Some(call.peer.listener)
+}
+
+/// Returns the entry of Inspect for an ApiVersions response.
+pub(super) fn advertised(broker: &Broker, call: &Call) -> Option<ApiVersion> {
+    is_offered(broker, call).then_some(ApiVersion { api_key: INSPECT.0, min_version: 0, max_version: 0 })
+}
+
+/// Starts an Inspect request.
+pub(super) fn start(broker: &Arc<Broker>, call: Call, mut reader: Reader) -> Result<Started, CloseReason> {
+    let request = InspectRequest::decode(&mut reader, call.version)?;
+    let refused = |error: ErrorCode| InspectResponse { error_code: error.code(), payload: Bytes::new() };
+    if let Err(error) = check_sender(broker, &call, &request) {
+        return Ok(call.done(&refused(error)));
+    }
+    let broker = Arc::clone(broker);
+    Ok(Started::Asking(Box::pin(async move {
+        let answered = answer(&broker, &call.peer, request).await;
+        call.respond(&answered.map_or_else(refused, |payload| InspectResponse { error_code: 0, payload }))
+    })))
+}
+
+fn check_sender(broker: &Broker, call: &Call, request: &InspectRequest) -> Result<(), ErrorCode> {
+    call.access(broker).check_cluster(checks::envelope::CLUSTER)?;
+    let committed = broker.quorum.image();
+    let registered = committed.image.cluster.broker(request.broker_id).map(|known| known.incarnation_id);
+    let is_proven = registered.is_some_and(|id| Secret::from(&id.0[..]).matches(&request.incarnation_id.0));
+    if is_proven { Ok(()) } else { Err(ErrorCode::ClusterAuthorizationFailed) }
+}
+
+async fn answer(broker: &Arc<Broker>, sender: &Peer, request: InspectRequest) -> Result<Bytes, ErrorCode> {
+    match Kind::from_code(request.kind).ok_or(ErrorCode::UnsupportedVersion)? {
+        Kind::Request => {
+            let (viewer, frame) = open(request.payload, sender).ok_or(ErrorCode::InvalidRequest)?;
+            run(broker, viewer, frame, Some(sender)).await.map_err(|_| ErrorCode::InvalidRequest)
+        }
+        Kind::Changes => changes::notes_after(broker, &request.payload),
+    }
+}
+
+/// Encodes a request of the console as a frame without its length.
+pub(crate) fn encode<R: Request>(request: &R, version: i16) -> Result<Bytes, EncodeError> {
+    let client_id = Some(CLIENT_ID.to_owned());
+    let header =
+        RequestHeader { request_api_key: R::API_KEY.0, request_api_version: version, correlation_id: 0, client_id };
+    let mut writer = Writer::new();
+    encode_request_header(&header, &mut writer)?;
+    request.encode(&mut writer, version)?;
+    Ok(writer.into_bytes())
+}
+
+/// Adds the principal and the address of a viewer to a frame.
+pub(crate) fn seal(frame: Bytes, viewer: &Peer) -> Result<Bytes, EncodeError> {
+    let mut writer = Writer::new();
+    envelope::around(frame, viewer)?.encode(&mut writer, 0)?;
+    Ok(writer.into_bytes())
+}
+
+fn open(payload: Bytes, sender: &Peer) -> Option<(Arc<Peer>, Bytes)> {
+    let sealed = EnvelopeRequest::decode(&mut Reader::new(payload), 0).ok()?;
+    let identity = envelope::decode_principal(sealed.request_principal?)?;
+    let address = SocketAddr::new(envelope::decode_address(&sealed.client_host_address)?, 0);
+    Some((Arc::new(Peer::without_connection(address, sender.listener, identity)), sealed.request_data))
+}
+
+/// Runs the request of a viewer, and returns the frame of its response without the length. `forwarder` is the broker of the console.
+pub(crate) async fn run(
+    broker: &Arc<Broker>,
+    viewer: Arc<Peer>,
+    frame: Bytes,
+    forwarder: Option<&Peer>,
+) -> Result<Bytes, CloseReason> {
+    let (request_bytes, mut reader) = (frame.len(), Reader::new(frame));
+    let mut call = Call::new(decode_request_header(&mut reader)?, viewer, Listener::Broker, request_bytes);
+    let row = rows_on(call.listener).find(|row| row.key == call.key && row.versions(broker).contains(call.version));
+    let row = row.ok_or_else(|| CloseReason(format!("version {} of {} is not supported", call.version, call.key)))?;
+    let throttle = Throttle::of(broker, &call);
+    call.throttle.clone_from(&throttle);
+    let mut started = row.run_in_turn(broker, call, reader, forwarder);
+    if let Some(throttle) = &throttle {
+        started = throttle.measure(started);
+    }
+    let response = response_of(started).await?;
+    // A viewer has no connection that the broker could mute.
+    if let Some(until) = throttle.and_then(|throttle| throttle.muted_until()) {
+        sleep_until(until.min(Instant::now() + THROTTLE_MAX)).await;
+    }
+    Ok(response)
+}
+
+async fn response_of(started: Started) -> Result<Bytes, CloseReason> {
+    let mut done = started.done().await;
+    loop {
+        match done {
+            Done::Replicating(replicating) => done = replicating.response.await,
+            Done::Response(response) => return Ok(response.load().await?),
+            Done::NoResponse => return Err(CloseReason("the request has no response".to_owned())),
+            Done::Close(reason) => return Err(reason),
+        }
+    }
+}

@@ -1,0 +1,143 @@
+use protocol::Uuid;
+use protocol::messages::{
+    AbortTransactionRecord, BeginTransactionRecord, ConfigRecord, MetadataRecord, PartitionRecord,
+    RegisterBrokerRecord, RemoveTopicRecord, TopicRecord,
+};
+use quorum::PastBatch;
+
+use super::groups::application_of;
+use super::notes::{Author, Target, merge};
+use super::*;
+
+const ID: Uuid = Uuid([7; 16]);
+
+fn broker(incarnation: u8) -> MetadataRecord {
+    RegisterBrokerRecord { broker_id: 1, incarnation_id: Uuid([incarnation; 16]), ..Default::default() }.into()
+}
+
+fn topic() -> MetadataRecord {
+    TopicRecord { name: "t".into(), topic_id: ID }.into()
+}
+
+fn partition(partition_id: i32) -> MetadataRecord {
+    PartitionRecord { topic_id: ID, partition_id, ..Default::default() }.into()
+}
+
+fn setting(resource_type: i8, resource: &str, name: &str, value: Option<&str>) -> MetadataRecord {
+    ConfigRecord { resource_type, resource_name: resource.into(), name: name.into(), value: value.map(Into::into) }
+        .into()
+}
+
+fn retention(value: Option<&str>) -> MetadataRecord {
+    setting(2, "t", "retention.ms", value)
+}
+
+fn retention_changed(from: Option<&str>, to: Option<&str>) -> Event {
+    let (owner, name) = (SettingOwner::Topic("t".into()), "retention.ms".into());
+    Event::SettingChanged { owner, name, from: from.map(Into::into), to: to.map(Into::into), is_sensitive: false }
+}
+
+/// Replays batches after a snapshot with one broker and these records.
+fn replay(snapshot: &[MetadataRecord], batches: Vec<Vec<MetadataRecord>>) -> History {
+    let mut history = History::at(10, [&[broker(1)], snapshot].concat());
+    for records in batches {
+        let (base_offset, end_offset) = (history.end_offset, history.end_offset + records.len() as i64);
+        history.add(PastBatch { base_offset, end_offset, time_ms: base_offset, records });
+    }
+    history
+}
+
+fn events(batches: Vec<Vec<MetadataRecord>>) -> Vec<Event> {
+    replay(&[], batches).changes.into_iter().map(|logged| logged.event).collect()
+}
+
+#[test]
+fn the_records_of_one_request_are_one_change() {
+    let batches = vec![
+        vec![topic(), retention(Some("1")), partition(0), partition(1)],
+        vec![partition(2), partition(3)],
+        vec![retention(Some("1")), retention(Some("2")), retention(None)],
+        vec![RemoveTopicRecord { topic_id: ID }.into(), broker(1), broker(2)],
+    ];
+    let expected = [
+        Event::TopicCreated { topic: "t".into(), partitions: 2 },
+        Event::PartitionsAdded { topic: "t".into(), from: 2, to: 4 },
+        retention_changed(Some("1"), Some("2")),
+        retention_changed(Some("2"), None),
+        Event::TopicDeleted { topic: "t".into() },
+        Event::BrokerRestarted { broker: 1 },
+    ];
+    assert_eq!(events(batches), expected);
+}
+
+#[test]
+fn a_snapshot_gives_the_old_values_but_no_changes() {
+    let history = replay(&[topic(), partition(0), retention(Some("1"))], vec![vec![retention(Some("2"))]]);
+    assert_eq!(history.changes, [Logged { offset: 10, time_ms: 10, event: retention_changed(Some("1"), Some("2")) }]);
+}
+
+#[test]
+fn an_aborted_transaction_leaves_no_change() {
+    let (begin, abort) = (BeginTransactionRecord::default().into(), AbortTransactionRecord::default().into());
+    assert_eq!(events(vec![vec![begin, topic()], vec![partition(0)], vec![abort]]), []);
+}
+
+#[test]
+fn the_history_keeps_no_sensitive_value() {
+    let password = |value| vec![setting(4, "1", "listener.name.a.ssl.key.password", Some(value))];
+    let history = replay(&[], vec![password("secret-1"), password("secret-2")]);
+    assert_eq!(history.changes.len(), 2);
+    assert!(!format!("{history:?}").contains("secret"));
+}
+
+#[test]
+fn the_history_keeps_the_last_changes() {
+    let history = replay(&[topic()], (0..1_500).map(|ms| vec![retention(Some(&ms.to_string()))]).collect());
+    assert_eq!((history.changes.len(), history.since_ms), (CHANGES_MAX, Some(510)));
+}
+
+#[test]
+fn an_author_must_match_in_offset_and_value_without_a_rival() {
+    let by = |authors: &[(&str, &str, std::ops::Range<i64>)]| {
+        let mut notes = Notes::default();
+        for (principal, value, offsets) in authors.iter().cloned() {
+            let target = Target::Setting(SettingOwner::Topic("t".into()), "retention.ms".into());
+            notes.add_author(Author { target, value: Some(value.into()), offsets, principal: Some(principal.into()) });
+        }
+        let logged = Logged { offset: 5, time_ms: 0, event: retention_changed(None, Some("1")) };
+        let [change] = &merge(&[logged], &[&notes, &notes])[..] else { panic!("a change occurs once") };
+        change.by.clone()
+    };
+    assert_eq!(by(&[("a", "1", 5..6), ("b", "1", 6..7)]).as_deref(), Some("a"));
+    assert_eq!(by(&[("a", "2", 4..7), ("b", "1", 4..6)]).as_deref(), Some("b"));
+    assert_eq!(by(&[("a", "1", 4..7), ("b", "1", 4..6)]), None);
+}
+
+#[test]
+fn joins_and_commits_do_not_displace_other_changes() {
+    let mut notes = Notes::default();
+    let mut add = |event| notes.add(Change { time_ms: 0, by: None, event }, Some(1));
+    let reset = |group: &str, repeated| Event::OffsetsReset {
+        group: group.into(),
+        topic: "t".into(),
+        partitions: 1,
+        skipped: 0,
+        repeated,
+    };
+    add(Event::GroupDeleted { group: "deleted".into() });
+    add(reset("rewound", 5));
+    for number in 0..2_000 {
+        add(reset("busy", 0));
+        add(Event::ApplicationJoined { group: number.to_string(), application: "a".into() });
+    }
+    assert_eq!(merge(&[], &[&notes]).len(), 2 + 25 + 100);
+    notes.retract_commits(1);
+    assert_eq!(merge(&[], &[&notes]).len(), 2 + 100);
+}
+
+#[test]
+fn the_instances_of_an_application_have_one_name() {
+    let ids = ["report-job", "report-job-12", "report-job-3f2b8c1e-9a4d-4c6b-8e2f-0123456789ab"];
+    assert_eq!(ids.map(application_of), ["report-job"; 3]);
+    assert_eq!(["12", "", "news-feed"].map(application_of), ["12", "", "news-feed"]);
+}

@@ -1,0 +1,158 @@
+//! Decides from the settings whether the console needs a login, and which listener provides users and certificate. Pure.
+
+use config::{BrokerConfig, ConfigError, Listener, SecurityProtocol};
+use sasl::server::Mechanism;
+
+/// How viewers log in.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LoginMode {
+    /// All viewers are `User:ANONYMOUS`, as on a listener without authentication. Only on a loopback address.
+    Anonymous,
+    /// Viewers log in as users of a listener.
+    Password {
+        /// The name of a listener with SCRAM or PLAIN.
+        listener: String,
+    },
+    /// The console needs a login, but has no users. It must show no data.
+    Unavailable(NoLogin),
+}
+
+/// The reason why the console needs a login that does not exist.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NoLogin {
+    /// The broker has no authentication, and other machines can reach the HTTP listener.
+    BeyondLoopback,
+    /// The broker authenticates its clients, but not with a password alone: with certificates or OAUTHBEARER.
+    NoPasswords,
+}
+
+impl LoginMode {
+    /// Returns the mode for an HTTP listener. Fails if `yeoul.console.listener.name` is not a listener for clients.
+    pub fn of(config: &BrokerConfig, is_loopback: bool) -> Result<LoginMode, ConfigError> {
+        Ok(match console_listener(config)? {
+            Some(listener) if accepts_passwords(config, listener) => {
+                LoginMode::Password { listener: listener.name.clone() }
+            }
+            Some(listener) if authenticates(config, listener) => LoginMode::Unavailable(NoLogin::NoPasswords),
+            Some(_) if is_loopback => LoginMode::Anonymous,
+            _ => LoginMode::Unavailable(NoLogin::BeyondLoopback),
+        })
+    }
+}
+
+/// Returns the listener in `yeoul.console.listener.name`, or else the most protected one. `None` if the node is not a broker.
+pub(super) fn console_listener(config: &BrokerConfig) -> Result<Option<&Listener>, ConfigError> {
+    let listeners = &config.network.listeners;
+    let Some(name) = config.monitoring.console_listener.as_ref().filter(|_| !listeners.is_empty()) else {
+        let rank = |listener: &&Listener| {
+            let is_for_brokers = listener.name == config.network.inter_broker_listener;
+            (!accepts_passwords(config, listener), !authenticates(config, listener), is_for_brokers, !has_tls(listener))
+        };
+        return Ok(listeners.iter().min_by_key(rank));
+    };
+    listeners.iter().find(|listener| listener.name == *name).map(Some).ok_or_else(|| {
+        let names: Vec<&str> = listeners.iter().map(|listener| listener.name.as_str()).collect();
+        ConfigError::new(format!("`yeoul.console.listener.name` is {name}, which is not a listener for clients"))
+            .with_hint(format!("use one of {}", names.join(", ")))
+    })
+}
+
+/// Returns the listener whose certificate the HTTP listener presents. `None` without `yeoul.http.ssl.enable`.
+pub(crate) fn tls_listener(config: &BrokerConfig) -> Result<Option<&Listener>, ConfigError> {
+    if !config.monitoring.http_uses_tls {
+        return Ok(None);
+    }
+    let others = config.network.listeners.iter().chain(&config.network.controller_listeners);
+    let found = console_listener(config)?.into_iter().chain(others).find(|listener| has_tls(listener));
+    found.map(Some).ok_or_else(|| {
+        ConfigError::new("`yeoul.http.ssl.enable` is true, but no listener uses TLS, so there is no certificate")
+            .with_hint(
+                "use SSL or SASL_SSL for a listener, or create certificates and settings with `yeoul security init`",
+            )
+    })
+}
+
+fn has_tls(listener: &Listener) -> bool {
+    matches!(listener.protocol, SecurityProtocol::Ssl | SecurityProtocol::SaslSsl)
+}
+
+fn has_sasl(listener: &Listener) -> bool {
+    matches!(listener.protocol, SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl)
+}
+
+fn authenticates(config: &BrokerConfig, listener: &Listener) -> bool {
+    has_sasl(listener) || requires_certificate(config, listener)
+}
+
+/// As in Kafka, `ssl.client.auth` without a prefix does not apply to SASL_SSL.
+fn requires_certificate(config: &BrokerConfig, listener: &Listener) -> bool {
+    let own = config.values().own_text_of_listener(&listener.name, "ssl.client.auth");
+    let common = config.values().text("ssl.client.auth").filter(|_| !has_sasl(listener));
+    has_tls(listener) && own.or(common).is_some_and(|text| text.trim().eq_ignore_ascii_case("required"))
+}
+
+/// If the listener requires a certificate too, only HTTPS can demand both.
+fn accepts_passwords(config: &BrokerConfig, listener: &Listener) -> bool {
+    let (values, key) = (config.values(), "sasl.enabled.mechanisms");
+    let mechanisms = values.own_text_of_listener(&listener.name, key).or_else(|| values.text(key));
+    let mut mechanisms = mechanisms.unwrap_or_default().split(',').filter_map(|name| Mechanism::from_name(name.trim()));
+    has_sasl(listener)
+        && mechanisms.any(|mechanism| mechanism != Mechanism::OAuthBearer)
+        && (config.monitoring.http_uses_tls || !requires_certificate(config, listener))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+
+    const NO_PASSWORDS: LoginMode = LoginMode::Unavailable(NoLogin::NoPasswords);
+    const SCRAM: &str = "sasl.enabled.mechanisms=SCRAM-SHA-256";
+
+    /// Returns the settings of a broker with the inter-broker listener A and the listener B.
+    fn config(a: &str, b: &str, pairs: &[&str]) -> BrokerConfig {
+        let mut properties = BrokerConfig::standalone(Path::new("/data"));
+        properties.set("listeners", "A://:9092,B://:9094,CONTROLLER://:9093");
+        properties.set("inter.broker.listener.name", "A");
+        properties.set("listener.security.protocol.map", format!("A:{a},B:{b},CONTROLLER:PLAINTEXT"));
+        pairs.iter().for_each(|pair| properties.set_pair(pair).unwrap());
+        BrokerConfig::of_stopped_node(&properties).unwrap().0
+    }
+
+    fn mode(a: &str, b: &str, pairs: &[&str]) -> LoginMode {
+        LoginMode::of(&config(a, b, pairs), true).unwrap()
+    }
+
+    fn password(listener: &str) -> LoginMode {
+        LoginMode::Password { listener: listener.to_owned() }
+    }
+
+    #[test]
+    fn viewers_are_anonymous_only_on_loopback_and_without_authentication() {
+        assert_eq!(mode("PLAINTEXT", "SSL", &[]), LoginMode::Anonymous);
+        let exposed = LoginMode::of(&config("PLAINTEXT", "SSL", &[]), false).unwrap();
+        assert_eq!(exposed, LoginMode::Unavailable(NoLogin::BeyondLoopback));
+        assert_eq!(mode("SASL_PLAINTEXT", "PLAINTEXT", &[SCRAM]), password("A"));
+        assert_eq!(mode("PLAINTEXT", "SSL", &["ssl.client.auth=required"]), NO_PASSWORDS);
+        assert_eq!(mode("PLAINTEXT", "SASL_SSL", &["sasl.enabled.mechanisms=OAUTHBEARER"]), NO_PASSWORDS);
+    }
+
+    #[test]
+    fn the_listener_for_clients_wins_unless_the_setting_names_another_one() {
+        assert_eq!(mode("SASL_SSL", "SASL_PLAINTEXT", &[SCRAM]), password("B"));
+        assert_eq!(mode("SASL_SSL", "SASL_SSL", &[SCRAM, "yeoul.console.listener.name=a"]), password("A"));
+        assert_eq!(mode("PLAINTEXT", "SASL_SSL", &[SCRAM, "yeoul.console.listener.name=A"]), LoginMode::Anonymous);
+        let wrong = config("SSL", "SSL", &["yeoul.console.listener.name=CONTROLLER"]);
+        assert!(LoginMode::of(&wrong, true).unwrap_err().to_string().contains("use one of A, B"));
+    }
+
+    #[test]
+    fn a_password_does_not_replace_a_required_certificate() {
+        let both = [SCRAM, "listener.name.b.ssl.client.auth=required", "yeoul.http.ssl.enable=true"];
+        assert_eq!(mode("SSL", "SASL_SSL", &both[..2]), NO_PASSWORDS);
+        assert_eq!(mode("SSL", "SASL_SSL", &both), password("B"));
+        assert_eq!(tls_listener(&config("SSL", "SASL_SSL", &both)).unwrap().unwrap().name, "B");
+        assert!(tls_listener(&config("PLAINTEXT", "PLAINTEXT", &both)).is_err());
+    }
+}
