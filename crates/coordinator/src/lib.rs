@@ -45,14 +45,18 @@ mod request;
 mod settings;
 mod state;
 mod subscription;
+mod summary;
 
 pub use log::{Loader, LogRecord, to_batches};
-pub use offsets::{offset_fetch_groups, offset_fetch_response, txn_offset_commit_request, txn_offset_commit_response};
+pub use offsets::{
+    Offsets, offset_fetch_groups, offset_fetch_response, txn_offset_commit_request, txn_offset_commit_response,
+};
 pub use partition::group_partition;
 pub use record::{CommittedOffset, Record};
 pub use request::{Caller, Reply, Request};
 pub use settings::Settings;
 pub use state::{GroupCoordinatorState, LiveGroups, SavedGroup, Timer};
+pub use summary::{GroupSummary, MemberSummary};
 
 /// The coordinator of one partition of `__consumer_offsets`.
 pub type Coordinator = engine::Runtime<GroupCoordinatorState>;

@@ -1,5 +1,7 @@
 //! The requests and replies of a coordinator: Kafka's messages, for one group at a time.
 
+use std::sync::Arc;
+
 use protocol::ErrorCode;
 use protocol::messages::delete_groups_response::DeletableGroupResult;
 use protocol::messages::describe_groups_response::DescribedGroup;
@@ -21,6 +23,8 @@ pub struct Caller {
     pub client_id: String,
     /// The client's address as Kafka formats it, as `/127.0.0.1`.
     pub client_host: String,
+    /// The name and version of the client software, if the client sent them (KIP-511).
+    pub client_software: Option<Arc<str>>,
     /// 128 random bits, different for each request.
     pub random: u128,
 }

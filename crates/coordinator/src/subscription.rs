@@ -15,9 +15,24 @@ pub(crate) fn subscribed_topics(metadata: Bytes) -> Option<Vec<String>> {
     (0..count).map(|_| reader.string(false).ok()).collect()
 }
 
+/// Returns the partitions of an assignment (ConsumerProtocolAssignment) by topic, or `None` if the bytes are invalid.
+pub(crate) fn assigned_partitions(assignment: Bytes) -> Option<Vec<(String, Vec<i32>)>> {
+    let mut reader = Reader::new(assignment);
+    let _version = reader.i16().ok()?;
+    let count = reader.i32().ok()?;
+    (0..count).map(|_| Some((reader.string(false).ok()?, reader.array(false).ok()?))).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_assignment_has_partitions_by_topic() {
+        let assignment = Bytes::from_static(b"\0\x03\0\0\0\x01\0\x01a\0\0\0\x02\0\0\0\x07\0\0\0\x09\xff\xff\xff\xff");
+        assert_eq!(assigned_partitions(assignment.clone()), Some(vec![("a".to_owned(), vec![7, 9])]));
+        assert_eq!(assigned_partitions(assignment.slice(..18)), None);
+    }
 
     #[test]
     fn topics_are_parsed_in_every_version() {

@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::history::{Day, combined};
-use crate::topic::{TrafficHistory, known_sum};
+use crate::topic::{TrafficHistory, known_sum, known_total};
 use crate::{Broker, BrokerState, Disk, Forecast, Group, GroupTopic, Health, Point, Problem, Topic, Traffic, problem};
 
 /// The figures of a cluster at a point in time.
@@ -29,8 +29,8 @@ pub struct Sample {
     pub problems: Vec<Problem>,
     /// For each topic with groups: the indexes of each group and of the topic in that group, largest lag first.
     pub(crate) readers: HashMap<Arc<str>, Vec<(u32, u32)>>,
-    /// The coordinator and the id of each group that an earlier sample had, and whose coordinator is silent.
-    pub(crate) missing_groups: Vec<(i32, Arc<str>)>,
+    /// The groups of earlier samples whose coordinator is away or loads, ordered by id.
+    pub(crate) missing_groups: Vec<Arc<Group>>,
     /// Includes deleted topics. `None` in a sample that lacks some topics.
     pub(crate) history: Option<TrafficHistory>,
 }
@@ -138,7 +138,8 @@ impl Sample {
     pub fn visible_to(self: &Arc<Self>, may: Permissions<'_>) -> Arc<Sample> {
         let topics: Vec<_> = self.topics.iter().filter(|topic| (may.topic)(&topic.name)).cloned().collect();
         let mut groups: Vec<_> = self.groups.iter().filter(|group| (may.group)(&group.id)).cloned().collect();
-        let missing_groups: Vec<_> = self.missing_groups.iter().filter(|(_, id)| (may.group)(id)).cloned().collect();
+        let missing_groups: Vec<_> =
+            self.missing_groups.iter().filter(|group| (may.group)(&group.id)).cloned().collect();
         let has_all_topics = topics.len() == self.topics.len();
         let has_all_groups = groups.len() + missing_groups.len() == self.groups.len() + self.missing_groups.len();
         if has_all_topics && has_all_groups && may.cluster {
@@ -171,7 +172,7 @@ impl Sample {
         self.totals.traffic = traffic.or(has_no_topics.then(Traffic::default));
         self.totals.health = self.topics.iter().fold(Health::default(), |sum, topic| sum + topic.health);
         self.totals.connections =
-            known_sum(self.brokers.iter().map(|broker| Some(broker.process.as_ref()?.connections)));
+            known_total(self.brokers.iter().map(|broker| Some(broker.process.as_ref()?.connections)));
         let silent = self.brokers.iter().filter(|broker| broker.state == BrokerState::Silent);
         self.silent = silent.map(|broker| self.missing_of(broker)).collect();
         self.readers = readers(&self.groups);
@@ -180,7 +181,7 @@ impl Sample {
     }
 
     fn missing_of(&self, broker: &Broker) -> SilentBroker {
-        let groups = self.missing_groups.iter().filter(|(coordinator, _)| *coordinator == broker.id).count();
+        let groups = self.missing_groups.iter().filter(|group| group.coordinator == broker.id).count();
         SilentBroker { broker: broker.id, partitions: broker.leader_partitions, groups }
     }
 

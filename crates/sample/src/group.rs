@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
+use protocol::Uuid;
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::history::{Day, Hour, Point, combined};
-use crate::topic::known_sum;
-use crate::{Forecast, Lag, Reason};
+use crate::merge::Pace;
+use crate::topic::{known_sum, known_total};
+use crate::{DAY_MS, Forecast, Lag, Lookup, Reason};
 
 /// The progress of a group in a topic, or in all its topics.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, JsonSchema)]
@@ -60,6 +62,7 @@ pub struct GroupTopic {
     pub progress: Progress,
     /// The partitions with a committed offset or a member, ordered by number.
     pub partitions: Vec<GroupPartition>,
+    pub(crate) topic_id: Uuid,
     /// The time of the last sample before the group lost messages.
     pub(crate) lost_since_ms: Option<i64>,
     pub(crate) history: LagHistory,
@@ -91,11 +94,19 @@ pub struct GroupPartition {
     pub committed_offset: Option<i64>,
     /// The time of the last commit.
     pub committed_ms: Option<i64>,
-    /// Whether the next message is no longer in the leader's memory. `None` if the leader was not asked or did not answer.
+    /// Whether the next message is no longer in the leader's memory. `None` without a committed offset or a leader.
     pub reads_from_disk: Option<bool>,
     /// The index of the assigned member in the group's members.
     #[serde(skip)]
     pub member: Option<u32>,
+    #[serde(skip)]
+    pub(crate) pace: Option<Pace>,
+    /// The committed offset, or the log start offset if that is larger. -1 if either is unknown.
+    #[serde(skip)]
+    pub(crate) position: i64,
+    /// The next message at `position`.
+    #[serde(skip)]
+    pub(crate) lookup: Lookup,
 }
 
 /// A member of a group.
@@ -217,9 +228,8 @@ impl Group {
     pub fn lag_history(&self, now_ms: i64) -> Vec<Point> {
         let mut line = combined(self.topics.iter().flat_map(|topic| topic.history.day.points()), f64::max);
         let first = self.topics.iter().filter_map(|topic| topic.history.first).min_by_key(|first| first.at_ms);
-        let is_shown = |first: &Point| {
-            first.at_ms > now_ms - crate::DAY_MS && line.first().is_none_or(|next| first.at_ms < next.at_ms)
-        };
+        let is_shown =
+            |first: &Point| first.at_ms > now_ms - DAY_MS && line.first().is_none_or(|next| first.at_ms < next.at_ms);
         if let Some(first) = first.filter(is_shown) {
             line.insert(0, first);
         }
@@ -246,6 +256,11 @@ impl Group {
 }
 
 impl GroupTopic {
+    /// Whether the next message of any partition is no longer in its leader's memory.
+    pub fn reads_from_disk(&self) -> Option<bool> {
+        self.partitions.iter().filter_map(|read| read.reads_from_disk).max()
+    }
+
     /// Returns a partition by its number.
     pub fn partition(&self, number: i32) -> Option<&GroupPartition> {
         self.partitions.get(self.partitions.binary_search_by_key(&number, |read| read.partition).ok()?)
@@ -253,11 +268,20 @@ impl GroupTopic {
 }
 
 impl Progress {
+    pub(crate) const UNKNOWN: Progress = Progress {
+        lag: Lag::Unknown { reason: Reason::NotMeasuredYet },
+        last_hour_ms: None,
+        forecast: Forecast::Unknown { reason: Reason::NotMeasuredYet },
+        messages_behind: None,
+        consumed_per_second: None,
+        produced_per_second: None,
+    };
+
     pub(crate) fn of_topics(topics: &[GroupTopic], has_members: bool) -> Progress {
         let all = || topics.iter().map(|topic| &topic.progress);
         let lag = Lag::worst(all().map(|progress| progress.lag));
         let earlier_ms = all().filter_map(|progress| Some(progress.lag.ms()? - progress.last_hour_ms?)).max();
-        let lost = known_sum(all().map(|progress| match progress.forecast {
+        let lost = known_total(all().map(|progress| match progress.forecast {
             Forecast::LostMessages { messages } => Some(messages),
             _ => None,
         }));
@@ -268,7 +292,7 @@ impl Progress {
             lag,
             last_hour_ms: lag.ms().zip(earlier_ms).map(|(now, earlier)| now - earlier),
             forecast: lost.map(|messages| Forecast::LostMessages { messages }).or(worst).unwrap_or(without_topics),
-            messages_behind: known_sum(all().map(|progress| progress.messages_behind)),
+            messages_behind: known_total(all().map(|progress| progress.messages_behind)),
             consumed_per_second: known_sum(all().map(|progress| progress.consumed_per_second)),
             produced_per_second: known_sum(all().map(|progress| progress.produced_per_second)),
         }

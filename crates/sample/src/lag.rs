@@ -106,8 +106,8 @@ pub enum Forecast {
 }
 
 impl Forecast {
-    /// A larger rank is worse.
-    pub(crate) fn rank(self) -> (u8, i64) {
+    /// Returns a key for sorting. A larger key is worse.
+    pub fn rank(self) -> (u8, i64) {
         match self {
             Forecast::Unknown { reason: Reason::NoCommittedOffset } => (0, 0),
             Forecast::KeepsUp => (1, 0),

@@ -1,24 +1,38 @@
 //! The sample of a cluster that the console shows: rates, lag, forecasts and problems. All rules are pure.
 //!
+//! A [`Merger`] turns the [`Layout`] of the cluster and a [`Reading`] from each broker into the next [`Sample`].
+//!
 //! Times are milliseconds since 1970, and durations are milliseconds. `None` means that a figure is unknown; it never means 0.
 //! [`Sample::visible_to`] restricts a sample, with all its sums and problems, to the permissions of a viewer.
 
+mod application;
 mod broker;
 mod cluster;
 mod diagnosis;
+mod forecast;
 mod group;
 mod history;
 mod lag;
+mod merge;
 mod problem;
+mod reading;
 mod topic;
+mod wire;
 
+pub use application::application_name;
 pub use broker::{Broker, BrokerState, Disk, DiskState, GrowingTopic, Process};
 pub use cluster::{Permissions, Sample, SilentBroker, Totals};
 pub use group::{Application, Diagnosis, Group, GroupPartition, GroupTopic, Member, Progress};
 pub use history::Point;
 pub use lag::{BEHIND_MS, Forecast, Lag, Reason};
+pub use merge::{Draft, Merger};
 pub use problem::{Problem, Severity, Subject};
+pub use reading::{
+    Commit, DiskReading, GroupReading, LARGEST_TOPICS, Layout, LogReading, Lookup, MemberReading, PartitionLayout,
+    Position, Reading, TopicLayout, TopicReading,
+};
 pub use topic::{Counters, Health, HotPartition, LogExtent, Partition, Retention, Topic, Traffic};
+pub use wire::{Wire, decode, encode};
 
 const MINUTE_MS: i64 = 60_000;
 const HOUR_MS: i64 = 60 * MINUTE_MS;

@@ -43,6 +43,11 @@ pub(crate) fn known_sum<T: Add<Output = T>>(values: impl Iterator<Item = Option<
     values.flatten().reduce(Add::add)
 }
 
+/// Like [`known_sum`], but saturates, because the values come from other brokers.
+pub(crate) fn known_total(values: impl Iterator<Item = Option<u64>>) -> Option<u64> {
+    values.flatten().reduce(u64::saturating_add)
+}
+
 /// The rules by which a topic removes messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Retention {
@@ -148,6 +153,9 @@ pub struct Partition {
     /// The counters at the start of the leader's current window.
     #[serde(skip)]
     pub(crate) baseline: Option<Counters>,
+    /// The first offset in the leader's memory.
+    #[serde(skip)]
+    pub(crate) memory_offset: i64,
 }
 
 impl Partition {
@@ -209,8 +217,10 @@ pub struct Topic {
 pub(crate) struct TrafficHistory {
     pub(crate) produced: Day,
     pub(crate) consumed: Day,
-    /// The produced and consumed bytes of the current half hour.
-    pub(crate) bytes: [f64; 2],
+    /// The part of the current half hour with known rates, and its bytes.
+    pub(crate) seconds: f64,
+    pub(crate) produced_bytes: f64,
+    pub(crate) consumed_bytes: f64,
 }
 
 impl Topic {

@@ -38,6 +38,7 @@ use crate::partitions::{Partition, Partitions};
 use crate::producer_ids::ProducerIds;
 use crate::quotas::Quotas;
 use crate::replication::Replicas;
+use crate::sampling::Start;
 use crate::traces::Tracer;
 use crate::transactions::{HangingTransactions, Transactions};
 
@@ -111,6 +112,7 @@ pub struct Broker {
     pub(crate) quotas: Arc<Quotas>,
     pub(crate) logins: Logins,
     pub(crate) meters: Meters,
+    pub(crate) start: Start,
     /// The exporter of request spans. None if tracing is disabled.
     pub(crate) tracer: Option<Tracer>,
     /// None if the process log does not belong to the broker.

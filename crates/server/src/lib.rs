@@ -66,6 +66,7 @@ mod replacement;
 mod replica_log;
 mod replication;
 mod retention;
+mod sampling;
 mod server;
 mod slow;
 mod small_parts;

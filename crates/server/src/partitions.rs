@@ -181,7 +181,7 @@ impl Partitions {
         self.in_any_role(topic_id, number).map_or_else(Arc::default, |known| Arc::clone(&known.meter))
     }
 
-    /// Returns all partitions, in no particular order.
+    /// Returns all partitions. Those of a topic follow each other, ordered by number.
     pub(crate) fn all(&self) -> Vec<Arc<Partition>> {
         self.topics.read().values().flatten().flatten().cloned().collect()
     }

@@ -23,8 +23,8 @@ pub use files::transaction_index::AbortedTransaction;
 pub use ids::{TopicIdPartition, TopicPartition};
 pub use journal::{Journal, Lsn};
 pub use log::{
-    AppendInfo, Appended, LeadershipError, Log, LogConfig, LogCounts, LogSlice, OffsetSpec, Position, ReadLimit,
-    ReadRequest, SliceData, TailBytes, TimestampOffset, Watch,
+    AppendInfo, Appended, LeadershipError, Log, LogConfig, LogCounts, LogSlice, NextMessage, OffsetSpec, Position,
+    ReadLimit, ReadRequest, SliceData, TailBytes, TimestampOffset, Watch,
 };
 pub use log_dir::{
     ColdReads, DestageMode, LOCK_FILE, LogDir, LogDirOptions, LogDirUsage, RecoveryReport, lock, recover,

@@ -55,6 +55,11 @@ impl Tail {
         self.batches.front().map_or(self.end_offset, |batch| batch.base_offset)
     }
 
+    /// Returns the largest timestamp of the first batch.
+    pub(crate) fn oldest_timestamp(&self) -> Option<i64> {
+        self.batches.front().map(|batch| batch.max_timestamp)
+    }
+
     /// Appends a batch and returns its memory use.
     pub(crate) fn push(&mut self, batch: TailBatch) -> usize {
         let cost = batch.cost();

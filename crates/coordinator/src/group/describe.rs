@@ -1,10 +1,12 @@
-//! Descriptions of a group for DescribeGroups and ListGroups.
+//! Descriptions of a group for DescribeGroups, ListGroups and monitoring.
 
 use bytes::Bytes;
 use protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use protocol::messages::list_groups_response::ListedGroup;
 
-use super::{Group, Member, Phase};
+use super::{CONSUMER, Group, Member, Phase};
+use crate::subscription::assigned_partitions;
+use crate::{GroupSummary, MemberSummary};
 
 impl Group {
     /// Describes the group and its members. Only a stable group shows the metadata of its members.
@@ -28,6 +30,29 @@ impl Group {
             client_host: member.client_host.clone(),
             member_metadata: if is_stable { member.metadata(self.protocol.as_deref()) } else { Bytes::new() },
             member_assignment: member.assignment.clone(),
+        }
+    }
+
+    pub fn summary(&self) -> GroupSummary {
+        let is_consumer = self.protocol_type.as_deref() == Some(CONSUMER);
+        let summary = |member: &Member| MemberSummary {
+            id: member.id.to_string(),
+            instance_id: member.instance_id.clone(),
+            client_id: member.client_id.clone(),
+            client_host: member.client_host.clone(),
+            client_software: member.client_software.clone(),
+            joined_ms: member.joined_ms,
+            assignment: is_consumer
+                .then(|| assigned_partitions(member.assignment.clone()))
+                .flatten()
+                .unwrap_or_default(),
+        };
+        GroupSummary {
+            id: self.id.clone(),
+            state: self.phase.name(),
+            state_since_ms: Some(self.phase_since_ms).filter(|since_ms| *since_ms >= 0),
+            protocol_type: self.protocol_type.clone().unwrap_or_default(),
+            members: self.members.values().map(summary).collect(),
         }
     }
 

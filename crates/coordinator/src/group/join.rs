@@ -58,12 +58,14 @@ impl Joining {
         copied.collect()
     }
 
-    fn to_member(&self, id: Arc<str>) -> Member {
+    fn to_member(&self, id: Arc<str>, context: &Context) -> Member {
         Member {
             id,
             instance_id: self.request.group_instance_id.clone(),
             client_id: self.caller.client_id.clone(),
             client_host: self.caller.client_host.clone(),
+            client_software: self.caller.client_software.clone(),
+            joined_ms: Some(context.now.wall_ms),
             rebalance_timeout_ms: self.rebalance_timeout_ms(),
             session_timeout_ms: self.request.session_timeout_ms,
             protocols: self.protocols(),
@@ -151,7 +153,7 @@ impl Group {
         if self.phase == Phase::PreparingRebalance && self.is_initial_rebalance {
             self.has_new_member = true;
         }
-        self.insert(joining.to_member(member_id.clone()), &joining.request.protocol_type);
+        self.insert(joining.to_member(member_id.clone(), context), &joining.request.protocol_type);
         self.extend_session(&member_id, NEW_MEMBER_TIMEOUT_MS, context);
         self.rebalance(context);
     }
@@ -172,7 +174,7 @@ impl Group {
             is_sync_missing: old.is_sync_missing,
             client_id: old.client_id,
             client_host: old.client_host,
-            ..joining.to_member(new_id.clone())
+            ..joining.to_member(new_id.clone(), context)
         };
         let protocol_type = joining.request.protocol_type.as_str();
         self.insert(new_member, protocol_type);

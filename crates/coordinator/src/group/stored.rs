@@ -67,6 +67,8 @@ fn from_member_metadata(saved: &MemberMetadata, protocol: Option<&str>) -> Membe
         instance_id: saved.group_instance_id.clone(),
         client_id: saved.client_id.clone(),
         client_host: saved.client_host.clone(),
+        client_software: None,
+        joined_ms: None,
         rebalance_timeout_ms,
         session_timeout_ms: saved.session_timeout,
         protocols: vec![JoinGroupRequestProtocol {

@@ -39,8 +39,12 @@ pub fn join_request(member_id: &str, instance_id: Option<&str>) -> JoinGroupRequ
 impl TestCoordinator {
     pub fn send_join(&mut self, request: JoinGroupRequest) -> Token {
         self.last_random += 1;
-        let caller =
-            Caller { client_id: "c".to_owned(), client_host: "/127.0.0.1".to_owned(), random: self.last_random };
+        let caller = Caller {
+            client_id: "c".to_owned(),
+            client_host: "/127.0.0.1".to_owned(),
+            client_software: None,
+            random: self.last_random,
+        };
         self.send(Request::JoinGroup { version: JOIN_VERSION, caller, request })
     }
 

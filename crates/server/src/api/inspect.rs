@@ -22,7 +22,7 @@ use super::{Call, Throttle, envelope, rows_on};
 use crate::inspection::CLIENT_ID;
 use crate::inspection::wire::{BROKER_CLIENT_ID, INSPECT, InspectRequest, InspectResponse, Kind};
 use crate::network::{CloseReason, Done, Peer, Started};
-use crate::{Broker, changes};
+use crate::{Broker, changes, sampling};
 
 /// The longest delay of a response because of a quota. A longer one would turn a completed change into a timeout.
 const THROTTLE_MAX: Duration = Duration::from_secs(5);
@@ -65,6 +65,8 @@ async fn answer(broker: &Arc<Broker>, sender: &Peer, request: InspectRequest) ->
             let (viewer, frame) = open(request.payload, sender).ok_or(ErrorCode::InvalidRequest)?;
             run(broker, viewer, frame, Some(sender)).await.map_err(|_| ErrorCode::InvalidRequest)
         }
+        Kind::Reading => Ok(sampling::answer_reading(broker).await),
+        Kind::Lookups => sampling::answer_lookups(broker, &request.payload),
         Kind::Changes => changes::notes_after(broker, &request.payload),
     }
 }

@@ -18,6 +18,7 @@ impl Handle for JoinGroupRequest {
         let caller = Caller {
             client_id: call.client_id.to_string(),
             client_host: client_host(call.peer.address.ip()),
+            client_software: call.peer.software.get().map(|known| format!("{} {}", known.name, known.version).into()),
             random: draw(&*broker.host.random),
         };
         if let Some(reason) = self.reason.as_deref() {

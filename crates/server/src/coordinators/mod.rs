@@ -164,6 +164,13 @@ impl<S: CoordinatorState> Coordinators<S> {
         self.leading.read().active().for_each(|partition| partition.configure(&change));
     }
 
+    /// Reads the state of a partition with its uncommitted changes. Requests wait meanwhile, so `read` must be short.
+    /// Returns `None` while the log loads, and the default if the partition is empty or another broker leads it.
+    pub fn peek<T: Default>(&self, partition: i32, read: impl FnOnce(&S, &S::Live) -> T) -> Option<T> {
+        let active = self.leading.read().partitions.get(&partition).and_then(Leadership::active).cloned();
+        active.map_or_else(|| Some(T::default()), |partition| partition.peek(read))
+    }
+
     /// Passes a request to each partition that is not empty. A partition that is loading, or that loses the append, repeats it later.
     pub fn announce(&self, request: &S::Request) {
         self.leading.read().active().for_each(|partition| partition.announce(request.clone()));

@@ -107,6 +107,12 @@ impl<S: CoordinatorState> Partition<S> {
         self.inner.lock().coordinator.configure(change);
     }
 
+    /// Reads the state with its uncommitted changes. Returns `None` while the log loads.
+    pub(super) fn peek<T>(&self, read: impl FnOnce(&S, &S::Live) -> T) -> Option<T> {
+        let coordinator = &self.inner.lock().coordinator;
+        Some(read(coordinator.state(), coordinator.live()?))
+    }
+
     /// Passes a request to the coordinator.
     pub(super) fn request(&self, request: S::Request) -> oneshot::Receiver<S::Reply> {
         self.decide(&mut self.inner.lock(), request)

@@ -15,7 +15,7 @@ use super::serve::HttpListener;
 use crate::certificates::Certificates;
 use crate::inspection::{Inspector, tls_listener};
 use crate::status::BrokerStatus;
-use crate::{BindError, StartError};
+use crate::{BindError, StartError, sampling};
 
 /// The port of the HTTP listener without `yeoul.http.listener`.
 pub const DEFAULT_PORT: u16 = 9095;
@@ -41,7 +41,9 @@ pub(crate) async fn start(
     let address = listener.local_addr().map_err(|source| BindError::http(name, port, source))?;
     let mut routes = router(Arc::clone(status));
     if let Some(console) = console.filter(|_| config.monitoring.has_console) {
-        routes = with_console(routes, console(Inspector::new(host, config, status, address)?));
+        let inspector = Inspector::new(host, config, status, address)?;
+        tokio::spawn(sampling::run(inspector.clone()));
+        routes = with_console(routes, console(inspector));
     }
     tracing::info!(%address, "serving metrics and health");
     Ok(Some(HttpListener::start(listener, address, routes, tls)))

@@ -25,6 +25,7 @@ pub use send::{CLIENT_ID, SendError};
 use crate::Broker;
 use crate::access::Access;
 use crate::network::{Identity, Peer};
+use crate::sampling::Sampler;
 use crate::status::{BrokerStatus, Serving, Stage};
 
 /// The other end of an HTTP connection. Each request has it as an extension.
@@ -109,6 +110,7 @@ struct Shared {
     is_loopback: bool,
     login_mode: LoginMode,
     password_checks: login::PasswordChecks,
+    sampler: Sampler,
 }
 
 impl Inspector {
@@ -127,6 +129,7 @@ impl Inspector {
             is_loopback,
             login_mode: LoginMode::of(config, is_loopback)?,
             password_checks: login::PasswordChecks::new(&*host.random),
+            sampler: Sampler::default(),
         })))
     }
 
@@ -143,6 +146,10 @@ impl Inspector {
     pub(crate) fn serving(&self) -> Option<Arc<Serving>> {
         let Stage::Serving(serving) = self.0.status.stage() else { return None };
         self.0.initial_config.node.roles.broker.then_some(serving)
+    }
+
+    pub(crate) fn sampler(&self) -> &Sampler {
+        &self.0.sampler
     }
 
     fn broker(&self) -> Option<Arc<Broker>> {

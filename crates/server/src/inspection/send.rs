@@ -81,8 +81,9 @@ impl Inspector {
         let broker = self.broker().ok_or(SendError::NotServing)?;
         let (version, invalid) = (version_of::<R>(), |reason| SendError::Rejected { node_id, reason });
         let frame = inspect::encode(request, version).map_err(|error| invalid(error.to_string()))?;
-        let response = exchange(&broker, viewer, node_id, frame, time_limit).await?;
-        inspect::decode::<R>(response, version).map_err(|error| invalid(error.to_string()))
+        let response = exchange(&broker, viewer, node_id, frame, time_limit).await;
+        self.sampler().note_request(R::API_KEY);
+        inspect::decode::<R>(response?, version).map_err(|error| invalid(error.to_string()))
     }
 
     /// Sends a request to the leader of a partition. Repeats it for up to 2 s while the response reports another leader.

@@ -23,11 +23,15 @@ pub(crate) enum Kind {
     Request = 0,
     /// The version of the notes that the sender has, and newer notes as JSON (`changes`).
     Changes = 1,
+    /// Nothing, and a [`sample::Reading`].
+    Reading = 2,
+    /// A list of [`sample::Position`], and a list of [`sample::Lookup`].
+    Lookups = 3,
 }
 
 impl Kind {
     pub(crate) fn from_code(code: i8) -> Option<Kind> {
-        [Kind::Request, Kind::Changes].into_iter().find(|kind| *kind as i8 == code)
+        [Kind::Request, Kind::Changes, Kind::Reading, Kind::Lookups].into_iter().find(|kind| *kind as i8 == code)
     }
 }
 

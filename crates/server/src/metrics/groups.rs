@@ -5,8 +5,7 @@ use futures::future::join_all;
 use host::HashMap;
 use protocol::messages::ListGroupsRequest;
 use protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use protocol::records::{BatchHeader, HEADER_BYTES};
-use storage::{Log, ReadLimit, ReadRequest, SliceData, TopicPartition};
+use storage::{Log, NextMessage, TopicPartition};
 
 use super::SERIES_MAX;
 use super::family::{Family, Labels, Value};
@@ -83,35 +82,25 @@ impl NextRecords {
         self.lookups = 0;
     }
 
-    /// Returns the timestamp of the batch that contains an offset. Can wait for the disk if it is not cached.
-    fn timestamp(&mut self, log: &Log, topic: &str, partition: i32, offset: i64) -> Option<i64> {
+    /// Returns the timestamp of the next record from an offset on, or `now_ms` if only transaction markers follow.
+    /// Can wait for the disk if the timestamp is not cached.
+    fn timestamp(&mut self, log: &Log, topic: &str, partition: i32, offset: i64, now_ms: i64) -> Option<i64> {
         let key = (topic.to_owned(), partition, offset);
         let found = match self.known.get(&key).or_else(|| self.used.get(&key)) {
             Some(known) => Some(*known),
             None if self.lookups >= LOOKUPS_MAX => None,
             None => {
                 self.lookups += 1;
-                batch_timestamp(log, offset)
+                match log.next_message(offset)? {
+                    NextMessage::At(timestamp) => Some(timestamp).filter(|timestamp| *timestamp >= 0),
+                    // A follower may lack records that its leader has.
+                    NextMessage::Absent => return (offset < log.high_watermark()).then_some(now_ms),
+                }
             }
         }?;
         self.used.insert(key, found);
         Some(found)
     }
-}
-
-/// Returns the timestamp of the first record in the batch that contains an offset.
-fn batch_timestamp(log: &Log, offset: i64) -> Option<i64> {
-    let request = ReadRequest { offset, max_bytes: 1, min_one_batch: true, up_to: ReadLimit::HighWatermark };
-    let header = match log.read(request).ok()?.data {
-        SliceData::Empty => return None,
-        SliceData::Memory(batches) => BatchHeader::parse(batches.first()?).ok()?,
-        SliceData::File { file, position, .. } => {
-            let mut bytes = [0; HEADER_BYTES];
-            file.read_exact_uncached_at(&mut bytes, position).ok()?;
-            BatchHeader::parse(&bytes).ok()?
-        }
-    };
-    Some(header.base_timestamp).filter(|timestamp| *timestamp >= 0)
 }
 
 /// Returns the number of groups by state, and the lag of each group.
@@ -163,7 +152,8 @@ fn lags(
         let age = if next >= end {
             Some(0.0)
         } else {
-            let written_ms = replica.and_then(|replica| next_records.timestamp(&replica.log, topic, *number, next));
+            let written_ms =
+                replica.and_then(|replica| next_records.timestamp(&replica.log, topic, *number, next, now_ms));
             written_ms.map(|written_ms| age_seconds(written_ms, now_ms))
         };
         if let Some(age) = age {

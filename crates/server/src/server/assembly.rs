@@ -36,6 +36,7 @@ use crate::producer_ids::ProducerIds;
 use crate::publisher::{Publisher, Queue, Update};
 use crate::quotas::Quotas;
 use crate::replication::Replicas;
+use crate::sampling::Start;
 use crate::status::BrokerStatus;
 use crate::traces::Tracer;
 use crate::transactions::{self, Transactions};
@@ -163,6 +164,7 @@ impl Assembly<'_> {
             client_metrics: ClientMetrics::default(),
             audit,
             changes: options.console.map(|_| ChangeLog::new(&host)),
+            start: Start::now(&*host.clock),
             quotas: Arc::new(Quotas::new(&config, Arc::clone(&host.clock))),
             logins,
             meters: Meters::new(listeners.len(), config.limits.queued_requests_max),

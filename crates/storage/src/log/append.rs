@@ -121,6 +121,7 @@ impl Log {
             records,
         };
         self.submit(writer, route, append).inspect_err(|_| self.remove_rejected(log_end_offset))?;
+        self.counts.note_append(now_ms);
         Ok(self.end_position())
     }
 

@@ -1,6 +1,6 @@
 //! Metrics of a log: appended records since it was opened, and the number and size of its batches.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use super::Log;
 
@@ -9,9 +9,19 @@ use super::Log;
 pub(super) struct Counts {
     records: AtomicU64,
     bytes: AtomicU64,
+    /// Milliseconds since 1970, or 0 before the first append. Appends of a follower count too.
+    last_append_ms: AtomicI64,
 }
 
 impl Counts {
+    pub(super) fn note_append(&self, now_ms: i64) {
+        self.last_append_ms.store(now_ms, Ordering::Relaxed);
+    }
+
+    pub(super) fn last_append_ms(&self) -> Option<i64> {
+        Some(self.last_append_ms.load(Ordering::Relaxed)).filter(|at_ms| *at_ms > 0)
+    }
+
     pub(super) fn add(&self, records: i64, bytes: usize) {
         self.records.fetch_add(records.unsigned_abs(), Ordering::Relaxed);
         self.bytes.fetch_add(bytes as u64, Ordering::Relaxed);

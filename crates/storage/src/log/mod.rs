@@ -12,6 +12,7 @@
 //! A thread that holds a lock may acquire only locks further down in the table. Readers acquire only `tail` and `segments`.
 
 mod aborted;
+mod age;
 mod append;
 mod compaction;
 mod config;
@@ -50,6 +51,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering}
 use arc_swap::ArcSwap;
 use host::threads::{Mutex, RwLock};
 
+pub use age::NextMessage;
 pub(crate) use compaction::Inactive;
 pub(crate) use config::INFLATED_BYTES_MAX;
 pub use config::LogConfig;

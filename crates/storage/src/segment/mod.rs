@@ -238,6 +238,16 @@ impl Segment {
         Ok(self.state.write().log_file.get_or_insert(file).clone())
     }
 
+    /// Returns the largest timestamp if it is in memory. Unlike [`max_timestamp`](Segment::max_timestamp), it never reads a file.
+    pub fn known_max_timestamp(&self) -> Option<i64> {
+        self.state.read().max_timestamp.map(|max| max.timestamp)
+    }
+
+    /// Returns whether the log file is open.
+    pub fn has_open_file(&self) -> bool {
+        self.state.read().log_file.is_some()
+    }
+
     /// Closes the log file until it is needed again. Readers that already have it can continue.
     pub fn release_file(&self) {
         self.state.write().log_file = None;

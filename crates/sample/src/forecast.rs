@@ -1,0 +1,81 @@
+//! The forecast of a group's lag in a topic.
+
+use crate::problem::{CRITICAL_MS, WARNING_MS};
+use crate::{Forecast, GroupPartition, GroupTopic, Lag, MINUTE_MS, Reason};
+
+/// A lag that changes by less than this part of the passing time is steady.
+const STEADY_GROWTH: f64 = 0.02;
+/// A group must read this much faster than producers write before the rates alone predict that it catches up.
+const FASTER: f64 = 1.05;
+/// The trend compares the lag with the lag of at least this long ago.
+const TREND_MS: i64 = 10 * MINUTE_MS;
+
+/// Returns the forecast for a group that has lost no messages. All other figures of `read` must be current.
+pub(crate) fn forecast(read: &GroupTopic, has_members: bool, now_ms: i64) -> Forecast {
+    let worst = read.partitions.iter().max_by_key(|partition| partition.lag.rank());
+    let (worst, lag_ms) = match (worst, read.progress.lag) {
+        (Some(worst), Lag::Exact { ms } | Lag::About { ms }) => (worst, ms),
+        (_, Lag::Unknown { reason }) if has_members => return Forecast::Unknown { reason },
+        _ => return Forecast::NoMembers,
+    };
+    let is_near_retention = read.retention_ms.is_some_and(|retention_ms| lag_ms > retention_ms / 2);
+    let is_behind = worst.lag.is_behind() || is_near_retention;
+    if !has_members {
+        // Consumers that assign partitions to themselves commit offsets without being members.
+        let is_read = read.progress.consumed_per_second > Some(0.0);
+        if !is_read {
+            return loss(read, 1.0, CRITICAL_MS).filter(|_| is_behind).unwrap_or(Forecast::NoMembers);
+        }
+    }
+    if !is_behind {
+        return Forecast::KeepsUp;
+    }
+    if worst.is_stalled() {
+        return loss(read, 1.0, WARNING_MS).unwrap_or(Forecast::FallingBehind);
+    }
+    if let Some(in_ms) = catch_up_ms(read, worst) {
+        return Forecast::CatchesUp { in_ms };
+    }
+    match trend(read, lag_ms, now_ms).or_else(|| growth_by_rates(worst)) {
+        None => Forecast::Unknown { reason: Reason::NotMeasuredYet },
+        Some(growth) if growth > STEADY_GROWTH => loss(read, growth, WARNING_MS).unwrap_or(Forecast::FallingBehind),
+        Some(growth) if growth < -STEADY_GROWTH => Forecast::CatchesUp { in_ms: (lag_ms as f64 / -growth) as i64 },
+        Some(_) => Forecast::KeepsUp,
+    }
+}
+
+/// `growth` is the lag that each millisecond adds. Retention deletes whole segments, so the real loss can be later.
+fn loss(read: &GroupTopic, growth: f64, within_ms: i64) -> Option<Forecast> {
+    let left_ms = read.retention_ms?.saturating_sub(read.progress.lag.ms()?);
+    // An estimate beyond the retention is probably wrong, because the messages still exist.
+    if left_ms <= 0 && matches!(read.progress.lag, Lag::About { .. }) {
+        return None;
+    }
+    let in_ms = (left_ms.max(0) as f64 / growth) as i64;
+    (in_ms <= within_ms).then_some(Forecast::LosesMessages { in_ms })
+}
+
+/// Uses the sums of the topic, because a member that finishes a partition reads its other partitions faster.
+fn catch_up_ms(read: &GroupTopic, worst: &GroupPartition) -> Option<i64> {
+    let (consumed, produced) = (worst.consumed_per_second?, worst.produced_per_second?);
+    if consumed <= produced * FASTER {
+        return None;
+    }
+    let surplus = read.progress.consumed_per_second? - read.progress.produced_per_second?;
+    let seconds = if surplus > 0.0 {
+        read.progress.messages_behind? as f64 / surplus
+    } else {
+        worst.messages_behind? as f64 / (consumed - produced)
+    };
+    Some((seconds * 1e3) as i64)
+}
+
+fn trend(read: &GroupTopic, lag_ms: i64, now_ms: i64) -> Option<f64> {
+    let earlier = read.history.hour.points().filter(|point| point.at_ms <= now_ms - TREND_MS).last()?;
+    Some(((lag_ms as f64 - earlier.value) / (now_ms - earlier.at_ms) as f64).min(1.0))
+}
+
+fn growth_by_rates(worst: &GroupPartition) -> Option<f64> {
+    let (consumed, produced) = (worst.consumed_per_second?, worst.produced_per_second?);
+    (produced > 0.0).then(|| 1.0 - consumed / produced)
+}

@@ -1,0 +1,48 @@
+//! The rate at which a committed offset advances.
+//!
+//! Consumers commit every few seconds, so the difference between two samples would jump between 0 and twice the real rate.
+//! The rate therefore uses the times of the commits, and stays valid until the next commit is overdue.
+
+use super::WINDOW_MS_MIN;
+use crate::topic::distance;
+use crate::{Commit, MINUTE_MS};
+
+/// Twice the default of `auto.commit.interval.ms`.
+const PATIENCE_MS_MIN: i64 = 10_000;
+/// Kafka Streams commits every 30 seconds.
+const PATIENCE_MS_MAX: i64 = 45_000;
+
+/// A commit that an earlier sample found.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct Pace {
+    offset: i64,
+    committed_ms: i64,
+    /// The time of that sample.
+    since_ms: i64,
+    /// The next commit is overdue after this time.
+    patience_ms: i64,
+}
+
+impl Pace {
+    /// Returns the new baseline and the messages a second. `before` has both from the previous sample.
+    pub(super) fn next(before: Option<(Pace, Option<f64>)>, commit: Commit, now_ms: i64) -> (Pace, Option<f64>) {
+        let pace =
+            |patience_ms| Pace { offset: commit.offset, committed_ms: commit.at_ms, since_ms: now_ms, patience_ms };
+        let age_ms = now_ms.saturating_sub(commit.at_ms);
+        let comparable = before.filter(|(before, _)| before.offset <= commit.offset && before.since_ms <= now_ms);
+        let Some((before, rate)) = comparable else {
+            return (pace(PATIENCE_MS_MIN), (age_ms > PATIENCE_MS_MAX).then_some(0.0));
+        };
+        let elapsed_ms = now_ms - before.since_ms;
+        if elapsed_ms < WINDOW_MS_MIN {
+            return (before, rate);
+        }
+        if commit.offset == before.offset {
+            let is_awaited = commit.at_ms == before.committed_ms && age_ms <= before.patience_ms;
+            return (pace(before.patience_ms), if is_awaited { rate } else { Some(0.0) });
+        }
+        let span_ms = commit.at_ms.saturating_sub(before.committed_ms).clamp(elapsed_ms / 2, elapsed_ms + MINUTE_MS);
+        let rate = distance(before.offset, commit.offset) as f64 * 1e3 / span_ms as f64;
+        (pace((span_ms * 3 / 2).clamp(PATIENCE_MS_MIN, PATIENCE_MS_MAX)), Some(rate))
+    }
+}

@@ -1,0 +1,159 @@
+//! Derives the lag of groups from the leaders' lookups, or estimates it.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use super::groups::DraftGroup;
+use crate::forecast::forecast;
+use crate::group::LagHistory;
+use crate::history::{Day, Hour};
+use crate::topic::{distance, known_sum, known_total};
+use crate::{
+    Forecast, Group, GroupPartition, GroupTopic, HOUR_MS, Lag, LogExtent, Lookup, Point, Position, Progress, Reason,
+    Topic,
+};
+
+/// A position to look up, and the partition of a group that needs the result.
+pub(super) struct Question {
+    pub(super) position: Position,
+    /// The indexes of the group, of its topic and of the partition.
+    place: [usize; 3],
+    /// The rank within the group, and whether the previous sample had the timestamp.
+    priority: (usize, bool),
+}
+
+impl Question {
+    pub(super) fn answer(&self, groups: &mut [DraftGroup], lookup: Lookup) {
+        let [group, topic, partition] = self.place;
+        groups[group].group.topics[topic].partitions[partition].lookup = lookup;
+    }
+}
+
+/// Returns the questions by leader. A leader limits its reads from disk, so each group's worst partition precedes all second worst.
+pub(super) fn questions(groups: &[DraftGroup]) -> BTreeMap<i32, Vec<Question>> {
+    let mut by_leader = BTreeMap::<i32, Vec<Question>>::new();
+    for (group_index, draft) in groups.iter().enumerate() {
+        let mut open: Vec<_> = unanswered(&draft.group).collect();
+        open.sort_by_key(|(_, _, read)| Reverse(read.messages_behind));
+        for (rank, (topic_index, index, read)) in open.into_iter().enumerate() {
+            let topic = &draft.topics[topic_index];
+            let Some(leader) = topic.partition(read.partition).and_then(|partition| partition.leader) else { continue };
+            let before = || draft.before.as_ref()?.topic(&topic.name)?.partition(read.partition);
+            let was_known = || before().is_some_and(|before| before.lookup != Lookup::Skipped);
+            by_leader.entry(leader).or_default().push(Question {
+                position: Position { topic_id: topic.id, partition: read.partition, offset: read.position },
+                place: [group_index, topic_index, index],
+                priority: if read.reads_from_disk == Some(true) { (rank + 1, was_known()) } else { (0, false) },
+            });
+        }
+    }
+    by_leader.values_mut().for_each(|questions| questions.sort_by_key(|question| question.priority));
+    by_leader
+}
+
+fn unanswered(group: &Group) -> impl Iterator<Item = (usize, usize, &GroupPartition)> {
+    let all = group.topics.iter().enumerate().flat_map(|(topic_index, topic)| {
+        topic.partitions.iter().enumerate().map(move |(index, read)| (topic_index, index, read))
+    });
+    all.filter(|(_, _, read)| read.lookup == Lookup::Skipped && read.messages_behind.is_some())
+}
+
+/// Completes a group. `before_ms` is the time of the previous sample.
+pub(super) fn finish(draft: DraftGroup, before_ms: i64, now_ms: i64) -> Group {
+    let DraftGroup { mut group, topics, before } = draft;
+    let has_members = !group.members.is_empty();
+    for (read, topic) in group.topics.iter_mut().zip(&topics) {
+        let before = before.as_ref().and_then(|before| before.topic(&topic.name));
+        let before = before.filter(|before| before.topic_id == topic.id);
+        set_lags(read, topic, before, now_ms - before_ms, now_ms);
+        sum(read, before, before_ms, now_ms);
+        read.progress.forecast = match lost_messages(read) {
+            0 => forecast(read, has_members, now_ms),
+            messages => Forecast::LostMessages { messages },
+        };
+        read.lost_since_ms = before.and_then(|before| match before.progress.forecast {
+            Forecast::LostMessages { .. } => before.lost_since_ms,
+            _ => Some(before_ms),
+        });
+    }
+    group.progress = Progress::of_topics(&group.topics, has_members);
+    group
+}
+
+fn set_lags(read: &mut GroupTopic, topic: &Topic, before: Option<&GroupTopic>, elapsed_ms: i64, now_ms: i64) {
+    for read in &mut read.partitions {
+        let log = topic.partition(read.partition).and_then(|partition| partition.log.as_ref());
+        read.lag = match (read.committed_offset, log, read.lookup) {
+            (None, ..) => Lag::Unknown { reason: Reason::NoCommittedOffset },
+            (_, None, _) => Lag::Unknown { reason: Reason::LeaderUnavailable },
+            (.., Lookup::NoMessage) => Lag::Exact { ms: 0 },
+            (.., Lookup::Timestamp(..0)) => Lag::Unknown { reason: Reason::NoTimestamp },
+            (.., Lookup::Timestamp(timestamp)) => Lag::Exact { ms: now_ms.saturating_sub(timestamp).max(0) },
+            (_, Some(log), Lookup::Skipped) => {
+                let before = before.and_then(|before| before.partition(read.partition));
+                let estimate = estimate_ms(read, log, before, elapsed_ms, now_ms);
+                estimate.map_or(Lag::Unknown { reason: Reason::NotMeasuredYet }, |ms| Lag::About { ms })
+            }
+        };
+    }
+}
+
+/// Scales the previous lag, or divides the unread messages by the rate. The next message is never younger than the last append.
+fn estimate_ms(
+    read: &GroupPartition,
+    log: &LogExtent,
+    before: Option<&GroupPartition>,
+    elapsed_ms: i64,
+    now_ms: i64,
+) -> Option<i64> {
+    let unread = distance(read.position, log.next_offset) as f64;
+    let scaled = before.filter(|before| before.messages_behind > Some(0)).and_then(|before| {
+        let since_then = distance(before.position, log.next_offset).max(1) as f64;
+        Some((before.lag.ms()? as f64 + elapsed_ms as f64) * unread / since_then)
+    });
+    let by_rate = || read.produced_per_second.filter(|rate| *rate > 0.0).map(|rate| unread * 1e3 / rate);
+    let at_least = log.last_append_ms.map(|at_ms| now_ms.saturating_sub(at_ms));
+    scaled.or_else(by_rate).map(|ms| ms as i64).max(at_least).map(|ms| ms.max(0))
+}
+
+fn sum(read: &mut GroupTopic, before: Option<&GroupTopic>, before_ms: i64, now_ms: i64) {
+    let all = || read.partitions.iter();
+    let lag = Lag::worst(all().map(|partition| partition.lag));
+    let history = before.map(|before| before.history.clone()).unwrap_or_default().with(lag, before_ms, now_ms);
+    read.progress = Progress {
+        lag,
+        last_hour_ms: lag.ms().zip(history.an_hour_before(now_ms)).map(|(ms, earlier)| ms - earlier as i64),
+        messages_behind: known_total(all().map(|partition| partition.messages_behind)),
+        consumed_per_second: known_sum(all().map(|partition| partition.consumed_per_second)),
+        produced_per_second: known_sum(all().map(|partition| partition.produced_per_second)),
+        ..Progress::UNKNOWN
+    };
+    read.history = history;
+}
+
+fn lost_messages(read: &GroupTopic) -> u64 {
+    let lost = |partition: &GroupPartition| Some(distance(partition.committed_offset?, partition.position));
+    known_total(read.partitions.iter().map(lost)).unwrap_or(0)
+}
+
+impl LagHistory {
+    fn with(mut self, lag: Lag, before_ms: i64, now_ms: i64) -> LagHistory {
+        let value = lag.ms().map(|ms| ms as f64);
+        if self.first.is_none() {
+            self.first = value.map(|value| Point { at_ms: now_ms, value });
+            return self;
+        }
+        if Hour::is_due(before_ms, now_ms) {
+            self.hour = self.hour.with(now_ms, value);
+        }
+        if Day::is_due(before_ms, now_ms) {
+            self.day = self.day.with(now_ms, value);
+        }
+        self
+    }
+
+    fn an_hour_before(&self, now_ms: i64) -> Option<f64> {
+        let first = self.first.filter(|first| first.at_ms < now_ms)?;
+        Some(if first.at_ms > now_ms - HOUR_MS { first.value } else { self.hour.points().next()?.value })
+    }
+}

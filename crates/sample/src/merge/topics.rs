@@ -1,0 +1,130 @@
+//! Merges the leaders' logs into topics, and derives their rates.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use protocol::Uuid;
+
+use super::brokers::Window;
+use crate::history::Day;
+use crate::topic::{TrafficHistory, known_sum, known_total};
+use crate::{
+    Counters, Health, Layout, LogReading, Partition, PartitionLayout, Reading, Sample, Topic, TopicLayout,
+    TopicReading, Traffic,
+};
+
+/// The part of a topic that a broker leads.
+struct Led<'a> {
+    broker: i32,
+    window: Window,
+    reading: &'a TopicReading,
+}
+
+pub(super) fn merge(
+    layout: &Layout,
+    readings: &BTreeMap<i32, Reading>,
+    windows: &BTreeMap<i32, Window>,
+    previous: &Sample,
+    now_ms: i64,
+) -> Vec<Arc<Topic>> {
+    let mut by_id = HashMap::<Uuid, Vec<Led<'_>>>::with_capacity(layout.topics.len());
+    for (&broker, &window) in windows {
+        for reading in readings.get(&broker).into_iter().flat_map(|reading| &reading.topics) {
+            by_id.entry(reading.id).or_default().push(Led { broker, window, reading });
+        }
+    }
+    let merge = |topic: &TopicLayout| {
+        let before = previous.topic(&topic.name).filter(|before| before.id == topic.id);
+        let mut merged = merge_topic(topic, by_id.get(&topic.id).map_or(&[], Vec::as_slice), before);
+        let history = before.map(|before| before.history.clone()).unwrap_or_default();
+        merged.history = history.with(merged.traffic, previous.at_ms, now_ms);
+        Arc::new(merged)
+    };
+    layout.topics.iter().map(merge).collect()
+}
+
+fn merge_topic(layout: &TopicLayout, led: &[Led<'_>], before: Option<&Topic>) -> Topic {
+    let merge = |partition: &PartitionLayout| {
+        let before = before.and_then(|before| before.partition(partition.partition));
+        merge_partition(partition, leaders_log(partition, led), before)
+    };
+    let partitions: Vec<_> = layout.partitions.iter().map(merge).collect();
+    let logs = || partitions.iter().map(|partition| partition.log.as_ref());
+    Topic {
+        name: layout.name.clone(),
+        id: layout.id,
+        is_internal: layout.is_internal,
+        retention: led.first().map(|led| led.reading.retention).or_else(|| before?.retention),
+        health: partitions.iter().fold(Health::default(), |sum, partition| sum + partition.health()),
+        traffic: known_sum(partitions.iter().map(|partition| partition.traffic)),
+        size_bytes: known_total(logs().map(|log| Some(log?.size_bytes))),
+        messages: known_total(logs().map(|log| Some(log?.messages()))),
+        last_append_ms: logs().filter_map(|log| log?.last_append_ms).max(),
+        absent_replicas: layout.absent_replicas.clone(),
+        history: TrafficHistory::default(),
+        partitions,
+    }
+}
+
+/// During a change of the leader, two brokers can report a partition. Only the leader in the layout counts.
+fn leaders_log<'a>(partition: &PartitionLayout, led: &[Led<'a>]) -> Option<(&'a LogReading, Window)> {
+    let led = &led[led.binary_search_by_key(&partition.leader?, |led| led.broker).ok()?];
+    let index = led.reading.logs.binary_search_by_key(&partition.partition, |log| log.partition).ok()?;
+    Some((&led.reading.logs[index], led.window))
+}
+
+fn merge_partition(
+    layout: &PartitionLayout,
+    log: Option<(&LogReading, Window)>,
+    before: Option<&Partition>,
+) -> Partition {
+    let PartitionLayout { partition, leader, replicas, in_sync } = *layout;
+    // The counters of a new partition start at 0. The counters of another leader are not comparable.
+    let baseline =
+        before.map_or(Some(Counters::default()), |before| before.baseline.filter(|_| before.leader == leader));
+    let unreported = Partition { partition, leader, replicas, in_sync, baseline, ..Partition::default() };
+    let Some((log, window)) = log else { return unreported };
+    let earlier = before.and_then(|before| before.traffic);
+    let is_unchanged = baseline == Some(log.counters);
+    let (traffic, baseline) = match window {
+        Window::Starts => (None, Some(log.counters)),
+        Window::SinceStart(seconds) => (rates(Counters::default(), log.counters, seconds), Some(log.counters)),
+        Window::Continues => (earlier.or(is_unchanged.then(Traffic::default)), baseline),
+        Window::Ends(seconds) => {
+            (baseline.and_then(|baseline| rates(baseline, log.counters, seconds)).or(earlier), Some(log.counters))
+        }
+    };
+    let (in_sync_min, memory_offset) = (log.in_sync_min, log.memory_offset);
+    Partition { in_sync_min, log: Some(log.extent), traffic, baseline, memory_offset, ..unreported }
+}
+
+/// Returns `None` if a counter began again, as it does when a replica moves to another log directory.
+fn rates(before: Counters, after: Counters, seconds: f64) -> Option<Traffic> {
+    let rate = |before: u64, after: u64| Some(after.checked_sub(before)? as f64 / seconds);
+    Some(Traffic {
+        messages_per_second: rate(before.messages, after.messages)?,
+        produced_bytes_per_second: rate(before.produced_bytes, after.produced_bytes)?,
+        consumed_bytes_per_second: rate(before.consumed_bytes, after.consumed_bytes)?,
+    })
+}
+
+impl TrafficHistory {
+    /// Adds the rates between two samples. `before_ms` is 0 for the first sample.
+    pub(super) fn with(mut self, traffic: Option<Traffic>, before_ms: i64, now_ms: i64) -> TrafficHistory {
+        if let Some(traffic) = traffic.filter(|_| (1..now_ms).contains(&before_ms)) {
+            let seconds = (now_ms - before_ms) as f64 / 1e3;
+            self.seconds += seconds;
+            self.produced_bytes += traffic.produced_bytes_per_second * seconds;
+            self.consumed_bytes += traffic.consumed_bytes_per_second * seconds;
+        }
+        if !Day::is_due(before_ms, now_ms) {
+            return self;
+        }
+        let average = |bytes: f64| (self.seconds > 0.0).then(|| bytes / self.seconds);
+        TrafficHistory {
+            produced: self.produced.with(now_ms, average(self.produced_bytes)),
+            consumed: self.consumed.with(now_ms, average(self.consumed_bytes)),
+            ..TrafficHistory::default()
+        }
+    }
+}

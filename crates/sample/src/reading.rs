@@ -1,0 +1,167 @@
+//! The inputs of a sample: the layout of the cluster from the metadata, and a reading from each broker.
+
+use std::sync::Arc;
+
+use protocol::Uuid;
+
+use crate::{Counters, DiskState, LogExtent, Member, Process, Retention};
+
+/// The brokers and topics in the metadata.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Layout {
+    /// The id of each registered broker, and whether it is active. Ordered by id.
+    pub brokers: Vec<(i32, bool)>,
+    /// The topics, ordered by name.
+    pub topics: Vec<TopicLayout>,
+}
+
+/// A topic in the metadata.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct TopicLayout {
+    /// The name.
+    pub name: Arc<str>,
+    /// The id.
+    pub id: Uuid,
+    /// Whether Kafka itself uses the topic.
+    pub is_internal: bool,
+    /// The partitions, ordered by number.
+    pub partitions: Vec<PartitionLayout>,
+    /// The partition and the broker of each replica that is down or out of sync.
+    pub absent_replicas: Vec<(i32, i32)>,
+}
+
+/// A partition in the metadata.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct PartitionLayout {
+    /// The number.
+    pub partition: i32,
+    /// `None` if no running broker leads the partition.
+    pub leader: Option<i32>,
+    /// The number of replicas.
+    pub replicas: u16,
+    /// The number of replicas in sync.
+    pub in_sync: u16,
+}
+
+/// The counters and offsets of a broker. A broker needs no memory of earlier readings to take a reading.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Reading {
+    /// The process. Another start time means that the counters began again.
+    pub process: Process,
+    /// The time since the start, from a monotonic clock.
+    pub uptime_ms: u64,
+    /// The histogram of Produce requests since the start: each bucket's upper bound in nanoseconds, and its count.
+    pub produce_latency: Vec<(u64, u64)>,
+    /// The log directories.
+    pub disks: Vec<DiskReading>,
+    /// The topics with a partition that the broker leads.
+    pub topics: Vec<TopicReading>,
+    /// The groups that the broker coordinates.
+    pub groups: Vec<GroupReading>,
+    /// Whether groups are missing because a coordinator still loads its log.
+    pub is_loading_groups: bool,
+}
+
+/// A log directory.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct DiskReading {
+    /// The path.
+    pub path: String,
+    /// The state. The merge adds the time of a failure.
+    pub state: DiskState,
+    /// The number of replicas.
+    pub partitions: u32,
+    /// The total and the free bytes of the file system.
+    pub space: Option<(u64, u64)>,
+    /// The [`LARGEST_TOPICS`] topics with the most bytes in the directory, with these bytes.
+    pub largest_topics: Vec<(Uuid, u64)>,
+}
+
+/// The number of topics that a [`DiskReading`] names at most.
+pub const LARGEST_TOPICS: usize = 32;
+
+/// The partitions of a topic that a broker leads.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct TopicReading {
+    /// The id of the topic.
+    pub id: Uuid,
+    /// The retention in effect.
+    pub retention: Retention,
+    /// The logs, ordered by partition.
+    pub logs: Vec<LogReading>,
+}
+
+/// The log of a leader.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct LogReading {
+    /// The number of the partition.
+    pub partition: i32,
+    /// The effective `min.insync.replicas`.
+    pub in_sync_min: u16,
+    /// The offsets and the size.
+    pub extent: LogExtent,
+    /// The first offset in memory.
+    pub memory_offset: i64,
+    /// The counters.
+    pub counters: Counters,
+}
+
+/// A group on its coordinator.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct GroupReading {
+    /// The group id.
+    pub id: Arc<str>,
+    /// Kafka's name of the state.
+    pub state: Arc<str>,
+    /// The start of this state.
+    pub state_since_ms: Option<i64>,
+    /// The protocol type.
+    pub protocol_type: Arc<str>,
+    /// The members.
+    pub members: Vec<MemberReading>,
+    /// The committed offsets by topic.
+    pub commits: Vec<(String, Vec<Commit>)>,
+}
+
+/// A member with its assignment.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct MemberReading {
+    /// The member.
+    pub member: Member,
+    /// The assigned partitions by topic.
+    pub assignment: Vec<(String, Vec<i32>)>,
+}
+
+/// A committed offset.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Commit {
+    /// The number of the partition.
+    pub partition: i32,
+    /// The next offset to read.
+    pub offset: i64,
+    /// The time of the commit.
+    pub at_ms: i64,
+}
+
+/// An offset whose next message a leader must look up.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Position {
+    /// The id of the topic.
+    pub topic_id: Uuid,
+    /// The number of the partition.
+    pub partition: i32,
+    /// The offset.
+    pub offset: i64,
+}
+
+/// The result of a lookup at a [`Position`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Lookup {
+    /// The leader did not look, or could not read the log.
+    #[default]
+    Skipped,
+    /// The timestamp of the next message; negative if it has none.
+    Timestamp(i64),
+    /// Only transaction markers follow.
+    NoMessage,
+}

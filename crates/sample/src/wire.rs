@@ -1,0 +1,237 @@
+//! The encoding of readings and lookups between brokers.
+//!
+//! A payload is a version byte and a value. Integers are varints, zigzag if signed. A list or a string starts with its length.
+//! An option starts with a boolean. A structure is its fields in order.
+
+use std::sync::Arc;
+
+use protocol::Uuid;
+
+use crate::{
+    Commit, Counters, DiskReading, DiskState, GroupReading, LogExtent, LogReading, Lookup, Member, MemberReading,
+    Position, Process, Reading, Retention, TopicReading,
+};
+
+/// Raise this with each change of the encoding. A broker with another version counts as silent.
+const VERSION: u8 = 1;
+
+/// A value that brokers exchange.
+pub trait Wire: Sized {
+    /// Appends the value.
+    fn put(&self, out: &mut Vec<u8>);
+
+    /// Removes a value from the start of the input. Returns `None` if the bytes are invalid.
+    fn take(input: &mut &[u8]) -> Option<Self>;
+}
+
+/// Encodes a payload.
+pub fn encode(value: &impl Wire) -> Vec<u8> {
+    let mut out = vec![VERSION];
+    value.put(&mut out);
+    out
+}
+
+/// Decodes a payload. Returns `None` if it is invalid or has another version. Allocates memory only for values that the bytes contain.
+pub fn decode<T: Wire>(payload: &[u8]) -> Option<T> {
+    let mut input = payload.strip_prefix(&[VERSION])?;
+    T::take(&mut input).filter(|_| input.is_empty())
+}
+
+impl Wire for u64 {
+    fn put(&self, out: &mut Vec<u8>) {
+        let mut rest = *self;
+        while rest >= 0x80 {
+            out.push(rest as u8 | 0x80);
+            rest >>= 7;
+        }
+        out.push(rest as u8);
+    }
+
+    fn take(input: &mut &[u8]) -> Option<u64> {
+        let mut value = 0;
+        for shift in (0..u64::BITS).step_by(7) {
+            let byte = *input.split_off_first()?;
+            value |= u64::from(byte & 0x7f) << shift;
+            if byte < 0x80 {
+                return Some(value);
+            }
+        }
+        None
+    }
+}
+
+impl Wire for i64 {
+    fn put(&self, out: &mut Vec<u8>) {
+        ((self << 1) ^ (self >> 63)).cast_unsigned().put(out);
+    }
+
+    fn take(input: &mut &[u8]) -> Option<i64> {
+        u64::take(input).map(|value| (value >> 1).cast_signed() ^ -(value & 1).cast_signed())
+    }
+}
+
+macro_rules! narrow_integers {
+    ($($narrow:ty as $wide:ty),*) => {$(
+        impl Wire for $narrow {
+            fn put(&self, out: &mut Vec<u8>) {
+                <$wide>::from(*self).put(out);
+            }
+
+            fn take(input: &mut &[u8]) -> Option<Self> {
+                <$wide>::take(input)?.try_into().ok()
+            }
+        }
+    )*};
+}
+
+narrow_integers!(u16 as u64, u32 as u64, i32 as i64);
+
+impl Wire for bool {
+    fn put(&self, out: &mut Vec<u8>) {
+        out.push((*self).into());
+    }
+
+    fn take(input: &mut &[u8]) -> Option<bool> {
+        input.split_off_first().filter(|byte| **byte <= 1).map(|byte| *byte == 1)
+    }
+}
+
+impl Wire for Uuid {
+    fn put(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&self.0);
+    }
+
+    fn take(input: &mut &[u8]) -> Option<Uuid> {
+        input.split_off(..16)?.try_into().ok().map(Uuid)
+    }
+}
+
+macro_rules! texts {
+    ($($text:ty),*) => {$(
+        impl Wire for $text {
+            fn put(&self, out: &mut Vec<u8>) {
+                (self.len() as u64).put(out);
+                out.extend_from_slice(self.as_bytes());
+            }
+
+            fn take(input: &mut &[u8]) -> Option<Self> {
+                let len = take_len(input)?;
+                str::from_utf8(input.split_off(..len)?).ok().map(Self::from)
+            }
+        }
+    )*};
+}
+
+texts!(String, Arc<str>);
+
+/// Each element needs at least a byte.
+fn take_len(input: &mut &[u8]) -> Option<usize> {
+    usize::try_from(u64::take(input)?).ok().filter(|len| *len <= input.len())
+}
+
+impl<T: Wire> Wire for Vec<T> {
+    fn put(&self, out: &mut Vec<u8>) {
+        (self.len() as u64).put(out);
+        self.iter().for_each(|element| element.put(out));
+    }
+
+    fn take(input: &mut &[u8]) -> Option<Self> {
+        (0..take_len(input)?).map(|_| T::take(input)).collect()
+    }
+}
+
+impl<T: Wire> Wire for Option<T> {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.is_some().put(out);
+        self.iter().for_each(|value| value.put(out));
+    }
+
+    fn take(input: &mut &[u8]) -> Option<Self> {
+        if bool::take(input)? { T::take(input).map(Some) } else { Some(None) }
+    }
+}
+
+impl<A: Wire, B: Wire> Wire for (A, B) {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.0.put(out);
+        self.1.put(out);
+    }
+
+    fn take(input: &mut &[u8]) -> Option<Self> {
+        Some((A::take(input)?, B::take(input)?))
+    }
+}
+
+impl Wire for DiskState {
+    fn put(&self, out: &mut Vec<u8>) {
+        match self {
+            DiskState::Online => out.push(0),
+            DiskState::Full => out.push(1),
+            DiskState::Failed { error, .. } => {
+                out.push(2);
+                error.put(out);
+            }
+        }
+    }
+
+    fn take(input: &mut &[u8]) -> Option<Self> {
+        match input.split_off_first()? {
+            0 => Some(DiskState::Online),
+            1 => Some(DiskState::Full),
+            2 => Some(DiskState::Failed { error: String::take(input)?, since_ms: None }),
+            _ => None,
+        }
+    }
+}
+
+impl Wire for Lookup {
+    fn put(&self, out: &mut Vec<u8>) {
+        match self {
+            Lookup::Skipped => out.push(0),
+            Lookup::NoMessage => out.push(1),
+            Lookup::Timestamp(timestamp) => {
+                out.push(2);
+                timestamp.put(out);
+            }
+        }
+    }
+
+    fn take(input: &mut &[u8]) -> Option<Self> {
+        match input.split_off_first()? {
+            0 => Some(Lookup::Skipped),
+            1 => Some(Lookup::NoMessage),
+            2 => i64::take(input).map(Lookup::Timestamp),
+            _ => None,
+        }
+    }
+}
+
+macro_rules! structures {
+    ($($name:ident { $($field:ident),* })*) => {$(
+        impl Wire for $name {
+            fn put(&self, out: &mut Vec<u8>) {
+                $(self.$field.put(out);)*
+            }
+
+            fn take(input: &mut &[u8]) -> Option<Self> {
+                Some($name { $($field: Wire::take(input)?),* })
+            }
+        }
+    )*};
+}
+
+structures! {
+    Reading { process, uptime_ms, produce_latency, disks, topics, groups, is_loading_groups }
+    Process { started_ms, version, connections }
+    DiskReading { path, state, partitions, space, largest_topics }
+    TopicReading { id, retention, logs }
+    Retention { ms, bytes, compacted }
+    LogReading { partition, in_sync_min, extent, memory_offset, counters }
+    LogExtent { first_offset, next_offset, size_bytes, last_append_ms, in_memory_since_ms }
+    Counters { messages, produced_bytes, consumed_bytes }
+    GroupReading { id, state, state_since_ms, protocol_type, members, commits }
+    MemberReading { member, assignment }
+    Member { member_id, instance_id, client_id, host, software, joined_ms }
+    Commit { partition, offset, at_ms }
+    Position { topic_id, partition, offset }
+}

@@ -1,0 +1,78 @@
+//! Reads the groups that this broker coordinates.
+
+use std::sync::Arc;
+
+use coordinator::{GroupCoordinatorState, GroupSummary, LiveGroups, MemberSummary, Offsets};
+use sample::{Commit, GroupReading, Member, MemberReading};
+use tokio::task::yield_now;
+
+use crate::Broker;
+
+/// A slice ends after this many groups, offsets and members, because the coordinator's requests wait meanwhile.
+const SLICE_ENTRIES: usize = 1_000;
+
+/// Returns the groups, and whether some are missing because a coordinator loads its log.
+pub(super) async fn read(broker: &Broker) -> (Vec<GroupReading>, bool) {
+    let (mut groups, mut is_loading) = (Vec::<GroupReading>::new(), false);
+    for partition in broker.groups.partitions_led() {
+        let mut after: Option<Arc<str>> = None;
+        loop {
+            let slice = broker.groups.peek(partition, |state, live| slice(state, live, after.as_deref()));
+            is_loading |= slice.is_none();
+            let Some(slice) = slice.filter(|slice| !slice.is_empty()) else { break };
+            after = slice.last().map(|group| group.id.clone());
+            groups.extend(slice);
+            yield_now().await;
+        }
+    }
+    (groups, is_loading)
+}
+
+/// Returns the size of a group, as a measure of the work for it.
+pub(super) fn entries(group: &GroupReading) -> usize {
+    1 + group.members.len() + group.commits.iter().map(|(_, commits)| commits.len()).sum::<usize>()
+}
+
+fn slice(state: &GroupCoordinatorState, live: &LiveGroups, after: Option<&str>) -> Vec<GroupReading> {
+    let (mut slice, mut size) = (Vec::new(), 0);
+    for (summary, offsets) in state.summaries(live, after) {
+        let group = of_group(summary, offsets);
+        size += entries(&group);
+        slice.push(group);
+        if size >= SLICE_ENTRIES {
+            break;
+        }
+    }
+    slice
+}
+
+fn of_group(summary: GroupSummary, offsets: Option<&Offsets>) -> GroupReading {
+    let mut commits: Vec<(String, Vec<Commit>)> = Vec::new();
+    for (topic, partition, committed) in offsets.into_iter().flat_map(Offsets::iter) {
+        let commit = Commit { partition, offset: committed.offset, at_ms: committed.commit_timestamp_ms };
+        match commits.last_mut() {
+            Some((name, of_topic)) if name == topic => of_topic.push(commit),
+            _ => commits.push((topic.to_owned(), vec![commit])),
+        }
+    }
+    GroupReading {
+        id: summary.id,
+        state: summary.state.into(),
+        state_since_ms: summary.state_since_ms,
+        protocol_type: summary.protocol_type.into(),
+        members: summary.members.into_iter().map(of_member).collect(),
+        commits,
+    }
+}
+
+fn of_member(summary: MemberSummary) -> MemberReading {
+    let member = Member {
+        member_id: summary.id,
+        instance_id: summary.instance_id,
+        client_id: summary.client_id,
+        host: summary.client_host.trim_start_matches('/').to_owned(),
+        software: summary.client_software.as_deref().map(str::to_owned),
+        joined_ms: summary.joined_ms,
+    };
+    MemberReading { member, assignment: summary.assignment }
+}

@@ -1,0 +1,78 @@
+//! The rules for the time of a sample (pure).
+
+use std::time::Duration;
+
+use protocol::ApiKey;
+
+const BACKGROUND_INTERVAL: Duration = Duration::from_secs(60);
+const LOOKING_INTERVAL: Duration = Duration::from_secs(5);
+/// Somebody looks for this long after a page.
+const LOOKING: Duration = Duration::from_secs(30);
+/// While somebody looks, no sample gets older than this: the interval, and the wait for silent brokers.
+const RECENT: Duration = Duration::from_secs(7);
+/// A sample of this many partitions, offsets and members takes about 2 ms.
+pub(super) const SMALL_ENTRIES: usize = 2_000;
+/// A sample of this many entries still fits into the 100 ms of a page.
+const AFFORDABLE_ENTRIES: usize = 60_000;
+
+/// The effort of the last sample, which predicts the effort of the next sample.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Cost {
+    /// The partitions, committed offsets and members.
+    pub(super) entries: usize,
+    /// Whether the sample took long because it waited for other brokers or for disks.
+    pub(super) has_waited: bool,
+}
+
+impl Cost {
+    /// Whether a page shows a sample of this age. Otherwise it waits for a new sample.
+    pub(super) fn accepts(self, age: Duration) -> bool {
+        match self.entries {
+            ..=SMALL_ENTRIES if !self.has_waited => false,
+            ..=AFFORDABLE_ENTRIES => age <= RECENT,
+            _ => true,
+        }
+    }
+}
+
+/// Returns the time between two samples. `looked_ago` is the time since the last page.
+pub(super) fn interval(looked_ago: Option<Duration>) -> Duration {
+    if looked_ago.is_some_and(|ago| ago < LOOKING) { LOOKING_INTERVAL } else { BACKGROUND_INTERVAL }
+}
+
+/// Whether a request of the console can change a figure of the sample.
+pub(super) fn changes_sample(key: ApiKey) -> bool {
+    [
+        ApiKey::PRODUCE,
+        ApiKey::CREATE_TOPICS,
+        ApiKey::DELETE_TOPICS,
+        ApiKey::CREATE_PARTITIONS,
+        ApiKey::DELETE_RECORDS,
+        ApiKey::ALTER_CONFIGS,
+        ApiKey::INCREMENTAL_ALTER_CONFIGS,
+        ApiKey::OFFSET_COMMIT,
+        ApiKey::OFFSET_DELETE,
+        ApiKey::DELETE_GROUPS,
+    ]
+    .contains(&key)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_page_waits_only_for_a_cheap_sample() {
+        let accepts = |entries, has_waited, age| Cost { entries, has_waited }.accepts(Duration::from_secs(age));
+        assert!(!accepts(100, false, 0));
+        assert!(accepts(100, true, 5) && !accepts(100, true, 50));
+        assert!(accepts(20_000, false, 5) && !accepts(20_000, false, 50));
+        assert!(accepts(200_000, false, 50));
+    }
+
+    #[test]
+    fn samples_are_frequent_only_while_somebody_looks() {
+        let seconds = |ago: Option<u64>| interval(ago.map(Duration::from_secs)).as_secs();
+        assert_eq!([seconds(None), seconds(Some(4)), seconds(Some(31))], [60, 5, 60]);
+    }
+}

@@ -1,0 +1,94 @@
+//! The times of a log's messages, for monitoring. Nothing here takes the writer's lock or leaves a file open.
+
+use bytes::Bytes;
+use protocol::records::{BatchHeader, HEADER_BYTES, TimestampType, records};
+
+use super::{Log, ReadLimit, ReadRequest, SliceData};
+
+/// The limit for consecutive batches without messages that a lookup skips.
+const SKIPPED_BATCHES_MAX: usize = 8;
+/// If the timestamps of a batch are at most this far apart, its first timestamp stands for all its messages.
+const SPREAD_MS_MAX: i64 = 1_000;
+/// The limit for the size of a batch whose records a lookup decodes, before and after decompression.
+const DECODED_BYTES_MAX: usize = 2 * 1024 * 1024;
+
+/// The first message that a consumer gets from an offset on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NextMessage {
+    /// Its timestamp in milliseconds since 1970; negative if it has none.
+    At(i64),
+    /// There is no message below the high watermark. There can be transaction markers.
+    Absent,
+}
+
+impl Log {
+    /// Returns the time of the last append. Before the first append since the log was opened, returns the newest known timestamp.
+    pub fn last_append_ms(&self) -> Option<i64> {
+        let stored = || self.segments.read().iter().rev().find(|segment| segment.size() > 0)?.known_max_timestamp();
+        self.counts.last_append_ms().or_else(stored)
+    }
+
+    /// Returns the first offset in memory, and the timestamp of its batch. Reads below this offset need a segment file.
+    pub fn memory_start(&self) -> (i64, Option<i64>) {
+        let tail = self.tail.read();
+        (tail.start_offset(), tail.oldest_timestamp().filter(|timestamp| *timestamp >= 0))
+    }
+
+    /// Finds the first message at or after an offset. Returns `None` if the offset is out of range or the read fails.
+    /// Can block on disk I/O if the offset [is cold](Log::is_cold).
+    pub fn next_message(&self, mut offset: i64) -> Option<NextMessage> {
+        let mut skipped = 0;
+        loop {
+            let data = self.batch_at(offset)?;
+            if matches!(data, SliceData::Empty) {
+                return Some(NextMessage::Absent);
+            }
+            let header = BatchHeader::parse(&start_of(&data, HEADER_BYTES)?).ok()?;
+            if (!header.is_control() && header.records_count > 0) || skipped == SKIPPED_BATCHES_MAX {
+                return Some(NextMessage::At(timestamp_at(offset, &header, &data)));
+            }
+            (offset, skipped) = (header.next_offset(), skipped + 1);
+        }
+    }
+
+    /// A broker with thousands of quiet logs would run out of file descriptors if each lookup kept its file open.
+    fn batch_at(&self, offset: i64) -> Option<SliceData> {
+        let segment = self.is_cold(offset).then(|| self.segment_holding(offset)).flatten();
+        let closed = segment.filter(|segment| !segment.has_open_file());
+        let read =
+            self.read(ReadRequest { offset, max_bytes: 1, min_one_batch: true, up_to: ReadLimit::HighWatermark });
+        if let Some(segment) = closed {
+            segment.release_file();
+        }
+        Some(read.ok()?.data)
+    }
+}
+
+/// Returns the first bytes of a slice.
+fn start_of(data: &SliceData, len: usize) -> Option<Bytes> {
+    match data {
+        SliceData::Empty => None,
+        SliceData::Memory(batches) => batches.first().cloned(),
+        SliceData::File { file, position, .. } => {
+            let mut bytes = vec![0; len];
+            file.read_exact_uncached_at(&mut bytes, *position).ok()?;
+            Some(bytes.into())
+        }
+    }
+}
+
+fn timestamp_at(offset: i64, header: &BatchHeader, data: &SliceData) -> i64 {
+    // Compaction can replace the base timestamp with a delete horizon, which is later than all records (KIP-534).
+    if header.timestamp_type() == TimestampType::LogAppendTime || header.base_timestamp > header.max_timestamp {
+        return header.max_timestamp;
+    }
+    let is_spread = header.max_timestamp.saturating_sub(header.base_timestamp) > SPREAD_MS_MAX;
+    let needs_records = is_spread && offset > header.base_offset && header.size_in_bytes() <= DECODED_BYTES_MAX;
+    let of_record = || {
+        let batch = start_of(data, header.size_in_bytes())?;
+        let found =
+            records(&batch, DECODED_BYTES_MAX).ok()?.map_while(Result::ok).find(|record| record.offset >= offset);
+        Some(found?.timestamp)
+    };
+    needs_records.then(of_record).flatten().unwrap_or(header.base_timestamp)
+}
