@@ -151,7 +151,11 @@ class Broker:
         """`home/server.properties`, as both programs read it."""
         self.data.mkdir(parents=True, exist_ok=True)
         path = self.home / "server.properties"
-        path.write_text("".join(f"{key}={value}\n" for key, value in self.properties().items()))
+        properties = self.properties()
+        if self.kind == "yeoul":
+            # Brokers that run at the same time would compete for the default port.
+            properties.setdefault("yeoul.http.listener", "")
+        path.write_text("".join(f"{key}={value}\n" for key, value in properties.items()))
         return str(path)
 
     def commands(self):

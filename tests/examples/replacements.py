@@ -13,7 +13,7 @@ REPLACEMENTS = [
     (r":9092\b", ":{port}", "other suites run at the same time"),
     (r":9093\b", ":{controller_port}", "other suites run at the same time"),
     (r":9095\b", ":{http_port}", "other suites run at the same time"),
-    (r"^yeoul server$", "yeoul server --port {port}", "other suites run at the same time"),
+    (r"^yeoul server$", "yeoul server --port {port} --override yeoul.http.listener=127.0.0.1:{http_port}", "other suites run at the same time"),
     (r"^yeoul server --port 9192", "yeoul server --port {port}", "other suites run at the same time"),
     (r"^yeoul stop\b.*", "stop_broker", "it would stop the brokers of other suites"),
     (r"/tmp/kraft-combined-logs", "{home}/kraft-combined-logs", "the suite leaves nothing behind"),

@@ -206,10 +206,8 @@ def mistakes(home):
         limited = ["setpriv", "--bounding-set=-dac_override,-dac_read_search"] if os.geteuid() == 0 else []
         done = run(*limited, yeoul_binary(), "server", "--port", port, "--data", closed)
         check(done.returncode == 1 and f"{closed} belongs to user" in done.stderr and "--data" in done.stderr, f"it said {done.stderr}")
-        for taken in (broker.port, broker.controller_port):
-            http = f"yeoul.http.listener=127.0.0.1:{taken}"
-            done = yeoul("server", "--port", port, "--data", home / "unused", "--override", http)
-            check(done.returncode == 1 and "choose another port with the setting `yeoul.http.listener`" in done.stderr, f"it said {done.stderr}")
+        done = yeoul("server", "--port", port, "--data", home / "unused", "--override", "yeoul.http.listener=192.0.2.1:80")
+        check(done.returncode == 1 and "yeoul.http.listener" in done.stderr, f"it said {done.stderr}")
 
 
 def scripts(home):

@@ -13,6 +13,7 @@ from broker import check, free_ports, wait_until, yeoul_binary
 
 SECONDS_MAX = 90
 NODES = [1, 2, 3, 4]
+CONSOLE_OFFSET = 19
 OVERRIDES = ["broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=300", "auto.leader.rebalance.enable=false"]
 
 
@@ -46,7 +47,7 @@ class LocalCluster:
     def __init__(self, home):
         self.data, self.output = home / ("여울 cluster" + "s" * 100), home / "cluster.out"
         free = free_ports(64)
-        self.port = next(port for port in free if set(range(port, port + 2 * len(NODES) + 1)) <= set(free))
+        self.port = next(port for port in free if set(range(port, port + CONSOLE_OFFSET + len(NODES) + 1)) <= set(free))
         self.brokers = ",".join(f"127.0.0.1:{self.port + 2 * (node - 1)}" for node in NODES)
         self.process, self.mark = None, 0
 
@@ -57,6 +58,7 @@ class LocalCluster:
         self.mark = 0
         self.wait_for_line("is the active controller")
         contains(self.output.read_text(), f"can connect to {self.brokers}")
+        contains(self.output.read_text(), f"Console: http://127.0.0.1:{self.port + CONSOLE_OFFSET} or ")
 
     def wait_for_line(self, pattern):
         """Waits for a line of the `start` command since the last change."""

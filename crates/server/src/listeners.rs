@@ -37,11 +37,7 @@ impl BindError {
 
     /// Describes the settings that change the port, beginning with "with".
     pub fn settings(&self) -> &'static str {
-        if self.name == HTTP {
-            "with the setting `yeoul.http.listener`"
-        } else {
-            "with `--port` for a broker without a configuration file, otherwise with the setting `listeners`"
-        }
+        "with `--port` for a broker without a configuration file, otherwise with the setting `listeners`"
     }
 
     fn hint(&self) -> String {
@@ -149,10 +145,8 @@ mod tests {
     #[test]
     fn the_error_for_a_used_port_names_the_setting_of_this_listener() {
         let in_use = || io::Error::from(io::ErrorKind::AddrInUse);
-        let http = BindError::http("127.0.0.1", 9644, in_use());
-        assert_eq!(http.port_in_use(), Some(9644));
-        assert!(http.to_string().ends_with("another port: with the setting `yeoul.http.listener`"), "{http}");
         let client = BindError::new("PLAINTEXT", "127.0.0.1", 9092, in_use());
+        assert_eq!(client.port_in_use(), Some(9092));
         assert!(client.to_string().contains("`--port`"), "{client}");
         assert_eq!(BindError::http("h", 80, io::ErrorKind::PermissionDenied.into()).port_in_use(), None);
     }

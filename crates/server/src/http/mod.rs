@@ -16,4 +16,4 @@ mod start;
 
 pub(crate) use serve::HttpListener;
 pub(crate) use start::start;
-pub use start::{Console, DEFAULT_PORT};
+pub use start::{Console, DEFAULT_PORT, configured_address, url};

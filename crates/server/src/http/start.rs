@@ -49,9 +49,20 @@ pub(crate) async fn start(
     Ok(Some(HttpListener::start(listener, address, routes, tls)))
 }
 
+/// Returns the host and the port in `yeoul.http.listener`. `None` if the setting is empty or missing.
+pub fn configured_address(config: &BrokerConfig) -> Option<(&str, u16)> {
+    let address = config.monitoring.http_listener.as_ref().filter(|_| config.values().is_set(SETTING));
+    address.map(|(host, port)| (host.as_str(), *port))
+}
+
+/// Returns the address of the HTTP listener for a browser, such as `http://127.0.0.1:9095`.
+pub fn url(config: &BrokerConfig, host: &str, port: u16) -> String {
+    format!("{}://{}", if config.monitoring.http_uses_tls { "https" } else { "http" }, HostPort(host, port))
+}
+
 fn address(config: &BrokerConfig, has_default: bool) -> Option<(&str, u16)> {
     if config.values().is_set(SETTING) {
-        return config.monitoring.http_listener.as_ref().map(|(host, port)| (host.as_str(), *port));
+        return configured_address(config);
     }
     if has_default && may_need_default_port(config) {
         let hint = format!("set {SETTING} to a free port, for example 127.0.0.1:8095");

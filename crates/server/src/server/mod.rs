@@ -18,7 +18,8 @@ use tokio::task::{JoinHandle as JoinTask, JoinSet};
 
 pub use error::StartError;
 
-use crate::http::{Console, HttpListener};
+use crate::http::{self, Console, HttpListener};
+use crate::inspection::LoginMode;
 use crate::loggers::Loggers;
 use crate::membership::heartbeats::Heartbeats;
 use crate::network::Network;
@@ -78,6 +79,16 @@ impl Server {
     /// Returns the address that serves metrics and health, if HTTP is enabled.
     pub fn http_address(&self) -> Option<SocketAddr> {
         self.http.as_ref().map(HttpListener::address)
+    }
+
+    /// Returns the address of the console for a browser. `None` if this node shows no console, or only a page about its settings.
+    pub fn console_url(&self) -> Option<String> {
+        let (config, address) = (self.broker.config(), self.http_address()?);
+        let mode = LoginMode::of(&config, address.ip().to_canonical().is_loopback()).ok()?;
+        let is_shown = config.monitoring.has_console && !matches!(mode, LoginMode::Unavailable(_));
+        let advertised = self.advertised.first().filter(|_| is_shown)?;
+        let host = if address.ip().is_unspecified() { advertised.host.clone() } else { address.ip().to_string() };
+        Some(http::url(&config, &host, address.port()))
     }
 
     /// Returns the cluster id.

@@ -3,11 +3,13 @@
 mod table;
 
 use std::io::{self, Write};
+use std::path::PathBuf;
 
 use client::http::{Endpoint, Response, Url};
-use config::parse_host_port;
+use config::{HostPort, parse_host_port};
 use serde_json::Value;
 
+use super::cluster::{read_properties, resolve_references};
 use super::table::{Form, Output};
 use crate::failure::Failure;
 use table::{View, tables};
@@ -24,9 +26,12 @@ const EXAMPLES: &str = "\
 #[derive(Debug, clap::Args)]
 #[command(help_template = super::HELP, before_help = EXAMPLES)]
 pub struct CacheArgs {
-    /// Address of the broker's `yeoul.http.listener`
+    /// Address of the broker's `yeoul.http.listener`; begin with `https://` if it uses TLS
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9095")]
     http: String,
+    /// Properties file with the `ssl.*` settings for HTTPS
+    #[arg(long, value_name = "FILE")]
+    command_config: Option<PathBuf>,
     /// Only partitions of this topic
     #[arg(long, value_name = "TOPIC")]
     topic: Option<String>,
@@ -36,12 +41,8 @@ pub struct CacheArgs {
 
 /// Requests the data from the broker and prints it.
 pub fn run(args: &CacheArgs) -> Result<(), Failure> {
-    let (host, port) = parse_host_port(&args.http)
-        .ok_or_else(|| Failure::Usage(format!("--http {}: expected host:port", args.http)))?;
-    let host = if host.is_empty() { "127.0.0.1".to_owned() } else { host };
+    let endpoint = endpoint(args)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let url = Url::plain(&host, port, "/cache").map_err(|error| request_failed(&args.http, &error))?;
-    let endpoint = Endpoint { response_bytes_max: RESPONSE_BYTES_MAX, ..Endpoint::new(url) };
     let response = runtime.block_on(endpoint.get()).and_then(Response::success);
     let response = response.map_err(|error| request_failed(&args.http, &error))?;
     let mut view: Value = serde_json::from_slice(&response).map_err(|error| invalid_response(&error))?;
@@ -56,9 +57,22 @@ pub fn run(args: &CacheArgs) -> Result<(), Failure> {
     Ok(())
 }
 
+fn endpoint(args: &CacheArgs) -> Result<Endpoint, Failure> {
+    let invalid = || Failure::Usage(format!("--http {}: expected host:port", args.http));
+    let (scheme, address) = args.http.split_once("://").unwrap_or(("http", &args.http));
+    let (host, port) = parse_host_port(address.trim_end_matches('/')).ok_or_else(invalid)?;
+    let host = if host.is_empty() { "127.0.0.1" } else { &host };
+    let url = Url::parse(&format!("{scheme}://{}/cache", HostPort(host, port))).ok_or_else(invalid)?;
+    let settings = args.command_config.as_deref().map(read_properties).transpose()?.unwrap_or_default();
+    let settings = resolve_references(&settings).map_err(Failure::Failed)?;
+    let tls = url.is_https().then(|| tls::Connector::new(|key| settings.get(key).map(str::to_owned)));
+    let tls = tls.transpose().map_err(Failure::failed)?;
+    Ok(Endpoint { tls, response_bytes_max: RESPONSE_BYTES_MAX, ..Endpoint::new(url) })
+}
+
 fn request_failed(address: &str, error: &io::Error) -> Failure {
     Failure::failed(format_args!(
-        "yeoul cache: {address}: {error}. Use the address in the broker's setting `yeoul.http.listener`"
+        "yeoul cache: {address}: {error}. Use the address in the broker's setting `yeoul.http.listener`, after `https://` if it uses TLS"
     ))
 }
 

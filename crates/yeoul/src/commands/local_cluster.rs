@@ -97,7 +97,7 @@ struct StartArgs {
     /// Number of brokers in a new cluster, from 3 to 9; the first three are also controllers [default: 3]
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(3..=i64::from(NODES_MAX)))]
     nodes: Option<u16>,
-    /// First port of a new cluster; each node uses two ports [default: 9092]
+    /// First port of a new cluster; each node uses two ports, and the consoles start 19 ports later [default: 9092]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=65_500))]
     port: Option<u16>,
     /// Override a setting of all nodes for this run; can be repeated

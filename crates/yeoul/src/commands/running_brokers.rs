@@ -3,6 +3,7 @@
 use std::fmt;
 use std::path::PathBuf;
 
+use ::server::http::{DEFAULT_PORT, configured_address};
 use config::{BrokerConfig, HostPort, Listener, Properties};
 use host::OtherProcess;
 
@@ -25,7 +26,7 @@ impl RunningBroker {
     pub fn uses_port(&self, port: u16) -> bool {
         let Ok((config, _)) = BrokerConfig::new(&self.settings) else { return false };
         let listeners = config.network.listeners.iter().chain(&config.network.controller_listeners);
-        let http = config.monitoring.http_listener.iter().map(|(_, port)| *port);
+        let http = configured_address(&config).map(|(_, port)| port);
         listeners.map(|listener| listener.port).chain(http).any(|used| used == port)
     }
 
@@ -49,6 +50,16 @@ impl fmt::Display for RunningBroker {
 /// Returns all Yeoul brokers on this machine. Unless this process runs as root, the brokers of other users are omitted.
 pub fn running_brokers() -> Vec<RunningBroker> {
     host::other_processes().iter().filter_map(broker_in).collect()
+}
+
+/// Explains that the console of another broker probably has a port. `None` for other ports than the default of the HTTP listener.
+pub fn console_conflict(port: u16) -> Option<String> {
+    let has_default = |broker: &RunningBroker| broker.settings.get("yeoul.http.listener").is_none();
+    let broker = (port == DEFAULT_PORT).then(running_brokers)?.into_iter().find(has_default)?;
+    Some(format!(
+        "port {port} is in use, probably by the console of Yeoul's process {}. Restart that broker with another `yeoul.http.listener`",
+        broker.id
+    ))
 }
 
 /// Returns the broker that runs in a process, or `None` if the process is not a broker.

@@ -24,7 +24,7 @@ use tokio::task::JoinHandle;
 
 pub use self::arenas::limit_arenas;
 use super::cluster::{read_properties, resolve_references};
-use super::running_brokers::running_brokers;
+use super::running_brokers::{console_conflict, running_brokers};
 use crate::command_line::{self, DEFAULT_BROKER};
 use crate::failure::{self, Failure};
 use crate::interrupt::StopSignals;
@@ -292,7 +292,9 @@ fn denied_hint(log_dirs: &[PathBuf]) -> String {
 fn already_running(error: &StartError) -> Option<String> {
     let error = error.bind_error()?;
     let port = error.port_in_use()?;
-    let broker = running_brokers().into_iter().find(|broker| broker.uses_port(port))?;
+    let Some(broker) = running_brokers().into_iter().find(|broker| broker.uses_port(port)) else {
+        return Some(format!("{}, or choose another port {}", console_conflict(port)?, error.settings()));
+    };
     Some(format!(
         "Yeoul already runs on port {port}, as process {}. Stop it with `{} stop --port {port}`, or choose another port {}",
         broker.id,
@@ -440,6 +442,9 @@ fn log_listeners(server: &Server) {
         let advertised = advertised.map(host_port).map(tracing::field::display);
         tracing::info!(listener = %name, %address, advertised.listeners = advertised, "serving clients");
     }
+    if let Some(url) = server.console_url() {
+        tracing::info!(%url, "serving the console");
+    }
 }
 
 /// The address of a listener without its name.
@@ -466,10 +471,12 @@ fn greet(server: &Server, reads_environment: bool, data: &str) {
     // Only a listener on the loopback interface certainly needs no other address.
     let is_local = server.addresses().iter().all(|(_, bound)| bound.ip().is_loopback());
     let other_address = (!is_local || !advertised.is_loopback()).then(|| other_address(advertised, reads_environment));
+    let console = server.console_url();
     if crate::logging::is_json() {
-        tracing::info!(address, data, hint = other_address, "ready: {}", clients(advertised.protocol));
+        tracing::info!(address, data, console, hint = other_address, "ready: {}", clients(advertised.protocol));
     } else {
-        crate::logging::print(&greeting(&program(), address, advertised.protocol, other_address.as_deref(), data));
+        let (other_address, console) = (other_address.as_deref(), console.as_deref());
+        crate::logging::print(&greeting(&program(), address, advertised.protocol, other_address, console, data));
     }
 }
 
@@ -492,10 +499,12 @@ fn greeting(
     address: &str,
     protocol: SecurityProtocol,
     other_address: Option<&str>,
+    console: Option<&str>,
     data: &str,
 ) -> String {
     let version = env!("CARGO_PKG_VERSION");
     let other_address = other_address.map(|text| format!("({text})\n")).unwrap_or_default();
+    let console = console.map(|url| format!("Console: {url}\n")).unwrap_or_default();
     let mut broker = if address == DEFAULT_BROKER { String::new() } else { format!(" --bootstrap-server {address}") };
     if protocol != SecurityProtocol::Plaintext {
         broker.push_str(" --command-config client.properties");
@@ -505,6 +514,7 @@ fn greeting(
         "\n\
          Yeoul {version} is ready: {clients} to {address}\n\
          {other_address}\
+         {console}\
          Data directory: {data}\n\
          The broker acknowledges a record once it is on disk.\n\
          \n\
@@ -566,13 +576,15 @@ mod tests {
 
     #[test]
     fn the_greeting_names_the_address_and_a_command_that_works_with_it() {
-        let text = greeting("bin/yeoul", "127.0.0.1:9092", SecurityProtocol::Plaintext, None, "/data");
+        let text =
+            greeting("bin/yeoul", "127.0.0.1:9092", SecurityProtocol::Plaintext, None, Some("http://h:1"), "/data");
+        assert!(text.contains("\nConsole: http://h:1\n"));
         assert!(text.contains("connect to 127.0.0.1:9092"));
         assert!(text.contains("bin/yeoul topics --create --topic greetings"));
         assert!(text.contains("/data"));
-        let text = greeting("yeoul", "127.0.0.1:9192", SecurityProtocol::Plaintext, None, "/data");
+        let text = greeting("yeoul", "127.0.0.1:9192", SecurityProtocol::Plaintext, None, None, "/data");
         assert!(text.contains("yeoul topics --bootstrap-server 127.0.0.1:9192 --create --topic greetings"));
-        let text = greeting("yeoul", "127.0.0.1:9092", SecurityProtocol::SaslSsl, None, "/data");
+        let text = greeting("yeoul", "127.0.0.1:9092", SecurityProtocol::SaslSsl, None, None, "/data");
         assert!(
             text.contains("=SASL_SSL can connect")
                 && text.contains("topics --command-config client.properties --create")

@@ -13,7 +13,7 @@ use quorum::Formatting;
 
 use super::StartArgs;
 use crate::commands::cluster::read_properties;
-use crate::commands::running_brokers::running_brokers;
+use crate::commands::running_brokers::{console_conflict, running_brokers};
 use crate::commands::server::{program, read_config};
 use crate::failure::Failure;
 
@@ -184,7 +184,10 @@ fn check_ports<'a>(configs: impl IntoIterator<Item = &'a BrokerConfig>, alternat
             broker.id,
             program()
         ),
-        None => format!("another program uses port {port}. Stop that program, or {alternative}"),
+        None => {
+            let other = || format!("another program uses port {port}. Stop that program");
+            format!("{}, or {alternative}", console_conflict(port).unwrap_or_else(other))
+        }
     }))
 }
 
@@ -196,7 +199,7 @@ fn is_in_use(port: u16) -> bool {
 fn properties(id: u16, first_port: u16) -> String {
     let port_of = |id: u16| first_port + 2 * (id - 1);
     let voters: Vec<String> = (1..=CONTROLLERS).map(|id| format!("{id}@127.0.0.1:{}", port_of(id) + 1)).collect();
-    let (port, voters) = (port_of(id), voters.join(","));
+    let (port, console_port, voters) = (port_of(id), first_port + 2 * NODES_MAX + id, voters.join(","));
     let (roles, controller_listener) = match id <= CONTROLLERS {
         true => ("broker,controller", format!(",CONTROLLER://127.0.0.1:{}", port + 1)),
         false => ("broker", String::new()),
@@ -208,6 +211,7 @@ fn properties(id: u16, first_port: u16) -> String {
          listeners=PLAINTEXT://127.0.0.1:{port}{controller_listener}\n\
          controller.listener.names=CONTROLLER\n\
          controller.quorum.voters={voters}\n\
+         yeoul.http.listener=127.0.0.1:{console_port}\n\
          # The node runs in the folder of this file.\n\
          log.dirs=data\n\
          \n\
@@ -236,6 +240,7 @@ mod tests {
             network.listeners.iter().chain(&network.controller_listeners).map(|it| it.port).collect::<Vec<_>>()
         };
         assert_eq!([1, 2, 3, 4].map(ports).concat(), [9092, 9093, 9094, 9095, 9096, 9097, 9098]);
+        assert_eq!((ports(NODES_MAX), config(1).monitoring.http_listener.clone().unwrap().1), (vec![9108], 9111));
         assert_eq!([3, 4].map(|id| config(id).node.roles.controller), [true, false]);
     }
 

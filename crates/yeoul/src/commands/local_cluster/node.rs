@@ -8,6 +8,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 
 use config::{BrokerConfig, HostPort, Listener};
 use serde::{Deserialize, Serialize};
+use server::http::{configured_address, url};
 use storage::files::meta_properties;
 
 use super::control::Operation;
@@ -48,6 +49,8 @@ pub struct NodeStatus {
     /// The address for clients.
     pub address: String,
     pub controller_address: Option<String>,
+    /// The address of the console for a browser.
+    pub console: Option<String>,
     /// The process ID of a running or paused node.
     pub process: Option<i32>,
     pub state: State,
@@ -59,7 +62,9 @@ impl NodeStatus {
             || Failure::failed(format_args!("node {id} of a local cluster must have a listener for clients"));
         let address = config.network.listeners.first().map(local_address).ok_or_else(not_broker)?;
         let controller_address = config.network.controller_listeners.first().map(local_address);
-        Ok(NodeStatus { id, address, controller_address, process: None, state: State::Stopped })
+        let http = configured_address(config).filter(|(host, port)| config::is_loopback(host) && *port != 0);
+        let console = http.filter(|_| config.monitoring.has_console).map(|(host, port)| url(config, host, port));
+        Ok(NodeStatus { id, address, controller_address, console, process: None, state: State::Stopped })
     }
 }
 

@@ -151,10 +151,13 @@ fn greeting(root: &Root, nodes: &[NodeStatus]) -> String {
     let (version, program, path) = (env!("CARGO_PKG_VERSION"), program(), root.path.display());
     let addresses: Vec<&str> = nodes.iter().map(|node| node.address.as_str()).collect();
     let (count, addresses) = (addresses.len(), addresses.join(","));
+    let consoles: Vec<&str> = nodes.iter().filter_map(|node| node.console.as_deref()).collect();
+    let console = if consoles.is_empty() { String::new() } else { format!("Console: {}\n", consoles.join(" or ")) };
     let [kill, status, restart] = ["kill 2", "status", "restart 2"].map(|action| root.command(action));
     format!(
         "\n\
          Yeoul {version} is ready with {count} nodes: any Kafka client can connect to {addresses}\n\
+         {console}\
          Each node has its {PROPERTIES}, server.log and data in {path}/node-ID\n\
          \n\
          Try in another terminal:\n\

@@ -19,6 +19,7 @@ const LOOPBACK: [&str; 3] = ["127.0.0.1", "localhost", "::1"];
 const CONTROLLERS_MAX: usize = 3;
 
 /// A node with three listeners: CLIENTS on `port`, CONTROLLER on the next port, and NODES on the port after that.
+/// The HTTP listener has the fourth port.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Node {
     id: usize,
@@ -31,6 +32,10 @@ pub struct Node {
 impl Node {
     fn address(&self, offset: u16) -> String {
         HostPort(&self.host, self.port + offset).to_string()
+    }
+
+    fn http_port(&self) -> u16 {
+        self.port + 3
     }
 
     fn is_local(&self) -> bool {
@@ -53,7 +58,7 @@ pub fn nodes(cluster: &[String], names: &[String], first_port: u16) -> Result<Ve
             return Err(format!("clients cannot connect to `{host}`: name the host or address of the node"));
         }
         let port = usize::from(first_port) + 10 * hosts[..index].iter().filter(|earlier| *earlier == host).count();
-        let port = u16::try_from(port).ok().filter(|port| *port < u16::MAX - 1);
+        let port = u16::try_from(port).ok().filter(|port| *port < u16::MAX - 2);
         let mut names: Vec<String> = names.iter().chain([host]).cloned().chain(LOOPBACK.map(str::to_owned)).collect();
         names.sort();
         names.dedup();
@@ -120,7 +125,7 @@ impl Plan {
         let voters = self.nodes.iter().take(CONTROLLERS_MAX).map(|node| format!("{}@{}", node.id, node.address(1)));
         let voters = voters.collect::<Vec<_>>().join(",");
         let (mechanisms, replicas) = (MECHANISMS.join(","), self.nodes.len().min(3));
-        let in_sync = replicas.div_ceil(2);
+        let (in_sync, http_port) = (replicas.div_ceil(2), node.http_port());
         format!(
             "process.roles={roles}
 node.id={id}
@@ -134,6 +139,9 @@ advertised.listeners={advertised}
 listener.security.protocol.map=CLIENTS:SASL_SSL,NODES:SSL,CONTROLLER:SSL
 inter.broker.listener.name=NODES
 controller.listener.names=CONTROLLER
+
+# The console accepts the users of CLIENTS. For other machines, set `:{http_port}` and yeoul.http.ssl.enable=true.
+yeoul.http.listener=127.0.0.1:{http_port}
 
 ssl.keystore.type=PEM
 ssl.keystore.location={folder}/{NODE_KEY_STORE}
@@ -207,6 +215,7 @@ ssl.ca.location={directory}/{AUTHORITY}
             _ => "Copy each folder node-N to the same path on its host, and start all nodes:",
         };
         let starts: String = self.nodes.iter().map(start).collect();
+        let http_port = self.nodes.first().map_or(0, Node::http_port);
         let settings = quoted(&format!("{directory}/client.properties"));
         let connect = format!("--bootstrap-server {} --command-config {settings}", quoted(&self.bootstrap_servers(0)));
         format!(
@@ -221,6 +230,8 @@ ssl.ca.location={directory}/{AUTHORITY}
 {starts}
 Connect as {user}:
   {program} topics {connect} --create --topic orders
+
+Sign in to the console with the same name and password, on the machine of the first node: http://127.0.0.1:{http_port}
 
 Add a user, and give it permissions:
   {program} configs {connect} --alter --user shop --add-config 'SCRAM-SHA-512=[password=CHOOSE-ONE]'

@@ -1,10 +1,15 @@
 //! Warnings about listeners that other machines can use without authentication.
 
 use config::{BrokerConfig, HostPort, Listener, SecurityProtocol};
+use server::http::configured_address;
+use server::inspection::LoginMode;
 
-/// Logs one line for Kafka's listeners, and one for the HTTP listener.
+/// Logs one line for Kafka's listeners, one for the HTTP listener, and one for the console.
 pub fn warn(config: &BrokerConfig) {
-    for warning in [open_listeners(config), open_http_listener(config)].into_iter().flatten() {
+    for warning in [open_listeners(config), open_http_listener(config), console_problem(config).map(str::to_owned)]
+        .into_iter()
+        .flatten()
+    {
         tracing::warn!("{warning}");
     }
 }
@@ -34,12 +39,28 @@ fn authenticates(config: &BrokerConfig, listener: &Listener) -> bool {
 }
 
 fn open_http_listener(config: &BrokerConfig) -> Option<String> {
-    let (host, port) = config.monitoring.http_listener.as_ref().filter(|(host, _)| !config::is_loopback(host))?;
+    let (host, port) = configured_address(config).filter(|(host, _)| !config::is_loopback(host))?;
     Some(format!(
-        "the HTTP listener has no authentication: everyone who can connect to {} can read metrics and the names of topics, groups and \
-         clients. Allow only trusted hosts in the firewall, or set yeoul.http.listener=127.0.0.1:{port}",
-        HostPort(host, *port)
+        "the HTTP listener has no authentication for metrics: everyone who can connect to {} can read them, with the names of topics, \
+         groups and clients. Allow only trusted hosts in the firewall, or set yeoul.http.listener=127.0.0.1:{port}",
+        HostPort(host, port)
     ))
+}
+
+/// Only a configured address causes a warning. The default is on the loopback interface, where the console itself explains a problem.
+fn console_problem(config: &BrokerConfig) -> Option<&'static str> {
+    let has_console = config.monitoring.has_console && config.node.roles.broker;
+    let is_loopback = config::is_loopback(configured_address(config).filter(|_| has_console)?.0);
+    match LoginMode::of(config, is_loopback).ok()? {
+        LoginMode::Unavailable(_) if !is_loopback => Some(
+            "the console shows no data, because other machines can reach it and no listener has users with passwords. Enable SCRAM or \
+             PLAIN on a listener, or set yeoul.console.enable=false",
+        ),
+        LoginMode::Password { .. } if !is_loopback && !config.monitoring.http_uses_tls => Some(
+            "the console receives passwords from other machines without encryption. Set yeoul.http.ssl.enable=true, or use a proxy with TLS",
+        ),
+        _ => None,
+    }
 }
 
 #[cfg(test)]
@@ -79,5 +100,15 @@ mod tests {
         assert!(open_http_listener(&config(&["yeoul.http.listener=:9095"])).is_some());
         assert_eq!(open_http_listener(&config(&["yeoul.http.listener=[::1]:9095"])), None);
         assert_eq!(open_http_listener(&config(&[])), None);
+    }
+
+    #[test]
+    fn a_console_beyond_loopback_needs_passwords_and_tls() {
+        let (exposed, plain) = ("yeoul.http.listener=:9095", "sasl.enabled.mechanisms=PLAIN");
+        let sasl = "listener.security.protocol.map=PLAINTEXT:SASL_SSL,CONTROLLER:PLAINTEXT";
+        assert!(console_problem(&config(&[exposed])).unwrap().contains("shows no data"));
+        assert!(console_problem(&config(&[exposed, sasl, plain])).unwrap().contains("without encryption"));
+        assert_eq!(console_problem(&config(&[exposed, sasl, plain, "yeoul.http.ssl.enable=true"])), None);
+        assert_eq!(console_problem(&config(&[exposed, "yeoul.console.enable=false"])), None);
     }
 }
