@@ -1,1 +1,52 @@
 //! The web console and its JSON API. The broker renders all pages.
+//!
+//! A page consists of an async handler that gathers a view, and a function that turns the view into HTML. The API returns the same view
+//! as JSON. `dispatch` checks each request before a handler sees it. The only door into the broker is [`Inspector`].
+
+mod assets;
+mod context;
+mod dispatch;
+mod error;
+mod groups;
+mod korean;
+mod locale;
+mod login;
+mod names;
+mod openapi;
+mod page;
+mod preferences;
+mod prelude;
+mod problems;
+mod responses;
+mod routes;
+mod safety;
+mod sessions;
+mod texts;
+mod topics;
+mod ui;
+mod urls;
+
+use std::sync::{Arc, LazyLock};
+
+use axum::Router;
+use axum::extract::Request;
+use server::inspection::Inspector;
+
+use crate::context::Console;
+use crate::routes::Routes;
+
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// Returns the console of a broker. It answers all paths. Each request must have the extension [`server::inspection::HttpPeer`].
+pub fn router(inspector: Inspector) -> Router {
+    // A broker that nobody looks at spends neither time nor memory on the console.
+    let console = Arc::new(LazyLock::new(move || Arc::new(Console::new(inspector, routes()))));
+    Router::new().fallback(move |request: Request| dispatch::answer(Arc::clone(&**console), request))
+}
+
+fn routes() -> Routes {
+    let mut routes = Routes::default();
+    let areas = [topics::routes, groups::routes, preferences::routes, login::routes, openapi::routes];
+    areas.iter().for_each(|add| add(&mut routes));
+    routes
+}

@@ -1,0 +1,192 @@
+//! Checks each request, in a fixed order, and passes it to its route. No handler can skip a check.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::header;
+use bytes::Bytes;
+use server::inspection::{HttpPeer, LoginMode, NoLogin, State};
+use subtle::ConstantTimeEq;
+
+use crate::context::Console;
+use crate::prelude::*;
+use crate::responses::{json, response, with_header};
+use crate::routes::{Access, Route, has_body};
+use crate::safety::{has_media_type, header_text, is_cross_origin, is_trusted_host, protect};
+use crate::{assets, login};
+
+/// The largest body. A form can need three bytes for each byte of a message.
+const BODY_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// The largest body of a request without a login.
+const PUBLIC_BODY_BYTES_MAX: usize = 64 * 1024;
+
+/// Answers a request.
+pub(crate) async fn answer(console: Arc<Console>, request: Request) -> Response {
+    let (mut head, body) = request.into_parts();
+    if head.method == Method::HEAD {
+        head.method = Method::GET;
+    }
+    let asset = assets::answer(head.uri.path(), head.uri.query().unwrap_or_default(), &head.headers);
+    if let Some(asset) = asset.filter(|_| head.method == Method::GET) {
+        return protect(asset);
+    }
+    let Some(peer) = head.extensions.remove::<HttpPeer>() else {
+        return protect(response(StatusCode::INTERNAL_SERVER_ERROR, "text/plain", "The request has no peer address.\n"));
+    };
+    let mut cx = Context::new(console, head, peer);
+    let result = serve(&mut cx, body).await;
+    protect(result.unwrap_or_else(|error| failure(&cx, &error)))
+}
+
+async fn serve(cx: &mut Context, body: Body) -> Result<Response> {
+    check_host(cx)?;
+    if let Some(response) = not_serving(cx) {
+        return Ok(response);
+    }
+    check_origin(cx)?;
+    login::identify(cx).await?;
+    let (console, path) = (Arc::clone(cx.console()), cx.head().uri.path().to_owned());
+    let path = path.strip_suffix('/').filter(|rest| !rest.is_empty()).unwrap_or(&path);
+    let routes = console.routes.matching(path);
+    let route = routes.iter().find(|route| route.method == cx.head().method);
+    if !cx.is_admitted() && route.is_none_or(|route| route.access != Access::Public) {
+        return login::demand(cx);
+    }
+    let Some(route) = route else { return unmatched(cx, &routes) };
+    if route.access == Access::Change {
+        cx.require_changes()?;
+    }
+    let body = checked_body(cx, route, body).await?;
+    if route.access == Access::Read && route.method == Method::GET && !cx.is_api() {
+        // The navigation shows the problems on each page. A page that needs no figures works without them.
+        cx.sample().await.ok();
+    }
+    let parameters = parameters(cx, route, path).await?;
+    cx.set_parameters(parameters);
+    (route.call)(cx.clone(), body).await
+}
+
+/// Without a login, any web site could read the console by pointing its own name at 127.0.0.1 (DNS rebinding).
+fn check_host(cx: &Context) -> Result<()> {
+    let config = cx.inspector().config();
+    let listener_host = config.monitoring.http_listener.as_ref().map_or("", |(host, _)| host);
+    if cx.has_login() || header_text(&cx.head().headers, "host").is_none_or(|host| is_trusted_host(host, listener_host)) {
+        return Ok(());
+    }
+    Err(Error::forbidden(t!(
+        cx,
+        "A console without a login answers only to `localhost` and to IP addresses. A proxy must send `Host: localhost`."
+    )))
+}
+
+fn check_origin(cx: &Context) -> Result<()> {
+    if cx.head().method == Method::GET || !is_cross_origin(&cx.head().headers) {
+        return Ok(());
+    }
+    Err(Error::forbidden(t!(
+        cx,
+        "The request came from another web site, so nothing was changed. A proxy must send the browser's host in `X-Forwarded-Host`."
+    )))
+}
+
+/// Returns the answer to all requests while this node has no console.
+fn not_serving(cx: &Context) -> Option<Response> {
+    let (state, mode) = (cx.inspector().state(), cx.inspector().login_mode());
+    let (title, message) = match (&state, mode) {
+        (State::ControllerOnly, _) => (t!(cx, "No console"), t!(cx, "This node is only a controller. Open the console of a broker.")),
+        (_, LoginMode::Unavailable(NoLogin::BeyondLoopback)) => (
+            t!(cx, "The console needs a login"),
+            t!(cx, "Other machines can reach this address. Add a listener with SCRAM or PLAIN, or set `yeoul.http.listener` to `127.0.0.1:9095`."),
+        ),
+        (_, LoginMode::Unavailable(NoLogin::NoPasswords)) => (
+            t!(cx, "The console needs a login"),
+            t!(cx, "Clients of this broker sign in without passwords. Add a listener with SCRAM or PLAIN, and name it in `yeoul.console.listener.name`."),
+        ),
+        (State::Starting, _) => (t!(cx, "Starting"), t!(cx, "The broker is starting. It is reading its log directories. This page updates itself.")),
+        (State::Stopping, _) => (t!(cx, "Stopping"), t!(cx, "The broker is shutting down.")),
+        (State::Serving, _) => return None,
+    };
+    let is_refused = matches!(mode, LoginMode::Unavailable(_));
+    let error = if is_refused { Error::forbidden(message) } else { Error::unavailable(message) };
+    if cx.is_api() {
+        return Some(failure(cx, &error));
+    }
+    let body = html! { h1 { (title) } p role="status" { (error.message) } };
+    let page = Page::new(Section::Outside, title, body).status(error.status).respond(cx);
+    let reloads = !is_refused && matches!(state, State::Starting) && cx.head().method == Method::GET;
+    Some(if reloads { with_header(page, header::REFRESH, "2") } else { page })
+}
+
+fn unmatched(cx: &Context, routes: &[&Route]) -> Result<Response> {
+    if routes.is_empty() && cx.is_api() {
+        return Err(Error::not_found(t!(cx, "The API has no such path. `/api/v1` lists all operations.")));
+    } else if routes.is_empty() {
+        return Err(Error::not_found(t!(cx, "There is no page at this address. [Open the overview](url).", url = "/")));
+    }
+    let methods = routes.iter().map(|route| route.method.as_str()).collect::<Vec<_>>().join(", ");
+    let error = Error::new(StatusCode::METHOD_NOT_ALLOWED, t!(cx, "This address accepts only {methods}.", methods = methods));
+    Ok(with_header(failure(cx, &error), header::ALLOW, &methods))
+}
+
+#[derive(Deserialize)]
+struct Token {
+    token: String,
+}
+
+/// Reads the body. A form must have the token. The API demands JSON, which no form of another site can send.
+async fn checked_body(cx: &Context, route: &Route, body: Body) -> Result<Bytes> {
+    if !has_body(&route.method) {
+        return Ok(Bytes::new());
+    }
+    if cx.is_api() && !has_media_type(&cx.head().headers, "application/json") {
+        let message = t!(cx, "Send the body with `Content-Type: application/json`.");
+        return Err(Error::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, message));
+    }
+    let limit = if route.access == Access::Public { PUBLIC_BODY_BYTES_MAX } else { BODY_BYTES_MAX };
+    let body = axum::body::to_bytes(body, limit).await.map_err(|_| {
+        let message = t!(cx, "The request is incomplete or larger than {size}.", size = cx.bytes(limit));
+        Error::new(StatusCode::PAYLOAD_TOO_LARGE, message)
+    })?;
+    let is_ours = |sent: Token| !cx.token().is_empty() && bool::from(sent.token.as_bytes().ct_eq(cx.token().as_bytes()));
+    if cx.is_api() || route.access == Access::Public || serde_urlencoded::from_bytes(&body).is_ok_and(is_ours) {
+        return Ok(body);
+    }
+    Err(Error::forbidden(t!(cx, "The form has expired, so nothing was changed. Load its page again.")))
+}
+
+/// Decodes the names in the path. Only the id of a group can be so long that the path contains its digest.
+async fn parameters(cx: &Context, route: &Route, path: &str) -> Result<Vec<(String, String)>> {
+    let mut parameters = Vec::new();
+    for (key, segment) in route.parameters(path).unwrap_or_default() {
+        let value = if urls::is_digest(segment) {
+            let sample = cx.sample().await?;
+            sample.groups.iter().find(|group| urls::is_digest_of(segment, &group.id)).map(|group| group.id.to_string())
+        } else {
+            urls::name_in(segment)
+        };
+        let unknown = || Error::not_found(t!(cx, "There is no topic or group with this name."));
+        parameters.push((key.to_owned(), value.ok_or_else(unknown)?));
+    }
+    Ok(parameters)
+}
+
+/// Returns an error as JSON or as a page.
+fn failure(cx: &Context, error: &Error) -> Response {
+    if cx.is_api() {
+        let response = json(error.status, &error.body());
+        return match error.status {
+            StatusCode::UNAUTHORIZED => with_header(response, header::WWW_AUTHENTICATE, "Basic realm=\"Yeoul\", charset=\"UTF-8\""),
+            StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => with_header(response, header::RETRY_AFTER, "10"),
+            _ => response,
+        };
+    }
+    let title = match error.status {
+        StatusCode::NOT_FOUND => t!(cx, "Not found"),
+        StatusCode::FORBIDDEN => t!(cx, "Not permitted"),
+        StatusCode::SERVICE_UNAVAILABLE => t!(cx, "Not available"),
+        _ => t!(cx, "The request failed"),
+    };
+    let body = html! { h1 { (title) } div { (ui::error_text(cx, error)) } };
+    Page::new(Section::Other, title, body).status(error.status).respond(cx)
+}

@@ -1,0 +1,182 @@
+//! Signs users in with the name and password of a Kafka user: browsers with a form, scripts with HTTP Basic.
+
+use axum::http::header;
+use data_encoding::BASE64;
+use server::inspection::{Credential, LoginError, Viewer};
+
+use crate::locale::SECOND_MS;
+use crate::prelude::*;
+use crate::responses::with_header;
+use crate::routes::Access;
+use crate::safety::{cookies, header_text, local_target};
+use crate::sessions::{SESSION_MS, Session, random_secret};
+
+const LOGIN: &str = "/login";
+pub(crate) const LOGOUT: &str = "/logout";
+
+pub(crate) fn routes(routes: &mut Routes) {
+    routes.page(LOGIN, show).access = Access::Public;
+    routes.form(LOGIN, sign_in).access = Access::Public;
+    routes.form(LOGOUT, sign_out).access = Access::Read;
+}
+
+/// Admits the request if it needs no login, or has a session or a correct password. Fails for a wrong password.
+pub(crate) async fn identify(cx: &mut Context) -> Result<()> {
+    let address = cx.peer().address;
+    if !cx.has_login() {
+        cx.admit(Viewer::anonymous(address), cx.console().anonymous_token.clone());
+    } else if let Some(value) = header_text(&cx.head().headers, "authorization").filter(|_| cx.is_api()) {
+        let (user, password) = basic_login(value).ok_or_else(|| login_needed(cx))?;
+        let credential = check_password(cx, &user, password).await?;
+        cx.admit(credential.viewer(address), String::new());
+    } else if let Some(session) = session(cx) {
+        cx.admit(session.credential.viewer(address), session.token);
+    }
+    Ok(())
+}
+
+/// Answers a request that needs a login and has none.
+pub(crate) fn demand(cx: &Context) -> Result<Response> {
+    if cx.is_api() {
+        return Err(login_needed(cx));
+    }
+    let returns = cx.head().method == Method::GET && cx.here() != urls::overview();
+    Ok(redirect(if returns { Url::new(LOGIN).with("next", cx.here()) } else { Url::new(LOGIN) }))
+}
+
+fn login_needed(cx: &Context) -> Error {
+    let message = t!(cx, "Send the name and password of a Kafka user with HTTP Basic, for example with `curl -u`.");
+    Error::new(StatusCode::UNAUTHORIZED, message)
+}
+
+/// Reads the name and the password in the header `Authorization` (RFC 7617).
+fn basic_login(value: &str) -> Option<(String, Vec<u8>)> {
+    let (_, encoded) = value.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"))?;
+    let mut user = BASE64.decode(encoded.trim().as_bytes()).ok()?;
+    let password = user.split_off(user.iter().position(|byte| *byte == b':')? + 1);
+    user.pop();
+    Some((String::from_utf8(user).ok()?, password))
+}
+
+/// The time for sessions and limits. A change of the system's clock does not affect it.
+fn uptime_ms(cx: &Context) -> i64 {
+    cx.inspector().host().clock.uptime_ms()
+}
+
+async fn check_password(cx: &Context, user: &str, password: Vec<u8>) -> Result<Credential> {
+    let (failures, address) = (&cx.console().failures, cx.peer().address);
+    let wait_ms = failures.lock().wait_ms(address.ip(), user, uptime_ms(cx));
+    if let Some(wait_ms) = wait_ms {
+        let message = t!(cx, "Too many wrong passwords. Try again in {time}.", time = cx.duration(wait_ms + SECOND_MS - 1));
+        return Err(Error::new(StatusCode::TOO_MANY_REQUESTS, message));
+    }
+    // A client that hangs up during the delay of a failure must not escape the count.
+    let (cx, user) = (cx.clone(), user.to_owned());
+    let busy = Error::unavailable(t!(cx, "The broker cannot check a password now. Try again."));
+    let check = tokio::spawn(async move {
+        match cx.inspector().log_in(&user, password.into(), address).await {
+            Ok(credential) => Some(Ok(credential)),
+            Err(LoginError::Rejected) => {
+                cx.console().failures.lock().add(address.ip(), &user, uptime_ms(&cx));
+                Some(Err(Error::new(StatusCode::UNAUTHORIZED, t!(cx, "Wrong name or password. Try again."))))
+            }
+            Err(LoginError::Busy | LoginError::NotServing) => None,
+        }
+    });
+    check.await.ok().flatten().unwrap_or(Err(busy))
+}
+
+/// Browsers send a cookie to all ports of a host, so each broker has its own name for it.
+fn cookie_name(cx: &Context) -> String {
+    let cluster: String = cx.inspector().cluster_id().unwrap_or_default().chars().filter(char::is_ascii_alphanumeric).take(6).collect();
+    format!("yeoul-session-{cluster}-{}", cx.inspector().node_id())
+}
+
+fn session(cx: &Context) -> Option<Session<Credential>> {
+    cookies(&cx.head().headers, &cookie_name(cx)).find_map(|id| {
+        let session = cx.console().sessions.lock().find(id, uptime_ms(cx))?;
+        if cx.inspector().is_current(&session.credential) {
+            return Some(session);
+        }
+        cx.console().sessions.lock().end(id);
+        None
+    })
+}
+
+fn end_session(cx: &Context) {
+    cookies(&cx.head().headers, &cookie_name(cx)).for_each(|id| cx.console().sessions.lock().end(id));
+}
+
+/// Adds a cookie that scripts cannot read. `Lax` keeps it on links from other sites, which never change anything.
+pub(crate) fn with_cookie(cx: &Context, response: Response, name: &str, value: &str, age_ms: i64) -> Response {
+    let uses_tls = cx.peer().uses_tls || header_text(&cx.head().headers, "x-forwarded-proto") == Some("https");
+    let secure = if uses_tls { "; Secure" } else { "" };
+    let cookie = format!("{name}={value}; Path=/; Max-Age={}; HttpOnly; SameSite=Lax{secure}", age_ms / SECOND_MS);
+    with_header(response, header::SET_COOKIE, &cookie)
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Target {
+    next: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct LoginForm {
+    name: String,
+    password: String,
+    next: String,
+}
+
+async fn show(cx: Context, Target { next }: Target) -> Result<Response> {
+    Ok(if cx.is_admitted() { redirect(local_target(&next)) } else { page(&cx, "", &next, None) })
+}
+
+async fn sign_in(cx: Context, LoginForm { name, password, next }: LoginForm) -> Result<Response> {
+    if !cx.has_login() {
+        return Ok(redirect(local_target(&next)));
+    }
+    let credential = match check_password(&cx, &name, password.into_bytes()).await {
+        Ok(credential) => credential,
+        Err(error) => return Ok(page(&cx, &name, &next, Some(&error))),
+    };
+    let random = &*cx.inspector().host().random;
+    let (id, token) = (random_secret(random), random_secret(random));
+    end_session(&cx);
+    cx.console().sessions.lock().start(&id, Session { user: name, credential, token, started_ms: uptime_ms(&cx) });
+    Ok(with_cookie(&cx, redirect(local_target(&next)), &cookie_name(&cx), &id, SESSION_MS))
+}
+
+async fn sign_out(cx: Context, _: NoInput) -> Result<Response> {
+    end_session(&cx);
+    Ok(with_cookie(&cx, redirect(Url::new(LOGIN)), &cookie_name(&cx), "", 0))
+}
+
+fn page(cx: &Context, user: &str, next: &str, error: Option<&Error>) -> Response {
+    let body = html! {
+        h1 { (t!(cx, "Sign in")) }
+        (ui::form_error(error))
+        form.fields.tall method="post" action=(LOGIN) {
+            @if !next.is_empty() { input type="hidden" name="next" value=(local_target(next)); }
+            label { (t!(cx, "Name")) " " input name="name" autocomplete="username" autocapitalize="none" value=(user) required autofocus[user.is_empty()]; }
+            label { (t!(cx, "Password")) " " input name="password" type="password" autocomplete="current-password" required autofocus[!user.is_empty()]; }
+            button.main { (t!(cx, "Sign in")) }
+        }
+        p.more { (t!(cx, "Use the name and password of your Kafka client (SCRAM or PLAIN).")) }
+    };
+    let status = error.map_or(StatusCode::OK, |error| error.status);
+    Page::new(Section::Outside, t!(cx, "Sign in"), body).status(status).respond(cx)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_password_of_http_basic_can_contain_colons() {
+        let header = format!("basic {}", BASE64.encode("미나:a:b".as_bytes()));
+        assert_eq!(basic_login(&header), Some(("미나".to_owned(), b"a:b".to_vec())));
+        assert_eq!(["Basic", "Basic !", "Basic YQ==", "Bearer YTpi"].map(basic_login), [None, None, None, None]);
+    }
+}

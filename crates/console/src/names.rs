@@ -1,0 +1,78 @@
+//! Shows and compares names that clients chose. A group id can be any string of up to 32,767 bytes.
+
+use std::borrow::Cow;
+
+use maud::{Markup, html};
+
+/// The longest name that a page shows in full. Each topic name fits.
+const NAME_CHARACTERS_MAX: usize = 250;
+
+/// Whether a character is invisible or changes the direction of text, so that one name could look like another.
+pub(crate) fn is_hidden(character: char) -> bool {
+    character.is_control()
+        || matches!(character, '\u{ad}' | '\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{feff}')
+        || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}')
+}
+
+fn escape(text: &str, is_escaped: fn(char) -> bool) -> Cow<'_, str> {
+    if !text.contains(is_escaped) {
+        return Cow::Borrowed(text);
+    }
+    let mut escaped = String::new();
+    for character in text.chars() {
+        if is_escaped(character) { escaped.extend(character.escape_default()) } else { escaped.push(character) }
+    }
+    Cow::Owned(escaped)
+}
+
+/// Writes hidden characters as escapes such as `\u{202e}`. Line feeds and tabs remain.
+pub(crate) fn visible(text: &str) -> Cow<'_, str> {
+    escape(text, |character| is_hidden(character) && !matches!(character, '\n' | '\t'))
+}
+
+/// Shows a name on one line. A long name is cut, and a blank name gets quotation marks.
+pub(crate) fn name(text: &str) -> Markup {
+    let end = text.char_indices().nth(NAME_CHARACTERS_MAX).map_or(text.len(), |(at, _)| at);
+    let shown = escape(&text[..end], is_hidden);
+    html! {
+        @if shown.is_empty() || shown.trim() != shown { "“" (shown) "”" } @else { (shown) }
+        @if end < text.len() { "…" }
+    }
+}
+
+/// Returns the position of `part` in `text`. The case of ASCII letters does not matter.
+pub(crate) fn position(text: &str, part: &str) -> Option<usize> {
+    if text.bytes().chain(part.bytes()).any(|byte| byte.is_ascii_uppercase()) {
+        text.to_ascii_lowercase().find(&part.to_ascii_lowercase())
+    } else {
+        text.find(part)
+    }
+}
+
+/// Whether `text` contains `part`. The case of ASCII letters does not matter.
+pub(crate) fn contains(text: &str, part: &str) -> bool {
+    part.is_empty() || position(text, part).is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_shows_hidden_characters_and_blanks() {
+        assert_eq!(name("a\u{202e}b\n\0<한").0, "a\\u{202e}b\\n\\u{0}&lt;한");
+        assert_eq!([name("").0, name("a ").0], ["“”", "“a ”"]);
+        assert_eq!(visible("a\n\tb\r"), "a\n\tb\\r");
+    }
+
+    #[test]
+    fn a_long_name_is_cut_between_characters() {
+        assert_eq!(name(&"한".repeat(251)).0, "한".repeat(250) + "…");
+    }
+
+    #[test]
+    fn a_filter_ignores_case() {
+        assert_eq!(position("주문-Orders", "oRD"), Some(7));
+        assert!(contains("", "") && !contains("orders", "x"));
+    }
+}

@@ -1,0 +1,184 @@
+//! Translations. The English sentence is the key, and each area has a table with the Korean sentences.
+//!
+//! | in a sentence | result |
+//! |---|---|
+//! | `{name}` | the argument `name`, escaped unless it is markup |
+//! | `[label](name)` | a link to the argument `name` |
+//! | text in backticks | `<code>` |
+//! | `**text**` | `<b>` |
+
+use std::collections::HashMap;
+use std::sync::LazyLock;
+
+use maud::{Markup, PreEscaped, Render};
+
+use crate::locale::Language;
+use crate::names::visible;
+
+/// Translates a sentence and fills its placeholders: `t!(cx, "Topic {topic} is empty.", topic = name)`.
+macro_rules! t {
+    ($locale:expr, $english:literal $(, $name:ident = $value:expr)* $(,)?) => {{
+        $crate::texts::translate($locale.language, $english, $english, &[$((stringify!($name), &$value)),*])
+    }};
+}
+
+/// Like `t!`, for a sentence with the count `{n}`. The plural form is the key of the translation.
+macro_rules! tn {
+    ($locale:expr, $count:expr, $singular:literal, $plural:literal $(, $name:ident = $value:expr)* $(,)?) => {{
+        let count = $locale.count($count);
+        let english = if count == "1" { $singular } else { $plural };
+        $crate::texts::translate($locale.language, $plural, english, &[("n", &count) $(, (stringify!($name), &$value))*])
+    }};
+}
+
+pub(crate) use {t, tn};
+
+type Arguments<'a> = [(&'a str, &'a dyn Render)];
+
+const TABLES: [&[(&str, &str)]; 3] = [crate::topics::korean::TEXTS, crate::groups::korean::TEXTS, crate::korean::TEXTS];
+
+static KOREAN: LazyLock<HashMap<&str, &str>> = LazyLock::new(|| TABLES.into_iter().flatten().copied().collect());
+
+/// The implementation of `t!` and `tn!`.
+pub(crate) fn translate(language: Language, key: &str, english: &str, arguments: &Arguments) -> Markup {
+    let sentence = match language {
+        Language::English => english,
+        Language::Korean => KOREAN.get(key).copied().unwrap_or(english),
+    };
+    let mut html = String::new();
+    fill(sentence, arguments, &mut html);
+    PreEscaped(html)
+}
+
+fn fill(mut sentence: &str, arguments: &Arguments, html: &mut String) {
+    while let Some(start) = sentence.find(['{', '`', '*', '[']) {
+        let (text, marked) = sentence.split_at(start);
+        text.render_to(html);
+        sentence = fill_mark(marked, arguments, html).unwrap_or_else(|| {
+            marked[..1].render_to(html);
+            &marked[1..]
+        });
+    }
+    sentence.render_to(html);
+}
+
+/// Writes the placeholder or element at the start of `marked` and returns the rest. Returns `None` for an ordinary character.
+fn fill_mark<'a>(marked: &'a str, arguments: &Arguments, html: &mut String) -> Option<&'a str> {
+    let between = |open: &str, close: &str| marked.strip_prefix(open)?.split_once(close);
+    let argument = |name: &str| Some(arguments.iter().find(|(key, _)| *key == name)?.1.render().0);
+    if let Some((name, rest)) = between("{", "}") {
+        html.push_str(&visible(&argument(name)?));
+        return Some(rest);
+    }
+    let (tag, attributes, content, rest) = if let Some((label, rest)) = between("[", "](") {
+        let (name, rest) = rest.split_once(')')?;
+        ("a", format!(" href=\"{}\"", argument(name)?), label, rest)
+    } else if let Some((content, rest)) = between("`", "`") {
+        ("code", String::new(), content, rest)
+    } else {
+        let (content, rest) = between("**", "**")?;
+        ("b", String::new(), content, rest)
+    };
+    html.push_str(&format!("<{tag}{attributes}>"));
+    fill(content, arguments, html);
+    html.push_str(&format!("</{tag}>"));
+    Some(rest)
+}
+
+/// Returns the text of markup without its tags, for attributes, titles and JSON.
+pub(crate) fn plain(markup: &Markup) -> String {
+    let mut parts = markup.0.split('<');
+    let first = parts.next().unwrap_or_default().to_owned();
+    let text = parts.fold(first, |text, part| text + part.split_once('>').map_or("", |(_, after)| after));
+    text.replace("&lt;", "<").replace("&gt;", ">").replace("&quot;", "\"").replace("&amp;", "&")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+    use std::path::Path;
+
+    use super::*;
+    use crate::locale::Locale;
+
+    fn sources(path: &Path) -> Vec<String> {
+        match std::fs::read_dir(path) {
+            Ok(entries) => entries.flat_map(|entry| sources(&entry.unwrap().path())).collect(),
+            Err(_) if path.ends_with("texts.rs") => Vec::new(),
+            Err(_) => vec![std::fs::read_to_string(path).unwrap()],
+        }
+    }
+
+    /// Returns the first string literal in Rust code, and the code after it.
+    fn literal(code: &str) -> (String, &str) {
+        let (mut text, mut characters) = (String::new(), code.split_once('"').unwrap().1.chars());
+        loop {
+            match characters.next().unwrap() {
+                '"' => return (text, characters.as_str()),
+                '\\' => match characters.next().unwrap() {
+                    '\n' => characters = characters.as_str().trim_start().chars(),
+                    escaped => text.push(escaped),
+                },
+                character => text.push(character),
+            }
+        }
+    }
+
+    fn used_sentences() -> BTreeSet<String> {
+        let mut sentences = BTreeSet::new();
+        for code in sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src")) {
+            for (at, _) in code.match_indices("!(") {
+                match code[..at].rsplit(|c: char| !c.is_alphanumeric() && c != '_').next() {
+                    Some("t") => sentences.insert(literal(&code[at..]).0),
+                    Some("tn") => sentences.insert(literal(literal(&code[at..]).1).0),
+                    _ => false,
+                };
+            }
+        }
+        sentences
+    }
+
+    fn placeholders(sentence: &str) -> BTreeSet<&str> {
+        let names = |open, close| sentence.split(open).skip(1).filter_map(move |rest: &str| rest.split(close).next());
+        names("{", '}').chain(names("](", ')')).collect()
+    }
+
+    #[test]
+    fn each_sentence_has_a_korean_translation() {
+        let used = used_sentences();
+        let missing: Vec<_> = used.iter().filter(|sentence| !KOREAN.contains_key(sentence.as_str())).collect();
+        assert!(used.contains("Skip to content") && missing.is_empty(), "{missing:#?}");
+    }
+
+    #[test]
+    fn each_translation_is_used() {
+        let used = used_sentences();
+        let unused: Vec<_> = KOREAN.keys().filter(|sentence| !used.contains(**sentence)).collect();
+        assert!(unused.is_empty(), "{unused:#?}");
+    }
+
+    #[test]
+    fn a_translation_has_the_placeholders_of_its_sentence() {
+        for (english, korean) in TABLES.into_iter().flatten() {
+            assert_eq!(placeholders(english), placeholders(korean), "{english}");
+        }
+    }
+
+    #[test]
+    fn arguments_are_escaped_and_never_read_as_marks() {
+        let text = t!(Locale::default(), "**{a}** `x` [go {a}](url) {b} * [", a = "<`{url}`\u{202e}", url = "/?\"");
+        let a = "&lt;`{url}`\\u{202e}";
+        assert_eq!(text.0, format!("<b>{a}</b> <code>x</code> <a href=\"/?&quot;\">go {a}</a> {{b}} * ["));
+    }
+
+    #[test]
+    fn only_the_count_1_takes_the_singular() {
+        let texts = [0, 1, 1000].map(|count| tn!(Locale::default(), count, "{n} disk", "{n} disks").0);
+        assert_eq!(texts, ["0 disks", "1 disk", "1,000 disks"]);
+    }
+
+    #[test]
+    fn plain_text_has_no_tags_and_no_entities() {
+        assert_eq!(plain(&t!(Locale::default(), "a `{b}` c", b = "<&lt;\">")), "a <&lt;\"> c");
+    }
+}

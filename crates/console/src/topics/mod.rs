@@ -1,0 +1,7 @@
+//! The pages and operations for topics.
+
+pub(crate) mod korean;
+
+use crate::prelude::*;
+
+pub(crate) fn routes(_: &mut Routes) {}

@@ -1,0 +1,93 @@
+//! Command lines that a reader can copy into a shell.
+
+use std::fmt;
+
+use maud::{Markup, html};
+
+use crate::context::Context;
+use crate::locale::Locale;
+use crate::names::{is_hidden, visible};
+use crate::texts::t;
+
+/// A call of a `yeoul` tool for this cluster.
+#[derive(Clone, Debug)]
+pub(crate) struct Command(String);
+
+impl Command {
+    /// Starts a command with the options that connect the tool to this cluster.
+    pub(crate) fn new(cx: &Context, tool: &str) -> Command {
+        let command = Command(format!("yeoul {tool}")).option("--bootstrap-server", cx.bootstrap_server());
+        if cx.clients_need_settings() { command.option("--command-config", "client.properties") } else { command }
+    }
+
+    /// Appends a word.
+    pub(crate) fn flag(self, word: &str) -> Command {
+        Command(format!("{} {}", self.0, quoted(word)))
+    }
+
+    /// Appends an option with its value.
+    pub(crate) fn option(self, name: &str, value: impl ToString) -> Command {
+        match value.to_string() {
+            // As a separate word, the tool would read the value as another option.
+            value if value.starts_with('-') => self.flag(&format!("{name}={value}")),
+            value => self.flag(name).flag(&value),
+        }
+    }
+
+    /// Returns the command with a copy button.
+    pub(crate) fn render(&self, locale: &Locale) -> Markup {
+        code(locale, &self.0)
+    }
+}
+
+impl fmt::Display for Command {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.0)
+    }
+}
+
+/// Quotes a word for a POSIX shell. Hidden characters become escapes, so that the reader sees all that the shell receives.
+fn quoted(word: &str) -> String {
+    if word.contains(is_hidden) {
+        let escape = |character: char| match character {
+            '\'' | '\\' => format!("\\{character}"),
+            _ if is_hidden(character) => character.to_string().bytes().map(|byte| format!("\\{byte:03o}")).collect(),
+            _ => character.to_string(),
+        };
+        format!("$'{}'", word.chars().map(escape).collect::<String>())
+    } else if word.starts_with(|c| c != '=') && word.chars().all(|c| c.is_ascii_alphanumeric() || "-_.,:/=+@".contains(c)) {
+        word.to_owned()
+    } else {
+        format!("'{}'", word.replace('\'', "'\\''"))
+    }
+}
+
+/// Returns a block of code with a copy button.
+pub(crate) fn code(locale: &Locale, text: impl AsRef<str>) -> Markup {
+    html! {
+        div.code {
+            code { (visible(text.as_ref())) }
+            " "
+            button.copy type="button" data-done=(t!(locale, "Copied")) hidden { (t!(locale, "Copy")) }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shell_reads_a_quoted_word_unchanged() {
+        let words = ["a.b:9092", "", "a b", "it's", "$(id)`id`;*", "~", "=x", "a\n1'\\", "\u{202e}한", "!!"];
+        let script = format!("printf '%s\\0' {}", words.map(quoted).join(" "));
+        let output = std::process::Command::new("bash").args(["-c", &script]).output().unwrap();
+        assert_eq!(String::from_utf8(output.stdout).unwrap(), words.join("\0") + "\0");
+        assert!(!script.contains(is_hidden));
+    }
+
+    #[test]
+    fn a_value_with_a_hyphen_stays_with_its_option() {
+        assert_eq!(Command("x".to_owned()).option("--group", "--all-groups").0, "x --group=--all-groups");
+    }
+}

@@ -1,0 +1,117 @@
+//! Bars and line charts as SVG. The content security policy forbids inline styles, so all geometry is in attributes.
+
+use maud::{Markup, Render, html};
+
+use super::Tone;
+use crate::locale::{Locale, MINUTE_MS, Precision};
+use crate::texts::{plain, t};
+
+/// The largest value reaches this part of the height, in percent.
+const PEAK: f64 = 86.0;
+
+/// Returns a bar that is filled to a fraction. The text next to it must state the same figure.
+pub(crate) fn bar(fraction: f64, tone: Tone) -> Markup {
+    let width = format!("{:.0}%", fraction.clamp(0.0, 1.0) * 100.0);
+    html! { svg.bar aria-hidden="true" { rect class=[tone.class()] width=(width) height="100%" {} } }
+}
+
+/// Returns the distance of a value from the top, in percent.
+fn depth(value: f64, largest: f64) -> f64 {
+    if largest > 0.0 { 100.0 - PEAK * value.max(0.0) / largest } else { 100.0 }
+}
+
+/// Returns an area for each run of known values. An unknown value leaves a gap.
+fn areas(points: &[(f64, Option<f64>)], largest: f64) -> Markup {
+    let point = |(x, value): &(f64, Option<f64>)| format!("{x:.1},{:.1} ", depth(value.unwrap_or_default(), largest));
+    html! {
+        @for run in points.split(|(_, value)| value.is_none()) {
+            @if let (Some(first), Some(last)) = (run.first(), run.last()) {
+                @let line: String = run.iter().map(point).collect();
+                polygon points=(format!("{:.1},100 {line}{:.1},100", first.0, last.0)) {}
+                polyline points=(line.trim_end()) {}
+            }
+        }
+    }
+}
+
+/// Returns a small chart of values at equal distances, oldest first. The label states its content for screen readers.
+pub(crate) fn line(values: &[Option<f64>], label: impl Render) -> Markup {
+    let step = 100.0 / values.len().saturating_sub(1).max(1) as f64;
+    let points: Vec<_> = values.iter().enumerate().map(|(index, value)| (index as f64 * step, *value)).collect();
+    html! {
+        svg.line viewBox="0 0 100 100" preserveAspectRatio="none" role="img" aria-label=(plain(&label.render())) {
+            (areas(&points, values.iter().flatten().copied().fold(0.0, f64::max)))
+        }
+    }
+}
+
+/// A large chart over time.
+pub(crate) struct Chart {
+    /// States the content for screen readers.
+    pub(crate) label: String,
+    /// Times in milliseconds with their values, oldest first. The last time is now.
+    pub(crate) points: Vec<(i64, Option<f64>)>,
+    /// The end of a dashed line that continues the last value.
+    pub(crate) ahead: Option<(i64, f64)>,
+    /// A red line with its text.
+    pub(crate) limit: Option<(f64, Markup)>,
+    /// The text at the largest value of `points`. A chart with a limit omits it.
+    pub(crate) top: Option<Markup>,
+}
+
+/// Draws a chart. Without points, the result is empty.
+pub(crate) fn chart(chart: &Chart, locale: &Locale) -> Markup {
+    let (Some(&(start_ms, _)), Some(&(now_ms, newest))) = (chart.points.first(), chart.points.last()) else {
+        return html! {};
+    };
+    let span_ms = chart.ahead.map_or(now_ms, |(ms, _)| ms.max(now_ms)).saturating_sub(start_ms).max(1);
+    let x = |ms: i64| 100.0 * ms.saturating_sub(start_ms) as f64 / span_ms as f64;
+    let highest = chart.points.iter().filter_map(|(_, value)| *value).fold(0.0, f64::max);
+    let others = [chart.ahead.map(|(_, value)| value), chart.limit.as_ref().map(|(value, _)| *value)];
+    let largest = others.into_iter().flatten().fold(highest, f64::max);
+    let points: Vec<_> = chart.points.iter().map(|&(ms, value)| (x(ms), value)).collect();
+    let percent = |value: f64| format!("{value:.1}%");
+    let level = |value: f64, text: &Markup, is_limit: bool| {
+        let y = percent(depth(value, largest));
+        html! {
+            line.limit[is_limit] x1="0" x2="100%" y1=(y) y2=(y) {}
+            text.critical[is_limit] x="0" y=(y) dy="-6" { (plain(text)) }
+        }
+    };
+    let precision = if span_ms < 10 * MINUTE_MS { Precision::Second } else { Precision::Minute };
+    let middle_ms = start_ms.midpoint(now_ms);
+    html! {
+        svg.chart role="img" aria-label=(chart.label) {
+            svg viewBox="0 0 100 100" preserveAspectRatio="none" {
+                (areas(&points, largest))
+                @if let (Some(from), Some((ms, to))) = (newest, chart.ahead) {
+                    polyline.ahead points=(format!("{:.1},{:.1} {:.1},{:.1}", x(now_ms), depth(from, largest), x(ms), depth(to, largest))) {}
+                }
+            }
+            @match (&chart.limit, &chart.top) {
+                (Some((value, text)), _) => (level(*value, text, true)),
+                (None, Some(text)) => (level(highest, text, false)),
+                (None, None) => {}
+            }
+            line x1="0" x2="100%" y1="100%" y2="100%" {}
+            line x1=(percent(x(now_ms))) x2=(percent(x(now_ms))) y1="0" y2="100%" {}
+            @if x(now_ms) > 45.0 {
+                text x="0" y="100%" dy="18" { (locale.time_text(start_ms, precision)) }
+                text.mid.lo x=(percent(x(middle_ms))) y="100%" dy="18" { (locale.time_text(middle_ms, precision)) }
+            }
+            text.end[x(now_ms) > 45.0] x=(percent(x(now_ms))) y="100%" dy="18" { (t!(locale, "now")) }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unknown_value_interrupts_a_line() {
+        let drawing = line(&[Some(0.0), Some(2.0), None, Some(1.0), Some(1.0)], "").0;
+        assert!(drawing.contains("<polyline points=\"0.0,100.0 25.0,14.0\">"), "{drawing}");
+        assert!(drawing.contains("<polyline points=\"75.0,57.0 100.0,57.0\">"), "{drawing}");
+    }
+}

@@ -1,0 +1,136 @@
+//! Forms, their errors, and the texts that replace a change that the reader cannot make.
+
+use maud::{Markup, Render, html};
+
+use super::code;
+use crate::context::{Context, Permission};
+use crate::error::Error;
+use crate::texts::t;
+use crate::urls::Url;
+
+/// The name of the form field with the token against cross-site requests.
+pub(crate) const TOKEN_FIELD: &str = "token";
+const ERROR_ID: &str = "form-error";
+
+/// Returns a form that sends a POST request with the token.
+pub(crate) fn post_form(cx: &Context, action: &Url, classes: &str, fields: Markup) -> Markup {
+    html! {
+        form class=[(!classes.is_empty()).then_some(classes)] method="post" action=(action) {
+            input type="hidden" name=(TOKEN_FIELD) value=(cx.token());
+            (fields)
+        }
+    }
+}
+
+/// A labelled `<input>`.
+pub(crate) struct Input {
+    label: Markup,
+    class: Option<&'static str>,
+    attributes: Vec<(&'static str, String)>,
+}
+
+/// Returns an input. If the error names it, the input refers to the text of [`form_error`].
+pub(crate) fn input(label: impl Render, name: &str, value: impl ToString, error: Option<&Error>) -> Input {
+    let input = Input { label: label.render(), class: None, attributes: Vec::new() };
+    let input = input.attribute("name", name).attribute("value", value);
+    if error.is_some_and(|error| error.field == Some(name)) {
+        input.attribute("aria-invalid", true).attribute("aria-describedby", ERROR_ID)
+    } else {
+        input
+    }
+}
+
+impl Input {
+    /// Adds an attribute. A second `aria-describedby` extends the first.
+    pub(crate) fn attribute(mut self, name: &'static str, value: impl ToString) -> Input {
+        match self.attributes.iter_mut().find(|(other, _)| *other == name) {
+            Some((_, values)) => *values = format!("{values} {}", value.to_string()),
+            None => self.attributes.push((name, value.to_string())),
+        }
+        self
+    }
+
+    /// Sets the attribute `type`.
+    pub(crate) fn kind(self, kind: &str) -> Input {
+        self.attribute("type", kind)
+    }
+
+    pub(crate) fn required(self) -> Input {
+        self.attribute("required", "")
+    }
+
+    /// Sets the classes of the label.
+    pub(crate) fn class(self, classes: &'static str) -> Input {
+        Input { class: Some(classes), ..self }
+    }
+}
+
+impl Render for Input {
+    fn render(&self) -> Markup {
+        let attribute = |(name, value): &(&str, String)| format!(" {name}=\"{}\"", value.render().0);
+        let input = format!("<input{}>", self.attributes.iter().map(attribute).collect::<String>());
+        html! { label class=[self.class] { (self.label) " " (maud::PreEscaped(input)) } }
+    }
+}
+
+/// Returns a labelled `<select>`. Each option is a value with its text.
+pub(crate) fn select<V: AsRef<str>>(
+    label: impl Render,
+    name: &str,
+    selected: &str,
+    options: impl IntoIterator<Item = (V, Markup)>,
+) -> Markup {
+    html! {
+        label {
+            (label) " "
+            select name=(name) {
+                @for (value, text) in options {
+                    option value=(value.as_ref()) selected[value.as_ref() == selected] { (text) }
+                }
+            }
+        }
+    }
+}
+
+/// Returns the reason why a form failed, or nothing.
+pub(crate) fn form_error(error: Option<&Error>) -> Markup {
+    html! {
+        @if let Some(error) = error {
+            div.note.critical id=(ERROR_ID) role="alert" {
+                p { (error.message) }
+                @if let Some(command) = &error.command { div.code { code { (command) } } }
+            }
+        }
+    }
+}
+
+/// Returns the message of an error, with its command.
+pub(crate) fn error_text(cx: &Context, error: &Error) -> Markup {
+    html! {
+        p { (error.message) }
+        @if let Some(command) = &error.command { (code(cx, command)) }
+    }
+}
+
+/// Returns the button of a change, or a short text that says why the reader cannot make the change.
+pub(crate) fn change(cx: &Context, permissions: &[Permission], button: Markup) -> Markup {
+    let missing = permissions.iter().find(|(operation, kind, name)| !cx.allows(*operation, *kind, name));
+    let reason = match missing {
+        _ if cx.is_readonly() => t!(cx, "Read-only console"),
+        Some((operation, ..)) => t!(
+            cx,
+            "{action}: needs the permission `{operation}`",
+            action = crate::texts::plain(&button),
+            operation = format!("{operation:?}")
+        ),
+        None => return button,
+    };
+    html! { small { (reason) } }
+}
+
+/// Returns the text that replaces the form of a change, if the reader cannot make the change.
+pub(crate) fn obstacle(cx: &Context, permissions: &[Permission]) -> Option<Markup> {
+    let check = |(operation, kind, name): &Permission| cx.require(*operation, *kind, name);
+    let error = cx.require_changes().and_then(|()| permissions.iter().try_for_each(check)).err()?;
+    Some(html! { div { (error_text(cx, &error)) } })
+}
