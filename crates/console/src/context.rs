@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use authorizer::{CLUSTER_NAME, Operation, ResourceType};
 use axum::http::request::Parts;
-use config::{HostPort, Listener, SecurityProtocol};
+use config::{HostPort, SecurityProtocol};
 use host::threads::Mutex;
 use protocol::ErrorCode;
 use sample::Sample;
@@ -55,7 +55,7 @@ struct Facts {
     locale: Locale,
     viewer: Viewer,
     /// `None` until the request is admitted. Such a request may do nothing.
-    permissions: Option<Arc<Permissions>>,
+    permissions: Option<Permissions>,
     token: String,
     parameters: Vec<(String, String)>,
     sample: OnceLock<Arc<Sample>>,
@@ -90,7 +90,7 @@ impl Context {
     /// Lets the request act as a viewer. Its forms carry the token.
     pub(crate) fn admit(&mut self, viewer: Viewer, token: String) {
         let facts = Arc::make_mut(&mut self.0);
-        facts.permissions = Some(Arc::new(facts.console.inspector.permissions(&viewer)));
+        facts.permissions = Some(facts.console.inspector.permissions(&viewer));
         (facts.viewer, facts.token) = (viewer, token);
     }
 
@@ -133,7 +133,7 @@ impl Context {
     }
 
     pub(crate) fn has_login(&self) -> bool {
-        !matches!(self.inspector().login_mode(), LoginMode::Anonymous)
+        *self.inspector().login_mode() != LoginMode::Anonymous
     }
 
     pub(crate) fn is_api(&self) -> bool {
@@ -227,36 +227,21 @@ impl Context {
         Err(Error::forbidden(t!(self, "Changes are switched off (`yeoul.console.readonly=true`). Use the command line.")))
     }
 
-    /// Returns the advertised listener that the viewer's tools use: that of the login, otherwise preferably one without security.
-    pub(crate) fn client_listener(&self) -> Option<Listener> {
-        let config = self.inspector().config();
-        let named = match self.inspector().login_mode() {
-            LoginMode::Password { listener } => Some(listener),
-            _ => config.monitoring.console_listener.as_ref(),
-        };
-        let rank = |listener: &&Listener| {
-            let is_for_brokers = listener.name == config.network.inter_broker_listener;
-            (Some(&listener.name) != named, listener.protocol != SecurityProtocol::Plaintext, is_for_brokers)
-        };
-        config.network.advertised.iter().min_by_key(rank).cloned()
-    }
-
     /// Returns the address of a broker for the viewer's tools.
     pub(crate) fn address_of(&self, broker: i32) -> Option<String> {
-        let (image, listener) = (self.inspector().image(), self.client_listener()?);
+        let (image, listener) = (self.inspector().image(), self.inspector().bootstrap_listener()?);
         let endpoint = image.cluster.broker(broker)?.end_points.iter().find(|endpoint| endpoint.name == listener.name)?;
         Some(HostPort(&endpoint.host, endpoint.port).to_string())
     }
 
     /// Returns the value for `--bootstrap-server`.
     pub(crate) fn bootstrap_server(&self) -> String {
-        let configured = || self.client_listener().map(|listener| HostPort(&listener.host, listener.port).to_string());
-        self.address_of(self.inspector().node_id()).or_else(configured).unwrap_or_default()
+        self.address_of(self.inspector().node_id()).unwrap_or_default()
     }
 
     /// Whether clients need settings for TLS or a login to reach [`Context::bootstrap_server`].
     pub(crate) fn clients_need_settings(&self) -> bool {
-        self.client_listener().is_some_and(|listener| listener.protocol != SecurityProtocol::Plaintext)
+        self.inspector().bootstrap_listener().is_some_and(|listener| listener.protocol != SecurityProtocol::Plaintext)
     }
 
     /// Returns `yeoul.cluster.name`, otherwise the address of this broker.

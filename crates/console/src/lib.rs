@@ -4,15 +4,19 @@
 //! as JSON. `dispatch` checks each request before a handler sees it. The only door into the broker is [`Inspector`].
 
 mod assets;
+mod brokers;
+mod changes;
 mod context;
 mod dispatch;
 mod error;
+mod first_run;
 mod groups;
 mod korean;
 mod locale;
 mod login;
 mod names;
 mod openapi;
+mod overview;
 mod page;
 mod preferences;
 mod prelude;
@@ -20,6 +24,7 @@ mod problems;
 mod responses;
 mod routes;
 mod safety;
+mod search;
 mod sessions;
 mod texts;
 mod topics;
@@ -46,7 +51,7 @@ pub fn router(inspector: Inspector) -> Router {
 
 fn routes() -> Routes {
     let mut routes = Routes::default();
-    let areas = [topics::routes, groups::routes, preferences::routes, login::routes, openapi::routes];
+    let areas = [overview::routes, first_run::routes, topics::routes, groups::routes, brokers::routes, changes::routes, search::routes, preferences::routes, login::routes, openapi::routes];
     areas.iter().for_each(|add| add(&mut routes));
     routes
 }

@@ -1,7 +1,7 @@
 //! Counts, sizes, durations and times in the language and the time zone of a reader.
 
 use chrono::{DateTime, Datelike, FixedOffset, NaiveDateTime, Offset, SecondsFormat, Utc};
-use maud::{Markup, html};
+use maud::{Markup, Render, html};
 
 use crate::texts::t;
 
@@ -177,6 +177,11 @@ impl Locale {
         let local = |format| NaiveDateTime::parse_from_str(text, format).ok()?.and_local_timezone(self.offset()).single();
         let zoned = DateTime::parse_from_rfc3339(text).ok();
         Some(zoned.or_else(|| local("%Y-%m-%dT%H:%M:%S%.f")).or_else(|| local("%Y-%m-%dT%H:%M"))?.timestamp_millis())
+    }
+
+    /// Returns a figure, or the word `unknown`.
+    pub(crate) fn known(&self, figure: Option<impl Render>) -> Markup {
+        figure.map_or_else(|| self.unknown(), |figure| figure.render())
     }
 
     /// Returns the word for a figure that the broker cannot know.

@@ -70,20 +70,28 @@ async fn check_password(cx: &Context, user: &str, password: Vec<u8>) -> Result<C
         let message = t!(cx, "Too many wrong passwords. Try again in {time}.", time = cx.duration(wait_ms + SECOND_MS - 1));
         return Err(Error::new(StatusCode::TOO_MANY_REQUESTS, message));
     }
-    // A client that hangs up during the delay of a failure must not escape the count.
-    let (cx, user) = (cx.clone(), user.to_owned());
-    let busy = Error::unavailable(t!(cx, "The broker cannot check a password now. Try again."));
-    let check = tokio::spawn(async move {
-        match cx.inspector().log_in(&user, password.into(), address).await {
-            Ok(credential) => Some(Ok(credential)),
-            Err(LoginError::Rejected) => {
-                cx.console().failures.lock().add(address.ip(), &user, uptime_ms(&cx));
-                Some(Err(Error::new(StatusCode::UNAUTHORIZED, t!(cx, "Wrong name or password. Try again."))))
-            }
-            Err(LoginError::Busy | LoginError::NotServing) => None,
+    let mut attempt = Attempt { cx, user, is_failure: true };
+    let result = cx.inspector().log_in(user, password.into(), address).await;
+    attempt.is_failure = matches!(result, Err(LoginError::Rejected));
+    result.map_err(|error| match error {
+        LoginError::Rejected => Error::new(StatusCode::UNAUTHORIZED, t!(cx, "Wrong name or password. Try again.")),
+        LoginError::Busy | LoginError::NotServing => Error::unavailable(t!(cx, "The broker cannot check a password now. Try again.")),
+    })
+}
+
+/// Counts a failure when it is dropped. A client that hangs up during the delay of a failure thus cannot escape the limit.
+struct Attempt<'a> {
+    cx: &'a Context,
+    user: &'a str,
+    is_failure: bool,
+}
+
+impl Drop for Attempt<'_> {
+    fn drop(&mut self) {
+        if self.is_failure {
+            self.cx.console().failures.lock().add(self.cx.peer().address.ip(), self.user, uptime_ms(self.cx));
         }
-    });
-    check.await.ok().flatten().unwrap_or(Err(busy))
+    }
 }
 
 /// Browsers send a cookie to all ports of a host, so each broker has its own name for it.

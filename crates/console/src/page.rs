@@ -44,6 +44,11 @@ impl Freshness {
     pub(crate) fn of(sample: &Sample) -> Freshness {
         Freshness { sampled_ms: sample.at_ms, silent_brokers: sample.silent.clone() }
     }
+
+    /// Whether all brokers answered.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.silent_brokers.is_empty()
+    }
 }
 
 /// The content of a page.
@@ -95,8 +100,9 @@ impl Page {
 
     fn frame(&self, cx: &Context) -> Markup {
         let is_outside = self.section == Section::Outside || !cx.is_admitted();
-        // A page for a foreign host name must reveal nothing.
-        let cluster = if cx.is_admitted() || cx.has_login() { cx.cluster_name() } else { "Yeoul".to_owned() };
+        // The page for a foreign host name must reveal nothing.
+        let is_named = cx.is_admitted() || self.section == Section::Outside;
+        let cluster = if is_named { cx.cluster_name() } else { "Yeoul".to_owned() };
         let brand = html! {
             svg viewBox="0 0 20 20" aria-hidden="true" { @for wave in WAVES { path d=(wave) {} } } " " (name(&cluster))
         };

@@ -1,0 +1,121 @@
+//! The first page of a new user: a form for the first message, and programs that connect to this broker.
+
+use crate::prelude::*;
+
+const CONNECT: &str = "/connect";
+const TOPIC: &str = "greetings";
+/// The programs contain this address. The page replaces it.
+const ADDRESS: &str = "127.0.0.1:9092";
+
+/// A client library with two short programs.
+struct Client {
+    language: &'static str,
+    library: &'static str,
+    producer: &'static str,
+    consumer: &'static str,
+}
+
+const CLIENTS: [Client; 4] = [
+    Client {
+        language: "Python",
+        library: "pip install confluent-kafka",
+        producer: include_str!("../assets/programs/produce.py"),
+        consumer: include_str!("../assets/programs/consume.py"),
+    },
+    Client {
+        language: "Java",
+        library: "org.apache.kafka:kafka-clients:4.1.0",
+        producer: include_str!("../assets/programs/produce.java"),
+        consumer: include_str!("../assets/programs/consume.java"),
+    },
+    Client {
+        language: "Go",
+        library: "go get github.com/twmb/franz-go/pkg/kgo",
+        producer: include_str!("../assets/programs/produce.go"),
+        consumer: include_str!("../assets/programs/consume.go"),
+    },
+    Client {
+        language: "JavaScript",
+        library: "npm install kafkajs",
+        producer: include_str!("../assets/programs/produce.js"),
+        consumer: include_str!("../assets/programs/consume.js"),
+    },
+];
+
+pub(crate) fn routes(routes: &mut Routes) {
+    routes.page(CONNECT, connect);
+}
+
+/// Returns the overview of a cluster without topics.
+pub(crate) fn welcome(cx: &Context, brokers: usize) -> Page {
+    let title = if brokers > 1 { t!(cx, "The cluster is ready") } else { t!(cx, "The broker is ready") };
+    let body = html! {
+        (introduction(cx, &title))
+        (programs(cx))
+        section {
+            h2 { (t!(cx, "Move from Apache Kafka")) }
+            p { (t!(cx, "Stop the Kafka broker. Start Yeoul with the same settings and log directory:")) }
+            (ui::code(cx, "yeoul server server.properties"))
+        }
+    };
+    Page::new(Section::Overview, title, body).live()
+}
+
+async fn connect(cx: Context, _: NoInput) -> Result<Response> {
+    let title = t!(cx, "Connect a program");
+    let body = html! { (introduction(&cx, &title)) (programs(&cx)) };
+    Ok(Page::new(Section::Other, title, body).respond(&cx))
+}
+
+fn introduction(cx: &Context, title: &Markup) -> Markup {
+    html! {
+        div {
+            h1 { (title) }
+            p { (t!(cx, "Kafka clients connect to `{address}`.", address = cx.bootstrap_server())) }
+            @if cx.clients_need_settings() {
+                p { (t!(cx, "This listener needs TLS or a login. Add these settings to `client.properties` and to the programs below.")) }
+            }
+        }
+    }
+}
+
+fn consumer_command(cx: &Context, topic: &str) -> Markup {
+    Command::new(cx, "console-consumer").option("--topic", topic).flag("--from-beginning").render(cx)
+}
+
+fn programs(cx: &Context) -> Markup {
+    let address = cx.bootstrap_server();
+    let program = |text: &str| ui::code(cx, text.trim_end().replace(ADDRESS, &address));
+    let steps = |producer: Markup, consumer: Markup| html! { p { (t!(cx, "Produce")) } (producer) p { (t!(cx, "Consume")) } (consumer) };
+    let producer = format!("echo hello | {}", Command::new(cx, "console-producer").option("--topic", TOPIC));
+    html! {
+        section {
+            h2 { (t!(cx, "Use your own program")) }
+            details name="language" open {
+                summary { (t!(cx, "Shell")) }
+                (steps(ui::code(cx, producer), consumer_command(cx, TOPIC)))
+            }
+            @for client in CLIENTS {
+                details name="language" {
+                    summary { (client.language) }
+                    p { (t!(cx, "Library")) }
+                    (ui::code(cx, client.library))
+                    (steps(program(client.producer), program(client.consumer)))
+                }
+            }
+        }
+    }
+}
+
+/// Returns the steps after the first message.
+pub(crate) fn next_steps(cx: &Context, topic: &str) -> Markup {
+    html! {
+        section {
+            h2 { (t!(cx, "Next")) }
+            ul.effects {
+                li { (t!(cx, "[Connect a program](url) in Python, Java, Go or JavaScript", url = CONNECT)) }
+                li { (t!(cx, "Read the messages from a terminal:")) " " (consumer_command(cx, topic)) }
+            }
+        }
+    }
+}
