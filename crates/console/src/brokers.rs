@@ -18,7 +18,12 @@ const QUORUM_TIMEOUT: Duration = Duration::from_secs(1);
 const CAUGHT_UP_MS: i64 = 5 * SECOND_MS;
 
 pub(crate) fn routes(routes: &mut Routes) {
-    routes.view("/brokers", Doc("listBrokers", "Lists the brokers with their disks, and the controllers."), gather, render);
+    routes.view(
+        "/brokers",
+        Doc("listBrokers", "Lists the brokers with their disks, and the controllers."),
+        gather,
+        render,
+    );
 }
 
 /// The nodes of the cluster. Processes, disks and controllers need `Describe` on the cluster.
@@ -62,10 +67,13 @@ async fn gather(cx: Context, _: NoInput) -> Result<BrokerList> {
 }
 
 async fn quorum(cx: &Context) -> Option<QuorumState> {
-    let log = TopicData { topic_name: "__cluster_metadata".to_owned(), partitions: vec![PartitionData { partition_index: 0 }] };
+    let log = TopicData {
+        topic_name: "__cluster_metadata".to_owned(),
+        partitions: vec![PartitionData { partition_index: 0 }],
+    };
     let (inspector, request) = (cx.inspector(), DescribeQuorumRequest { topics: vec![log] });
     let response = inspector.send_within(cx.viewer(), inspector.node_id(), &request, QUORUM_TIMEOUT).await.ok()?;
-    response.topics.into_iter().flat_map(|topic| topic.partitions).find(|state| !state.error_code.is_error())
+    response.topics.into_iter().flat_map(|topic| topic.partitions).find(|state| state.error_code == 0)
 }
 
 fn controllers(quorum: &QuorumState) -> Vec<Controller> {
@@ -204,7 +212,9 @@ fn redundancy(cx: &Context, list: &BrokerList) -> Markup {
         },
         None | Some([_]) if list.brokers.len() == 1 => t!(cx, "With one broker, each message has one copy."),
         None => html! {},
-        Some([only]) => t!(cx, "Node {id} is the only controller. Topics and leaders can change only while it runs.", id = only.id),
+        Some([only]) => {
+            t!(cx, "Node {id} is the only controller. Topics and leaders can change only while it runs.", id = only.id)
+        }
         Some(all) => t!(
             cx,
             "{some} of {all} controllers are up to date. The cluster works as long as {majority} are.",
@@ -262,7 +272,11 @@ mod tests {
 
     #[test]
     fn a_follower_that_stopped_fetching_is_not_up_to_date() {
-        let voter = |(replica_id, last_caught_up_timestamp)| ReplicaState { replica_id, last_caught_up_timestamp, ..Default::default() };
+        let voter = |(replica_id, last_caught_up_timestamp)| ReplicaState {
+            replica_id,
+            last_caught_up_timestamp,
+            ..Default::default()
+        };
         let current_voters = [(3, 60_000), (2, 59_500), (1, 50_000), (4, -1)].map(voter).to_vec();
         let controllers = controllers(&QuorumState { leader_id: 3, current_voters, ..Default::default() });
         let states: Vec<_> = controllers.iter().map(|voter| (voter.id, voter.is_leader, voter.is_up_to_date)).collect();

@@ -65,9 +65,16 @@ pub(crate) async fn newest(cx: &Context, count: usize) -> Vec<DescribedChange> {
 async fn matching(cx: &Context, query: &Query) -> ChangeList {
     let Changes { list, since_ms, silent_brokers, is_loading } = cx.inspector().changes(cx.viewer()).await;
     let filter = query.q.as_deref().unwrap_or_default().trim();
-    let matches = |row: &DescribedChange| contains(&row.text, filter) || row.user().is_some_and(|user| contains(user, filter));
+    let matches =
+        |row: &DescribedChange| contains(&row.text, filter) || row.user().is_some_and(|user| contains(user, filter));
     let changes: Vec<_> = list.into_iter().map(|change| DescribedChange::new(cx, change)).filter(matches).collect();
-    ChangeList { paging: Paging::new(changes.len(), query.from, query.limit), changes, since_ms, silent_brokers, is_loading }
+    ChangeList {
+        paging: Paging::new(changes.len(), query.from, query.limit),
+        changes,
+        since_ms,
+        silent_brokers,
+        is_loading,
+    }
 }
 
 async fn gather(cx: Context, query: Query) -> Result<ChangeList> {
@@ -162,22 +169,42 @@ impl Links<'_> {
     }
 
     fn topic(&self, topic: &str) -> Markup {
-        if matches!(self, Links::Existing(sample) if sample.topic(topic).is_some()) { ui::topic_link(topic) } else { name(topic) }
+        if matches!(self, Links::Existing(sample) if sample.topic(topic).is_some()) {
+            ui::topic_link(topic)
+        } else {
+            name(topic)
+        }
     }
 
     fn group(&self, id: &str) -> Markup {
-        if matches!(self, Links::Existing(sample) if sample.group(id).is_some()) { ui::group_link(id) } else { name(id) }
+        if matches!(self, Links::Existing(sample) if sample.group(id).is_some()) {
+            ui::group_link(id)
+        } else {
+            name(id)
+        }
     }
 }
 
 fn sentence(cx: &Locale, event: &Event, links: &Links) -> Markup {
     match event {
         Event::TopicCreated { topic, partitions } => {
-            tn!(cx, *partitions, "Topic {topic} created, {n} partition", "Topic {topic} created, {n} partitions", topic = links.topic(topic))
+            tn!(
+                cx,
+                *partitions,
+                "Topic {topic} created, {n} partition",
+                "Topic {topic} created, {n} partitions",
+                topic = links.topic(topic)
+            )
         }
         Event::TopicDeleted { topic } => t!(cx, "Topic {topic} deleted", topic = name(topic)),
         Event::PartitionsAdded { topic, from, to } => {
-            t!(cx, "Partitions of topic {topic} increased from {from} to {to}", topic = links.topic(topic), from = cx.count(*from), to = cx.count(*to))
+            t!(
+                cx,
+                "Partitions of topic {topic} increased from {from} to {to}",
+                topic = links.topic(topic),
+                from = cx.count(*from),
+                to = cx.count(*to)
+            )
         }
         Event::SettingChanged { owner, name: key, is_sensitive: true, .. } => {
             t!(cx, "`{setting}` of {owner} changed", setting = name(key), owner = owner_text(cx, owner, links))
@@ -197,13 +224,25 @@ fn sentence(cx: &Locale, event: &Event, links: &Links) -> Markup {
             "Messages of topic {topic} deleted in {n} partitions",
             topic = links.topic(topic)
         ),
-        Event::OffsetsReset { group, topic, skipped, repeated, .. } => reset_text(cx, links.group(group), links.topic(topic), *skipped, *repeated),
+        Event::OffsetsReset { group, topic, skipped, repeated, .. } => {
+            reset_text(cx, links.group(group), links.topic(topic), *skipped, *repeated)
+        }
         Event::OffsetsDeleted { group, topic, .. } => {
-            t!(cx, "Offsets of group {group} in {topic} deleted", group = links.group(group), topic = links.topic(topic))
+            t!(
+                cx,
+                "Offsets of group {group} in {topic} deleted",
+                group = links.group(group),
+                topic = links.topic(topic)
+            )
         }
         Event::GroupDeleted { group } => t!(cx, "Group {group} deleted", group = name(group)),
         Event::ApplicationJoined { group, application } => {
-            t!(cx, "Application {application} joined group {group}", application = name(application), group = links.group(group))
+            t!(
+                cx,
+                "Application {application} joined group {group}",
+                application = name(application),
+                group = links.group(group)
+            )
         }
         Event::BrokerAdded { broker } => t!(cx, "Broker {id} started for the first time", id = broker),
         Event::BrokerRestarted { broker } => t!(cx, "Broker {id} restarted", id = broker),
@@ -215,8 +254,20 @@ fn reset_text(cx: &Locale, group: Markup, topic: Markup, skipped: i64, repeated:
     let messages = |count: i64| tn!(cx, count, "{n} message", "{n} messages");
     match (skipped > 0, repeated > 0) {
         (false, false) => t!(cx, "Offsets of group {group} in {topic} reset", group = group, topic = topic),
-        (true, false) => t!(cx, "Offsets of group {group} in {topic} reset, skipped {skipped}", group = group, topic = topic, skipped = messages(skipped)),
-        (false, true) => t!(cx, "Offsets of group {group} in {topic} reset, reads {repeated} again", group = group, topic = topic, repeated = messages(repeated)),
+        (true, false) => t!(
+            cx,
+            "Offsets of group {group} in {topic} reset, skipped {skipped}",
+            group = group,
+            topic = topic,
+            skipped = messages(skipped)
+        ),
+        (false, true) => t!(
+            cx,
+            "Offsets of group {group} in {topic} reset, reads {repeated} again",
+            group = group,
+            topic = topic,
+            repeated = messages(repeated)
+        ),
         (true, true) => t!(
             cx,
             "Offsets of group {group} in {topic} reset, skipped {skipped} and reads {repeated} again",
@@ -243,7 +294,9 @@ fn value_text(cx: &Locale, key: &str, value: Option<&str>) -> Markup {
     let Some(value) = value else { return t!(cx, "the default") };
     let largest_unit = |ms: i64| [DAY_MS, HOUR_MS, MINUTE_MS, SECOND_MS].into_iter().find(|unit| ms >= *unit);
     match value.parse() {
-        Ok(ms) if key.ends_with(".ms") && largest_unit(ms).is_some_and(|unit| ms % unit == 0) => cx.duration(ms).render(),
+        Ok(ms) if key.ends_with(".ms") && largest_unit(ms).is_some_and(|unit| ms % unit == 0) => {
+            cx.duration(ms).render()
+        }
         _ => name(value),
     }
 }

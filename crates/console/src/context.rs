@@ -165,7 +165,10 @@ impl Context {
         if let Some(sample) = self.loaded_sample() {
             return Ok(Arc::clone(sample));
         }
-        let sample = match &self.0.permissions { Some(permissions) => self.inspector().sample(permissions).await, None => None };
+        let sample = match &self.0.permissions {
+            Some(permissions) => self.inspector().sample(permissions).await,
+            None => None,
+        };
         let sample = sample.ok_or_else(|| Error::unavailable(t!(self, "The broker has no figures yet. Try again.")))?;
         Ok(Arc::clone(self.0.sample.get_or_init(|| sample)))
     }
@@ -193,23 +196,38 @@ impl Context {
     /// Returns the error for a missing permission.
     pub(crate) fn denied(&self, operation: Operation, kind: ResourceType, resource: &str) -> Error {
         let (operation, shown) = (format!("{operation:?}"), name(resource));
-        let command = Command::new(self, "acls").flag("--add").option("--allow-principal", self.viewer().principal.as_str());
+        let command =
+            Command::new(self, "acls").flag("--add").option("--allow-principal", self.viewer().principal.as_str());
         let command = command.option("--operation", &operation);
         let (code, command, message) = match kind {
             ResourceType::Topic => (
                 ErrorCode::TopicAuthorizationFailed,
                 command.option("--topic", resource),
-                t!(self, "You need the permission `{operation}` for topic {topic}. Ask an administrator for it.", operation = operation, topic = shown),
+                t!(
+                    self,
+                    "You need the permission `{operation}` for topic {topic}. Ask an administrator for it.",
+                    operation = operation,
+                    topic = shown
+                ),
             ),
             ResourceType::Group => (
                 ErrorCode::GroupAuthorizationFailed,
                 command.option("--group", resource),
-                t!(self, "You need the permission `{operation}` for group {group}. Ask an administrator for it.", operation = operation, group = shown),
+                t!(
+                    self,
+                    "You need the permission `{operation}` for group {group}. Ask an administrator for it.",
+                    operation = operation,
+                    group = shown
+                ),
             ),
             _ => (
                 ErrorCode::ClusterAuthorizationFailed,
                 command.flag("--cluster"),
-                t!(self, "You need the permission `{operation}` for the cluster. Ask an administrator for it.", operation = operation),
+                t!(
+                    self,
+                    "You need the permission `{operation}` for the cluster. Ask an administrator for it.",
+                    operation = operation
+                ),
             ),
         };
         Error { command: Some(command.to_string()), ..Error::kafka(code, message) }
@@ -224,13 +242,17 @@ impl Context {
         if !self.is_readonly() {
             return Ok(());
         }
-        Err(Error::forbidden(t!(self, "Changes are switched off (`yeoul.console.readonly=true`). Use the command line.")))
+        Err(Error::forbidden(t!(
+            self,
+            "Changes are switched off (`yeoul.console.readonly=true`). Use the command line."
+        )))
     }
 
     /// Returns the address of a broker for the viewer's tools.
     pub(crate) fn address_of(&self, broker: i32) -> Option<String> {
         let (image, listener) = (self.inspector().image(), self.inspector().bootstrap_listener()?);
-        let endpoint = image.cluster.broker(broker)?.end_points.iter().find(|endpoint| endpoint.name == listener.name)?;
+        let endpoint =
+            image.cluster.broker(broker)?.end_points.iter().find(|endpoint| endpoint.name == listener.name)?;
         Some(HostPort(&endpoint.host, endpoint.port).to_string())
     }
 

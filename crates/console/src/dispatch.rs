@@ -32,7 +32,11 @@ pub(crate) async fn answer(console: Arc<Console>, request: Request) -> Response 
         return protect(asset);
     }
     let Some(peer) = head.extensions.remove::<HttpPeer>() else {
-        return protect(response(StatusCode::INTERNAL_SERVER_ERROR, "text/plain", "The request has no peer address.\n"));
+        return protect(response(
+            StatusCode::INTERNAL_SERVER_ERROR,
+            "text/plain",
+            "The request has no peer address.\n",
+        ));
     };
     let mut cx = Context::new(console, head, peer);
     let result = serve(&mut cx, body).await;
@@ -71,7 +75,8 @@ async fn serve(cx: &mut Context, body: Body) -> Result<Response> {
 fn check_host(cx: &Context) -> Result<()> {
     let config = cx.inspector().config();
     let listener_host = config.monitoring.http_listener.as_ref().map_or("", |(host, _)| host);
-    if cx.has_login() || header_text(&cx.head().headers, "host").is_none_or(|host| is_trusted_host(host, listener_host)) {
+    if cx.has_login() || header_text(&cx.head().headers, "host").is_none_or(|host| is_trusted_host(host, listener_host))
+    {
         return Ok(());
     }
     Err(Error::forbidden(t!(
@@ -94,16 +99,27 @@ fn check_origin(cx: &Context) -> Result<()> {
 fn not_serving(cx: &Context) -> Option<Response> {
     let (state, mode) = (cx.inspector().state(), cx.inspector().login_mode());
     let (title, message) = match (&state, mode) {
-        (State::ControllerOnly, _) => (t!(cx, "No console"), t!(cx, "This node is only a controller. Open the console of a broker.")),
+        (State::ControllerOnly, _) => {
+            (t!(cx, "No console"), t!(cx, "This node is only a controller. Open the console of a broker."))
+        }
         (_, LoginMode::Unavailable(NoLogin::BeyondLoopback)) => (
             t!(cx, "The console needs a login"),
-            t!(cx, "Other machines can reach this address. Add a listener with SCRAM or PLAIN, or set `yeoul.http.listener` to `127.0.0.1:9095`."),
+            t!(
+                cx,
+                "Other machines can reach this address. Add a listener with SCRAM or PLAIN, or set `yeoul.http.listener` to `127.0.0.1:9095`."
+            ),
         ),
         (_, LoginMode::Unavailable(NoLogin::NoPasswords)) => (
             t!(cx, "The console needs a login"),
-            t!(cx, "Clients of this broker sign in without passwords. Add a listener with SCRAM or PLAIN, and name it in `yeoul.console.listener.name`."),
+            t!(
+                cx,
+                "Clients of this broker sign in without passwords. Add a listener with SCRAM or PLAIN, and name it in `yeoul.console.listener.name`."
+            ),
         ),
-        (State::Starting, _) => (t!(cx, "Starting"), t!(cx, "The broker is starting. It is reading its log directories. This page updates itself.")),
+        (State::Starting, _) => (
+            t!(cx, "Starting"),
+            t!(cx, "The broker is starting. It is reading its log directories. This page updates itself."),
+        ),
         (State::Stopping, _) => (t!(cx, "Stopping"), t!(cx, "The broker is shutting down.")),
         (State::Serving, _) => return None,
     };
@@ -125,7 +141,8 @@ fn unmatched(cx: &Context, routes: &[&Route]) -> Result<Response> {
         return Err(Error::not_found(t!(cx, "There is no page at this address. [Open the overview](url).", url = "/")));
     }
     let methods = routes.iter().map(|route| route.method.as_str()).collect::<Vec<_>>().join(", ");
-    let error = Error::new(StatusCode::METHOD_NOT_ALLOWED, t!(cx, "This address accepts only {methods}.", methods = methods));
+    let error =
+        Error::new(StatusCode::METHOD_NOT_ALLOWED, t!(cx, "This address accepts only {methods}.", methods = methods));
     Ok(with_header(failure(cx, &error), header::ALLOW, &methods))
 }
 
@@ -148,7 +165,8 @@ async fn checked_body(cx: &Context, route: &Route, body: Body) -> Result<Bytes> 
         let message = t!(cx, "The request is incomplete or larger than {size}.", size = cx.bytes(limit));
         Error::new(StatusCode::PAYLOAD_TOO_LARGE, message)
     })?;
-    let is_ours = |sent: Token| !cx.token().is_empty() && bool::from(sent.token.as_bytes().ct_eq(cx.token().as_bytes()));
+    let is_ours =
+        |sent: Token| !cx.token().is_empty() && bool::from(sent.token.as_bytes().ct_eq(cx.token().as_bytes()));
     if cx.is_api() || route.access == Access::Public || serde_urlencoded::from_bytes(&body).is_ok_and(is_ours) {
         return Ok(body);
     }
@@ -176,8 +194,12 @@ fn failure(cx: &Context, error: &Error) -> Response {
     if cx.is_api() {
         let response = json(error.status, &error.body());
         return match error.status {
-            StatusCode::UNAUTHORIZED => with_header(response, header::WWW_AUTHENTICATE, "Basic realm=\"Yeoul\", charset=\"UTF-8\""),
-            StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => with_header(response, header::RETRY_AFTER, "10"),
+            StatusCode::UNAUTHORIZED => {
+                with_header(response, header::WWW_AUTHENTICATE, "Basic realm=\"Yeoul\", charset=\"UTF-8\"")
+            }
+            StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => {
+                with_header(response, header::RETRY_AFTER, "10")
+            }
             _ => response,
         };
     }

@@ -51,7 +51,18 @@ pub fn router(inspector: Inspector) -> Router {
 
 fn routes() -> Routes {
     let mut routes = Routes::default();
-    let areas = [overview::routes, first_run::routes, topics::routes, groups::routes, brokers::routes, changes::routes, search::routes, preferences::routes, login::routes, openapi::routes];
+    let areas = [
+        overview::routes,
+        first_run::routes,
+        topics::routes,
+        groups::routes,
+        brokers::routes,
+        changes::routes,
+        search::routes,
+        preferences::routes,
+        login::routes,
+        openapi::routes,
+    ];
     areas.iter().for_each(|add| add(&mut routes));
     routes
 }

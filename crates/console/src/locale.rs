@@ -174,7 +174,8 @@ impl Locale {
 
     /// Reads a time of RFC 3339, or a time without a zone in the zone of the reader. Returns milliseconds since 1970.
     pub(crate) fn parse_time(&self, text: &str) -> Option<i64> {
-        let local = |format| NaiveDateTime::parse_from_str(text, format).ok()?.and_local_timezone(self.offset()).single();
+        let local =
+            |format| NaiveDateTime::parse_from_str(text, format).ok()?.and_local_timezone(self.offset()).single();
         let zoned = DateTime::parse_from_rfc3339(text).ok();
         Some(zoned.or_else(|| local("%Y-%m-%dT%H:%M:%S%.f")).or_else(|| local("%Y-%m-%dT%H:%M"))?.timestamp_millis())
     }

@@ -67,7 +67,8 @@ async fn check_password(cx: &Context, user: &str, password: Vec<u8>) -> Result<C
     let (failures, address) = (&cx.console().failures, cx.peer().address);
     let wait_ms = failures.lock().wait_ms(address.ip(), user, uptime_ms(cx));
     if let Some(wait_ms) = wait_ms {
-        let message = t!(cx, "Too many wrong passwords. Try again in {time}.", time = cx.duration(wait_ms + SECOND_MS - 1));
+        let message =
+            t!(cx, "Too many wrong passwords. Try again in {time}.", time = cx.duration(wait_ms + SECOND_MS - 1));
         return Err(Error::new(StatusCode::TOO_MANY_REQUESTS, message));
     }
     let mut attempt = Attempt { cx, user, is_failure: true };
@@ -75,7 +76,9 @@ async fn check_password(cx: &Context, user: &str, password: Vec<u8>) -> Result<C
     attempt.is_failure = matches!(result, Err(LoginError::Rejected));
     result.map_err(|error| match error {
         LoginError::Rejected => Error::new(StatusCode::UNAUTHORIZED, t!(cx, "Wrong name or password. Try again.")),
-        LoginError::Busy | LoginError::NotServing => Error::unavailable(t!(cx, "The broker cannot check a password now. Try again.")),
+        LoginError::Busy | LoginError::NotServing => {
+            Error::unavailable(t!(cx, "The broker cannot check a password now. Try again."))
+        }
     })
 }
 
@@ -96,7 +99,8 @@ impl Drop for Attempt<'_> {
 
 /// Browsers send a cookie to all ports of a host, so each broker has its own name for it.
 fn cookie_name(cx: &Context) -> String {
-    let cluster: String = cx.inspector().cluster_id().unwrap_or_default().chars().filter(char::is_ascii_alphanumeric).take(6).collect();
+    let cluster: String =
+        cx.inspector().cluster_id().unwrap_or_default().chars().filter(char::is_ascii_alphanumeric).take(6).collect();
     format!("yeoul-session-{cluster}-{}", cx.inspector().node_id())
 }
 

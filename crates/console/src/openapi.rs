@@ -52,7 +52,9 @@ impl Description {
 
 pub(crate) fn routes(routes: &mut Routes) {
     routes.json(Method::GET, "", Doc("listOperations", "Lists the operations of this API."), index);
-    routes.download("/openapi.json", Doc("getOpenApi", "Returns this description."), "application/json", describe).access = Access::Public;
+    routes
+        .download("/openapi.json", Doc("getOpenApi", "Returns this description."), "application/json", describe)
+        .access = Access::Public;
 }
 
 /// The operations of the API.

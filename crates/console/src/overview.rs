@@ -23,9 +23,16 @@ const STEP_MS: i64 = 30 * MINUTE_MS;
 
 pub(crate) fn routes(routes: &mut Routes) {
     routes.page("/", async |cx: Context, input| Ok(render(&cx, &gather(cx.clone(), input).await?).respond(&cx)));
-    routes.json(Method::GET, "/overview", Doc("getOverview", "Returns the health and the traffic of the cluster."), gather);
+    routes.json(
+        Method::GET,
+        "/overview",
+        Doc("getOverview", "Returns the health and the traffic of the cluster."),
+        gather,
+    );
     routes.json(Method::GET, "/problems", Doc("listProblems", "Lists the problems, worst first."), gather_problems);
-    routes.page("/problems", async |cx: Context, range| Ok(render_problems(&cx, &gather_problems(cx.clone(), range).await?).respond(&cx)));
+    routes.page("/problems", async |cx: Context, range| {
+        Ok(render_problems(&cx, &gather_problems(cx.clone(), range).await?).respond(&cx))
+    });
 }
 
 /// The state of the cluster. All figures cover only the topics and groups that the viewer may describe.
@@ -82,7 +89,8 @@ struct RecentTopic {
 
 async fn gather(cx: Context, _: NoInput) -> Result<Overview> {
     let sample = cx.sample().await?;
-    let behind: Vec<&Group> = sample.groups.iter().map(Arc::as_ref).filter(|group| group.progress.lag.is_behind()).collect();
+    let behind: Vec<&Group> =
+        sample.groups.iter().map(Arc::as_ref).filter(|group| group.progress.lag.is_behind()).collect();
     let topics: Vec<&Topic> = sample.topics.iter().map(Arc::as_ref).filter(|topic| !topic.is_internal).collect();
     let critical_problems = sample.problems.iter().filter(|problem| problem.severity() == Severity::Critical).count();
     Ok(Overview {
@@ -97,7 +105,12 @@ async fn gather(cx: Context, _: NoInput) -> Result<Overview> {
             critical_problems,
             warnings: sample.problems.len() - critical_problems,
         },
-        problems: sample.problems.iter().take(PROBLEMS_MAX).map(|problem| DescribedProblem::new(&cx, problem)).collect(),
+        problems: sample
+            .problems
+            .iter()
+            .take(PROBLEMS_MAX)
+            .map(|problem| DescribedProblem::new(&cx, problem))
+            .collect(),
         totals: sample.totals,
         produced_history: sample.produced_history(),
         consumed_history: sample.consumed_history(),
@@ -130,7 +143,9 @@ fn recent_topics(sample: &Sample, topics: Vec<&Topic>) -> Vec<RecentTopic> {
 fn fullest_disks(sample: &Sample) -> Vec<Disk> {
     let mut disks: Vec<&Disk> = sample.disks().collect();
     let used_percent = |disk: &Disk| disk.used_share().map(|share| (share * 100.0) as u8);
-    disks.sort_by_key(|disk| (disk.state == DiskState::Online, disk.full_in_ms.unwrap_or(i64::MAX), Reverse(used_percent(disk))));
+    disks.sort_by_key(|disk| {
+        (disk.state == DiskState::Online, disk.full_in_ms.unwrap_or(i64::MAX), Reverse(used_percent(disk)))
+    });
     disks.into_iter().take(DISKS_MAX).cloned().collect()
 }
 
@@ -198,11 +213,17 @@ fn figures(cx: &Context, view: &Overview) -> Markup {
     };
     let connections = connections.map(|count| tn!(cx, count, "{n} connection", "{n} connections"));
     let (latency, requests) = match produce_latency_ms {
-        Some(ms) if ms < 1000.0 => (t!(cx, "under {time}", time = format!("{} ms", ms.ceil())), t!(cx, "99 % of requests")),
+        Some(ms) if ms < 1000.0 => {
+            (t!(cx, "under {time}", time = format!("{} ms", ms.ceil())), t!(cx, "99 % of requests"))
+        }
         Some(ms) => (t!(cx, "under {time}", time = cx.duration(ms as i64 + 999)), t!(cx, "99 % of requests")),
         None => (cx.unknown(), t!(cx, "no recent requests")),
     };
-    let in_sync = if health.in_sync == health.partitions { t!(cx, "All") } else { html! { span.warning { (cx.count(health.in_sync)) } } };
+    let in_sync = if health.in_sync == health.partitions {
+        t!(cx, "All")
+    } else {
+        html! { span.warning { (cx.count(health.in_sync)) } }
+    };
     let partitions = if health.in_sync == health.partitions {
         tn!(cx, health.partitions, "{n} partition", "{n} partitions")
     } else {
@@ -291,7 +312,11 @@ fn topics_section(cx: &Context, topics: &[RecentTopic]) -> Markup {
         }
     };
     let may_create = cx.allows(Operation::Create, ResourceType::Cluster, authorizer::CLUSTER_NAME) && !cx.is_readonly();
-    let (url, link) = if may_create && topics.len() < TOPICS_MAX { (urls::new_topic(), t!(cx, "Create topic")) } else { (urls::topics(), t!(cx, "All topics")) };
+    let (url, link) = if may_create && topics.len() < TOPICS_MAX {
+        (urls::new_topic(), t!(cx, "Create topic"))
+    } else {
+        (urls::topics(), t!(cx, "All topics"))
+    };
     html! {
         section {
             (heading(t!(cx, "Topics"), url, link))
@@ -320,7 +345,8 @@ struct ProblemList {
 async fn gather_problems(cx: Context, range: Range) -> Result<ProblemList> {
     let sample = cx.sample().await?;
     let paging = Paging::new(sample.problems.len(), range.from, range.limit);
-    let problems = sample.problems[paging.from - 1..paging.to].iter().map(|problem| DescribedProblem::new(&cx, problem)).collect();
+    let problems =
+        sample.problems[paging.from - 1..paging.to].iter().map(|problem| DescribedProblem::new(&cx, problem)).collect();
     Ok(ProblemList { freshness: Freshness::of(&sample), problems, paging })
 }
 

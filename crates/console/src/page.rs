@@ -158,7 +158,8 @@ fn navigation(cx: &Context, current: Section) -> Markup {
 
 /// Counts the problems of the worst severity that a section has.
 fn badge(cx: &Context, sample: &Sample, subject: Subject) -> Markup {
-    let severities = || sample.problems.iter().filter(|problem| problem.subject() == subject).map(|problem| problem.severity());
+    let severities =
+        || sample.problems.iter().filter(|problem| problem.subject() == subject).map(|problem| problem.severity());
     let Some(worst) = severities().min() else { return html! {} };
     let count = severities().filter(|severity| *severity == worst).count();
     let word = if worst == Severity::Critical { t!(cx, "critical") } else { t!(cx, "warning") };
@@ -194,10 +195,21 @@ fn missing_figures(cx: &Context, silent: &SilentBroker) -> Markup {
     let partitions = tn!(cx, silent.partitions, "{n} partition", "{n} partitions");
     if silent.groups == 0 {
         // A broker that never answered has an unknown number of groups.
-        return t!(cx, "Broker {id} does not answer. Figures of {partitions} and of its groups are missing on this page.", id = silent.broker, partitions = partitions);
+        return t!(
+            cx,
+            "Broker {id} does not answer. Figures of {partitions} and of its groups are missing on this page.",
+            id = silent.broker,
+            partitions = partitions
+        );
     }
     let groups = tn!(cx, silent.groups, "{n} group", "{n} groups");
-    t!(cx, "Broker {id} does not answer. Figures of {partitions} and {groups} are missing on this page.", id = silent.broker, partitions = partitions, groups = groups)
+    t!(
+        cx,
+        "Broker {id} does not answer. Figures of {partitions} and {groups} are missing on this page.",
+        id = silent.broker,
+        partitions = partitions,
+        groups = groups
+    )
 }
 
 fn footer(cx: &Context) -> Markup {

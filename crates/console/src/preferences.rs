@@ -33,7 +33,9 @@ impl Preferences {
         Preferences {
             language: cookies(headers, "language").find_map(Language::of_tag).or_else(accepted).unwrap_or_default(),
             theme: cookies(headers, "theme").find_map(theme),
-            browser_offset_minutes: offset.filter(|minutes| (-OFFSET_MINUTES_MAX..=OFFSET_MINUTES_MAX).contains(minutes)).unwrap_or(0),
+            browser_offset_minutes: offset
+                .filter(|minutes| (-OFFSET_MINUTES_MAX..=OFFSET_MINUTES_MAX).contains(minutes))
+                .unwrap_or(0),
             prefers_utc: cookies(headers, "zone").any(|zone| zone == UTC),
         }
     }

@@ -16,19 +16,35 @@ impl From<Severity> for Tone {
 /// Returns one line without a link.
 pub(crate) fn title(cx: &Locale, problem: &Problem) -> Markup {
     match problem {
-        Problem::NoLeader { partitions, .. } => tn!(cx, *partitions, "{n} partition has no leader", "{n} partitions have no leader"),
-        Problem::ProducersFail { partitions, .. } => tn!(cx, *partitions, "Producers to {n} partition fail", "Producers to {n} partitions fail"),
-        Problem::DiskFailed { broker, path, .. } => t!(cx, "Disk {path} of broker {id} failed", path = path, id = broker),
-        Problem::DiskFull { broker, path, .. } => t!(cx, "Disk {path} of broker {id} is full", path = path, id = broker),
+        Problem::NoLeader { partitions, .. } => {
+            tn!(cx, *partitions, "{n} partition has no leader", "{n} partitions have no leader")
+        }
+        Problem::ProducersFail { partitions, .. } => {
+            tn!(cx, *partitions, "Producers to {n} partition fail", "Producers to {n} partitions fail")
+        }
+        Problem::DiskFailed { broker, path, .. } => {
+            t!(cx, "Disk {path} of broker {id} failed", path = path, id = broker)
+        }
+        Problem::DiskFull { broker, path, .. } => {
+            t!(cx, "Disk {path} of broker {id} is full", path = path, id = broker)
+        }
         Problem::DiskFills { broker, path, in_ms, .. } => {
             t!(cx, "Disk {path} of broker {id} is full in {time}", path = path, id = broker, time = cx.duration(*in_ms))
         }
-        Problem::LosesMessages { group, in_ms: ..1000, .. } => t!(cx, "{group} can lose unread messages at any moment", group = name(group)),
+        Problem::LosesMessages { group, in_ms: ..1000, .. } => {
+            t!(cx, "{group} can lose unread messages at any moment", group = name(group))
+        }
         Problem::LosesMessages { group, in_ms, .. } => {
             t!(cx, "{group} loses unread messages in {time}", group = name(group), time = cx.duration(*in_ms))
         }
         Problem::LostMessages { group, messages, .. } => {
-            tn!(cx, *messages, "{group} lost {n} unread message", "{group} lost {n} unread messages", group = name(group))
+            tn!(
+                cx,
+                *messages,
+                "{group} lost {n} unread message",
+                "{group} lost {n} unread messages",
+                group = name(group)
+            )
         }
         Problem::BrokerDown { broker, since_ms: Some(ms), .. } => {
             t!(cx, "Broker {id} is down since {time}", id = broker, time = cx.time(*ms, Precision::Minute))
@@ -41,7 +57,9 @@ pub(crate) fn title(cx: &Locale, problem: &Problem) -> Markup {
 /// Returns the sentences below the title.
 pub(crate) fn detail(cx: &Locale, problem: &Problem) -> Markup {
     let sentences = match problem {
-        Problem::NoLeader { topic, more_topics, brokers, .. } => vec![failing_clients(cx, topic, *more_topics), restart(cx, brokers)],
+        Problem::NoLeader { topic, more_topics, brokers, .. } => {
+            vec![failing_clients(cx, topic, *more_topics), restart(cx, brokers)]
+        }
         Problem::ProducersFail { topic, in_sync, in_sync_min, brokers, .. } => vec![
             tn!(
                 cx,
@@ -68,16 +86,31 @@ pub(crate) fn detail(cx: &Locale, problem: &Problem) -> Markup {
             "Producers to {n} partitions fail. Delete messages or add space."
         )],
         Problem::DiskFills { growth_bytes_per_day, growing_topic, spare_disk, .. } => {
-            let spare = |(path, free): &(String, u64)| t!(cx, "Disk {path} has {size} free.", path = path, size = cx.bytes(*free));
-            [growth(cx, *growth_bytes_per_day, growing_topic.as_ref())].into_iter().chain(spare_disk.iter().map(spare)).collect()
+            let spare = |(path, free): &(String, u64)| {
+                t!(cx, "Disk {path} has {size} free.", path = path, size = cx.bytes(*free))
+            };
+            [growth(cx, *growth_bytes_per_day, growing_topic.as_ref())]
+                .into_iter()
+                .chain(spare_disk.iter().map(spare))
+                .collect()
         }
         Problem::LosesMessages { topic, lag, retention_ms, is_abandoned, .. } => {
-            let deletes = t!(cx, "Topic {topic} deletes messages after {time}.", topic = name(topic), time = cx.duration(*retention_ms));
+            let deletes = t!(
+                cx,
+                "Topic {topic} deletes messages after {time}.",
+                topic = name(topic),
+                time = cx.duration(*retention_ms)
+            );
             [behind(cx, *lag), Some(deletes), abandoned(cx, *is_abandoned)].into_iter().flatten().collect()
         }
         Problem::LostMessages { topic, since_ms, is_abandoned, .. } => {
             let deleted = match since_ms {
-                Some(ms) => t!(cx, "Topic {topic} deleted them between {time} and now.", topic = name(topic), time = cx.time(*ms, Precision::Minute)),
+                Some(ms) => t!(
+                    cx,
+                    "Topic {topic} deleted them between {time} and now.",
+                    topic = name(topic),
+                    time = cx.time(*ms, Precision::Minute)
+                ),
                 None => t!(cx, "Topic {topic} deleted them before the group read them.", topic = name(topic)),
             };
             [deleted].into_iter().chain(abandoned(cx, *is_abandoned)).collect()
@@ -196,6 +229,12 @@ pub(crate) struct DescribedProblem {
 impl DescribedProblem {
     pub(crate) fn new(cx: &Locale, problem: &Problem) -> DescribedProblem {
         let (title, detail) = (plain(&title(cx, problem)), plain(&detail(cx, problem)));
-        DescribedProblem { severity: problem.severity(), title, detail, page: url(problem).to_string(), facts: problem.clone() }
+        DescribedProblem {
+            severity: problem.severity(),
+            title,
+            detail,
+            page: url(problem).to_string(),
+            facts: problem.clone(),
+        }
     }
 }

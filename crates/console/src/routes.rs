@@ -93,22 +93,40 @@ impl Routes {
     }
 
     /// Adds a page, and its view as JSON at the same path of the API.
-    pub(crate) fn view<Q, V>(&mut self, path: &str, doc: Doc, gather: impl Handler<Q, V>, render: fn(&Context, &V) -> Page)
-    where
+    pub(crate) fn view<Q, V>(
+        &mut self,
+        path: &str,
+        doc: Doc,
+        gather: impl Handler<Q, V>,
+        render: fn(&Context, &V) -> Page,
+    ) where
         Q: DeserializeOwned + JsonSchema + 'static,
         V: Serialize + JsonSchema + 'static,
     {
         self.json(Method::GET, path, doc, gather);
-        self.push(Method::GET, path, Access::Read, call(from_query, gather, move |cx, view| render(cx, &view).respond(cx)));
+        self.push(
+            Method::GET,
+            path,
+            Access::Read,
+            call(from_query, gather, move |cx, view| render(cx, &view).respond(cx)),
+        );
     }
 
     /// Adds a page that is not part of the API.
-    pub(crate) fn page<Q: DeserializeOwned + 'static>(&mut self, path: &str, handler: impl Handler<Q, Response>) -> &mut Route {
+    pub(crate) fn page<Q: DeserializeOwned + 'static>(
+        &mut self,
+        path: &str,
+        handler: impl Handler<Q, Response>,
+    ) -> &mut Route {
         self.push(Method::GET, path, Access::Read, call(from_query, handler, unchanged))
     }
 
     /// Adds the target of a form that changes the cluster.
-    pub(crate) fn form<F: DeserializeOwned + 'static>(&mut self, path: &str, handler: impl Handler<F, Response>) -> &mut Route {
+    pub(crate) fn form<F: DeserializeOwned + 'static>(
+        &mut self,
+        path: &str,
+        handler: impl Handler<F, Response>,
+    ) -> &mut Route {
         self.push(Method::POST, path, Access::Change, call(from_form, handler, unchanged))
     }
 
@@ -140,7 +158,13 @@ impl Routes {
     }
 
     /// Adds a GET operation of the API whose handler builds the response.
-    pub(crate) fn download<Q>(&mut self, path: &str, doc: Doc, media_type: &'static str, handler: impl Handler<Q, Response>) -> &mut Route
+    pub(crate) fn download<Q>(
+        &mut self,
+        path: &str,
+        doc: Doc,
+        media_type: &'static str,
+        handler: impl Handler<Q, Response>,
+    ) -> &mut Route
     where
         Q: DeserializeOwned + JsonSchema + 'static,
     {
@@ -149,7 +173,14 @@ impl Routes {
         route
     }
 
-    fn operation<I, O>(&mut self, method: Method, path: &str, doc: Doc, status: StatusCode, handler: impl Handler<I, O>) -> &mut Route
+    fn operation<I, O>(
+        &mut self,
+        method: Method,
+        path: &str,
+        doc: Doc,
+        status: StatusCode,
+        handler: impl Handler<I, O>,
+    ) -> &mut Route
     where
         I: DeserializeOwned + JsonSchema + 'static,
         O: Serialize + JsonSchema + 'static,

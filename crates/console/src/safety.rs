@@ -37,7 +37,8 @@ pub(crate) fn header_text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a 
 
 /// Returns the values of the cookies with this name. The cookies of other programs on the host can contain any bytes.
 pub(crate) fn cookies<'a>(headers: &'a HeaderMap, name: &'a str) -> impl Iterator<Item = &'a str> {
-    let pairs = headers.get_all(header::COOKIE).into_iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
+    let pairs =
+        headers.get_all(header::COOKIE).into_iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
     pairs.filter_map(move |pair| str::from_utf8(pair).ok()?.trim().strip_prefix(name)?.strip_prefix('='))
 }
 
@@ -54,7 +55,8 @@ pub(crate) fn is_trusted_host(host: &str, listener_host: &str) -> bool {
 
 /// Whether a browser sent the request for a page of another origin. Programs such as curl send neither header.
 pub(crate) fn is_cross_origin(headers: &HeaderMap) -> bool {
-    let is_foreign_site = header_text(headers, "sec-fetch-site").is_some_and(|site| !["same-origin", "none"].contains(&site));
+    let is_foreign_site =
+        header_text(headers, "sec-fetch-site").is_some_and(|site| !["same-origin", "none"].contains(&site));
     // A foreign page cannot add `X-Forwarded-Host`: that needs a preflight request, which the console never permits.
     let hosts = ["host", "x-forwarded-host"].into_iter().filter_map(|name| header_text(headers, name));
     let mut hosts = hosts.flat_map(|hosts| hosts.split(',')).map(str::trim);
@@ -74,7 +76,11 @@ pub(crate) fn has_media_type(headers: &HeaderMap, expected: &str) -> bool {
 pub(crate) fn local_target(next: &str) -> Url {
     let (path, query) = next.split_once('?').unwrap_or((next, ""));
     let is_plain = path.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\');
-    if is_plain && path.starts_with('/') && !path.contains("//") { Url::of_request(path, query) } else { urls::overview() }
+    if is_plain && path.starts_with('/') && !path.contains("//") {
+        Url::of_request(path, query)
+    } else {
+        urls::overview()
+    }
 }
 
 #[cfg(test)]
@@ -98,15 +104,27 @@ mod tests {
 
     #[test]
     fn another_port_of_the_same_host_is_another_origin() {
-        let is_cross = |line| is_cross_origin(&headers(&[("host", "localhost:9095"), ("x-forwarded-host", "proxy"), line]));
-        let own = [("accept", "*/*"), ("origin", "http://localhost:9095"), ("origin", "https://proxy"), ("sec-fetch-site", "same-origin")];
-        let foreign = [("origin", "http://localhost:3000"), ("origin", "null"), ("origin", "한"), ("sec-fetch-site", "same-site")];
+        let is_cross =
+            |line| is_cross_origin(&headers(&[("host", "localhost:9095"), ("x-forwarded-host", "proxy"), line]));
+        let own = [
+            ("accept", "*/*"),
+            ("origin", "http://localhost:9095"),
+            ("origin", "https://proxy"),
+            ("sec-fetch-site", "same-origin"),
+        ];
+        let foreign = [
+            ("origin", "http://localhost:3000"),
+            ("origin", "null"),
+            ("origin", "한"),
+            ("sec-fetch-site", "same-site"),
+        ];
         assert_eq!((own.map(is_cross), foreign.map(is_cross)), ([false; 4], [true; 4]));
     }
 
     #[test]
     fn a_login_leads_only_to_this_server() {
-        for next in ["//example.com", "/\\example.com", "/\t/example.com", "https://example.com", "/.//example.com", ""] {
+        for next in ["//example.com", "/\\example.com", "/\t/example.com", "https://example.com", "/.//example.com", ""]
+        {
             assert_eq!(local_target(next).to_string(), "/", "{next}");
         }
         assert_eq!(local_target("/groups/a%2Fb?q=x").to_string(), "/groups/a%2Fb?q=x");

@@ -66,7 +66,9 @@ fn find<'a, T>(
     text: &str,
     describe: impl Fn(T) -> (Option<Url>, Markup),
 ) -> Matches {
-    let ranked = items.enumerate().filter_map(|(index, (name, item))| Some(((position(name, text)?, name.len(), index), name, item)));
+    let ranked = items
+        .enumerate()
+        .filter_map(|(index, (name, item))| Some(((position(name, text)?, name.len(), index), name, item)));
     let found = if text.is_empty() { Vec::new() } else { ranked.collect() };
     let (best, paging) = Paging::cut(found, None, Some(RESULTS_MAX), |a, b| a.0.cmp(&b.0));
     let result = |(_, name, item): (_, &str, T)| {
@@ -78,7 +80,8 @@ fn find<'a, T>(
 
 fn topics(cx: &Locale, sample: &Sample, text: &str) -> Matches {
     find(sample.topics.iter().map(|topic| (&*topic.name, topic)), text, |topic| {
-        let rate = topic.traffic.map(|traffic| t!(cx, "{rate} messages/s", rate = cx.rate(traffic.messages_per_second)));
+        let rate =
+            topic.traffic.map(|traffic| t!(cx, "{rate} messages/s", rate = cx.rate(traffic.messages_per_second)));
         (Some(urls::topic(&topic.name)), rate.unwrap_or_default())
     })
 }
@@ -164,7 +167,10 @@ mod tests {
     fn the_exact_name_is_first() {
         let names = ["old-orders", "orders-eu", "payments", "Orders"];
         let matches = find(names.into_iter().map(|name| (name, ())), "orders", |()| (None, html! {}));
-        assert_eq!(matches.best.iter().map(|found| &found.name).collect::<Vec<_>>(), ["Orders", "orders-eu", "old-orders"]);
+        assert_eq!(
+            matches.best.iter().map(|found| &found.name).collect::<Vec<_>>(),
+            ["Orders", "orders-eu", "old-orders"]
+        );
     }
 
     #[test]

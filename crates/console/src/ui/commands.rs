@@ -55,7 +55,9 @@ fn quoted(word: &str) -> String {
             _ => character.to_string(),
         };
         format!("$'{}'", word.chars().map(escape).collect::<String>())
-    } else if word.starts_with(|c| c != '=') && word.chars().all(|c| c.is_ascii_alphanumeric() || "-_.,:/=+@".contains(c)) {
+    } else if word.starts_with(|c| c != '=')
+        && word.chars().all(|c| c.is_ascii_alphanumeric() || "-_.,:/=+@".contains(c))
+    {
         word.to_owned()
     } else {
         format!("'{}'", word.replace('\'', "'\\''"))

@@ -9,7 +9,7 @@ use crate::texts::t;
 use crate::urls::Url;
 
 /// The name of the form field with the token against cross-site requests.
-pub(crate) const TOKEN_FIELD: &str = "token";
+const TOKEN_FIELD: &str = "token";
 const ERROR_ID: &str = "form-error";
 
 /// Returns a form that sends a POST request with the token.

@@ -49,7 +49,11 @@ pub(crate) struct Sorting {
 
 impl Sorting {
     /// Selects one of the keys with its usual order. The first key is the default.
-    pub(crate) fn choose(sort: Option<impl AsRef<str>>, order: Option<Order>, keys: &[(&'static str, Order)]) -> Sorting {
+    pub(crate) fn choose(
+        sort: Option<impl AsRef<str>>,
+        order: Option<Order>,
+        keys: &[(&'static str, Order)],
+    ) -> Sorting {
         let requested = keys.iter().find(|(key, _)| sort.as_ref().is_some_and(|sort| sort.as_ref() == *key));
         let (sort, usual) = requested.or(keys.first()).copied().unwrap_or(("", Order::Ascending));
         Sorting { sort, order: order.unwrap_or(usual) }

@@ -254,7 +254,14 @@ fn options(args: &ServerArgs, loggers: Loggers) -> ServerOptions {
         Destage::Buffered => storage::DestageMode::Buffered,
     };
     let replacement = args.replace.then_some(Replacement { accepts_data_loss: args.accept_data_loss });
-    ServerOptions { destage, replacement, loggers: Some(loggers), on_wait: Some(report_wait), ..Default::default() }
+    ServerOptions {
+        destage,
+        replacement,
+        loggers: Some(loggers),
+        on_wait: Some(report_wait),
+        console: Some(console::router),
+        ..Default::default()
+    }
 }
 
 /// Whether the start has reported a wait for other nodes.
