@@ -22,6 +22,7 @@ use crate::cluster::Cluster;
 use crate::error::ClientError;
 pub use assignor::Assignor;
 use fetch::Fetcher;
+pub use fetched::Aborted;
 pub use group::committed::CommittedOffset;
 pub(crate) use group::{COMMIT_BY_NAME_MAX, assigned_partitions, commit_topics, committed};
 use group::{Change, Membership, PollGuard};

@@ -27,7 +27,7 @@ pub use backoff::Backoff;
 pub use cluster::{ClientOptions, Cluster, Coordinator, CoordinatorType, Partition};
 pub use connection::{Connection, api_versions_request};
 pub use consumer::{
-    AssignmentChange, Assignor, CommittedOffset, Consumer, ConsumerOptions, ConsumerRecord, GroupOptions,
+    Aborted, AssignmentChange, Assignor, CommittedOffset, Consumer, ConsumerOptions, ConsumerRecord, GroupOptions,
     GroupProtocol, Start, TopicPartition, Topics,
 };
 pub use error::ClientError;

@@ -137,23 +137,28 @@ impl Fetched {
     }
 }
 
-/// The producers whose transactions are aborted at the current offset.
+/// Finds the batches of aborted transactions in the fetch response of one partition (KIP-98).
 #[derive(Debug)]
-struct Aborted {
+pub struct Aborted {
     /// Aborted transactions after the current offset, by descending first offset.
     ahead: Vec<AbortedTransaction>,
+    /// The producers whose transactions are aborted at the current offset.
     now: HashSet<i64>,
 }
 
 impl Aborted {
-    fn new(read_committed: bool, listed: Option<Vec<AbortedTransaction>>) -> Aborted {
+    /// Starts before the first batch of a response, which has `listed` these aborted transactions.
+    pub fn new(read_committed: bool, listed: Option<Vec<AbortedTransaction>>) -> Aborted {
         let mut ahead = listed.filter(|_| read_committed).unwrap_or_default();
         ahead.sort_by_key(|transaction| std::cmp::Reverse(transaction.first_offset));
         Aborted { ahead, now: HashSet::new() }
     }
 
-    /// Whether to skip a batch: a control batch, or part of an aborted transaction.
-    fn hides(&mut self, header: &BatchHeader, batch: &[u8]) -> Result<bool, BatchError> {
+    /// Whether to skip a batch: a control batch, or part of an aborted transaction. Call it for each batch, in order.
+    ///
+    /// # Errors
+    /// A control batch is invalid.
+    pub fn hides(&mut self, header: &BatchHeader, batch: &[u8]) -> Result<bool, BatchError> {
         while self.ahead.last().is_some_and(|next| next.first_offset <= header.last_offset()) {
             self.now.extend(self.ahead.pop().map(|transaction| transaction.producer_id));
         }

@@ -11,9 +11,9 @@ use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use decoder::Coordinator;
 use storage::files::{names, snapshot};
 
-use super::internal_topics::Coordinator;
 use crate::failure::{Failure, say};
 use crate::progress::{Watched, Work};
 use segment::{Contents, Decoder};

@@ -23,7 +23,6 @@ mod field_type;
 mod get_offsets;
 mod groups;
 mod install_tools;
-mod internal_topics;
 mod java_double;
 mod java_order;
 mod java_text;

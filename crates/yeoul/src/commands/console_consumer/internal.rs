@@ -2,8 +2,7 @@
 //! storage.
 
 use client::ConsumerRecord;
-
-use crate::commands::internal_topics::{Coordinator, CoordinatorRecord, Members, Unreadable, remote_log_record};
+use decoder::{Coordinator, CoordinatorRecord, Members, Unreadable, remote_log_record};
 
 /// The kind of records to print.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

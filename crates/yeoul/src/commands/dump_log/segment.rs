@@ -5,13 +5,11 @@ use std::io::Write;
 use std::path::Path;
 
 use bytes::Bytes;
+use decoder::{Coordinator, CoordinatorRecord, Members, Unreadable, metadata_record, remote_log_record};
 use protocol::records::{BatchHeader, ControlRecord, ControlType, Record, TimestampType, legacy_checksums, records};
 
 use super::batches::{Batch, batch_at, is_reserved_space};
 use super::{at, titled};
-use crate::commands::internal_topics::{
-    self, Coordinator, CoordinatorRecord, Members, Unreadable, metadata_record, remote_log_record,
-};
 use crate::commands::java_text;
 use crate::failure::Failure;
 
@@ -289,9 +287,8 @@ fn control(record: &Record) -> Result<Option<String>, String> {
         return Err("the control record has no key or no value".to_owned());
     };
     let kind = ControlType::of_key(key).map_err(|error| error.to_string())?;
-    let json = |intro: &str, message: &str| {
-        internal_topics::control(message, value).map(|json| Some(format!("{intro} {json}")))
-    };
+    let json =
+        |intro: &str, message: &str| decoder::control(message, value).map(|json| Some(format!("{intro} {json}")));
     match kind {
         Some(ControlType::Commit | ControlType::Abort) => end_txn(key, value).map(Some),
         Some(ControlType::LeaderChange) => json("LeaderChange:", "LeaderChangeMessage"),

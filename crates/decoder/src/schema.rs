@@ -18,15 +18,15 @@ impl Table {
     /// Returns the messages. The file is parsed on first use.
     fn messages(self) -> &'static [Message] {
         static METADATA: LazyLock<Vec<Message>> =
-            LazyLock::new(|| parse(include_str!("../../../../../schemas/metadata-records.txt")));
+            LazyLock::new(|| parse(include_str!("../../../schemas/metadata-records.txt")));
         static GROUPS: LazyLock<Vec<Message>> =
-            LazyLock::new(|| parse(include_str!("../../../../../schemas/group-records.txt")));
+            LazyLock::new(|| parse(include_str!("../../../schemas/group-records.txt")));
         static TRANSACTIONS: LazyLock<Vec<Message>> =
-            LazyLock::new(|| parse(include_str!("../../../../../schemas/transaction-records.txt")));
+            LazyLock::new(|| parse(include_str!("../../../schemas/transaction-records.txt")));
         static SHARES: LazyLock<Vec<Message>> =
-            LazyLock::new(|| parse(include_str!("../../../../../schemas/share-records.txt")));
+            LazyLock::new(|| parse(include_str!("../../../schemas/share-records.txt")));
         static MESSAGES: LazyLock<Vec<Message>> =
-            LazyLock::new(|| parse(include_str!("../../../../../schemas/messages.txt")));
+            LazyLock::new(|| parse(include_str!("../../../schemas/messages.txt")));
         match self {
             Table::Metadata => &METADATA,
             Table::Groups => &GROUPS,

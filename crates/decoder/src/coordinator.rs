@@ -29,7 +29,9 @@ pub enum Members {
 /// A decoded record: the type of its key, and the key and value as JSON.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CoordinatorRecord {
+    /// The type of the record, from the start of its key.
     pub kind: i16,
+    /// The content of the key.
     pub key: String,
     /// The version and the content of the value. `None` deletes the key.
     pub value: Option<(i16, String)>,
