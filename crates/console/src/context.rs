@@ -183,6 +183,11 @@ impl Context {
         self.0.permissions.as_ref().is_some_and(|permissions| permissions.allows(operation, kind, name))
     }
 
+    /// Whether a permission check of a Kafka request passes.
+    pub(crate) fn passes(&self, check: authorizer::Check, name: &str) -> bool {
+        self.0.permissions.as_ref().is_some_and(|permissions| permissions.passes(check, name))
+    }
+
     /// Whether the viewer may see disks, controllers and processes, as with DescribeLogDirs and DescribeQuorum.
     pub(crate) fn may_describe_cluster(&self) -> bool {
         self.allows(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME)

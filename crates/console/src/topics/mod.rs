@@ -1,7 +1,34 @@
-//! The pages and operations for topics.
+//! The list of topics, and the pages, changes and JSON of a topic.
 
+mod create;
+mod delete;
+mod delete_messages;
+mod header;
 pub(crate) mod korean;
+mod leaders;
+mod list;
+mod loss;
+mod messages;
+mod partitions;
+mod produce;
+mod setting;
+mod settings;
+
+pub(crate) use create::create_with_defaults;
+pub(crate) use header::{Header, TopicTab, header, page};
+pub(crate) use produce::produce_text;
 
 use crate::prelude::*;
 
-pub(crate) fn routes(_: &mut Routes) {}
+pub(crate) fn routes(routes: &mut Routes) {
+    list::routes(routes);
+    create::routes(routes);
+    header::routes(routes);
+    messages::routes(routes);
+    produce::routes(routes);
+    partitions::routes(routes);
+    settings::routes(routes);
+    setting::routes(routes);
+    delete_messages::routes(routes);
+    delete::routes(routes);
+}

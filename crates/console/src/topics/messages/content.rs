@@ -1,0 +1,186 @@
+//! Turns the bytes of keys, values and headers into text (pure).
+
+use data_encoding::{BASE64, HEXLOWER};
+use schemars::JsonSchema;
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
+
+use super::found::Excerpt;
+
+/// JSON with deeper nesting stays as it is, because its indentation would grow with the square of its size.
+const JSON_DEPTH_MAX: usize = 16;
+
+/// How a page shows bytes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Format {
+    /// Indented JSON, else text, else hexadecimal digits. Internal topics are decoded.
+    #[default]
+    Automatic,
+    /// UTF-8, with a replacement for each invalid byte.
+    Text,
+    /// Indented JSON, else text.
+    Json,
+    /// Hexadecimal digits. Internal topics are not decoded.
+    Hex,
+    /// A signed big-endian integer of 1, 2, 4 or 8 bytes, else hexadecimal digits.
+    Number,
+}
+
+/// A key, a value, or a part of a header. It has either `text` or `base64`.
+#[derive(Clone, Serialize, JsonSchema)]
+pub(crate) struct Content {
+    /// The bytes, if they are UTF-8 without control characters other than tabs and line breaks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub text: Option<String>,
+    /// The bytes, if they are not such text.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub base64: Option<String>,
+    /// The size of the whole field in bytes.
+    pub bytes: usize,
+    /// Whether `text` or `base64` has only the start of the field.
+    pub truncated: bool,
+}
+
+impl From<&Excerpt> for Content {
+    fn from(excerpt: &Excerpt) -> Content {
+        let text = excerpt.readable().map(str::to_owned);
+        let base64 = text.is_none().then(|| BASE64.encode(&excerpt.bytes));
+        Content { text, base64, bytes: excerpt.size, truncated: excerpt.is_cut }
+    }
+}
+
+impl Excerpt {
+    /// Returns the bytes as UTF-8. The cut may have split the last character.
+    fn utf8(&self) -> Option<&str> {
+        match str::from_utf8(&self.bytes) {
+            Err(error) if self.is_cut && error.error_len().is_none() => {
+                str::from_utf8(&self.bytes[..error.valid_up_to()]).ok()
+            }
+            text => text.ok(),
+        }
+    }
+
+    /// Returns the bytes if they are text for people: UTF-8 without control characters other than tabs and line breaks.
+    pub fn readable(&self) -> Option<&str> {
+        let is_control = |byte: u8| byte.is_ascii_control() && !matches!(byte, b'\t' | b'\n' | b'\r');
+        self.utf8().filter(|text| !text.bytes().any(is_control))
+    }
+
+    /// Returns the text for the bytes, and whether it consists of hexadecimal digits.
+    pub fn shown(&self, format: Format) -> (String, bool) {
+        let text = match format {
+            Format::Automatic => self.readable().map(str::to_owned),
+            Format::Text | Format::Json => Some(String::from_utf8_lossy(&self.bytes).into_owned()),
+            Format::Number => number(&self.bytes).map(|number| number.to_string()),
+            Format::Hex => None,
+        };
+        text.map_or_else(|| (hex(&self.bytes), true), |text| (text, false))
+    }
+}
+
+fn number(bytes: &[u8]) -> Option<i64> {
+    let (first, rest) = bytes.split_first().filter(|_| matches!(bytes.len(), 1 | 2 | 4 | 8))?;
+    Some(rest.iter().fold(i64::from(first.cast_signed()), |number, byte| (number << 8) | i64::from(*byte)))
+}
+
+/// Writes 16 bytes on each line.
+fn hex(bytes: &[u8]) -> String {
+    let mut text = String::with_capacity(3 * bytes.len());
+    for (index, byte) in bytes.iter().enumerate() {
+        if index > 0 {
+            text.push(if index % 16 == 0 { '\n' } else { ' ' });
+        }
+        HEXLOWER.encode_append(&[*byte], &mut text);
+    }
+    text
+}
+
+/// Indents a JSON object or array. Only white space changes: the order of members, repeated names and all digits stay.
+pub(crate) fn indented(json: &str) -> Option<String> {
+    if !json.trim_start().starts_with(['{', '[']) || serde_json::from_str::<IgnoredAny>(json).is_err() {
+        return None;
+    }
+    let (mut text, mut depth, mut rest) = (String::new(), 0, json.trim());
+    while !rest.is_empty() {
+        let (token, after) = rest.split_at(token_bytes(rest));
+        rest = after.trim_start();
+        let is_empty_pair = text.ends_with(['{', '[']) && matches!(token, "}" | "]");
+        if matches!(token, "}" | "]") && !is_empty_pair {
+            depth -= 1;
+            break_line(&mut text, depth);
+        }
+        text.push_str(token);
+        match token {
+            "{" | "[" if !rest.starts_with(['}', ']']) => {
+                depth = Some(depth + 1).filter(|depth| *depth <= JSON_DEPTH_MAX)?;
+                break_line(&mut text, depth);
+            }
+            "," => break_line(&mut text, depth),
+            ":" => text.push(' '),
+            _ => {}
+        }
+    }
+    Some(text)
+}
+
+fn break_line(text: &mut String, depth: usize) {
+    text.push('\n');
+    text.extend(std::iter::repeat_n("  ", depth));
+}
+
+/// Returns the length of the string at the start of valid JSON, or 1 for any other character. Outside strings, JSON is ASCII.
+fn token_bytes(json: &str) -> usize {
+    let mut is_escaped = false;
+    let ends = |byte: u8| {
+        let ends = byte == b'"' && !is_escaped;
+        is_escaped = byte == b'\\' && !is_escaped;
+        ends
+    };
+    json.strip_prefix('"').and_then(|string| string.bytes().position(ends)).map_or(1, |end| end + 2)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn shown(bytes: &[u8], format: Format) -> String {
+        Excerpt::new(bytes, 100).shown(format).0
+    }
+
+    #[test]
+    fn indentation_keeps_order_digits_and_strings() {
+        let json = r#" {"z":12345678901234567890.10,"a":[{},[ ],"울\\","x\",{"],"z":null}"#;
+        let expected = "{\n  \"z\": 12345678901234567890.10,\n  \"a\": [\n    {},\n    [],\n    \"울\\\\\",\n    \"x\\\",{\"\n  ],\n  \"z\": null\n}";
+        assert_eq!(indented(json).as_deref(), Some(expected));
+    }
+
+    #[test]
+    fn invalid_and_deep_json_is_not_indented() {
+        for text in ["{\"a\":", "hello", "]", "[1]]", &("[".repeat(9000) + &"]".repeat(9000))] {
+            assert_eq!(indented(text), None);
+        }
+    }
+
+    #[test]
+    fn bytes_that_are_not_text_are_hexadecimal() {
+        assert_eq!(shown("줄\n둘".as_bytes(), Format::Automatic), "줄\n둘");
+        assert_eq!(shown(b"\0\0\0\x07", Format::Automatic), "00 00 00 07");
+        assert_eq!(shown(b"a\xff", Format::Automatic), "61 ff");
+        assert_eq!(shown(b"a\xff", Format::Text), "a\u{fffd}");
+    }
+
+    #[test]
+    fn numbers_are_signed_and_big_endian() {
+        assert_eq!(shown(&(-2_i32).to_be_bytes(), Format::Number), "-2");
+        assert_eq!(shown(&i64::MIN.to_be_bytes(), Format::Number), i64::MIN.to_string());
+        assert_eq!(shown(b"abc", Format::Number), "61 62 63");
+    }
+
+    #[test]
+    fn a_cut_within_a_character_leaves_text() {
+        let content = Content::from(&Excerpt::new("울산".as_bytes(), 4));
+        assert_eq!((content.text.as_deref(), content.bytes, content.truncated), (Some("울"), 6, true));
+        assert_eq!(Content::from(&Excerpt::new(b"a\xec", 4)).base64.as_deref(), Some("Yew="));
+    }
+}

@@ -1,0 +1,141 @@
+//! A message that was read from a batch, cut to a size that a page can hold (pure).
+
+use bytes::Bytes;
+use decoder::{Coordinator, Members};
+use protocol::compression::Compression;
+use protocol::records::{BatchError, BatchHeader, RecordRef};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+/// The memory that a header needs beside its bytes. A record can have millions of empty headers.
+const HEADER_OVERHEAD_BYTES: usize = 128;
+/// Larger records of internal topics stay undecoded, because their JSON can be many times as large.
+const DECODED_BYTES_MAX: usize = 1 << 20;
+
+/// The start of a key, a value or a header. It has no `Debug`, so that it cannot reach a log.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct Excerpt {
+    /// A copy, so that the batch can be freed.
+    pub bytes: Bytes,
+    /// The size of the whole field in the record, in bytes.
+    pub size: usize,
+    pub is_cut: bool,
+}
+
+impl Excerpt {
+    pub fn new(bytes: &[u8], bytes_max: usize) -> Excerpt {
+        let kept = &bytes[..bytes.len().min(bytes_max)];
+        Excerpt { bytes: Bytes::copy_from_slice(kept), size: bytes.len(), is_cut: kept.len() < bytes.len() }
+    }
+}
+
+/// The outcome of the transaction that wrote a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Transaction {
+    /// All consumers receive the message.
+    Committed,
+    /// Consumers with `isolation.level=read_committed` skip the message.
+    Aborted,
+    /// The message is at or after the last stable offset: its transaction, or an earlier transaction, is open.
+    Pending,
+}
+
+/// A message, or a batch that cannot be read.
+#[derive(Clone, Default)]
+pub(crate) struct Found {
+    pub partition: i32,
+    pub offset: i64,
+    /// Milliseconds since 1970.
+    pub timestamp: Option<i64>,
+    pub key: Option<Excerpt>,
+    pub value: Option<Excerpt>,
+    /// The first headers.
+    pub headers: Vec<(Excerpt, Option<Excerpt>)>,
+    pub header_count: usize,
+    pub compression: Option<Compression>,
+    pub transaction: Option<Transaction>,
+    /// Whether key and value are the JSON of a record of an internal topic.
+    pub is_decoded: bool,
+    /// The last offset of a batch that cannot be read, and the reason.
+    pub unreadable: Option<(i64, BatchError)>,
+}
+
+/// How records become messages.
+#[derive(Clone, Copy)]
+pub(crate) struct Extraction {
+    /// The limit for the key, for the value, and for all headers together.
+    pub bytes_max: usize,
+    /// The decoder of an internal topic.
+    pub coordinator: Option<Coordinator>,
+}
+
+/// Returns the decoder for the records of an internal topic.
+pub(crate) fn coordinator_of(topic: &str) -> Option<Coordinator> {
+    match topic {
+        "__consumer_offsets" => Some(Coordinator::Group),
+        "__transaction_state" => Some(Coordinator::Transaction),
+        "__share_group_state" => Some(Coordinator::Share),
+        _ => None,
+    }
+}
+
+impl Extraction {
+    /// Returns key and value of a record of an internal topic as JSON. `None` for all other records.
+    pub fn decode(self, record: &RecordRef<'_>) -> Option<(String, Option<String>)> {
+        let (coordinator, key) = (self.coordinator?, record.key?);
+        if key.len() + record.value.map_or(0, <[u8]>::len) > DECODED_BYTES_MAX {
+            return None;
+        }
+        let (key, value) = (Bytes::copy_from_slice(key), record.value.map(Bytes::copy_from_slice));
+        let decoded = coordinator.record(&key, value.as_ref(), Members::AsConsumers).ok()?;
+        Some((decoded.key, decoded.value.map(|(_, json)| json)))
+    }
+
+    /// Copies the fields of a record. The caller adds partition and transaction.
+    pub fn message(self, header: &BatchHeader, record: &RecordRef<'_>) -> Found {
+        let decoded = self.decode(record);
+        let field = |raw: &[u8], json: Option<&String>| Excerpt {
+            size: raw.len(),
+            ..Excerpt::new(json.map_or(raw, String::as_bytes), self.bytes_max)
+        };
+        Found {
+            offset: offset_of(header, record),
+            timestamp: Some(header.timestamp_of(record)).filter(|timestamp| *timestamp >= 0),
+            key: record.key.map(|key| field(key, decoded.as_ref().map(|(key, _)| key))),
+            value: record.value.map(|value| field(value, decoded.as_ref().and_then(|(_, value)| value.as_ref()))),
+            headers: self.headers(record),
+            header_count: record.headers().count(),
+            compression: header.compression().ok().filter(|compression| *compression != Compression::None),
+            is_decoded: decoded.is_some(),
+            ..Found::default()
+        }
+    }
+
+    fn headers(self, record: &RecordRef<'_>) -> Vec<(Excerpt, Option<Excerpt>)> {
+        let mut room = self.bytes_max;
+        let copy = |(key, value): (&[u8], Option<&[u8]>)| {
+            room = room.checked_sub(HEADER_OVERHEAD_BYTES)?;
+            let mut cut = |bytes: &[u8]| {
+                let excerpt = Excerpt::new(bytes, room);
+                room -= excerpt.bytes.len();
+                excerpt
+            };
+            Some((cut(key), value.map(cut)))
+        };
+        record.headers().flatten().map_while(copy).collect()
+    }
+}
+
+impl Found {
+    /// Whether the message has all bytes of its record.
+    pub fn is_whole(&self) -> bool {
+        let headers = self.headers.iter().flat_map(|(key, value)| [Some(key), value.as_ref()]);
+        let mut fields = [self.key.as_ref(), self.value.as_ref()].into_iter().chain(headers).flatten();
+        self.unreadable.is_none() && self.headers.len() == self.header_count && fields.all(|field| !field.is_cut)
+    }
+}
+
+pub(crate) fn offset_of(header: &BatchHeader, record: &RecordRef<'_>) -> i64 {
+    header.base_offset.wrapping_add(i64::from(record.offset_delta))
+}

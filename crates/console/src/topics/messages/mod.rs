@@ -1,0 +1,291 @@
+//! The messages of a topic: lists, searches and downloads.
+
+mod content;
+mod cursor;
+mod filter;
+mod found;
+mod page;
+mod reading;
+mod rows;
+mod scan;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use metadata::Topic;
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+use self::content::{Content, Format};
+use self::cursor::Cursor;
+use self::filter::Filter;
+pub(super) use self::found::{Excerpt, Found};
+use self::found::{Extraction, Transaction, coordinator_of};
+use self::reading::{Position, Selection, Summary};
+use self::scan::{Direction, INFLATED_BYTES_MAX};
+use super::header::{find, parse_offset, parse_partition, parse_time};
+use super::leaders::reasons;
+use crate::prelude::*;
+
+const LIMIT: usize = 50;
+const LIMIT_MAX: usize = 500;
+/// The bytes of all keys, or all values, on a page of the API and of HTML. HTML needs up to 17 times as many bytes to show them.
+const JSON_PAGE_BYTES: usize = LIMIT * (64 << 10);
+const HTML_PAGE_BYTES: usize = LIMIT * (8 << 10);
+/// The MiB of the downloads that browsers have not received yet.
+static DOWNLOADS: Semaphore = Semaphore::const_new(64);
+
+pub(super) fn routes(routes: &mut Routes) {
+    routes.page("/topics/{name}", page::show);
+    let doc = Doc("listMessages", "Lists or searches the messages of a topic, for at most 10 seconds.");
+    routes.json(Method::GET, "/topics/{name}/messages", doc, list);
+    let doc = Doc("downloadMessage", "Returns the exact bytes of the value or the key of a message.");
+    routes.download("/topics/{name}/download", doc, "application/octet-stream", download);
+}
+
+/// Whether Kafka itself uses a topic.
+pub(super) fn is_internal(topic: &str) -> bool {
+    coordinator_of(topic).is_some()
+}
+
+/// The place where a list starts.
+#[derive(Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[schemars(rename = "MessageStart")]
+enum Start {
+    /// The newest message, followed by older messages.
+    Newest,
+    /// The first message at or after `time`, followed by newer messages.
+    Time,
+    /// The first message at or after `offset`, followed by newer messages.
+    Offset,
+    /// The oldest message, followed by newer messages.
+    Oldest,
+}
+
+#[derive(Clone, Default, Deserialize, JsonSchema)]
+struct Query {
+    /// Finds messages with this text in their key, value or headers. Case matters.
+    q: Option<String>,
+    /// Finds messages with exactly this key.
+    key: Option<String>,
+    /// A number, or `all`. The default is all partitions, and with `key` the partition that Kafka's default partitioner chooses.
+    partition: Option<String>,
+    /// The default is `newest`, or `time` if that parameter is present.
+    start: Option<Start>,
+    /// A time in RFC 3339.
+    time: Option<String>,
+    /// Without `start`, it selects only the message at this offset.
+    offset: Option<String>,
+    /// The cursor `next` of a page that lists the newest message first, or a time in milliseconds since 1970.
+    before: Option<String>,
+    /// The cursor `next` of a page that lists the oldest message first, or a time in milliseconds since 1970.
+    after: Option<String>,
+    /// The API knows only the difference of `hex`: it leaves the records of internal topics undecoded.
+    #[serde(rename = "as")]
+    format: Option<Format>,
+    /// The number of messages: 50 by default, and at most 500. A smaller number permits longer values before they are truncated.
+    limit: Option<usize>,
+}
+
+impl Query {
+    fn start(&self) -> Start {
+        let implied = self.offset.as_ref().map(|_| Start::Offset).or(self.time.as_ref().map(|_| Start::Time));
+        self.start.or(implied).unwrap_or(Start::Newest)
+    }
+
+    fn position(&self, cx: &Context, topic: &Topic) -> Result<(Direction, Position)> {
+        let cursor = |text: &str| {
+            let position =
+                text.parse().ok().map(Position::Time).or_else(|| Cursor::decode(text, topic.id).map(Position::Cursor));
+            let text = || {
+                t!(
+                    cx,
+                    "This link is damaged, or belongs to a deleted topic. [Show the newest messages](url)",
+                    url = urls::topic(&topic.name)
+                )
+            };
+            position.ok_or_else(|| Error::invalid(text()))
+        };
+        let offset = || parse_offset(cx, self.offset.as_deref());
+        Ok(match (&self.before, &self.after, self.start()) {
+            (Some(before), ..) => (Direction::Backward, cursor(before)?),
+            (_, Some(after), _) => (Direction::Forward, cursor(after)?),
+            (.., Start::Newest) => (Direction::Backward, Position::End),
+            (.., Start::Oldest) => (Direction::Forward, Position::End),
+            (.., Start::Time) => (Direction::Forward, Position::Time(parse_time(cx, self.time.as_deref())?)),
+            (.., Start::Offset) if self.start.is_none() => (Direction::Forward, Position::Exactly(offset()?)),
+            (.., Start::Offset) => (Direction::Forward, Position::Offset(offset()?)),
+        })
+    }
+
+    fn partition(&self, cx: &Context, topic: &Topic) -> Result<Option<i32>> {
+        match (self.partition.as_deref(), &self.key) {
+            (Some("all"), _) => Ok(None),
+            (None, Some(key)) if !is_internal(&topic.name) => Ok(Some(partition_for_key(topic, key.as_bytes()))),
+            (text, _) => parse_partition(cx, topic, text),
+        }
+    }
+
+    fn selection(&self, cx: &Context, topic: Arc<Topic>, page_bytes: usize) -> Result<Selection> {
+        let (partition, (direction, position)) = (self.partition(cx, &topic)?, self.position(cx, &topic)?);
+        let is_single = matches!(position, Position::Exactly(_)) && partition.is_some();
+        let limit = if is_single { 1 } else { self.limit.unwrap_or(LIMIT).clamp(1, LIMIT_MAX) };
+        let coordinator = coordinator_of(&topic.name).filter(|_| self.format != Some(Format::Hex));
+        let filter = Filter::new(self.q.as_deref(), self.key.as_deref());
+        let extraction = Extraction { bytes_max: page_bytes / limit, coordinator };
+        Ok(Selection { topic, partition, position, direction, filter, extraction, limit })
+    }
+}
+
+/// Returns the partition that Kafka's default partitioner chooses for a key.
+pub(super) fn partition_for_key(topic: &Topic, key: &[u8]) -> i32 {
+    client::partition_for_key(key, topic.partition_count().try_into().unwrap_or(i32::MAX))
+}
+
+#[derive(Serialize, JsonSchema)]
+struct MessageList {
+    topic: String,
+    /// The only partition that the broker has read. It is null for all partitions.
+    partition: Option<i32>,
+    newest_first: bool,
+    messages: Vec<Message>,
+    #[serde(flatten)]
+    summary: Summary,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Message {
+    partition: i32,
+    offset: i64,
+    /// Milliseconds since 1970. It is null if the message has no timestamp.
+    timestamp_ms: Option<i64>,
+    key: Option<Content>,
+    /// Null is a tombstone.
+    value: Option<Content>,
+    /// The first headers, in their order.
+    headers: Vec<MessageHeader>,
+    header_count: usize,
+    compression: Option<&'static str>,
+    /// It is null if no transaction wrote the message.
+    transaction: Option<Transaction>,
+    /// Whether `key` and `value` are the JSON of a record of an internal topic.
+    decoded: bool,
+    /// Present if this entry is not a message, but stands for a batch that the broker cannot read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unreadable: Option<UnreadableBatch>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct MessageHeader {
+    key: Content,
+    value: Option<Content>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct UnreadableBatch {
+    last_offset: i64,
+    reason: String,
+}
+
+impl From<Found> for Message {
+    fn from(found: Found) -> Message {
+        let header = |(key, value): &(Excerpt, Option<Excerpt>)| MessageHeader {
+            key: key.into(),
+            value: value.as_ref().map(Content::from),
+        };
+        Message {
+            partition: found.partition,
+            offset: found.offset,
+            timestamp_ms: found.timestamp,
+            key: found.key.as_ref().map(Content::from),
+            value: found.value.as_ref().map(Content::from),
+            headers: found.headers.iter().map(header).collect(),
+            header_count: found.header_count,
+            compression: found.compression.map(|compression| compression.name()),
+            transaction: found.transaction,
+            decoded: found.is_decoded,
+            unreadable: found
+                .unreadable
+                .map(|(last_offset, error)| UnreadableBatch { last_offset, reason: error.to_string() }),
+        }
+    }
+}
+
+async fn list(cx: Context, query: Query) -> Result<MessageList> {
+    let selection = query.selection(&cx, find(&cx)?, JSON_PAGE_BYTES)?;
+    let (topic, partition, direction) = (selection.topic.name.to_string(), selection.partition, selection.direction);
+    let (found, summary) = reading::read(&cx, selection).await?;
+    let messages = found.into_iter().map(Message::from).collect();
+    Ok(MessageList { topic, partition, newest_first: direction == Direction::Backward, messages, summary })
+}
+
+/// Reads one message without decoding it. Its key, its value and its headers are each cut at `bytes_max`.
+pub(super) async fn read_one(
+    cx: &Context,
+    topic: Arc<Topic>,
+    partition: i32,
+    offset: i64,
+    bytes_max: usize,
+) -> Result<Found> {
+    let (position, extraction) = (Position::Exactly(offset), Extraction { bytes_max, coordinator: None });
+    let (direction, filter) = (Direction::Forward, Filter::default());
+    let selection = Selection { topic, partition: Some(partition), position, direction, filter, extraction, limit: 1 };
+    let (mut found, summary) = reading::read(cx, selection).await?;
+    match found.pop() {
+        Some(found) => rows::unreadable_text(cx, &found).map_or(Ok(found), |text| Err(Error::conflict(text))),
+        None if summary.timed_out => Err(reading::busy(cx)),
+        None if summary.unavailable.is_empty() => Err(Error::not_found(page::missing_text(cx, partition, offset))),
+        None => Err(Error::unavailable(reasons(cx, &summary.unavailable))),
+    }
+}
+
+/// A part of a message.
+#[derive(Clone, Copy, Default, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[schemars(rename = "MessagePart")]
+enum Part {
+    #[default]
+    Value,
+    Key,
+}
+
+#[derive(Deserialize, JsonSchema)]
+struct Download {
+    partition: i32,
+    offset: i64,
+    /// The default is `value`.
+    raw: Option<Part>,
+}
+
+/// The bytes of a download with their share of [`DOWNLOADS`].
+struct Attachment {
+    bytes: Bytes,
+    _permit: SemaphorePermit<'static>,
+}
+
+impl AsRef<[u8]> for Attachment {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+async fn download(cx: Context, Download { partition, offset, raw }: Download) -> Result<Response> {
+    let topic = find(&cx)?;
+    super::header::check_partition(&cx, &topic, partition)?;
+    let found = read_one(&cx, topic, partition, offset, usize::MAX).await?;
+    let (excerpt, part) = match raw.unwrap_or_default() {
+        Part::Value => (
+            found.value.ok_or_else(|| Error::not_found(t!(cx, "This message is a tombstone. It has no value.")))?,
+            "value",
+        ),
+        Part::Key => (found.key.ok_or_else(|| Error::not_found(t!(cx, "This message has no key.")))?, "key"),
+    };
+    let mebibytes = (excerpt.size.min(INFLATED_BYTES_MAX) >> 20) as u32;
+    let _permit = DOWNLOADS.try_acquire_many(mebibytes).map_err(|_| reading::busy(&cx))?;
+    let file_name = format!("{}-{partition}-{offset}-{part}.bin", cx.name());
+    Ok(attachment(
+        &file_name,
+        "application/octet-stream",
+        Bytes::from_owner(Attachment { bytes: excerpt.bytes, _permit }),
+    ))
+}

@@ -1,0 +1,297 @@
+//! The page with the messages of a topic.
+
+use futures::stream;
+use maud::PreEscaped;
+
+use super::content::Format;
+use super::found::Found;
+use super::reading::{self, Event, Position, Selection, Summary};
+use super::rows::Rows;
+use super::scan::Direction;
+use super::{HTML_PAGE_BYTES, Query, download};
+use crate::prelude::*;
+use crate::topics::header::{Header, TopicTab, find, header, still_page};
+use crate::topics::leaders::reasons;
+
+/// The parameters that only the page has.
+#[derive(Deserialize)]
+pub(super) struct Mode {
+    follow: Option<String>,
+    raw: Option<String>,
+}
+
+pub(super) async fn show(cx: Context, mode: Mode) -> Result<Response> {
+    if mode.raw.is_some() {
+        return download(cx.clone(), cx.query()?).await;
+    }
+    let (header, query) = (header(&cx).await?, cx.query::<Query>()?);
+    let framed = |body| still_page(&cx, &header, TopicTab::Messages, body);
+    if let Err(error) = cx.require(Operation::Read, ResourceType::Topic, &header.name) {
+        return Ok(framed(html! { section { (ui::error_text(&cx, &error)) } }).live().respond(&cx));
+    }
+    let outcome = match query.selection(&cx, find(&cx)?, HTML_PAGE_BYTES) {
+        Ok(selection) if selection.filter.is_search() => search(&cx, &header, &query, selection).await,
+        Ok(selection) => list(&cx, &header, &query, selection, mode.follow.is_some()).await,
+        Err(error) => Err(error),
+    };
+    Ok(outcome.unwrap_or_else(|error| framed(form(&cx, &query, Some(&error))).status(error.status).respond(&cx)))
+}
+
+fn form(cx: &Context, query: &Query, error: Option<&Error>) -> Markup {
+    let input =
+        |label, field, value: &Option<String>| ui::input(label, field, value.as_deref().unwrap_or_default(), error);
+    let time = t!(cx, "Time ({zone})", zone = cx.zone());
+    let starts = [
+        ("newest", t!(cx, "Newest message")),
+        ("time", time.clone()),
+        ("offset", t!(cx, "Offset")),
+        ("oldest", t!(cx, "Oldest message")),
+    ];
+    let formats = [
+        ("automatic", t!(cx, "Automatic")),
+        ("text", t!(cx, "Text")),
+        ("json", html! { "JSON" }),
+        ("hex", t!(cx, "Hex")),
+        ("number", t!(cx, "Number")),
+    ];
+    let format = query.format.unwrap_or_default();
+    let has_options = query.key.is_some() || query.partition.is_some() || format != Format::Automatic;
+    html! {
+        form.fields action=(urls::topic(cx.name())) {
+            (input(t!(cx, "Search text"), "q", &query.q).kind("search").class("grow"))
+            (ui::select(t!(cx, "Start at"), "start", starts[query.start() as usize].0, starts))
+            (input(time, "time", &query.time).kind("datetime-local").attribute("step", 1).class("at time"))
+            (input(t!(cx, "Offset"), "offset", &query.offset).attribute("inputmode", "numeric").attribute("size", 10).class("at offset"))
+            button { (t!(cx, "Show messages")) }
+            details open[has_options] {
+                summary { (t!(cx, "More options")) }
+                div.fields {
+                    (input(t!(cx, "Exact key"), "key", &query.key))
+                    (input(t!(cx, "Partition"), "partition", &query.partition).attribute("inputmode", "numeric").attribute("size", 5)
+                        .attribute("placeholder", plain(&t!(cx, "all"))))
+                    (ui::select(t!(cx, "Show values as"), "as", formats[format as usize].0, formats))
+                }
+            }
+        }
+        (ui::form_error(error))
+    }
+}
+
+async fn list(
+    cx: &Context,
+    header: &Header,
+    query: &Query,
+    selection: Selection,
+    wants_to_follow: bool,
+) -> Result<Response> {
+    let is_newest = selection.position == Position::End && selection.direction == Direction::Backward;
+    let follows = wants_to_follow && is_newest;
+    let (found, summary) = reading::read(cx, selection.clone()).await?;
+    let rows = Rows::new(query, &selection);
+    let count = match found.len() {
+        count if is_newest && summary.next.is_some() => tn!(cx, count, "Newest message", "Newest {n} messages"),
+        count => tn!(cx, count, "{n} message", "{n} messages"),
+    };
+    let newest = ["start", "time", "offset", "before", "after", "follow"].into_iter().fold(cx.here(), Url::without);
+    let body = html! {
+        (form(cx, query, None))
+        section {
+            p.row {
+                span #count data-live[follows] { (count) } " "
+                @if follows { a href=(newest) { (t!(cx, "Stop following")) } }
+                @else { a href=(newest.with("follow", "yes")) { (t!(cx, "Follow new messages")) } }
+                @if !found.is_empty() { " " (json_link(cx)) }
+            }
+            @if follows || !found.is_empty() {
+                table #messages data-live[follows] { (Rows::head(cx)) tbody { @for message in &found { (rows.row(cx, message)) } } }
+            }
+            div #rest data-live[follows || found.is_empty()] { (list_end(cx, header, &selection, &found, &summary)) }
+        }
+    };
+    let page = still_page(cx, header, TopicTab::Messages, body);
+    let is_missing = rows.is_single && found.is_empty() && summary.unavailable.is_empty() && !summary.timed_out;
+    let page = if is_missing { page.status(StatusCode::NOT_FOUND) } else { page };
+    Ok(if follows {
+        page.live_every(1)
+    } else if is_newest {
+        page.live()
+    } else {
+        page
+    }
+    .respond(cx))
+}
+
+fn json_link(cx: &Context) -> Markup {
+    let url = urls::topic(cx.name()).join("messages").api();
+    let query = cx.here().without("follow").query();
+    html! { a href={ (url) @if !query.is_empty() { "?" (query) } } download={ (cx.name()) ".json" } { (t!(cx, "Download as JSON")) } }
+}
+
+pub(super) fn missing_text(cx: &Context, partition: i32, offset: i64) -> Markup {
+    t!(
+        cx,
+        "Partition {partition} has no message at offset {offset}. The message was deleted, does not exist yet, or is a transaction marker.",
+        partition = partition,
+        offset = cx.count(offset)
+    )
+}
+
+fn list_end(cx: &Context, header: &Header, selection: &Selection, found: &[Found], summary: &Summary) -> Markup {
+    let is_empty = found.is_empty() && summary.unavailable.is_empty() && summary.next.is_none();
+    let may_produce =
+        !header.internal && ui::obstacle(cx, &[(Operation::Write, ResourceType::Topic, &header.name)]).is_none();
+    html! {
+        (unavailable_note(cx, summary))
+        @match (&selection.position, selection.partition) {
+            (Position::Exactly(offset), Some(partition)) => {
+                @if is_empty { p { (missing_text(cx, partition, *offset)) } }
+                p.pages { a href=(cx.here().with("start", "offset")) { (t!(cx, "Show the messages from this offset")) } }
+            }
+            (Position::End, None) if is_empty => p {
+                (t!(cx, "Topic {topic} has no messages.", topic = name(&header.name)))
+                @if may_produce { " " a href=(urls::topic(&header.name).join("produce")) { (t!(cx, "Produce message")) } }
+            },
+            (Position::End, Some(partition)) if is_empty => p { (t!(cx, "Partition {partition} has no messages.", partition = partition)) },
+            _ if is_empty => p { (t!(cx, "There are no messages from this point on.")) },
+            _ => {}
+        }
+        @if summary.timed_out { p { (t!(cx, "Reading stopped after 10 seconds, so this page is incomplete.")) } }
+        @if let Some(url) = next_url(cx, selection, summary) {
+            p.pages { a href=(url) rel="next" {
+                @if selection.direction == Direction::Backward { (t!(cx, "Older messages")) } @else { (t!(cx, "Newer messages")) }
+            } }
+        }
+    }
+}
+
+fn unavailable_note(cx: &Context, summary: &Summary) -> Markup {
+    html! {
+        @if !summary.unavailable.is_empty() {
+            p.note.warning { b { (t!(cx, "Messages are missing on this page.")) } (reasons(cx, &summary.unavailable)) }
+        }
+    }
+}
+
+fn next_url(cx: &Context, selection: &Selection, summary: &Summary) -> Option<Url> {
+    let key = if selection.direction == Direction::Backward { "before" } else { "after" };
+    Some(cx.here().without("follow").with(key, summary.next.as_ref()?))
+}
+
+/// Sends the rows as the search finds them. The page does not update itself, because each update would repeat the search.
+async fn search(cx: &Context, header: &Header, query: &Query, selection: Selection) -> Result<Response> {
+    let events = reading::start(cx, selection.clone()).await?;
+    let results =
+        Results { cx: cx.clone(), query: query.clone(), rows: Rows::new(query, &selection), selection, count: 0 };
+    let parts = stream::unfold(Some((events, results)), |state| async move {
+        let (mut events, mut results) = state?;
+        loop {
+            match events.recv().await {
+                Some(Event::Messages(found)) if found.is_empty() => {}
+                Some(Event::Messages(found)) => return Some((results.rows(&found), Some((events, results)))),
+                Some(Event::End(summary)) => return Some((results.end(Some(&summary)), None)),
+                None => return Some((results.end(None), None)),
+            }
+        }
+    });
+    let body = html! {
+        (form(cx, query, None))
+        (PreEscaped("<section>"))
+        p.searching role="status" { (t!(cx, "Searching for at most 10 seconds.")) }
+    };
+    Ok(still_page(cx, header, TopicTab::Messages, body).stream(cx, parts))
+}
+
+/// The part of a search page that follows the form. Its pieces open and close the table.
+struct Results {
+    cx: Context,
+    query: Query,
+    selection: Selection,
+    rows: Rows,
+    count: usize,
+}
+
+impl Results {
+    fn rows(&mut self, found: &[Found]) -> Markup {
+        let is_first = self.count == 0;
+        self.count += found.len();
+        html! {
+            @if is_first { (PreEscaped(r#"<table id="messages">"#)) (Rows::head(&self.cx)) (PreEscaped("<tbody>")) }
+            @for message in found { (self.rows.row(&self.cx, message)) }
+        }
+    }
+
+    fn end(&self, summary: Option<&Summary>) -> Markup {
+        html! {
+            @if self.count > 0 { (PreEscaped("</tbody></table>")) }
+            div #rest { @if let Some(summary) = summary { (self.outcome(summary)) } @else { p { (reading::busy(&self.cx).message) } } }
+            (PreEscaped("</section>"))
+        }
+    }
+
+    fn outcome(&self, summary: &Summary) -> Markup {
+        let (cx, selection) = (&self.cx, &self.selection);
+        let is_backward = selection.direction == Direction::Backward;
+        let is_by_key = self.query.partition.is_none() && selection.topic.partition_count() > 1;
+        html! {
+            (unavailable_note(cx, summary))
+            p {
+                (self.statement(summary))
+                @if let Some(url) = next_url(cx, selection, summary) {
+                    " " a href=(url) rel="next" { @if is_backward { (t!(cx, "Search older messages")) } @else { (t!(cx, "Search newer messages")) } }
+                }
+            }
+            @if let Some(partition) = selection.partition.filter(|_| is_by_key) {
+                p { (t!(cx, "The search covered partition {partition}, which Kafka's default partitioner chooses for this key. Other producers can choose another partition. [Search all partitions](url)",
+                    partition = partition, url = cx.here().without("before").without("after").with("partition", "all"))) }
+            }
+            @if self.count > 0 { p { (json_link(cx)) } }
+        }
+    }
+
+    fn statement(&self, summary: &Summary) -> Markup {
+        let (cx, selection, searched, found) = (&self.cx, &self.selection, summary.searched, self.count);
+        let is_whole = selection.position == Position::End && summary.next.is_none() && summary.unavailable.is_empty();
+        let reached = summary.reached_ms.map(|ms| cx.time(ms, Precision::Minute));
+        match (reached, &self.query) {
+            (Some(time), _) if selection.direction == Direction::Backward => {
+                tn!(
+                    cx,
+                    searched,
+                    "Searched {n} message, back to {time}. {found} found.",
+                    "Searched {n} messages, back to {time}. {found} found.",
+                    time = time,
+                    found = found
+                )
+            }
+            (Some(time), _) => {
+                tn!(
+                    cx,
+                    searched,
+                    "Searched {n} message, up to {time}. {found} found.",
+                    "Searched {n} messages, up to {time}. {found} found.",
+                    time = time,
+                    found = found
+                )
+            }
+            (None, Query { q: Some(text), .. })
+                if is_whole && found == 0 && selection.partition.is_none() && self.query.key.is_none() =>
+            {
+                tn!(
+                    cx,
+                    searched,
+                    "No message of {topic} contains “{text}”. Searched {n} message.",
+                    "No message of {topic} contains “{text}”. Searched all {n} messages.",
+                    topic = name(&selection.topic.name),
+                    text = name(text)
+                )
+            }
+            _ => tn!(
+                cx,
+                searched,
+                "Searched {n} message. {found} found.",
+                "Searched {n} messages. {found} found.",
+                found = found
+            ),
+        }
+    }
+}

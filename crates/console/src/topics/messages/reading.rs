@@ -1,0 +1,316 @@
+//! Executes a [`Scan`]: sends its fetches to the leaders, and reads the answers on a thread for blocking work.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use futures::future::join_all;
+use metadata::Topic;
+use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use protocol::messages::{FetchRequest, FetchResponse};
+use protocol::{ErrorCode, Records};
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+use super::cursor::Cursor;
+use super::filter::Filter;
+use super::found::{Extraction, Found};
+use super::scan::{Answer, Direction, Read, Scan, Span};
+use crate::prelude::*;
+use crate::topics::leaders::{
+    EARLIEST, Extents, Failure, Failures, LATEST, READ_COMMITTED, READ_TIMEOUT, READ_UNCOMMITTED, Unavailable,
+    by_leader, error_of, list_offsets, selected, unavailable,
+};
+
+const DURATION_MAX: Duration = Duration::from_secs(10);
+/// The limit on the records in all responses of a round. Each response can exceed its share by one batch.
+const RESPONSE_BYTES_MAX: usize = 8 << 20;
+/// Each search can use a whole core. A further search is rejected.
+static SEARCHES: Semaphore = Semaphore::const_new(2);
+/// Each list can hold a round of responses and one decompressed batch. A further list waits.
+static LISTS: Semaphore = Semaphore::const_new(3);
+
+/// The place where a page starts.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) enum Position {
+    /// The newest or the oldest message.
+    End,
+    /// Milliseconds since 1970.
+    Time(i64),
+    Offset(i64),
+    /// The page has only the message at this offset.
+    Exactly(i64),
+    Cursor(Cursor),
+}
+
+/// A request for a page of messages.
+#[derive(Clone)]
+pub(super) struct Selection {
+    pub topic: Arc<Topic>,
+    /// `None` selects all partitions.
+    pub partition: Option<i32>,
+    pub position: Position,
+    pub direction: Direction,
+    pub filter: Filter,
+    pub extraction: Extraction,
+    pub limit: usize,
+}
+
+/// The end of a page.
+#[derive(Default, Serialize, JsonSchema)]
+pub(super) struct Summary {
+    /// The number of messages that the broker has read.
+    pub searched: u64,
+    /// Whether the time limit of 10 s ended the page.
+    pub timed_out: bool,
+    /// The timestamp at which the next page starts, in milliseconds since 1970.
+    pub reached_ms: Option<i64>,
+    /// The cursor of the next page, or null on the last page. Pass it as `before` if the newest message is first, and else as `after`.
+    pub next: Option<String>,
+    /// The partitions whose messages are missing.
+    pub unavailable: Vec<Unavailable>,
+}
+
+pub(super) enum Event {
+    Messages(Vec<Found>),
+    End(Summary),
+}
+
+/// Starts to read. Dropping the receiver cancels the work. The work never waits for the receiver, so a slow browser holds no permit.
+pub(super) async fn start(cx: &Context, selection: Selection) -> Result<UnboundedReceiver<Event>> {
+    cx.require(Operation::Read, ResourceType::Topic, &selection.topic.name)?;
+    let permit = admit(cx, selection.filter.is_search()).await?;
+    let (events, receiver) = unbounded_channel();
+    let reading = Reading {
+        cx: cx.clone(),
+        selection,
+        events,
+        deadline: Instant::now() + DURATION_MAX,
+        failures: Failures::new(),
+    };
+    tokio::spawn(async move {
+        let events = reading.events.clone();
+        let summary = reading.run().await;
+        drop(permit);
+        summary.map(|summary| events.send(Event::End(summary)).is_ok())
+    });
+    Ok(receiver)
+}
+
+/// Reads a whole page.
+pub(super) async fn read(cx: &Context, selection: Selection) -> Result<(Vec<Found>, Summary)> {
+    let (mut events, mut messages) = (start(cx, selection).await?, Vec::new());
+    loop {
+        match events.recv().await {
+            Some(Event::Messages(found)) => messages.extend(found),
+            Some(Event::End(summary)) => return Ok((messages, summary)),
+            None => return Err(busy(cx)),
+        }
+    }
+}
+
+pub(super) fn busy(cx: &Context) -> Error {
+    Error::unavailable(t!(cx, "The broker is busy with other requests for messages. Try again in a few seconds."))
+}
+
+async fn admit(cx: &Context, is_search: bool) -> Result<SemaphorePermit<'static>> {
+    // A browser that replaces its search has cancelled the old search only a moment ago.
+    let (permits, patience) = if is_search { (&SEARCHES, Duration::from_millis(300)) } else { (&LISTS, DURATION_MAX) };
+    match tokio::time::timeout(patience, permits.acquire()).await {
+        Ok(Ok(permit)) => Ok(permit),
+        _ if is_search => {
+            let text = t!(cx, "The broker already runs 2 searches. Each ends within 10 seconds. Try again then.");
+            Err(Error::new(StatusCode::TOO_MANY_REQUESTS, text))
+        }
+        _ => Err(busy(cx)),
+    }
+}
+
+struct Reading {
+    cx: Context,
+    selection: Selection,
+    events: UnboundedSender<Event>,
+    deadline: Instant,
+    failures: Failures,
+}
+
+impl Reading {
+    /// Returns `None` if the runtime stops.
+    async fn run(mut self) -> Option<Summary> {
+        let spans = self.spans().await;
+        let Selection { direction, filter, extraction, limit, .. } = self.selection.clone();
+        let mut scan = Scan::new(spans, direction, filter, extraction, limit);
+        let (events, deadline) = (self.events.clone(), self.deadline);
+        let must_stop = move || events.is_closed() || Instant::now() >= deadline;
+        let mut reads = scan.reads();
+        while !reads.is_empty() && !must_stop() {
+            let (answers, must_stop) = (self.fetch(reads, &mut scan).await, must_stop.clone());
+            let accept = move || {
+                let damaged: Vec<i32> =
+                    answers.into_iter().filter_map(|answer| scan.accept(answer, &must_stop).err()).collect();
+                (scan, damaged)
+            };
+            let damaged;
+            (scan, damaged) = tokio::task::spawn_blocking(accept).await.ok()?;
+            self.fail_damaged(damaged);
+            self.events.send(Event::Messages(scan.take_certain())).ok()?;
+            reads = scan.reads();
+        }
+        self.events.send(Event::Messages(scan.take_all())).ok()?;
+        Some(Summary {
+            searched: scan.searched,
+            timed_out: !reads.is_empty(),
+            reached_ms: scan.reached_timestamp(),
+            next: self.next_cursor(&scan),
+            unavailable: unavailable(&self.failures),
+        })
+    }
+
+    fn fail_damaged(&mut self, partitions: Vec<i32>) {
+        for partition in partitions {
+            let broker = self.selection.topic.partition(partition).map(|partition| partition.leader);
+            self.failures.insert(partition, Failure { broker, error: Some(ErrorCode::CorruptMessage) });
+        }
+    }
+
+    fn next_cursor(&self, scan: &Scan) -> Option<String> {
+        let mut cursors = scan.cursors()?;
+        if let (Cursor::Offsets(next), Position::Cursor(Cursor::Offsets(old))) =
+            (&mut cursors[0], &self.selection.position)
+        {
+            // A partition that was unavailable keeps its place.
+            *next = old.clone().into_iter().chain(std::mem::take(next)).collect();
+        }
+        cursors.iter().find_map(|cursor| cursor.encode(self.selection.topic.id))
+    }
+
+    /// Finds the offsets that the page can cover in each partition.
+    async fn spans(&mut self) -> Vec<Span> {
+        let (cx, Selection { topic, partition, position, direction, .. }) = (&self.cx, &self.selection);
+        let stable = list_offsets(cx, topic, selected(topic, *partition, LATEST), READ_COMMITTED);
+        let (mut extents, stable) = futures::join!(Extents::list(cx, topic, *partition), stable);
+        let boundaries = boundaries(cx, topic, position, &mut extents).await;
+        self.failures = stable.failures.into_iter().chain(extents.failures).collect();
+        let span = |(partition, mut offsets): (i32, std::ops::Range<i64>)| {
+            match (boundaries.get(&partition), direction) {
+                (None, _) => {}
+                (Some(boundary), Direction::Backward) => offsets.end = offsets.end.min(*boundary),
+                (Some(boundary), Direction::Forward) => offsets.start = offsets.start.max(*boundary),
+            }
+            if let Position::Exactly(offset) = position {
+                offsets.end = offsets.end.min(offset.saturating_add(1));
+            }
+            Some(Span { partition, offsets, stable_end: (*stable.offsets.get(&partition)?)? })
+        };
+        extents.offsets.into_iter().filter_map(span).collect()
+    }
+
+    /// Sends the fetches of a round. A partition without an answer is read again in the next round, unless it has failed.
+    async fn fetch(&mut self, reads: Vec<Read>, scan: &mut Scan) -> Vec<Answer> {
+        let (cx, topic, mut failures) = (&self.cx, &self.selection.topic, Failures::new());
+        let mut requests = BTreeMap::<(i32, bool), Vec<Read>>::new();
+        for (leader, reads) in by_leader(cx, topic, reads.into_iter().map(|read| (read.partition, read)), &mut failures)
+        {
+            reads.into_iter().for_each(|(_, read)| requests.entry((leader, read.is_stable)).or_default().push(read));
+        }
+        let bytes_max = RESPONSE_BYTES_MAX / requests.len().max(1);
+        let ask = |((leader, is_stable), reads): ((i32, bool), Vec<Read>)| async move {
+            let request = request(&topic.name, &reads, is_stable, bytes_max);
+            (leader, reads, cx.inspector().send_within(cx.viewer(), leader, &request, READ_TIMEOUT).await.ok())
+        };
+        let (mut answers, mut pause) = (Vec::new(), Duration::ZERO);
+        for (leader, reads, response) in join_all(requests.into_iter().map(ask)).await {
+            let throttle_ms = response.as_ref().map_or(0, |response| response.throttle_time_ms.max(0).unsigned_abs());
+            pause = pause.max(Duration::from_millis(throttle_ms.into()));
+            answers.extend(sort_out(leader, &reads, response, &mut failures));
+        }
+        self.note_failures(failures, scan).await;
+        // The user's quota applies, as it does to a consumer.
+        let pause = pause.min(self.deadline.saturating_duration_since(Instant::now()));
+        if !pause.is_zero() && answers.is_empty() {
+            drop(tokio::time::timeout(pause, self.events.closed()).await);
+        }
+        answers
+    }
+
+    /// Leaves failed partitions out, except those in which retention has only deleted the messages of the fetch.
+    async fn note_failures(&mut self, mut failures: Failures, scan: &mut Scan) {
+        let out_of_range = failures.iter().filter(|(_, failure)| failure.error == Some(ErrorCode::OffsetOutOfRange));
+        let wanted = out_of_range.map(|(partition, _)| (*partition, EARLIEST)).collect();
+        let starts = list_offsets(&self.cx, &self.selection.topic, wanted, READ_UNCOMMITTED).await.offsets;
+        failures.retain(|partition, _| {
+            !starts.get(partition).copied().flatten().is_some_and(|start| scan.skip_deleted(*partition, start))
+        });
+        failures.keys().for_each(|partition| scan.fail(*partition));
+        self.failures.extend(failures);
+    }
+}
+
+/// Returns the offset at which the page starts in each partition. A partition without an entry starts at its end.
+async fn boundaries(cx: &Context, topic: &Topic, position: &Position, extents: &mut Extents) -> BTreeMap<i32, i64> {
+    match *position {
+        Position::End => BTreeMap::new(),
+        Position::Time(time) => extents.at_times(cx, topic, |_| time).await,
+        Position::Offset(offset) | Position::Exactly(offset) => {
+            extents.offsets.keys().map(|partition| (*partition, offset)).collect()
+        }
+        Position::Cursor(Cursor::Offsets(ref offsets)) => offsets.clone(),
+        Position::Cursor(Cursor::Message { timestamp, partition, offset }) => {
+            // In both directions, the messages with this timestamp lie below the boundary in the lower partitions.
+            let time_of = |other: i32| timestamp.saturating_add((other < partition).into());
+            extents.at_times(cx, topic, time_of).await.into_iter().chain([(partition, offset)]).collect()
+        }
+    }
+}
+
+fn request(topic: &str, reads: &[Read], is_stable: bool, bytes_max: usize) -> FetchRequest {
+    let partition = |read: &Read| FetchPartition {
+        partition: read.partition,
+        fetch_offset: read.offset,
+        partition_max_bytes: read.bytes_max as i32,
+        ..Default::default()
+    };
+    FetchRequest {
+        max_bytes: bytes_max as i32,
+        isolation_level: if is_stable { READ_COMMITTED } else { READ_UNCOMMITTED },
+        topics: vec![FetchTopic {
+            topic: topic.to_owned(),
+            partitions: reads.iter().map(partition).collect(),
+            ..Default::default()
+        }],
+        ..Default::default()
+    }
+}
+
+/// Divides a response into answers and failures. A throttled response has neither.
+fn sort_out(leader: i32, reads: &[Read], response: Option<FetchResponse>, failures: &mut Failures) -> Vec<Answer> {
+    let mut reads: BTreeMap<i32, Read> = reads.iter().map(|read| (read.partition, *read)).collect();
+    let (broker, response) = (Some(leader), response.unwrap_or_default());
+    let (mut answers, mut is_first) = (Vec::new(), true);
+    for data in response.responses.into_iter().flat_map(|topic| topic.partitions) {
+        let Some(read) = reads.remove(&data.partition_index) else { continue };
+        // A new leader can have a lower high watermark for a moment. Its empty answer does not mean that the messages are gone.
+        let end = if read.is_stable { data.last_stable_offset } else { data.high_watermark };
+        if let error @ Some(_) =
+            error_of(data.error_code).or((end <= read.offset).then_some(ErrorCode::OffsetNotAvailable))
+        {
+            failures.insert(read.partition, Failure { broker, error });
+            continue;
+        }
+        let records: Bytes = match data.records {
+            Records::Bytes(bytes) => bytes,
+            Records::Chunks(chunks) => chunks.concat().into(),
+            Records::Null | Records::External { .. } => Bytes::new(),
+        };
+        let has_records = !records.is_empty();
+        answers.push(Answer { read, records, aborted: data.aborted_transactions, is_first });
+        is_first &= !has_records;
+    }
+    if response.throttle_time_ms <= 0 {
+        failures.extend(
+            reads.into_keys().map(|partition| (partition, Failure { broker, error: error_of(response.error_code) })),
+        );
+    }
+    answers
+}

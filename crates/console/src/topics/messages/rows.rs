@@ -1,0 +1,213 @@
+//! The rows of the table of messages.
+
+use protocol::records::BatchError;
+
+use super::Query;
+use super::content::{Format, indented};
+use super::found::{Excerpt, Found, Transaction};
+use super::reading::{Position, Selection};
+use crate::prelude::*;
+
+/// The characters of a value in its closed row, and of a key or a header.
+const LINE_CHARACTERS_MAX: usize = 200;
+/// The characters that precede a match in a closed row, if the match would be out of sight.
+const LEAD_CHARACTERS: usize = 30;
+/// A text has at most this many highlighted matches.
+const MARKS_MAX: usize = 20;
+
+/// The way in which a page shows its messages.
+pub(super) struct Rows {
+    topic: Url,
+    format: Format,
+    /// The text to highlight.
+    text: Option<String>,
+    /// Whether the page has one message, which is open.
+    pub is_single: bool,
+    is_internal: bool,
+}
+
+impl Rows {
+    pub fn new(query: &Query, selection: &Selection) -> Rows {
+        Rows {
+            topic: urls::topic(&selection.topic.name),
+            format: query.format.unwrap_or_default(),
+            text: query.q.clone(),
+            is_single: matches!(selection.position, Position::Exactly(_)) && selection.partition.is_some(),
+            is_internal: super::is_internal(&selection.topic.name),
+        }
+    }
+
+    pub fn head(cx: &Context) -> Markup {
+        html! {
+            thead { tr {
+                th scope="col" { (t!(cx, "Time ({zone})", zone = cx.zone())) }
+                th.n.lo scope="col" { (t!(cx, "Partition")) }
+                th.n.lo scope="col" { (t!(cx, "Offset")) }
+                th.lo scope="col" { (t!(cx, "Key")) }
+                th scope="col" { (t!(cx, "Value")) }
+            } }
+        }
+    }
+
+    pub fn row(&self, cx: &Context, found: &Found) -> Markup {
+        html! {
+            tr id={ "message-" (found.partition) "-" (found.offset) } {
+                @if let Some(ms) = found.timestamp { td { (cx.time(ms, Precision::Millisecond)) } } @else { td.quiet { (t!(cx, "no timestamp")) } }
+                td.n.lo { (found.partition) }
+                td.n.lo { (cx.count(found.offset)) }
+                @if let Some(text) = unreadable_text(cx, found) {
+                    td.lo.quiet { (cx.unknown()) }
+                    td.value.warning { (text) }
+                } @else {
+                    td.lo { (self.short(cx, found.key.as_ref())) }
+                    td.value { (self.details(cx, found)) }
+                }
+            }
+        }
+    }
+
+    /// Returns a key, or a part of a header, on one line.
+    fn short(&self, cx: &Context, excerpt: Option<&Excerpt>) -> Markup {
+        let format = if self.format == Format::Text { Format::Text } else { Format::Automatic };
+        match excerpt {
+            None => html! { span.quiet { (t!(cx, "none")) } },
+            Some(excerpt) if excerpt.size == 0 => html! { span.quiet { (t!(cx, "empty")) } },
+            Some(excerpt) => self.line(&excerpt.shown(format).0),
+        }
+    }
+
+    fn line(&self, text: &str) -> Markup {
+        let (part, has_before, has_after) = line_of(text, self.text.as_deref());
+        html! { code { @if has_before { "…" } (self.marked(&part.replace(['\n', '\r', '\t'], " "))) @if has_after { "…" } } }
+    }
+
+    fn marked(&self, text: &str) -> Markup {
+        let Some(wanted) = self.text.as_deref() else { return html! { (visible(text)) } };
+        html! {
+            @for (index, part) in text.splitn(MARKS_MAX + 1, wanted).enumerate() {
+                @if index > 0 { mark { (visible(wanted)) } }
+                (visible(part))
+            }
+        }
+    }
+
+    fn details(&self, cx: &Context, found: &Found) -> Markup {
+        let shown = found.value.as_ref().filter(|value| value.size > 0).map(|value| value.shown(self.format));
+        let is_json = matches!(self.format, Format::Automatic | Format::Json);
+        html! {
+            details open[self.is_single] {
+                summary {
+                    @match found.transaction {
+                        Some(Transaction::Aborted) => { span.warning { (t!(cx, "aborted")) } " " }
+                        Some(Transaction::Pending) => { span.warning { (t!(cx, "pending")) } " " }
+                        _ => {}
+                    }
+                    @match &shown {
+                        Some((text, is_hex)) => { @if *is_hex { span.quiet { (t!(cx, "hex")) } " " } (self.line(text)) }
+                        None if found.value.is_some() => span.quiet { (t!(cx, "empty")) },
+                        None => span.quiet { (t!(cx, "tombstone (no value)")) },
+                    }
+                }
+                @if let Some((text, _)) = &shown {
+                    pre { code { (self.marked(&is_json.then(|| indented(text)).flatten().unwrap_or_else(|| text.replace("\r\n", "\n")))) } }
+                }
+                p.more { @for (index, fact) in self.facts(cx, found).iter().enumerate() { @if index > 0 { ", " } (fact) } }
+                (notes(cx, found))
+                p { (self.links(cx, found)) }
+            }
+        }
+    }
+
+    fn facts(&self, cx: &Context, found: &Found) -> Vec<Markup> {
+        let (offset, key) = (cx.count(found.offset), self.short(cx, found.key.as_ref()));
+        let mut facts = vec![t!(
+            cx,
+            "Partition {partition}, offset {offset}, key {key}",
+            partition = found.partition,
+            offset = offset,
+            key = key
+        )];
+        facts.extend(found.value.as_ref().map(|value| tn!(cx, value.size, "{n} byte", "{n} bytes")));
+        facts.extend(found.compression.map(|compression| html! { (compression.name()) }));
+        facts.extend((found.transaction == Some(Transaction::Committed)).then(|| t!(cx, "committed transaction")));
+        let header = |(key, value): &(Excerpt, Option<Excerpt>)| {
+            t!(cx, "header {key}: {value}", key = self.short(cx, Some(key)), value = self.short(cx, value.as_ref()))
+        };
+        facts.extend(found.headers.iter().map(header));
+        let omitted = found.header_count - found.headers.len();
+        facts.extend((omitted > 0).then(|| tn!(cx, omitted, "{n} more header", "{n} more headers")));
+        facts
+    }
+
+    fn links(&self, cx: &Context, found: &Found) -> Markup {
+        let at = |url: Url| url.with("partition", found.partition).with("offset", found.offset);
+        let url = at(self.topic.clone());
+        let may_produce =
+            !self.is_internal && !cx.is_readonly() && cx.allows(Operation::Write, ResourceType::Topic, cx.name());
+        html! {
+            a href=(url) { (t!(cx, "Link to message")) }
+            @if may_produce { " " a href=(at(self.topic.clone().join("produce"))) { (t!(cx, "Produce again")) } }
+            @if found.value.is_some() { " " a href=(url.clone().with("raw", "value")) download { (t!(cx, "Download value")) } }
+            @if found.key.as_ref().is_some_and(|key| key.size > LINE_CHARACTERS_MAX || key.readable().is_none()) {
+                " " a href=(url.with("raw", "key")) download { (t!(cx, "Download key")) }
+            }
+        }
+    }
+}
+
+fn notes(cx: &Context, found: &Found) -> Markup {
+    html! {
+        @if let Some(value) = found.value.as_ref().filter(|value| value.is_cut) {
+            p.more { (t!(cx, "This page shows the first {size} of the value. The download has all bytes.", size = cx.bytes(value.bytes.len()))) }
+        }
+        @match found.transaction {
+            Some(Transaction::Aborted) => p.more { (t!(cx, "The transaction was aborted. Consumers with `isolation.level=read_committed` skip this message.")) },
+            Some(Transaction::Pending) => p.more { (t!(cx, "This transaction or an earlier transaction is open. Consumers with `isolation.level=read_committed` wait for its end.")) },
+            _ => {}
+        }
+    }
+}
+
+/// Explains an entry that stands for an unreadable batch.
+pub(super) fn unreadable_text(cx: &Context, found: &Found) -> Option<Markup> {
+    let (last, error) = found.unreadable.as_ref()?;
+    let (first, last) = (cx.count(found.offset), cx.count(*last));
+    Some(match error {
+        BatchError::TooLarge { max_bytes } => t!(
+            cx,
+            "The batch with offsets {first} to {last} has more than {size} after decompression. Read it with `yeoul console-consumer`.",
+            first = first,
+            last = last,
+            size = cx.bytes(*max_bytes)
+        ),
+        error => t!(
+            cx,
+            "The batch with offsets {first} to {last} is damaged: {reason}.",
+            first = first,
+            last = last,
+            reason = error.to_string()
+        ),
+    })
+}
+
+/// Returns the part of a text that its closed row shows, and whether text precedes and follows it.
+fn line_of<'a>(text: &'a str, wanted: Option<&str>) -> (&'a str, bool, bool) {
+    let before = &text[..wanted.and_then(|wanted| text.find(wanted)).unwrap_or(0)];
+    let is_far = before.chars().nth(2 * LEAD_CHARACTERS).is_some();
+    let start = before.char_indices().nth_back(LEAD_CHARACTERS - 1).filter(|_| is_far).map_or(0, |(at, _)| at);
+    let end = text[start..].char_indices().nth(LINE_CHARACTERS_MAX).map_or(text.len(), |(at, _)| start + at);
+    (&text[start..end], start > 0, end < text.len())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_closed_row_shows_a_match_that_is_far_from_the_start() {
+        let text = format!("{}needle{}", "울".repeat(300), "산".repeat(300));
+        let expected = format!("{}needle{}", "울".repeat(30), "산".repeat(164));
+        assert_eq!(line_of(&text, Some("needle")), (expected.as_str(), true, true));
+        assert_eq!(line_of("a needle", Some("needle")), ("a needle", false, false));
+    }
+}

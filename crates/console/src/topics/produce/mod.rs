@@ -1,0 +1,319 @@
+//! Produces a new message, or a message of the topic again.
+
+mod draft;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use data_encoding::BASE64;
+use metadata::Topic;
+use protocol::ErrorCode;
+use protocol::compression::Compression;
+use protocol::messages::ProduceRequest;
+use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use protocol::records::{BatchBuilder, Header};
+
+use self::draft::{Draft, Fields};
+use super::header::{check_partition, find, find_previewed, parse_partition};
+use super::leaders::{CHANGE_TIMEOUT_MS, check, only, unanswered};
+use super::messages::{is_internal, partition_for_key, read_one};
+use crate::prelude::*;
+
+/// The limit for the key, the value and the headers of a message that is produced again.
+const COPY_BYTES_MAX: usize = 8 << 20;
+/// A request has at most this many headers, because each needs far more memory than its text.
+const HEADERS_MAX: usize = 10_000;
+const ACKS_ALL: i16 = -1;
+
+pub(super) fn routes(routes: &mut Routes) {
+    routes.page("/topics/{name}/produce", show);
+    routes.form("/topics/{name}/produce", submit);
+    routes.create("/topics/{name}/messages", Doc("produceMessage", "Produces a message with acks=all."), create);
+}
+
+/// Text, which becomes UTF-8, or any bytes.
+#[derive(Deserialize, JsonSchema)]
+#[serde(untagged, deny_unknown_fields)]
+#[schemars(rename = "NewContent")]
+enum Content {
+    Text(String),
+    Binary { base64: String },
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct NewHeader {
+    key: String,
+    value: Option<Content>,
+}
+
+/// The place of a message in the topic.
+#[derive(Clone, Copy, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "MessagePlace")]
+struct Place {
+    partition: i32,
+    offset: i64,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct NewMessage {
+    key: Option<Content>,
+    /// A message without a value is a tombstone. It needs a key.
+    value: Option<Content>,
+    #[serde(default)]
+    headers: Vec<NewHeader>,
+    /// Copies key, value and headers from this message. It needs the permission `Read`.
+    copy_of: Option<Place>,
+    /// The default is the partition of the copied message, else the partition of the key, else any partition.
+    partition: Option<i32>,
+    /// Only checks the permission and chooses the partition.
+    #[serde(default)]
+    dry_run: bool,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct ProducedMessage {
+    topic: String,
+    partition: i32,
+    /// It is null after a dry run.
+    offset: Option<i64>,
+    dry_run: bool,
+}
+
+fn check_topic(cx: &Context, topic: &Topic) -> Result<()> {
+    cx.require(Operation::Write, ResourceType::Topic, &topic.name)?;
+    if is_internal(&topic.name) {
+        return Err(Error::kafka(
+            ErrorCode::InvalidTopicException,
+            t!(cx, "Only the brokers write to an internal topic."),
+        ));
+    }
+    Ok(())
+}
+
+async fn create(cx: Context, new: NewMessage) -> Result<ProducedMessage> {
+    let topic = find(&cx)?;
+    check_topic(&cx, &topic)?;
+    let (requested, dry_run) = (new.partition.or(new.copy_of.map(|place| place.partition)), new.dry_run);
+    let is_empty = new.key.is_none() && new.value.is_none();
+    let draft = match new.copy_of {
+        Some(place) if is_empty && new.headers.is_empty() => original(&cx, &topic, place).await?,
+        None if !is_empty => draft_of(&cx, new)?,
+        _ => return Err(Error::invalid(t!(cx, "Send either `copy_of`, or a message with `key` or `value`."))),
+    };
+    let partition = choose_partition(&cx, &topic, requested, &draft)?;
+    let offset = if dry_run { None } else { Some(produce(&cx, &topic, partition, &draft).await?) };
+    Ok(ProducedMessage { topic: topic.name.to_string(), partition, offset, dry_run })
+}
+
+/// Produces the text of a form as a message without a key.
+pub(crate) async fn produce_text(cx: &Context, topic: &Topic, value: String) -> Result<()> {
+    check_topic(cx, topic)?;
+    let form = Form { fields: Fields { value, ..Fields::default() }, ..Form::default() };
+    produce_form(cx, topic, &form, Draft::default()).await.map(drop)
+}
+
+fn draft_of(cx: &Context, new: NewMessage) -> Result<Draft> {
+    let bytes = |content: Option<Content>, field| match content {
+        None => Ok(None),
+        Some(Content::Text(text)) => Ok(Some(Bytes::from(text))),
+        Some(Content::Binary { base64 }) => match BASE64.decode(base64.as_bytes()) {
+            Ok(bytes) => Ok(Some(bytes.into())),
+            Err(error) => Err(crate::routes::malformed(cx, &error).field(field)),
+        },
+    };
+    let header = |header: NewHeader| Ok(Header { key: header.key.into(), value: bytes(header.value, "headers")? });
+    let headers = new.headers.into_iter().map(header).collect::<Result<_>>()?;
+    Ok(Draft { key: bytes(new.key, "key")?, value: bytes(new.value, "value")?, headers })
+}
+
+async fn original(cx: &Context, topic: &Arc<Topic>, Place { partition, offset }: Place) -> Result<Draft> {
+    check_partition(cx, topic, partition)?;
+    let found = read_one(cx, Arc::clone(topic), partition, offset, COPY_BYTES_MAX).await?;
+    if !found.is_whole() {
+        let text = t!(
+            cx,
+            "The console produces a message again only if it has at most {size}.",
+            size = cx.bytes(COPY_BYTES_MAX)
+        );
+        return Err(Error::kafka(ErrorCode::MessageTooLarge, text));
+    }
+    Ok(found.into())
+}
+
+/// Chooses like Kafka's producer: by the key, and without a key any partition that has a leader.
+fn choose_partition(cx: &Context, topic: &Topic, requested: Option<i32>, draft: &Draft) -> Result<i32> {
+    let any = || {
+        let led: Vec<i32> =
+            topic.partitions().filter(|(_, found)| found.leader >= 0).map(|(number, _)| number).collect();
+        let draw = cx.inspector().host().random.next_u64() as usize;
+        led.get(draw % led.len().max(1)).copied().unwrap_or(0)
+    };
+    let by_key = || draft.key.as_ref().map(|key| partition_for_key(topic, key));
+    check_partition(cx, topic, requested.or_else(by_key).unwrap_or_else(any))
+}
+
+/// Returns the offset of the new message.
+async fn produce(cx: &Context, topic: &Topic, index: i32, draft: &Draft) -> Result<i64> {
+    let builder = BatchBuilder::new(0, Compression::None);
+    let batch = builder.append(cx.now_ms, draft.key.as_deref(), draft.value.as_deref(), &draft.headers).build();
+    let partition_data = vec![PartitionProduceData { index, records: batch.into() }];
+    let topic_data = vec![TopicProduceData { name: topic.name.to_string(), partition_data, ..Default::default() }];
+    let request = ProduceRequest { acks: ACKS_ALL, timeout_ms: CHANGE_TIMEOUT_MS, topic_data, ..Default::default() };
+    let response = cx.inspector().send_to_leader(cx.viewer(), &topic.name, index, &request).await;
+    let topics = response.map_err(|error| unanswered(cx, error))?.responses;
+    let result = only(cx, topics.into_iter().flat_map(|topic| topic.partition_responses))?;
+    let uncertain = [ErrorCode::RequestTimedOut, ErrorCode::NotEnoughReplicasAfterAppend].map(ErrorCode::code);
+    let outcome = match result.error_code {
+        code if uncertain.contains(&code) => {
+            t!(cx, "The replicas did not confirm the message, but the topic can have it.")
+        }
+        _ => t!(cx, "The message was not produced."),
+    };
+    let of_record = result.record_errors.first().and_then(|error| error.batch_index_error_message.as_deref());
+    check(&outcome, result.error_code, of_record.or(result.error_message.as_deref()))?;
+    Ok(result.base_offset)
+}
+
+#[derive(Deserialize)]
+struct Query {
+    partition: Option<i32>,
+    offset: Option<i64>,
+    /// The form has just produced the message at this place.
+    produced: Option<String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Form {
+    #[serde(flatten)]
+    fields: Fields,
+    partition: String,
+    topic_id: Option<String>,
+    /// `partition-offset` of the message that the form started with.
+    original: Option<String>,
+}
+
+impl Form {
+    fn original(&self) -> Option<Place> {
+        let (partition, offset) = self.original.as_ref()?.split_once('-')?;
+        Some(Place { partition: partition.parse().ok()?, offset: offset.parse().ok()? })
+    }
+}
+
+async fn show(cx: Context, query: Query) -> Result<Response> {
+    let topic = find(&cx)?;
+    let place = query.partition.zip(query.offset).map(|(partition, offset)| Place { partition, offset });
+    let produced = place.filter(|_| query.produced.is_some());
+    let draft = match place {
+        // A user who may only write gets an empty form after each message.
+        Some(place) if produced.is_some() => original(&cx, &topic, place).await.ok(),
+        Some(place) => Some(original(&cx, &topic, place).await?),
+        None => None,
+    };
+    let mut form = Form::default();
+    if let Some((draft, Place { partition, offset })) = draft.as_ref().zip(place) {
+        (form.fields, form.original) = (draft.fields(), Some(format!("{partition}-{offset}")));
+        let by_key = draft.key.as_ref().map(|key| partition_for_key(&topic, key));
+        if by_key != Some(partition) && (by_key.is_some() || produced.is_none()) {
+            form.partition = partition.to_string();
+        }
+    }
+    let notice = html! {
+        @if let Some(Place { partition, offset }) = produced {
+            p.note role="status" { (t!(cx, "Produced to partition {partition}, offset {offset}. [Show message](url)", partition = partition,
+                offset = cx.count(offset), url = urls::topic(&topic.name).with("partition", partition).with("offset", offset))) }
+        }
+    };
+    Ok(render(&cx, &topic, notice, fields(&cx, &topic, &form, draft.as_ref(), None)).respond(&cx))
+}
+
+async fn submit(cx: Context, mut form: Form) -> Result<Response> {
+    let topic = find_previewed(&cx, form.topic_id.as_deref())?;
+    check_topic(&cx, &topic)?;
+    let started_with = match form.original() {
+        Some(place) => original(&cx, &topic, place).await.map(Some),
+        None => Ok(None),
+    };
+    let outcome = match &started_with {
+        Ok(draft) => produce_form(&cx, &topic, &form, draft.clone().unwrap_or_default()).await,
+        Err(error) => Err(error.clone()),
+    };
+    // If the original is gone, the form keeps the user's text and becomes a form for a new message.
+    form.original.take_if(|_| started_with.as_ref().is_err_and(|error| error.status == StatusCode::NOT_FOUND));
+    Ok(match outcome {
+        Ok(Place { partition, offset }) => redirect(
+            urls::topic(&topic.name)
+                .join("produce")
+                .with("partition", partition)
+                .with("offset", offset)
+                .with("produced", "yes"),
+        ),
+        Err(error) => {
+            let fields = fields(&cx, &topic, &form, started_with.ok().flatten().as_ref(), Some(&error));
+            render(&cx, &topic, ui::form_error(Some(&error)), fields).status(error.status).respond(&cx)
+        }
+    })
+}
+
+async fn produce_form(cx: &Context, topic: &Topic, form: &Form, started_with: Draft) -> Result<Place> {
+    let invalid = |line| {
+        let text = t!(
+            cx,
+            "Line {line} of the headers is invalid. Write at most 10,000 headers, each as `name: value`.",
+            line = line
+        );
+        Error::invalid(text).field("headers")
+    };
+    if form.fields.headers.split(['\r', '\n']).filter(|line| !line.is_empty()).count() > HEADERS_MAX {
+        return Err(invalid(HEADERS_MAX + 1));
+    }
+    let draft = started_with.edited(&form.fields).map_err(invalid)?;
+    let partition = choose_partition(cx, topic, parse_partition(cx, topic, Some(&form.partition))?, &draft)?;
+    Ok(Place { partition, offset: produce(cx, topic, partition, &draft).await? })
+}
+
+fn render(cx: &Context, topic: &Topic, notice: Markup, fields: Markup) -> Page {
+    let title = t!(cx, "Produce message to {topic}", topic = ui::topic_link(&topic.name));
+    let obstacle = ui::obstacle(cx, &[(Operation::Write, ResourceType::Topic, &topic.name)]);
+    let obstacle = obstacle.or_else(|| check_topic(cx, topic).err().map(|error| ui::error_text(cx, &error)));
+    let body = html! {
+        h1 { (title) }
+        @if let Some(obstacle) = obstacle { (obstacle) } @else {
+            (notice)
+            (ui::post_form(cx, &urls::topic(&topic.name).join("produce"), "fields tall", fields))
+        }
+    };
+    Page::new(Section::Topics, plain(&title), body)
+}
+
+fn fields(cx: &Context, topic: &Topic, form: &Form, original: Option<&Draft>, error: Option<&Error>) -> Markup {
+    let [hides_key, hides_value, hides_headers] =
+        original.map_or([false; 3], |draft| draft.texts().map(|text| text.is_none()));
+    let kept = |is_hidden: bool| {
+        html! {
+            @if is_hidden { small { (t!(cx, "The form cannot show these bytes of the original message. Leave the field empty to produce them unchanged.")) } }
+        }
+    };
+    let has_wrong_headers = error.is_some_and(|error| error.field == Some("headers"));
+    // A parser of HTML drops the first line break of a `<textarea>`.
+    html! {
+        input type="hidden" name="topic_id" value=(topic.id.to_string());
+        @if let Some(original) = &form.original { input type="hidden" name="original" value=(original); }
+        (ui::input(t!(cx, "Key"), "key", &form.fields.key, error))
+        (kept(hides_key))
+        label.wide { (t!(cx, "Value")) " " textarea name="value" rows="7" spellcheck="false" { "\n" (form.fields.value) } }
+        (kept(hides_value))
+        label.wide {
+            (t!(cx, "Headers, one per line")) " "
+            textarea name="headers" rows="2" spellcheck="false" placeholder="trace-id: 5e2b6576" aria-invalid=[has_wrong_headers.then_some("true")] { "\n" (form.fields.headers) }
+        }
+        (kept(hides_headers))
+        (ui::input(t!(cx, "Partition"), "partition", &form.partition, error).attribute("inputmode", "numeric").attribute("size", 7)
+            .attribute("placeholder", plain(&t!(cx, "by key"))))
+        label.check { input type="checkbox" name="tombstone" value="yes" checked[form.fields.tombstone.is_some()]; " " (t!(cx, "Produce a tombstone, without the value")) }
+        button.main { (t!(cx, "Produce message")) }
+    }
+}
