@@ -49,9 +49,9 @@ def rates(make, scale):
     return results
 
 
-def connect_steadily(broker, port, seconds):
+def connect_steadily(port, seconds):
     """Starts a program that opens connections, each with a full handshake and one request. It prints their number."""
-    words = [os.environ["TLS_CONNECT"], f"127.0.0.1:{port}", broker.home / "security" / "ca.crt", str(HANDSHAKES_PER_S), str(seconds)]
+    words = [os.environ["TLS_CONNECT"], f"127.0.0.1:{port}", str(HANDSHAKES_PER_S), str(seconds)]
     # The clients stand for other machines, so the measured programs take precedence.
     return subprocess.Popen(["nice", *words], stdout=subprocess.PIPE, text=True)
 
@@ -64,7 +64,7 @@ def handshakes(make, scale):
     stream = {"topic": "paced", "partitions": tools.PARTITIONS, "rate": 5_000, "bytes": RECORD_BYTES, "linger": 5, "seconds": seconds}
 
     def disturbed():
-        connecting = connect_steadily(broker, port, seconds)
+        connecting = connect_steadily(port, seconds)
         result = measure.driven_with_use(broker, "paced", **stream)
         return result, int(measure.finish(connecting))
 
