@@ -11,6 +11,9 @@ from broker import Suite  # noqa: E402
 
 # Each area is a module with a function `run(suite)`.
 AREAS = """
+pages
+safety
+logins
 groups
 dashboards
 """.split()

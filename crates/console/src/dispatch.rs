@@ -118,7 +118,10 @@ fn not_serving(cx: &Context) -> Option<Response> {
         ),
         (State::Starting, _) => (
             t!(cx, "Starting"),
-            t!(cx, "The broker is starting. It is reading its log directories. This page updates itself."),
+            t!(
+                cx,
+                "The broker is starting. It is reading its log directories, or waiting for the controllers. This page updates itself."
+            ),
         ),
         (State::Stopping, _) => (t!(cx, "Stopping"), t!(cx, "The broker is shutting down.")),
         (State::Serving, _) => return None,

@@ -1,8 +1,13 @@
 //! The first page of a new user: a form for the first message, and programs that connect to this broker.
 
+use authorizer::CLUSTER_NAME;
+use protocol::ErrorCode;
+
 use crate::prelude::*;
+use crate::topics::{create_with_defaults, produce_text};
 
 const CONNECT: &str = "/connect";
+const FIRST_MESSAGE: &str = "/first-message";
 const TOPIC: &str = "greetings";
 /// The programs contain this address. The page replaces it.
 const ADDRESS: &str = "127.0.0.1:9092";
@@ -44,13 +49,59 @@ const CLIENTS: [Client; 4] = [
 
 pub(crate) fn routes(routes: &mut Routes) {
     routes.page(CONNECT, connect);
+    routes.form(FIRST_MESSAGE, submit);
+}
+
+#[derive(Deserialize)]
+struct FirstMessage {
+    topic: String,
+    value: String,
+}
+
+async fn submit(cx: Context, message: FirstMessage) -> Result<Response> {
+    let topic = message.topic.trim();
+    let Err(error) = produce(&cx, topic, &message.value).await else { return Ok(redirect(urls::topic(topic))) };
+    let error = if error.field == Some("name") { error.field("topic") } else { error };
+    let title = t!(cx, "Produce your first message");
+    let body = html! { h1 { (title) } (ui::form_error(Some(&error))) (form(&cx, &message, Some(&error))) };
+    Ok(Page::new(Section::Overview, title, body).status(error.status).respond(&cx))
+}
+
+/// Creates the topic if necessary, as a Kafka producer would.
+async fn produce(cx: &Context, topic: &str, value: &str) -> Result<()> {
+    cx.require(Operation::Write, ResourceType::Topic, topic)?;
+    let find = || cx.inspector().image().topics.by_name(topic).cloned();
+    if find().is_none() {
+        match create_with_defaults(cx, topic).await {
+            Err(error) if error.kafka_error != Some(ErrorCode::TopicAlreadyExists) => return Err(error),
+            _ => {}
+        }
+    }
+    let unknown = || Error::unavailable(t!(cx, "This broker does not know the new topic yet. Try again."));
+    produce_text(cx, &*find().ok_or_else(unknown)?, value.to_owned()).await
+}
+
+fn form(cx: &Context, message: &FirstMessage, error: Option<&Error>) -> Markup {
+    let fields = html! {
+        (ui::input(t!(cx, "Topic"), "topic", &message.topic, error).required())
+        (ui::input(t!(cx, "Message"), "value", &message.value, error).required().class("grow"))
+        button.main { (t!(cx, "Produce message")) }
+    };
+    ui::post_form(cx, &Url::new(FIRST_MESSAGE), "fields", fields)
 }
 
 /// Returns the overview of a cluster without topics.
 pub(crate) fn welcome(cx: &Context, brokers: usize) -> Page {
     let title = if brokers > 1 { t!(cx, "The cluster is ready") } else { t!(cx, "The broker is ready") };
+    let example = FirstMessage { topic: TOPIC.to_owned(), value: "hello".to_owned() };
+    let needed =
+        [(Operation::Create, ResourceType::Cluster, CLUSTER_NAME), (Operation::Write, ResourceType::Topic, TOPIC)];
     let body = html! {
         (introduction(cx, &title))
+        section {
+            h2 { (t!(cx, "Produce your first message")) }
+            (ui::obstacle(cx, &needed).unwrap_or_else(|| form(cx, &example, None)))
+        }
         (programs(cx))
         section {
             h2 { (t!(cx, "Move from Apache Kafka")) }

@@ -91,8 +91,8 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ),
     ("Starting", "시작 중"),
     (
-        "The broker is starting. It is reading its log directories. This page updates itself.",
-        "브로커가 시작하면서 로그 디렉터리를 읽고 있습니다. 이 화면은 자동으로 갱신됩니다.",
+        "The broker is starting. It is reading its log directories, or waiting for the controllers. This page updates itself.",
+        "브로커가 시작 중입니다. 로그 디렉터리를 읽거나 컨트롤러를 기다리고 있습니다. 이 화면은 자동으로 갱신됩니다.",
     ),
     ("Stopping", "종료 중"),
     ("The broker is shutting down.", "브로커가 종료되고 있습니다."),
@@ -246,6 +246,12 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     (
         "This listener needs TLS or a login. Add these settings to `client.properties` and to the programs below.",
         "이 리스너에는 TLS 또는 로그인이 필요합니다. 해당 설정을 `client.properties` 파일과 아래 프로그램에 추가하세요.",
+    ),
+    ("Produce your first message", "첫 메시지 보내기"),
+    ("Message", "메시지"),
+    (
+        "This broker does not know the new topic yet. Try again.",
+        "이 브로커에 새 토픽이 아직 반영되지 않았습니다. 다시 시도하세요.",
     ),
     ("Use your own program", "내 프로그램에서 사용하기"),
     ("Connect a program", "프로그램 연결하기"),

@@ -42,7 +42,9 @@ pub(crate) fn name(text: &str) -> Markup {
 
 /// Returns the position of `part` in `text`. The case of ASCII letters does not matter.
 pub(crate) fn position(text: &str, part: &str) -> Option<usize> {
-    if text.bytes().chain(part.bytes()).any(|byte| byte.is_ascii_uppercase()) {
+    if part.len() > text.len() {
+        None
+    } else if text.bytes().chain(part.bytes()).any(|byte| byte.is_ascii_uppercase()) {
         text.to_ascii_lowercase().find(&part.to_ascii_lowercase())
     } else {
         text.find(part)

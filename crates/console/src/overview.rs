@@ -3,9 +3,10 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use sample::{Disk, DiskState, Forecast, Group, Lag, Point, Progress, Sample, Severity, Topic, Totals};
+use sample::{Disk, DiskState, Group, Point, Problem, Progress, Sample, Severity, Topic, Totals};
 
 use crate::changes::{self, DescribedChange};
+use crate::groups::progress;
 use crate::locale::MINUTE_MS;
 use crate::prelude::*;
 use crate::problems::DescribedProblem;
@@ -77,6 +78,7 @@ struct Counts {
 struct GroupBehind {
     group: Arc<str>,
     progress: Progress,
+    problem: Option<Problem>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -114,17 +116,20 @@ async fn gather(cx: Context, _: NoInput) -> Result<Overview> {
         totals: sample.totals,
         produced_history: sample.produced_history(),
         consumed_history: sample.consumed_history(),
-        groups_behind: furthest_behind(behind),
+        groups_behind: furthest_behind(&sample, behind),
         recent_topics: recent_topics(&sample, topics),
         disks: fullest_disks(&sample),
         changes: changes::newest(&cx, CHANGES_MAX).await,
     })
 }
 
-fn furthest_behind(groups: Vec<&Group>) -> Vec<GroupBehind> {
+fn furthest_behind(sample: &Sample, groups: Vec<&Group>) -> Vec<GroupBehind> {
     let lag = |group: &Group| Reverse(group.progress.lag.ms());
     let (groups, _) = Paging::cut(groups, None, Some(GROUPS_MAX), |a, b| (lag(a), &a.id).cmp(&(lag(b), &b.id)));
-    groups.into_iter().map(|group| GroupBehind { group: group.id.clone(), progress: group.progress }).collect()
+    let problem = |id: &str| sample.problems.iter().find(|problem| problem.group() == Some(id)).cloned();
+    let row =
+        |group: &Group| GroupBehind { group: group.id.clone(), progress: group.progress, problem: problem(&group.id) };
+    groups.into_iter().map(row).collect()
 }
 
 fn recent_topics(sample: &Sample, topics: Vec<&Topic>) -> Vec<RecentTopic> {
@@ -258,7 +263,7 @@ fn history(cx: &Locale, points: &[Point]) -> Option<Markup> {
     Some(ui::line(&steps.chain([Some(last.value)]).collect::<Vec<_>>(), label))
 }
 
-fn groups_section(cx: &Locale, groups: &[GroupBehind]) -> Markup {
+fn groups_section(cx: &Context, groups: &[GroupBehind]) -> Markup {
     let columns = [
         Column::text(t!(cx, "Group")),
         Column::number(t!(cx, "Lag")),
@@ -266,10 +271,10 @@ fn groups_section(cx: &Locale, groups: &[GroupBehind]) -> Markup {
         Column::text(t!(cx, "Forecast")),
     ];
     let rows = html! {
-        @for GroupBehind { group, progress } in groups {
+        @for GroupBehind { group, progress, problem } in groups {
             tr id=(ui::row_id("group", group)) {
                 th scope="row" { (ui::group_link(group)) }
-                (progress_cells(cx, progress))
+                (progress::cells(cx, progress, problem.as_ref()))
             }
         }
     };
@@ -278,15 +283,6 @@ fn groups_section(cx: &Locale, groups: &[GroupBehind]) -> Markup {
             (heading(t!(cx, "Groups more than 1 minute behind"), urls::groups(), t!(cx, "All groups")))
             @if groups.is_empty() { p { (t!(cx, "No group is known to be more than 1 minute behind.")) } } @else { (ui::table("behind", &columns, None, rows)) }
         }
-    }
-}
-
-fn progress_cells(cx: &Locale, progress: &Progress) -> Markup {
-    let _: Option<(Lag, Forecast)> = None;
-    html! {
-        td.n { (cx.known(progress.lag.ms().map(|ms| cx.duration(ms)))) }
-        td.n.lo { (cx.known(progress.last_hour_ms.map(|ms| cx.signed_duration(ms)))) }
-        td { (cx.unknown()) }
     }
 }
 

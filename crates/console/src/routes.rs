@@ -148,15 +148,6 @@ impl Routes {
         self.operation(Method::POST, path, doc, StatusCode::CREATED, handler);
     }
 
-    /// Adds a POST operation of the API that changes nothing.
-    pub(crate) fn preview<I, O>(&mut self, path: &str, doc: Doc, handler: impl Handler<I, O>)
-    where
-        I: DeserializeOwned + JsonSchema + 'static,
-        O: Serialize + JsonSchema + 'static,
-    {
-        self.json(Method::POST, path, doc, handler).access = Access::Read;
-    }
-
     /// Adds a GET operation of the API whose handler builds the response.
     pub(crate) fn download<Q>(
         &mut self,
