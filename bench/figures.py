@@ -79,7 +79,7 @@ FIGURES += [
     Figure("tls-produce_cpu_s_gb", "… broker CPU", "s/GB", reach=0.5),
     Figure("tls-consume_mb_s", "TLS: catch-up read of the same", "MB/s", True, 1.2),
     Figure("tls-consume_cpu_s_gb", "… broker CPU", "s/GB", reach=0.5),
-    Figure("handshakes_per_s", "new TLS connections with P-256, of 1,000 scheduled", "/s", True),
+    Figure("handshakes_per_s", "new TLS connections with ECDSA, of 1,000 scheduled", "/s", True),
     Figure("handshakes_cpu_us", "… broker CPU for each", "µs"),
     Figure("handshakes_quiet_p99_ms", "… p99 of other clients without them", "ms"),
     Figure("handshakes_p99_ms", "… p99 of other clients with them", "ms"),

@@ -14,9 +14,9 @@ HANDSHAKES_PER_S = 1000
 
 
 def secure(broker):
-    """Adds an SSL listener with a P-256 certificate to a broker. Returns its port, and the path of the settings for clients."""
+    """Adds an SSL listener to a broker. Returns its port, and the path of the settings for clients."""
     home = broker.home / "security"
-    tools.use_of([yeoul_binary(), "security", "init", home])
+    tools.use_of([yeoul_binary(), "security", "init", home, "--curve", os.environ.get("CURVE", "P-256")])
     port = free_ports(3)[2]
     settings = broker.properties()
     broker.extra = {

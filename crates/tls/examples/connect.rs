@@ -63,7 +63,7 @@ fn exchange(config: &Arc<ClientConfig>, address: SocketAddr) -> io::Result<()> {
     stream.read_exact(&mut [0; 4])
 }
 
-/// Accepts each server with an ECDSA P-256 key. The broker rejects the handshake if it has another key.
+/// Accepts each server with an ECDSA key. The broker rejects the handshake if it has another key.
 #[derive(Debug)]
 struct AnyServer;
 
@@ -98,6 +98,6 @@ impl ServerCertVerifier for AnyServer {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        vec![SignatureScheme::ECDSA_NISTP256_SHA256]
+        vec![SignatureScheme::ECDSA_NISTP256_SHA256, SignatureScheme::ECDSA_NISTP384_SHA384]
     }
 }

@@ -1,4 +1,4 @@
-//! A small certificate authority, for `yeoul security init` and for tests. All keys are ECDSA P-256, whose handshakes are the cheapest.
+//! A small certificate authority, for `yeoul security init` and for tests. All keys are ECDSA keys.
 
 use std::ops::Range;
 use std::time::{Duration, SystemTime};
@@ -7,7 +7,7 @@ use config::ConfigError;
 use protocol::Secret;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose,
+    KeyUsagePurpose, SignatureAlgorithm,
 };
 use rustls::pki_types::ServerName;
 
@@ -16,6 +16,29 @@ use rustls::pki_types::ServerName;
 pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
     own: Issued,
+    curve: Curve,
+}
+
+/// The elliptic curve of new keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Curve {
+    /// Its handshakes need the least CPU time.
+    P256,
+    /// The default of `rcgen`. rustls regards the 256-bit curves as weakened.
+    P384,
+}
+
+impl Curve {
+    fn algorithm(self) -> &'static SignatureAlgorithm {
+        match self {
+            Curve::P256 => &rcgen::PKCS_ECDSA_P256_SHA256,
+            Curve::P384 => &rcgen::PKCS_ECDSA_P384_SHA384,
+        }
+    }
+
+    fn new_key(self) -> Result<KeyPair, ConfigError> {
+        KeyPair::generate_for(self.algorithm()).map_err(failed)
+    }
 }
 
 /// A certificate and its private key, both in PEM.
@@ -37,15 +60,15 @@ pub enum Purpose<'a> {
 }
 
 impl Authority {
-    /// Creates an authority with a new key. Its subject is `CN=<name>`.
-    pub fn new(name: &str, validity: Range<SystemTime>) -> Result<Authority, ConfigError> {
+    /// Creates an authority with a new key. Its subject is `CN=<name>`. All its keys use `curve`.
+    pub fn new(name: &str, curve: Curve, validity: Range<SystemTime>) -> Result<Authority, ConfigError> {
         let mut params = params(name, &[], validity)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        let key = new_key()?;
+        let key = curve.new_key()?;
         let own =
             Issued { certificate: params.self_signed(&key).map_err(failed)?.pem(), key: key.serialize_pem().into() };
-        Ok(Authority { issuer: Issuer::new(params, key), own })
+        Ok(Authority { issuer: Issuer::new(params, key), own, curve })
     }
 
     /// Returns the certificate and the key of the authority.
@@ -65,7 +88,7 @@ impl Authority {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = usages;
         params.use_authority_key_identifier_extension = true;
-        let key = new_key()?;
+        let key = self.curve.new_key()?;
         let certificate = params.signed_by(&key, &self.issuer).map_err(failed)?.pem();
         Ok(Issued { certificate, key: key.serialize_pem().into() })
     }
@@ -76,11 +99,6 @@ impl Issued {
     pub fn key_store(&self) -> Secret {
         [self.key.expose(), self.certificate.as_bytes()].concat().into()
     }
-}
-
-/// Names the curve, because the default of `rcgen` is P-384.
-fn new_key() -> Result<KeyPair, ConfigError> {
-    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(failed)
 }
 
 fn params(name: &str, hosts: &[String], validity: Range<SystemTime>) -> Result<CertificateParams, ConfigError> {

@@ -18,7 +18,7 @@ mod stream;
 mod trust;
 
 pub use acceptor::{Accepted, Acceptor, EMPTY_HELLO};
-pub use authority::{Authority, Issued, Purpose};
+pub use authority::{Authority, Curve, Issued, Purpose};
 pub use connector::Connector;
 pub use failure::Failure;
 pub use handshakes::Handshakes;

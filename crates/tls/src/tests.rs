@@ -26,7 +26,7 @@ fn past() -> Range<SystemTime> {
 }
 
 fn authority() -> Authority {
-    Authority::new("authority", current()).unwrap()
+    Authority::new("authority", Curve::P256, current()).unwrap()
 }
 
 fn node(authority: &Authority, hosts: &[&str]) -> Issued {
@@ -102,11 +102,15 @@ fn as_authority(params: &mut CertificateParams) {
 }
 
 #[test]
-fn an_authority_creates_keys_on_the_curve_p256() {
-    let ours = authority();
-    for issued in [ours.own(), &node(&ours, &["a"])] {
-        let key = KeyPair::from_pem(str::from_utf8(issued.key.expose()).unwrap()).unwrap();
-        assert_eq!(key.algorithm(), &rcgen::PKCS_ECDSA_P256_SHA256);
+fn an_authority_creates_all_keys_on_its_curve() {
+    for (curve, algorithm) in
+        [(Curve::P256, &rcgen::PKCS_ECDSA_P256_SHA256), (Curve::P384, &rcgen::PKCS_ECDSA_P384_SHA384)]
+    {
+        let authority = Authority::new("authority", curve, current()).unwrap();
+        for issued in [authority.own(), &node(&authority, &["localhost"])] {
+            let key = KeyPair::from_pem(str::from_utf8(issued.key.expose()).unwrap()).unwrap();
+            assert_eq!(key.algorithm(), algorithm);
+        }
     }
 }
 

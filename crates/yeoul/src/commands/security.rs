@@ -8,13 +8,14 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
 use config::{BrokerConfig, ConfigError, Properties};
 use data_encoding::HEXLOWER;
 use host::Host;
 use protocol::{Secret, Uuid};
 use quorum::Formatting;
-use tls::{Authority, Purpose};
+use tls::{Authority, Curve, Purpose};
 
 use super::storage::scram_credential;
 use crate::failure::Failure;
@@ -64,6 +65,13 @@ struct InitArgs {
     /// Days until the certificates of the nodes and the client expire
     #[arg(long, default_value_t = 825, value_parser = clap::value_parser!(u32).range(1..=i64::from(AUTHORITY_DAYS)))]
     days: u32,
+    /// Elliptic curve of the keys. P-384 is stronger; P-256 needs less CPU time for each new connection
+    #[arg(long, default_value = "P-384", value_parser = curves())]
+    curve: Curve,
+}
+
+fn curves() -> impl TypedValueParser<Value = Curve> {
+    PossibleValuesParser::new(["P-256", "P-384"]).map(|name| if name == "P-256" { Curve::P256 } else { Curve::P384 })
 }
 
 /// Writes the files, formats the log directories, and prints the next commands.
@@ -76,7 +84,7 @@ pub fn run(args: &SecurityArgs) -> Result<(), Failure> {
         user: args.user.clone(),
         password: HEXLOWER.encode(&random(&host)),
     };
-    let files = files(&host, &plan, args.days).map_err(Failure::failed)?;
+    let files = files(&host, &plan, args.curve, args.days).map_err(Failure::failed)?;
     check_absent(
         files.iter().map(|(path, _)| path.clone()).chain(plan.nodes.iter().map(|node| plan.data(node).into())),
     )?;
@@ -95,12 +103,12 @@ fn random(host: &Host) -> [u8; 16] {
 }
 
 /// Returns the path and the content of each file.
-fn files(host: &Host, plan: &Plan, days: u32) -> Result<Vec<(PathBuf, Secret)>, ConfigError> {
+fn files(host: &Host, plan: &Plan, curve: Curve, days: u32) -> Result<Vec<(PathBuf, Secret)>, ConfigError> {
     // The clock of another machine can be behind.
     let validity = |days: u32| SystemTime::now() - DAY..SystemTime::now() + DAY * days;
     // Libraries search a trust store by name, and some try only the first authority with that name.
     let name = format!("Yeoul certificate authority {}", HEXLOWER.encode(&random(host)[..8]));
-    let authority = Authority::new(&name, validity(AUTHORITY_DAYS))?;
+    let authority = Authority::new(&name, curve, validity(AUTHORITY_DAYS))?;
     let trusted = Secret::from(authority.own().certificate.as_str());
     let root = Path::new(&plan.directory);
     let mut files = vec![
