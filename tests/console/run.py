@@ -15,6 +15,9 @@ pages
 safety
 logins
 groups
+listener
+changes
+cluster
 dashboards
 """.split()
 

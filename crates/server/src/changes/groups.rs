@@ -139,10 +139,13 @@ fn is_reset(log: &ChangeLog, peer: &Peer, moves: &BTreeMap<&str, Move>) -> bool 
     count < FORWARD_COMMITS_MAX && !moves.values().any(|it| it.has_leader_epoch)
 }
 
-/// Notes a new member of a group, if it is the first one of its application.
+/// Notes a new member of a group, if it is the first one of its application. A random client id names no application.
 pub(crate) fn note_join(broker: &Broker, group: &str, client_id: &str) {
     let Some(log) = broker.changes.as_ref().filter(|_| group.len() <= GROUP_BYTES_MAX) else { return };
-    let application = shortened(application_of(client_id));
+    let application = shortened(sample::application_name(client_id));
+    if application.is_empty() {
+        return;
+    }
     let fingerprint = [group, &application].map(|name| crc32c::crc32c(name.as_bytes()));
     let mut known = log.applications.lock();
     if known.len() >= APPLICATIONS_MAX {
@@ -152,19 +155,4 @@ pub(crate) fn note_join(broker: &Broker, group: &str, client_id: &str) {
         let event = Event::ApplicationJoined { group: group.to_owned(), application };
         log.notes.lock().add(Change { time_ms: log.clock.now_ms(), by: None, event }, None);
     }
-}
-
-/// Removes the counters and random ids that clients append for each instance.
-pub(super) fn application_of(client_id: &str) -> &str {
-    let is_instance = |part: &str| {
-        part.bytes().all(|byte| byte.is_ascii_hexdigit())
-            && (part.len() >= 8 || part.bytes().any(|it| it.is_ascii_digit()))
-    };
-    let mut name = client_id;
-    while let Some((start, _)) =
-        name.rsplit_once(['-', '_', '.']).filter(|(start, end)| !start.is_empty() && is_instance(end))
-    {
-        name = start;
-    }
-    name
 }

@@ -5,7 +5,6 @@ use protocol::messages::{
 };
 use quorum::PastBatch;
 
-use super::groups::application_of;
 use super::notes::{Author, Target, merge};
 use super::*;
 
@@ -133,11 +132,4 @@ fn joins_and_commits_do_not_displace_other_changes() {
     assert_eq!(merge(&[], &[&notes]).len(), 2 + 25 + 100);
     notes.retract_commits(1);
     assert_eq!(merge(&[], &[&notes]).len(), 2 + 100);
-}
-
-#[test]
-fn the_instances_of_an_application_have_one_name() {
-    let ids = ["report-job", "report-job-12", "report-job-3f2b8c1e-9a4d-4c6b-8e2f-0123456789ab"];
-    assert_eq!(ids.map(application_of), ["report-job"; 3]);
-    assert_eq!(["12", "", "news-feed"].map(application_of), ["12", "", "news-feed"]);
 }
