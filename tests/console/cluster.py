@@ -11,7 +11,7 @@ from broker import NIGHTLY, check
 from changes import TOPIC, alter, commit, expect_once, listed
 from clusters import BROKER, CONTROLLER, Cluster
 from guarded import Client, acl, add_logins, errors_in, expect
-from web import Browser, add_console, wait_for_console
+from web import Browser, add_console, basic, wait_for_console
 from wire import Closed, framed, read_answer, whole_request
 
 INSPECT, CLIENT_ID = 29095, b"yeoul-inspection"
@@ -35,7 +35,7 @@ def envelope(user, api, version, fields):
 def incarnation_of_broker_2(cluster):
     """Reads the metadata log, which only the controller listener offers."""
     partition = {"current_leader_epoch": cluster[1].quorum()["leader_epoch"], "last_fetched_epoch": 0, "partition_max_bytes": 1 << 20}
-    response = cluster[1].ask("Fetch", 12, {"topics": [{"topic": "__cluster_metadata", "partitions": [partition]}]}, CONTROLLER)
+    response = cluster[1].ask("Fetch", 17, {"topics": [{"topic_id": f"{1:032}", "partitions": [partition]}]}, CONTROLLER)
     return re.findall(rb"\x01\0[\x02-\x04]\0\0\0\x02\0(.{16})", response["responses"][0]["partitions"][0]["records"], re.DOTALL)[-1]
 
 
@@ -99,6 +99,15 @@ def a_remote_request_has_the_permissions_of_its_viewer(cluster):
     check(found == ("User:bob", "10.1.2.3", "User:ANONYMOUS"), f"the audit trail has {entry}")
 
 
+def the_console_reaches_the_leader_on_another_broker(cluster):
+    alice = Browser(cluster[2], basic("alice"))
+    alice.api("/topics/orders/messages", "POST", {"value": "through broker 2"}, 201)
+    shown = json.dumps(alice.api("/topics/orders/messages"))
+    check('"remote"' in shown and '"through broker 2"' in shown, f"the messages are {shown}")
+    alice.api("/topics/orders", "DELETE")
+    expect_once(cluster[3], type="topic_deleted", topic="orders", by="User:alice")
+
+
 def a_silent_broker_is_named(cluster):
     expect_once(cluster[2], type="broker_restarted", broker=3)
     cluster.until(lambda: listed(cluster[2])["silent_brokers"] == [], "all brokers answer")
@@ -125,7 +134,7 @@ def apache_kafka_receives_no_private_request(home):
 
 def run(suite):
     checks = [a_controller_has_only_a_note, each_broker_shows_all_changes_once, only_a_broker_can_name_a_viewer,
-              a_remote_request_has_the_permissions_of_its_viewer, a_silent_broker_is_named]
+              a_remote_request_has_the_permissions_of_its_viewer, the_console_reaches_the_leader_on_another_broker, a_silent_broker_is_named]
     with tempfile.TemporaryDirectory(prefix="yeoul-console-cluster-") as home:
         cluster = Cluster(f"{home}/own", (CONTROLLER, BROKER, BROKER), ["yeoul"] * 3, {"broker.heartbeat.interval.ms": 100})
         for node in cluster.nodes:

@@ -3,6 +3,7 @@
 import contextlib
 import hashlib
 import http.client
+import os
 import re
 import socket
 import ssl
@@ -12,7 +13,7 @@ import time
 from pathlib import Path
 from types import SimpleNamespace
 
-from broker import NIGHTLY, START_SECONDS_MAX, Broker, check, free_ports, lists_a_broker, wait_until, yeoul_binary
+from broker import NIGHTLY, REPOSITORY, START_SECONDS_MAX, Broker, check, free_ports, lists_a_broker, wait_until, yeoul_binary
 from guarded import Client
 from web import SECONDS_MAX, Browser, add_console, basic, console_broker
 
@@ -27,9 +28,10 @@ def yeoul(*words):
 
 
 @contextlib.contextmanager
-def server(log, last_line, *words):
+def server(log, last_line, *words, **variables):
     """Runs `yeoul server`, and returns its output up to a text."""
-    with open(log, "wb") as out, subprocess.Popen([yeoul_binary(), "server", *map(str, words)], stdout=out, stderr=out) as process:
+    command = [yeoul_binary(), "server", *map(str, words)]
+    with open(log, "wb") as out, subprocess.Popen(command, env=os.environ | variables, stdout=out, stderr=out) as process:
         try:
             wait_until(lambda: last_line in log.read_text() or process.poll() is not None, START_SECONDS_MAX, f"the broker prints {last_line!r}")
             check(process.poll() is None, f"the broker exited: {log.read_text()}")
@@ -68,6 +70,14 @@ def metrics_work_without_a_console(home):
         with broker:
             statuses = [Browser(broker).request("GET", path).status for path in ("/", "/api/v1/changes", "/metrics", "/health/live")]
             check(statuses == [status, status, 200, 200], f"{name}: the statuses are {statuses}")
+
+
+def the_compose_example_has_a_login(home):
+    port = consecutive_ports(4)
+    page = re.sub(r":(909\d)", lambda found: f":{int(found[1]) - 9092 + port}", (REPOSITORY / "docs" / "console.md").read_text())
+    variables = dict(re.findall(r'^ +(KAFKA_\w+): "?(.+?)"?$', page, re.MULTILINE))
+    with server(home / "compose.log", f"Console: http://localhost:{port + 3}", "--port", port, "--data", home / "compose", "--environment", **variables):
+        Browser(SimpleNamespace(http_port=port + 3)).sign_in("admin", "CHOOSE-ONE").api("/changes")
 
 
 def stalled_post(broker, length=100):
@@ -155,7 +165,7 @@ def run(suite):
             suite.step(f"listener: {action.__name__.replace('_', ' ')}", action, argument)
     with tempfile.TemporaryDirectory(prefix="yeoul-listener-") as home:
         steps(Path(home), the_default_port_is_used_unless_it_is_taken, a_taken_port_does_not_stop_the_broker, metrics_work_without_a_console,
-              security_init_gives_a_login_over_https)
+              the_compose_example_has_a_login, security_init_gives_a_login_over_https)
     with console_broker(SCRAM, has_logins=True) as broker:
         steps(broker, failed_logins_look_alike_and_are_counted, a_new_password_ends_sessions, a_flood_leaves_room_for_metrics)
         if NIGHTLY:
