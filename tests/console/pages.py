@@ -10,8 +10,8 @@ import tempfile
 from pathlib import Path
 
 from batch import batch, record
-from broker import check, wait_until, yeoul_binary
-from clusters import Cluster
+from broker import NIGHTLY, check, wait_until, yeoul_binary
+from clusters import BROKER, CONTROLLER, Cluster
 from guarded import Client
 from members import commit
 from web import SECONDS_MAX, Browser, add_console, console_broker, wait_for_console
@@ -52,9 +52,10 @@ def copied_programs_work():
         shell, python = ([code.characters() for code in block.all("code")] for block in blocks[:2])
         environment = {**os.environ, "PATH": f"{Path(yeoul_binary()).parent}:{os.environ['PATH']}"}
         for producer in (["sh", "-c", shell[0]], [sys.executable, "-c", python[1]]):
-            subprocess.run(producer, env=environment, check=True, timeout=SECONDS_MAX)
+            subprocess.run(producer, env=environment, check=True, stderr=subprocess.DEVNULL, timeout=SECONDS_MAX)
         for consumer in (["sh", "-c", "exec " + shell[1]], [sys.executable, "-u", "-c", python[2]]):
-            with subprocess.Popen(["timeout", str(SECONDS_MAX), *consumer], env=environment, stdout=subprocess.PIPE, text=True) as process:
+            with subprocess.Popen(["timeout", str(SECONDS_MAX), *consumer], env=environment, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL,
+                                  text=True) as process:
                 lines = [process.stdout.readline(), process.stdout.readline()]
                 process.terminate()
             check(lines == ["hello\n"] * 2, f"{consumer} printed {lines}")
@@ -170,6 +171,24 @@ def a_cluster_names_missing_brokers():
             cluster.kill()
 
 
+def failures_that_the_metadata_hides():
+    with tempfile.TemporaryDirectory(prefix="yeoul-console-") as home:
+        cluster = Cluster(home, [CONTROLLER, BROKER, BROKER], ["yeoul"] * 3, {"broker.session.timeout.ms": 600_000})
+        controller, broker, other = map(add_console, cluster.nodes)
+        with cluster:
+            cluster.create_topic("orders", [[2], [3], [3]])
+            Browser(controller).get("/", 503).says("only a controller")
+            browser = Browser(broker)
+            page_with(browser, "/", "No problems")
+            other.pause()
+            page_with(browser, "/", "Broker 3 does not answer. Figures of 2 partitions").says("No known problems")
+            check(browser.api("/brokers")["silent_brokers"][0]["broker"] == 3, "the API names the broker")
+            other.resume()
+            page_with(browser, "/", "No problems")
+            controller.kill()
+            page_with(browser, "/", "No active controller answers").says("No known problems")
+
+
 def starting_page(node):
     try:
         return Browser(node).get("/", 503).text
@@ -190,3 +209,5 @@ def run(suite):
         suite.step("browsers cache the assets until they change", assets_are_cached_by_their_revision, broker)
     suite.step("the commands and the Python programs of the first page work", copied_programs_work)
     suite.step("a cluster shows its start, its controllers and a broker that is down", a_cluster_names_missing_brokers)
+    if NIGHTLY:
+        suite.step("the overview names a silent broker and a missing controller", failures_that_the_metadata_hides)

@@ -66,7 +66,8 @@ async fn gather(cx: Context, _: NoInput) -> Result<BrokerList> {
     })
 }
 
-async fn quorum(cx: &Context) -> Option<QuorumState> {
+/// Returns the state of the controllers, or `None` if no active controller answers in time.
+pub(crate) async fn quorum(cx: &Context) -> Option<QuorumState> {
     let log = TopicData {
         topic_name: "__cluster_metadata".to_owned(),
         partitions: vec![PartitionData { partition_index: 0 }],
@@ -205,11 +206,13 @@ fn role_cell(cx: &Locale, controller: Option<&Controller>) -> Markup {
     }
 }
 
+pub(crate) fn no_controller(cx: &Locale) -> Markup {
+    t!(cx, "No active controller answers. Topics and leaders cannot change until most controllers run.")
+}
+
 fn redundancy(cx: &Context, list: &BrokerList) -> Markup {
     match list.controllers.as_deref() {
-        None if cx.may_describe_cluster() => html! {
-            span.warning { (t!(cx, "No active controller answers. Topics and leaders cannot change until most controllers run.")) }
-        },
+        None if cx.may_describe_cluster() => html! { span.warning { (no_controller(cx)) } },
         None | Some([_]) if list.brokers.len() == 1 => t!(cx, "With one broker, each message has one copy."),
         None => html! {},
         Some([only]) => {

@@ -124,18 +124,38 @@ mod tests {
         }
     }
 
-    fn used_sentences() -> BTreeSet<String> {
-        let mut sentences = BTreeSet::new();
+    /// Returns the key of each call of `t!` and `tn!`, with the names of its arguments.
+    fn calls() -> Vec<(String, BTreeSet<String>)> {
+        let mut calls = Vec::new();
         for code in sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src")) {
             for (at, _) in code.match_indices("!(") {
-                match code[..at].rsplit(|c: char| !c.is_alphanumeric() && c != '_').next() {
-                    Some("t") => sentences.insert(literal(&code[at..]).0),
-                    Some("tn") => sentences.insert(literal(literal(&code[at..]).1).0),
-                    _ => false,
+                let ((sentence, rest), count) = match last_word(&code[..at]) {
+                    "t" => (literal(&code[at..]), None),
+                    "tn" => (literal(literal(&code[at..]).1), Some("n")),
+                    _ => continue,
                 };
+                calls.push((sentence, argument_names(rest).into_iter().chain(count).map(str::to_owned).collect()));
             }
         }
-        sentences
+        calls
+    }
+
+    fn last_word(code: &str) -> &str {
+        code.rsplit(|c: char| !c.is_alphanumeric() && c != '_').next().unwrap_or_default()
+    }
+
+    /// Returns the words before ` = `, up to the parenthesis that ends the call.
+    fn argument_names(code: &str) -> Vec<&str> {
+        let mut depth = 1;
+        let end = code.find(|character| {
+            depth += i32::from(character == '(') - i32::from(character == ')');
+            depth == 0
+        });
+        code[..end.unwrap()].match_indices(" =").map(|(at, _)| last_word(&code[..at])).collect()
+    }
+
+    fn used_sentences() -> BTreeSet<String> {
+        calls().into_iter().map(|(sentence, _)| sentence).collect()
     }
 
     fn placeholders(sentence: &str) -> BTreeSet<&str> {
@@ -161,6 +181,13 @@ mod tests {
     fn a_translation_has_the_placeholders_of_its_sentence() {
         for (english, korean) in TABLES.into_iter().flatten() {
             assert_eq!(placeholders(english), placeholders(korean), "{english}");
+        }
+    }
+
+    #[test]
+    fn each_placeholder_has_an_argument() {
+        for (sentence, names) in calls() {
+            assert!(placeholders(&sentence).iter().all(|name| names.contains(*name)), "{sentence}: {names:?}");
         }
     }
 

@@ -46,11 +46,6 @@ impl Tone {
     }
 }
 
-/// Returns a box with a short text.
-pub(crate) fn note(tone: Tone, text: Markup) -> Markup {
-    html! { div class=(tone.and("note")) { (text) } }
-}
-
 /// Returns an item for `<dl class="figures">`.
 pub(crate) fn figure(label: impl Render, value: impl Render, more: Option<Markup>, drawing: Option<Markup>) -> Markup {
     html! {
