@@ -177,7 +177,7 @@ def failures_that_the_metadata_hides():
         controller, broker, other = map(add_console, cluster.nodes)
         with cluster:
             cluster.create_topic("orders", [[2], [3], [3]])
-            Browser(controller).get("/", 503).says("only a controller")
+            Browser(controller).get("/", 403).says("only a controller")
             browser = Browser(broker)
             page_with(browser, "/", "No problems")
             other.pause()
