@@ -2,6 +2,10 @@
 
 /// English sentences with their translations.
 pub(crate) const TEXTS: &[(&str, &str)] = &[
+    ("No group reads this topic.", "이 토픽을 읽는 그룹이 없습니다."),
+    ("Reads from", "읽는 위치"),
+    ("disk", "디스크"),
+    ("memory", "메모리"),
     ("about {duration}", "약 {duration}"),
     ("no committed offset", "커밋된 오프셋 없음"),
     ("messages have no timestamp", "메시지에 타임스탬프 없음"),
