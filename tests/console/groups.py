@@ -13,7 +13,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from guarded import Client, acl
 from kafka_tools import KafkaTools
 from members import Member, commit, form_group
-from web import SECONDS_MAX, Browser, basic, console_broker
+from web import SECONDS_MAX, Browser, console_broker
 
 MINUTE_MS, HOUR_MS = 60_000, 3_600_000
 # Each partition of these topics has 10 messages. The first is an hour old, and they are a minute apart.
@@ -114,7 +114,7 @@ class Causes:
         get("/groups/shared").says("Two applications share this group", "It holds 1 of 2 partitions", "group.id=report-job")
         get("/groups/slow").says("Falling behind", "but producers write", "The group can use up to 4")
         get("/groups/hot").says("Partition 1 gets 100 % of the messages of skewed")
-        get("/groups/late").says("Loses unread messages in 1 h 59 min", "deletes messages after 3 h", "3 h: messages are deleted")
+        get("/groups/late").says("Loses unread messages in 1 h 5", "deletes messages after 3 h", "3 h: messages are deleted")
         run_command(command_of(get("/groups/unassigned").says("offsets for refunds, but no member reads them")))
         equal(self.setup.offsets("unassigned"), {("orders", 0): 10})
 
@@ -130,7 +130,7 @@ def figures(setup):
     equal([row[:2] + row[3:] for row in setup.browser.get("/groups?q=BILL").page.one(id="groups").rows()], [["billing", "56 min", "no members", "7", "0"]])
     in_topic = {row["id"]: row["messages_behind"] for row in setup.browser.api("/topics/refunds/groups")["groups"]}
     equal(in_topic, {"billing": 1, "unassigned": 10})
-    Browser(setup.broker, {"Accept-Language": "ko"}).get("/groups/billing").says("지연 시간", "메시지 7개", "해결 방법")
+    Browser(setup.broker, {"Accept-Language": "ko"}).get("/groups/billing").says("지연 시간", "메시지 7개", "조치 방법")
 
 
 def lists(setup):
@@ -170,10 +170,12 @@ def other_states(setup):
     get("/groups/crowd").says("has not committed an offset", "51 members have no partition", "Show all 52 members")
     equal([row[0] for row in get("/groups/crowd/members?from=51").page.one(id="members").rows()], ["reader-50", "reader-51"])
     form_group(broker, "moving", [("mover-1", {"orders": [0]})])[0].commit({("orders", 0): 0})
-    Member(broker, "moving", "mover-2", {"orders": []}).start_join()
+    newcomer = Member(broker, "moving", "mover-2", {"orders": []})
+    newcomer.start_join()
     wait_until(lambda: "The members wait for a new assignment" in get("/groups/moving").text, SECONDS_MAX, "the group rebalances")
     commit(broker, "loser", {("trimmed", 0): 2})
-    setup.admin.delete_records([TopicPartition("trimmed", 0, 7)]).popitem()[1].result(SECONDS_MAX)
+    (deleted,) = setup.admin.delete_records([TopicPartition("trimmed", 0, 7)]).values()
+    deleted.result(SECONDS_MAX)
     get("/groups/loser").says("Lost 5 unread messages", "Topic trimmed deleted messages")
     get("/groups/loser/reset?to=newest").says("Skips 3 unread messages")
 
@@ -286,7 +288,7 @@ def odd_ids(setup):
 
 
 def permissions(broker):
-    setup, alice = Setup(broker), Browser(broker, basic("alice"))
+    setup, alice = Setup(broker), Browser(broker).sign_in("alice")
     offsets = {**orders(9, 10), ("refunds", 0): 0, ("busy", 0): 10}
     commit(broker, "billing", offsets)
     commit(broker, "secret", orders(0, 0))

@@ -8,7 +8,7 @@ from wire import Connection
 
 SECONDS_MAX = 60
 SESSION_MS = 1_800_000
-MEMBER_ID_REQUIRED = 79
+REBALANCE_IN_PROGRESS, MEMBER_ID_REQUIRED = 27, 79
 
 
 def text(value):
@@ -81,17 +81,22 @@ class Member:
         request = {**commit_request(self.group, offsets), "member_id": self.id, "generation_id_or_member_epoch": self.generation}
         check_commit(self.connection.ask("OffsetCommit", 8, request))
 
-    def leave(self):
-        self.connection.ask("LeaveGroup", 2, {"group_id": self.group, "member_id": self.id})
-        self.connection.close()
+    def must_rejoin(self):
+        request = {"group_id": self.group, "generation_id": self.generation, "member_id": self.id}
+        return self.connection.ask("Heartbeat", 3, request)["error_code"] == REBALANCE_IN_PROGRESS
 
 
 def form_group(broker, group, clients, protocol_type="consumer"):
     """Makes a stable group from [(client id, {topic: indexes})], and returns its members."""
-    # The coordinator waits for each member that has received an id.
-    members = [Member(broker, group, client_id, partitions, protocol_type) for client_id, partitions in clients]
-    for member in members:
-        member.start_join()
+    first, *others = members = [Member(broker, group, client_id, partitions, protocol_type) for client_id, partitions in clients]
+    first.start_join()
+    if others:
+        # The first rebalance waits for nobody. The second waits for each member that has received an id.
+        first.generation = first.connection.receive()["generation_id"]
+        for member in others:
+            member.start_join()
+        wait_until(first.must_rejoin, SECONDS_MAX, f"{group} rebalances")
+        first.start_join()
     for member in members:
         joined = member.connection.receive()
         check(joined["error_code"] == 0, f"JoinGroup failed: {joined}")

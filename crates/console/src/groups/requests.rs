@@ -76,7 +76,11 @@ pub(super) async fn member_count(cx: &Context) -> Result<usize> {
     }
     // DescribeGroups does not find the groups of KIP-848.
     let request = ConsumerGroupDescribeRequest { group_ids: request.groups, ..Default::default() };
-    let group = ask_coordinator(cx, &request).await?.groups.pop();
+    let group = match cx.inspector().send_to_coordinator(cx.viewer(), cx.name(), &request).await {
+        // A coordinator that does not support this request has no such groups.
+        Err(SendError::Rejected { .. }) => None,
+        response => response.map_err(|error| unanswered(cx, &error))?.groups.pop(),
+    };
     let group = group.filter(|group| group.error_code != ErrorCode::UnsupportedVersion.code());
     let group = group.ok_or_else(|| not_found(cx))?;
     check(cx, Some(group.error_code)).map(|()| group.members.len())
