@@ -18,6 +18,7 @@ groups
 listener
 changes
 cluster
+topics
 dashboards
 """.split()
 

@@ -188,6 +188,8 @@ async fn delete(cx: Context, input: Input) -> Result<MessageDeletion> {
         let reasons = reasons(&cx, &effects.loss.unavailable);
         return Err(Error::unavailable(html! { b { (t!(cx, "No messages were deleted.")) } (reasons) }));
     }
+    // The request names the topic, and finding the effects takes time.
+    find_previewed(&cx, Some(&effects.topic_id))?;
     let failures = delete_records(&cx, &topic, &effects.offsets).await;
     if !failures.is_empty() {
         let reasons = reasons(&cx, &unavailable(&failures));
@@ -237,6 +239,10 @@ async fn show(cx: Context, query: Query) -> Result<Response> {
     let topic = find(&cx)?;
     let (content, status) = match ui::obstacle(&cx, &[(Operation::Delete, ResourceType::Topic, &topic.name)]) {
         Some(obstacle) => (obstacle, StatusCode::OK),
+        // The first page proposes nothing, so that one click cannot delete all messages.
+        None if cx.here().query().is_empty() && check_topic(&cx, &topic).is_ok() => {
+            (choice(&cx, &query, None), StatusCode::OK)
+        }
         None => match plan(cx.clone(), query.clone()).await {
             Ok(deletion) => (html! { (choice(&cx, &query, None)) (confirmation(&cx, &deletion)) }, StatusCode::OK),
             Err(error) if error.field.is_some() => (choice(&cx, &query, Some(&error)), error.status),

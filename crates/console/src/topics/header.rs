@@ -8,8 +8,19 @@ use sample::{Health, Retention, Traffic};
 use crate::prelude::*;
 
 pub(super) fn routes(routes: &mut Routes) {
-    let get = |cx: Context, _: NoInput| async move { header(&cx).await };
     routes.json(Method::GET, "/topics/{name}", Doc("getTopic", "Returns the figures of a topic."), get);
+}
+
+#[derive(Serialize, JsonSchema)]
+struct TopicFigures {
+    #[serde(flatten)]
+    topic: Header,
+    #[serde(flatten)]
+    freshness: Freshness,
+}
+
+async fn get(cx: Context, _: NoInput) -> Result<TopicFigures> {
+    Ok(TopicFigures { topic: header(&cx).await?, freshness: Freshness::of(&*cx.sample().await?) })
 }
 
 /// The figures of a topic. A figure is null if it is unknown.

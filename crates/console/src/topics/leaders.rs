@@ -115,7 +115,8 @@ pub(super) fn only<T>(cx: &Context, results: impl IntoIterator<Item = T>) -> Res
     results.into_iter().next().ok_or_else(|| unanswered(cx, plain(&t!(cx, "the response is empty"))))
 }
 
-/// Sorts items by the current leader of their partition, and notes the partitions without a leader.
+/// Sorts items by the current leader of their partition, and notes the partitions without a leader. The image keeps a fenced broker
+/// as the leader of a partition with one replica.
 pub(super) fn by_leader<T>(
     cx: &Context,
     topic: &Topic,
@@ -126,7 +127,11 @@ pub(super) fn by_leader<T>(
     let current = image.topics.by_id(topic.id);
     let mut by_leader = BTreeMap::<_, Vec<_>>::new();
     for (partition, item) in items {
-        match current.and_then(|topic| topic.partition(partition)).map(|found| found.leader).filter(|id| *id >= 0) {
+        match current
+            .and_then(|topic| topic.partition(partition))
+            .map(|found| found.leader)
+            .filter(|id| image.cluster.is_active(*id))
+        {
             Some(leader) => by_leader.entry(leader).or_default().push((partition, item)),
             None => drop(failures.insert(partition, Failure { broker: None, error: None })),
         }

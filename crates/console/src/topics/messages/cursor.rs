@@ -24,9 +24,9 @@ impl Cursor {
         match self {
             Cursor::Offsets(offsets) => {
                 put(&mut bytes, 0);
-                let mut previous = (0, 0);
+                let mut previous = (0_i32, 0);
                 for (partition, offset) in offsets {
-                    put(&mut bytes, i64::from(partition - previous.0));
+                    put(&mut bytes, i64::from(*partition) - i64::from(previous.0));
                     put(&mut bytes, offset.wrapping_sub(previous.1));
                     previous = (*partition, *offset);
                 }

@@ -15,13 +15,13 @@ use protocol::records::{BatchBuilder, Header};
 
 use self::draft::{Draft, Fields};
 use super::header::{check_partition, find, find_previewed, parse_partition};
-use super::leaders::{CHANGE_TIMEOUT_MS, check, only, unanswered};
+use super::leaders::{CHANGE_TIMEOUT_MS, Failures, by_leader, check, only, reasons, unanswered, unavailable};
 use super::messages::{is_internal, partition_for_key, read_one};
 use crate::prelude::*;
 
 /// The limit for the key, the value and the headers of a message that is produced again.
 const COPY_BYTES_MAX: usize = 8 << 20;
-/// A request has at most this many headers, because each needs far more memory than its text.
+/// A form has at most this many headers, because each needs far more memory than its text.
 const HEADERS_MAX: usize = 10_000;
 const ACKS_ALL: i16 = -1;
 
@@ -146,8 +146,9 @@ async fn original(cx: &Context, topic: &Arc<Topic>, Place { partition, offset }:
 /// Chooses like Kafka's producer: by the key, and without a key any partition that has a leader.
 fn choose_partition(cx: &Context, topic: &Topic, requested: Option<i32>, draft: &Draft) -> Result<i32> {
     let any = || {
+        let cluster = cx.inspector().image().cluster;
         let led: Vec<i32> =
-            topic.partitions().filter(|(_, found)| found.leader >= 0).map(|(number, _)| number).collect();
+            topic.partitions().filter(|(_, found)| cluster.is_active(found.leader)).map(|(number, _)| number).collect();
         let draw = cx.inspector().host().random.next_u64() as usize;
         led.get(draw % led.len().max(1)).copied().unwrap_or(0)
     };
@@ -157,6 +158,11 @@ fn choose_partition(cx: &Context, topic: &Topic, requested: Option<i32>, draft: 
 
 /// Returns the offset of the new message.
 async fn produce(cx: &Context, topic: &Topic, index: i32, draft: &Draft) -> Result<i64> {
+    let mut failures = Failures::new();
+    if by_leader(cx, topic, [(index, ())], &mut failures).is_empty() {
+        let text = html! { b { (t!(cx, "The message was not produced.")) } (reasons(cx, &unavailable(&failures))) };
+        return Err(Error::kafka(ErrorCode::LeaderNotAvailable, text));
+    }
     let builder = BatchBuilder::new(0, Compression::None);
     let batch = builder.append(cx.now_ms, draft.key.as_deref(), draft.value.as_deref(), &draft.headers).build();
     let partition_data = vec![PartitionProduceData { index, records: batch.into() }];
