@@ -13,7 +13,7 @@ from pathlib import Path
 
 from broker import NIGHTLY, check, wait_until, yeoul_binary
 from clusters import Cluster
-from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic, OffsetSpec
 from guarded import PREFIXED, Client, acl
 from kafka.partitioner import murmur2
@@ -45,7 +45,6 @@ class Topics:
     def __init__(self, broker, browser):
         self.broker, self.browser, self.settings = broker, browser, {"bootstrap.servers": broker.bootstrap, "log_level": 2}
         self.admin = AdminClient(self.settings)
-        self.consumer = Consumer({**self.settings, "group.id": "checks", "enable.auto.commit": False, "enable.partition.eof": True, "fetch.wait.max.ms": 5})
 
     def create(self, name, partitions=1, **configs):
         topic = NewTopic(name, partitions, 1, config={key.replace("_", "."): value for key, value in configs.items()})
@@ -72,12 +71,13 @@ class Topics:
 
     def consume(self, topic, partition=0):
         """Returns (key, value, headers) of all messages of a partition."""
-        self.consumer.assign([TopicPartition(topic, partition, OFFSET_BEGINNING)])
+        consumer = Consumer({**self.settings, "group.id": "checks", "enable.auto.commit": False, "enable.partition.eof": True, "fetch.wait.max.ms": 5})
+        consumer.assign([TopicPartition(topic, partition, 0)])
         messages = []
-        while (message := self.consumer.poll(SECONDS_MAX)) is not None and not message.error():
+        while (message := consumer.poll(SECONDS_MAX)) is not None and not message.error():
             messages.append((message.key(), message.value(), message.headers() or []))
         check(message is not None and message.error().code() == KafkaError._PARTITION_EOF, f"consuming {topic} failed")
-        self.consumer.unassign()
+        consumer.close()
         return messages
 
     def commit(self, group, topic, offset):
@@ -256,7 +256,6 @@ def compaction(topics):
     topics.append("latest", [(now_ms, b"last", b"rolls the segment")])
     wait_until(lambda: topics.values("latest", pages_max=1) == ["rolls the segment", "1999", "stays"], SECONDS_MAX, "the page shows the compacted topic", 0.1)
     same(topics.values("latest", start="offset", offset=5, limit=1), ["1999", "rolls the segment"])
-    topics.browser.get("/topics/latest/delete-messages").says("This topic is only compacted.")
 
 
 def settings(topics):
@@ -304,6 +303,7 @@ def deleting_messages(topics):
     topics.append("logs", [(20_000, None, b"after the preview")])
     browser.submit(preview, "Delete 7 messages")
     same(topics.values("logs"), ["after the preview"])
+    browser.get("/topics/scripted/delete-messages").says("This topic is only compacted.")
 
 
 def deleting(topics):
@@ -416,7 +416,7 @@ def kafka_tools(topics):
     """Kafka's tools accept the words of the shown commands."""
     topics.create("jvm.tools")
     topics.append("jvm.tools", [(1000, None, b"old")])
-    calls = [("kafka.admin.ConfigCommand", "/settings/cleanup.policy?value=compact,delete"), ("org.apache.kafka.tools.TopicCommand", "/delete")]
+    calls = [("org.apache.kafka.tools.ConfigCommand", "/settings/cleanup.policy?value=compact,delete"), ("org.apache.kafka.tools.TopicCommand", "/delete")]
     properties = topics.broker.home / "client.properties"
     properties.write_text(LOGIN)
     with KafkaTools() as tools:
@@ -460,7 +460,6 @@ STEPS = [
     ("binary, large and null values are shown, downloaded and produced again exactly", contents),
     ("a consumer receives the produced key, value and headers", producing),
     ("messages of transactions have their outcome, and internal topics are decoded", transactions),
-    ("pages skip the gaps of a compacted topic", compaction),
     ("a setting changes as its preview and its command say", settings),
     ("deleting messages removes exactly the previewed offsets", deleting_messages),
     ("deleting a topic removes only the previewed topic", deleting),
@@ -470,6 +469,7 @@ STEPS = [
     ("the log has no value of a message", no_value_in_the_log),
 ]
 NIGHTLY_STEPS = [
+    ("pages skip the gaps of a compacted topic", compaction),
     ("pages of 2,500 partitions list each message once", many_partitions),
     ("a batch that inflates beyond the limit is named, and its neighbours are shown", inflating_batch),
     ("Kafka's tools run the shown commands", kafka_tools),
@@ -481,6 +481,5 @@ def run(suite):
         topics = Topics(broker, Browser(broker).sign_in("admin"))
         for title, step in STEPS + (NIGHTLY_STEPS if NIGHTLY else []):
             suite.step(f"topics: {title}", step, topics)
-        topics.consumer.close()
         del topics
     suite.step("topics: pages read from other brokers, and name the partitions without a leader", other_leaders)

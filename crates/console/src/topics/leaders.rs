@@ -18,7 +18,7 @@ pub(super) const EARLIEST: i64 = -2;
 pub(super) const READ_UNCOMMITTED: i8 = 0;
 pub(super) const READ_COMMITTED: i8 = 1;
 /// A page waits this long for a leader, and then shows the other partitions.
-pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(3);
+const READ_TIMEOUT: Duration = Duration::from_secs(3);
 /// The timeout within requests that change something.
 pub(super) const CHANGE_TIMEOUT_MS: i32 = 8000;
 /// The pauses before further attempts. A new leader needs a moment to open its log.

@@ -19,11 +19,13 @@ use super::found::{Extraction, Found};
 use super::scan::{Answer, Direction, Read, Scan, Span};
 use crate::prelude::*;
 use crate::topics::leaders::{
-    EARLIEST, Extents, Failure, Failures, LATEST, READ_COMMITTED, READ_TIMEOUT, READ_UNCOMMITTED, Unavailable,
-    by_leader, error_of, list_offsets, selected, unavailable,
+    EARLIEST, Extents, Failure, Failures, LATEST, READ_COMMITTED, READ_UNCOMMITTED, Unavailable, by_leader, error_of,
+    list_offsets, selected, unavailable,
 };
 
 const DURATION_MAX: Duration = Duration::from_secs(10);
+/// The user's quota can delay a response by 5 s.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(7);
 /// The limit on the records in all responses of a round. Each response can exceed its share by one batch.
 const RESPONSE_BYTES_MAX: usize = 8 << 20;
 /// Each search can use a whole core. A further search is rejected.
@@ -141,11 +143,15 @@ impl Reading {
         let spans = self.spans().await;
         let Selection { direction, filter, extraction, limit, .. } = self.selection.clone();
         let mut scan = Scan::new(spans, direction, filter, extraction, limit);
-        let (events, deadline) = (self.events.clone(), self.deadline);
+        let (events, watched, deadline) = (self.events.clone(), self.events.clone(), self.deadline);
         let must_stop = move || events.is_closed() || Instant::now() >= deadline;
         let mut reads = scan.reads();
         while !reads.is_empty() && !must_stop() {
-            let (answers, must_stop) = (self.fetch(reads, &mut scan).await, must_stop.clone());
+            let answers = tokio::select! {
+                answers = self.fetch(reads, &mut scan) => answers,
+                _ = tokio::time::timeout_at(deadline.into(), watched.closed()) => Vec::new(),
+            };
+            let must_stop = must_stop.clone();
             let accept = move || {
                 let damaged: Vec<i32> =
                     answers.into_iter().filter_map(|answer| scan.accept(answer, &must_stop).err()).collect();
@@ -217,20 +223,13 @@ impl Reading {
         let bytes_max = RESPONSE_BYTES_MAX / requests.len().max(1);
         let ask = |((leader, is_stable), reads): ((i32, bool), Vec<Read>)| async move {
             let request = request(&topic.name, &reads, is_stable, bytes_max);
-            (leader, reads, cx.inspector().send_within(cx.viewer(), leader, &request, READ_TIMEOUT).await.ok())
+            (leader, reads, cx.inspector().send_within(cx.viewer(), leader, &request, FETCH_TIMEOUT).await.ok())
         };
-        let (mut answers, mut pause) = (Vec::new(), Duration::ZERO);
+        let mut answers = Vec::new();
         for (leader, reads, response) in join_all(requests.into_iter().map(ask)).await {
-            let throttle_ms = response.as_ref().map_or(0, |response| response.throttle_time_ms.max(0).unsigned_abs());
-            pause = pause.max(Duration::from_millis(throttle_ms.into()));
             answers.extend(sort_out(leader, &reads, response, &mut failures));
         }
         self.note_failures(failures, scan).await;
-        // The user's quota applies, as it does to a consumer.
-        let pause = pause.min(self.deadline.saturating_duration_since(Instant::now()));
-        if !pause.is_zero() && answers.is_empty() {
-            drop(tokio::time::timeout(pause, self.events.closed()).await);
-        }
         answers
     }
 
