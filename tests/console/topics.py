@@ -28,7 +28,9 @@ LOGIN = """security.protocol=SASL_PLAINTEXT
 sasl.mechanism=PLAIN
 sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username="admin" password="admin-secret";
 """
-SETTINGS = {"auto.create.topics.enable": "false", "log.cleaner.backoff.ms": 50, "offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 1}
+# Retention must not delete the old messages that the previews count.
+SETTINGS = {"auto.create.topics.enable": "false", "log.cleaner.backoff.ms": 50, "offsets.topic.num.partitions": 1,
+            "transaction.state.log.num.partitions": 1, "log.initial.task.delay.ms": HOUR_MS, "log.retention.check.interval.ms": HOUR_MS}
 
 
 def same(found, expected):
@@ -187,7 +189,7 @@ def searching(topics):
 
 def contents(topics):
     browser = topics.browser
-    topics.create("mixed")
+    topics.create("mixed", retention_ms=-1)
     binary, large = bytes(range(256)), SECRET.encode() + b"x" * 300_000
     topics.produce("mixed", [
         {"key": b"\xff\n", "value": binary, "headers": [("a", None), ("a", b"\0")]},
@@ -352,7 +354,7 @@ def permissions(topics):
 
 def limits_of_searches(topics):
     """A quota makes the searches slow."""
-    topics.create("haystack")
+    topics.create("haystack", retention_ms=-1)
     for number in range(40):
         topics.append("haystack", [(1000 * number, None, b"needle" if number == 39 else bytes(20_000))])
     script, search = Browser(topics.broker, basic("bob")), "/topics/haystack?q=needle"
@@ -414,7 +416,7 @@ def inflating_batch(topics):
 
 def kafka_tools(topics):
     """Kafka's tools accept the words of the shown commands."""
-    topics.create("jvm.tools")
+    topics.create("jvm.tools", retention_ms=-1)
     topics.append("jvm.tools", [(1000, None, b"old")])
     calls = [("org.apache.kafka.tools.ConfigCommand", "/settings/cleanup.policy?value=compact,delete"), ("org.apache.kafka.tools.TopicCommand", "/delete")]
     properties = topics.broker.home / "client.properties"
