@@ -15,16 +15,22 @@ impl Sample {
         if !is_at_risk && !group.progress.lag.is_behind() {
             return None;
         }
-        if group.members.is_empty() {
+        // Consumers that assign partitions to themselves commit offsets without being members.
+        if group.members.is_empty() && group.progress.consumed_per_second.is_none_or(|rate| rate == 0.0) {
             return Some(Diagnosis::NoMembers { committed_ms: group.committed_ms() });
         }
         if REBALANCING.contains(&&*group.state) {
             return Some(Diagnosis::Rebalancing);
         }
         let (topic, worst) = group.partitions().max_by_key(|(_, read)| read.lag.ms())?;
-        let Some(member) = worst.member else { return Some(Diagnosis::Unassigned { topic: topic.topic.clone() }) };
-        if worst.is_stalled() {
-            return group.other_application(member).or_else(|| group.stalled_member(member));
+        match worst.member {
+            Some(member) if worst.is_stalled() => {
+                return group.other_application(member).or_else(|| group.stalled_member(member));
+            }
+            None if worst.is_stalled() || !group.members.is_empty() => {
+                return Some(Diagnosis::Unassigned { topic: topic.topic.clone() });
+            }
+            _ => {}
         }
         if matches!(group.progress.forecast, Forecast::KeepsUp | Forecast::CatchesUp { .. }) {
             return None;

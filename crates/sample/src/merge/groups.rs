@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::Pace;
+use super::pace::{Observation, Pace};
 use crate::application::applications;
 use crate::group::LagHistory;
 use crate::topic::distance;
@@ -53,12 +53,14 @@ fn draft_group(coordinator: i32, mut reading: GroupReading, sample: &Sample, bef
         .members
         .sort_by(|a, b| (&a.member.client_id, &a.member.member_id).cmp(&(&b.member.client_id, &b.member.member_id)));
     let claims = claims(&reading);
+    let is_deserted = reading.members.is_empty() && !reading.protocol_type.is_empty();
+    let at = Observation { now_ms: sample.at_ms, is_deserted };
     let (mut topics, mut reads) = (Vec::with_capacity(claims.len()), Vec::with_capacity(claims.len()));
     for (name, claims) in claims {
         let Ok(index) = sample.topics.binary_search_by(|topic| (*topic.name).cmp(name)) else { continue };
         let topic = &sample.topics[index];
         let before = before.as_ref().and_then(|before| before.topic(name)).filter(|before| before.topic_id == topic.id);
-        if let Some(read) = draft_topic(topic, claims, before, sample.at_ms) {
+        if let Some(read) = draft_topic(topic, claims, before, at) {
             reads.push(read);
             topics.push(topic.clone());
         }
@@ -87,7 +89,12 @@ fn claims(reading: &GroupReading) -> BTreeMap<&str, Vec<Claim>> {
 }
 
 /// Returns `None` if none of the claimed partitions exists.
-fn draft_topic(topic: &Topic, mut claims: Vec<Claim>, before: Option<&GroupTopic>, now_ms: i64) -> Option<GroupTopic> {
+fn draft_topic(
+    topic: &Topic,
+    mut claims: Vec<Claim>,
+    before: Option<&GroupTopic>,
+    at: Observation,
+) -> Option<GroupTopic> {
     claims.sort_by_key(|claim| claim.partition);
     let mut partitions = Vec::with_capacity(claims.len().min(topic.partitions.len()));
     for same in claims.chunk_by(|a, b| a.partition == b.partition) {
@@ -98,7 +105,7 @@ fn draft_topic(topic: &Topic, mut claims: Vec<Claim>, before: Option<&GroupTopic
             claim,
             partition,
             before.and_then(|before| before.partition(claim.partition)),
-            now_ms,
+            at,
         ));
     }
     partitions.shrink_to_fit();
@@ -117,10 +124,10 @@ fn draft_partition(
     claim: Claim,
     partition: &Partition,
     before: Option<&GroupPartition>,
-    now_ms: i64,
+    at: Observation,
 ) -> GroupPartition {
     let earlier = before.and_then(|before| Some((before.pace?, before.consumed_per_second)));
-    let pace = claim.commit.map(|commit| Pace::next(earlier, commit, now_ms));
+    let pace = claim.commit.map(|commit| Pace::next(earlier, commit, at));
     let offsets = claim.commit.zip(partition.log);
     let position = offsets.map(|(commit, log)| commit.offset.max(log.first_offset));
     let mut read = GroupPartition {

@@ -5,6 +5,8 @@ mod disks;
 mod groups;
 mod pace;
 mod progress;
+#[cfg(test)]
+mod tests;
 mod topics;
 
 use std::collections::BTreeMap;

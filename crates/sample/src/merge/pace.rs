@@ -20,29 +20,45 @@ pub(crate) struct Pace {
     /// The time of that sample.
     since_ms: i64,
     /// The next commit is overdue after this time.
-    patience_ms: i64,
+    patience_ms: i32,
+    /// Whether the offset advanced in the window before that sample.
+    has_advanced: bool,
+}
+
+/// The circumstances of a commit.
+#[derive(Clone, Copy)]
+pub(super) struct Observation {
+    pub(super) now_ms: i64,
+    /// Whether all members have left. A single advance is then a reset of the offsets, and not consumption.
+    pub(super) is_deserted: bool,
 }
 
 impl Pace {
     /// Returns the new baseline and the messages a second. `before` has both from the previous sample.
-    pub(super) fn next(before: Option<(Pace, Option<f64>)>, commit: Commit, now_ms: i64) -> (Pace, Option<f64>) {
-        let pace =
-            |patience_ms| Pace { offset: commit.offset, committed_ms: commit.at_ms, since_ms: now_ms, patience_ms };
+    pub(super) fn next(before: Option<(Pace, Option<f64>)>, commit: Commit, at: Observation) -> (Pace, Option<f64>) {
+        let Observation { now_ms, is_deserted } = at;
+        let pace = |patience_ms: i64, has_advanced| Pace {
+            offset: commit.offset,
+            committed_ms: commit.at_ms,
+            since_ms: now_ms,
+            patience_ms: patience_ms.clamp(PATIENCE_MS_MIN, PATIENCE_MS_MAX) as i32,
+            has_advanced,
+        };
         let age_ms = now_ms.saturating_sub(commit.at_ms);
         let comparable = before.filter(|(before, _)| before.offset <= commit.offset && before.since_ms <= now_ms);
         let Some((before, rate)) = comparable else {
-            return (pace(PATIENCE_MS_MIN), (age_ms > PATIENCE_MS_MAX).then_some(0.0));
+            return (pace(0, false), (is_deserted || age_ms > PATIENCE_MS_MAX).then_some(0.0));
         };
         let elapsed_ms = now_ms - before.since_ms;
         if elapsed_ms < WINDOW_MS_MIN {
             return (before, rate);
         }
         if commit.offset == before.offset {
-            let is_awaited = commit.at_ms == before.committed_ms && age_ms <= before.patience_ms;
-            return (pace(before.patience_ms), if is_awaited { rate } else { Some(0.0) });
+            let is_awaited = !is_deserted && commit.at_ms == before.committed_ms && age_ms <= before.patience_ms.into();
+            return (pace(before.patience_ms.into(), false), if is_awaited { rate } else { Some(0.0) });
         }
         let span_ms = commit.at_ms.saturating_sub(before.committed_ms).clamp(elapsed_ms / 2, elapsed_ms + MINUTE_MS);
         let rate = distance(before.offset, commit.offset) as f64 * 1e3 / span_ms as f64;
-        (pace((span_ms * 3 / 2).clamp(PATIENCE_MS_MIN, PATIENCE_MS_MAX)), Some(rate))
+        (pace(span_ms * 3 / 2, true), Some(if is_deserted && !before.has_advanced { 0.0 } else { rate }))
     }
 }

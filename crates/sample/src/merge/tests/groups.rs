@@ -1,0 +1,268 @@
+//! Lag, forecasts and diagnoses of groups.
+
+use super::*;
+
+fn group_after_minutes(partitions: &[(&str, i64, i64)], minutes: i64) -> (Progress, Option<Diagnosis>, Vec<Problem>) {
+    let mut cluster = Cluster::new().with_topic("a", &vec![20; partitions.len()]).with_group("g", "a", partitions);
+    let sample = cluster.after_minutes(minutes);
+    (sample.groups[0].progress, sample.diagnosis(&sample.groups[0]), sample.problems.clone())
+}
+
+fn progress(sample: &Sample) -> Progress {
+    sample.groups[0].progress
+}
+
+#[test]
+fn a_group_with_little_lag_keeps_up() {
+    let (progress, diagnosis, problems) = group_after_minutes(&[("app-1", 3, 20), ("app-2", 0, 20)], 1);
+    let expected = Progress {
+        lag: Lag::Exact { ms: 3_000 },
+        last_hour_ms: Some(0),
+        forecast: Forecast::KeepsUp,
+        messages_behind: Some(60),
+        consumed_per_second: Some(40.0),
+        produced_per_second: Some(40.0),
+    };
+    assert_eq!((progress, diagnosis, problems), (expected, None, vec![]));
+}
+
+#[test]
+fn a_second_application_without_commits_makes_the_group_lose_messages() {
+    let partitions = [("invoice-export-1", 0, 20), ("report-job-a", 19 * 3_600, 0), ("report-job-b", 19 * 3_600, 0)];
+    let (progress, diagnosis, problems) = group_after_minutes(&partitions, 110);
+    let (lag, in_ms) = (Lag::Exact { ms: 20 * HOUR_MS + 50 * MINUTE_MS }, 3 * HOUR_MS + 10 * MINUTE_MS);
+    assert_eq!((progress.lag, progress.forecast), (lag, Forecast::LosesMessages { in_ms }));
+    assert!(progress.last_hour_ms.unwrap().abs_diff(HOUR_MS) < 10);
+    let (group, topic) = ("g".into(), "a".into());
+    assert_eq!(
+        problems,
+        [Problem::LosesMessages { group, topic, in_ms, lag, retention_ms: DAY_MS, is_abandoned: false }]
+    );
+    assert_eq!(problems[0].severity(), Severity::Critical);
+    let other = Diagnosis::OtherApplication {
+        application: "report-job".to_owned(),
+        joined_ms: Some(START_MS + 1),
+        held_partitions: 2,
+        partitions: 3,
+        main_application: "invoice-export".to_owned(),
+    };
+    assert_eq!(diagnosis, Some(other));
+}
+
+#[test]
+fn two_applications_are_a_warning_unless_they_read_different_topics() {
+    let mut cluster = Cluster::new().with_topic("a", &[20, 20]).with_topic("b", &[20, 20]);
+    cluster = cluster.with_group("g", "a", &[("shop", 0, 20), ("audit", 0, 20)]);
+    let shared = Problem::SharedGroup { group: "g".into(), first: "shop".to_owned(), second: "audit".to_owned() };
+    assert_eq!(cluster.sample().problems, [shared]);
+    cluster.groups[0].members[1].assignment[0].0 = "b".to_owned();
+    assert_eq!(cluster.sample().problems, []);
+}
+
+#[test]
+fn a_member_without_progress_is_named() {
+    let (_, diagnosis, _) = group_after_minutes(&[("app-1", 0, 20), ("app-2", 0, 0), ("app-2", 0, 0)], 2);
+    let (client_id, host, committed_ms) = ("app-2".to_owned(), String::new(), Some(START_MS));
+    assert_eq!(
+        diagnosis,
+        Some(Diagnosis::StalledMember { client_id, host, committed_ms, stalled_partitions: 2, partitions: 3 })
+    );
+}
+
+#[test]
+fn a_fast_group_catches_up() {
+    let (progress, diagnosis, _) = group_after_minutes(&[("app", 3_600, 60)], 10);
+    assert_eq!((progress.forecast, diagnosis), (Forecast::CatchesUp { in_ms: 20 * MINUTE_MS }, None));
+    assert_eq!(progress.last_hour_ms, Some(-20 * MINUTE_MS));
+}
+
+#[test]
+fn a_slow_group_falls_behind_and_loses_messages_later_than_a_stalled_group() {
+    for minutes in [2, 30] {
+        let (progress, diagnosis, problems) = group_after_minutes(&[("app", 600, 15)], minutes);
+        let in_ms = 4 * (DAY_MS - 10 * MINUTE_MS) - minutes * MINUTE_MS;
+        assert_eq!((progress.forecast, problems[0].severity()), (Forecast::LosesMessages { in_ms }, Severity::Warning));
+        let slow =
+            Diagnosis::TooSlow { consumed_per_second: 15.0, produced_per_second: 20.0, members: 1, partitions: 1 };
+        assert_eq!(diagnosis, Some(slow));
+    }
+    assert_eq!(group_after_minutes(&[("app", 600, 19)], 30).0.forecast, Forecast::FallingBehind);
+    assert_eq!(group_after_minutes(&[("app", 600, 20)], 30).0.forecast, Forecast::KeepsUp);
+}
+
+#[test]
+fn a_hot_partition_explains_the_lag() {
+    let mut cluster =
+        Cluster::new().with_topic("a", &[10, 90]).with_group("g", "a", &[("app-1", 0, 10), ("app-2", 600, 50)]);
+    let sample = cluster.after_minutes(1);
+    assert_eq!(
+        sample.diagnosis(&sample.groups[0]),
+        Some(Diagnosis::HotPartition { topic: "a".into(), partition: 1, share: 0.9 })
+    );
+}
+
+#[test]
+fn a_group_without_members_is_a_problem_only_on_its_last_day() {
+    let mut cluster = Cluster::new().with_topic("a", &[20]).with_group("g", "a", &[("", 3_600, 0)]);
+    cluster.topic("a").retention_ms = Some(3 * DAY_MS);
+    let sample = cluster.after_minutes(1);
+    assert_eq!((progress(&sample).forecast, sample.problems.len()), (Forecast::NoMembers, 0));
+    assert_eq!(sample.diagnosis(&sample.groups[0]), Some(Diagnosis::NoMembers { committed_ms: Some(START_MS) }));
+    let sample = cluster.after(2 * 86_400);
+    assert!(matches!(sample.problems[..], [Problem::LosesMessages { is_abandoned: true, .. }]));
+    assert_eq!(sample.problems[0].severity(), Severity::Warning);
+}
+
+#[test]
+fn consumers_that_assign_their_own_partitions_get_a_forecast() {
+    let (progress, diagnosis, _) = group_after_minutes(&[("", 3_600, 60)], 10);
+    assert_eq!((progress.forecast, diagnosis), (Forecast::CatchesUp { in_ms: 20 * MINUTE_MS }, None));
+}
+
+#[test]
+fn a_reset_of_offsets_is_not_consumption() {
+    let mut cluster = Cluster::new().with_topic("a", &[20]).with_group("g", "a", &[("", 3_600, 0)]);
+    cluster.groups[0].protocol_type = "consumer".into();
+    cluster.sample();
+    for change in [50_000, -60_000] {
+        cluster.groups[0].commits[0].1[0].offset += change;
+        assert_eq!(progress(&cluster.after(5)).consumed_per_second, Some(0.0));
+    }
+}
+
+#[test]
+fn rare_commits_give_a_steady_rate_until_a_commit_is_overdue() {
+    let mut cluster = Cluster::new().with_topic("a", &[20]).with_group("g", "a", &[("app", 0, 0)]);
+    cluster.sample();
+    let mut rates = Vec::new();
+    for second in (5..=140).step_by(5) {
+        cluster.pass(5);
+        if second % 30 == 0 && second <= 90 {
+            let commit = &mut cluster.groups[0].commits[0].1[0];
+            (commit.offset, commit.at_ms) = (commit.offset + 600, cluster.now_ms);
+        }
+        rates.push(progress(&cluster.sample()).consumed_per_second);
+    }
+    assert_eq!((&rates[5..27], rates[27]), (&[Some(20.0); 22][..], Some(0.0)));
+}
+
+#[test]
+fn messages_below_the_log_start_are_lost() {
+    let mut cluster = Cluster::new().with_topic("a", &[20]).with_group("g", "a", &[("app", 3_600, 0)]);
+    cluster.sample();
+    cluster.partition("a", 0).log.extent.first_offset = cluster.groups[0].commits[0].1[0].offset + 1_200;
+    cluster.after(60);
+    let sample = cluster.after(60);
+    let (group, topic, since_ms) = ("g".into(), "a".into(), Some(START_MS));
+    assert_eq!(
+        sample.problems,
+        [Problem::LostMessages { group, topic, messages: 1_200, since_ms, is_abandoned: false }]
+    );
+    assert_eq!(progress(&sample).lag, Lag::Exact { ms: 61 * MINUTE_MS });
+    assert!(sample.has_problem(&sample.topics[0]));
+}
+
+#[test]
+fn an_unknown_lag_has_a_reason() {
+    let reason = |change: fn(&mut Cluster)| {
+        let mut cluster =
+            Cluster::new().with_topic("a", &[20, 20]).with_group("g", "a", &[("app", 0, 0), ("app", 9, 0)]);
+        change(&mut cluster);
+        let Lag::Unknown { reason } = progress(&cluster.sample()).lag else { return None };
+        Some(reason)
+    };
+    assert_eq!(reason(|cluster| cluster.groups[0].commits.clear()), Some(Reason::NoCommittedOffset));
+    assert_eq!(reason(|cluster| cluster.groups[0].commits[0].1.truncate(1)), None);
+    assert_eq!(reason(|cluster| cluster.forced_lookup = Some(Lookup::Timestamp(-1))), Some(Reason::NoTimestamp));
+    assert_eq!(reason(|cluster| cluster.forced_lookup = Some(Lookup::Skipped)), Some(Reason::NotMeasuredYet));
+    assert_eq!(reason(|cluster| cluster.silent = [2].into()), Some(Reason::LeaderUnavailable));
+}
+
+#[test]
+fn a_timestamp_is_looked_up_again_only_after_the_group_moved() {
+    let mut cluster =
+        Cluster::new().with_topic("a", &[20; 3]).with_group("g", "a", &[("app", 9, 0), ("app", 9, 20), ("app", 0, 20)]);
+    assert_eq!(progress(&cluster.after_minutes(1)).lag, Lag::Exact { ms: 69_000 });
+    assert_eq!(cluster.positions.iter().map(|position| position.partition).collect::<Vec<_>>(), [1]);
+}
+
+#[test]
+fn a_transaction_marker_is_no_lag_until_a_message_follows() {
+    let mut cluster = Cluster::new().with_topic("a", &[0]).with_group("g", "a", &[("app", 0, 0)]);
+    (cluster.partition("a", 0).log.extent.next_offset, cluster.forced_lookup) = (1, Some(Lookup::NoMessage));
+    let Progress { lag, messages_behind, forecast, .. } = progress(&cluster.after_minutes(3));
+    assert_eq!((lag, messages_behind, forecast), (Lag::Exact { ms: 0 }, Some(1), Forecast::KeepsUp));
+    (cluster.partition("a", 0).log.extent.next_offset, cluster.forced_lookup) =
+        (2, Some(Lookup::Timestamp(cluster.now_ms)));
+    assert_eq!(progress(&cluster.after(5)).lag, Lag::Exact { ms: 5_000 });
+}
+
+#[test]
+fn a_lag_without_a_lookup_is_estimated() {
+    for first_lookup in [None, Some(Lookup::Skipped)] {
+        let mut cluster = Cluster::new().with_topic("a", &[20]).with_group("g", "a", &[("app", 600, 10)]);
+        cluster.forced_lookup = first_lookup;
+        cluster.sample();
+        cluster.forced_lookup = Some(Lookup::Skipped);
+        assert_eq!(progress(&cluster.after(60)).lag, Lag::About { ms: 630_000 });
+    }
+}
+
+#[test]
+fn the_worst_partition_of_each_group_is_read_from_disk_first() {
+    let mut cluster = Cluster::new().with_topic("a", &[1, 1]);
+    cluster =
+        cluster.with_group("g", "a", &[("", 10, 0), ("", 40, 0)]).with_group("h", "a", &[("", 30, 0), ("", 20, 0)]);
+    for partition in &mut cluster.topic("a").partitions {
+        (partition.leader, partition.log.memory_offset) = (Some(1), i64::MAX);
+    }
+    assert_eq!(cluster.sample().groups[0].topics[0].reads_from_disk(), Some(true));
+    assert_eq!(
+        cluster.positions.iter().map(|position| 864_000 - position.offset).collect::<Vec<_>>(),
+        [40, 30, 10, 20]
+    );
+}
+
+#[test]
+fn a_history_survives_a_silent_or_loading_coordinator_but_not_a_deletion() {
+    let mut cluster =
+        Cluster::new().with_topic("a", &[20]).with_topic("__offsets", &[0]).with_group("g", "a", &[("app", 0, 0)]);
+    cluster.after_minutes(61);
+    cluster.silent.insert(1);
+    let sample = cluster.after(60);
+    assert_eq!((sample.groups.len(), sample.silent[0].groups), (0, 1));
+    assert_eq!(
+        sample.visible_to(Permissions { topic: &|_| true, group: &|_| false, cluster: true }).silent[0].groups,
+        0
+    );
+    (cluster.silent, cluster.broker(1).is_loading_groups) = (BTreeSet::new(), true);
+    cluster.after(60);
+    cluster.broker(1).is_loading_groups = false;
+    let minutes = |sample: Arc<Sample>| -> Vec<_> {
+        sample.groups[0].lag_history(sample.at_ms).iter().map(|point| point.value / 6e4).collect()
+    };
+    assert_eq!(minutes(cluster.after(60)), [0.0, 30.0, 60.0, 64.0]);
+    let groups = std::mem::take(&mut cluster.groups);
+    cluster.after(60);
+    cluster.groups = groups;
+    assert_eq!(minutes(cluster.after(60)), [66.0]);
+}
+
+#[test]
+fn a_viewer_sees_only_the_lag_and_the_problems_of_visible_topics() {
+    let mut cluster = Cluster::new().with_topic("a", &[20]).with_topic("secret", &[20]);
+    cluster = cluster.with_group("g", "secret", &[("app", 80_000, 0)]).with_group("h", "a", &[("app", 9, 20)]);
+    cluster.groups[0]
+        .commits
+        .push(("a".to_owned(), vec![Commit { partition: 0, offset: 20 * 864_000, at_ms: START_MS }]));
+    cluster.sample();
+    let all = cluster.after(30);
+    assert_eq!((all.problems.len(), progress(&all).lag), (1, Lag::Exact { ms: 80_030_000 }));
+    assert_eq!(all.readers("a").map(|(group, _)| &*group.id).collect::<Vec<_>>(), ["g", "h"]);
+    let some = only_topic(&all, "a");
+    assert_eq!((progress(&some).lag, progress(&some).messages_behind), (Lag::Exact { ms: 30_000 }, Some(600)));
+    assert!(!format!("{some:?}").contains("secret") && some.problems.is_empty());
+    let without_group = all.visible_to(Permissions { topic: &|_| true, group: &|id| id == "h", cluster: false });
+    assert_eq!((without_group.readers("secret").count(), without_group.totals.connections), (0, None));
+    assert!(Arc::ptr_eq(&all, &all.visible_to(Permissions { topic: &|_| true, group: &|_| true, cluster: true })));
+}

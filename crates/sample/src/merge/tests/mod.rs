@@ -1,0 +1,206 @@
+//! Scenarios on a model of a cluster with three brokers. Broker 1 coordinates all groups.
+
+mod brokers;
+mod groups;
+mod payloads;
+mod topics;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use protocol::Uuid;
+
+use crate::*;
+
+/// A multiple of half an hour.
+const START_MS: i64 = 1_000_000 * 30 * MINUTE_MS;
+const MESSAGE_BYTES: u64 = 100;
+const GB: u64 = 1_000_000_000;
+
+struct ModelPartition {
+    leader: Option<i32>,
+    in_sync: Vec<i32>,
+    /// Messages a second. The model derives timestamps from it, so a scenario with groups keeps it constant.
+    rate: i64,
+    log: LogReading,
+}
+
+struct ModelTopic {
+    id: Uuid,
+    retention_ms: Option<i64>,
+    partitions: Vec<ModelPartition>,
+}
+
+struct Cluster {
+    now_ms: i64,
+    merger: Merger,
+    topics: BTreeMap<&'static str, ModelTopic>,
+    groups: Vec<GroupReading>,
+    /// Messages a second that each group commits, by partition.
+    paces: Vec<Vec<i64>>,
+    /// The parts of each broker's reading that are not in the other fields.
+    brokers: BTreeMap<i32, Reading>,
+    silent: BTreeSet<i32>,
+    down: BTreeSet<i32>,
+    /// Replaces the result of each lookup.
+    forced_lookup: Option<Lookup>,
+    /// The positions of the last sample.
+    positions: Vec<Position>,
+}
+
+impl Cluster {
+    /// The brokers have run for a day.
+    fn new() -> Cluster {
+        let process = Process { started_ms: START_MS - DAY_MS, version: "1.0.0".to_owned(), connections: 10 };
+        let broker = Reading { process, ..Reading::default() };
+        Cluster {
+            now_ms: START_MS,
+            merger: Merger::default(),
+            topics: BTreeMap::new(),
+            groups: Vec::new(),
+            paces: Vec::new(),
+            brokers: (1..=3).map(|id| (id, broker.clone())).collect(),
+            silent: BTreeSet::new(),
+            down: BTreeSet::new(),
+            forced_lookup: None,
+            positions: Vec::new(),
+        }
+    }
+
+    /// Adds a topic that has received these messages a second, by partition, for 10 days. It keeps messages for a day.
+    fn with_topic(mut self, name: &'static str, rates: &[i64]) -> Cluster {
+        let partition = |(rate, number): (&i64, i32)| {
+            let extent = LogExtent { next_offset: rate * 864_000, ..LogExtent::default() };
+            let log = LogReading { partition: number, in_sync_min: 2, extent, ..LogReading::default() };
+            ModelPartition { leader: Some(number % 3 + 1), in_sync: vec![1, 2, 3], rate: *rate, log }
+        };
+        let (id, partitions) =
+            (Uuid([self.topics.len() as u8 + 1; 16]), rates.iter().zip(0..).map(partition).collect());
+        self.topics.insert(name, ModelTopic { id, retention_ms: Some(DAY_MS), partitions });
+        self
+    }
+
+    /// Adds a group. Each partition has the client id of its member or "", the seconds of its lag, and its consumed messages a second.
+    fn with_group(mut self, id: &str, topic: &'static str, partitions: &[(&str, i64, i64)]) -> Cluster {
+        let (mut members, mut commits) = (Vec::<MemberReading>::new(), Vec::new());
+        for (&(client_id, lag_seconds, _), number) in partitions.iter().zip(0..) {
+            let ModelPartition { rate, log, .. } = self.partition(topic, number);
+            let offset = log.extent.next_offset - lag_seconds * *rate;
+            commits.push(Commit { partition: number, offset, at_ms: self.now_ms });
+            if !client_id.is_empty() && members.last().is_none_or(|last| last.member.client_id != client_id) {
+                let joined_ms = Some(self.now_ms + i64::from(number));
+                let member = Member { client_id: client_id.to_owned(), joined_ms, ..Member::default() };
+                members.push(MemberReading { member, assignment: vec![(topic.to_owned(), Vec::new())] });
+            }
+            members.last_mut().into_iter().for_each(|last| last.assignment[0].1.push(number));
+        }
+        let commits = vec![(topic.to_owned(), commits)];
+        self.groups.push(GroupReading {
+            id: id.into(),
+            state: "Stable".into(),
+            members,
+            commits,
+            ..GroupReading::default()
+        });
+        self.paces.push(partitions.iter().map(|(_, _, pace)| *pace).collect());
+        self
+    }
+
+    fn topic(&mut self, name: &str) -> &mut ModelTopic {
+        self.topics.get_mut(name).expect("the scenario has added the topic")
+    }
+
+    fn partition(&mut self, topic: &str, number: i32) -> &mut ModelPartition {
+        &mut self.topic(topic).partitions[number as usize]
+    }
+
+    fn pass(&mut self, seconds: i64) {
+        self.now_ms += seconds * 1_000;
+        for ModelPartition { rate, log, .. } in self.topics.values_mut().flat_map(|topic| &mut topic.partitions) {
+            let messages = (*rate * seconds).unsigned_abs();
+            log.extent.next_offset += *rate * seconds;
+            log.counters.messages += messages;
+            log.counters.produced_bytes += messages * MESSAGE_BYTES;
+            log.counters.consumed_bytes += 2 * messages * MESSAGE_BYTES;
+        }
+        for (group, paces) in self.groups.iter_mut().zip(&self.paces) {
+            for (commit, pace) in group.commits[0].1.iter_mut().zip(paces).filter(|(_, pace)| **pace > 0) {
+                (commit.offset, commit.at_ms) = (commit.offset + pace * seconds, self.now_ms);
+            }
+        }
+    }
+
+    fn after(&mut self, seconds: i64) -> Arc<Sample> {
+        self.pass(seconds);
+        self.sample()
+    }
+
+    /// Takes a sample each minute, and returns the last.
+    fn after_minutes(&mut self, minutes: i64) -> Arc<Sample> {
+        (0..minutes).fold(self.sample(), |_, _| self.after(60))
+    }
+
+    fn sample(&mut self) -> Arc<Sample> {
+        let answering = (1..=3).filter(|id| !self.silent.contains(id) && !self.down.contains(id));
+        let through_wire = |id| decode(&encode(&self.reading(id))).expect("a reading survives its encoding");
+        let readings = answering.map(|id| (id, through_wire(id))).collect();
+        let draft = self.merger.draft(self.now_ms, &self.layout(), readings);
+        self.positions = draft.positions().flat_map(|(_, positions)| positions).collect();
+        let look_up = |positions: Vec<Position>| positions.iter().map(|position| self.look_up(position)).collect();
+        let lookups = draft.positions().map(|(leader, positions)| (leader, look_up(positions))).collect();
+        self.merger.finish(draft, &lookups)
+    }
+
+    fn look_up(&self, position: &Position) -> Lookup {
+        let topic = self.topics.values().find(|topic| topic.id == position.topic_id).expect("the topic exists");
+        let ModelPartition { rate, log, .. } = &topic.partitions[position.partition as usize];
+        let age_ms = (log.extent.next_offset - position.offset) * 1_000 / rate.max(&1);
+        self.forced_lookup.unwrap_or(Lookup::Timestamp(self.now_ms - age_ms))
+    }
+
+    fn layout(&self) -> Layout {
+        let topic = |(name, topic): (&&str, &ModelTopic)| {
+            let mut layout = TopicLayout {
+                name: (*name).into(),
+                id: topic.id,
+                is_internal: name.starts_with("__"),
+                ..TopicLayout::default()
+            };
+            for (ModelPartition { leader, in_sync, .. }, partition) in topic.partitions.iter().zip(0..) {
+                layout.absent_replicas.extend((1..=3).filter(|id| !in_sync.contains(id)).map(|id| (partition, id)));
+                layout.partitions.push(PartitionLayout {
+                    partition,
+                    leader: *leader,
+                    replicas: 3,
+                    in_sync: in_sync.len() as u16,
+                });
+            }
+            layout
+        };
+        let brokers = (1..=3).map(|id| (id, !self.down.contains(&id))).collect();
+        Layout { brokers, topics: self.topics.iter().map(topic).collect() }
+    }
+
+    fn reading(&self, id: i32) -> Reading {
+        let led = |topic: &ModelTopic| TopicReading {
+            id: topic.id,
+            retention: Retention { ms: topic.retention_ms, ..Retention::default() },
+            logs: topic.partitions.iter().filter(|led| led.leader == Some(id)).map(|led| led.log).collect(),
+        };
+        let rest = self.brokers[&id].clone();
+        Reading {
+            uptime_ms: (self.now_ms - rest.process.started_ms).unsigned_abs(),
+            topics: self.topics.values().map(led).collect(),
+            groups: if id == 1 && !rest.is_loading_groups { self.groups.clone() } else { Vec::new() },
+            ..rest
+        }
+    }
+
+    fn broker(&mut self, id: i32) -> &mut Reading {
+        self.brokers.get_mut(&id).expect("the model has three brokers")
+    }
+}
+
+fn only_topic(sample: &Arc<Sample>, name: &str) -> Arc<Sample> {
+    sample.visible_to(Permissions { topic: &|topic| topic == name, group: &|_| true, cluster: true })
+}
