@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use crate::history::{Day, Hour, Point, combined};
 use crate::merge::Pace;
-use crate::topic::{known_sum, known_total};
+use crate::topic::{known_sum, known_total, numbered};
 use crate::{DAY_MS, Forecast, Lag, Lookup, Reason};
 
 /// The progress of a group in a topic, or in all its topics.
@@ -63,6 +63,8 @@ pub struct GroupTopic {
     /// The partitions with a committed offset or a member, ordered by number.
     pub partitions: Vec<GroupPartition>,
     pub(crate) topic_id: Uuid,
+    /// The index of the topic in the unrestricted sample.
+    pub(crate) topic_index: usize,
     /// The time of the last sample before the group lost messages.
     pub(crate) lost_since_ms: Option<i64>,
     pub(crate) history: LagHistory,
@@ -263,7 +265,7 @@ impl GroupTopic {
 
     /// Returns a partition by its number.
     pub fn partition(&self, number: i32) -> Option<&GroupPartition> {
-        self.partitions.get(self.partitions.binary_search_by_key(&number, |read| read.partition).ok()?)
+        numbered(&self.partitions, number, |read| read.partition)
     }
 }
 

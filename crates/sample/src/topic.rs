@@ -48,6 +48,12 @@ pub(crate) fn known_total(values: impl Iterator<Item = Option<u64>>) -> Option<u
     values.flatten().reduce(u64::saturating_add)
 }
 
+/// Finds a partition in a list that is ordered by number. The number is usually its index.
+pub(crate) fn numbered<T>(list: &[T], number: i32, number_of: impl Fn(&T) -> i32) -> Option<&T> {
+    let at_index = list.get(usize::try_from(number).ok()?).filter(|found| number_of(found) == number);
+    at_index.or_else(|| list.get(list.binary_search_by_key(&number, number_of).ok()?))
+}
+
 /// The rules by which a topic removes messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Retention {
@@ -217,8 +223,8 @@ pub struct Topic {
 pub(crate) struct TrafficHistory {
     pub(crate) produced: Day,
     pub(crate) consumed: Day,
-    /// The part of the current half hour with known rates, and its bytes.
-    pub(crate) seconds: f64,
+    /// The time in the current half hour since which the rates are known, and the bytes since then.
+    pub(crate) since_ms: Option<i64>,
     pub(crate) produced_bytes: f64,
     pub(crate) consumed_bytes: f64,
 }
@@ -226,10 +232,7 @@ pub(crate) struct TrafficHistory {
 impl Topic {
     /// Returns a partition by its number.
     pub fn partition(&self, number: i32) -> Option<&Partition> {
-        let at_index = self.partitions.get(usize::try_from(number).ok()?).filter(|found| found.partition == number);
-        at_index.or_else(|| {
-            self.partitions.get(self.partitions.binary_search_by_key(&number, |found| found.partition).ok()?)
-        })
+        numbered(&self.partitions, number, |partition| partition.partition)
     }
 
     /// Whether the topic is known to have no message from the last 7 days. This includes an empty topic.

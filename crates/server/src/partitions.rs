@@ -181,9 +181,19 @@ impl Partitions {
         self.in_any_role(topic_id, number).map_or_else(Arc::default, |known| Arc::clone(&known.meter))
     }
 
-    /// Returns all partitions. Those of a topic follow each other, ordered by number.
+    /// Returns all partitions, in no particular order.
     pub(crate) fn all(&self) -> Vec<Arc<Partition>> {
         self.topics.read().values().flatten().flatten().cloned().collect()
+    }
+
+    /// Returns the ids of the topics with a partition on this broker.
+    pub(crate) fn topic_ids(&self) -> Vec<Uuid> {
+        self.topics.read().keys().copied().collect()
+    }
+
+    /// Returns the partitions of a topic, ordered by number.
+    pub(crate) fn of_topic(&self, topic_id: Uuid) -> Vec<Arc<Partition>> {
+        self.topics.read().get(&topic_id).map(|topic| topic.iter().flatten().cloned().collect()).unwrap_or_default()
     }
 
     /// Returns all partitions, and the counts of the partitions that this broker no longer serves.

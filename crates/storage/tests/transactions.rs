@@ -1,6 +1,8 @@
 //! Checks aborted transactions and the last stable offset against the batches of the log, on a simulated disk. The results must not depend
 //! on power failures, failed flushes, clean shutdowns or kills.
 
+#[path = "transactions/next_message.rs"]
+mod next_message;
 #[path = "transactions/read_committed.rs"]
 mod read_committed;
 #[path = "log_dir_support/mod.rs"]

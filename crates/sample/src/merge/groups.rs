@@ -1,8 +1,9 @@
 //! Joins the coordinators' groups with the leaders' logs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use super::Cursor;
 use super::pace::{Observation, Pace};
 use crate::application::applications;
 use crate::group::LagHistory;
@@ -15,8 +16,6 @@ use crate::{
 /// A group whose lag is still to be derived.
 pub(super) struct DraftGroup {
     pub(super) group: Group,
-    /// The topic of each entry of `group.topics`.
-    pub(super) topics: Vec<Arc<Topic>>,
     /// The group in the previous sample.
     pub(super) before: Option<Arc<Group>>,
 }
@@ -24,6 +23,7 @@ pub(super) struct DraftGroup {
 /// A partition with a commit, a member or both.
 #[derive(Clone, Copy)]
 struct Claim {
+    topic_index: usize,
     partition: i32,
     commit: Option<Commit>,
     member: Option<u32>,
@@ -38,67 +38,73 @@ pub(super) fn draft(readings: &mut BTreeMap<i32, Reading>, sample: &Sample, prev
     groups.sort_unstable_by(|(_, a), (_, b)| a.id.cmp(&b.id));
     // While a coordinator moves, two brokers can report a group.
     groups.dedup_by(|(_, a), (_, b)| a.id == b.id);
-    let draft = |(coordinator, reading): (i32, GroupReading)| {
-        let find = |groups: &[Arc<Group>]| {
-            groups.binary_search_by(|group| group.id.cmp(&reading.id)).ok().map(|index| groups[index].clone())
-        };
-        let before = find(&previous.groups).or_else(|| find(&previous.missing_groups));
-        draft_group(coordinator, reading, sample, before)
+    let mut earlier = [&previous.groups, &previous.missing_groups].map(|groups| Cursor::new(groups, |group| &group.id));
+    let topic_indexes: HashMap<&str, usize> = sample.topics.iter().map(|topic| &*topic.name).zip(0..).collect();
+    let mut claims = Vec::new();
+    let draft = |(coordinator, mut reading): (i32, GroupReading)| {
+        let before = earlier.iter_mut().find_map(|groups| groups.find(&reading.id)).cloned();
+        reading.members.sort_by(|a, b| {
+            (&a.member.client_id, &a.member.member_id).cmp(&(&b.member.client_id, &b.member.member_id))
+        });
+        collect_claims(&reading, &topic_indexes, &mut claims);
+        DraftGroup { group: draft_group(coordinator, reading, &claims, sample, before.as_deref()), before }
     };
     groups.into_iter().map(draft).collect()
 }
 
-fn draft_group(coordinator: i32, mut reading: GroupReading, sample: &Sample, before: Option<Arc<Group>>) -> DraftGroup {
-    reading
-        .members
-        .sort_by(|a, b| (&a.member.client_id, &a.member.member_id).cmp(&(&b.member.client_id, &b.member.member_id)));
-    let claims = claims(&reading);
-    let is_deserted = reading.members.is_empty() && !reading.protocol_type.is_empty();
-    let at = Observation { now_ms: sample.at_ms, is_deserted };
-    let (mut topics, mut reads) = (Vec::with_capacity(claims.len()), Vec::with_capacity(claims.len()));
-    for (name, claims) in claims {
-        let Ok(index) = sample.topics.binary_search_by(|topic| (*topic.name).cmp(name)) else { continue };
-        let topic = &sample.topics[index];
-        let before = before.as_ref().and_then(|before| before.topic(name)).filter(|before| before.topic_id == topic.id);
-        if let Some(read) = draft_topic(topic, claims, before, at) {
-            reads.push(read);
-            topics.push(topic.clone());
-        }
-    }
-    let GroupReading { id, state, state_since_ms, protocol_type, members, .. } = reading;
-    let members: Vec<_> = members.into_iter().map(|reading| reading.member).collect();
-    let (applications, progress) = (applications(&members), Progress::UNKNOWN);
-    let group =
-        Group { id, coordinator, state, state_since_ms, protocol_type, progress, topics: reads, members, applications };
-    DraftGroup { group, topics, before }
-}
-
-fn claims(reading: &GroupReading) -> BTreeMap<&str, Vec<Claim>> {
-    let mut claims = BTreeMap::<&str, Vec<Claim>>::new();
+/// Orders the claims by topic and partition. The commit of a partition precedes its members.
+fn collect_claims(reading: &GroupReading, topic_indexes: &HashMap<&str, usize>, claims: &mut Vec<Claim>) {
+    claims.clear();
     for (topic, commits) in &reading.commits {
-        let claim = |commit: &Commit| Claim { partition: commit.partition, commit: Some(*commit), member: None };
-        claims.entry(topic).or_default().extend(commits.iter().filter(|commit| commit.offset >= 0).map(claim));
+        let Some(&topic_index) = topic_indexes.get(topic.as_str()) else { continue };
+        let claim =
+            |commit: &Commit| Claim { topic_index, partition: commit.partition, commit: Some(*commit), member: None };
+        claims.extend(commits.iter().filter(|commit| commit.offset >= 0).map(claim));
     }
     for (member, index) in reading.members.iter().zip(0..) {
         for (topic, partitions) in &member.assignment {
-            let claim = |partition: &i32| Claim { partition: *partition, commit: None, member: Some(index) };
-            claims.entry(topic).or_default().extend(partitions.iter().map(claim));
+            let Some(&topic_index) = topic_indexes.get(topic.as_str()) else { continue };
+            claims.extend(partitions.iter().map(|&partition| Claim {
+                topic_index,
+                partition,
+                commit: None,
+                member: Some(index),
+            }));
         }
     }
-    claims
+    claims.sort_by_key(|claim| (claim.topic_index, claim.partition));
+}
+
+fn draft_group(
+    coordinator: i32,
+    reading: GroupReading,
+    claims: &[Claim],
+    sample: &Sample,
+    before: Option<&Group>,
+) -> Group {
+    let GroupReading { id, state, state_since_ms, protocol_type, members, .. } = reading;
+    let at = Observation { now_ms: sample.at_ms, is_deserted: members.is_empty() && !protocol_type.is_empty() };
+    let by_topic = || claims.chunk_by(|a, b| a.topic_index == b.topic_index);
+    let mut topics = Vec::with_capacity(by_topic().count());
+    for claims in by_topic() {
+        let topic = &sample.topics[claims[0].topic_index];
+        topics.extend(draft_topic(topic, claims, earlier_read(before, topic), at));
+    }
+    let members: Vec<_> = members.into_iter().map(|reading| reading.member).collect();
+    let (applications, progress) = (applications(&members), Progress::UNKNOWN);
+    Group { id, coordinator, state, state_since_ms, protocol_type, progress, topics, members, applications }
+}
+
+/// Returns a group's figures for a topic in the previous sample, unless the topic was deleted and created again.
+pub(super) fn earlier_read<'a>(before: Option<&'a Group>, topic: &Topic) -> Option<&'a GroupTopic> {
+    before?.topic(&topic.name).filter(|before| before.topic_id == topic.id)
 }
 
 /// Returns `None` if none of the claimed partitions exists.
-fn draft_topic(
-    topic: &Topic,
-    mut claims: Vec<Claim>,
-    before: Option<&GroupTopic>,
-    at: Observation,
-) -> Option<GroupTopic> {
-    claims.sort_by_key(|claim| claim.partition);
-    let mut partitions = Vec::with_capacity(claims.len().min(topic.partitions.len()));
-    for same in claims.chunk_by(|a, b| a.partition == b.partition) {
-        // The sort is stable, so a commit precedes the members.
+fn draft_topic(topic: &Topic, claims: &[Claim], before: Option<&GroupTopic>, at: Observation) -> Option<GroupTopic> {
+    let by_partition = || claims.chunk_by(|a, b| a.partition == b.partition);
+    let mut partitions = Vec::with_capacity(by_partition().count().min(topic.partitions.len()));
+    for same in by_partition() {
         let claim = Claim { member: same.iter().find_map(|claim| claim.member), ..same[0] };
         let Some(partition) = topic.partition(claim.partition) else { continue };
         partitions.push(draft_partition(
@@ -108,10 +114,10 @@ fn draft_topic(
             at,
         ));
     }
-    partitions.shrink_to_fit();
     (!partitions.is_empty()).then(|| GroupTopic {
         topic: topic.name.clone(),
         topic_id: topic.id,
+        topic_index: claims[0].topic_index,
         retention_ms: topic.retention.and_then(|retention| retention.ms),
         progress: Progress::UNKNOWN,
         partitions,

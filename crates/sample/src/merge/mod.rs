@@ -46,7 +46,7 @@ impl Merger {
         sample.totals = Totals { produce_latency_ms: self.brokers.produce_latency_ms(&readings), ..Totals::default() };
         let groups = groups::draft(&mut readings, &sample, &self.previous);
         sample.missing_groups = missing_groups(&self.previous, &sample, &groups, &readings);
-        let questions = progress::questions(&groups);
+        let questions = progress::questions(&groups, &sample.topics);
         Draft { sample, groups, questions }
     }
 
@@ -59,7 +59,8 @@ impl Merger {
             }
         }
         let (before_ms, now_ms) = (self.previous.at_ms, sample.at_ms);
-        sample.groups = groups.into_iter().map(|group| Arc::new(progress::finish(group, before_ms, now_ms))).collect();
+        let finish = |group| Arc::new(progress::finish(group, &sample.topics, before_ms, now_ms));
+        sample.groups = groups.into_iter().map(finish).collect();
         let mut sample = sample.summed();
         let history = self.previous.history.clone().unwrap_or_default();
         sample.history = Some(history.with(sample.totals.traffic, before_ms, now_ms));
@@ -76,6 +77,23 @@ impl Draft {
     }
 }
 
+/// Finds ascending names in a list that is ordered by name. It misses the processor's cache less often than binary searches do.
+struct Cursor<'a, T> {
+    rest: &'a [Arc<T>],
+    name_of: fn(&T) -> &str,
+}
+
+impl<'a, T> Cursor<'a, T> {
+    fn new(list: &'a [Arc<T>], name_of: fn(&T) -> &str) -> Self {
+        Cursor { rest: list, name_of }
+    }
+
+    fn find(&mut self, name: &str) -> Option<&'a Arc<T>> {
+        self.rest = &self.rest[self.rest.iter().take_while(|entry| (self.name_of)(entry) < name).count()..];
+        self.rest.first().filter(|entry| (self.name_of)(entry) == name)
+    }
+}
+
 /// Keeps the groups whose coordinator is away or loads, so that their histories survive. Returns them ordered by id.
 fn missing_groups(
     previous: &Sample,
@@ -85,7 +103,10 @@ fn missing_groups(
 ) -> Vec<Arc<Group>> {
     let is_loading = readings.values().any(|reading| reading.is_loading_groups);
     let lacks_coordinators = sample.topics.iter().any(|topic| topic.is_internal && topic.health.unreported > 0);
-    let may_exist = |group: &Group| is_loading || (lacks_coordinators && !readings.contains_key(&group.coordinator));
+    if !is_loading && !lacks_coordinators {
+        return Vec::new();
+    }
+    let may_exist = |group: &Group| is_loading || !readings.contains_key(&group.coordinator);
     let is_absent = |group: &Group| groups.binary_search_by(|draft| draft.group.id.cmp(&group.id)).is_err();
     let known = previous.groups.iter().chain(&previous.missing_groups);
     let mut missing: Vec<_> = known.filter(|group| may_exist(group) && is_absent(group)).cloned().collect();

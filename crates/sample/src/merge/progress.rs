@@ -2,8 +2,9 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use super::groups::DraftGroup;
+use super::groups::{DraftGroup, earlier_read};
 use crate::forecast::forecast;
 use crate::group::LagHistory;
 use crate::history::{Day, Hour};
@@ -30,15 +31,16 @@ impl Question {
 }
 
 /// Returns the questions by leader. A leader limits its reads from disk, so each group's worst partition precedes all second worst.
-pub(super) fn questions(groups: &[DraftGroup]) -> BTreeMap<i32, Vec<Question>> {
+pub(super) fn questions(groups: &[DraftGroup], topics: &[Arc<Topic>]) -> BTreeMap<i32, Vec<Question>> {
     let mut by_leader = BTreeMap::<i32, Vec<Question>>::new();
+    let mut open = Vec::new();
     for (group_index, draft) in groups.iter().enumerate() {
-        let mut open: Vec<_> = unanswered(&draft.group).collect();
+        open.extend(unanswered(&draft.group));
         open.sort_by_key(|(_, _, read)| Reverse(read.messages_behind));
-        for (rank, (topic_index, index, read)) in open.into_iter().enumerate() {
-            let topic = &draft.topics[topic_index];
+        for (rank, (topic_index, index, read)) in open.drain(..).enumerate() {
+            let topic = &topics[draft.group.topics[topic_index].topic_index];
             let Some(leader) = topic.partition(read.partition).and_then(|partition| partition.leader) else { continue };
-            let before = || draft.before.as_ref()?.topic(&topic.name)?.partition(read.partition);
+            let before = || earlier_read(draft.before.as_deref(), topic)?.partition(read.partition);
             let was_known = || before().is_some_and(|before| before.lookup != Lookup::Skipped);
             by_leader.entry(leader).or_default().push(Question {
                 position: Position { topic_id: topic.id, partition: read.partition, offset: read.position },
@@ -59,12 +61,12 @@ fn unanswered(group: &Group) -> impl Iterator<Item = (usize, usize, &GroupPartit
 }
 
 /// Completes a group. `before_ms` is the time of the previous sample.
-pub(super) fn finish(draft: DraftGroup, before_ms: i64, now_ms: i64) -> Group {
-    let DraftGroup { mut group, topics, before } = draft;
+pub(super) fn finish(draft: DraftGroup, topics: &[Arc<Topic>], before_ms: i64, now_ms: i64) -> Group {
+    let DraftGroup { mut group, before } = draft;
     let has_members = !group.members.is_empty();
-    for (read, topic) in group.topics.iter_mut().zip(&topics) {
-        let before = before.as_ref().and_then(|before| before.topic(&topic.name));
-        let before = before.filter(|before| before.topic_id == topic.id);
+    for read in &mut group.topics {
+        let topic = &topics[read.topic_index];
+        let before = earlier_read(before.as_deref(), topic);
         set_lags(read, topic, before, now_ms - before_ms, now_ms);
         sum(read, before, before_ms, now_ms);
         read.progress.forecast = match lost_messages(read) {
@@ -82,16 +84,16 @@ pub(super) fn finish(draft: DraftGroup, before_ms: i64, now_ms: i64) -> Group {
 
 fn set_lags(read: &mut GroupTopic, topic: &Topic, before: Option<&GroupTopic>, elapsed_ms: i64, now_ms: i64) {
     for read in &mut read.partitions {
-        let log = topic.partition(read.partition).and_then(|partition| partition.log.as_ref());
-        read.lag = match (read.committed_offset, log, read.lookup) {
+        read.lag = match (read.committed_offset, read.messages_behind, read.lookup) {
             (None, ..) => Lag::Unknown { reason: Reason::NoCommittedOffset },
             (_, None, _) => Lag::Unknown { reason: Reason::LeaderUnavailable },
             (.., Lookup::NoMessage) => Lag::Exact { ms: 0 },
             (.., Lookup::Timestamp(..0)) => Lag::Unknown { reason: Reason::NoTimestamp },
             (.., Lookup::Timestamp(timestamp)) => Lag::Exact { ms: now_ms.saturating_sub(timestamp).max(0) },
-            (_, Some(log), Lookup::Skipped) => {
+            (.., Lookup::Skipped) => {
+                let log = topic.partition(read.partition).and_then(|partition| partition.log.as_ref());
                 let before = before.and_then(|before| before.partition(read.partition));
-                let estimate = estimate_ms(read, log, before, elapsed_ms, now_ms);
+                let estimate = log.and_then(|log| estimate_ms(read, log, before, elapsed_ms, now_ms));
                 estimate.map_or(Lag::Unknown { reason: Reason::NotMeasuredYet }, |ms| Lag::About { ms })
             }
         };

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use protocol::Uuid;
 
+use super::Cursor;
 use super::brokers::Window;
 use crate::history::Day;
 use crate::topic::{TrafficHistory, known_sum, known_total};
@@ -33,28 +34,35 @@ pub(super) fn merge(
             by_id.entry(reading.id).or_default().push(Led { broker, window, reading });
         }
     }
-    let merge = |topic: &TopicLayout| {
-        let before = previous.topic(&topic.name).filter(|before| before.id == topic.id);
-        let mut merged = merge_topic(topic, by_id.get(&topic.id).map_or(&[], Vec::as_slice), before);
+    let (mut earlier, mut partitions) = (Cursor::new(&previous.topics, |topic| &topic.name), Vec::new());
+    let merge = |layout: &TopicLayout| {
+        let before = earlier.find(&layout.name).filter(|before| before.id == layout.id);
+        let led = by_id.get(&layout.id).map_or(&[][..], Vec::as_slice);
+        partitions.clear();
+        partitions.extend(layout.partitions.iter().map(|partition| {
+            let before = before.and_then(|before| before.partition(partition.partition));
+            merge_partition(partition, leaders_log(partition, led), before)
+        }));
+        let mut topic = sum(layout, &partitions);
+        topic.retention = led.first().map(|led| led.reading.retention).or_else(|| before?.retention);
         let history = before.map(|before| before.history.clone()).unwrap_or_default();
-        merged.history = history.with(merged.traffic, previous.at_ms, now_ms);
-        Arc::new(merged)
+        topic.history = history.with(topic.traffic, previous.at_ms, now_ms);
+        // Most topics of a large cluster are quiet. Consecutive samples share them.
+        let unchanged = before.filter(|before| is_unchanged(before, &topic, &partitions)).cloned();
+        unchanged.unwrap_or_else(|| Arc::new(Topic { partitions: partitions.clone(), ..topic }))
     };
     layout.topics.iter().map(merge).collect()
 }
 
-fn merge_topic(layout: &TopicLayout, led: &[Led<'_>], before: Option<&Topic>) -> Topic {
-    let merge = |partition: &PartitionLayout| {
-        let before = before.and_then(|before| before.partition(partition.partition));
-        merge_partition(partition, leaders_log(partition, led), before)
-    };
-    let partitions: Vec<_> = layout.partitions.iter().map(merge).collect();
+/// Returns a topic with the sums of its partitions, but without the partitions.
+fn sum(layout: &TopicLayout, partitions: &[Partition]) -> Topic {
     let logs = || partitions.iter().map(|partition| partition.log.as_ref());
     Topic {
         name: layout.name.clone(),
         id: layout.id,
         is_internal: layout.is_internal,
-        retention: led.first().map(|led| led.reading.retention).or_else(|| before?.retention),
+        retention: None,
+        partitions: Vec::new(),
         health: partitions.iter().fold(Health::default(), |sum, partition| sum + partition.health()),
         traffic: known_sum(partitions.iter().map(|partition| partition.traffic)),
         size_bytes: known_total(logs().map(|log| Some(log?.size_bytes))),
@@ -62,8 +70,13 @@ fn merge_topic(layout: &TopicLayout, led: &[Led<'_>], before: Option<&Topic>) ->
         last_append_ms: logs().filter_map(|log| log?.last_append_ms).max(),
         absent_replicas: layout.absent_replicas.clone(),
         history: TrafficHistory::default(),
-        partitions,
     }
+}
+
+fn is_unchanged(before: &Topic, sums: &Topic, partitions: &[Partition]) -> bool {
+    before.partitions == partitions
+        && (before.retention, &before.absent_replicas, &before.history)
+            == (sums.retention, &sums.absent_replicas, &sums.history)
 }
 
 /// During a change of the leader, two brokers can report a partition. Only the leader in the layout counts.
@@ -113,14 +126,14 @@ impl TrafficHistory {
     pub(super) fn with(mut self, traffic: Option<Traffic>, before_ms: i64, now_ms: i64) -> TrafficHistory {
         if let Some(traffic) = traffic.filter(|_| (1..now_ms).contains(&before_ms)) {
             let seconds = (now_ms - before_ms) as f64 / 1e3;
-            self.seconds += seconds;
+            self.since_ms.get_or_insert(before_ms);
             self.produced_bytes += traffic.produced_bytes_per_second * seconds;
             self.consumed_bytes += traffic.consumed_bytes_per_second * seconds;
         }
         if !Day::is_due(before_ms, now_ms) {
             return self;
         }
-        let average = |bytes: f64| (self.seconds > 0.0).then(|| bytes / self.seconds);
+        let average = |bytes: f64| self.since_ms.map(|since_ms| bytes * 1e3 / (now_ms - since_ms).max(1) as f64);
         TrafficHistory {
             produced: self.produced.with(now_ms, average(self.produced_bytes)),
             consumed: self.consumed.with(now_ms, average(self.consumed_bytes)),

@@ -95,7 +95,7 @@ impl Sampler {
     async fn until_due(&self, since: Instant, satisfied: u64) {
         loop {
             let looked_ago = self.last_look.lock().map(|look| look.elapsed());
-            let due = since + schedule::interval(looked_ago);
+            let due = since + self.newest.get().map(|taken| taken.cost).unwrap_or_default().interval(looked_ago);
             if timeout_at(due, self.wake.notified()).await.is_err() || self.demands.load(Ordering::Acquire) > satisfied
             {
                 return;

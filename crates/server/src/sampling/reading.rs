@@ -67,9 +67,10 @@ fn read_logs(broker: &Broker) -> (Vec<TopicReading>, Vec<DiskReading>) {
     let log_dirs: Vec<_> = directories.iter().map(|directory| directory.online().map(|opened| &opened.dir)).collect();
     let mut disks: Vec<_> = directories.iter().map(|directory| read_disk(broker, directory)).collect();
     let mut topics = Vec::new();
-    for replicas in broker.partitions.all().chunk_by(|a, b| a.topic_id == b.topic_id) {
-        let (id, mut logs) = (replicas[0].topic_id, Vec::with_capacity(replicas.len()));
-        for replica in replicas {
+    for id in broker.partitions.topic_ids() {
+        let replicas = broker.partitions.of_topic(id);
+        let mut logs = Vec::with_capacity(replicas.iter().filter(|replica| replica.leads).count());
+        for replica in &replicas {
             let size_bytes = replica.log.size_bytes();
             let disk = log_dirs.iter().position(|dir| dir.is_some_and(|dir| Arc::ptr_eq(dir, &replica.log_dir)));
             if let Some(disk) = disk.map(|index| &mut disks[index]) {

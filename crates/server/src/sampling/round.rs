@@ -17,8 +17,6 @@ use crate::inspection::wire::Kind;
 
 /// The time that each step waits for the other brokers.
 const WAIT_MAX: Duration = Duration::from_secs(1);
-/// A small sample that takes longer than this has waited for something.
-const QUICK: Duration = Duration::from_millis(250);
 /// A rough size of an entry in a payload.
 const ENTRY_BYTES: usize = 20;
 
@@ -33,9 +31,9 @@ pub(super) struct Rounds {
 
 impl Rounds {
     pub(super) async fn next(&mut self, broker: &Arc<Broker>) -> (Arc<Sample>, Cost) {
-        let started = Instant::now();
+        let (started, mut waited) = (Instant::now(), Duration::ZERO);
         self.update_layout(broker);
-        let readings = self.readings(broker).await;
+        let readings = self.readings(broker, &mut waited).await;
         let partitions: usize = self.layout.topics.iter().map(|topic| topic.partitions.len()).sum();
         let entries = partitions + readings.values().map(reading::group_entries).sum::<usize>();
         let now_ms = broker.host.clock.now_ms();
@@ -44,9 +42,10 @@ impl Rounds {
             let positions = draft.positions().collect();
             (draft, positions)
         });
-        let lookups = look_up(broker, positions).await;
+        let lookups = look_up(broker, positions, &mut waited).await;
         let sample = by_size(entries, || self.merger.finish(draft, &lookups));
-        (sample, Cost { entries, has_waited: started.elapsed() > QUICK })
+        let duration = started.elapsed();
+        (sample, Cost { entries, work: duration.saturating_sub(waited), duration })
     }
 
     fn update_layout(&mut self, broker: &Broker) {
@@ -57,22 +56,26 @@ impl Rounds {
         }
     }
 
-    async fn readings(&self, broker: &Arc<Broker>) -> BTreeMap<i32, Reading> {
+    async fn readings(&self, broker: &Arc<Broker>, waited: &mut Duration) -> BTreeMap<i32, Reading> {
         let others = self.layout.brokers.iter().filter(|(id, is_active)| *is_active && *id != broker.node_id);
         let asked = ask(broker, Kind::Reading, others.map(|(id, _)| (*id, Bytes::new())));
         let own = reading::take(broker).await;
-        let mut readings = answers(asked).await;
+        let mut readings = answers(asked, waited).await;
         readings.insert(broker.node_id, own);
         readings
     }
 }
 
-async fn look_up(broker: &Arc<Broker>, mut positions: BTreeMap<i32, Vec<Position>>) -> BTreeMap<i32, Vec<Lookup>> {
+async fn look_up(
+    broker: &Arc<Broker>,
+    mut positions: BTreeMap<i32, Vec<Position>>,
+    waited: &mut Duration,
+) -> BTreeMap<i32, Vec<Lookup>> {
     let own = positions.remove(&broker.node_id).unwrap_or_default();
     let requests = positions.iter().map(|(id, positions)| (*id, encode(positions.len(), positions)));
     let asked = ask(broker, Kind::Lookups, requests);
     let own = lookups::at(broker, &own);
-    let mut lookups = answers(asked).await;
+    let mut lookups = answers(asked, waited).await;
     lookups.insert(broker.node_id, own);
     lookups
 }
@@ -90,13 +93,14 @@ fn ask(
     requests.map(ask).collect()
 }
 
-/// Leaves out the brokers without a valid answer.
-async fn answers<T: Wire>(mut asked: JoinSet<Option<(i32, Bytes)>>) -> BTreeMap<i32, T> {
-    let mut answers = BTreeMap::new();
+/// Leaves out the brokers without a valid answer. Adds the time until the last answer to `waited`.
+async fn answers<T: Wire>(mut asked: JoinSet<Option<(i32, Bytes)>>, waited: &mut Duration) -> BTreeMap<i32, T> {
+    let (started, mut payloads) = (Instant::now(), Vec::new());
     while let Some(answer) = asked.join_next().await {
-        answers.extend(answer.ok().flatten().and_then(|(node_id, payload)| Some((node_id, decode(&payload)?))));
+        payloads.extend(answer.ok().flatten());
     }
-    answers
+    *waited += started.elapsed();
+    payloads.into_iter().filter_map(|(node_id, payload)| Some((node_id, decode(&payload)?))).collect()
 }
 
 fn encode(entries: usize, value: &impl Wire) -> Bytes {

@@ -91,6 +91,15 @@ fn the_history_has_half_hours_of_one_day_and_only_visible_topics() {
 }
 
 #[test]
+fn consecutive_samples_share_quiet_topics() {
+    let mut cluster = Cluster::new().with_topic("busy", &[10]).with_topic("quiet", &[0]);
+    let (before, after) = (cluster.after_minutes(2), cluster.after(5));
+    assert_eq!([0, 1].map(|index| Arc::ptr_eq(&before.topics[index], &after.topics[index])), [false, true]);
+    cluster.topic("quiet").retention_ms = None;
+    assert!(cluster.after(5).topics[1].retention.unwrap().is_forever());
+}
+
+#[test]
 fn a_partition_is_hot_if_it_gets_far_more_than_the_others() {
     let hot = |rates: &[i64]| Cluster::new().with_topic("a", rates).after_minutes(1).topics[0].hot_partition();
     assert_eq!(hot(&[10, 80, 10]), Some(HotPartition { partition: 1, share: 0.8 }));
