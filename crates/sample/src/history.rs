@@ -37,7 +37,7 @@ impl<const STEP_MS: i64, const STEPS: usize> Series<STEP_MS, STEPS> {
         now_ms / STEP_MS > before_ms / STEP_MS
     }
 
-    /// Returns the series with a value for the step of `now_ms`. Skipped steps are unknown. Ignores a clock that went back.
+    /// Returns the series with a value for the step of `now_ms`. Skipped steps are unknown. Ignores a time before the newest step.
     pub(crate) fn with(&self, now_ms: i64, value: Option<f64>) -> Self {
         let step = u32::try_from(now_ms / STEP_MS).unwrap_or(0);
         if step <= self.newest || (self.len == 0 && value.is_none()) {

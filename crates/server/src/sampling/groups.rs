@@ -30,7 +30,8 @@ pub(super) async fn read(broker: &Broker) -> (Vec<GroupReading>, bool) {
 
 /// Returns the size of a group, as a measure of the work for it.
 pub(super) fn entries(group: &GroupReading) -> usize {
-    1 + group.members.len() + group.commits.iter().map(|(_, commits)| commits.len()).sum::<usize>()
+    let members: usize = group.members.iter().map(|member| member.assignment.len().max(1)).sum();
+    1 + members + group.commits.iter().map(|(_, commits)| commits.len()).sum::<usize>()
 }
 
 fn slice(state: &GroupCoordinatorState, live: &LiveGroups, after: Option<&str>) -> Vec<GroupReading> {
