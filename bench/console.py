@@ -4,7 +4,7 @@
     YEOUL=target/release/yeoul python3 bench/console.py
 
 SCALE multiplies the topics and groups. FILLED is the part of the topics with messages (default 0.1), and MINUTES is the time in the
-background (default 3). BENCH_DIR chooses the disk.
+background (default 2). BENCH_DIR chooses the disk. A second broker without a console shows the CPU time and memory of the rest.
 """
 
 import os
@@ -12,7 +12,7 @@ import statistics
 import sys
 import tempfile
 import time
-from contextlib import closing
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 TESTS = Path(__file__).resolve().parent.parent / "tests"
@@ -24,11 +24,11 @@ from broker import Broker, ask, check, wait_until  # noqa: E402
 from guarded import acl, add_logins  # noqa: E402
 from many_partitions import acknowledged, produce_request  # noqa: E402
 from members import check_commit, connect  # noqa: E402
-from web import Browser, add_console, wait_for_console  # noqa: E402
+from web import Browser, add_console  # noqa: E402
 
 COUNT = max(10, int(10_000 * float(os.environ.get("SCALE", 1))))
 FILLED = max(1, int(COUNT * float(os.environ.get("FILLED", 0.1))))
-MINUTES = int(os.environ.get("MINUTES", 3))
+MINUTES = int(os.environ.get("MINUTES", 2))
 PARTITIONS = 10
 TOPICS = [f"topic-{number:05}" for number in range(COUNT)]
 SECONDS_MAX = 1800
@@ -36,9 +36,9 @@ PREFIXED = 4
 PAGES = ["/", "/topics", "/topics?sort=name", "/topics?q=77", "/topics/topic-00001", "/topics/topic-00001/partitions",
          "/topics/topic-00001/groups", "/groups?show=all", "/groups/group-00001", "/brokers", "/changes", "/search?q=01", "/api/v1/topics"]
 REPEATS = 15
-LOOKING_SECONDS = 20 * MINUTES
+LOOKING_SECONDS = 30 * MINUTES
 # The broker takes frequent samples for 30 seconds after a page.
-AFTER_LOOKING_SECONDS = 45
+SETTLING_SECONDS = 45
 
 
 def chunks(items, size):
@@ -95,11 +95,6 @@ def cpu_percent(broker, seconds, each_five_seconds=lambda: None):
     return 100 * (measure.process_cpu_seconds(broker.pid()) - before) / (time.monotonic() - start)
 
 
-def start(broker, has_console):
-    broker.extra["yeoul.console.enable"] = str(has_console).lower()
-    broker.start()
-
-
 def row(*cells):
     print("|", " | ".join(cells), "|", flush=True)
 
@@ -118,33 +113,36 @@ def measure_pages(broker):
     return admin
 
 
-def main():
+@contextmanager
+def large_broker(has_console):
     with tempfile.TemporaryDirectory(prefix="yeoul-bench-", dir=os.environ.get("BENCH_DIR")) as home:
-        broker = add_console(add_logins(Broker(home, "yeoul", {"offsets.topic.num.partitions": 50})))
-        try:
-            start(broker, False)
-            print(f"{COUNT} topics ({FILLED} with messages), {COUNT * PARTITIONS} partitions, {COUNT} groups: built in "
-                  f"{measure.seconds_of(build, broker):.0f} s", flush=True)
-            # Both measurements follow a restart, so that their logs are in the same state.
-            results = {}
-            for has_console in (False, True):
-                broker.process.terminate()
-                broker.process.wait(SECONDS_MAX)
-                start(broker, has_console)
-                if has_console:
-                    wait_for_console(broker)
-                    admin, sampled = measure_pages(broker), set()
-                    results["looking"] = cpu_percent(broker, LOOKING_SECONDS, lambda: sampled.add(admin.api("/problems")["sampled_ms"])), megabytes(broker)
-                time.sleep(AFTER_LOOKING_SECONDS)
-                results[has_console] = cpu_percent(broker, 60 * MINUTES), megabytes(broker)
-        finally:
-            broker.kill()
-    print("\n| broker | CPU | more than without a console | target | memory |\n|---|--:|--:|--:|--:|")
-    interval = (max(sampled) - min(sampled)) / 1000 / max(1, len(sampled) - 1)
-    for title, key, target in (("without a console", False, ""), ("in the background", True, "≤ 0.25 %"),
-                               (f"while somebody looks (a sample each {interval:.1f} s)", "looking", "≤ 3 %")):
-        percent, memory = results[key]
-        row(title, f"{percent:.2f} %", f"{percent - results[False][0]:.2f} %" if target else "", target, memory)
+        properties = {"offsets.topic.num.partitions": 50, "yeoul.console.enable": str(has_console).lower()}
+        with add_console(add_logins(Broker(home, "yeoul", properties))) as broker:
+            print(f"Built in {measure.seconds_of(build, broker):.0f} s, {'with' if has_console else 'without'} a console.", flush=True)
+            yield broker
+
+
+def in_background(broker):
+    time.sleep(SETTLING_SECONDS)
+    return cpu_percent(broker, 60 * MINUTES), megabytes(broker)
+
+
+def main():
+    print(f"{COUNT} topics ({FILLED} with messages), {COUNT * PARTITIONS} partitions, {COUNT} groups.")
+    with large_broker(True) as broker:
+        admin, sampled = measure_pages(broker), set()
+        background = in_background(broker)
+        looking = cpu_percent(broker, LOOKING_SECONDS, lambda: sampled.add(admin.api("/problems")["sampled_ms"])), megabytes(broker)
+    # The first page shows a sample from the background.
+    recent = sorted(sampled)[1:]
+    interval = (recent[-1] - recent[0]) / 1000 / max(1, len(recent) - 1)
+    print("\n| broker | CPU of the process | target for the sample | memory |\n|---|--:|--:|--:|")
+    row("in the background", f"{background[0]:.2f} %", "≤ 0.25 %", background[1])
+    row(f"while somebody looks (a sample each {interval:.1f} s)", f"{looking[0]:.2f} %", "≤ 3 %", looking[1])
+    print(flush=True)
+    with large_broker(False) as broker:
+        percent, memory = in_background(broker)
+    print(f"Without a console: {percent:.2f} % and {memory}. The sample adds {background[0] - percent:.2f} % and {looking[0] - percent:.2f} %.")
 
 
 if __name__ == "__main__":

@@ -9,9 +9,9 @@ from contextlib import closing
 
 from batch import batch, record
 from broker import check, wait_until
-from clusters import Cluster
+from clusters import COMBINED, Cluster
 from members import commit, form_group
-from web import Browser, add_console, console_broker, wait_for_console
+from web import Browser, add_console, wait_for_console
 from wire import Connection
 
 SECONDS_MAX = 60
@@ -109,23 +109,23 @@ def rates_match_the_traffic(browser, leaders, commit_offsets):
     check(topic["hot_partition"]["partition"] == 0 and is_near(topic["hot_partition"]["share"], 0.9, 0.02), f"wrong share: {topic}")
 
 
-def rates_of_a_single_broker():
-    with console_broker() as broker:
+def rates_of_a_single_broker(cluster):
+    with cluster:
+        broker = cluster[1]
+        wait_for_console(broker)
         create(broker, "busy", 2)
         (member,) = form_group(broker, "reader", [("reader-1", {"busy": [0, 1]})])
         rates_match_the_traffic(Browser(broker), [broker] * 2, member.commit)
 
 
-def the_next_page_shows_a_new_topic_and_its_first_message(broker):
+def a_new_topic_appears_at_once_and_counts_its_first_message(broker):
     browser, records = Browser(broker), messages(now_ms())
     browser.api("/topics")
     create(broker, "first")
     check([topic["name"] for topic in browser.api("/topics")["topics"]] == ["first"], "the new topic is missing")
     before_ms = now_ms()
     produce(broker, "first", 0, records)
-    def has_message(found):
-        return found["topic"]["messages"] == 1
-    log = until(browser, "/topics/first/partitions", has_message, "the message counts")["partitions"][0]["log"]
+    log = until(browser, "/topics/first/partitions", lambda found: found["topic"]["messages"], "the message counts")["partitions"][0]["log"]
     check((log["first_offset"], log["next_offset"], log["size_bytes"]) == (0, 1, len(records)), f"wrong offsets or size: {log}")
     check(before_ms <= log["last_append_ms"] <= now_ms(), f"wrong time of the last message: {log}")
 
@@ -157,7 +157,7 @@ def the_lag_uses_the_timestamp_that_consumers_get(broker):
     check(timeless["lag"] == {"kind": "unknown", "reason": "no_timestamp"} and timeless["messages_behind"] == 1, f"wrong lag: {timeless}")
 
 
-def a_restart_keeps_the_lag_and_opens_no_segment(broker):
+def a_lag_from_disk_leaves_no_segment_open(broker):
     browser, start_ms = Browser(broker), now_ms()
     create(broker, "quiet", 8)
     for index in range(8):
@@ -170,7 +170,8 @@ def a_restart_keeps_the_lag_and_opens_no_segment(broker):
     (shown,) = until(browser, "/groups/sleeper", is_current, "the lag is known")["members"]["members"]
     check(shown["software"] == "apache-kafka-java 4.1.0" and start_ms <= shown["joined_ms"] <= now_ms(), f"wrong member: {shown}")
 
-    broker.restart()
+    broker.stop()
+    broker.start()
     wait_for_console(broker)
     until(browser, "/groups?q=sleeper", lambda groups: groups["groups"], "the coordinator has loaded the group")
     group = until(browser, "/groups/sleeper", is_current, "the lag is known again")
@@ -180,7 +181,8 @@ def a_restart_keeps_the_lag_and_opens_no_segment(broker):
     check(log["last_append_ms"] == start_ms and log["in_memory_since_ms"] is None, f"wrong times: {log}")
     with os.scandir(f"/proc/{broker.pid()}/fd") as descriptors:
         files = [os.path.realpath(descriptor) for descriptor in descriptors]
-    check(not [path for path in files if "/quiet-" in path], f"the sample keeps segments open: {files}")
+    segments = [path for path in files if "/quiet-" in path]
+    check(not segments, f"the sample keeps segments open: {segments}")
 
 
 def coordinator_of(cluster, group):
@@ -190,25 +192,21 @@ def coordinator_of(cluster, group):
     return cluster.until(find, f"{group} has a coordinator")
 
 
-def three_brokers():
-    with tempfile.TemporaryDirectory(prefix="yeoul-console-") as home:
-        cluster = Cluster(home, kinds=["yeoul"] * 3, properties={"broker.session.timeout.ms": 10 * SECONDS_MAX * 1000})
-        for node in cluster.nodes:
-            add_console(node)
-        with cluster:
-            # The console, the coordinator and the leader of `old` are three different brokers.
-            coordinator = coordinator_of(cluster, "reader")
-            viewer, leader = sorted((node for node in cluster.nodes if node is not coordinator), key=lambda node: node is not cluster.active_controller())
-            browser, old_ms = Browser(viewer), now_ms() - HOUR_MS
-            cluster.create_topic("busy", [[leader.id, coordinator.id, viewer.id], [coordinator.id, viewer.id, leader.id]])
-            cluster.create_topic("old", [[leader.id]])
-            produce(leader, "old", 0, messages(old_ms))
-            commit(coordinator, "reader", {("old", 0): 0})
-            wait_for_console(viewer)
-            rates_match_the_traffic(browser, [leader, coordinator], lambda offsets: commit(coordinator, "reader", offsets))
-            check(lags_since(browser.api("/groups/reader"), old_ms), "the lag does not come from the leader")
-            a_paused_broker_is_named(cluster, browser, leader, old_ms)
-            a_stopped_broker_is_a_problem(browser, leader)
+def three_brokers(cluster):
+    with cluster:
+        # The console, the coordinator and the leader of `old` are three different brokers.
+        coordinator = coordinator_of(cluster, "reader")
+        viewer, leader = sorted((node for node in cluster.nodes if node is not coordinator), key=lambda node: node is not cluster.active_controller())
+        browser, old_ms = Browser(viewer), now_ms() - HOUR_MS
+        cluster.create_topic("busy", [[leader.id, coordinator.id, viewer.id], [coordinator.id, viewer.id, leader.id]])
+        cluster.create_topic("old", [[leader.id]])
+        produce(leader, "old", 0, messages(old_ms))
+        commit(coordinator, "reader", {("old", 0): 0})
+        wait_for_console(viewer)
+        rates_match_the_traffic(browser, [leader, coordinator], lambda offsets: commit(coordinator, "reader", offsets))
+        check(lags_since(browser.api("/groups/reader"), old_ms), "the lag does not come from the leader")
+        a_paused_broker_is_named(cluster, browser, leader, old_ms)
+        a_stopped_broker_is_a_problem(browser, leader)
 
 
 def a_paused_broker_is_named(cluster, browser, paused, old_ms):
@@ -234,13 +232,23 @@ def a_stopped_broker_is_a_problem(browser, stopped):
     check(down["broker"] == stopped.id and down["since_ms"] and not down["clients_work"], f"wrong problem: {down}")
 
 
+def with_consoles(home, size):
+    """A cluster that is not started. It does not fence a paused broker."""
+    cluster = Cluster(home, (COMBINED,) * size, ["yeoul"] * size, {"broker.session.timeout.ms": 10 * SECONDS_MAX * 1000})
+    for node in cluster.nodes:
+        add_console(node)
+    return cluster
+
+
 def run(suite):
-    # A rate needs seconds of traffic but little CPU time, so these two checks run beside the others.
-    with ThreadPoolExecutor() as pool:
-        single, three = pool.submit(rates_of_a_single_broker), pool.submit(three_brokers)
-        with console_broker() as broker:
-            for step in (the_next_page_shows_a_new_topic_and_its_first_message, the_lag_is_the_age_of_the_next_message,
-                         the_lag_uses_the_timestamp_that_consumers_get, a_restart_keeps_the_lag_and_opens_no_segment):
-                suite.step(step.__name__.replace("_", " "), step, broker)
+    with tempfile.TemporaryDirectory(prefix="yeoul-console-") as home, ThreadPoolExecutor() as pool:
+        quiet, busy, large = (with_consoles(f"{home}/{name}", size) for name, size in (("quiet", 1), ("busy", 1), ("large", 3)))
+        # A rate needs seconds of traffic but little CPU time, so these two checks run beside the others.
+        single, three = pool.submit(rates_of_a_single_broker, busy), pool.submit(three_brokers, large)
+        with quiet:
+            wait_for_console(quiet[1])
+            for step in (a_new_topic_appears_at_once_and_counts_its_first_message, the_lag_is_the_age_of_the_next_message,
+                         the_lag_uses_the_timestamp_that_consumers_get, a_lag_from_disk_leaves_no_segment_open):
+                suite.step(step.__name__.replace("_", " "), step, quiet[1])
         suite.step("the rates of a single broker match the traffic", single.result)
         suite.step("three brokers merge their figures, and name a paused and a stopped broker", three.result)

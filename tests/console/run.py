@@ -19,6 +19,7 @@ listener
 changes
 cluster
 topics
+figures
 dashboards
 """.split()
 

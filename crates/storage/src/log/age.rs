@@ -52,12 +52,14 @@ impl Log {
     }
 
     /// A broker with thousands of quiet logs would run out of file descriptors if each lookup kept its file open.
+    /// Even an open file costs a further descriptor, for direct I/O.
     fn batch_at(&self, offset: i64) -> Option<SliceData> {
         let segment = self.is_cold(offset).then(|| self.segment_holding(offset)).flatten();
-        let closed = segment.filter(|segment| !segment.has_open_file());
+        let is_quiet = || self.recovery_point() >= self.log_end_offset();
+        let unused = segment.filter(|segment| !segment.has_open_file() || is_quiet());
         let read =
             self.read(ReadRequest { offset, max_bytes: 1, min_one_batch: true, up_to: ReadLimit::HighWatermark });
-        if let Some(segment) = closed {
+        if let Some(segment) = unused {
             segment.release_file();
         }
         Some(read.ok()?.data)
