@@ -5,6 +5,7 @@ import time
 
 from batch import batch, record
 from broker import NIGHTLY, check, wait_until
+from clusters import METADATA_LOG
 from guarded import Client, acl
 from kafka_tools import KafkaTools
 from web import SECONDS_MAX, Browser, basic, console_broker, wait_for_console
@@ -36,6 +37,14 @@ def alter(client, kind, resource, name, value):
 
 def commit(group, offset, **fields):
     return {"group_id": group, "topics": [{"name": "orders", "partitions": [{"committed_offset": offset, **fields}]}]}
+
+
+def fetch_metadata_log(port):
+    """Reads the start of the metadata log from the controller listener of the active controller."""
+    with Client(port) as observer:
+        epoch = observer.succeed("DescribeQuorum", 0, METADATA_LOG)["topics"][0]["partitions"][0]["leader_epoch"]
+        partition = {"current_leader_epoch": epoch, "last_fetched_epoch": 0, "partition_max_bytes": 1 << 20}
+        return observer.ask("Fetch", 17, {"topics": [{"topic_id": f"{1:032}", "partitions": [partition]}]})["responses"][0]["partitions"][0]
 
 
 def topics_and_settings_have_their_authors(broker, admin):
@@ -121,12 +130,13 @@ def a_shortened_log_starts_from_a_snapshot():
     small = {"metadata.log.max.record.bytes.between.snapshots": 1000, "metadata.log.segment.ms": 100, "metadata.max.retention.bytes": 1}
     with console_broker(small) as broker, Client(broker.port) as admin:
         admin.create_topic("orders")
+        created = admin.succeed("DescribeQuorum", 0, METADATA_LOG)["topics"][0]["partitions"][0]["high_watermark"]
         values = iter(range(1000, 100_000))
 
         def is_shortened():
             alter(admin, TOPIC, "orders", "retention.ms", str(next(values)))
-            return not (broker.data / "__cluster_metadata-0" / f"{0:020}.log").exists()
-        wait_until(is_shortened, 3 * SECONDS_MAX, "retention deletes the first segment", 0.1)
+            return fetch_metadata_log(broker.controller_port)["log_start_offset"] > created
+        wait_until(is_shortened, 3 * SECONDS_MAX, "retention deletes the creation of the topic", 0.1)
         last = next(values)
         alter(admin, TOPIC, "orders", "retention.ms", str(last))
         expect_once(broker, owner={"type": "topic", "name": "orders"}, to=str(last), **{"from": str(last - 1)})

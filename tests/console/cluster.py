@@ -8,7 +8,7 @@ import tempfile
 
 from batch import batch, record, uvarint
 from broker import NIGHTLY, check
-from changes import TOPIC, alter, commit, expect_once, listed
+from changes import TOPIC, alter, commit, expect_once, fetch_metadata_log, listed
 from clusters import BROKER, CONTROLLER, Cluster
 from guarded import Client, acl, add_logins, errors_in, expect
 from web import Browser, add_console, basic, wait_for_console
@@ -33,10 +33,8 @@ def envelope(user, api, version, fields):
 
 
 def incarnation_of_broker_2(cluster):
-    """Reads the metadata log, which only the controller listener offers."""
-    partition = {"current_leader_epoch": cluster[1].quorum()["leader_epoch"], "last_fetched_epoch": 0, "partition_max_bytes": 1 << 20}
-    response = cluster[1].ask("Fetch", 17, {"topics": [{"topic_id": f"{1:032}", "partitions": [partition]}]}, CONTROLLER)
-    return re.findall(rb"\x01\0[\x02-\x04]\0\0\0\x02\0(.{16})", response["responses"][0]["partitions"][0]["records"], re.DOTALL)[-1]
+    records = fetch_metadata_log(cluster[1].controller_port)["records"]
+    return re.findall(rb"\x01\0[\x02-\x04]\0\0\0\x02\0(.{16})", records, re.DOTALL)[-1]
 
 
 def a_controller_has_only_a_note(cluster):

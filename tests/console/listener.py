@@ -49,7 +49,7 @@ def the_default_port_is_used_unless_it_is_taken(home):
     port = consecutive_ports(2)
     with server(home / "default.log", "Stop with Ctrl-C", "--port", port, "--data", home / "default") as said:
         # A broker of another suite can have the port.
-        if "cannot listen on 127.0.0.1:9095" not in said:
+        if "cannot listen on port 9095" not in said:
             check("\nConsole: http://127.0.0.1:9095\n" in said, f"the broker said {said}")
             Browser(SimpleNamespace(http_port=9095)).get("/")
 

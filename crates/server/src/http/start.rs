@@ -45,7 +45,6 @@ pub(crate) async fn start(
         tokio::spawn(sampling::run(inspector.clone()));
         routes = with_console(routes, console(inspector));
     }
-    tracing::info!(%address, "serving metrics and health");
     Ok(Some(HttpListener::start(listener, address, routes, tls)))
 }
 
@@ -92,9 +91,8 @@ async fn bind(config: &BrokerConfig, host: &str, port: u16) -> Result<Option<Tcp
         Ok(listener) => Ok(Some(listener)),
         Err(error) if error.kind() == ErrorKind::AddrInUse || !config.values().is_set(SETTING) => {
             tracing::warn!(
-                "the broker runs without console, metrics and health checks, because it cannot listen on {}: {error}. Set {SETTING} to \
-                 a free port, or to an empty value",
-                HostPort(host, port)
+                "the broker runs without console, metrics and health checks, because it cannot listen on port {port}: {error}. Set \
+                 {SETTING} to a free port, or to an empty value"
             );
             Ok(None)
         }

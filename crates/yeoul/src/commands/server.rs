@@ -449,6 +449,10 @@ fn log_listeners(server: &Server) {
         let advertised = advertised.map(host_port).map(tracing::field::display);
         tracing::info!(listener = %name, %address, advertised.listeners = advertised, "serving clients");
     }
+    // Scripts take the first address in the output for the broker's.
+    if let Some(address) = server.http_address() {
+        tracing::info!(%address, "serving metrics and health");
+    }
     if let Some(url) = server.console_url() {
         tracing::info!(%url, "serving the console");
     }
