@@ -51,7 +51,7 @@ impl Pace {
         };
         let elapsed_ms = now_ms - before.since_ms;
         if elapsed_ms < WINDOW_MS_MIN {
-            return (before, rate);
+            return (before, rate.or(is_deserted.then_some(0.0)));
         }
         if commit.offset == before.offset {
             let is_awaited = !is_deserted && commit.at_ms == before.committed_ms && age_ms <= before.patience_ms.into();

@@ -122,8 +122,9 @@ fn consumers_that_assign_their_own_partitions_get_a_forecast() {
 #[test]
 fn a_reset_of_offsets_is_not_consumption() {
     let mut cluster = Cluster::new().with_topic("a", &[20]).with_group("g", "a", &[("", 3_600, 0)]);
+    assert_eq!(progress(&cluster.sample()).consumed_per_second, None);
     cluster.groups[0].protocol_type = "consumer".into();
-    cluster.sample();
+    assert_eq!(progress(&cluster.after(1)).consumed_per_second, Some(0.0));
     for change in [50_000, -60_000] {
         cluster.groups[0].commits[0].1[0].offset += change;
         assert_eq!(progress(&cluster.after(5)).consumed_per_second, Some(0.0));
