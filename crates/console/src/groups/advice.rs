@@ -190,8 +190,10 @@ fn other_application(cx: &Context, other: &str, joined_ms: Option<i64>, held: [u
 /// Returns the steps that give an application its own group.
 fn separate(cx: &Context, other: &str, main: &str) -> Vec<Markup> {
     let set = t!(cx, "Give {application} its own group in its settings:", application = name(other));
+    // The client chooses its id. A line break in it would add a setting to the copied text.
+    let id = other.replace(|c: char| !c.is_alphanumeric() && !"._".contains(c), "-");
     vec![
-        html! { (set) (ui::code(cx, format!("group.id={other}"))) },
+        html! { (set) (ui::code(cx, format!("group.id={id}"))) },
         t!(
             cx,
             "Restart {application}. Application {main} then gets its partitions.",

@@ -49,16 +49,21 @@ impl fmt::Display for Command {
 /// Quotes a word for a POSIX shell. Hidden characters become escapes, so that the reader sees all that the shell receives.
 fn quoted(word: &str) -> String {
     if word.contains(is_hidden) {
-        let escape = |character: char| match character {
-            '\'' | '\\' => format!("\\{character}"),
-            _ if is_hidden(character) => character.to_string().bytes().map(|byte| format!("\\{byte:03o}")).collect(),
-            _ => character.to_string(),
+        // A shell without `$'…'`, such as dash, would end the word at an escaped apostrophe and run the rest.
+        let escape = |character: char| match character.to_string() {
+            text if is_hidden(character) || matches!(character, '\'' | '\\') => {
+                text.bytes().map(|byte| format!("\\{byte:03o}")).collect()
+            }
+            text => text,
         };
         format!("$'{}'", word.chars().map(escape).collect::<String>())
     } else if word.starts_with(|c| c != '=')
         && word.chars().all(|c| c.is_ascii_alphanumeric() || "-_.,:/=+@".contains(c))
     {
         word.to_owned()
+    } else if word.ends_with('\\') || word.contains(r"\'") {
+        // The shell fish reads a backslash before an apostrophe as an escape, also within apostrophes.
+        word.split('\\').map(quoted).collect::<Vec<_>>().join(r"\\")
     } else {
         format!("'{}'", word.replace('\'', "'\\''"))
     }
@@ -81,11 +86,18 @@ mod tests {
 
     #[test]
     fn a_shell_reads_a_quoted_word_unchanged() {
-        let words = ["a.b:9092", "", "a b", "it's", "$(id)`id`;*", "~", "=x", "a\n1'\\", "\u{202e}한", "!!"];
+        let words =
+            ["a.b:9092", "", "a b", "it's", "$(id)`id`;*", "~", "=x", "a\n1'\\", "\u{202e}한", "!!", r"a\'; b\"];
         let script = format!("printf '%s\\0' {}", words.map(quoted).join(" "));
         let output = std::process::Command::new("bash").args(["-c", &script]).output().unwrap();
         assert_eq!(String::from_utf8(output.stdout).unwrap(), words.join("\0") + "\0");
         assert!(!script.contains(is_hidden));
+    }
+
+    #[test]
+    fn no_shell_can_read_an_apostrophe_as_escaped() {
+        assert_eq!(quoted("\n'; id #"), r"$'\012\047; id #'");
+        assert_eq!(quoted(r"a\'; id #"), r"a\\''\''; id #'");
     }
 
     #[test]
