@@ -10,6 +10,8 @@ use crate::Broker;
 
 /// A slice ends after this many groups, offsets and members, because the coordinator's requests wait meanwhile.
 const SLICE_ENTRIES: usize = 1_000;
+/// A client can choose ids of 32 kB, and the API repeats them for each partition.
+const ID_BYTES_MAX: usize = 512;
 
 /// Returns the groups, and whether some are missing because a coordinator loads its log.
 pub(super) async fn read(broker: &Broker) -> (Vec<GroupReading>, bool) {
@@ -68,12 +70,21 @@ fn of_group(summary: GroupSummary, offsets: Option<&Offsets>) -> GroupReading {
 
 fn of_member(summary: MemberSummary) -> MemberReading {
     let member = Member {
-        member_id: summary.id,
-        instance_id: summary.instance_id,
-        client_id: summary.client_id,
+        member_id: abridged(&summary.id),
+        instance_id: summary.instance_id.as_deref().map(abridged),
+        client_id: abridged(&summary.client_id),
         host: summary.client_host.trim_start_matches('/').to_owned(),
-        software: summary.client_software.as_deref().map(str::to_owned),
+        software: summary.client_software.as_deref().map(abridged),
         joined_ms: summary.joined_ms,
     };
     MemberReading { member, assignment: summary.assignment }
+}
+
+/// Removes the middle of a long id. The end of a member id makes it unique.
+fn abridged(id: &str) -> String {
+    if id.len() <= ID_BYTES_MAX {
+        return id.to_owned();
+    }
+    let [end, start] = [ID_BYTES_MAX / 2, id.len() - ID_BYTES_MAX / 2].map(|at| id.floor_char_boundary(at));
+    format!("{}…{}", &id[..end], &id[start..])
 }

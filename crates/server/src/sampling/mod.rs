@@ -115,6 +115,9 @@ pub(crate) async fn run(inspector: Inspector) {
         let (sample, cost) = rounds.next(&serving.broker).await;
         let before = sampler.newest.send_replace(Some(Taken { sample, started, demands, cost }));
         by_size(cost.entries, || drop(before));
+        if !cost.pause().is_zero() {
+            tokio::time::sleep(cost.pause()).await;
+        }
     }
 }
 

@@ -10,6 +10,8 @@ const LOOKING_INTERVAL: Duration = Duration::from_secs(5);
 const WORK_MAX: Duration = Duration::from_millis(150);
 /// A sample that takes longer stretches the intervals, up to this factor.
 const STRETCH_MAX: f64 = 2.0;
+/// A page after a change waits for the pause and for a sample.
+const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// Somebody looks for this long after a page.
 const LOOKING: Duration = Duration::from_secs(30);
 /// While somebody looks, no sample gets older than this: the interval, and the wait for silent brokers.
@@ -40,6 +42,11 @@ impl Cost {
             ..=AFFORDABLE_ENTRIES => age <= RECENT,
             _ => true,
         }
+    }
+
+    /// Returns the pause after a sample. Each change demands a sample, so a series of changes would otherwise occupy a core.
+    pub(super) fn pause(self) -> Duration {
+        if self.entries <= SMALL_ENTRIES { Duration::ZERO } else { (self.work * 3).min(PAUSE_MAX) }
     }
 
     /// Returns the time until the next sample. `looked_ago` is the time since the last page.
@@ -86,6 +93,14 @@ mod tests {
     fn samples_are_frequent_only_while_somebody_looks() {
         let seconds = |ago: Option<u64>| Cost::default().interval(ago.map(Duration::from_secs)).as_secs();
         assert_eq!([seconds(None), seconds(Some(4)), seconds(Some(31))], [60, 5, 60]);
+    }
+
+    #[test]
+    fn demands_cannot_make_large_samples_occupy_a_core() {
+        let pause_ms = |entries, work_ms| {
+            Cost { entries, work: Duration::from_millis(work_ms), ..Cost::default() }.pause().as_millis()
+        };
+        assert_eq!([pause_ms(100, 2), pause_ms(50_000, 40), pause_ms(500_000, 400)], [0, 120, 500]);
     }
 
     #[test]
