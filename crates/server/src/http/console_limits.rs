@@ -11,7 +11,8 @@ use axum::body::{Body, HttpBody};
 use axum::extract::{Request, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use futures::StreamExt;
+use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt};
 use http_body_util::Limited;
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
@@ -27,10 +28,16 @@ const REQUESTS_MAX: usize = CONNECTIONS_MAX * 3 / 4;
 /// The largest body, in bytes. A form triples a message of 1 MiB at worst.
 const BODY_BYTES_MAX: usize = 4 << 20;
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
+/// The limit for the responses that clients have not received yet, in MiB. A response below 1 MiB does not count.
+const UNSENT_MIB_MAX: usize = 128;
+/// The connection takes a piece of a response only after it has sent the previous piece.
+const PIECE_BYTES: usize = 64 << 10;
 
 struct Console {
     routes: TowerToHyperService<Router>,
     requests: Arc<Semaphore>,
+    /// A permit for each MiB of the responses.
+    unsent: Arc<Semaphore>,
     /// The handlers that can compute at the same time.
     turns: Semaphore,
 }
@@ -39,25 +46,55 @@ struct Console {
 pub(super) fn with_console(routes: Router, console: Router) -> Router {
     let cores = tokio::runtime::Handle::current().metrics().num_workers();
     let (requests, turns) = (Arc::new(Semaphore::new(REQUESTS_MAX)), Semaphore::new((cores / 2).clamp(1, 4)));
-    let console = Arc::new(Console { routes: TowerToHyperService::new(console), requests, turns });
+    let unsent = Arc::new(Semaphore::new(UNSENT_MIB_MAX));
+    let console = Arc::new(Console { routes: TowerToHyperService::new(console), requests, unsent, turns });
     routes.fallback_service(Router::new().fallback(respond).with_state(console))
 }
 
 async fn respond(State(console): State<Arc<Console>>, request: Request) -> Response {
     let Ok(place) = Arc::clone(&console.requests).try_acquire_owned() else {
-        let refusal =
-            refusal(StatusCode::SERVICE_UNAVAILABLE, "The console has too many requests. Try again in a second.");
-        return ([(header::RETRY_AFTER, "1")], refusal).into_response();
+        return busy();
     };
     if request.body().size_hint().lower() > BODY_BYTES_MAX as u64 {
         return refusal(StatusCode::PAYLOAD_TOO_LARGE, "The body of the request exceeds 4 MiB.");
     }
+    let is_read = request.method().is_safe();
     let Ok(response) = in_turns(console.routes.call(request.map(limited)), &console.turns).await;
-    holding(response, place)
+    holding(counted(response, &console.unsent, is_read), place)
+}
+
+/// Counts a large response until the client has received it, so that slow clients cannot fill the memory.
+fn counted(mut response: Response, unsent: &Arc<Semaphore>, is_read: bool) -> Response {
+    let Some(len) = response.body().size_hint().exact().filter(|len| *len >= 1 << 20) else { return response };
+    let permits = Arc::clone(unsent).try_acquire_many_owned(u32::try_from(len >> 20).unwrap_or(u32::MAX));
+    // The client must learn of a completed change.
+    if permits.is_err() && (is_read || !response.status().is_success()) {
+        return busy();
+    }
+    response.headers_mut().insert(header::CONTENT_LENGTH, len.into());
+    holding(response.map(in_pieces), permits)
+}
+
+fn in_pieces(body: Body) -> Body {
+    let pieces = |mut rest: Bytes| {
+        let next = move || (!rest.is_empty()).then(|| Ok::<_, axum::Error>(rest.split_to(rest.len().min(PIECE_BYTES))));
+        futures::stream::iter(std::iter::from_fn(next))
+    };
+    Body::from_stream(body.into_data_stream().map_ok(pieces).try_flatten())
+}
+
+fn busy() -> Response {
+    let reason =
+        "The console has too many requests or too large responses. Try again in a second, or with a smaller limit.";
+    ([(header::RETRY_AFTER, "1")], refusal(StatusCode::SERVICE_UNAVAILABLE, reason)).into_response()
 }
 
 fn refusal(status: StatusCode, reason: &str) -> Response {
-    let headers = [(header::CONNECTION, "close"), (header::X_CONTENT_TYPE_OPTIONS, "nosniff")];
+    let headers = [
+        (header::CONNECTION, "close"),
+        (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+        (header::CONTENT_SECURITY_POLICY, "default-src 'none'; frame-ancestors 'none'"),
+    ];
     (status, headers, format!("{reason}\n")).into_response()
 }
 
@@ -91,10 +128,20 @@ async fn in_turns<F: Future>(handler: F, turns: &Semaphore) -> F::Output {
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
     use http_body_util::BodyExt;
 
     use super::*;
+
+    #[tokio::test]
+    async fn a_large_response_is_rejected_until_earlier_responses_are_sent() {
+        let unsent = Arc::new(Semaphore::new(3));
+        let answer = |len: usize, is_read| counted(Response::new(vec![7; len].into()), &unsent, is_read);
+        let first = answer((2 << 20) + 1, true);
+        let statuses = [answer(2 << 20, true), answer(2 << 20, false), answer(1000, true)].map(|it| it.status());
+        assert_eq!(statuses, [503, 200, 200]);
+        assert!(first.into_body().collect().await.unwrap().to_bytes() == vec![7; (2 << 20) + 1]);
+        assert_eq!(answer(2 << 20, true).status(), 200);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_body_fails_if_it_is_too_slow_or_too_large() {

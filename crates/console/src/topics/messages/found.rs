@@ -9,6 +9,8 @@ use serde::Serialize;
 
 /// The memory that a header needs beside its bytes. A record can have millions of empty headers.
 const HEADER_OVERHEAD_BYTES: usize = 128;
+/// The limit for all headers of a message. It also applies to a download, which has no limit for the value.
+const HEADERS_BYTES_MAX: usize = 8 << 20;
 /// Larger records of internal topics stay undecoded, because their JSON can be many times as large.
 const DECODED_BYTES_MAX: usize = 1 << 20;
 
@@ -113,7 +115,7 @@ impl Extraction {
     }
 
     fn headers(self, record: &RecordRef<'_>) -> Vec<(Excerpt, Option<Excerpt>)> {
-        let mut room = self.bytes_max;
+        let mut room = self.bytes_max.min(HEADERS_BYTES_MAX);
         let copy = |(key, value): (&[u8], Option<&[u8]>)| {
             room = room.checked_sub(HEADER_OVERHEAD_BYTES)?;
             let mut cut = |bytes: &[u8]| {

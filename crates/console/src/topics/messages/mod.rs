@@ -11,9 +11,7 @@ mod scan;
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use metadata::Topic;
-use tokio::sync::{Semaphore, SemaphorePermit};
 
 use self::content::{Content, Format};
 use self::cursor::Cursor;
@@ -21,7 +19,7 @@ use self::filter::Filter;
 pub(super) use self::found::{Excerpt, Found};
 use self::found::{Extraction, Transaction, coordinator_of};
 use self::reading::{Position, Selection, Summary};
-use self::scan::{Direction, INFLATED_BYTES_MAX};
+use self::scan::Direction;
 use super::header::{find, parse_offset, parse_partition, parse_time};
 use super::leaders::reasons;
 use crate::prelude::*;
@@ -31,8 +29,6 @@ const LIMIT_MAX: usize = 500;
 /// The bytes of all keys, or all values, on a page of the API and of HTML. HTML needs up to 17 times as many bytes to show them.
 const JSON_PAGE_BYTES: usize = LIMIT * (64 << 10);
 const HTML_PAGE_BYTES: usize = LIMIT * (8 << 10);
-/// The MiB of the downloads that browsers have not received yet.
-static DOWNLOADS: Semaphore = Semaphore::const_new(64);
 
 pub(super) fn routes(routes: &mut Routes) {
     routes.page("/topics/{name}", page::show);
@@ -257,18 +253,6 @@ struct Download {
     raw: Option<Part>,
 }
 
-/// The bytes of a download with their share of [`DOWNLOADS`].
-struct Attachment {
-    bytes: Bytes,
-    _permit: SemaphorePermit<'static>,
-}
-
-impl AsRef<[u8]> for Attachment {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
-}
-
 async fn download(cx: Context, Download { partition, offset, raw }: Download) -> Result<Response> {
     let topic = find(&cx)?;
     super::header::check_partition(&cx, &topic, partition)?;
@@ -280,12 +264,6 @@ async fn download(cx: Context, Download { partition, offset, raw }: Download) ->
         ),
         Part::Key => (found.key.ok_or_else(|| Error::not_found(t!(cx, "This message has no key.")))?, "key"),
     };
-    let mebibytes = (excerpt.size.min(INFLATED_BYTES_MAX) >> 20) as u32;
-    let _permit = DOWNLOADS.try_acquire_many(mebibytes).map_err(|_| reading::busy(&cx))?;
     let file_name = format!("{}-{partition}-{offset}-{part}.bin", cx.name());
-    Ok(attachment(
-        &file_name,
-        "application/octet-stream",
-        Bytes::from_owner(Attachment { bytes: excerpt.bytes, _permit }),
-    ))
+    Ok(attachment(&file_name, "application/octet-stream", excerpt.bytes))
 }
