@@ -52,6 +52,8 @@ def the_default_port_is_used_unless_it_is_taken(home):
         if "cannot listen on port 9095" not in said:
             check("\nConsole: http://127.0.0.1:9095\n" in said, f"the broker said {said}")
             Browser(SimpleNamespace(http_port=9095)).get("/")
+            for host, status in (("localhost:9095", 200), ("rebound.example:9095", 403)):
+                Browser(SimpleNamespace(http_port=9095), {"Host": host}).get("/metrics", status)
 
 
 def a_taken_port_does_not_stop_the_broker(home):

@@ -3,10 +3,12 @@
 import json
 import re
 import urllib.parse
+from pathlib import Path
 
 from broker import check
 from guarded import Client
-from members import commit
+from kafka.record.default_records import DefaultRecordBatchBuilder
+from members import commit, form_group
 from pages import PAGES, page_with
 from web import Browser, console_broker
 
@@ -51,6 +53,8 @@ def other_sites_change_nothing(broker):
         browser.request("POST", "/api/v1/topics", body, {"Content-Type": media_type}).expect(415)
     preflight = browser.request("OPTIONS", "/api/v1/topics", headers={**foreign[0], "Access-Control-Request-Method": "POST"})
     check(not preflight.headers["Access-Control-Allow-Origin"] and not topics_of(browser), "a foreign request had an effect")
+    for target, status in [("image", 403), ("iframe", 403), ("empty", 403), ("document", 200)]:
+        Browser(broker, {"Sec-Fetch-Site": "cross-site", "Sec-Fetch-Dest": target}).get("/topics", status)
     proxy = {"Host": "localhost", "X-Forwarded-Host": "kafka.example", "Origin": "https://kafka.example", "Sec-Fetch-Site": "same-origin"}
     browser.post("/topics/new", form, proxy).expect(303)
     browser.request("POST", "/api/v1/topics", body, JSON).expect(201)
@@ -74,6 +78,37 @@ def hostile_names_stay_text(broker):
     browser.get("/search?q=" + urllib.parse.quote('"><script>')).says("1 result for “\"><script>”")
     for path in ["/groups/%FF", "/groups/," + "0" * 64, "//evil.example", "/topics/../../etc/passwd"]:
         browser.get(path, 404)
+
+
+def a_misplaced_dry_run_changes_nothing(broker):
+    browser = Browser(broker)
+    browser.api("/topics", "POST", {"name": "kept"}, 201)
+    browser.api("/topics/kept/messages", "POST", {"value": "a"}, 201)
+    browser.api("/topics/kept/delete-messages?dry_run=true", "POST", {"offsets": {"0": 1}}, 400)
+    for query, body in [("?dry_run", None), ("?topic_id=", None), ("", {"dry_run": True})]:
+        browser.api("/topics/kept" + query, "DELETE", body, 400)
+    check(len(browser.api("/topics/kept/messages")["messages"]) == 1, "the message is gone")
+
+
+def peak_mib(broker):
+    return int(re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{broker.process.pid}/status").read_text())[1]) >> 10
+
+
+def small_requests_need_little_memory(broker):
+    browser, builder = Browser(broker), DefaultRecordBatchBuilder(2, 1, False, -1, -1, -1, 1 << 30)
+    browser.api("/topics", "POST", {"name": "headers"}, 201)
+    builder.append(0, None, None, b"v" * (2 << 20), [("", None)] * 600_000)
+    with Client(broker.port) as client:
+        data = [{"name": "headers", "partition_data": [{"index": 0, "records": bytes(builder.build())}]}]
+        client.retry("Produce", 9, {"acks": -1, "timeout_ms": 30_000, "topic_data": data})
+    Path(f"/proc/{broker.process.pid}/clear_refs").write_text("5")
+    before = peak_mib(broker)
+    check(browser.get("/api/v1/topics/headers/download?partition=0&offset=0").body == b"v" * (2 << 20), "the download differs")
+    check(peak_mib(broker) - before < 40, f"the download needed {peak_mib(broker) - before} MiB")
+    (member,) = form_group(broker, "long", [("한" * 10_000, {"headers": [0]})])
+    page_with(browser, "/groups/long", "한한한")
+    (row,) = browser.api("/groups/long")["partitions"]
+    check(len(json.dumps(row)) < 4000 and row["member_id"].endswith(member.id[-36:]), "each partition repeats the whole client id")
 
 
 def a_read_only_console_rejects_each_change():
@@ -101,4 +136,6 @@ def run(suite):
         suite.step("a foreign host name sees nothing, and a tunnel works", a_foreign_host_name_sees_nothing, broker)
         suite.step("forms and scripts of other sites change nothing", other_sites_change_nothing, broker)
         suite.step("each group id stays text, and has its own address", hostile_names_stay_text, broker)
+        suite.step("a misplaced dry run changes nothing", a_misplaced_dry_run_changes_nothing, broker)
+        suite.step("many headers and long client ids need little memory", small_requests_need_little_memory, broker)
     suite.step("a read-only console rejects each change", a_read_only_console_rejects_each_change)

@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
-use axum::body::Body;
+use axum::body::{Body, HttpBody};
 use axum::extract::Request;
 use axum::http::header;
 use bytes::Bytes;
-use server::inspection::{HttpPeer, LoginMode, NoLogin, State};
+use server::inspection::{HttpPeer, LoginMode, NoLogin, State, is_trusted_host};
 use subtle::ConstantTimeEq;
 
 use crate::context::Console;
 use crate::prelude::*;
 use crate::responses::{json, response, with_header};
-use crate::routes::{Access, Route, has_body};
-use crate::safety::{has_media_type, header_text, is_cross_origin, is_trusted_host, protect};
+use crate::routes::{Access, Route, has_body, malformed};
+use crate::safety::{has_media_type, header_text, is_cross_origin, is_embedded, protect};
 use crate::{assets, login};
 
 /// The largest body. A form can need three bytes for each byte of a message.
@@ -61,6 +61,7 @@ async fn serve(cx: &mut Context, body: Body) -> Result<Response> {
     if route.access == Access::Change {
         cx.require_changes()?;
     }
+    check_input_place(cx, route, &body)?;
     let body = checked_body(cx, route, body).await?;
     if route.access == Access::Read && route.method == Method::GET && !cx.is_api() {
         // The navigation shows the problems on each page. A page that needs no figures works without them.
@@ -86,7 +87,8 @@ fn check_host(cx: &Context) -> Result<()> {
 }
 
 fn check_origin(cx: &Context) -> Result<()> {
-    if cx.head().method == Method::GET || !is_cross_origin(&cx.head().headers) {
+    let is_foreign = if cx.head().method == Method::GET { is_embedded } else { is_cross_origin };
+    if !is_foreign(&cx.head().headers) {
         return Ok(());
     }
     Err(Error::forbidden(t!(
@@ -147,6 +149,25 @@ fn unmatched(cx: &Context, routes: &[&Route]) -> Result<Response> {
     let error =
         Error::new(StatusCode::METHOD_NOT_ALLOWED, t!(cx, "This address accepts only {methods}.", methods = methods));
     Ok(with_header(failure(cx, &error), header::ALLOW, &methods))
+}
+
+/// Rejects the input that a change in the API would ignore. An ignored `dry_run` would turn a preview into a deletion.
+fn check_input_place(cx: &Context, route: &Route, body: &Body) -> Result<()> {
+    if !cx.is_api() || route.access != Access::Change {
+        return Ok(());
+    }
+    let query = cx.head().uri.query().unwrap_or_default();
+    let pairs: Vec<(String, String)> = serde_urlencoded::from_str(query).map_err(|error| malformed(cx, &error))?;
+    let message = if has_body(&route.method) && !pairs.is_empty() {
+        t!(cx, "Nothing was changed. This operation has no query. Send all input in the JSON body.")
+    } else if !has_body(&route.method) && body.size_hint().upper().is_none_or(|len| len > "{}".len() as u64) {
+        t!(cx, "Nothing was changed. This operation has no body. Send all input in the query.")
+    } else if let Some((key, _)) = pairs.iter().find(|(_, value)| value.is_empty()) {
+        t!(cx, "Nothing was changed. The parameter `{key}` needs a value.", key = name(key))
+    } else {
+        return Ok(());
+    };
+    Err(Error::invalid(message))
 }
 
 #[derive(Deserialize)]

@@ -2,6 +2,18 @@
 
 pub(crate) const TEXTS: &[(&str, &str)] = &[
     // The frame
+    (
+        "Nothing was changed. This operation has no query. Send all input in the JSON body.",
+        "아무것도 바뀌지 않았습니다. 이 작업은 쿼리를 받지 않습니다. 입력은 모두 JSON 본문으로 보내세요.",
+    ),
+    (
+        "Nothing was changed. This operation has no body. Send all input in the query.",
+        "아무것도 바뀌지 않았습니다. 이 작업은 본문을 받지 않습니다. 입력은 모두 쿼리로 보내세요.",
+    ),
+    (
+        "Nothing was changed. The parameter `{key}` needs a value.",
+        "아무것도 바뀌지 않았습니다. `{key}` 매개변수에 값이 필요합니다.",
+    ),
     ("Skip to content", "본문으로 건너뛰기"),
     ("Main", "주 메뉴"),
     ("Overview", "개요"),

@@ -1,7 +1,5 @@
 //! The rules that protect the console from other web sites. All are pure.
 
-use std::net::IpAddr;
-
 use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::Response;
 
@@ -42,28 +40,24 @@ pub(crate) fn cookies<'a>(headers: &'a HeaderMap, name: &'a str) -> impl Iterato
     pairs.filter_map(move |pair| str::from_utf8(pair).ok()?.trim().strip_prefix(name)?.strip_prefix('='))
 }
 
-/// Whether no foreign DNS server can point this `Host` at the broker. The port does not matter, because tunnels change it.
-pub(crate) fn is_trusted_host(host: &str, listener_host: &str) -> bool {
-    let without_port = host.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok());
-    let name = without_port.map_or(host, |(name, _)| name).to_ascii_lowercase();
-    let name = name.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(&name);
-    name.parse::<IpAddr>().is_ok()
-        || name == "localhost"
-        || name.ends_with(".localhost")
-        || (!name.is_empty() && name.eq_ignore_ascii_case(listener_host))
+/// Whether a page of another origin loads the address as an image, a frame or data. It could start searches and measure their time.
+pub(crate) fn is_embedded(headers: &HeaderMap) -> bool {
+    is_foreign_site(headers) && header_text(headers, "sec-fetch-dest").is_some_and(|target| target != "document")
+}
+
+fn is_foreign_site(headers: &HeaderMap) -> bool {
+    header_text(headers, "sec-fetch-site").is_some_and(|site| !["same-origin", "none"].contains(&site))
 }
 
 /// Whether a browser sent the request for a page of another origin. Programs such as curl send neither header.
 pub(crate) fn is_cross_origin(headers: &HeaderMap) -> bool {
-    let is_foreign_site =
-        header_text(headers, "sec-fetch-site").is_some_and(|site| !["same-origin", "none"].contains(&site));
     // A foreign page cannot add `X-Forwarded-Host`: that needs a preflight request, which the console never permits.
     let hosts = ["host", "x-forwarded-host"].into_iter().filter_map(|name| header_text(headers, name));
     let mut hosts = hosts.flat_map(|hosts| hosts.split(',')).map(str::trim);
     let is_foreign_origin = header_text(headers, "origin").is_some_and(|origin| {
         origin.split_once("://").is_none_or(|(_, origin)| !hosts.any(|host| host.eq_ignore_ascii_case(origin)))
     });
-    is_foreign_site || is_foreign_origin
+    is_foreign_site(headers) || is_foreign_origin
 }
 
 /// Whether the body has this media type.
@@ -90,16 +84,6 @@ mod tests {
     fn headers(lines: &[(&'static str, &str)]) -> HeaderMap {
         let value = |text: &str| HeaderValue::from_bytes(text.as_bytes()).expect("a valid header");
         lines.iter().map(|(name, text)| (header::HeaderName::from_static(name), value(text))).collect()
-    }
-
-    #[test]
-    fn only_addresses_and_local_names_are_trusted_hosts() {
-        for host in ["127.0.0.1:9095", "LOCALHOST:1", "localhost", "[::1]:8080", "[::1]", "a.localhost", "box:80"] {
-            assert!(is_trusted_host(host, "box"), "{host}");
-        }
-        for host in ["example.com:9095", "localhost.example.com", "127.0.0.1.example.com", "evillocalhost", "", ":1"] {
-            assert!(!is_trusted_host(host, ""), "{host}");
-        }
     }
 
     #[test]

@@ -10,10 +10,12 @@
 
 mod connections;
 mod console_limits;
+mod exposure;
 mod routes;
 mod serve;
 mod start;
 
+pub use exposure::is_trusted_host;
 pub(crate) use serve::HttpListener;
 pub(crate) use start::start;
 pub use start::{Console, DEFAULT_PORT, configured_address, url};

@@ -10,10 +10,11 @@ use host::Host;
 use tokio::net::TcpListener;
 
 use super::console_limits::with_console;
+use super::exposure::guarded;
 use super::routes::router;
 use super::serve::HttpListener;
 use crate::certificates::Certificates;
-use crate::inspection::{Inspector, tls_listener};
+use crate::inspection::{Inspector, LoginMode, tls_listener};
 use crate::status::BrokerStatus;
 use crate::{BindError, StartError, sampling};
 
@@ -40,6 +41,9 @@ pub(crate) async fn start(
     let Some(listener) = bind(config, name, port).await? else { return Ok(None) };
     let address = listener.local_addr().map_err(|source| BindError::http(name, port, source))?;
     let mut routes = router(Arc::clone(status));
+    if configured_address(config).is_none() {
+        routes = guarded(routes, &LoginMode::of(config, true)?);
+    }
     if let Some(console) = console.filter(|_| config.monitoring.has_console) {
         let inspector = Inspector::new(host, config, status, address)?;
         tokio::spawn(sampling::run(inspector.clone()));

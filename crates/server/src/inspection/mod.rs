@@ -18,6 +18,7 @@ use metadata::Image;
 use protocol::{ApiKey, Principal};
 
 pub use crate::changes::{Change, Changes, Event, SettingOwner};
+pub use crate::http::is_trusted_host;
 pub use login::{Credential, LoginError};
 pub use login_mode::{LoginMode, NoLogin};
 pub use send::{CLIENT_ID, SendError};
