@@ -3,17 +3,19 @@
 import re
 import shlex
 import subprocess
+import tempfile
 import time
 import urllib.parse
 from contextlib import closing
 
 from broker import NIGHTLY, check, wait_until, yeoul_binary
+from clusters import Cluster
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 from guarded import Client, acl
 from kafka_tools import KafkaTools
 from members import Member, commit, form_group
-from web import SECONDS_MAX, Browser, console_broker
+from web import SECONDS_MAX, Browser, add_console, console_broker
 
 MINUTE_MS, HOUR_MS = 60_000, 3_600_000
 # Each partition of these topics has 10 messages. The first is an hour old, and they are a minute apart.
@@ -43,12 +45,16 @@ class Setup:
         check(self.producer.flush(SECONDS_MAX) == 0, "the broker did not acknowledge all messages")
 
     def offsets(self, group):
-        """The committed offsets, as librdkafka reads them."""
-        found = self.admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)])[group].result(SECONDS_MAX)
-        return {(row.topic, row.partition): row.offset for row in found.topic_partitions}
+        return committed(self.admin, group)
 
     def group_ids(self):
         return {group.group_id for group in self.admin.list_consumer_groups().result(SECONDS_MAX).valid}
+
+
+def committed(admin, group):
+    """The committed offsets, as librdkafka reads them."""
+    found = admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)])[group].result(SECONDS_MAX)
+    return {(row.topic, row.partition): row.offset for row in found.topic_partitions}
 
 
 def orders(first, second):
@@ -321,6 +327,43 @@ def check_permissions():
         permissions(broker)
 
 
+def readonly():
+    with console_broker({"yeoul.console.readonly": "true"}) as broker:
+        setup = Setup(broker)
+        commit(broker, "billing", orders(2, 8))
+        for path in ("reset?to=oldest", "delete"):
+            check(not setup.browser.get(f"/groups/billing/{path}").says("Changes are switched off").page.all("form", method="post"), "a form remains")
+        setup.browser.api("/groups/billing/reset", "POST", {"to": "oldest"}, 403)
+        setup.browser.api("/groups/billing", "DELETE", status=403)
+        equal(setup.offsets("billing"), orders(2, 8))
+
+
+def any_node_changes_a_group(cluster):
+    """The group has the same coordinator in each round, and each broker leads a partition."""
+    cluster.create_topic("orders", [[1], [2], [3]], {"min.insync.replicas": 1})
+    admin, producer = (kind({"bootstrap.servers": cluster.bootstrap}) for kind in (AdminClient, Producer))
+    for index in (0, 1, 1, 2, 2, 2):
+        producer.produce("orders", b"message", partition=index)
+    check(producer.flush(SECONDS_MAX) == 0, "the brokers did not acknowledge all messages")
+    for node in cluster.nodes:
+        start = ConsumerGroupTopicPartitions("billing", [TopicPartition("orders", index, 0) for index in range(3)])
+        admin.alter_consumer_group_offsets([start])["billing"].result(SECONDS_MAX)
+        browser = Browser(node)
+        browser.submit(browser.get("/groups/billing/reset?to=newest").says("Skips 6 unread messages"), "Reset offsets")
+        equal(committed(admin, "billing"), {("orders", index): index + 1 for index in range(3)})
+        browser.submit(browser.get("/groups/billing/delete"), "Delete group")
+        browser.get("/groups/billing", 404)
+
+
+def check_cluster():
+    with tempfile.TemporaryDirectory(prefix="yeoul-console-") as home:
+        cluster = Cluster(home, kinds=["yeoul"] * 3)
+        for node in cluster.nodes:
+            add_console(node)
+        with cluster:
+            any_node_changes_a_group(cluster)
+
+
 def run(suite):
     with console_broker() as broker:
         setup = Setup(broker)
@@ -339,7 +382,9 @@ def run(suite):
                 ("any id works in addresses, pages and commands", odd_ids)]:
             suite.step(f"groups: {title}", action, setup)
         suite.step("groups: pages and actions need Kafka's permissions", check_permissions)
+        suite.step("groups: a read-only console shows previews, and changes nothing", readonly)
         suite.step("groups: each cause of lag has its advice", causes.check)
         if NIGHTLY:
             suite.step("groups: Kafka's tool runs the commands, and shows the same lag", kafka_tools_agree, setup)
+            suite.step("groups: each node of a cluster resets and deletes a group", check_cluster)
         suite.last_words_of(broker)

@@ -21,12 +21,15 @@ cluster
 topics
 figures
 dashboards
+browsers
 """.split()
+# These run only if `--only` names them.
+BY_NAME = ["screenshots"]
 
 
 def main(words):
     only = [area for word in words if word.startswith("--only=") for area in word.removeprefix("--only=").split(",")]
-    unknown = set(only) - set(AREAS)
+    unknown = set(only) - {*AREAS, *BY_NAME}
     if unknown:
         return f"no area {', '.join(sorted(unknown))}: there are {', '.join(AREAS)}"
     suite = Suite("console")

@@ -35,6 +35,8 @@ impl Sample {
         if matches!(group.progress.forecast, Forecast::KeepsUp | Forecast::CatchesUp { .. }) {
             return None;
         }
+        // Without its rate, the partition may still turn out to be stalled.
+        worst.consumed_per_second?;
         self.hot_partition(topic, worst).or_else(|| group.too_slow())
     }
 

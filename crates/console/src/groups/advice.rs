@@ -75,7 +75,8 @@ fn undiagnosed(cx: &Context, view: &GroupDetails) -> Advice {
         _ if is_rebalancing(view) => t!(cx, "The members wait for a new assignment of the partitions."),
         Lag::Unknown { reason } => unknown_lag(cx, reason),
         _ if view.members.paging.total == 0 => without_members(cx, view),
-        _ => return Advice::default(),
+        lag if lag.is_behind() => return Advice::default(),
+        _ => t!(cx, "No message has waited for more than a minute."),
     };
     Advice { causes: vec![cause], steps: Vec::new() }
 }
@@ -97,12 +98,8 @@ fn unknown_lag(cx: &Context, reason: Reason) -> Markup {
     }
 }
 
-fn commits_advance(view: &GroupDetails) -> bool {
-    view.progress.consumed_per_second > Some(0.0)
-}
-
 fn without_members(cx: &Context, view: &GroupDetails) -> Markup {
-    if commits_advance(view) {
+    if view.progress.consumed_per_second > Some(0.0) {
         t!(
             cx,
             "The offsets advance without members. Either consumers assign their partitions themselves, or the offsets were just changed."
@@ -114,9 +111,6 @@ fn without_members(cx: &Context, view: &GroupDetails) -> Markup {
 
 fn of_diagnosis(cx: &Context, view: &GroupDetails, diagnosis: &Diagnosis) -> Advice {
     match diagnosis {
-        Diagnosis::NoMembers { .. } if commits_advance(view) => {
-            Advice { causes: vec![without_members(cx, view)], steps: Vec::new() }
-        }
         Diagnosis::NoMembers { committed_ms } => no_members(cx, view, *committed_ms),
         Diagnosis::Rebalancing => rebalancing(cx),
         Diagnosis::OtherApplication { application, joined_ms, held_partitions, partitions, main_application } => {
@@ -137,6 +131,7 @@ fn of_diagnosis(cx: &Context, view: &GroupDetails, diagnosis: &Diagnosis) -> Adv
         }
         Diagnosis::Unassigned { topic } => unassigned(cx, view, topic),
         Diagnosis::HotPartition { topic, partition, share } => hot_partition(cx, topic, *partition, *share),
+        Diagnosis::TooSlow { members: 0, .. } => undiagnosed(cx, view),
         Diagnosis::TooSlow { consumed_per_second, produced_per_second, members, partitions } => {
             too_slow(cx, *consumed_per_second, *produced_per_second, *members, *partitions)
         }

@@ -206,6 +206,10 @@ fn chart(cx: &Context, view: &GroupDetails) -> Markup {
     };
     let duration = |ms: f64| cx.duration(ms as i64);
     let largest = view.history.iter().map(|point| point.value).fold(0.0, f64::max);
+    if largest == 0.0 {
+        let since = cx.time(first.at_ms, Precision::Minute);
+        return html! { p.quiet { (t!(cx, "The broker has measured no lag since {time}.", time = since)) } };
+    }
     let label = t!(
         cx,
         "The lag was {first} at {time} and is {last} now. The largest lag was {largest}.",
@@ -266,7 +270,7 @@ fn partition_row(cx: &Context, row: &GroupPartitionRow, has_several_topics: bool
     let next_message = read.committed_offset.filter(|_| read.messages_behind > Some(0));
     html! {
         tr id=(ui::row_id("partition", &id)) {
-            th scope="row" { @if has_several_topics { (ui::topic_link(&row.topic)) " " } (read.partition) }
+            th scope="row" { @if has_several_topics { (ui::topic_link(&row.topic)) " " } span { (read.partition) } }
             (progress::lag_cell(cx, read.lag, row.loss))
             (progress::detail_cell(read.messages_behind, |count| cx.count(count)))
             (progress::detail_cell(read.consumed_per_second, |rate| cx.rate(rate)))

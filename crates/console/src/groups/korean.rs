@@ -85,6 +85,8 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ("Catches up in {duration}", "{duration} 뒤에 따라잡습니다"),
     ("Behind by {lag}", "{lag} 지연되어 있습니다"),
     ("No members", "멤버가 없습니다"),
+    ("The broker has measured no lag since {time}.", "{time} 이후로 측정된 지연이 없습니다."),
+    ("No message has waited for more than a minute.", "1분 넘게 기다린 메시지가 없습니다."),
     ("Keeps up", "지연 없이 처리하고 있습니다"),
     (
         "The members use the protocol {protocol} to divide their work. The group reads no topics, so it has no lag.",
