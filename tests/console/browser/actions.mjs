@@ -48,10 +48,13 @@ async function examine() {
   await page.setViewportSize({ width: 1280, height: 800 })
 }
 
-async function update() {
-  const answered = page.waitForResponse(response => response.request().resourceType() === "fetch")
-  await page.clock.fastForward(5000)
-  await answered
+// A busy broker reuses a sample for some seconds, so a new figure can need several updates.
+async function updateUntil(target) {
+  for (let updates = 0; updates < 30; updates++) {
+    await page.clock.fastForward(5000)
+    if (await target.waitFor({ timeout: 1000 }).then(() => true, () => false)) return
+  }
+  assert.fail(`no update shows ${target}`)
 }
 
 const actions = {
@@ -138,15 +141,12 @@ const actions = {
   },
 
   async updates() {
-    await update()
-    await page.locator("#figures").getByText("1 message", { exact: true }).waitFor()
+    await updateUntil(page.locator("#figures").getByText("1 message", { exact: true }))
     await context.setOffline(true)
-    await page.clock.fastForward(5000)
-    await shows("Cannot reach the broker")
+    await updateUntil(page.getByText("Cannot reach the broker"))
     await context.setOffline(false)
     findings.splice(0, Infinity, ...findings.filter(text => !text.includes("ERR_INTERNET_DISCONNECTED")))
-    await update()
-    await page.locator("#offline").waitFor({ state: "hidden" })
+    await updateUntil(page.locator("main:has(> #offline[hidden])"))
     assert.ok(await page.evaluate(() => window.isSameDocument), "an update loaded the page again")
     await page.getByRole("button", { name: "Pause updates" }).click()
     await page.evaluate(() => { window.fetch = () => window.hasAsked = true })
@@ -160,8 +160,7 @@ const actions = {
   },
 
   async follow() {
-    await update()
-    await shows("the newest letter")
+    await updateUntil(page.locator("#messages summary").getByText("the newest letter"))
   },
 
   async deleteGroup() {
