@@ -43,6 +43,7 @@ def first_run(broker):
     browser.submit(welcome, "Produce message", 400, topic="no good").says("was not created", "Produce your first message")
     browser.submit(welcome, "Produce message", value="안녕 <b>").says("greetings", "안녕 <b>")
     overview = browser.get("/").says("No problems", "Connect a program", "Topic greetings created")
+    check(b"No active controller" not in overview.body, "the markup of a healthy broker has a false alarm")
     check(overview.page.one("table", id="topics").rows()[0][:2] == ["greetings", "1"], overview.text)
 
 
@@ -72,7 +73,7 @@ def problems_lead_to_their_pages(broker):
         behind = page_with(browser, "/", "order-mails loses unread messages in 3 h").says("It is 20 h", "deletes messages after 1 day")
         check(behind.page.one("table", id="behind").one("tbody").text.startswith("order-mails 20 h"), behind.text)
         client.succeed("DeleteRecords", 2, {"topics": [{"name": "orders", "partitions": [{"partition_index": 0, "offset": 7}]}], "timeout_ms": 30_000})
-    page = page_with(browser, "/", "order-mails lost 5 unread messages").page
+    page = page_with(browser, "/", "order-mails lost 5 unread messages").says("raise the retention").page
     check(page.one("h1").text == "1 critical problem" and "Groups 1 critical" in page.one("nav").text, page.text)
     (problem,) = browser.api("/problems")["problems"]
     check(problem["page"] == page.one(id="problems").one("a")["href"] == "/groups/order-mails" and problem["facts"]["messages"] == 5, problem)
@@ -164,7 +165,7 @@ def a_cluster_names_missing_brokers():
             wait_for_console(leader)
             page_with(browser, "/brokers", "3 of 3 controllers are up to date").says("3 brokers, all running")
             lost.kill()
-            page_with(browser, "/", f"Broker {lost.id} is down").says("1 warning", "2 of 3 replicas in sync", "Producers and consumers work")
+            page_with(browser, "/", f"Broker {lost.id} is down").says("1 warning", "2 of 3 replicas in sync", "Producers and consumers work", f"Start broker {lost.id}")
             rows = browser.get("/brokers").says("3 brokers, 2 running").page.one("table", id="brokers").rows()
             check(rows[lost.id - 1][1:4] == ["down", "unknown", "unknown"], rows)
         finally:
@@ -187,6 +188,9 @@ def failures_that_the_metadata_hides():
             page_with(browser, "/", "No problems")
             controller.kill()
             page_with(browser, "/", "No active controller answers").says("No known problems")
+            # No controller can fence this broker, as when two of three combined nodes die.
+            other.kill()
+            page_with(browser, "/", "Broker 3 does not answer").says("No active controller answers")
 
 
 def starting_page(node):

@@ -26,7 +26,7 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ("Search", "검색"),
     ("Search topics, groups, brokers and settings", "토픽, 그룹, 브로커, 설정 검색"),
     ("Updated {time}", "{time} 기준"),
-    ("Pause updates", "갱신 멈춤"),
+    ("Pause updates", "갱신 멈추기"),
     (
         "Cannot reach the broker. The figures on this page are from {time}. Trying again every 5 seconds.",
         "브로커에 연결할 수 없습니다. 이 화면의 수치는 {time} 기준입니다. 5초마다 다시 연결합니다.",
@@ -183,11 +183,17 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ),
     ("Disk {path} has {size} free.", "{path} 디스크의 여유 공간은 {size}입니다."),
     ("Topic {topic} deletes messages after {time}.", "{topic} 토픽은 {time} 지난 메시지를 삭제합니다."),
-    ("Topic {topic} deleted them between {time} and now.", "{topic} 토픽이 {time}부터 지금 사이에 삭제했습니다."),
-    ("Topic {topic} deleted them before the group read them.", "그룹이 읽기 전에 {topic} 토픽이 삭제했습니다."),
+    ("Topic {topic} deleted them between {time} and now.", "{time} 이후 {topic} 토픽에서 메시지가 삭제되었습니다."),
     (
-        "{n} partitions have as few as {some} of {all} replicas in sync.",
-        "파티션 {n}개는 복제본 {all}개 중 적게는 {some}개만 동기화되어 있습니다.",
+        "Topic {topic} deleted them before the group read them.",
+        "그룹이 읽기 전에 {topic} 토픽에서 메시지가 삭제되었습니다.",
+    ),
+    ("Check the consumers, or raise the retention.", "컨슈머를 확인하거나 보존 기간을 늘리세요."),
+    ("The leaders reject messages with `acks=all`.", "리더가 `acks=all`로 보낸 메시지를 거부합니다."),
+    ("{n} partitions lack a replica.", "파티션 {n}개에서 복제본이 빠졌습니다."),
+    (
+        "The most affected partition has {some} of {all} replicas in sync.",
+        "영향이 가장 큰 파티션은 복제본 {all}개 중 {some}개가 동기화되어 있습니다.",
     ),
     ("Producers and consumers work.", "프로듀서와 컨슈머는 정상입니다."),
     (

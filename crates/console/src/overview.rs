@@ -43,7 +43,7 @@ struct Overview {
     freshness: Freshness,
     cluster_name: String,
     cluster_id: Option<String>,
-    /// Whether an active controller answered. `null` if a broker is silent, or without `Describe` on the cluster.
+    /// Whether an active controller answered. `null` without `Describe` on the cluster.
     has_active_controller: Option<bool>,
     counts: Counts,
     /// The 10 worst problems.
@@ -101,7 +101,7 @@ async fn gather(cx: Context, _: NoInput) -> Result<Overview> {
         freshness: Freshness::of(&sample),
         cluster_name: cx.cluster_name(),
         cluster_id: cx.inspector().cluster_id(),
-        has_active_controller: has_active_controller(&cx, &sample).await,
+        has_active_controller: has_active_controller(&cx).await,
         counts: Counts {
             brokers: sample.brokers.len(),
             topics: topics.len(),
@@ -127,9 +127,8 @@ async fn gather(cx: Context, _: NoInput) -> Result<Overview> {
 }
 
 /// Without an active controller, the metadata stops changing and can hide each failure of a broker.
-async fn has_active_controller(cx: &Context, sample: &Sample) -> Option<bool> {
-    // A silent broker has already delayed the page, and it may be that controller.
-    if !cx.may_describe_cluster() || !sample.silent.is_empty() {
+async fn has_active_controller(cx: &Context) -> Option<bool> {
+    if !cx.may_describe_cluster() {
         return None;
     }
     Some(brokers::quorum(cx).await.is_some())
@@ -178,7 +177,7 @@ fn render(cx: &Context, view: &Overview) -> Page {
     let title = health(cx, critical_problems, warnings, view.freshness.is_complete() && !lacks_controller);
     let body = html! {
         div role="status" { h1 #health data-live { (title) } }
-        p.note.warning #controller data-live hidden[!lacks_controller] { (brokers::no_controller(cx)) }
+        p.note.warning #controller data-live hidden[!lacks_controller] { @if lacks_controller { (brokers::no_controller(cx)) } }
         (problems::list(cx, view.problems.iter().map(|problem| &problem.facts)))
         @if problem_count > PROBLEMS_MAX {
             p #more-problems data-live { a href="/problems" { (t!(cx, "Show all {count}", count = cx.count(problem_count))) } }

@@ -69,6 +69,7 @@ pub(crate) fn detail(cx: &Locale, problem: &Problem) -> Markup {
                 topic = name(topic),
                 min = in_sync_min
             ),
+            t!(cx, "The leaders reject messages with `acks=all`."),
             if brokers.is_empty() { t!(cx, "Lower the setting, or add replicas.") } else { restart(cx, brokers) },
         ],
         Problem::DiskFailed { broker, error, since_ms, partitions, .. } => vec![
@@ -101,7 +102,7 @@ pub(crate) fn detail(cx: &Locale, problem: &Problem) -> Markup {
                 topic = name(topic),
                 time = cx.duration(*retention_ms)
             );
-            [behind(cx, *lag), Some(deletes), abandoned(cx, *is_abandoned)].into_iter().flatten().collect()
+            behind(cx, *lag).into_iter().chain([deletes, prevent_loss(cx, *is_abandoned)]).collect()
         }
         Problem::LostMessages { topic, since_ms, is_abandoned, .. } => {
             let deleted = match since_ms {
@@ -113,20 +114,14 @@ pub(crate) fn detail(cx: &Locale, problem: &Problem) -> Markup {
                 ),
                 None => t!(cx, "Topic {topic} deleted them before the group read them.", topic = name(topic)),
             };
-            [deleted].into_iter().chain(abandoned(cx, *is_abandoned)).collect()
+            vec![deleted, prevent_loss(cx, *is_abandoned)]
         }
         Problem::BrokerDown { broker, partitions: 0, .. } => vec![restart(cx, &[*broker])],
-        Problem::BrokerDown { broker, partitions, in_sync, replicas, clients_work, .. } => vec![
-            tn!(
-                cx,
-                *partitions,
-                "{n} partition has {some} of {all} replicas in sync.",
-                "{n} partitions have as few as {some} of {all} replicas in sync.",
-                some = in_sync,
-                all = replicas
-            ),
-            if *clients_work { t!(cx, "Producers and consumers work.") } else { restart(cx, &[*broker]) },
-        ],
+        Problem::BrokerDown { broker, partitions, in_sync, replicas, clients_work, .. } => {
+            let works = clients_work.then(|| t!(cx, "Producers and consumers work."));
+            let missing = missing_replicas(cx, *partitions, *in_sync, *replicas);
+            missing.into_iter().chain(works).chain([restart(cx, &[*broker])]).collect()
+        }
         Problem::SharedGroup { first, second, .. } => vec![t!(
             cx,
             "{first} and {second} each get a part of the messages. Give each its own `group.id`.",
@@ -148,6 +143,19 @@ fn failing_clients(cx: &Locale, topic: &str, more_topics: usize) -> Markup {
         "Producers and consumers of {topic} and {n} more topics fail.",
         topic = name(topic)
     )
+}
+
+/// `in_sync` and `replicas` describe the partition with the fewest replicas in sync.
+fn missing_replicas(
+    cx: &Locale,
+    partitions: usize,
+    in_sync: impl maud::Render,
+    replicas: impl maud::Render,
+) -> [Markup; 2] {
+    [
+        tn!(cx, partitions, "{n} partition lacks a replica.", "{n} partitions lack a replica."),
+        t!(cx, "The most affected partition has {some} of {all} replicas in sync.", some = in_sync, all = replicas),
+    ]
 }
 
 fn restart(cx: &Locale, brokers: &[i32]) -> Markup {
@@ -184,8 +192,12 @@ fn behind(cx: &Locale, lag: Lag) -> Option<Markup> {
     }
 }
 
-fn abandoned(cx: &Locale, is_abandoned: bool) -> Option<Markup> {
-    is_abandoned.then(|| t!(cx, "The group has no members. Start its consumers, or delete it."))
+fn prevent_loss(cx: &Locale, is_abandoned: bool) -> Markup {
+    if is_abandoned {
+        t!(cx, "The group has no members. Start its consumers, or delete it.")
+    } else {
+        t!(cx, "Check the consumers, or raise the retention.")
+    }
 }
 
 /// Returns the page that explains a problem.

@@ -144,12 +144,15 @@ fn last_commit(cx: &Context, committed_ms: Option<i64>) -> Option<Markup> {
 
 fn no_members(cx: &Context, view: &GroupDetails, committed_ms: Option<i64>) -> Advice {
     let url = urls::group(&view.id).join("delete");
+    // A consumer cannot continue at an offset that the topic has deleted.
+    let start = if matches!(view.progress.forecast, Forecast::LostMessages { .. }) {
+        t!(cx, "Start the application.")
+    } else {
+        t!(cx, "Start the application. It continues at the committed offsets.")
+    };
     Advice {
         causes: [without_members(cx, view)].into_iter().chain(last_commit(cx, committed_ms)).collect(),
-        steps: vec![
-            t!(cx, "Start the application. It continues at the committed offsets."),
-            t!(cx, "If no application needs the group any more, [delete the group](url).", url = url),
-        ],
+        steps: vec![start, t!(cx, "If no application needs the group any more, [delete the group](url).", url = url)],
     }
 }
 
@@ -206,7 +209,11 @@ fn restart_member(cx: &Context, view: &GroupDetails, client_id: &str) -> Vec<Mar
             "Read the log of {member}. It may wait for another system, or fail on the same message again and again.",
             member = name(client_id)
         ),
-        t!(cx, "Restart the member. The other members take over its partitions in the meantime."),
+        if view.members.paging.total > 1 {
+            t!(cx, "Restart the member. The other members take over its partitions in the meantime.")
+        } else {
+            t!(cx, "Restart the member.")
+        },
         t!(
             cx,
             "To skip a message that always fails, stop all members and [reset the offset](url) of its partition.",
@@ -252,7 +259,7 @@ fn hot_partition(cx: &Context, topic: &str, partition: i32, share: f64) -> Advic
 fn too_slow(cx: &Context, consumed: f64, produced: f64, members: usize, partitions: usize) -> Advice {
     let cause = t!(
         cx,
-        "The members read {consumed} messages a second, but producers write {produced}.",
+        "The members read fewer messages than the producers write: {consumed} of {produced} a second.",
         consumed = cx.rate(consumed),
         produced = cx.rate(produced)
     );

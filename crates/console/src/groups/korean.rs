@@ -103,7 +103,7 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ),
     (
         "A partition has no leader, or its leader does not answer. Check the [brokers](url).",
-        "리더가 없거나 리더가 응답하지 않는 파티션이 있습니다. [브로커](url)를 확인하십시오.",
+        "리더가 없거나 리더가 응답하지 않는 파티션이 있습니다. [브로커](url)를 확인하세요.",
     ),
     (
         "The broker has not measured the lag yet. It appears in a few seconds.",
@@ -119,21 +119,23 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "{host}의 {member} 멤버가 파티션 {partitions}개 중 {stalled}개에서 멈춰 있습니다.",
     ),
     ("Last commit: {time}.", "마지막 커밋: {time}."),
+    ("Start the application.", "애플리케이션을 시작하세요."),
+    ("Restart the member.", "멤버를 다시 시작하세요."),
     (
         "Start the application. It continues at the committed offsets.",
-        "애플리케이션을 시작하십시오. 커밋된 오프셋부터 이어서 읽습니다.",
+        "애플리케이션을 시작하세요. 커밋된 오프셋부터 이어서 읽습니다.",
     ),
     (
         "If no application needs the group any more, [delete the group](url).",
-        "이 그룹을 쓰는 애플리케이션이 더 없다면 [그룹을 삭제](url)하십시오.",
+        "이 그룹을 쓰는 애플리케이션이 더 없다면 [그룹을 삭제](url)하세요.",
     ),
     (
         "If this lasts or repeats, look for members that joined recently. They restart or time out.",
-        "이 상태가 계속되거나 반복되면 최근에 참여한 멤버를 찾으십시오. 그 멤버가 재시작되거나 시간을 초과하고 있습니다.",
+        "이 상태가 계속되거나 반복되면 최근에 참여한 멤버를 찾으세요. 그 멤버가 재시작되거나 시간을 초과하고 있습니다.",
     ),
     (
         "If a member needs long for its messages, raise `max.poll.interval.ms` or lower `max.poll.records`.",
-        "메시지 처리에 오래 걸리는 멤버가 있으면 `max.poll.interval.ms`를 늘리거나 `max.poll.records`를 줄이십시오.",
+        "메시지 처리에 오래 걸리는 멤버가 있으면 `max.poll.interval.ms`를 늘리거나 `max.poll.records`를 줄이세요.",
     ),
     (
         "{application} joined this group ({time}), and its offsets do not advance.",
@@ -144,22 +146,22 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "{application} 애플리케이션이 이 그룹에 있고 오프셋이 증가하지 않습니다.",
     ),
     ("It holds {held} of {partitions} partitions.", "파티션 {partitions}개 중 {held}개를 맡고 있습니다."),
-    ("Give {application} its own group in its settings:", "{application} 설정에서 별도의 그룹을 지정하십시오."),
+    ("Give {application} its own group in its settings:", "{application} 설정에서 별도의 그룹을 지정하세요."),
     (
         "Restart {application}. Application {main} then gets its partitions.",
-        "{application} 애플리케이션을 다시 시작하십시오. 그러면 {main} 애플리케이션이 그 파티션을 맡습니다.",
+        "{application} 애플리케이션을 다시 시작하세요. 그러면 {main} 애플리케이션이 그 파티션을 맡습니다.",
     ),
     (
         "Read the log of {member}. It may wait for another system, or fail on the same message again and again.",
-        "{member} 멤버의 로그를 확인하십시오. 다른 시스템을 기다리거나 같은 메시지에서 계속 실패하고 있을 수 있습니다.",
+        "{member} 멤버의 로그를 확인하세요. 다른 시스템을 기다리거나 같은 메시지에서 계속 실패하고 있을 수 있습니다.",
     ),
     (
         "Restart the member. The other members take over its partitions in the meantime.",
-        "멤버를 다시 시작하십시오. 그동안 다른 멤버가 파티션을 넘겨받습니다.",
+        "멤버를 다시 시작하세요. 그동안 다른 멤버가 파티션을 넘겨받습니다.",
     ),
     (
         "To skip a message that always fails, stop all members and [reset the offset](url) of its partition.",
-        "항상 실패하는 메시지를 건너뛰려면 모든 멤버를 중지하고 해당 파티션의 [오프셋을 재설정](url)하십시오.",
+        "항상 실패하는 메시지를 건너뛰려면 모든 멤버를 중지하고 해당 파티션의 [오프셋을 재설정](url)하세요.",
     ),
     (
         "The group has offsets for {topic}, but no member reads them.",
@@ -167,40 +169,40 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ),
     (
         "If the application needs this topic, add the topic to its subscription.",
-        "애플리케이션에 이 토픽이 필요하면 구독에 추가하십시오.",
+        "애플리케이션에 이 토픽이 필요하면 구독에 추가하세요.",
     ),
-    ("Otherwise, delete the offsets:", "필요하지 않으면 오프셋을 삭제하십시오."),
+    ("Otherwise, delete the offsets:", "필요하지 않으면 오프셋을 삭제하세요."),
     (
         "Partition {partition} gets {share} of the messages of {topic}. Only a single member can read it, so more members do not help.",
         "{topic} 토픽 메시지의 {share}가 {partition}번 파티션에 몰립니다. 한 파티션은 멤버 하나만 읽을 수 있으므로 멤버를 늘려도 소용이 없습니다.",
     ),
     (
         "Look for a frequent key in the [messages of the partition](url).",
-        "[파티션의 메시지](url)에서 자주 나오는 키를 찾으십시오.",
+        "[파티션의 메시지](url)에서 자주 나오는 키를 찾으세요.",
     ),
     (
         "Let the producers use a key with more distinct values, or make the consumer faster.",
-        "프로듀서가 값이 더 다양한 키를 쓰게 하거나 컨슈머의 처리 속도를 높이십시오.",
+        "프로듀서가 값이 더 다양한 키를 쓰게 하거나 컨슈머의 처리 속도를 높이세요.",
     ),
     (
-        "The members read {consumed} messages a second, but producers write {produced}.",
+        "The members read fewer messages than the producers write: {consumed} of {produced} a second.",
         "멤버들은 메시지를 초당 {consumed}개 읽지만 프로듀서는 {produced}개를 씁니다.",
     ),
     (
         "Run at least {needed} members instead of {members}. The group can use up to {partitions}.",
-        "멤버를 {members}개에서 {needed}개 이상으로 늘리십시오. 이 그룹은 멤버를 {partitions}개까지 쓸 수 있습니다.",
+        "멤버를 {members}개에서 {needed}개 이상으로 늘리세요. 이 그룹은 멤버를 {partitions}개까지 쓸 수 있습니다.",
     ),
     (
         "Run {partitions} members, so that each reads a single partition. Also make the consumers faster, or add partitions.",
-        "멤버마다 파티션 하나를 읽도록 멤버를 {partitions}개 실행하십시오. 또한 컨슈머의 처리 속도를 높이거나 파티션을 추가하십시오.",
+        "멤버마다 파티션 하나를 읽도록 멤버를 {partitions}개 실행하세요. 또한 컨슈머의 처리 속도를 높이거나 파티션을 추가하세요.",
     ),
     (
         "Each partition already has its own member. Make the consumers faster, or add partitions and members.",
-        "이미 파티션마다 멤버가 하나씩 있습니다. 컨슈머의 처리 속도를 높이거나 파티션과 멤버를 추가하십시오.",
+        "이미 파티션마다 멤버가 하나씩 있습니다. 컨슈머의 처리 속도를 높이거나 파티션과 멤버를 추가하세요.",
     ),
     (
         "To gain time, raise the retention in the [settings of the topic](url).",
-        "시간을 벌려면 [토픽 설정](url)에서 보존 기간을 늘리십시오.",
+        "시간을 벌려면 [토픽 설정](url)에서 보존 기간을 늘리세요.",
     ),
     ("Topic {topic} deletes messages after {retention}.", "{topic} 토픽은 {retention} 뒤에 메시지를 삭제합니다."),
     (
@@ -209,7 +211,7 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ),
     (
         "With `auto.offset.reset=latest`, the consumers also skip the remaining messages. To read them, first [reset the offsets](url) to the oldest message.",
-        "`auto.offset.reset=latest`이면 컨슈머가 남은 메시지도 건너뜁니다. 남은 메시지를 읽으려면 먼저 가장 오래된 메시지로 [오프셋을 재설정](url)하십시오.",
+        "`auto.offset.reset=latest`이면 컨슈머가 남은 메시지도 건너뜁니다. 남은 메시지를 읽으려면 먼저 가장 오래된 메시지로 [오프셋을 재설정](url)하세요.",
     ),
     (
         "{first} and {second} each get only a part of the messages.",
@@ -217,46 +219,46 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ),
     (
         "A broker did not answer: {reason}. Check the [brokers](url), then try again.",
-        "브로커가 응답하지 않았습니다: {reason}. [브로커](url)를 확인한 뒤 다시 시도하십시오.",
+        "브로커가 응답하지 않았습니다: {reason}. [브로커](url)를 확인한 뒤 다시 시도하세요.",
     ),
     ("There is no group named “{group}”. [Show all groups](url)", "“{group}” 그룹이 없습니다. [모든 그룹 보기](url)"),
     (
         "Nothing was changed, because the group has members. Stop them, then try again.",
-        "그룹에 멤버가 있어서 아무것도 변경하지 않았습니다. 멤버를 중지한 뒤 다시 시도하십시오.",
+        "그룹에 멤버가 있어서 아무것도 변경하지 않았습니다. 멤버를 중지한 뒤 다시 시도하세요.",
     ),
     ("The coordinator of the group rejected the request: {error}", "그룹 코디네이터가 요청을 거부했습니다: {error}"),
     (
         "The offsets of partition {partition} of {topic} are not available: {error}",
         "{topic} 토픽 {partition}번 파티션의 오프셋을 가져올 수 없습니다: {error}",
     ),
-    ("The form is damaged. Select Preview again.", "양식이 손상되었습니다. 미리 보기를 다시 누르십시오."),
-    ("Send either `to`, or only `offsets`.", "`to`를 보내거나 `offsets`만 보내십시오."),
+    ("The form is damaged. Select Preview again.", "양식이 손상되었습니다. 미리 보기를 다시 누르세요."),
+    ("Send either `to`, or only `offsets`.", "`to`를 보내거나 `offsets`만 보내세요."),
     ("An offset cannot be negative.", "오프셋은 음수일 수 없습니다."),
     (
         "Nothing was changed, because the committed offsets differ from the preview. Stop all consumers of the group, then [start again](url).",
-        "커밋된 오프셋이 미리 보기와 달라서 아무것도 변경하지 않았습니다. 그룹의 모든 컨슈머를 중지한 뒤 [다시 시작](url)하십시오.",
+        "커밋된 오프셋이 미리 보기와 달라서 아무것도 변경하지 않았습니다. 그룹의 모든 컨슈머를 중지한 뒤 [다시 시작](url)하세요.",
     ),
     (
         "Partition {partition} has no committed offset to move from. Select other partitions.",
-        "{partition}번 파티션에는 기준이 될 커밋된 오프셋이 없습니다. 다른 파티션을 선택하십시오.",
+        "{partition}번 파티션에는 기준이 될 커밋된 오프셋이 없습니다. 다른 파티션을 선택하세요.",
     ),
-    ("Enter an offset of 0 or more.", "0 이상의 오프셋을 입력하십시오."),
+    ("Enter an offset of 0 or more.", "0 이상의 오프셋을 입력하세요."),
     (
         "Enter a number of messages. A negative number moves back.",
-        "메시지 수를 입력하십시오. 음수를 입력하면 이전으로 돌아갑니다.",
+        "메시지 수를 입력하세요. 음수를 입력하면 이전으로 돌아갑니다.",
     ),
-    ("Enter a date and a time, from 1970 on.", "1970년 이후의 날짜와 시각을 입력하십시오."),
+    ("Enter a date and a time, from 1970 on.", "1970년 이후의 날짜와 시각을 입력하세요."),
     (
         "Enter partition numbers with commas between them, such as 0, 2.",
-        "파티션 번호를 0, 2처럼 쉼표로 구분하여 입력하십시오.",
+        "파티션 번호를 0, 2처럼 쉼표로 구분하여 입력하세요.",
     ),
-    ("Select the topic of these partitions.", "이 파티션들이 속한 토픽을 선택하십시오."),
-    ("The group has no committed offsets. Enter a topic.", "그룹에 커밋된 오프셋이 없습니다. 토픽을 입력하십시오."),
-    ("The reset has too many partitions. Select fewer.", "재설정할 파티션이 너무 많습니다. 더 적게 선택하십시오."),
+    ("Select the topic of these partitions.", "이 파티션들이 속한 토픽을 선택하세요."),
+    ("The group has no committed offsets. Enter a topic.", "그룹에 커밋된 오프셋이 없습니다. 토픽을 입력하세요."),
+    ("The reset has too many partitions. Select fewer.", "재설정할 파티션이 너무 많습니다. 더 적게 선택하세요."),
     ("There is no topic named “{topic}”.", "“{topic}” 토픽이 없습니다."),
     (
         "Topic {topic} has partitions 0 to {last}. Enter some of these.",
-        "{topic} 토픽의 파티션은 0번부터 {last}번까지입니다. 이 중에서 입력하십시오.",
+        "{topic} 토픽의 파티션은 0번부터 {last}번까지입니다. 이 중에서 입력하세요.",
     ),
     ("Reset offsets of {group}", "{group} 그룹의 오프셋 재설정"),
     (
@@ -273,7 +275,7 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ("Preview", "미리 보기"),
     (
         "The group has {n} members. Stop them, then select Preview again. Kafka resets only groups without members.",
-        "그룹에 멤버가 {n}개 있습니다. 멤버를 중지한 뒤 미리 보기를 다시 누르십시오. Kafka는 멤버가 없는 그룹만 재설정합니다.",
+        "그룹에 멤버가 {n}개 있습니다. 멤버를 중지한 뒤 미리 보기를 다시 누르세요. Kafka는 멤버가 없는 그룹만 재설정합니다.",
     ),
     ("Same change from a terminal:", "터미널에서 같은 변경을 하려면:"),
     ("This affects {n} partitions.", "파티션 {n}개에 해당합니다."),
@@ -299,7 +301,7 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ("Delete group {group}", "{group} 그룹 삭제"),
     (
         "The group has {n} members. Stop them first. Kafka deletes only groups without members.",
-        "그룹에 멤버가 {n}개 있습니다. 먼저 멤버를 중지하십시오. Kafka는 멤버가 없는 그룹만 삭제합니다.",
+        "그룹에 멤버가 {n}개 있습니다. 먼저 멤버를 중지하세요. Kafka는 멤버가 없는 그룹만 삭제합니다.",
     ),
     (
         "**Deletes the group with all its committed offsets.** You cannot undo this.",
