@@ -128,7 +128,7 @@ class Causes:
         get = self.setup.browser.get
         get("/groups/stalled").says("Member worker-2 on 127.0.0.1 makes no progress in 1 of 2 partitions", "Restart the member")
         get("/groups/shared").says("Two applications share this group", "It holds 1 of 2 partitions", "group.id=report-job")
-        get("/groups/slow").says("Falling behind", "than the producers write", "The group can use up to 4")
+        get("/groups/slow").says("Falling behind", "than the producers write", "What to do Run ")
         get("/groups/hot").says("Partition 1 gets 100 % of the messages of skewed")
         get("/groups/late").says("Loses unread messages in 1 h 5", "deletes messages after 3 h", "3 h: messages are deleted")
         run_command(command_of(get("/groups/unassigned").says("offsets for refunds, but no member reads them")))
