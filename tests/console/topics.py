@@ -214,6 +214,32 @@ def contents(topics):
     check(consumed[6:] == consumed[:5] + consumed[:1], "a message that was produced again differs from its original")
 
 
+def framed_json(topics):
+    topics.create("framed")
+    topics.produce("framed", [{"value": b'\0\0\0\0\x07{"id":1}'}])
+    topics.browser.get("/topics/framed").says('schema 7 {"id":1}')
+    topics.browser.get("/topics/framed?as=hex").says("00 00 00 00 07 7b")
+
+
+def lag_behind_transactions(topics):
+    topics.create("payments")
+    producer = Producer({**topics.settings, "transactional.id": "payments"})
+    producer.init_transactions(SECONDS_MAX)
+    producer.list_topics("payments", SECONDS_MAX)
+    for end in (producer.commit_transaction, producer.abort_transaction):
+        producer.begin_transaction()
+        producer.produce("payments", b"payment")
+        producer.flush(SECONDS_MAX)
+        end(SECONDS_MAX)
+    topics.commit("payer", "payments", 1)
+    wait_until(lambda: topics.browser.api("/groups/payer")["messages_behind"] == 3, SECONDS_MAX, "both transactions have ended")
+    same(topics.browser.api("/groups/payer")["lag"], {"kind": "exact", "ms": 0})
+    with Client(topics.broker.port) as client:
+        client.succeed("DeleteRecords", 2, {"topics": [{"name": "payments", "partitions": [{"partition_index": 0, "offset": 4}]}], "timeout_ms": 30_000})
+    wait_until(lambda: topics.browser.api("/topics/payments")["messages"] == 0, SECONDS_MAX, "the messages are deleted")
+    same(topics.browser.api("/groups/payer")["forecast"]["kind"], "no_members")
+
+
 def producing(topics):
     browser = topics.browser
     topics.create("inbox", 5, max_message_bytes=2000)
@@ -462,6 +488,8 @@ STEPS = [
     ("binary, large and null values are shown, downloaded and produced again exactly", contents),
     ("a consumer receives the produced key, value and headers", producing),
     ("messages of transactions have their outcome, and internal topics are decoded", transactions),
+    ("JSON of a schema registry appears with its schema id", framed_json),
+    ("markers and aborted messages are neither lag nor loss", lag_behind_transactions),
     ("a setting changes as its preview and its command say", settings),
     ("deleting messages removes exactly the previewed offsets", deleting_messages),
     ("deleting a topic removes only the previewed topic", deleting),

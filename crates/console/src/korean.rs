@@ -182,6 +182,10 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "파티션 {n}개에 메시지를 보낼 수 없습니다. 메시지를 삭제하거나 공간을 늘리세요.",
     ),
     ("Disk {path} has {size} free.", "{path} 디스크의 여유 공간은 {size}입니다."),
+    (
+        "Topic {topic} deletes the oldest messages of a partition above {size}.",
+        "{topic} 토픽은 파티션 크기가 한도({size})를 넘으면 가장 오래된 메시지를 삭제합니다.",
+    ),
     ("Topic {topic} deletes messages after {time}.", "{topic} 토픽은 {time} 지난 메시지를 삭제합니다."),
     ("Topic {topic} deleted them between {time} and now.", "{time} 이후 {topic} 토픽에서 메시지가 삭제되었습니다."),
     (

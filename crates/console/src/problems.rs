@@ -54,6 +54,17 @@ pub(crate) fn title(cx: &Locale, problem: &Problem) -> Markup {
     }
 }
 
+/// Names the limit at which a topic deletes messages.
+pub(crate) fn retention(cx: &Locale, topic: Markup, ms: Option<i64>, bytes: Option<u64>) -> Option<Markup> {
+    Some(match ms {
+        Some(ms) => t!(cx, "Topic {topic} deletes messages after {time}.", topic = topic, time = cx.duration(ms)),
+        None => {
+            let size = cx.bytes(bytes?);
+            t!(cx, "Topic {topic} deletes the oldest messages of a partition above {size}.", topic = topic, size = size)
+        }
+    })
+}
+
 /// Returns the sentences below the title.
 pub(crate) fn detail(cx: &Locale, problem: &Problem) -> Markup {
     let sentences = match problem {
@@ -95,14 +106,9 @@ pub(crate) fn detail(cx: &Locale, problem: &Problem) -> Markup {
                 .chain(spare_disk.iter().map(spare))
                 .collect()
         }
-        Problem::LosesMessages { topic, lag, retention_ms, is_abandoned, .. } => {
-            let deletes = t!(
-                cx,
-                "Topic {topic} deletes messages after {time}.",
-                topic = name(topic),
-                time = cx.duration(*retention_ms)
-            );
-            behind(cx, *lag).into_iter().chain([deletes, prevent_loss(cx, *is_abandoned)]).collect()
+        Problem::LosesMessages { topic, lag, retention_ms, retention_bytes, is_abandoned, .. } => {
+            let deletes = retention(cx, name(topic), *retention_ms, *retention_bytes);
+            [behind(cx, *lag), deletes, Some(prevent_loss(cx, *is_abandoned))].into_iter().flatten().collect()
         }
         Problem::LostMessages { topic, since_ms, is_abandoned, .. } => {
             let deleted = match since_ms {

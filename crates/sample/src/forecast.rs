@@ -1,7 +1,7 @@
 //! The forecast of a group's lag in a topic.
 
 use crate::problem::{CRITICAL_MS, WARNING_MS};
-use crate::{Forecast, GroupPartition, GroupTopic, Lag, MINUTE_MS, Reason};
+use crate::{Forecast, GroupPartition, GroupTopic, Lag, MINUTE_MS, Reason, Topic};
 
 /// A lag that changes by less than this part of the passing time is steady.
 const STEADY_GROWTH: f64 = 0.02;
@@ -46,13 +46,32 @@ pub(crate) fn forecast(read: &GroupTopic, has_members: bool, now_ms: i64) -> For
 
 /// `growth` is the lag that each millisecond adds. Retention deletes whole segments, so the real loss can be later.
 fn loss(read: &GroupTopic, growth: f64, within_ms: i64) -> Option<Forecast> {
+    let by_age = age_limit_ms(read, growth).filter(|in_ms| *in_ms <= within_ms);
+    let in_ms = by_age.into_iter().chain(read.size_limit.map(|(in_ms, _)| in_ms)).min()?;
+    Some(Forecast::LosesMessages { in_ms })
+}
+
+fn age_limit_ms(read: &GroupTopic, growth: f64) -> Option<i64> {
     let left_ms = read.retention_ms?.saturating_sub(read.progress.lag.ms()?);
     // An estimate beyond the retention is probably wrong, because the messages still exist.
     if left_ms <= 0 && matches!(read.progress.lag, Lag::About { .. }) {
         return None;
     }
-    let in_ms = (left_ms.max(0) as f64 / growth) as i64;
-    (in_ms <= within_ms).then_some(Forecast::LosesMessages { in_ms })
+    Some((left_ms.max(0) as f64 / growth) as i64)
+}
+
+/// Returns the time until the unread messages of a partition reach `retention.bytes`, and that setting.
+/// It assumes messages of average size. The rates cover only seconds, so it looks only 24 hours ahead.
+pub(crate) fn size_limit(read: &GroupTopic, topic: &Topic) -> Option<(i64, u64)> {
+    let bytes = topic.retention?.bytes?;
+    let in_ms = |read: &GroupPartition| {
+        let log = topic.partition(read.partition)?.log.filter(|log| log.size_bytes > 0 && log.messages() > 0)?;
+        let left = bytes as f64 * log.messages() as f64 / log.size_bytes as f64 - read.messages_behind? as f64;
+        let growth = read.produced_per_second? - read.consumed_per_second?;
+        (growth > 0.0).then(|| (left.max(0.0) * 1e3 / growth) as i64)
+    };
+    let in_ms = read.partitions.iter().filter(|read| read.lag.is_behind()).filter_map(in_ms).min()?;
+    (in_ms <= CRITICAL_MS).then_some((in_ms, bytes))
 }
 
 /// Uses the sums of the topic, because a member that finishes a partition reads its other partitions faster.

@@ -67,6 +67,8 @@ pub struct GroupTopic {
     pub(crate) topic_index: usize,
     /// The time of the last sample before the group lost messages.
     pub(crate) lost_since_ms: Option<i64>,
+    /// The time until the unread messages of a partition reach `retention.bytes`, and that setting.
+    pub(crate) size_limit: Option<(i64, u64)>,
     pub(crate) history: LagHistory,
 }
 
@@ -109,6 +111,9 @@ pub struct GroupPartition {
     /// The next message at `position`.
     #[serde(skip)]
     pub(crate) lookup: Lookup,
+    /// The first offset that can hold an unread message. `None` if no sample has seen the log at the committed offset.
+    #[serde(skip)]
+    pub(crate) first_unread: Option<i64>,
 }
 
 /// A member of a group.

@@ -35,6 +35,8 @@ pub enum Lag {
 pub enum Reason {
     /// The group has not committed an offset.
     NoCommittedOffset,
+    /// The committed offset is beyond the end of the partition.
+    OffsetBeyondEnd,
     /// The messages have no timestamp.
     NoTimestamp,
     /// The partition has no leader, or its leader did not answer.
@@ -87,6 +89,7 @@ pub enum Forecast {
     /// The lag grows, but retention deletes no unread message within 14 days.
     FallingBehind,
     /// The lag reaches `retention.ms` within 14 days, or within 24 hours for a group without members.
+    /// Or the unread messages of a partition reach `retention.bytes` within 24 hours.
     LosesMessages {
         /// The earliest possible time of the first loss, from now; 0 if retention can delete unread messages at any moment.
         in_ms: i64,

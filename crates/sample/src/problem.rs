@@ -112,8 +112,10 @@ pub enum Problem {
         in_ms: i64,
         /// The group's lag in that topic.
         lag: Lag,
-        /// `retention.ms` of that topic.
-        retention_ms: i64,
+        /// `retention.ms` of that topic, if it causes the loss.
+        retention_ms: Option<i64>,
+        /// `retention.bytes` of that topic, if it causes the loss.
+        retention_bytes: Option<u64>,
         /// Whether the group has no members and no commit from the last 24 hours. The problem is then only a warning.
         is_abandoned: bool,
     },
@@ -323,7 +325,9 @@ fn loss(group: &Group, now_ms: i64) -> Option<Problem> {
             Some(Problem::LostMessages { group, topic, messages, since_ms: read.lost_since_ms, is_abandoned })
         }
         Forecast::LosesMessages { in_ms } => {
-            Some(Problem::LosesMessages { group, topic, in_ms, lag, retention_ms: read.retention_ms?, is_abandoned })
+            let retention_bytes = read.size_limit.filter(|(ms, _)| *ms == in_ms).map(|(_, bytes)| bytes);
+            let retention_ms = read.retention_ms.filter(|_| retention_bytes.is_none());
+            Some(Problem::LosesMessages { group, topic, in_ms, lag, retention_ms, retention_bytes, is_abandoned })
         }
         _ => None,
     }

@@ -86,6 +86,10 @@ fn unknown_lag(cx: &Context, reason: Reason) -> Markup {
         Reason::NoCommittedOffset => {
             t!(cx, "The group has not committed an offset. Its consumers may be new, or store their offsets elsewhere.")
         }
+        Reason::OffsetBeyondEnd => t!(
+            cx,
+            "A committed offset is beyond the end of its partition, so the group can skip messages. Reset the offsets."
+        ),
         Reason::NoTimestamp => t!(cx, "The messages have no timestamp. Only the number of unread messages is known."),
         Reason::LeaderUnavailable => {
             t!(
@@ -297,13 +301,12 @@ fn add_problem(cx: &Context, view: &GroupDetails, problem: &Problem, advice: &mu
         t!(cx, "To gain time, raise the retention in the [settings of the topic](url).", url = url)
     };
     match problem {
-        Problem::LosesMessages { topic, retention_ms, .. } => {
-            let (link, retention) = (ui::topic_link(topic), cx.duration(*retention_ms));
-            advice.causes.push(t!(
+        Problem::LosesMessages { topic, retention_ms, retention_bytes, .. } => {
+            advice.causes.extend(crate::problems::retention(
                 cx,
-                "Topic {topic} deletes messages after {retention}.",
-                topic = link,
-                retention = retention
+                ui::topic_link(topic),
+                *retention_ms,
+                *retention_bytes,
             ));
             advice.steps.push(longer_retention(topic));
         }

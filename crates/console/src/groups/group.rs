@@ -219,7 +219,7 @@ fn chart(cx: &Context, view: &GroupDetails) -> Markup {
         largest = duration(largest)
     );
     let loss = match (&view.problem, view.progress.forecast) {
-        (Some(Problem::LosesMessages { retention_ms, .. }), Forecast::LosesMessages { in_ms }) => {
+        (Some(Problem::LosesMessages { retention_ms: Some(retention_ms), .. }), Forecast::LosesMessages { in_ms }) => {
             Some((in_ms, *retention_ms as f64))
         }
         _ => None,

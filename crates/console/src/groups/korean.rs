@@ -8,6 +8,11 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ("memory", "메모리"),
     ("about {duration}", "약 {duration}"),
     ("no committed offset", "커밋된 오프셋 없음"),
+    ("offset beyond the end", "오프셋이 끝을 넘음"),
+    (
+        "A committed offset is beyond the end of its partition, so the group can skip messages. Reset the offsets.",
+        "커밋된 오프셋이 파티션의 끝을 넘어서 그룹이 메시지를 건너뛸 수 있습니다. 오프셋을 재설정하십시오.",
+    ),
     ("messages have no timestamp", "메시지에 타임스탬프 없음"),
     ("the leader does not answer", "리더가 응답하지 않음"),
     ("not measured yet", "아직 측정되지 않음"),
@@ -204,7 +209,6 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "To gain time, raise the retention in the [settings of the topic](url).",
         "시간을 벌려면 [토픽 설정](url)에서 보존 기간을 늘리세요.",
     ),
-    ("Topic {topic} deletes messages after {retention}.", "{topic} 토픽은 {retention} 뒤에 메시지를 삭제합니다."),
     (
         "Topic {topic} deleted messages before the group read them.",
         "그룹이 읽기 전에 {topic} 토픽이 메시지를 삭제했습니다.",

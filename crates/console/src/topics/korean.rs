@@ -214,6 +214,7 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ("aborted", "중단됨"),
     ("pending", "대기 중"),
     ("hex", "16진수"),
+    ("schema {id}", "스키마 {id}"),
     ("tombstone (no value)", "툼스톤(값 없음)"),
     ("Partition {partition}, offset {offset}, key {key}", "파티션 {partition}, 오프셋 {offset}, 키 {key}"),
     ("{n} bytes", "{n}바이트"),

@@ -13,6 +13,9 @@ use crate::{
     Topic,
 };
 
+/// A message this close to the end of its log may belong to an open transaction.
+const TRANSACTION_OFFSETS_MAX: u64 = 1_000;
+
 /// A group whose lag is still to be derived.
 pub(super) struct DraftGroup {
     pub(super) group: Group,
@@ -122,6 +125,7 @@ fn draft_topic(topic: &Topic, claims: &[Claim], before: Option<&GroupTopic>, at:
         progress: Progress::UNKNOWN,
         partitions,
         lost_since_ms: None,
+        size_limit: None,
         history: LagHistory::default(),
     })
 }
@@ -149,6 +153,7 @@ fn draft_partition(
         pace: pace.map(|(pace, _)| pace),
         position: position.unwrap_or(-1),
         lookup: Lookup::Skipped,
+        first_unread: None,
     };
     if let Some(log) = partition.log.filter(|_| position.is_some()) {
         read.lookup = if read.position >= log.next_offset { Lookup::NoMessage } else { known_lookup(&read, before) };
@@ -157,11 +162,13 @@ fn draft_partition(
 }
 
 /// A timestamp stays valid until the group moves. The absence of messages stays valid until the log grows.
+/// So does a timestamp near the end, because a new marker can abort the transaction of that message.
 fn known_lookup(read: &GroupPartition, before: Option<&GroupPartition>) -> Lookup {
     let is_valid = |before: &&GroupPartition| {
         let is_same_end =
             (before.committed_offset, before.messages_behind) == (read.committed_offset, read.messages_behind);
-        before.position == read.position && (before.lookup != Lookup::NoMessage || is_same_end)
+        let can_change = before.lookup == Lookup::NoMessage || before.messages_behind <= Some(TRANSACTION_OFFSETS_MAX);
+        before.position == read.position && (is_same_end || !can_change)
     };
     before.filter(is_valid).map_or(Lookup::Skipped, |before| before.lookup)
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::groups::{DraftGroup, earlier_read};
-use crate::forecast::forecast;
+use crate::forecast::{forecast, size_limit};
 use crate::group::LagHistory;
 use crate::history::{Day, Hour};
 use crate::topic::{distance, known_sum, known_total};
@@ -69,6 +69,7 @@ pub(super) fn finish(draft: DraftGroup, topics: &[Arc<Topic>], before_ms: i64, n
         let before = earlier_read(before.as_deref(), topic);
         set_lags(read, topic, before, now_ms - before_ms, now_ms);
         sum(read, before, before_ms, now_ms);
+        read.size_limit = size_limit(read, topic);
         read.progress.forecast = match lost_messages(read) {
             0 => forecast(read, has_members, now_ms),
             messages => Forecast::LostMessages { messages },
@@ -84,19 +85,35 @@ pub(super) fn finish(draft: DraftGroup, topics: &[Arc<Topic>], before_ms: i64, n
 
 fn set_lags(read: &mut GroupTopic, topic: &Topic, before: Option<&GroupTopic>, elapsed_ms: i64, now_ms: i64) {
     for read in &mut read.partitions {
+        let log = topic.partition(read.partition).and_then(|partition| partition.log.as_ref());
+        let before = before.and_then(|before| before.partition(read.partition));
+        let unmoved = before.filter(|before| before.committed_offset == read.committed_offset);
+        read.first_unread = first_unread(read, log, unmoved);
+        // A new commit can be younger than the reading of its log.
+        let is_beyond_end = unmoved.is_some() && log.is_some_and(|log| read.position > log.next_offset);
         read.lag = match (read.committed_offset, read.messages_behind, read.lookup) {
             (None, ..) => Lag::Unknown { reason: Reason::NoCommittedOffset },
             (_, None, _) => Lag::Unknown { reason: Reason::LeaderUnavailable },
+            _ if is_beyond_end => Lag::Unknown { reason: Reason::OffsetBeyondEnd },
             (.., Lookup::NoMessage) => Lag::Exact { ms: 0 },
             (.., Lookup::Timestamp(..0)) => Lag::Unknown { reason: Reason::NoTimestamp },
             (.., Lookup::Timestamp(timestamp)) => Lag::Exact { ms: now_ms.saturating_sub(timestamp).max(0) },
             (.., Lookup::Skipped) => {
-                let log = topic.partition(read.partition).and_then(|partition| partition.log.as_ref());
-                let before = before.and_then(|before| before.partition(read.partition));
                 let estimate = log.and_then(|log| estimate_ms(read, log, before, elapsed_ms, now_ms));
                 estimate.map_or(Lag::Unknown { reason: Reason::NotMeasuredYet }, |ms| Lag::About { ms })
             }
         };
+    }
+}
+
+/// Most consumers commit the offset after their last message, which can be a transaction marker. Its deletion is no loss.
+fn first_unread(read: &GroupPartition, log: Option<&LogExtent>, unmoved: Option<&GroupPartition>) -> Option<i64> {
+    let earlier = unmoved.and_then(|before| before.first_unread);
+    let has_gap = earlier.max(read.committed_offset) < Some(read.position);
+    match read.lookup {
+        Lookup::NoMessage if !has_gap => earlier.max(log.map(|log| log.next_offset)),
+        Lookup::Timestamp(_) if !has_gap => earlier.max(Some(read.position)),
+        _ => earlier,
     }
 }
 
@@ -134,7 +151,11 @@ fn sum(read: &mut GroupTopic, before: Option<&GroupTopic>, before_ms: i64, now_m
 }
 
 fn lost_messages(read: &GroupTopic) -> u64 {
-    let lost = |partition: &GroupPartition| Some(distance(partition.committed_offset?, partition.position));
+    let lost = |partition: &GroupPartition| {
+        let gap = distance(partition.committed_offset?.max(partition.first_unread.unwrap_or(0)), partition.position);
+        // A single offset that no sample has seen is probably a transaction marker.
+        Some(gap).filter(|gap| *gap > 1 || partition.first_unread.is_some())
+    };
     known_total(read.partitions.iter().map(lost)).unwrap_or(0)
 }
 

@@ -17,7 +17,7 @@ const DECODED_BYTES_MAX: usize = 2 * 1024 * 1024;
 pub enum NextMessage {
     /// Its timestamp in milliseconds since 1970; negative if it has none.
     At(i64),
-    /// There is no message below the high watermark. There can be transaction markers.
+    /// There is no message below the high watermark. There can be transaction markers and aborted transactions.
     Absent,
 }
 
@@ -44,11 +44,24 @@ impl Log {
                 return Some(NextMessage::Absent);
             }
             let header = BatchHeader::parse(&start_of(&data, HEADER_BYTES)?).ok()?;
-            if (!header.is_control() && header.records_count > 0) || skipped == SKIPPED_BATCHES_MAX {
+            if skipped == SKIPPED_BATCHES_MAX || self.has_messages(&header)? {
                 return Some(NextMessage::At(timestamp_at(offset, &header, &data)));
             }
             (offset, skipped) = (header.next_offset(), skipped + 1);
         }
+    }
+
+    /// A consumer with `read_committed` never gets an aborted batch, so it may never commit an offset behind that batch.
+    fn has_messages(&self, header: &BatchHeader) -> Option<bool> {
+        let has_records = !header.is_control() && header.records_count > 0;
+        if !has_records || !header.is_transactional() {
+            return Some(has_records);
+        }
+        let aborted = self.aborted_transactions(header.base_offset, header.next_offset()).ok()?;
+        Some(!aborted.iter().any(|transaction| {
+            transaction.producer_id == header.producer_id
+                && (transaction.first_offset..transaction.last_offset).contains(&header.base_offset)
+        }))
     }
 
     /// A broker with thousands of quiet logs would run out of file descriptors if each lookup kept its file open.

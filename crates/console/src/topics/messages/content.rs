@@ -67,6 +67,15 @@ impl Excerpt {
         self.utf8().filter(|text| !text.bytes().any(is_control))
     }
 
+    /// Returns the schema id and the JSON of a field from a schema registry's serializer: a zero byte, 4 bytes of id, then the document.
+    pub fn framed_json(&self) -> Option<(u32, String)> {
+        let [0, a, b, c, d, b'{' | b'[', ..] = self.bytes[..] else { return None };
+        let document = Excerpt { bytes: self.bytes.slice(5..), ..*self };
+        let json =
+            document.readable().filter(|json| self.is_cut || serde_json::from_str::<IgnoredAny>(json).is_ok())?;
+        Some((u32::from_be_bytes([a, b, c, d]), json.to_owned()))
+    }
+
     /// Returns the text for the bytes, and whether it consists of hexadecimal digits.
     pub fn shown(&self, format: Format) -> (String, bool) {
         let text = match format {
@@ -168,6 +177,13 @@ mod tests {
         assert_eq!(shown(b"\0\0\0\x07", Format::Automatic), "00 00 00 07");
         assert_eq!(shown(b"a\xff", Format::Automatic), "61 ff");
         assert_eq!(shown(b"a\xff", Format::Text), "a\u{fffd}");
+    }
+
+    #[test]
+    fn only_json_behind_a_schema_id_is_unwrapped() {
+        let framed = |bytes: &[u8]| Excerpt::new(bytes, 100).framed_json();
+        assert_eq!(framed(b"\0\0\0\x01\x07{}"), Some((263, "{}".to_owned())));
+        assert_eq!([framed(b"\0\0\0\0\x07{abc"), framed(b"\x01\0\0\0\x07{}"), framed(b"\0\0")], [None, None, None]);
     }
 
     #[test]

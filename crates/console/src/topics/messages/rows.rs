@@ -92,8 +92,10 @@ impl Rows {
     }
 
     fn details(&self, cx: &Context, found: &Found) -> Markup {
-        let shown = found.value.as_ref().filter(|value| value.size > 0).map(|value| value.shown(self.format));
         let is_json = matches!(self.format, Format::Automatic | Format::Json);
+        let value = found.value.as_ref().filter(|value| value.size > 0);
+        let (schema, json) = value.filter(|_| is_json).and_then(Excerpt::framed_json).unzip();
+        let shown = json.map(|json| (json, false)).or_else(|| value.map(|value| value.shown(self.format)));
         html! {
             details open[self.is_single] {
                 summary {
@@ -102,6 +104,7 @@ impl Rows {
                         Some(Transaction::Pending) => { span.warning { (t!(cx, "pending")) } " " }
                         _ => {}
                     }
+                    @if let Some(id) = schema { span.quiet { (t!(cx, "schema {id}", id = id.to_string())) } " " }
                     @match &shown {
                         Some((text, is_hex)) => { @if *is_hex { span.quiet { (t!(cx, "hex")) } " " } (self.line(text)) }
                         None if found.value.is_some() => span.quiet { (t!(cx, "empty")) },

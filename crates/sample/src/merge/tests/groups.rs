@@ -36,7 +36,15 @@ fn a_second_application_without_commits_makes_the_group_lose_messages() {
     let (group, topic) = ("g".into(), "a".into());
     assert_eq!(
         problems,
-        [Problem::LosesMessages { group, topic, in_ms, lag, retention_ms: DAY_MS, is_abandoned: false }]
+        [Problem::LosesMessages {
+            group,
+            topic,
+            in_ms,
+            lag,
+            retention_ms: Some(DAY_MS),
+            retention_bytes: None,
+            is_abandoned: false
+        }]
     );
     assert_eq!(problems[0].severity(), Severity::Critical);
     let other = Diagnosis::OtherApplication {
@@ -164,6 +172,57 @@ fn messages_below_the_log_start_are_lost() {
 }
 
 #[test]
+fn deleted_offsets_are_lost_only_if_they_can_be_messages() {
+    let forecast = |offsets, seen: Option<Lookup>| {
+        let mut cluster = Cluster::new().with_topic("a", &[0]).with_group("g", "a", &[("app", 0, 0)]);
+        cluster.partition("a", 0).log.extent.next_offset = offsets;
+        cluster.forced_lookup = seen;
+        if seen.is_some() {
+            cluster.sample();
+        }
+        cluster.partition("a", 0).log.extent.first_offset = offsets;
+        cluster.after(60);
+        progress(&cluster.after(60)).forecast
+    };
+    assert_eq!(forecast(5, Some(Lookup::NoMessage)), Forecast::KeepsUp);
+    assert_eq!(forecast(1, None), Forecast::KeepsUp);
+    assert_eq!(forecast(1, Some(Lookup::Timestamp(START_MS))), Forecast::LostMessages { messages: 1 });
+    assert_eq!(forecast(2, None), Forecast::LostMessages { messages: 2 });
+}
+
+#[test]
+fn a_stalled_group_loses_messages_when_they_fill_the_retention_size() {
+    let mut cluster = Cluster::new().with_topic("a", &[20]).with_group("g", "a", &[("app", 3_600, 0)]);
+    let bytes = 2 * 3_600 * 20 * MESSAGE_BYTES;
+    cluster.topic("a").retention_bytes = Some(bytes);
+    cluster.after_minutes(9);
+    cluster.pass(60);
+    let extent = &mut cluster.partition("a", 0).log.extent;
+    extent.size_bytes = extent.messages() * MESSAGE_BYTES;
+    let (in_ms, lag) = (50 * MINUTE_MS, Lag::Exact { ms: 70 * MINUTE_MS });
+    let (group, topic, retention_ms, retention_bytes) = ("g".into(), "a".into(), None, Some(bytes));
+    assert_eq!(
+        cluster.sample().problems,
+        [Problem::LosesMessages { group, topic, in_ms, lag, retention_ms, retention_bytes, is_abandoned: false }]
+    );
+}
+
+#[test]
+fn the_lag_ends_when_a_marker_aborts_the_next_message() {
+    let mut cluster = Cluster::new().with_topic("a", &[1]).with_group("g", "a", &[("app", 9, 0)]);
+    assert_eq!(progress(&cluster.sample()).lag, Lag::Exact { ms: 9_000 });
+    cluster.forced_lookup = Some(Lookup::NoMessage);
+    assert_eq!(progress(&cluster.after(1)).lag, Lag::Exact { ms: 0 });
+}
+
+#[test]
+fn an_offset_that_stays_beyond_the_end_has_no_lag() {
+    let mut cluster = Cluster::new().with_topic("a", &[20]).with_group("g", "a", &[("app", -600, 0)]);
+    assert_eq!(progress(&cluster.sample()).lag, Lag::Exact { ms: 0 });
+    assert_eq!(progress(&cluster.after(5)).lag, Lag::Unknown { reason: Reason::OffsetBeyondEnd });
+}
+
+#[test]
 fn an_unknown_lag_has_a_reason() {
     let reason = |change: fn(&mut Cluster)| {
         let mut cluster =
@@ -180,10 +239,13 @@ fn an_unknown_lag_has_a_reason() {
 }
 
 #[test]
-fn a_timestamp_is_looked_up_again_only_after_the_group_moved() {
-    let mut cluster =
-        Cluster::new().with_topic("a", &[20; 3]).with_group("g", "a", &[("app", 9, 0), ("app", 9, 20), ("app", 0, 20)]);
-    assert_eq!(progress(&cluster.after_minutes(1)).lag, Lag::Exact { ms: 69_000 });
+fn a_timestamp_far_from_the_end_is_looked_up_again_only_after_the_group_moved() {
+    let mut cluster = Cluster::new().with_topic("a", &[20; 3]).with_group(
+        "g",
+        "a",
+        &[("app", 90, 0), ("app", 9, 20), ("app", 0, 20)],
+    );
+    assert_eq!(progress(&cluster.after_minutes(1)).lag, Lag::Exact { ms: 150_000 });
     assert_eq!(cluster.positions.iter().map(|position| position.partition).collect::<Vec<_>>(), [1]);
 }
 

@@ -28,6 +28,7 @@ struct ModelPartition {
 struct ModelTopic {
     id: Uuid,
     retention_ms: Option<i64>,
+    retention_bytes: Option<u64>,
     partitions: Vec<ModelPartition>,
 }
 
@@ -76,7 +77,7 @@ impl Cluster {
         };
         let (id, partitions) =
             (Uuid([self.topics.len() as u8 + 1; 16]), rates.iter().zip(0..).map(partition).collect());
-        self.topics.insert(name, ModelTopic { id, retention_ms: Some(DAY_MS), partitions });
+        self.topics.insert(name, ModelTopic { id, retention_ms: Some(DAY_MS), retention_bytes: None, partitions });
         self
     }
 
@@ -184,7 +185,7 @@ impl Cluster {
     fn reading(&self, id: i32) -> Reading {
         let led = |topic: &ModelTopic| TopicReading {
             id: topic.id,
-            retention: Retention { ms: topic.retention_ms, ..Retention::default() },
+            retention: Retention { ms: topic.retention_ms, bytes: topic.retention_bytes, compacted: false },
             logs: topic.partitions.iter().filter(|led| led.leader == Some(id)).map(|led| led.log).collect(),
         };
         let rest = self.brokers[&id].clone();
