@@ -284,7 +284,11 @@ def deletions(setup):
     equal(browser.api("/groups/old-2?dry_run=true", "DELETE")["applied"], False)
     browser.api("/groups/old-2?dryrun=true", "DELETE", status=400)
     check({"old-1", "old-2"} <= setup.group_ids(), "a preview deleted a group")
-    browser.submit(preview, "Delete group").says("The group was deleted")
+    digest = browser.api("/groups/old-1?dry_run=true", "DELETE")["offsets_digest"]
+    commit(setup.broker, "old-1", orders(3, 8))
+    browser.submit(preview, "Delete group", 409).says("differ from the preview")
+    browser.api(f"/groups/old-1?offsets_digest={digest}", "DELETE", status=409)
+    browser.submit(browser.get("/groups/old-1/delete"), "Delete group").says("The group was deleted")
     equal(browser.api("/groups/old-2", "DELETE")["applied"], True)
     check(not {"old-1", "old-2"} & setup.group_ids(), "a group still exists")
     browser.get("/groups/old-1", 404)

@@ -385,23 +385,26 @@ def limits_of_searches(topics):
         topics.append("haystack", [(1000 * number, None, b"needle" if number == 39 else bytes(20_000))])
     script, search = Browser(topics.broker, basic("bob")), "/topics/haystack?q=needle"
     with Client(topics.broker.port) as admin:
-        admin.set_acls(acl("bob", "READ", "TOPIC", "haystack"))
-        entity, operation = {"entity_type": "user", "entity_name": "bob"}, {"key": "consumer_byte_rate", "value": 10_000.0}
-        admin.succeed("AlterClientQuotas", 1, {"entries": [{"entity": [entity], "ops": [operation]}]})
-    cookies = "; ".join(f"{name}={value}" for name, value in Browser(topics.broker).sign_in("bob").cookies.items())
+        admin.set_acls(*(acl(user, "READ", "TOPIC", "haystack") for user in ("alice", "bob")))
+        for user in ("alice", "bob"):
+            entity, operation = {"entity_type": "user", "entity_name": user}, {"key": "consumer_byte_rate", "value": 10_000.0}
+            admin.succeed("AlterClientQuotas", 1, {"entries": [{"entity": [entity], "ops": [operation]}]})
+    alice, bob = (Browser(topics.broker).sign_in(user) for user in ("alice", "bob"))
 
-    def start():
+    def start(browser):
+        cookies = "; ".join(f"{name}={value}" for name, value in browser.cookies.items())
         connection, received = socket.create_connection(("127.0.0.1", topics.broker.http_port), SECONDS_MAX), b""
         connection.sendall(f"GET {search} HTTP/1.1\r\nHost: 127.0.0.1\r\nCookie: {cookies}\r\n\r\n".encode())
         while b"Searching for" not in received:
             received += (part := connection.recv(1 << 16))
             check(part, f"the search did not start: {received[-300:]}")
         return connection, received
-    first, received = start()
+    first, received = start(bob)
     while b"<mark>needle</mark>" not in received:
         received += first.recv(1 << 16)
     check(b"Searched" not in received, "the row arrived only at the end of the search")
-    with first, start()[0]:
+    bob.get(search, 429).says("You already run a search")
+    with first, start(alice)[0]:
         topics.browser.get(search, 429).says("already runs 2 searches")
         topics.browser.get("/topics/haystack")
     # Without the cancellation, both searches would run for 10 s.

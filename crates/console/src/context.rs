@@ -19,6 +19,7 @@ use crate::preferences::Preferences;
 use crate::routes::{Routes, malformed};
 use crate::sessions::{Failures, Sessions, random_secret};
 use crate::texts::t;
+use crate::topics::Searchers;
 use crate::ui::Command;
 use crate::urls::{API, Url};
 
@@ -31,6 +32,7 @@ pub(crate) struct Console {
     pub(crate) routes: Routes,
     pub(crate) sessions: Mutex<Sessions<Credential>>,
     pub(crate) failures: Mutex<Failures>,
+    pub(crate) searchers: Mutex<Searchers>,
     /// The token of all forms if the console has no login.
     pub(crate) anonymous_token: String,
 }
@@ -38,7 +40,14 @@ pub(crate) struct Console {
 impl Console {
     pub(crate) fn new(inspector: Inspector, routes: Routes) -> Console {
         let anonymous_token = random_secret(&*inspector.host().random);
-        Console { inspector, routes, sessions: Mutex::default(), failures: Mutex::default(), anonymous_token }
+        Console {
+            inspector,
+            routes,
+            sessions: Mutex::default(),
+            failures: Mutex::default(),
+            searchers: Mutex::default(),
+            anonymous_token,
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! The first page of a new user: a form for the first message, and programs that connect to this broker.
 
 use authorizer::CLUSTER_NAME;
+use config::SecurityProtocol;
 use protocol::ErrorCode;
 
 use crate::prelude::*;
@@ -124,8 +125,41 @@ fn introduction(cx: &Context, title: &Markup) -> Markup {
             h1 { (title) }
             p { (t!(cx, "Kafka clients connect to `{address}`.", address = cx.bootstrap_server())) }
             @if cx.clients_need_settings() {
-                p { (t!(cx, "This listener needs TLS or a login. Add these settings to `client.properties` and to the programs below.")) }
+                (missing_settings(cx))
             }
+        }
+    }
+}
+
+fn missing_settings(cx: &Locale) -> Markup {
+    let text = t!(
+        cx,
+        "This listener needs TLS or a login. The examples connect only after you add the [client settings](url).",
+        url = "#client-settings"
+    );
+    html! { p { (text) } }
+}
+
+/// Returns an example of `client.properties`, or `None` if the listener needs no settings.
+fn client_properties(protocol: SecurityProtocol) -> Option<String> {
+    const TLS: &str = "\nssl.truststore.type=PEM\nssl.truststore.location=ca.crt";
+    const LOGIN: &str = "\nsasl.mechanism=SCRAM-SHA-512\nsasl.jaas.config=\
+        org.apache.kafka.common.security.scram.ScramLoginModule required username=\"NAME\" password=\"PASSWORD\";";
+    match protocol {
+        SecurityProtocol::Plaintext => None,
+        SecurityProtocol::Ssl => Some(format!("security.protocol=SSL{TLS}")),
+        SecurityProtocol::SaslPlaintext => Some(format!("security.protocol=SASL_PLAINTEXT{LOGIN}")),
+        SecurityProtocol::SaslSsl => Some(format!("security.protocol=SASL_SSL{TLS}{LOGIN}")),
+    }
+}
+
+fn client_settings(cx: &Locale, properties: &str) -> Markup {
+    html! {
+        section #client-settings {
+            h2 { (t!(cx, "Client settings")) }
+            p { (t!(cx, "Adapt this example, and save it as `client.properties`. Java uses the same settings. Other libraries have their own names for them.")) }
+            (ui::code(cx, properties))
+            p { (t!(cx, "`docs/security.md` describes client certificates and the other login mechanisms.")) }
         }
     }
 }
@@ -139,6 +173,7 @@ fn programs(cx: &Context) -> Markup {
     let program = |text: &str| ui::code(cx, text.trim_end().replace(ADDRESS, &address));
     let steps = |producer: Markup, consumer: Markup| html! { p { (t!(cx, "Produce")) } (producer) p { (t!(cx, "Consume")) } (consumer) };
     let producer = format!("echo hello | {}", Command::new(cx, "console-producer").option("--topic", TOPIC));
+    let properties = cx.inspector().bootstrap_listener().and_then(|listener| client_properties(listener.protocol));
     html! {
         section {
             h2 { (t!(cx, "Use your own program")) }
@@ -151,10 +186,12 @@ fn programs(cx: &Context) -> Markup {
                     summary { (client.language) }
                     p { (t!(cx, "Library")) }
                     (ui::code(cx, client.library))
+                    @if properties.is_some() { (missing_settings(cx)) }
                     (steps(program(client.producer), program(client.consumer)))
                 }
             }
         }
+        @if let Some(properties) = &properties { (client_settings(cx, properties)) }
     }
 }
 
@@ -168,5 +205,19 @@ pub(crate) fn next_steps(cx: &Context, topic: &str) -> Markup {
                 li { (t!(cx, "Read the messages from a terminal:")) " " (consumer_command(cx, topic)) }
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_client_settings_match_the_protocol_of_the_listener() {
+        use SecurityProtocol::{Plaintext, SaslPlaintext, SaslSsl, Ssl};
+        let parts =
+            |protocol| client_properties(protocol).map(|text| (text.contains("\nssl."), text.contains("\nsasl.")));
+        let expected = [None, Some((true, false)), Some((false, true)), Some((true, true))];
+        assert_eq!([Plaintext, Ssl, SaslPlaintext, SaslSsl].map(parts), expected);
     }
 }

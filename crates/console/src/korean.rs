@@ -160,6 +160,11 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ("{n} partitions have no leader", "파티션 {n}개에 리더가 없습니다"),
     ("Producers to {n} partitions fail", "파티션 {n}개에 메시지를 보낼 수 없습니다"),
     ("Disk {path} of broker {id} failed", "{id}번 브로커의 {path} 디스크에 장애가 났습니다"),
+    ("Disk {path} of broker {id} is nearly full", "{id}번 브로커의 {path} 디스크가 거의 가득 찼습니다"),
+    (
+        "It has only {size} free. Delete messages or add space.",
+        "여유 공간이 {size}뿐입니다. 메시지를 삭제하거나 공간을 늘리세요.",
+    ),
     ("Disk {path} of broker {id} is full", "{id}번 브로커의 {path} 디스크가 가득 찼습니다"),
     ("Disk {path} of broker {id} is full in {time}", "{id}번 브로커의 {path} 디스크가 {time} 뒤에 가득 찹니다"),
     ("{group} can lose unread messages at any moment", "{group} 그룹이 읽지 않은 메시지를 언제든 잃을 수 있습니다"),
@@ -266,8 +271,17 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ("The cluster is ready", "클러스터가 준비되었습니다"),
     ("Kafka clients connect to `{address}`.", "Kafka 클라이언트는 `{address}` 주소로 연결합니다."),
     (
-        "This listener needs TLS or a login. Add these settings to `client.properties` and to the programs below.",
-        "이 리스너에는 TLS 또는 로그인이 필요합니다. 해당 설정을 `client.properties` 파일과 아래 프로그램에 추가하세요.",
+        "This listener needs TLS or a login. The examples connect only after you add the [client settings](url).",
+        "이 리스너에는 TLS 또는 로그인이 필요합니다. [클라이언트 설정](url)을 추가해야 예제가 연결됩니다.",
+    ),
+    ("Client settings", "클라이언트 설정"),
+    (
+        "Adapt this example, and save it as `client.properties`. Java uses the same settings. Other libraries have their own names for them.",
+        "이 예시를 환경에 맞게 고쳐 `client.properties` 파일로 저장하세요. Java도 같은 설정을 사용합니다. 다른 라이브러리는 설정 이름이 다릅니다.",
+    ),
+    (
+        "`docs/security.md` describes client certificates and the other login mechanisms.",
+        "클라이언트 인증서와 다른 로그인 방식은 `docs/security.md` 문서에 설명되어 있습니다.",
     ),
     ("Produce your first message", "첫 메시지 보내기"),
     ("Message", "메시지"),

@@ -28,6 +28,9 @@ pub(crate) fn title(cx: &Locale, problem: &Problem) -> Markup {
         Problem::DiskFull { broker, path, .. } => {
             t!(cx, "Disk {path} of broker {id} is full", path = path, id = broker)
         }
+        Problem::DiskNearlyFull { broker, path, .. } => {
+            t!(cx, "Disk {path} of broker {id} is nearly full", path = path, id = broker)
+        }
         Problem::DiskFills { broker, path, in_ms, .. } => {
             t!(cx, "Disk {path} of broker {id} is full in {time}", path = path, id = broker, time = cx.duration(*in_ms))
         }
@@ -97,6 +100,9 @@ pub(crate) fn detail(cx: &Locale, problem: &Problem) -> Markup {
             "Producers to {n} partition fail. Delete messages or add space.",
             "Producers to {n} partitions fail. Delete messages or add space."
         )],
+        Problem::DiskNearlyFull { free_bytes, .. } => {
+            vec![t!(cx, "It has only {size} free. Delete messages or add space.", size = cx.bytes(*free_bytes))]
+        }
         Problem::DiskFills { growth_bytes_per_day, growing_topic, spare_disk, .. } => {
             let spare = |(path, free): &(String, u64)| {
                 t!(cx, "Disk {path} has {size} free.", path = path, size = cx.bytes(*free))

@@ -24,7 +24,7 @@ pub(crate) fn forecast(read: &GroupTopic, has_members: bool, now_ms: i64) -> For
         // Consumers that assign partitions to themselves commit offsets without being members.
         let is_read = read.progress.consumed_per_second > Some(0.0);
         if !is_read {
-            return loss(read, 1.0, CRITICAL_MS).filter(|_| is_behind).unwrap_or(Forecast::NoMembers);
+            return loss(read, 1.0, WARNING_MS).filter(|_| is_behind).unwrap_or(Forecast::NoMembers);
         }
     }
     if !is_behind {

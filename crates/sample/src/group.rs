@@ -21,6 +21,7 @@ pub struct Progress {
     /// The worst forecast of the topics.
     pub forecast: Forecast,
     /// The sum of the offsets between the committed offsets and the high watermarks, as Kafka's tools count it.
+    /// `None` without a committed offset, or if the leader of a partition with a committed offset did not answer.
     pub messages_behind: Option<u64>,
     /// Messages a second by which the committed offsets advance.
     pub consumed_per_second: Option<f64>,
@@ -274,6 +275,12 @@ impl GroupTopic {
     }
 }
 
+/// Returns the sum over the partitions with a committed offset. An unknown part makes the sum unknown, because it can have any size.
+pub(crate) fn messages_behind<'a>(partitions: impl Iterator<Item = &'a GroupPartition>) -> Option<u64> {
+    let counts = partitions.filter(|read| read.committed_offset.is_some()).map(|read| read.messages_behind);
+    counts.reduce(|sum, count| Some(sum?.saturating_add(count?)))?
+}
+
 impl Progress {
     pub(crate) const UNKNOWN: Progress = Progress {
         lag: Lag::Unknown { reason: Reason::NotMeasuredYet },
@@ -299,7 +306,7 @@ impl Progress {
             lag,
             last_hour_ms: lag.ms().zip(earlier_ms).map(|(now, earlier)| now - earlier),
             forecast: lost.map(|messages| Forecast::LostMessages { messages }).or(worst).unwrap_or(without_topics),
-            messages_behind: known_total(all().map(|progress| progress.messages_behind)),
+            messages_behind: messages_behind(topics.iter().flat_map(|topic| &topic.partitions)),
             consumed_per_second: known_sum(all().map(|progress| progress.consumed_per_second)),
             produced_per_second: known_sum(all().map(|progress| progress.produced_per_second)),
         }

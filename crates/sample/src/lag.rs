@@ -88,7 +88,7 @@ pub enum Forecast {
     },
     /// The lag grows, but retention deletes no unread message within 14 days.
     FallingBehind,
-    /// The lag reaches `retention.ms` within 14 days, or within 24 hours for a group without members.
+    /// The lag reaches `retention.ms` within 14 days.
     /// Or the unread messages of a partition reach `retention.bytes` within 24 hours.
     LosesMessages {
         /// The earliest possible time of the first loss, from now; 0 if retention can delete unread messages at any moment.

@@ -15,6 +15,9 @@ use crate::{
 pub(crate) const WARNING_MS: i64 = 14 * DAY_MS;
 /// A risk within this time is critical.
 pub(crate) const CRITICAL_MS: i64 = DAY_MS;
+/// A disk is nearly full from this used share on, unless it still has [`NEARLY_FULL_FREE_BYTES`].
+const NEARLY_FULL_SHARE: f64 = 0.98;
+const NEARLY_FULL_FREE_BYTES: u64 = 5_000_000_000;
 
 /// The urgency of a problem. `Critical` sorts first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
@@ -102,6 +105,15 @@ pub enum Problem {
         /// The path and the free bytes of a disk of the same broker with at least twice the free space.
         spare_disk: Option<(String, u64)>,
     },
+    /// A log directory has little free space, and its growth is unknown or too slow for [`Problem::DiskFills`].
+    DiskNearlyFull {
+        /// The id of the broker.
+        broker: i32,
+        /// The path of the log directory.
+        path: String,
+        /// The space that the broker can still use.
+        free_bytes: u64,
+    },
     /// Retention will delete messages that a group has not read.
     LosesMessages {
         /// The group id.
@@ -163,6 +175,7 @@ impl Problem {
     pub fn severity(&self) -> Severity {
         match self {
             Problem::BrokerDown { .. }
+            | Problem::DiskNearlyFull { .. }
             | Problem::SharedGroup { .. }
             | Problem::LosesMessages { is_abandoned: true, .. }
             | Problem::LostMessages { is_abandoned: true, .. } => Severity::Warning,
@@ -199,7 +212,7 @@ impl Problem {
             Problem::NoLeader { .. } => (0, 0),
             Problem::ProducersFail { .. } => (1, 0),
             Problem::DiskFailed { .. } => (2, 0),
-            Problem::DiskFull { .. } => (3, 0),
+            Problem::DiskFull { .. } | Problem::DiskNearlyFull { .. } => (3, 0),
             Problem::BrokerDown { .. } => (4, 0),
             Problem::SharedGroup { .. } => (5, 0),
             Problem::DiskFills { in_ms, .. } => (6, *in_ms),
@@ -215,7 +228,7 @@ pub(crate) fn of_sample(sample: &Sample) -> Vec<Problem> {
     let mut problems: Vec<_> = no_leader(&sample.topics).into_iter().chain(producers_fail(&sample.topics)).collect();
     for broker in &sample.brokers {
         problems.extend(broker_down(broker, &sample.topics));
-        problems.extend(broker.disks.iter().filter_map(|disk| of_disk(disk, broker)));
+        problems.extend(broker.disks.iter().filter_map(|disk| of_disk(disk, broker).or_else(|| nearly_full(disk))));
     }
     problems.extend(sample.groups.iter().filter_map(|group| of_group(group, sample.at_ms)));
     problems.sort_by_key(Problem::order);
@@ -290,6 +303,15 @@ fn of_disk(disk: &Disk, owner: &Broker) -> Option<Problem> {
             growing_topic: disk.growing_topic.clone(),
             spare_disk: spare_disk(disk, owner),
         },
+    })
+}
+
+fn nearly_full(disk: &Disk) -> Option<Problem> {
+    let free_bytes = disk.free_bytes.filter(|free| *free < NEARLY_FULL_FREE_BYTES)?;
+    (disk.used_share()? >= NEARLY_FULL_SHARE).then(|| Problem::DiskNearlyFull {
+        broker: disk.broker,
+        path: disk.path.clone(),
+        free_bytes,
     })
 }
 

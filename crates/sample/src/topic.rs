@@ -213,6 +213,8 @@ pub struct Topic {
     pub messages: Option<u64>,
     /// The time of the newest append.
     pub last_append_ms: Option<i64>,
+    /// The time of the first sample that contained the topic.
+    pub(crate) known_since_ms: i64,
     /// The partition and the broker of each replica that is down or out of sync.
     pub(crate) absent_replicas: Vec<(i32, i32)>,
     pub(crate) history: TrafficHistory,
@@ -235,10 +237,12 @@ impl Topic {
         numbered(&self.partitions, number, |partition| partition.partition)
     }
 
-    /// Whether the topic is known to have no message from the last 7 days. This includes an empty topic.
+    /// Whether the topic is known to have no message from the last 7 days.
+    /// Without the time of an append, the samples must have contained the empty topic for that long.
     pub fn is_idle(&self, now_ms: i64) -> bool {
         let is_idle = |log: LogExtent| log.last_append_ms.map_or(log.messages() == 0, |at_ms| at_ms < now_ms - IDLE_MS);
-        self.partitions.iter().all(|partition| partition.log.is_some_and(is_idle))
+        self.last_append_ms.unwrap_or(self.known_since_ms) < now_ms - IDLE_MS
+            && self.partitions.iter().all(|partition| partition.log.is_some_and(is_idle))
     }
 
     /// Returns the partition that gets at least a tenth of the messages, and four times the average of the other partitions.

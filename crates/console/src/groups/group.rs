@@ -184,8 +184,9 @@ fn figures(cx: &Context, view: &GroupDetails) -> Markup {
         view.progress;
     let known = |text: Option<Markup>| text.unwrap_or_else(|| cx.unknown());
     let behind = match (messages_behind, lag) {
-        (None, Lag::Unknown { reason }) => Some(progress::reason(cx, reason)),
-        (count, _) => count.map(|count| tn!(cx, count, "{n} message", "{n} messages")),
+        (None, Lag::Unknown { reason }) => progress::reason(cx, reason),
+        (None, _) => t!(cx, "number of messages unknown"),
+        (Some(count), _) => tn!(cx, count, "{n} message", "{n} messages"),
     };
     let last_hour = known(last_hour_ms.map(|ms| html! { (cx.signed_duration(ms)) }));
     let consumed = known(consumed_per_second.map(|rate| t!(cx, "{rate}/s", rate = cx.rate(rate))));
@@ -193,7 +194,7 @@ fn figures(cx: &Context, view: &GroupDetails) -> Markup {
     let count = view.applications.len();
     let applications = (count > 0).then(|| tn!(cx, count, "{n} application", "{n} applications"));
     html! {
-        (ui::figure(t!(cx, "Lag"), progress::lag(cx, lag), behind, None))
+        (ui::figure(t!(cx, "Lag"), progress::lag(cx, lag), Some(behind), None))
         (ui::figure(t!(cx, "Last hour"), last_hour, Some(progress::forecast(cx, forecast)), None))
         (ui::figure(t!(cx, "Consumed"), consumed, produced, None))
         (ui::figure(t!(cx, "Members"), html! { (cx.count(view.members.paging.total)) }, applications, None))
@@ -272,7 +273,7 @@ fn partition_row(cx: &Context, row: &GroupPartitionRow, has_several_topics: bool
         tr id=(ui::row_id("partition", &id)) {
             th scope="row" { @if has_several_topics { (ui::topic_link(&row.topic)) " " } span { (read.partition) } }
             (progress::lag_cell(cx, read.lag, row.loss))
-            (progress::detail_cell(read.messages_behind, |count| cx.count(count)))
+            (progress::messages_cell(cx, read.messages_behind, read.lag))
             (progress::detail_cell(read.consumed_per_second, |rate| cx.rate(rate)))
             (progress::detail_cell(read.produced_per_second, |rate| cx.rate(rate)))
             @if let Some(offset) = next_message {

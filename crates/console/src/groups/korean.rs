@@ -40,6 +40,7 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "이름에 “{text}” 문자열이 포함된 그룹이 없습니다. [모든 그룹 보기](url)",
     ),
     ("This selection has no groups.", "이 조건에 맞는 그룹이 없습니다."),
+    ("number of messages unknown", "메시지 수 알 수 없음"),
     ("Messages behind", "지연 메시지 수"),
     ("Members", "멤버"),
     ("Consumed/s", "초당 소비"),
@@ -314,6 +315,11 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     (
         "The group has offsets in {n} partitions of {topics}.",
         "{topics} 토픽의 파티션 {n}개에 그룹의 오프셋이 있습니다.",
+    ),
+    ("The number of unread messages is unknown.", "읽지 않은 메시지 수를 알 수 없습니다."),
+    (
+        "Nothing was deleted, because the committed offsets differ from the preview. Stop all consumers of the group, then [start again](url).",
+        "커밋된 오프셋이 미리 보기와 달라서 아무것도 삭제하지 않았습니다. 그룹의 컨슈머를 모두 중지한 뒤 [다시 시작하세요](url).",
     ),
     ("The group has not read {n} messages.", "그룹이 읽지 않은 메시지가 {n}개 있습니다."),
     (

@@ -242,7 +242,7 @@ fn table(cx: &Context, view: &GroupList) -> Markup {
     ];
     let cells = |row: &GroupRow| {
         html! {
-            (progress::detail_cell(row.progress.messages_behind, |count| cx.count(count)))
+            (progress::messages_cell(cx, row.progress.messages_behind, row.progress.lag))
             (progress::detail_cell(Some(row.members), |count| cx.count(count)))
         }
     };

@@ -57,6 +57,14 @@ pub(super) fn detail_cell<T: Copy + Default + PartialEq>(value: Option<T>, forma
     number_cell(value.map_or_else(|| DASH.to_owned(), format), tone, true)
 }
 
+/// Returns the cell Messages behind. Without a committed offset, there is nothing to count.
+pub(super) fn messages_cell(cx: &Locale, count: Option<u64>, lag: Lag) -> Markup {
+    if count.is_none() && lag != (Lag::Unknown { reason: Reason::NoCommittedOffset }) {
+        return number_cell(cx.unknown(), Tone::Quiet, true);
+    }
+    detail_cell(count, |count| cx.count(count))
+}
+
 pub(super) fn lag_cell(cx: &Context, value: Lag, loss: Option<Tone>) -> Markup {
     let usual = if value.ms() > Some(0) { Tone::Plain } else { Tone::Quiet };
     number_cell(lag(cx, value), loss.unwrap_or(usual), false)
@@ -101,6 +109,13 @@ mod tests {
     fn four_or_more_consecutive_partitions_form_a_range() {
         assert_eq!(partition_ranges(&[0, 1, 2, 4, 5, 6, 7, 9, i32::MAX]), "0, 1, 2, 4–7, 9, 2147483647");
         assert_eq!(partition_ranges(&[]), "");
+    }
+
+    #[test]
+    fn an_unknown_number_of_messages_appears_as_unknown() {
+        let text = |count, lag| plain(&messages_cell(&Locale::default(), count, lag));
+        assert_eq!([None, Some(0)].map(|count| text(count, Lag::Exact { ms: 0 })), ["unknown", "0"]);
+        assert_eq!(text(None, Lag::Unknown { reason: Reason::NoCommittedOffset }), DASH);
     }
 
     #[test]

@@ -203,6 +203,10 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "브로커가 다른 메시지 요청을 처리하고 있습니다. 잠시 후 다시 시도하세요.",
     ),
     (
+        "You already run a search. It ends within 10 seconds. Try again then.",
+        "이미 실행 중인 검색이 있습니다. 검색은 10초 안에 끝납니다. 그 뒤에 다시 시도하세요.",
+    ),
+    (
         "The broker already runs 2 searches. Each ends within 10 seconds. Try again then.",
         "브로커에서 이미 검색 2건이 실행 중입니다. 검색은 10초 안에 끝나니 그 뒤에 다시 시도하세요.",
     ),

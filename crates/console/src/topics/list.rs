@@ -25,7 +25,7 @@ pub(super) fn routes(routes: &mut Routes) {
     );
 }
 
-/// The topics that a list shows.
+/// The topics that a list shows. Only `internal` contains internal topics.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[schemars(rename = "TopicSelection")]
@@ -45,7 +45,7 @@ impl Show {
     fn includes(self, sample: &Sample, topic: &Topic) -> bool {
         match self {
             Show::All => !topic.is_internal,
-            Show::Problems => sample.has_problem(topic),
+            Show::Problems => !topic.is_internal && sample.has_problem(topic),
             Show::Unused => !topic.is_internal && topic.is_idle(sample.at_ms),
             Show::Internal => topic.is_internal,
         }
@@ -274,6 +274,17 @@ fn lag_cell(cx: &Context, largest: Option<&LargestLag>) -> Markup {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_topics_with_problems_are_a_part_of_all_topics() {
+        let (sample, mut topic) = (Sample::default(), Topic::default());
+        topic.health.partitions = 1;
+        let lists =
+            |topic: &Topic| [Show::All, Show::Problems, Show::Internal].map(|show| show.includes(&sample, topic));
+        assert_eq!(lists(&topic), [true, true, false]);
+        topic.is_internal = true;
+        assert_eq!(lists(&topic), [false, false, true]);
+    }
 
     #[test]
     fn unknown_figures_are_last_in_both_orders() {

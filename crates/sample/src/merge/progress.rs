@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::groups::{DraftGroup, earlier_read};
 use crate::forecast::{forecast, size_limit};
-use crate::group::LagHistory;
+use crate::group::{LagHistory, messages_behind};
 use crate::history::{Day, Hour};
 use crate::topic::{distance, known_sum, known_total};
 use crate::{
@@ -142,7 +142,7 @@ fn sum(read: &mut GroupTopic, before: Option<&GroupTopic>, before_ms: i64, now_m
     read.progress = Progress {
         lag,
         last_hour_ms: lag.ms().zip(history.an_hour_before(now_ms)).map(|(ms, earlier)| ms - earlier as i64),
-        messages_behind: known_total(all().map(|partition| partition.messages_behind)),
+        messages_behind: messages_behind(all()),
         consumed_per_second: known_sum(all().map(|partition| partition.consumed_per_second)),
         produced_per_second: known_sum(all().map(|partition| partition.produced_per_second)),
         ..Progress::UNKNOWN

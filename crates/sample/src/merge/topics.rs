@@ -45,6 +45,7 @@ pub(super) fn merge(
         }));
         let mut topic = sum(layout, &partitions);
         topic.retention = led.first().map(|led| led.reading.retention).or_else(|| before?.retention);
+        topic.known_since_ms = before.map_or(now_ms, |before| before.known_since_ms);
         let history = before.map(|before| before.history.clone()).unwrap_or_default();
         topic.history = history.with(topic.traffic, previous.at_ms, now_ms);
         // Most topics of a large cluster are quiet. Consecutive samples share them.
@@ -68,6 +69,7 @@ fn sum(layout: &TopicLayout, partitions: &[Partition]) -> Topic {
         size_bytes: known_total(logs().map(|log| Some(log?.size_bytes))),
         messages: known_total(logs().map(|log| Some(log?.messages()))),
         last_append_ms: logs().filter_map(|log| log?.last_append_ms).max(),
+        known_since_ms: 0,
         absent_replicas: layout.absent_replicas.clone(),
         history: TrafficHistory::default(),
     }

@@ -8,6 +8,7 @@ mod page;
 mod reading;
 mod rows;
 mod scan;
+mod searchers;
 
 use std::sync::Arc;
 
@@ -20,6 +21,7 @@ pub(super) use self::found::{Excerpt, Found};
 use self::found::{Extraction, Transaction, coordinator_of};
 use self::reading::{Position, Selection, Summary};
 use self::scan::Direction;
+pub(crate) use self::searchers::Searchers;
 use super::header::{find, parse_offset, parse_partition, parse_time};
 use super::leaders::reasons;
 use crate::prelude::*;

@@ -11,7 +11,7 @@ use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::{FetchRequest, FetchResponse};
 use protocol::{ErrorCode, Records};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 
 use super::cursor::Cursor;
 use super::filter::Filter;
@@ -28,6 +28,8 @@ const DURATION_MAX: Duration = Duration::from_secs(10);
 const FETCH_TIMEOUT: Duration = Duration::from_secs(7);
 /// The limit on the records in all responses of a round. Each response can exceed its share by one batch.
 const RESPONSE_BYTES_MAX: usize = 8 << 20;
+/// A browser that replaces its search has cancelled the old search only a moment ago.
+const SEARCH_PATIENCE: Duration = Duration::from_millis(300);
 /// Each search can use a whole core. A further search is rejected.
 static SEARCHES: Semaphore = Semaphore::const_new(2);
 /// Each list can hold a round of responses and one decompressed batch. A further list waits.
@@ -82,7 +84,10 @@ pub(super) enum Event {
 /// Starts to read. Dropping the receiver cancels the work. The work never waits for the receiver, so a slow browser holds no permit.
 pub(super) async fn start(cx: &Context, selection: Selection) -> Result<UnboundedReceiver<Event>> {
     cx.require(Operation::Read, ResourceType::Topic, &selection.topic.name)?;
-    let permit = admit(cx, selection.filter.is_search()).await?;
+    let is_search = selection.filter.is_search();
+    // Without a login, all viewers have the same principal.
+    let turn = if is_search && cx.has_login() { Some(admit_user(cx).await?) } else { None };
+    let permit = admit(cx, is_search).await?;
     let (events, receiver) = unbounded_channel();
     let reading = Reading {
         cx: cx.clone(),
@@ -94,7 +99,7 @@ pub(super) async fn start(cx: &Context, selection: Selection) -> Result<Unbounde
     tokio::spawn(async move {
         let events = reading.events.clone();
         let summary = reading.run().await;
-        drop(permit);
+        drop((permit, turn));
         summary.map(|summary| events.send(Event::End(summary)).is_ok())
     });
     Ok(receiver)
@@ -116,9 +121,17 @@ pub(super) fn busy(cx: &Context) -> Error {
     Error::unavailable(t!(cx, "The broker is busy with other requests for messages. Try again in a few seconds."))
 }
 
+async fn admit_user(cx: &Context) -> Result<OwnedSemaphorePermit> {
+    let turn = cx.console().searchers.lock().turn_of(cx.viewer().principal.as_str());
+    let permit = tokio::time::timeout(SEARCH_PATIENCE, turn.acquire_owned()).await;
+    permit.ok().and_then(|permit| permit.ok()).ok_or_else(|| {
+        let text = t!(cx, "You already run a search. It ends within 10 seconds. Try again then.");
+        Error::new(StatusCode::TOO_MANY_REQUESTS, text)
+    })
+}
+
 async fn admit(cx: &Context, is_search: bool) -> Result<SemaphorePermit<'static>> {
-    // A browser that replaces its search has cancelled the old search only a moment ago.
-    let (permits, patience) = if is_search { (&SEARCHES, Duration::from_millis(300)) } else { (&LISTS, DURATION_MAX) };
+    let (permits, patience) = if is_search { (&SEARCHES, SEARCH_PATIENCE) } else { (&LISTS, DURATION_MAX) };
     match tokio::time::timeout(patience, permits.acquire()).await {
         Ok(Ok(permit)) => Ok(permit),
         _ if is_search => {

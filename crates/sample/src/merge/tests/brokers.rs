@@ -52,6 +52,17 @@ fn the_growth_of_a_disk_is_unknown_during_the_first_hour() {
 }
 
 #[test]
+fn a_nearly_full_disk_is_a_warning_without_any_growth() {
+    let mut cluster = Cluster::new();
+    let small = DiskReading { space: Some((10 * GB, GB)), ..disk("/small", 0) };
+    cluster.broker(1).disks = vec![disk("/data", GB), disk("/large", 15 * GB), small];
+    let expected = [Problem::DiskNearlyFull { broker: 1, path: "/data".to_owned(), free_bytes: GB }];
+    assert_eq!(expected[0].severity(), Severity::Warning);
+    assert_eq!(cluster.sample().problems, expected);
+    assert_eq!(cluster.after(7_200).problems, expected);
+}
+
+#[test]
 fn a_broker_that_is_down_is_a_warning_while_clients_work() {
     let mut cluster = Cluster::new().with_topic("a", &[1]);
     cluster.sample();

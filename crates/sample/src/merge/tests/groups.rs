@@ -78,6 +78,20 @@ fn a_member_without_progress_is_named() {
 }
 
 #[test]
+fn a_silent_leader_makes_the_number_of_unread_messages_unknown() {
+    let mut cluster = Cluster::new().with_topic("a", &[20, 20]).with_topic("b", &[20]);
+    cluster = cluster.with_group("g", "a", &[("app", 0, 0), ("app", 9, 0)]);
+    cluster.groups[0].members[0].assignment.push(("b".to_owned(), vec![0]));
+    assert_eq!(progress(&cluster.sample()).messages_behind, Some(180));
+    cluster.silent.insert(2);
+    let commit = Commit { partition: 0, offset: 20 * 864_000, at_ms: START_MS };
+    cluster.groups[0].commits.push(("b".to_owned(), vec![commit]));
+    let sample = cluster.sample();
+    let by_topic: Vec<_> = sample.groups[0].topics.iter().map(|read| read.progress.messages_behind).collect();
+    assert_eq!((progress(&sample).messages_behind, by_topic), (None, vec![None, Some(0)]));
+}
+
+#[test]
 fn a_fast_group_catches_up() {
     let (progress, diagnosis, _) = group_after_minutes(&[("app", 3_600, 60)], 10);
     assert_eq!((progress.forecast, diagnosis), (Forecast::CatchesUp { in_ms: 20 * MINUTE_MS }, None));
@@ -110,13 +124,24 @@ fn a_hot_partition_explains_the_lag() {
 }
 
 #[test]
-fn a_group_without_members_is_a_problem_only_on_its_last_day() {
+fn a_stopped_group_gets_the_same_warning_as_a_stalled_group() {
+    let problems = |client_id| {
+        let mut cluster = Cluster::new().with_topic("a", &[20]).with_group("g", "a", &[(client_id, 3_600, 0)]);
+        cluster.topic("a").retention_ms = Some(7 * DAY_MS);
+        cluster.after_minutes(2).problems.clone()
+    };
+    let stopped = problems("");
+    assert_eq!((stopped[0].severity(), &stopped), (Severity::Warning, &problems("app")));
+}
+
+#[test]
+fn the_loss_of_an_abandoned_group_is_only_a_warning() {
     let mut cluster = Cluster::new().with_topic("a", &[20]).with_group("g", "a", &[("", 3_600, 0)]);
-    cluster.topic("a").retention_ms = Some(3 * DAY_MS);
+    cluster.topic("a").retention_ms = Some(15 * DAY_MS);
     let sample = cluster.after_minutes(1);
     assert_eq!((progress(&sample).forecast, sample.problems.len()), (Forecast::NoMembers, 0));
     assert_eq!(sample.diagnosis(&sample.groups[0]), Some(Diagnosis::NoMembers { committed_ms: Some(START_MS) }));
-    let sample = cluster.after(2 * 86_400);
+    let sample = cluster.after(14 * 86_400);
     assert!(matches!(sample.problems[..], [Problem::LosesMessages { is_abandoned: true, .. }]));
     assert_eq!(sample.problems[0].severity(), Severity::Warning);
 }

@@ -118,3 +118,13 @@ fn a_topic_is_idle_after_seven_days_without_a_message() {
         [true, false, false]
     );
 }
+
+#[test]
+fn an_empty_topic_is_idle_only_after_seven_days() {
+    let mut cluster = Cluster::new().with_topic("a", &[0]);
+    let is_idle_after = |days: i64| {
+        let sample = cluster.after(days * 86_400);
+        sample.topics[0].is_idle(sample.at_ms)
+    };
+    assert_eq!([0, 6, 2].map(is_idle_after), [false, false, true]);
+}
