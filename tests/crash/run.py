@@ -166,6 +166,19 @@ def round_of(broker, writers, seconds):
     return f"killed after {seconds:.2f} s, started in {started:.2f} s, {total:,} records"
 
 
+def has_open_segment(broker):
+    targets = [os.path.realpath(link) for link in Path(f"/proc/{broker.pid()}/fd").iterdir()]
+    return any(target.endswith(".log") and f"/{TOPIC.decode()}-" in target for target in targets)
+
+
+def start_leaves_no_segment_open(broker):
+    """Otherwise a broker with more partitions than file descriptors could not start again."""
+    for cause, end in [("a kill", broker.kill), ("a clean stop", broker.stop)]:
+        end()
+        broker.start()
+        wait_until(lambda: not has_open_segment(broker), 10, f"no segment is open after {cause}")
+
+
 def main():
     suite = Suite("crash")
     dice = random.Random(int(os.environ.get("SEED", "7")))
@@ -176,6 +189,8 @@ def main():
         for number in range(rounds if held else 0):
             if not suite.step(f"round {number + 1}", round_of, broker, writers, dice.uniform(0.01, LONGEST_SECONDS)):
                 break
+        if broker.kind == "yeoul":
+            suite.step("a start leaves no segment open", start_leaves_no_segment_open, broker)
         suite.step("the broker stops cleanly", broker.stop)
         suite.last_words_of(broker)
     return suite.end()

@@ -333,6 +333,8 @@ impl Log {
         if !files.clean && (!log.is_flushed() || log.log_start_offset() > files_start) {
             log.mark_dirty();
         }
+        // A broker can have more partitions than file descriptors.
+        log.segments.read().iter().for_each(|segment| segment.release_file());
         Ok((log, recovery))
     }
 
