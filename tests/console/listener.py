@@ -82,25 +82,30 @@ def the_compose_example_has_a_login(home):
         Browser(SimpleNamespace(http_port=port + 3)).sign_in("admin", "CHOOSE-ONE").api("/changes")
 
 
-def stalled_post(broker, length=100):
-    """A connection whose request lacks its body."""
+def open_post(broker, length=100, body=""):
+    """A connection whose request announces `length` bytes. Without `body`, it never sends them."""
     connection = socket.create_connection(("127.0.0.1", broker.http_port), timeout=SECONDS_MAX)
-    connection.sendall(f"POST /login HTTP/1.1\r\nHost: localhost\r\nContent-Length: {length}\r\n\r\n".encode())
+    connection.sendall(f"POST /login HTTP/1.1\r\nHost: localhost\r\nContent-Length: {length}\r\n\r\n{body}".encode())
     return contextlib.closing(connection)
+
+
+def post_status(broker):
+    with open_post(broker, 1, "x") as connection:
+        return connection.recv(100).split()[1]
 
 
 def a_flood_leaves_room_for_metrics(broker):
     browser = Browser(broker)
-    with stalled_post(broker, 5 << 20) as large:
+    with open_post(broker, 5 << 20) as large:
         check(large.recv(100).startswith(b"HTTP/1.1 413"), "the listener accepts a body of 5 MiB")
     with contextlib.ExitStack() as stack:
         for _ in range(2 * CONSOLE_REQUESTS_MAX):
-            stack.enter_context(stalled_post(broker))
-        wait_until(lambda: browser.request("GET", "/login").status == 503, SECONDS_MAX, "the console rejects further requests")
-        for path in ("/health/ready", "/metrics"):
+            stack.enter_context(open_post(broker))
+        wait_until(lambda: post_status(broker) == b"503", SECONDS_MAX, "the console rejects further bodies")
+        for path in ("/health/ready", "/metrics", "/login"):
             browser.get(path)
-        check(browser.request("GET", "/login").status == 503, "the metrics have waited for the end of the flood")
-    wait_until(lambda: browser.request("GET", "/login").status == 200, SECONDS_MAX, "the console recovers")
+        check(post_status(broker) == b"503", "the metrics or the page have waited for the end of the flood")
+    wait_until(lambda: post_status(broker) != b"503", SECONDS_MAX, "the console recovers")
 
 
 def set_password(broker, password):
@@ -157,7 +162,7 @@ def an_old_connection_gets_its_whole_response(broker):
         time.sleep(61 - (time.monotonic() - opened))
         connection.send(form)
         check(connection.getresponse().status == 303, "the login has failed")
-    with stalled_post(broker) as slow:
+    with open_post(broker) as slow:
         check(slow.recv(100).startswith(b"HTTP/1.1 4"), "a missing body has no timeout")
 
 

@@ -1,8 +1,9 @@
 //! The limits of the console's requests. They leave connections and cores for metrics, health checks and Kafka clients.
 
 use std::io;
+use std::net::IpAddr;
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
+use host::threads::Mutex;
 use http_body_util::Limited;
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
@@ -21,10 +23,15 @@ use tokio::time::{Instant, timeout_at};
 
 use super::connections::CONNECTIONS_MAX;
 use super::serve::holding;
+use crate::inspection::HttpPeer;
 use crate::long_work;
 
 /// The limit for requests in progress, including their responses.
 const REQUESTS_MAX: usize = CONNECTIONS_MAX * 3 / 4;
+/// The limit for requests with a body. A client needs no login to delay a body, so pages must keep some places.
+const UPLOADS_MAX: usize = REQUESTS_MAX * 3 / 4;
+/// The share of a single address, which leaves places for the logins of other addresses.
+const UPLOADS_PER_ADDRESS_MAX: usize = REQUESTS_MAX / 2;
 /// The largest body, in bytes. A form triples a message of 1 MiB at worst.
 const BODY_BYTES_MAX: usize = 4 << 20;
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -36,10 +43,27 @@ const PIECE_BYTES: usize = 64 << 10;
 struct Console {
     routes: TowerToHyperService<Router>,
     requests: Arc<Semaphore>,
+    uploads: Uploads,
     /// A permit for each MiB of the responses.
     unsent: Arc<Semaphore>,
     /// The handlers that can compute at the same time.
     turns: Semaphore,
+}
+
+/// The addresses of the requests with a body that are in progress.
+#[derive(Default)]
+struct Uploads(Mutex<Vec<Weak<IpAddr>>>);
+
+impl Uploads {
+    /// Returns a place, which is free again when it is dropped. Returns `None` at a limit.
+    fn admit(&self, address: IpAddr) -> Option<Arc<IpAddr>> {
+        let mut places = self.0.lock();
+        places.retain(|place| place.strong_count() > 0);
+        let of_address = places.iter().filter_map(Weak::upgrade).filter(|other| **other == address).count();
+        let place = (places.len() < UPLOADS_MAX && of_address < UPLOADS_PER_ADDRESS_MAX).then(|| Arc::new(address))?;
+        places.push(Arc::downgrade(&place));
+        Some(place)
+    }
 }
 
 /// Passes all requests that `routes` does not know to the console.
@@ -47,7 +71,13 @@ pub(super) fn with_console(routes: Router, console: Router) -> Router {
     let cores = tokio::runtime::Handle::current().metrics().num_workers();
     let (requests, turns) = (Arc::new(Semaphore::new(REQUESTS_MAX)), Semaphore::new((cores / 2).clamp(1, 4)));
     let unsent = Arc::new(Semaphore::new(UNSENT_MIB_MAX));
-    let console = Arc::new(Console { routes: TowerToHyperService::new(console), requests, unsent, turns });
+    let console = Arc::new(Console {
+        routes: TowerToHyperService::new(console),
+        requests,
+        uploads: Uploads::default(),
+        unsent,
+        turns,
+    });
     routes.fallback_service(Router::new().fallback(respond).with_state(console))
 }
 
@@ -57,6 +87,11 @@ async fn respond(State(console): State<Arc<Console>>, request: Request) -> Respo
     };
     if request.body().size_hint().lower() > BODY_BYTES_MAX as u64 {
         return refusal(StatusCode::PAYLOAD_TOO_LARGE, "The body of the request exceeds 4 MiB.");
+    }
+    let sender = request.extensions().get::<HttpPeer>().filter(|_| !request.body().is_end_stream());
+    let upload = sender.map(|peer| console.uploads.admit(peer.address.ip()));
+    if upload == Some(None) {
+        return busy();
     }
     let is_read = request.method().is_safe();
     let Ok(response) = in_turns(console.routes.call(request.map(limited)), &console.turns).await;
@@ -131,6 +166,16 @@ mod tests {
     use http_body_util::BodyExt;
 
     use super::*;
+
+    #[test]
+    fn uploads_leave_places_for_other_addresses_and_for_pages() {
+        let uploads = Uploads::default();
+        let fill = |last: u8| std::iter::from_fn(|| uploads.admit([10, 0, 0, last].into())).collect::<Vec<_>>();
+        let (first, second) = (fill(1), fill(2));
+        assert_eq!([first.len(), second.len(), fill(3).len()], [24, 12, 0]);
+        drop(first);
+        assert_eq!(fill(3).len(), 24);
+    }
 
     #[tokio::test]
     async fn a_large_response_is_rejected_until_earlier_responses_are_sent() {
