@@ -10,6 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
+import groups
 import large_cluster
 import many_partitions
 import measure
@@ -291,6 +292,7 @@ ROWS = {
     "restart": Row(restart, 4),
     "memory": Row(memory),
     "join": Row(join),
+    "groups": Row(groups.run),
     "partitions": Row(partitions),
     "behind": Row(behind, 5),
     "cleaner": Row(cleaner, 3),

@@ -1,4 +1,4 @@
-"""Kafka's clients on a running broker: python tests/clients/run.py [--page] [CLIENT ...]
+"""Kafka's clients on a running broker: python tests/clients/run.py [--page] [CLIENT | kafka-tools | consumer-protocol ...]
 
 `--page` runs all of them against Yeoul and against Apache Kafka, and updates docs/reports/clients.md.
 """
@@ -12,6 +12,7 @@ from pathlib import Path
 sys.path[:0] = [str(Path(__file__).resolve().parent), str(Path(__file__).resolve().parent.parent)]
 
 from broker import CLUSTER_ID, Broker, Suite, check, default_kind  # noqa: E402
+import consumer_protocol  # noqa: E402
 from kafka_tools import KafkaTools  # noqa: E402
 from observer import Observer  # noqa: E402
 from operators import Operators  # noqa: E402
@@ -25,6 +26,8 @@ from transactional import Transactions  # noqa: E402
 CLIENTS = [
     "java", "confluent", "rdkafka", "kcat", "kafka_python", "aiokafka", "franz", "kafka_go", "kafkajs", "platformatic"]
 TOOLS = "kafka-tools"
+CONSUMER_PROTOCOL = "consumer-protocol"
+EVERYTHING = [*CLIENTS, TOOLS, CONSUMER_PROTOCOL]
 # The clients mostly wait: for rebalances and for more records.
 CLIENTS_AT_ONCE = 4
 
@@ -83,7 +86,7 @@ def run_all(suite, kind, names):
     ):
         proxy.broker_port = broker.port
         observer = Observer(broker.port)
-        clients = [client_of(name, proxy.bootstrap) for name in names if name != TOOLS]
+        clients = [client_of(name, proxy.bootstrap) for name in names if name in CLIENTS]
         outcomes = run_clients(suite, [Scenario(client, proxy, observer) for client in clients])
         called = run_tools(suite, proxy.bootstrap) if TOOLS in names else []
         suite.step("the broker stops cleanly", broker.stop)
@@ -97,13 +100,15 @@ def is_fresh(kind, results):
 
 
 def main(words):
-    names = [word for word in words if not word.startswith("--")] or [*CLIENTS, TOOLS]
+    names = [word for word in words if not word.startswith("--")] or EVERYTHING
     kinds = ["yeoul", "apache-kafka"] if "--page" in words else [default_kind()]
     suite = Suite("clients")
     results = {kind: run_all(suite, kind, names) for kind in kinds}
+    if CONSUMER_PROTOCOL in names:
+        consumer_protocol.run(suite, kinds[0])
     if "--page" in words:
         page.write(*results.values())
-    elif names == [*CLIENTS, TOOLS]:
+    elif names == EVERYTHING:
         suite.step("docs/reports/clients.md is up to date", is_fresh, kinds[0], results[kinds[0]])
     if TOOLS in names:
         tools_page.finish(suite, "clients", results[kinds[0]].called, words)

@@ -7,7 +7,7 @@ import tempfile
 import threading
 from pathlib import Path
 
-from broker import Broker, Runner, check, default_kind, java, wait_until
+from broker import Broker, Runner, check, java, wait_until
 import blocked_members
 from cases import CLASSES, Case
 
@@ -23,14 +23,11 @@ CLASS = "org.apache.kafka.clients.consumer.{}Assignor"
 VERIFIABLE = "--bootstrap-server {broker} --topic members --group-id "
 CONSOLE = "--bootstrap-server {broker} --topic members --timeout-ms 10000 "
 
-# Calls with the same output from both tools, on any broker.
+# Calls with the same output from both tools.
 EVENTS = [
     ("no reset policy", VERIFIABLE + "lost-{me} --reset-policy none"),
     ("cooperative", VERIFIABLE + f"co-{{me}} --max-messages {RECORDS} --assignment-strategy {CLASS.format('CooperativeSticky')}"),
     ("the consumer protocol", VERIFIABLE + f"by-{{me}} --max-messages {RECORDS} {BY_CONSUMER}"),
-]
-# Calls for brokers that support the consumer protocol.
-EVENTS_OF_CONSUMERS = [
     ("an invalid assignor", VERIFIABLE + "nope-{me} --group-protocol consumer --group-remote-assignor nope"),
 ]
 SETTINGS = [
@@ -45,44 +42,36 @@ SETTINGS = [
 
 
 def run(commands, suite, compare):
-    """Runs all checks of this file on the suite's broker, and the checks for the consumer protocol on Apache Kafka."""
-    on_broker(commands, suite, compare, default_kind())
-    if default_kind() == "apache-kafka":
-        return
-    with tempfile.TemporaryDirectory(prefix="memberships-") as home, Broker(Path(home), "apache-kafka", QUICK) as broker:
+    """Runs all checks of this file on a broker with short intervals."""
+    with tempfile.TemporaryDirectory(prefix="memberships-") as home, Broker(Path(home), properties=QUICK) as broker:
         previous, commands.broker = commands.broker, broker
         try:
-            on_broker(commands, suite, compare, "apache-kafka")
+            on_broker(commands, suite, compare, broker.kind)
         finally:
             commands.broker = previous
 
 
 def on_broker(commands, suite, compare, kind):
-    """Runs the checks for this kind of broker."""
+    """Runs the checks on the current broker."""
     commands.create(TOPIC, PARTITIONS)
     commands.produce(TOPIC, [str(number) for number in range(RECORDS)])
-    has_both = kind == "apache-kafka"
-    for title, arguments in EVENTS + (EVENTS_OF_CONSUMERS if has_both else []):
+    for title, arguments in EVENTS:
         suite.step(f"{kind}, verifiable-consumer: {title}", compare, commands, Case("", "verifiable-consumer", arguments))
     for title, more in SETTINGS:
         case = Case("", "console-consumer", f"{CONSOLE}--command-property {more}", shuffled=True)
         suite.step(f"{kind}, console-consumer: {title}", commands.compare, case)
-    if not has_both:
-        suite.step(f"{kind}: the consumer protocol is rejected with Kafka's message", refused, commands)
     quick = commands.home / "quick.properties"
     quick.write_text("heartbeat.interval.ms=300\n")
     classic = ["--command-config", str(quick), "--assignment-strategy"]
     protocols = {name: [*classic, CLASS.format(assignor)] for name, assignor in (("eager", "Range"), ("cooperative", "CooperativeSticky"))}
-    if has_both:
-        protocols["consumer"] = BY_CONSUMER.split()
-    for name, more in protocols.items():
+    for name, more in {**protocols, "consumer": BY_CONSUMER.split()}.items():
         suite.step(f"{kind}: members of both tools in one group, {name}", mixed, commands, f"mixed-{name}", more, name != "eager")
-    for name in ["classic"] + (["consumer"] if has_both else []):
+    for name in ("classic", "consumer"):
         suite.step(f"{kind}: a console-consumer that is interrupted, {name}", interrupted, commands, name)
-    blocked_members.run(commands, suite, kind, ["classic", "consumer"] if has_both else ["classic"])
-    if has_both:
-        suite.step(f"{kind}: a static member that returns", comes_back, commands)
-        suite.step(f"{kind}: topics that match a regular expression on the broker", by_expression, commands)
+    blocked_members.run(commands, suite, kind, ["classic", "consumer"])
+    suite.step(f"{kind}: a static member that returns", comes_back, commands)
+    suite.step(f"{kind}: topics that match a regular expression on the broker", by_expression, commands)
+    suite.step(f"{kind}: both tools describe a group with members of both protocols", described, commands)
 
 
 class Member(Runner):
@@ -124,17 +113,6 @@ class Member(Runner):
         code = self.process.wait(SECONDS_MAX)
         self.thread.join(SECONDS_MAX)
         check(code == 128 + signal.SIGTERM, f"it exited with {code}: {self.process.stderr.read()[-500:]}")
-
-
-def refused(commands):
-    """A broker without the consumer protocol: the error must explain the alternative."""
-    words = ["--bootstrap-server", commands.broker.bootstrap, "--topic", TOPIC, "--group", "g"]
-    command = commands.yeoul("console-consumer", *words, "--command-property", "group.protocol=consumer")
-    done = subprocess.run(command, capture_output=True, text=True, timeout=SECONDS_MAX)
-    _, _, from_kafka = commands.kafka.call_alone(CLASSES["console-consumer"], [*words, "--command-property", "group.protocol=consumer"], "")
-    sentence = ("The cluster does not support the new CONSUMER group protocol. Set group.protocol=classic on the consumer "
-                "configs to revert to the CLASSIC protocol until the cluster is upgraded.")
-    check(done.returncode == 0 and sentence in done.stderr and sentence in from_kafka, f"Yeoul: {done}, Kafka: {from_kafka[-500:]}")
 
 
 def mixed(commands, group, more, is_incremental):
@@ -193,6 +171,17 @@ def comes_back(commands):
             shared([member])
             member.stop()
         check(len(commands.members("static")) == 1, f"the members are {commands.members('static')}")
+
+
+def described(commands):
+    """Compares the views of a consumer group that has a classic member."""
+    classic = ["--command-config", str(commands.home / "quick.properties")]
+    with Member(commands, "yeoul", "described", *BY_CONSUMER.split()) as first, Member(commands, "yeoul", "described", *classic) as second:
+        shared([first, second])
+        for view in ("--members", "--members --verbose", "--state", "--state --verbose"):
+            commands.compare(Case("", "consumer-groups", f"--bootstrap-server {{broker}} --describe --group described {view}", shuffled=True))
+        commands.compare(Case("", "consumer-groups", "--bootstrap-server {broker} --list --state stable --type consumer", shuffled=True))
+        commands.compare(Case("", "groups", "--bootstrap-server {broker} --list --group-type consumer", shuffled=True))
 
 
 def by_expression(commands):

@@ -178,6 +178,21 @@ def real_consumer(setup):
         equal(wait_until(lambda: consumer.poll(0.1), SECONDS_MAX, "the consumer reads a message").offset(), 7)
 
 
+def consumer_protocol(setup):
+    settings = {"bootstrap.servers": setup.broker.bootstrap, "group.id": "modern", "client.id": "modern-1", "group.protocol": "consumer"}
+    with closing(Consumer({**settings, "auto.offset.reset": "earliest"})) as consumer:
+        consumer.subscribe(["refunds"])
+        consumer.commit(wait_until(lambda: consumer.poll(0.1), SECONDS_MAX, "the consumer reads a message"), asynchronous=False)
+        (member,) = setup.browser.api("/groups/modern")["members"]["members"]
+        equal((member["client_id"], member["assignment"]), ("modern-1", {"refunds": [0]}))
+        check(member["software"].startswith("confluent-kafka-python"), f"{member}")
+        setup.browser.get("/groups").says("modern")
+        setup.browser.api("/groups/modern/reset", "POST", {"to": "newest"}, 409)
+    setup.browser.api("/groups/modern/reset", "POST", {"to": "offset", "offset": 7})
+    equal(setup.offsets("modern"), {("refunds", 0): 7})
+    setup.browser.api("/groups/modern", "DELETE")
+
+
 def other_states(setup):
     broker, get = setup.broker, setup.browser.get
     form_group(broker, "workers", [("connect-1", {"orders": [0]})], "connect")
@@ -388,6 +403,7 @@ def run(suite):
                 ("lag and offsets equal those of the partitions", figures),
                 ("the list is filtered, sorted and cut", lists),
                 ("a real consumer appears, prevents changes, and continues at a reset offset", real_consumer),
+                ("a group with the consumer protocol appears, and can be reset and deleted", consumer_protocol),
                 ("Connect workers, idle members, a rebalance and lost messages are explained", other_states),
                 ("each kind of reset applies its preview", reset_by_form),
                 ("the command of each preview makes the same change", reset_by_command),

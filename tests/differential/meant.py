@@ -31,7 +31,7 @@ def at_another_moment(kafka, yeoul):
 
 def not_served(kafka, yeoul):
     """Returns whether Yeoul does not support the feature yet."""
-    return yeoul == "absent" and kafka["name"] in ("group.version", "share.version", "streams.version")
+    return yeoul == "absent" and kafka["name"] in ("share.version", "streams.version")
 
 
 MEANT = [
@@ -71,6 +71,8 @@ MEANT = [
             "For an unknown operation, Yeoul returns `INVALID_REQUEST`. Apache Kafka returns `UNKNOWN_SERVER_ERROR`"),
     Allowed("AlterUserScramCredentials", "an empty salted password", r".*error_code",
             "For an empty salted password, Yeoul returns `UNACCEPTABLE_CREDENTIAL`. Apache Kafka returns `UNKNOWN_SERVER_ERROR`"),
+    Allowed("ConsumerGroupHeartbeat", ANY, "heartbeat_interval_ms",
+            "While a group or a member reconciles, Yeoul returns a shorter heartbeat interval", lambda kafka, yeoul: 250 <= yeoul < kafka),
     Allowed("DescribeQuorum", ANY, r".*(leader_epoch|high_watermark|log_end_offset|_timestamp)",
             "Each metadata log has its own offsets, epochs and timestamps"),
     Allowed("GetTelemetrySubscriptions|PushTelemetry", ANY, "subscription_id",
@@ -86,8 +88,5 @@ MEANT = [
 # Differences that a missing feature causes. Remove an entry when Yeoul supports the feature.
 MISSING = [
     Allowed("ApiVersions", ANY, r"(supported|finalized)_features\.\*",
-            "Yeoul does not list the features for the new group protocols, because it does not support them yet", not_served),
-    Allowed("ConsumerGroupHeartbeat", ANY, ANY,
-            "Yeoul returns `UNSUPPORTED_VERSION`, as Apache Kafka does with `group.coordinator.rebalance.protocols=classic`, so that consumers "
-            "with the new group protocol fail with an error"),
+            "Yeoul does not list the features for share groups and streams groups, because it does not support them yet", not_served),
 ]

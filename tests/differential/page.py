@@ -29,7 +29,6 @@ SUITES = {
 }
 # The missing feature of each unsupported API.
 MISSING_FEATURES = {
-    "the new consumer group protocol": {69},
     "share groups": {76, 77, 78, 79, 83, 84, 85, 86, 87, 90, 91, 92}, "streams groups": {88, 89, 93},
 }
 # Yeoul responds to these APIs, but neither broker advertises them without a metrics receiver.

@@ -29,6 +29,7 @@ PROPERTIES = {
     "offsets.topic.num.partitions": "1",
     "transaction.state.log.num.partitions": "1",
     "group.min.session.timeout.ms": "100",
+    "group.consumer.assignment.interval.ms": "0",
     "log.retention.ms": "-1",
     "num.partitions": "2",
 }

@@ -10,6 +10,7 @@ from confluent_kafka import (
 from confluent_kafka.admin import (
     AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, ConfigSource, NewTopic, OffsetSpec, ResourceType)
 
+import consumer_group
 from batch import batch, record
 from broker import ask, check, frame, wait_until
 
@@ -27,7 +28,7 @@ MORE_RECORDS = 30
 # Settings for both brokers. Their checkpoints are written often enough for the test.
 PROPERTIES = {
     "metadata.log.max.record.bytes.between.snapshots": "1500", "log.cleaner.backoff.ms": "200", "log.retention.check.interval.ms": "200",
-    "log.initial.task.delay.ms": "200"}
+    "log.initial.task.delay.ms": "200", **consumer_group.PROPERTIES}
 TOPIC_CONFIGS = [(ROLLED, "retention.ms", "-1"), (TOPIC, "max.message.bytes", "654321")]
 # The retention of topics without their own setting.
 DEFAULT_OF_ALL_BROKERS = ("log.retention.ms", "987654321")
@@ -53,6 +54,7 @@ class Written:
         self.delete_records()
         self.admin.delete_topics([EMPTIED])[EMPTIED].result(30)
         self.commit()
+        consumer_group.write(self.broker, TOPIC, ROLLED)
         self.compact()
         return self.look()
 
@@ -148,7 +150,7 @@ class Written:
         found = served(other)
         check(set(self.seen["records"]) <= set(found["records"]), "a previous record is missing")
         check(len(found["records"]) == len(self.seen["records"]) + MORE_RECORDS + 1, f"{len(found['records']):,} records")
-        for what in ("commits", "groups", "configs", "compacted"):
+        for what in ("commits", "groups", "consumer groups", "configs", "compacted"):
             check(found[what] == self.seen[what], f"{what} differ: {difference(self.seen[what], found[what])}")
 
 
@@ -220,6 +222,7 @@ def served(broker):
         "compacted": {key: (offset, value) for _, _, offset, _, key, value, _ in read(broker, COMPACTED, 1)},
         "offsets": offsets(admin),
         "groups": groups(admin),
+        "consumer groups": consumer_group.served(broker),
         "commits": {group: committed(admin, group) for group in (SINGLE, MEMBERS)},
         "configs": configs(admin),
     }

@@ -120,8 +120,8 @@ def mistyped_topics(home):
 
 
 def consumer_protocol(home):
-    """Consumers with the new group protocol must receive an error soon, and the broker must log the setting to change, once."""
-    with Broker(home / "protocol") as broker:
+    """If the consumer protocol is disabled, its consumers must receive an error soon, and the broker must log the setting to change, once."""
+    with Broker(home / "protocol", properties={"group.coordinator.rebalance.protocols": "classic"}) as broker:
         yeoul("produce", "--bootstrap-server", broker.bootstrap, "--topic", "t", input="one\n")
         settings = {"bootstrap.servers": broker.bootstrap, "group.id": "g", "group.protocol": "consumer"}
         consumer = Consumer(settings)
@@ -131,6 +131,9 @@ def consumer_protocol(home):
         done = yeoul("consume", "--bootstrap-server", broker.bootstrap, "--topic", "t", "--group", "g", "--command-property", "group.protocol=consumer")
         check("group.protocol=classic" in done.stderr, f"consume said {done.stderr}")
         check(broker.log.read_text().count("group.protocol=classic") == 1, f"it logged {broker.last_words()}")
+        yeoul("consume", "--bootstrap-server", broker.bootstrap, "--topic", "t", "--group", "g", "--from-beginning", "--max-messages", "1")
+        done = yeoul("consumer-groups", "--bootstrap-server", broker.bootstrap, "--describe", "--group", "g", "--state")
+        check("Empty" in done.stdout, f"consumer-groups said {done}")
 
 
 def transactions(home):
@@ -301,7 +304,7 @@ def run_all(suite, home):
     suite.step("groups that wait for more brokers", waiting_groups, home)
     suite.step("a topic with more replicas than brokers", unreplicable, home)
     suite.step("a mistyped topic", mistyped_topics, home)
-    suite.step("consumers with the new group protocol", consumer_protocol, home)
+    suite.step("consumers with a disabled group protocol", consumer_protocol, home)
     suite.step("transactional producers", transactions, home)
     suite.step("a wrong address", wrong_address)
     suite.step("clients with another protocol", other_protocols, home)

@@ -92,6 +92,13 @@ def topic_probes(topic_id):
     ]
 
 
+def consumer_group(admin):
+    """Keeps a member with a partition of the topic in a consumer group, and returns a request that describes the group."""
+    admin.succeed("ConsumerGroupHeartbeat", 1, {
+        "group_id": PREFIX + "consumers", "member_id": "m", "rebalance_timeout_ms": 1, "subscribed_topic_names": [TOPIC], "topic_partitions": []})
+    return {"group_ids": [PREFIX + "consumers"]}
+
+
 def group_probes(topic_id):
     topics = [{"name": TOPIC, "topic_id": topic_id, "partitions": [{}], "partition_indexes": [0]}]
     member = {"group_id": UNKNOWN_GROUP, "member_id": "m", "members": [{"member_id": "m"}]}
@@ -108,6 +115,8 @@ def group_probes(topic_id):
         Probe("LeaveGroup", "GROUP", (0, 5), member),
         Probe("SyncGroup", "GROUP", (3,), member),
         Probe("DescribeGroups", "GROUP", (0, 6), {"groups": [GROUP]}),
+        Probe("ConsumerGroupHeartbeat", "GROUP TOPIC", (0, 1), {**member, "member_epoch": 1, "subscribed_topic_names": [TOPIC]}),
+        Probe("ConsumerGroupDescribe", "GROUP TOPIC", (0, 1), consumer_group),
         Probe("ListGroups", "GROUP", (5,), {}, lambda response: GROUP in [group["group_id"] for group in response["groups"]]),
         Probe("DeleteGroups", "GROUP", (2,), {"groups_names": [UNKNOWN_GROUP]}),
         Probe("OffsetDelete", "GROUP TOPIC", (0,), {"group_id": GROUP, "topics": [{"name": PREFIX + "missing", "partitions": [{}]}]}),

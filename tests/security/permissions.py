@@ -161,6 +161,16 @@ def session_has_an_owner(broker, admin):
         alice.succeed("Fetch", 12, fetch(session_id=session_id, session_epoch=1))
 
 
+def regular_expression_omits_denied_topics(broker, admin):
+    visible, _ = admin.create_topic("matched-visible"), admin.create_topic("matched-hidden")
+    admin.set_acls(acl("alice", "READ", "GROUP", "matching"), acl("alice", "DESCRIBE", "TOPIC", "matched-visible"))
+    join = {"group_id": "matching", "member_id": "m", "rebalance_timeout_ms": 1, "subscribed_topic_regex": "matched-.*", "topic_partitions": []}
+    with Client(broker.login_port, "alice") as alice:
+        alice.retry("FindCoordinator", 3, {"key": "matching"})
+        topics = wait_until(lambda: alice.retry("ConsumerGroupHeartbeat", 1, join)["assignment"]["topic_partitions"], SECONDS_MAX, "an assignment")
+        check([topic["topic_id"] for topic in topics] == [visible], f"the member received {topics}")
+
+
 def waiting_fetch_is_checked_again(broker, admin):
     admin.set_acls(acl("alice", "READ", "TOPIC", "quiet"))
     with Client(broker.login_port, "alice") as alice:
@@ -314,7 +324,7 @@ def run_on_a_broker(suite, home):
     with guarded_broker(home, **permission_table.PROPERTIES) as broker:
         with Client(broker.port) as admin:
             steps = [only_denied_items_fail, transactional_batch_needs_its_id, hosts_are_ranges, acl_apis_validate,
-                     parked_partition_is_checked_again]
+                     parked_partition_is_checked_again, regular_expression_omits_denied_topics]
             # Kafka 4.4.0 does not have these properties.
             own = [denied_setting_opens_no_file, session_has_an_owner, session_keeps_few_denied_partitions,
                    waiting_fetch_is_checked_again,

@@ -36,7 +36,7 @@ use protocol::{ErrorCode, Uuid};
 use crate::cluster::{Cluster, millis};
 use crate::consumer::TopicPartition;
 use crate::error::{ClientError, check};
-pub use groups::{DescribedGroup, DescribedMember};
+pub use groups::{DescribedGroup, DescribedMember, LastRebalance};
 pub(crate) use offsets::list_offsets;
 pub use offsets::{ByPartition, FoundOffset, OffsetSpec};
 

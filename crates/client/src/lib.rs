@@ -19,9 +19,9 @@ mod warnings;
 pub use admin::{
     AbortSpec, ByPartition, ConfigResource, ConfigResourceType, DelegationToken, DescribedFeature, DescribedFeatures,
     DescribedGroup, DescribedMember, DescribedPartition, DescribedProducer, DescribedQuorum, DescribedQuotas,
-    DescribedTopic, DescribedTransaction, ElectionType, FoundOffset, ListedTransaction, NewTopic, OffsetSpec,
-    PartitionReassignment, QuotaEntity, QuotaEntityType, QuotaMatch, Replica, ReplicaLogDirs, ScramChange, ScramUser,
-    TransactionFilter, UpgradeType,
+    DescribedTopic, DescribedTransaction, ElectionType, FoundOffset, LastRebalance, ListedTransaction, NewTopic,
+    OffsetSpec, PartitionReassignment, QuotaEntity, QuotaEntityType, QuotaMatch, Replica, ReplicaLogDirs, ScramChange,
+    ScramUser, TransactionFilter, UpgradeType,
 };
 pub use backoff::Backoff;
 pub use cluster::{ClientOptions, Cluster, Coordinator, CoordinatorType, Partition};

@@ -17,7 +17,7 @@ pub use monitoring::{Monitoring, TracesEndpoint};
 pub use network::Network;
 pub use node::{Node, Roles, Voter};
 pub use replication::{ReplicaSelector, Replication};
-pub use sections::{Groups, Limits, LogCleaner, Logs, OffsetsTopic, Topics};
+pub use sections::{ConsumerGroups, Groups, Limits, LogCleaner, Logs, OffsetsTopic, Topics};
 pub use transactions::{TransactionTopic, Transactions};
 
 pub(crate) use consistency::check as check_consistency;
@@ -52,6 +52,8 @@ pub struct BrokerConfig {
     pub log_cleaner: LogCleaner,
     /// Limits and timeouts of groups.
     pub groups: Groups,
+    /// Consumer groups (KIP-848).
+    pub consumer_groups: ConsumerGroups,
     /// `__consumer_offsets`.
     pub offsets_topic: OffsetsTopic,
     /// Limits and timeouts of transactions.
@@ -111,6 +113,7 @@ impl BrokerConfig {
             replication: Replication::read(&layers),
             log_cleaner: LogCleaner::read(&layers),
             groups: Groups::read(&layers),
+            consumer_groups: ConsumerGroups::read(&layers),
             offsets_topic: OffsetsTopic::read(&layers),
             transactions: Transactions::read(&layers),
             transaction_topic: TransactionTopic::read(&layers),
@@ -131,6 +134,7 @@ impl BrokerConfig {
             replication: Replication::read(&layers),
             log_cleaner: LogCleaner::read(&layers),
             groups: Groups::read(&layers),
+            consumer_groups: ConsumerGroups::read(&layers),
             offsets_topic: OffsetsTopic::read(&layers),
             transactions: Transactions::read(&layers),
             transaction_topic: TransactionTopic::read(&layers),

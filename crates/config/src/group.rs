@@ -19,6 +19,69 @@ pub fn validate_group_configs(broker: &BrokerConfig, overrides: &Overrides) -> R
     ["consumer", "share", "streams"].into_iter().try_for_each(|kind| group.check_session(kind))
 }
 
+/// A rule that distributes partitions among the members of a consumer group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Assignor {
+    /// Gives all members the same number of partitions, and moves as few as possible.
+    Uniform,
+    /// Splits each topic into ranges, so that a member reads the same partition numbers of topics with equal sizes.
+    Range,
+}
+
+impl Assignor {
+    /// The name that clients request with `group.remote.assignor`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Assignor::Uniform => "uniform",
+            Assignor::Range => "range",
+        }
+    }
+
+    /// Reads an entry of `group.consumer.assignors`: a name, or the name of Kafka's class.
+    pub(crate) fn parse(entry: &str) -> Option<Assignor> {
+        match entry {
+            "uniform" | "org.apache.kafka.coordinator.group.assignor.UniformAssignor" => Some(Assignor::Uniform),
+            "range" | "org.apache.kafka.coordinator.group.assignor.RangeAssignor" => Some(Assignor::Range),
+            _ => None,
+        }
+    }
+}
+
+/// The directions in which a group with members can change its protocol. An empty group can always change it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MigrationPolicy {
+    /// Neither direction. Classic members cannot join a consumer group.
+    Disabled,
+    /// From classic to consumer.
+    Upgrade,
+    /// From consumer to classic.
+    Downgrade,
+    /// Both directions.
+    Bidirectional,
+}
+
+impl MigrationPolicy {
+    /// Reads a valid value of the setting, in any case.
+    pub(crate) fn parse(text: &str) -> MigrationPolicy {
+        match text.trim().to_ascii_lowercase().as_str() {
+            "disabled" => MigrationPolicy::Disabled,
+            "upgrade" => MigrationPolicy::Upgrade,
+            "downgrade" => MigrationPolicy::Downgrade,
+            _ => MigrationPolicy::Bidirectional,
+        }
+    }
+
+    /// Whether a classic group can become a consumer group.
+    pub fn allows_upgrade(self) -> bool {
+        matches!(self, MigrationPolicy::Upgrade | MigrationPolicy::Bidirectional)
+    }
+
+    /// Whether a consumer group can become a classic group.
+    pub fn allows_downgrade(self) -> bool {
+        matches!(self, MigrationPolicy::Downgrade | MigrationPolicy::Bidirectional)
+    }
+}
+
 /// Checks the broker's defaults for groups against the broker's limits.
 pub(crate) fn check_defaults(layers: &Layers) -> Result<(), String> {
     let none = Overrides::new();

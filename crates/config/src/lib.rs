@@ -22,8 +22,8 @@ mod topic;
 mod value;
 
 pub use broker::{
-    Authorization, BrokerConfig, Groups, Limits, Logs, Monitoring, Network, Node, OffsetsTopic, ReplicaSelector,
-    Replication, Roles, Topics, TracesEndpoint, TransactionTopic, Transactions, Voter,
+    Authorization, BrokerConfig, ConsumerGroups, Groups, Limits, Logs, Monitoring, Network, Node, OffsetsTopic,
+    ReplicaSelector, Replication, Roles, Topics, TracesEndpoint, TransactionTopic, Transactions, Voter,
 };
 pub use client_metrics::{
     ClientAttribute, ClientMetricsConfig, Fault, PUSH_INTERVAL_DEFAULT_MS, validate_client_metrics,
@@ -34,7 +34,7 @@ pub use describe::{
 };
 pub use dynamic::{Level, validate_dynamic};
 pub use error::{ConfigError, Notice};
-pub use group::validate_group_configs;
+pub use group::{Assignor, MigrationPolicy, validate_group_configs};
 pub use layers::{Layers, Overrides};
 pub use listener::{HostPort, Listener, SecurityProtocol, is_loopback, parse_host_port};
 pub use logger::{LOGGERS, LogLevel, LogLevels, ROOT_LOGGER, is_logger};

@@ -1,13 +1,17 @@
 //! The context of a decision.
 
+use std::sync::Arc;
+
 use engine::{Decision, Now, Token};
 use protocol::messages::{JoinGroupResponse, SyncGroupResponse};
 
-use crate::{GroupCoordinatorState, Record, Reply, Settings, Timer};
+use crate::catalog::Catalog;
+use crate::{GroupCoordinatorState, GroupType, Notice, Rebalance, Record, Reply, Settings, Timer};
 
 /// The settings and the time for a decision, and its effects.
 pub(crate) struct Context<'a> {
     pub settings: &'a Settings,
+    pub catalog: &'a Catalog,
     pub now: Now,
     pub decision: &'a mut Decision<GroupCoordinatorState>,
 }
@@ -27,6 +31,13 @@ impl Context<'_> {
 
     pub fn reply_sync(&mut self, token: Token, response: SyncGroupResponse) {
         self.reply(token, Reply::SyncGroup(response));
+    }
+
+    /// Reports the start of a rebalance to the broker, and returns it with the current time.
+    pub fn report_rebalance(&mut self, group_id: &Arc<str>, group_type: GroupType, rebalance: Rebalance) -> Rebalance {
+        let rebalance = Rebalance { at_ms: self.now.wall_ms, ..rebalance };
+        self.decision.send(Notice::Rebalance(group_id.clone(), group_type, rebalance.clone()));
+        rebalance
     }
 
     /// Sets a timer that fires after `after_ms`.

@@ -2,7 +2,8 @@
 //! The module [`transactions`] contains the coordinator of `__transaction_state`.
 //!
 //! [`GroupCoordinatorState`] is a replicated state of the [`engine`]. It supports committed offsets and classic groups (JoinGroup,
-//! SyncGroup, Heartbeat, LeaveGroup), with static members (KIP-345) and member ids that are assigned before joining (KIP-394).
+//! SyncGroup, Heartbeat, LeaveGroup), with static members (KIP-345) and member ids that are assigned before joining (KIP-394). It also
+//! supports consumer groups (KIP-848), and converts groups between the two protocols.
 //!
 //! # Duties of the broker
 //! The broker that leads a partition of `__consumer_offsets` runs one [`Coordinator`] for it. [`group_partition`] returns the partition
@@ -19,6 +20,8 @@
 //!   [`to_batches`] with acks=all, and report the last offset of the last batch. If encoding or appending fails, call
 //!   [`append_failed`](engine::Runtime::append_failed). [`Effect::Reply`](engine::Effect::Reply) contains a reply for the version of the
 //!   request. For [`Effect::Reload`](engine::Effect::Reload), call [`reset`](engine::Runtime::reset) and load the log again.
+//! - **Consumer groups.** Check each heartbeat with [`validate_heartbeat`], and resolve the regular expression in its reply. Pass each new
+//!   metadata image to [`GroupCoordinatorState::set_image`]. Log and count each [`Notice`].
 //! - **Timers.** Each partition has one timer, set by [`Effect::SetTimer`](engine::Effect::SetTimer).
 //! - **Stopping.** Call [`resign`](engine::Runtime::resign) with `NOT_COORDINATOR`, or with `COORDINATOR_NOT_AVAILABLE` when the broker stops.
 //!
@@ -31,13 +34,17 @@
 //!   generation in the log. Kafka reverts only the one change.
 //! - OffsetFetch, DescribeGroups and ListGroups wait for earlier writes until a commit times out. After that, OffsetFetch returns the
 //!   replicated offsets, and the other two can show uncommitted changes.
-//! - Consumer, share and streams groups are not supported yet. Their records are skipped.
+//! - `docs/decisions/consumer-groups.md` lists the differences of consumer groups.
+//! - Share groups and streams groups are not supported yet. Their records are skipped.
 
 pub mod transactions;
 
+mod catalog;
+mod consumer;
 mod context;
 mod group;
 mod log;
+mod notice;
 mod offsets;
 mod partition;
 mod record;
@@ -47,7 +54,9 @@ mod state;
 mod subscription;
 mod summary;
 
+pub use consumer::{ConsumerRecord, Rejection, TopicRegex, validate_heartbeat};
 pub use log::{Loader, LogRecord, to_batches};
+pub use notice::{Cause, GroupType, Notice, Rebalance};
 pub use offsets::{
     Offsets, offset_fetch_groups, offset_fetch_response, txn_offset_commit_request, txn_offset_commit_response,
 };

@@ -174,7 +174,7 @@ mod tests {
         let batch = BatchBuilder::new(0, Compression::None)
             .append(9, Some(b"\0\x02\0\x09g"), None, &[])
             .append(9, None, Some(b"x"), &[])
-            .append(9, Some(b"\0\x03\0\x01g"), None, &[])
+            .append(9, Some(b"\0\x0b\0\x01g"), None, &[])
             .build();
         let (mut coordinator, mut loader) = (loading(), Loader::new());
         assert_eq!(loader.feed(&mut coordinator, &batch), Ok(()));

@@ -1,4 +1,6 @@
-//! The records of `__consumer_offsets` for classic groups and committed offsets.
+//! The records of `__consumer_offsets` for groups and committed offsets.
+
+use std::sync::Arc;
 
 use bytes::Bytes;
 use protocol::messages::{
@@ -8,13 +10,15 @@ use protocol::messages::{
 use protocol::records::{BatchHeader, ControlRecord, EndTxn};
 use protocol::{DecodeError, EncodeError, Uuid, coordinator_record};
 
-use crate::LogRecord;
 use crate::transactions::Producer;
+use crate::{ConsumerRecord, LogRecord};
 
 /// The version in which Apache Kafka 4.4.0 writes group metadata.
 const GROUP_METADATA_VERSION: i16 = 3;
 /// The version in which Apache Kafka 4.4.0 writes offsets.
 const OFFSET_COMMIT_VERSION: i16 = 4;
+/// The only version of the records of consumer groups.
+const CONSUMER_GROUP_VERSION: i16 = 0;
 /// The only version with an expiration time.
 const OFFSET_COMMIT_VERSION_WITH_EXPIRY: i16 = 1;
 /// Upper limit for the headers of a batch and a record, with the lengths and fixed fields of a message.
@@ -51,6 +55,8 @@ pub enum Record {
         /// The group's metadata.
         value: Option<GroupMetadataValue>,
     },
+    /// A part of the state of the consumer group with this id.
+    Consumer(Arc<str>, ConsumerRecord),
     /// A committed offset. `None` is a tombstone.
     Offset {
         /// The group id.
@@ -77,6 +83,10 @@ impl Record {
                 let value = value.clone().map(CoordinatorRecordValue::from);
                 encode(&key.into(), value, GROUP_METADATA_VERSION)
             }
+            Record::Consumer(group_id, record) => {
+                let (key, value) = record.to_messages(group_id);
+                encode(&key, value, CONSUMER_GROUP_VERSION)
+            }
             Record::Marker(_, EndTxn { committed, coordinator_epoch }) => {
                 let record = ControlRecord::EndTxn { committed: *committed, coordinator_epoch: *coordinator_epoch };
                 let (key, value) = record.encode()?.expect("the type of a marker is known");
@@ -91,7 +101,7 @@ impl Record {
         }
     }
 
-    /// Decodes a record of the log. Returns `None` for records of other or newer types, which classic groups do not need. Returns an error
+    /// Decodes a record of the log. Returns `None` for records of share groups, streams groups and newer types. Returns an error
     /// for an invalid record of a known type.
     pub fn decode(key: &Bytes, value: Option<&Bytes>) -> Result<Option<Record>, DecodeError> {
         let key = match coordinator_record::decode_key(key) {
@@ -112,7 +122,11 @@ impl Record {
                 let value = message(<OffsetCommitKey as protocol::Record>::KEY)?.and_then(committed_offset);
                 Ok(Some(Record::Offset { group_id: group, topic, partition, value, producer: None }))
             }
-            _ => Ok(None),
+            key => {
+                let kind = key.key();
+                let Some((group_id, tombstone)) = ConsumerRecord::tombstone_of(key) else { return Ok(None) };
+                Ok(Some(Record::Consumer(group_id.into(), tombstone.with_value(message(kind)?))))
+            }
         }
     }
 
@@ -120,6 +134,7 @@ impl Record {
     pub(crate) fn fits_into(&self, batch_bytes_max: usize) -> bool {
         let fields = match self {
             Record::Group { group_id, value } => group_id.len() + value.as_ref().map_or(0, group_metadata_bytes_max),
+            Record::Consumer(group_id, record) => group_id.len() + record.bytes_max(),
             Record::Offset { .. } | Record::Marker(..) => self.offset_bytes_min(),
         };
         fields + OVERHEAD_BYTES <= batch_bytes_max

@@ -3,20 +3,22 @@
 use std::sync::Arc;
 
 use protocol::ErrorCode;
+use protocol::messages::consumer_group_describe_response::DescribedGroup as DescribedConsumerGroup;
 use protocol::messages::delete_groups_response::DeletableGroupResult;
 use protocol::messages::describe_groups_response::DescribedGroup;
 use protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use protocol::messages::{
-    HeartbeatRequest, HeartbeatResponse, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse,
-    ListGroupsRequest, ListGroupsResponse, OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest,
-    OffsetDeleteResponse, SyncGroupRequest, SyncGroupResponse,
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, HeartbeatRequest, HeartbeatResponse,
+    JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse, ListGroupsRequest, ListGroupsResponse,
+    OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse, SyncGroupRequest,
+    SyncGroupResponse,
 };
 use protocol::records::EndTxn;
 
 use crate::transactions::Producer;
 
-/// The sender of a JoinGroup, and a random number for its member id.
+/// The sender of a JoinGroup or a ConsumerGroupHeartbeat, and a random number for its member id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Caller {
     /// The client id from the request header; empty if there is none.
@@ -56,6 +58,29 @@ pub enum Request {
         version: i16,
         /// The message.
         request: LeaveGroupRequest,
+    },
+    /// Returns [`Reply::ConsumerGroupHeartbeat`]. Before, the broker calls [`validate_heartbeat`](crate::validate_heartbeat).
+    ConsumerGroupHeartbeat {
+        /// The sender.
+        caller: Caller,
+        /// The message.
+        request: ConsumerGroupHeartbeatRequest,
+    },
+    /// Returns [`Reply::DescribeConsumerGroup`].
+    DescribeConsumerGroup {
+        /// The group id.
+        group_id: String,
+    },
+    /// Internal request with the result for the regular expression of a [`Reply::ConsumerGroupHeartbeat`]. Returns [`Reply::RegexResolved`].
+    RegexResolved {
+        /// The group id.
+        group_id: String,
+        /// The regular expression.
+        regex: Arc<str>,
+        /// The matching topics that the member may describe.
+        topics: Vec<String>,
+        /// The offset of the metadata that contained these topics.
+        metadata_offset: i64,
     },
     /// Returns [`Reply::OffsetCommit`]. Before, the broker resolves topic ids to names (from version 10 on) or names to ids (older
     /// versions), and answers for unknown topics itself.
@@ -119,7 +144,11 @@ impl Request {
             Request::OffsetCommit { request, .. } | Request::TxnOffsetCommit { request, .. } => Some(&request.group_id),
             Request::OffsetFetch { request, .. } => Some(&request.group_id),
             Request::OffsetDelete(request) => Some(&request.group_id),
-            Request::DescribeGroup { group_id, .. } | Request::DeleteGroup { group_id } => Some(group_id),
+            Request::ConsumerGroupHeartbeat { request, .. } => Some(&request.group_id),
+            Request::DescribeConsumerGroup { group_id }
+            | Request::RegexResolved { group_id, .. }
+            | Request::DescribeGroup { group_id, .. }
+            | Request::DeleteGroup { group_id } => Some(group_id),
             Request::ListGroups(_) | Request::TopicsDeleted { .. } | Request::WriteMarker(..) => None,
         }
     }
@@ -133,6 +162,10 @@ pub enum Reply {
     SyncGroup(SyncGroupResponse),
     Heartbeat(HeartbeatResponse),
     LeaveGroup(LeaveGroupResponse),
+    /// The response, and a regular expression that the broker must resolve with the sender's permissions.
+    ConsumerGroupHeartbeat(ConsumerGroupHeartbeatResponse, Option<Arc<str>>),
+    DescribeConsumerGroup(DescribedConsumerGroup),
+    RegexResolved,
     OffsetCommit(OffsetCommitResponse),
     OffsetFetch(OffsetFetchResponseGroup),
     OffsetDelete(OffsetDeleteResponse),

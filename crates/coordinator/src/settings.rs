@@ -1,5 +1,6 @@
 //! The settings of groups.
 
+use config::ConsumerGroups;
 use protocol::compression::Compression;
 
 /// Limits and delays of groups, with the names of Kafka's broker settings. The broker fills them from its configuration.
@@ -25,6 +26,8 @@ pub struct Settings {
     pub compression: Compression,
     /// `offsets.commit.timeout.ms`: replies wait this long for the followers.
     pub commit_timeout_ms: i64,
+    /// The defaults and limits of consumer groups.
+    pub consumer: ConsumerGroups,
 }
 
 impl Default for Settings {
@@ -41,6 +44,7 @@ impl Default for Settings {
             batch_bytes_max: 1_048_588,
             compression: Compression::None,
             commit_timeout_ms: 5_000,
+            consumer: ConsumerGroups::default(),
         }
     }
 }

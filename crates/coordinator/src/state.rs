@@ -3,10 +3,11 @@
 mod errors;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::sync::Arc;
 
+use config::ConsumerGroups;
 use engine::{Decision, Now, ReplicatedState, Token};
+use metadata::Image;
 use protocol::ErrorCode;
 use protocol::messages::{
     GroupMetadataValue, HeartbeatRequest, HeartbeatResponse, LeaveGroupRequest, ListGroupsRequest, ListGroupsResponse,
@@ -15,10 +16,12 @@ use protocol::messages::{
 
 pub(crate) use errors::{deletion, of_append};
 
+use crate::catalog::Catalog;
+use crate::consumer::{ConsumerGroup, SavedConsumerGroup};
 use crate::context::Context;
-use crate::group::{Group, Joining, leave_error};
+use crate::group::{Group, Joining, leave_each};
 use crate::offsets::{OffsetKey, OffsetState, Offsets, PendingOffset};
-use crate::{Record, Reply, Request, Settings};
+use crate::{ConsumerRecord, Notice, Rebalance, Record, Reply, Request, Settings};
 
 /// From this version on, SyncGroup must contain the protocol of the assignment (KIP-559).
 const SYNC_NAMES_PROTOCOL_FROM: i16 = 5;
@@ -27,6 +30,7 @@ const SYNC_NAMES_PROTOCOL_FROM: i16 = 5;
 #[derive(Debug, Clone, PartialEq)]
 pub struct GroupCoordinatorState {
     pub(crate) settings: Settings,
+    pub(crate) catalog: Catalog,
     pub(crate) groups: BTreeMap<String, SavedGroup>,
     /// The keys of all pending offsets, after their producer ids. A marker names only the producer.
     pub(crate) pending_keys: BTreeSet<(i64, OffsetKey)>,
@@ -35,8 +39,10 @@ pub struct GroupCoordinatorState {
 /// The stored state of a group.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct SavedGroup {
-    /// The last generation; `None` for a group that only commits offsets.
+    /// The last generation of a classic group; `None` for a group that only commits offsets.
     pub metadata: Option<GroupMetadataValue>,
+    /// The records of a consumer group.
+    pub(crate) consumer: Option<Box<SavedConsumerGroup>>,
     /// The committed offsets, by topic and partition.
     pub offsets: Offsets,
     /// The offsets of open transactions. Each list is in log order, and not empty.
@@ -46,13 +52,17 @@ pub struct SavedGroup {
 /// The part of the state that a record overwrites.
 pub enum Inverse {
     Group(String, Option<GroupMetadataValue>),
+    Consumer(Arc<str>, ConsumerRecord),
     Offsets(Vec<(OffsetKey, OffsetState)>),
 }
 
 /// The state in the leader's memory: groups with their waiting requests and sessions.
 #[derive(Debug, Default)]
 pub struct LiveGroups {
+    /// The classic groups, and those that only commit offsets.
     pub(crate) groups: BTreeMap<Arc<str>, Group>,
+    /// No id is in both maps.
+    pub(crate) consumer_groups: BTreeMap<Arc<str>, ConsumerGroup>,
 }
 
 /// The timers of a partition.
@@ -82,7 +92,12 @@ pub enum Timer {
 impl GroupCoordinatorState {
     /// Creates the state of an empty log.
     pub fn new(settings: Settings) -> Self {
-        GroupCoordinatorState { settings, groups: BTreeMap::new(), pending_keys: BTreeSet::new() }
+        GroupCoordinatorState {
+            settings,
+            catalog: Catalog::default(),
+            groups: BTreeMap::new(),
+            pending_keys: BTreeSet::new(),
+        }
     }
 
     /// The settings of the groups.
@@ -95,18 +110,40 @@ impl GroupCoordinatorState {
         self.settings.batch_bytes_max = batch_bytes_max;
     }
 
+    /// Changes the settings of consumer groups.
+    pub fn set_consumer_settings(&mut self, settings: ConsumerGroups) {
+        self.settings.consumer = settings;
+    }
+
+    /// Replaces the cluster metadata. If topics, their sizes or permissions may have changed, each consumer group checks its subscriptions
+    /// at its next heartbeat.
+    pub fn set_image(&mut self, image: Arc<Image>, affects_subscriptions: bool) {
+        self.catalog = Catalog { image, version: self.catalog.version + u64::from(affects_subscriptions) };
+    }
+
     /// The stored state of a group, if it exists.
     pub fn group(&self, group_id: &str) -> Option<&SavedGroup> {
         self.groups.get(group_id)
     }
 
     fn context<'a>(&'a self, now: Now, decision: &'a mut Decision<Self>) -> Context<'a> {
-        Context { settings: &self.settings, now, decision }
+        Context { settings: &self.settings, catalog: &self.catalog, now, decision }
     }
 
     fn set_metadata(&mut self, group_id: &str, metadata: Option<GroupMetadataValue>) {
         self.entry(group_id).metadata = metadata;
         self.remove_if_empty(group_id);
+    }
+
+    fn apply_consumer(&mut self, group_id: &str, record: &ConsumerRecord) {
+        let consumer = &mut self.entry(group_id).consumer;
+        consumer.get_or_insert_default().apply(record);
+        consumer.take_if(|saved| **saved == SavedConsumerGroup::default());
+        self.remove_if_empty(group_id);
+    }
+
+    pub(crate) fn consumer_group(&self, group_id: &str) -> Option<&SavedConsumerGroup> {
+        self.group(group_id)?.consumer.as_deref()
     }
 
     pub(crate) fn entry(&mut self, group_id: &str) -> &mut SavedGroup {
@@ -117,11 +154,7 @@ impl GroupCoordinatorState {
     }
 
     pub(crate) fn remove_if_empty(&mut self, group_id: &str) {
-        if self
-            .groups
-            .get(group_id)
-            .is_some_and(|saved| saved.metadata.is_none() && saved.offsets.is_empty() && saved.pending.is_empty())
-        {
+        if self.groups.get(group_id) == Some(&SavedGroup::default()) {
             self.groups.remove(group_id);
         }
     }
@@ -131,7 +164,7 @@ impl ReplicatedState for GroupCoordinatorState {
     type Record = Record;
     type Request = Request;
     type Reply = Reply;
-    type Message = Infallible;
+    type Message = Notice;
     type Inverse = Inverse;
     type Timer = Timer;
     type Live = LiveGroups;
@@ -139,6 +172,7 @@ impl ReplicatedState for GroupCoordinatorState {
     fn apply(&mut self, record: &Record) {
         match record {
             Record::Group { group_id, value } => self.set_metadata(group_id, value.clone()),
+            Record::Consumer(group_id, record) => self.apply_consumer(group_id, record),
             Record::Offset { group_id, topic, partition, value, producer } => {
                 self.apply_offset(&OffsetKey::new(group_id, topic, *partition), value.clone(), *producer);
             }
@@ -155,6 +189,10 @@ impl ReplicatedState for GroupCoordinatorState {
             Record::Group { group_id, .. } => {
                 Inverse::Group(group_id.clone(), self.group(group_id).and_then(|saved| saved.metadata.clone()))
             }
+            Record::Consumer(group_id, record) => {
+                let absent = SavedConsumerGroup::default();
+                Inverse::Consumer(group_id.clone(), self.consumer_group(group_id).unwrap_or(&absent).current(record))
+            }
             Record::Offset { group_id, topic, partition, .. } => {
                 Inverse::Offsets(vec![with_state(OffsetKey::new(group_id, topic, *partition))])
             }
@@ -167,6 +205,7 @@ impl ReplicatedState for GroupCoordinatorState {
     fn revert(&mut self, inverse: &Inverse) {
         match inverse {
             Inverse::Group(group_id, metadata) => self.set_metadata(group_id, metadata.clone()),
+            Inverse::Consumer(group_id, record) => self.apply_consumer(group_id, record),
             Inverse::Offsets(states) => {
                 states.iter().for_each(|(key, state)| self.set_offset_state(key, state.clone()))
             }
@@ -178,6 +217,10 @@ impl ReplicatedState for GroupCoordinatorState {
         let mut live = LiveGroups::default();
         for (group_id, saved) in &self.groups {
             let id: Arc<str> = group_id.as_str().into();
+            if let Some(consumer) = &saved.consumer {
+                live.consumer_groups.insert(id.clone(), ConsumerGroup::load(id, consumer, &mut context));
+                continue;
+            }
             let mut group = match &saved.metadata {
                 Some(metadata) => Group::from_metadata(id.clone(), metadata),
                 None => Group::new(id.clone(), now.wall_ms),
@@ -200,6 +243,18 @@ impl ReplicatedState for GroupCoordinatorState {
             }
             Request::Heartbeat(request) => Reply::Heartbeat(live.heartbeat(&request, &mut context)),
             Request::LeaveGroup { version, request } => live.leave(version, request, &mut context),
+            Request::ConsumerGroupHeartbeat { caller, request } => {
+                live.consumer_heartbeat(&caller, request, &mut context)
+            }
+            Request::DescribeConsumerGroup { group_id } => {
+                Reply::DescribeConsumerGroup(self.describe_consumer_group(live, group_id))
+            }
+            Request::RegexResolved { group_id, regex, topics, metadata_offset } => {
+                if let Some(group) = live.consumer_groups.get_mut(group_id.as_str()) {
+                    group.regex_resolved(regex, topics, metadata_offset, &mut context);
+                }
+                Reply::RegexResolved
+            }
             Request::OffsetCommit { version, request } => live.commit(version, None, request, &mut context),
             Request::TxnOffsetCommit { version, producer, request } => {
                 live.commit(version, Some(producer), request, &mut context)
@@ -221,7 +276,8 @@ impl ReplicatedState for GroupCoordinatorState {
     }
 
     fn is_read(request: &Request) -> bool {
-        matches!(request, Request::OffsetFetch { .. } | Request::DescribeGroup { .. } | Request::ListGroups(_))
+        use Request::*;
+        matches!(request, OffsetFetch { .. } | DescribeGroup { .. } | DescribeConsumerGroup { .. } | ListGroups(_))
     }
 
     fn read_stalled(committed: Option<&Self>, live: &LiveGroups, request: &Request) -> Option<Reply> {
@@ -230,6 +286,9 @@ impl ReplicatedState for GroupCoordinatorState {
                 Some(Reply::OffsetFetch(committed?.fetch_offsets(request.clone(), *require_stable)))
             }
             Request::DescribeGroup { version, group_id } => Some(live.describe(*version, group_id.clone())),
+            Request::DescribeConsumerGroup { group_id } => {
+                Some(Reply::DescribeConsumerGroup(committed?.describe_consumer_group(live, group_id.clone())))
+            }
             Request::ListGroups(request) => Some(Reply::ListGroups(live.list(request))),
             _ => None,
         }
@@ -240,6 +299,11 @@ impl ReplicatedState for GroupCoordinatorState {
         let (Timer::Session { group, .. } | Timer::Join { group } | Timer::Sync { group }) = &timer else {
             return self.expire_offsets(live, &mut context);
         };
+        if let Timer::Session { member, .. } = &timer
+            && live.consumer_groups.contains_key(group)
+        {
+            return live.consumer_timer_fired(group, member, &mut context);
+        }
         let Some(group) = live.groups.get_mut(group) else { return };
         match &timer {
             Timer::Session { member, .. } => group.session_timer_fired(member, &mut context),
@@ -271,6 +335,25 @@ impl LiveGroups {
         self.groups.values().all(Group::is_consistent)
     }
 
+    /// Whether each consumer group equals its stored state, has a single type, and has a single holder for each partition; for tests.
+    pub fn matches(&self, state: &GroupCoordinatorState) -> bool {
+        let is_only_consumer =
+            |id: &str| !self.groups.contains_key(id) && state.group(id).is_some_and(|saved| saved.metadata.is_none());
+        state.groups.values().filter(|saved| saved.consumer.is_some()).count() == self.consumer_groups.len()
+            && self
+                .consumer_groups
+                .iter()
+                .all(|(id, group)| is_only_consumer(id) && group.is_consistent_with(state.consumer_group(id)))
+    }
+
+    /// The start of a group's last rebalance. The log does not store it, so a new coordinator knows none.
+    pub fn last_rebalance(&self, group_id: &str) -> Option<&Rebalance> {
+        match self.consumer_groups.get(group_id) {
+            Some(group) => group.last_rebalance.as_ref(),
+            None => self.groups.get(group_id)?.last_rebalance.as_ref(),
+        }
+    }
+
     fn join(&mut self, joining: Joining, context: &mut Context) {
         let request = &joining.request;
         let (min_ms, max_ms) = (context.settings.session_timeout_min_ms, context.settings.session_timeout_max_ms);
@@ -279,6 +362,9 @@ impl LiveGroups {
         }
         if !(min_ms..=max_ms).contains(&request.session_timeout_ms) {
             return joining.refuse(&request.member_id, ErrorCode::InvalidSessionTimeout, context);
+        }
+        if self.consumer_groups.get(request.group_id.as_str()).is_some_and(|group| !group.is_empty()) {
+            return self.join_as_classic_member(&joining, context);
         }
         match self.groups.get_mut(request.group_id.as_str()) {
             Some(group) => group.join(joining, context),
@@ -289,9 +375,13 @@ impl LiveGroups {
         }
     }
 
-    /// Creates a group. Its first record precedes the first member; if no member joins, retention removes the group.
+    /// Creates a group. Its first record precedes the first member; if no member joins, retention removes the group. It replaces an
+    /// empty consumer group.
     fn join_new_group(&mut self, joining: Joining, context: &mut Context) {
         let id: Arc<str> = joining.request.group_id.as_str().into();
+        if let Some(empty) = self.consumer_groups.remove(&id) {
+            empty.delete(context);
+        }
         let mut group = Group::new(id.clone(), context.now.wall_ms);
         group.save(context);
         group.join(joining, context);
@@ -307,6 +397,10 @@ impl LiveGroups {
         if request.group_id.is_empty() {
             return context.reply_sync(token, refuse(ErrorCode::InvalidGroupId));
         }
+        if let Some(group) = self.consumer_groups.get_mut(request.group_id.as_str()) {
+            let response = group.sync(request, context).unwrap_or_else(refuse);
+            return context.reply_sync(token, response);
+        }
         match self.groups.get_mut(request.group_id.as_str()) {
             Some(group) => group.sync(token, request, context),
             None => context.reply_sync(token, refuse(ErrorCode::UnknownMemberId)),
@@ -316,6 +410,8 @@ impl LiveGroups {
     fn heartbeat(&mut self, request: &HeartbeatRequest, context: &mut Context) -> HeartbeatResponse {
         let error = if request.group_id.is_empty() {
             ErrorCode::InvalidGroupId
+        } else if let Some(group) = self.consumer_groups.get_mut(request.group_id.as_str()) {
+            group.classic_heartbeat(request, context).err().unwrap_or(ErrorCode::None)
         } else {
             let group = self.groups.get_mut(request.group_id.as_str());
             group.map_or(ErrorCode::UnknownMemberId, |group| group.heartbeat(request, context))
@@ -327,16 +423,22 @@ impl LiveGroups {
         if request.group_id.is_empty() {
             return errors::refusal(Request::LeaveGroup { version, request }, ErrorCode::InvalidGroupId);
         }
+        if self.consumer_groups.contains_key(request.group_id.as_str()) {
+            return Reply::LeaveGroup(self.leave_as_classic_member(version, request, context));
+        }
         Reply::LeaveGroup(match self.groups.get_mut(request.group_id.as_str()) {
             Some(group) => group.leave(version, request, context),
-            None => leave_error(version, request, ErrorCode::UnknownMemberId),
+            None => leave_each(version, request, |_| Err(ErrorCode::UnknownMemberId)),
         })
     }
 
     fn describe(&self, version: i16, group_id: String) -> Reply {
         Reply::DescribeGroup(match self.groups.get(group_id.as_str()) {
             Some(group) => group.describe(),
-            None => errors::no_such_group(version, group_id),
+            None if self.consumer_groups.contains_key(group_id.as_str()) => {
+                errors::no_classic_group(version, group_id, "is not a classic group")
+            }
+            None => errors::no_classic_group(version, group_id, "not found"),
         })
     }
 
@@ -344,7 +446,8 @@ impl LiveGroups {
         let passes = |filter: &[String], name: &str| {
             filter.is_empty() || filter.iter().any(|wanted| wanted.eq_ignore_ascii_case(name))
         };
-        let listed = self.groups.values().map(Group::list).filter(|group| {
+        let all = self.groups.values().map(Group::list).chain(self.consumer_groups.values().map(ConsumerGroup::list));
+        let listed = all.filter(|group| {
             passes(&request.states_filter, &group.group_state) && passes(&request.types_filter, &group.group_type)
         });
         let mut groups: Vec<_> = listed.collect();

@@ -1,7 +1,27 @@
-//! Parses the topics in a consumer's protocol metadata.
+//! The subscriptions and assignments that classic consumers embed in their requests.
 
 use bytes::Bytes;
-use protocol::Reader;
+use protocol::messages::ConsumerProtocolAssignment;
+use protocol::{Message, Reader, Writer};
+
+/// The newest known version. Later versions only append fields.
+const VERSION_MAX: i16 = 3;
+
+/// Decodes a subscription or an assignment, or returns `None` if the bytes are invalid.
+pub(crate) fn decode_embedded<M: Message>(bytes: &Bytes) -> Option<M> {
+    let mut reader = Reader::new(bytes.clone());
+    let version = reader.i16().ok()?;
+    M::decode(&mut reader, version.min(VERSION_MAX)).ok()
+}
+
+/// Encodes an assignment in the version of the member's subscription.
+pub(crate) fn encode_assignment(assignment: &ConsumerProtocolAssignment, subscription: &[u8]) -> Bytes {
+    let version = subscription.first_chunk().map_or(0, |bytes| i16::from_be_bytes(*bytes).clamp(0, VERSION_MAX));
+    let mut writer = Writer::new();
+    writer.i16(version);
+    assignment.encode(&mut writer, version).expect("the version is valid, and topic names are short");
+    writer.into_bytes()
+}
 
 /// Returns the topics of a subscription (ConsumerProtocolSubscription), or `None` if the bytes are invalid. Later versions only append
 /// fields to version 0.

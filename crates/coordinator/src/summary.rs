@@ -3,13 +3,15 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use crate::{GroupCoordinatorState, LiveGroups, Offsets};
+use crate::{GroupCoordinatorState, GroupType, LiveGroups, Offsets};
 
 /// A group with its members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupSummary {
     /// The group id.
     pub id: Arc<str>,
+    /// The protocol of the group.
+    pub group_type: GroupType,
     /// Kafka's name of the state.
     pub state: &'static str,
     /// The start of this state, in milliseconds since 1970.
@@ -46,7 +48,18 @@ impl GroupCoordinatorState {
         live: &'a LiveGroups,
         after: Option<&str>,
     ) -> impl Iterator<Item = (GroupSummary, Option<&'a Offsets>)> + use<'a> {
-        let groups = live.groups.range::<str, _>((after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded));
-        groups.map(|(id, group)| (group.summary(), self.group(id).map(|saved| &saved.offsets)))
+        let ids = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
+        let mut classic = live.groups.range::<str, _>(ids).peekable();
+        let mut consumer = live.consumer_groups.range::<str, _>(ids).peekable();
+        let summaries = std::iter::from_fn(move || {
+            match classic.next_if(|(id, _)| consumer.peek().is_none_or(|(other, _)| id < other)) {
+                Some((_, group)) => Some(group.summary()),
+                None => consumer.next().map(|(_, group)| group.summary(&self.catalog)),
+            }
+        });
+        summaries.map(|summary| {
+            let offsets = self.group(&summary.id).map(|saved| &saved.offsets);
+            (summary, offsets)
+        })
     }
 }

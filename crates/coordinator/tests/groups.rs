@@ -1,6 +1,7 @@
 //! Tests groups from their creation to their end, with a log that is replayed after crashes.
 #![allow(clippy::unwrap_used, reason = "a test may stop here")]
 
+mod consumer_groups;
 mod support;
 
 use coordinator::transactions::Producer;
@@ -248,7 +249,7 @@ fn groups_are_listed_by_state_and_type() {
 
 #[test]
 fn records_of_other_types_are_skipped_and_invalid_ones_are_errors() {
-    let other = bytes::Bytes::from_static(b"\0\x03\0\x01g");
+    let other = bytes::Bytes::from_static(b"\0\x0b\0\x01g");
     assert_eq!(Record::decode(&other, None), Ok(None));
     let newer = bytes::Bytes::from_static(b"\x7f\0whatever");
     assert_eq!(Record::decode(&newer, None), Ok(None));

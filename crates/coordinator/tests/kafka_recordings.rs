@@ -194,7 +194,7 @@ fn yeoul_response(version: i16, replies: Vec<Reply>) -> Response {
             Reply::OffsetFetch(reply) => fetched.push(reply),
             Reply::DescribeGroup(reply) => described.groups.push(reply),
             Reply::DeleteGroup(reply) => deleted.results.push(reply),
-            other @ (Reply::ListGroups(_) | Reply::TopicsDeleted(_) | Reply::WriteMarker(_)) => panic!("{other:?}"),
+            other => panic!("{other:?}"),
         }
     }
     if !fetched.is_empty() {

@@ -13,10 +13,10 @@ struct Feature {
     default_since: &'static [(i16, i16)],
 }
 
-/// All features except `metadata.version`, in Kafka's order. Brokers do not offer the new group protocols yet.
+/// All features except `metadata.version`, in Kafka's order. Brokers do not offer share groups and streams groups yet.
 const FEATURES: [Feature; 5] = [
     Feature { name: ELIGIBLE_LEADER_REPLICAS, readable_max: 1, served_max: 1, default_since: &[(26, 1)] },
-    Feature { name: "group.version", readable_max: 1, served_max: 0, default_since: &[(22, 1)] },
+    Feature { name: "group.version", readable_max: 1, served_max: 1, default_since: &[(22, 1)] },
     Feature { name: "share.version", readable_max: 2, served_max: 0, default_since: &[(28, 1), (31, 2)] },
     Feature { name: "streams.version", readable_max: 1, served_max: 0, default_since: &[(29, 1)] },
     Feature { name: "transaction.version", readable_max: 2, served_max: 2, default_since: &[(24, 2)] },

@@ -27,7 +27,7 @@ use crate::client_metrics::ClientMetrics;
 use crate::controller_channel::ControllerChannel;
 use crate::directories::Directories;
 use crate::fetch_sessions::FetchSessions;
-use crate::groups::Groups;
+use crate::groups::{Groups, RegexResolver};
 use crate::loggers::Loggers;
 use crate::logins::Logins;
 use crate::membership::Membership;
@@ -97,6 +97,8 @@ pub struct Broker {
     pub(crate) groups: Arc<Groups>,
     pub(crate) transactions: Arc<Transactions>,
     pub(crate) hanging_transactions: HangingTransactions,
+    /// Matches the regular expressions of consumer groups.
+    pub(crate) regex_resolver: RegexResolver,
     /// Requests with a regular expression take turns, so that they use at most one core.
     pub(crate) pattern_turn: tokio::sync::Mutex<()>,
     pub(crate) controller_channel: ControllerChannel,

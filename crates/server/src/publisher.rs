@@ -127,6 +127,8 @@ impl Publisher {
                     let delta = delta.filter(|_| has_partitions);
                     // Older metadata contains the leaderships of the previous process, and may lack partitions that are on disk.
                     has_partitions |= self.incarnation.registration(&image.image).is_some();
+                    // A coordinator that starts with this image must already know its topics.
+                    self.groups.set_image(&self.published.get().image, &image.image, delta.as_ref());
                     match delta {
                         Some(delta) => self.publish(&image, &delta),
                         None if has_partitions => self.publish_all(&image),
@@ -228,6 +230,7 @@ impl Publisher {
         let (own, all) = (of(ConfigResource::broker(self.node_id)), of(ConfigResource::all_brokers()));
         self.config.store(Arc::new(self.config.load().with_dynamic(&all, &own)));
         self.transactions.apply_settings(&self.config.load(), &committed.image);
+        self.groups.configure(|state| state.set_consumer_settings(self.config.load().consumer_groups.clone()));
     }
 
     /// Applies the partitions that this broker has or should have, and the topics of the coordinators. Skips the rest of a large cluster.

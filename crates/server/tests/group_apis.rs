@@ -297,6 +297,7 @@ async fn groups_are_listed_described_and_deleted() {
         let request = DescribeGroupsRequest {
             groups: vec![GROUP.to_owned(), "nowhere".to_owned(), GROUP.to_owned()],
             include_authorized_operations: version >= 3,
+            ..Default::default()
         };
         let described = rig.request(version, request).await.groups;
         assert_eq!(described.len(), 3, "{version}: one group is requested twice");

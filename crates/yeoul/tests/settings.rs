@@ -87,9 +87,15 @@ fn every_supported_setting_is_used() {
         let is_synonym = |topic: &Setting| topic.supported && topic.synonyms.contains(&row.name);
         settings(Scope::Topic).iter().any(is_synonym)
     };
+    // `config::validate_group_configs` derives these names from the settings of groups.
+    let limits_groups = |row: &&Setting| {
+        let limited =
+            ["group.consumer.min.", "group.consumer.max."].into_iter().find_map(|side| row.name.strip_prefix(side));
+        limited.and_then(|rest| setting(Scope::Group, &format!("consumer.{rest}"))).is_some_and(|row| row.supported)
+    };
     let unused: Vec<&str> = settings(Scope::Broker)
         .iter()
-        .filter(|row| row.supported && !of_topics(row) && !is_used(row))
+        .filter(|row| row.supported && !of_topics(row) && !limits_groups(row) && !is_used(row))
         .map(|row| row.name)
         .collect();
     assert_eq!(unused, [""; 0], "unused settings of brokers");

@@ -26,8 +26,6 @@ TWO = (
 CASES = [
     Case("ListGroups", "no groups", list_groups()),
     Case(LIFE, "one member", *stable(), heartbeat(), describe(), leave("$member"), heartbeat(), describe()),
-    # Without a name, so that Apache Kafka creates no group.
-    Case("ConsumerGroupHeartbeat", "no group", Ask("ConsumerGroupHeartbeat", {"group_id": "", "member_id": "one"})),
     Case("JoinGroup", "an unknown id", join("nobody")),
     Case("JoinGroup", "no group", join(group="")),
     Case("JoinGroup", "a session timeout that is too short or too long", join(session_ms=99), join(session_ms=-1), join(session_ms=1_800_001)),

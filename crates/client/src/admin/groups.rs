@@ -36,6 +36,23 @@ pub struct DescribedGroup {
     pub epochs: Option<(i32, i32)>,
     /// The members, in the order of the response.
     pub members: Vec<DescribedMember>,
+    /// Only Yeoul reports it, and only if the current coordinator has started it.
+    pub last_rebalance: Option<LastRebalance>,
+}
+
+/// The start of a group's last rebalance.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LastRebalance {
+    /// The kind of event, for example `member_joined`.
+    pub cause: String,
+    /// A sentence that names the event and the member.
+    pub description: String,
+    /// The time, in milliseconds since 1970.
+    pub time_ms: i64,
+}
+
+fn last_rebalance(cause: String, description: String, time_ms: i64) -> Option<LastRebalance> {
+    (!cause.is_empty()).then_some(LastRebalance { cause, description, time_ms })
 }
 
 /// The description of a group member.
@@ -92,7 +109,7 @@ impl Cluster {
     pub async fn describe_group(&mut self, group_id: &str) -> Result<DescribedGroup, ClientError> {
         match self.describe_consumer_group(group_id).await {
             Err(ClientError::UnsupportedApi(_)) => self.describe_classic_group(group_id).await,
-            Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {
+            Err(error) if matches!(error.code(), Some(ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion)) => {
                 self.describe_classic_group(group_id).await
             }
             described => described,
@@ -100,8 +117,11 @@ impl Cluster {
     }
 
     async fn describe_consumer_group(&mut self, group_id: &str) -> Result<DescribedGroup, ClientError> {
-        let request =
-            ConsumerGroupDescribeRequest { group_ids: vec![group_id.to_owned()], include_authorized_operations: false };
+        let request = ConsumerGroupDescribeRequest {
+            group_ids: vec![group_id.to_owned()],
+            include_last_rebalance: true,
+            ..Default::default()
+        };
         let (coordinator, response) = self
             .call_group_coordinator(group_id, &request, i16::MAX, |response| {
                 response.groups.first().map_or(0, |group| group.error_code)
@@ -113,7 +133,11 @@ impl Cluster {
     }
 
     async fn describe_classic_group(&mut self, group_id: &str) -> Result<DescribedGroup, ClientError> {
-        let request = DescribeGroupsRequest { groups: vec![group_id.to_owned()], include_authorized_operations: false };
+        let request = DescribeGroupsRequest {
+            groups: vec![group_id.to_owned()],
+            include_last_rebalance: true,
+            ..Default::default()
+        };
         let (coordinator, response) = self
             .call_group_coordinator(group_id, &request, i16::MAX, |response| {
                 response.groups.first().map_or(0, |group| group.error_code)
@@ -232,6 +256,7 @@ fn described(group: consumer::DescribedGroup, coordinator: Coordinator) -> Descr
         is_upgraded: (member.member_type >= 0).then_some(member.member_type != CLASSIC_MEMBER),
     };
     DescribedGroup {
+        last_rebalance: last_rebalance(group.rebalance_cause, group.rebalance_description, group.rebalance_time_ms),
         group_id: group.group_id,
         state: group.group_state,
         protocol_type: "consumer".to_owned(),
@@ -272,6 +297,7 @@ fn described_classic(group: classic::DescribedGroup, coordinator: Coordinator) -
         assignor: group.protocol_data,
         coordinator,
         epochs: None,
+        last_rebalance: last_rebalance(group.rebalance_cause, group.rebalance_description, group.rebalance_time_ms),
         members: group.members.into_iter().map(member).collect::<Result<_, ClientError>>()?,
     })
 }

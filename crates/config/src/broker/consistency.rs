@@ -6,7 +6,7 @@ use crate::layers::Layers;
 
 /// Contradictions in a file, those of the defaults for groups among them.
 pub(super) fn check_start(layers: &Layers) -> Vec<ConfigError> {
-    check(layers).into_iter().chain(groups(layers)).collect()
+    check(layers).into_iter().chain(groups(layers)).chain(assignors(layers)).collect()
 }
 
 /// Contradictions between settings.
@@ -52,6 +52,13 @@ fn per_ip(layers: &Layers) -> Option<ConfigError> {
 
 fn groups(layers: &Layers) -> Option<ConfigError> {
     crate::group::check_defaults(layers).err().map(ConfigError::new)
+}
+
+fn assignors(layers: &Layers) -> Option<ConfigError> {
+    let unknown =
+        layers.list("group.consumer.assignors").into_iter().find(|entry| crate::Assignor::parse(entry).is_none())?;
+    let error = ConfigError::new(format!("group.consumer.assignors contains {unknown}, which Yeoul does not have"));
+    Some(error.with_hint("use `uniform` and `range`. Yeoul cannot load Java classes"))
 }
 
 fn overrides(layers: &Layers) -> Option<ConfigError> {

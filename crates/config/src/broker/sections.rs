@@ -1,6 +1,7 @@
 //! Groups of settings that are read independently of each other.
 
 use crate::layers::Layers;
+use crate::{Assignor, MigrationPolicy};
 
 /// Limits on connections, requests and sessions.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -205,6 +206,59 @@ impl Groups {
             offsets_retention_ms: layers.long("offsets.retention.minutes").saturating_mul(60_000),
             offsets_retention_check_interval_ms: layers.long("offsets.retention.check.interval.ms"),
         }
+    }
+}
+
+/// Consumer groups (KIP-848).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ConsumerGroups {
+    /// `group.coordinator.rebalance.protocols` contains `consumer`.
+    pub accepts_consumer_protocol: bool,
+    /// `group.consumer.session.timeout.ms`.
+    pub session_timeout_ms: i32,
+    /// `group.consumer.heartbeat.interval.ms`.
+    pub heartbeat_interval_ms: i32,
+    /// `group.consumer.assignment.interval.ms`.
+    pub assignment_interval_ms: i32,
+    /// Whether an operator has set that interval.
+    pub is_assignment_interval_set: bool,
+    /// `group.consumer.regex.refresh.interval.ms`.
+    pub regex_refresh_interval_ms: i64,
+    /// `group.consumer.max.size`.
+    pub members_max: usize,
+    /// `group.consumer.assignors`. The first is the default.
+    pub assignors: Vec<Assignor>,
+    /// `group.consumer.migration.policy`.
+    pub migration_policy: MigrationPolicy,
+}
+
+impl ConsumerGroups {
+    pub(super) fn read(layers: &Layers) -> ConsumerGroups {
+        let protocols = layers.list("group.coordinator.rebalance.protocols");
+        ConsumerGroups {
+            accepts_consumer_protocol: protocols.iter().any(|name| name.eq_ignore_ascii_case("consumer")),
+            session_timeout_ms: layers.int("group.consumer.session.timeout.ms"),
+            heartbeat_interval_ms: layers.int("group.consumer.heartbeat.interval.ms"),
+            assignment_interval_ms: layers.int("group.consumer.assignment.interval.ms"),
+            is_assignment_interval_set: layers.is_set("group.consumer.assignment.interval.ms"),
+            regex_refresh_interval_ms: layers.long("group.consumer.regex.refresh.interval.ms"),
+            members_max: layers.size("group.consumer.max.size"),
+            assignors: layers
+                .list("group.consumer.assignors")
+                .iter()
+                .filter_map(|entry| Assignor::parse(entry))
+                .collect(),
+            migration_policy: MigrationPolicy::parse(
+                layers.text("group.consumer.migration.policy").unwrap_or_default(),
+            ),
+        }
+    }
+}
+
+impl Default for ConsumerGroups {
+    /// Kafka's defaults.
+    fn default() -> Self {
+        ConsumerGroups::read(&Layers::default())
     }
 }
 

@@ -6,7 +6,7 @@ use protocol::messages::list_groups_response::ListedGroup;
 
 use super::{CONSUMER, Group, Member, Phase};
 use crate::subscription::assigned_partitions;
-use crate::{GroupSummary, MemberSummary};
+use crate::{GroupSummary, GroupType, MemberSummary};
 
 impl Group {
     /// Describes the group and its members. Only a stable group shows the metadata of its members.
@@ -49,6 +49,7 @@ impl Group {
         };
         GroupSummary {
             id: self.id.clone(),
+            group_type: GroupType::Classic,
             state: self.phase.name(),
             state_since_ms: Some(self.phase_since_ms).filter(|since_ms| *since_ms >= 0),
             protocol_type: self.protocol_type.clone().unwrap_or_default(),
@@ -61,7 +62,7 @@ impl Group {
             group_id: self.id.to_string(),
             protocol_type: self.protocol_type.clone().unwrap_or_default(),
             group_state: self.phase.name().to_owned(),
-            group_type: "classic".to_owned(),
+            group_type: GroupType::Classic.name().to_owned(),
         }
     }
 }

@@ -9,7 +9,7 @@ use protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 
 use super::{AwaitingJoin, Group, Member, Phase, Session, reject_waiting_requests};
-use crate::{Caller, context::Context};
+use crate::{Caller, Cause, Rebalance, context::Context};
 
 /// From this version on, a client first receives a member id and then joins with it (KIP-394).
 const MEMBER_ID_REQUIRED_FROM: i16 = 4;
@@ -20,7 +20,7 @@ const SKIP_ASSIGNMENT_FROM: i16 = 9;
 /// Session timeout of a new member until it receives the JoinGroup response.
 const NEW_MEMBER_TIMEOUT_MS: i64 = 5 * 60_000;
 /// Maximum length of a string in the protocol.
-const STRING_BYTES_MAX: usize = i16::MAX as usize;
+pub(crate) const STRING_BYTES_MAX: usize = i16::MAX as usize;
 
 /// A JoinGroup request that is being processed.
 pub(crate) struct Joining {
@@ -40,8 +40,20 @@ impl Joining {
     }
 
     /// Version 0 has one timeout for the session and the rebalance.
-    pub(super) fn rebalance_timeout_ms(&self) -> i32 {
+    pub fn rebalance_timeout_ms(&self) -> i32 {
         if self.version == 0 { self.request.session_timeout_ms } else { self.request.rebalance_timeout_ms }
+    }
+
+    /// Whether a new dynamic member must first receive its id (KIP-394).
+    pub fn must_fetch_member_id(&self) -> bool {
+        self.version >= MEMBER_ID_REQUIRED_FROM
+            && self.request.member_id.is_empty()
+            && self.request.group_instance_id.is_none()
+    }
+
+    pub(super) fn causes(&self, cause: Cause, member_id: &str) -> Rebalance {
+        let rebalance = Rebalance::of_member(cause, member_id, &self.caller.client_id, &self.caller.client_host);
+        rebalance.with_reason(self.request.reason.as_deref())
     }
 
     fn new_member_id(&self) -> Arc<str> {
@@ -50,7 +62,7 @@ impl Joining {
     }
 
     /// Copies the protocols out of the request's frame, which would otherwise stay in memory as long as the member.
-    pub(super) fn protocols(&self) -> Vec<JoinGroupRequestProtocol> {
+    pub fn protocols(&self) -> Vec<JoinGroupRequestProtocol> {
         let copied = self.request.protocols.iter().map(|offered| JoinGroupRequestProtocol {
             name: offered.name.clone(),
             metadata: Bytes::copy_from_slice(&offered.metadata),
@@ -134,7 +146,7 @@ impl Group {
                 Some(old_id) => self.replace_static(&joining, &old_id, new_id, context),
                 None => self.add(&joining, new_id, context),
             },
-            None if joining.version >= MEMBER_ID_REQUIRED_FROM => {
+            None if joining.must_fetch_member_id() => {
                 joining.refuse(&new_id, ErrorCode::MemberIdRequired, context);
                 self.add_pending(new_id, i64::from(joining.request.session_timeout_ms), context);
             }
@@ -155,7 +167,7 @@ impl Group {
         }
         self.insert(joining.to_member(member_id.clone(), context), &joining.request.protocol_type);
         self.extend_session(&member_id, NEW_MEMBER_TIMEOUT_MS, context);
-        self.rebalance(context);
+        self.rebalance(joining.causes(Cause::MemberJoined, &member_id), context);
     }
 
     /// Replaces a static member that joins without its old id. The new member gets a new id, and the old id is fenced. A stable group that
@@ -199,7 +211,9 @@ impl Group {
                 self.reply_to_replaced(joining.version, new_id, old_leader, context);
             }
             // The leader may already have received the old id, and would not assign partitions to the new one.
-            Phase::Stable | Phase::CompletingRebalance => self.rebalance(context),
+            Phase::Stable | Phase::CompletingRebalance => {
+                self.rebalance(joining.causes(Cause::MemberJoined, new_id), context)
+            }
             Phase::PreparingRebalance | Phase::Empty => self.complete_join_if_all_joined(context),
         }
     }

@@ -1,10 +1,15 @@
 //! JoinGroup from a client that has a member id.
 
+use std::collections::BTreeSet;
+
 use protocol::ErrorCode;
+use protocol::messages::join_group_request::JoinGroupRequestProtocol;
 
 use super::rebalance::ForVersion;
 use super::{Group, Joining, Phase};
+use crate::Cause;
 use crate::context::Context;
+use crate::subscription::subscribed_topics;
 
 impl Group {
     pub(super) fn join_known(&mut self, joining: Joining, context: &mut Context) {
@@ -49,9 +54,19 @@ impl Group {
         let old_protocols = std::mem::replace(&mut member.protocols, joining.protocols());
         member.rebalance_timeout_ms = joining.rebalance_timeout_ms();
         member.session_timeout_ms = request.session_timeout_ms;
+        let cause = if topics(&old_protocols) == topics(&member.protocols) {
+            Cause::MemberRejoined
+        } else {
+            Cause::SubscriptionChanged
+        };
         self.remove_supporter(&old_protocols);
         self.add_supporter(&request.protocols);
         self.await_join(&request.member_id, joining.awaiting(), context);
-        self.rebalance(context);
+        self.rebalance(joining.causes(cause, &request.member_id), context);
     }
+}
+
+/// The subscribed topics of a consumer. Its metadata also changes with its partitions.
+fn topics(protocols: &[JoinGroupRequestProtocol]) -> Option<BTreeSet<String>> {
+    Some(subscribed_topics(protocols.first()?.metadata.clone())?.into_iter().collect())
 }

@@ -7,6 +7,7 @@ use protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 
 use super::Group;
 use crate::context::Context;
+use crate::{Cause, Rebalance};
 
 /// From this version on, the request contains a list of members, and each has its own error.
 const BATCHES_FROM: i16 = 3;
@@ -36,36 +37,47 @@ fn left(leaving: MemberIdentity, error: ErrorCode) -> MemberResponse {
     }
 }
 
-/// Builds the response for an unknown group: every member has this error.
-pub(crate) fn leave_error(version: i16, request: LeaveGroupRequest, error: ErrorCode) -> LeaveGroupResponse {
-    let members = leaving_members(version, request).into_iter().map(|leaving| left(leaving, error));
+/// Builds the response from the result of `leave` for each member.
+pub(crate) fn leave_each(
+    version: i16,
+    request: LeaveGroupRequest,
+    mut leave: impl FnMut(&MemberIdentity) -> Result<(), ErrorCode>,
+) -> LeaveGroupResponse {
+    let members = leaving_members(version, request).into_iter().map(|leaving| {
+        let error = leave(&leaving).err().unwrap_or(ErrorCode::None);
+        left(leaving, error)
+    });
     response(version, members.collect())
 }
 
 impl Group {
     pub fn leave(&mut self, version: i16, request: LeaveGroupRequest, context: &mut Context) -> LeaveGroupResponse {
-        let mut members = Vec::new();
-        for leaving in leaving_members(version, request) {
-            let error = self.remove_leaving(&leaving, context).err().unwrap_or(ErrorCode::None);
-            members.push(left(leaving, error));
+        let mut first = None;
+        let response = leave_each(version, request, |leaving| {
+            let rebalance = self.remove_leaving(leaving, context)?;
+            first.get_or_insert(rebalance.with_reason(leaving.reason.as_deref()));
+            Ok(())
+        });
+        if let Some(rebalance) = first {
+            self.rebalance_after_removal(rebalance, context);
         }
-        if members.iter().any(|member| member.error_code == ErrorCode::None.code()) {
-            self.rebalance_after_removal(context);
-        }
-        response(version, members)
+        response
     }
 
     /// Removes one member. Administrators can identify a static member by its instance id alone.
-    fn remove_leaving(&mut self, leaving: &MemberIdentity, context: &mut Context) -> Result<(), ErrorCode> {
+    fn remove_leaving(&mut self, leaving: &MemberIdentity, context: &mut Context) -> Result<Rebalance, ErrorCode> {
         let instance_id = leaving.group_instance_id.as_deref();
-        if leaving.member_id.is_empty() {
+        let member_id = if leaving.member_id.is_empty() {
             let member_id = instance_id.and_then(|instance_id| self.static_members.get(instance_id));
-            let member_id = member_id.cloned().ok_or(ErrorCode::UnknownMemberId)?;
-            self.remove(&member_id, context);
-        } else if !self.remove_pending(&leaving.member_id, context) {
+            member_id.cloned().ok_or(ErrorCode::UnknownMemberId)?
+        } else if self.remove_pending(&leaving.member_id, context) {
+            return Ok(Rebalance::of_member(Cause::MemberLeft, &leaving.member_id, "unknown", "unknown"));
+        } else {
             self.check_member(&leaving.member_id, instance_id)?;
-            self.remove(&leaving.member_id, context);
-        }
-        Ok(())
+            leaving.member_id.as_str().into()
+        };
+        let rebalance = self.caused_by(Cause::MemberLeft, &member_id);
+        self.remove(&member_id, context);
+        Ok(rebalance)
     }
 }

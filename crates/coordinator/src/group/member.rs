@@ -22,7 +22,7 @@ pub(crate) struct Session {
 }
 
 /// A member, which joined with an id from the coordinator.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Member {
     pub id: Arc<str>,
     /// The instance id of a static member (KIP-345).

@@ -27,15 +27,15 @@ use protocol::ErrorCode;
 use protocol::messages::SyncGroupResponse;
 use protocol::messages::join_group_request::JoinGroupRequestProtocol;
 
-pub(crate) use join::{Joining, join_error};
-pub(crate) use leave::leave_error;
+pub(crate) use join::{Joining, STRING_BYTES_MAX, join_error};
+pub(crate) use leave::leave_each;
 pub(crate) use member::{AwaitingJoin, Member, Session};
 
 use crate::subscription::subscribed_topics;
-use crate::{Record, Timer, context::Context};
+use crate::{Cause, Rebalance, Record, Timer, context::Context};
 
 /// The protocol type of consumers. The coordinator can parse their metadata.
-const CONSUMER: &str = "consumer";
+pub(crate) const CONSUMER: &str = "consumer";
 
 /// The state of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -97,6 +97,7 @@ pub(crate) struct Group {
     is_initial_rebalance: bool,
     /// Whether a member has joined since the initial delay was last extended.
     has_new_member: bool,
+    pub last_rebalance: Option<Rebalance>,
 }
 
 impl Group {
@@ -119,11 +120,23 @@ impl Group {
             join_wait: JoinWait::Final,
             is_initial_rebalance: false,
             has_new_member: false,
+            last_rebalance: None,
         }
     }
 
     pub fn is_leader(&self, member_id: &str) -> bool {
         self.leader.as_deref() == Some(member_id)
+    }
+
+    pub fn has_static_member(&self, instance_id: &str) -> bool {
+        self.static_members.contains_key(instance_id)
+    }
+
+    fn caused_by(&self, cause: Cause, member_id: &str) -> Rebalance {
+        match self.members.get(member_id) {
+            Some(member) => Rebalance::of_member(cause, member_id, &member.client_id, &member.client_host),
+            None => Rebalance::new(cause),
+        }
     }
 
     pub fn enter(&mut self, phase: Phase, context: &Context) {
@@ -225,7 +238,7 @@ impl Group {
     }
 
     /// Removes a member and rejects its waiting requests with UNKNOWN_MEMBER_ID.
-    fn remove(&mut self, member_id: &str, context: &mut Context) {
+    pub fn remove(&mut self, member_id: &str, context: &mut Context) {
         if let Some(member) = self.take(member_id) {
             context.cancel_timer(self.session_timer(&member.id));
             reject_waiting_requests(&member, ErrorCode::UnknownMemberId, "", context);
@@ -281,7 +294,7 @@ impl Group {
         fits
     }
 
-    fn to_record(&self, context: &Context) -> Record {
+    pub fn to_record(&self, context: &Context) -> Record {
         Record::Group { group_id: self.id.to_string(), value: Some(self.to_metadata(context.now.wall_ms)) }
     }
 

@@ -9,7 +9,7 @@ use protocol::messages::JoinGroupResponse;
 use protocol::messages::join_group_response::JoinGroupResponseMember;
 
 use super::{AwaitingJoin, Group, JoinWait, Phase, sync_error};
-use crate::{Timer, context::Context};
+use crate::{GroupType, Rebalance, Timer, context::Context};
 
 /// Up to the version before this one, the protocol name in the response cannot be null.
 const PROTOCOL_NULLABLE_FROM: i16 = 7;
@@ -30,14 +30,15 @@ impl ForVersion for JoinGroupResponse {
 
 impl Group {
     /// Starts a rebalance after a change of the members, or continues the current one.
-    pub(super) fn rebalance(&mut self, context: &mut Context) {
+    pub(super) fn rebalance(&mut self, rebalance: Rebalance, context: &mut Context) {
         match self.phase {
             Phase::PreparingRebalance => self.complete_join_if_all_joined(context),
-            Phase::Empty | Phase::CompletingRebalance | Phase::Stable => self.prepare_rebalance(context),
+            Phase::Empty | Phase::CompletingRebalance | Phase::Stable => self.prepare_rebalance(rebalance, context),
         }
     }
 
-    pub(super) fn prepare_rebalance(&mut self, context: &mut Context) {
+    pub fn prepare_rebalance(&mut self, rebalance: Rebalance, context: &mut Context) {
+        self.last_rebalance = Some(context.report_rebalance(&self.id, GroupType::Classic, rebalance));
         if self.phase == Phase::CompletingRebalance {
             self.cancel_syncs(ErrorCode::RebalanceInProgress, context);
         }

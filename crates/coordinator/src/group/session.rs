@@ -6,7 +6,7 @@ use protocol::ErrorCode;
 use protocol::messages::HeartbeatRequest;
 
 use super::{Group, Member, Phase};
-use crate::{Timer, context::Context};
+use crate::{Cause, Rebalance, Timer, context::Context};
 
 impl Group {
     pub fn heartbeat(&mut self, request: &HeartbeatRequest, context: &mut Context) -> ErrorCode {
@@ -60,15 +60,16 @@ impl Group {
             let left_ms = member.session.deadline_ms - context.now.uptime_ms;
             extend(&self.id, member, left_ms, context);
         } else if !member.is_awaiting_response() {
+            let rebalance = self.caused_by(Cause::SessionTimeout, member_id);
             self.remove(member_id, context);
-            self.rebalance_after_removal(context);
+            self.rebalance_after_removal(rebalance, context);
         }
     }
 
     /// Rebalances after members were removed.
-    pub(super) fn rebalance_after_removal(&mut self, context: &mut Context) {
+    pub(super) fn rebalance_after_removal(&mut self, rebalance: Rebalance, context: &mut Context) {
         match self.phase {
-            Phase::Stable | Phase::CompletingRebalance => self.rebalance(context),
+            Phase::Stable | Phase::CompletingRebalance => self.rebalance(rebalance, context),
             Phase::PreparingRebalance => self.complete_join_if_all_joined(context),
             Phase::Empty => {}
         }

@@ -6,8 +6,9 @@ use protocol::messages::GroupMetadataValue;
 use protocol::messages::group_metadata_value::MemberMetadata;
 use protocol::messages::join_group_request::JoinGroupRequestProtocol;
 
-use super::{Group, Member, Phase, Session};
+use super::{CONSUMER, Group, Member, Phase, Session};
 use crate::context::Context;
+use crate::{Cause, Rebalance};
 
 impl Group {
     /// Builds the record. It does not contain waiting requests and sessions.
@@ -49,11 +50,24 @@ impl Group {
         group
     }
 
+    /// Creates a stable group from the classic members of a consumer group. `None` if they have no common protocol.
+    pub fn of_consumers(
+        id: Arc<str>,
+        generation: i32,
+        members: impl Iterator<Item = Member>,
+        context: &Context,
+    ) -> Option<Group> {
+        let mut group = Group { generation, phase: Phase::Stable, ..Group::new(id, context.now.wall_ms) };
+        members.for_each(|member| group.insert(member, CONSUMER));
+        group.protocol = Some(group.select_protocol()?);
+        Some(group)
+    }
+
     /// Starts the sessions of all members of a restored group. A group above the size limit rebalances to remove members.
     pub fn start_sessions(&mut self, context: &mut Context) {
         self.extend_sessions(|_| true, context);
         if self.members.len() > context.settings.group_size_max {
-            self.prepare_rebalance(context);
+            self.prepare_rebalance(Rebalance::new(Cause::GroupTooLarge), context);
         }
     }
 }

@@ -10,7 +10,7 @@ use protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 
 use super::{Group, Member, Phase, sync_error};
-use crate::{Timer, context::Context};
+use crate::{Cause, Rebalance, Timer, context::Context};
 
 impl Group {
     pub fn sync(&mut self, token: Token, request: SyncGroupRequest, context: &mut Context) {
@@ -71,7 +71,7 @@ impl Group {
         }
         if !self.try_save(context) {
             self.cancel_syncs(ErrorCode::UnknownServerError, context);
-            return self.rebalance(context);
+            return self.rebalance(Rebalance::new(Cause::GroupTooLarge), context);
         }
         self.enter(Phase::Stable, context);
         self.reply_to_syncs(context);
@@ -123,9 +123,10 @@ impl Group {
         }
         let silent: Vec<Arc<str>> =
             self.members.values().filter(|member| member.is_sync_missing).map(|member| member.id.clone()).collect();
+        let rebalance = self.caused_by(Cause::RebalanceTimeout, silent.first().map_or("", |id| id));
         for member_id in silent {
             self.remove(&member_id, context);
         }
-        self.prepare_rebalance(context);
+        self.prepare_rebalance(rebalance, context);
     }
 }

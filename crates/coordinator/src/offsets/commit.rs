@@ -62,7 +62,8 @@ impl LiveGroups {
         if records.iter().map(Record::offset_bytes_min).sum::<usize>() > context.settings.batch_bytes_max {
             return Reply::OffsetCommit(commit_error(&request, ErrorCode::InvalidCommitOffsetSize));
         }
-        if !records.is_empty() && !self.groups.contains_key(request.group_id.as_str()) {
+        let group_id = request.group_id.as_str();
+        if !records.is_empty() && !self.groups.contains_key(group_id) && !self.consumer_groups.contains_key(group_id) {
             let id: std::sync::Arc<str> = request.group_id.into();
             self.groups.insert(id.clone(), Group::new(id, context.now.wall_ms));
         }
@@ -76,6 +77,9 @@ impl LiveGroups {
         request: &OffsetCommitRequest,
         is_transactional: bool,
     ) -> Result<(), ErrorCode> {
+        if let Some(group) = self.consumer_groups.get(request.group_id.as_str()) {
+            return group.check_commit(version, request, is_transactional);
+        }
         let not_found_from = if is_transactional { TXN_GROUP_ID_NOT_FOUND_FROM } else { GROUP_ID_NOT_FOUND_FROM };
         match self.groups.get(request.group_id.as_str()) {
             Some(group) => group.check_commit(request, is_transactional),

@@ -6,8 +6,9 @@ use protocol::messages::offset_delete_response::{OffsetDeleteResponsePartition, 
 use protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 
 use super::tombstone;
+use crate::consumer::ConsumerGroup;
 use crate::context::Context;
-use crate::group::{Group, Phase};
+use crate::group::Phase;
 use crate::{GroupCoordinatorState, LiveGroups, Record, Reply};
 
 impl GroupCoordinatorState {
@@ -18,33 +19,39 @@ impl GroupCoordinatorState {
         request: OffsetDeleteRequest,
         context: &mut Context,
     ) -> Reply {
-        let group = match live.groups.get(request.group_id.as_str()) {
-            _ if request.group_id.is_empty() => return deletion_error(ErrorCode::InvalidGroupId),
-            None => return deletion_error(ErrorCode::GroupIdNotFound),
-            Some(group) if group.phase != Phase::Empty && !group.is_consumer_group() => {
+        let group_id = request.group_id.as_str();
+        let (classic, consumer) = (live.groups.get(group_id), live.consumer_groups.get(group_id));
+        match (classic, consumer) {
+            _ if group_id.is_empty() => return deletion_error(ErrorCode::InvalidGroupId),
+            (None, None) => return deletion_error(ErrorCode::GroupIdNotFound),
+            (Some(group), _) if group.phase != Phase::Empty && !group.is_consumer_group() => {
                 return deletion_error(ErrorCode::NonEmptyGroup);
             }
-            Some(group) => group,
-        };
-        let topics = request.topics.into_iter().map(|topic| self.delete_topic(group, topic, context));
+            _ => {}
+        }
+        let topics = request.topics.into_iter().map(|topic| {
+            let is_read = classic.is_some_and(|group| group.is_subscribed_to(&topic.name))
+                || consumer.is_some_and(|group| group.is_subscribed_to(&topic.name));
+            self.delete_topic(group_id, topic, is_read, context)
+        });
         let topics = topics.collect();
         Reply::OffsetDelete(OffsetDeleteResponse { topics, ..OffsetDeleteResponse::default() })
     }
 
     fn delete_topic(
         &self,
-        group: &Group,
+        group_id: &str,
         topic: OffsetDeleteRequestTopic,
+        is_read: bool,
         context: &mut Context,
     ) -> OffsetDeleteResponseTopic {
-        let is_read = group.is_subscribed_to(&topic.name);
         let error = if is_read { ErrorCode::GroupSubscribedToTopic } else { ErrorCode::None };
         let mut partitions = Vec::new();
         for partition in topic.partitions {
             let partition_index = partition.partition_index;
-            let is_known = self.group(&group.id).is_some_and(|saved| saved.has_offset(&topic.name, partition_index));
+            let is_known = self.group(group_id).is_some_and(|saved| saved.has_offset(&topic.name, partition_index));
             if !is_read && is_known {
-                context.append(tombstone(&group.id, &topic.name, partition_index));
+                context.append(tombstone(group_id, &topic.name, partition_index));
             }
             partitions.push(OffsetDeleteResponsePartition { partition_index, error_code: error.code() });
         }
@@ -61,10 +68,12 @@ impl GroupCoordinatorState {
 
     /// Deletes an empty group with its offsets.
     pub(crate) fn delete_group(&self, live: &mut LiveGroups, group_id: String, context: &mut Context) -> Reply {
-        let error = match live.groups.get(group_id.as_str()) {
+        let is_empty = live.groups.get(group_id.as_str()).map(|group| group.phase == Phase::Empty);
+        let error = match is_empty.or_else(|| live.consumer_groups.get(group_id.as_str()).map(ConsumerGroup::is_empty))
+        {
             None => ErrorCode::GroupIdNotFound,
-            Some(group) if group.phase != Phase::Empty => ErrorCode::NonEmptyGroup,
-            Some(_) => {
+            Some(false) => ErrorCode::NonEmptyGroup,
+            Some(true) => {
                 if let Some(saved) = self.group(&group_id) {
                     let tombstones = saved.topics().into_iter().flat_map(|topic| saved.tombstones(&group_id, topic));
                     tombstones.for_each(|record| context.append(record));
@@ -80,6 +89,9 @@ impl GroupCoordinatorState {
 impl LiveGroups {
     /// Removes a group and appends its tombstone.
     pub(super) fn remove_group(&mut self, group_id: &str, context: &mut Context) {
+        if let Some(group) = self.consumer_groups.remove(group_id) {
+            return group.delete(context);
+        }
         self.groups.remove(group_id);
         context.append(Record::Group { group_id: group_id.to_owned(), value: None });
     }

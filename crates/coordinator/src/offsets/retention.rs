@@ -19,13 +19,15 @@ impl Group {
             _ => None,
         }
     }
+}
 
-    fn has_expired(&self, topic: &str, offset: &CommittedOffset, context: &Context) -> bool {
-        let Some(since_ms) = self.unused_since(topic, offset) else { return false };
-        match offset.expire_timestamp_ms {
-            Some(expire_ms) => context.now.wall_ms >= expire_ms,
-            None => context.now.wall_ms.saturating_sub(since_ms) >= context.settings.offsets_retention_ms,
-        }
+/// The start of the retention of an offset in a topic, as for [`Group::unused_since`].
+type UnusedSince<'a> = &'a dyn Fn(&str, &CommittedOffset) -> Option<i64>;
+
+fn has_expired(offset: &CommittedOffset, since_ms: i64, context: &Context) -> bool {
+    match offset.expire_timestamp_ms {
+        Some(expire_ms) => context.now.wall_ms >= expire_ms,
+        None => context.now.wall_ms.saturating_sub(since_ms) >= context.settings.offsets_retention_ms,
     }
 }
 
@@ -35,8 +37,21 @@ impl GroupCoordinatorState {
         let mut without_offsets = Vec::new();
         for (group_id, group) in &live.groups {
             // An aborted transaction can leave a group without stored state.
-            let is_empty = self.group(group_id).is_none_or(|saved| expire_group(group, saved, context));
+            let is_empty = self.group(group_id).is_none_or(|saved| {
+                expire_group(group_id, saved, &|topic, offset| group.unused_since(topic, offset), context)
+            });
             if is_empty && group.phase == Phase::Empty && group.pending_members.is_empty() {
+                without_offsets.push(group_id.clone());
+            }
+        }
+        for (group_id, group) in &live.consumer_groups {
+            // A consumer group does not store the time at which it became empty.
+            let unused_since = |topic: &str, offset: &CommittedOffset| {
+                (!group.is_subscribed_to(topic)).then_some(offset.commit_timestamp_ms)
+            };
+            if self.group(group_id).is_none_or(|saved| expire_group(group_id, saved, &unused_since, context))
+                && group.is_empty()
+            {
                 without_offsets.push(group_id.clone());
             }
         }
@@ -49,11 +64,12 @@ impl GroupCoordinatorState {
 
 /// Removes the expired offsets of a group. Returns whether none are left. Partitions with a pending offset stay, because the tombstone
 /// would delete that offset too.
-fn expire_group(group: &Group, saved: &SavedGroup, context: &mut Context) -> bool {
+fn expire_group(group_id: &str, saved: &SavedGroup, unused_since: UnusedSince, context: &mut Context) -> bool {
     let mut is_empty = saved.pending.is_empty();
     for (topic, partition, offset) in saved.offsets.iter() {
-        if group.has_expired(topic, offset, context) && !saved.is_pending(topic, partition) {
-            context.append(tombstone(&group.id, topic, partition));
+        let is_expired = unused_since(topic, offset).is_some_and(|since_ms| has_expired(offset, since_ms, context));
+        if is_expired && !saved.is_pending(topic, partition) {
+            context.append(tombstone(group_id, topic, partition));
         } else {
             is_empty = false;
         }

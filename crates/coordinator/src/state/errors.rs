@@ -9,9 +9,10 @@ use protocol::messages::{
     OffsetDeleteResponse, SyncGroupResponse,
 };
 
+use crate::consumer::describe_error;
 use crate::group::{join_error, sync_error};
 use crate::offsets::{commit_error, fetch_error};
-use crate::{Reply, Request};
+use crate::{Rejection, Reply, Request};
 
 /// From this version on, DescribeGroups returns an error for an unknown group. Older versions return the state Dead (KIP-1043).
 const DESCRIBE_UNKNOWN_FROM: i16 = 6;
@@ -51,6 +52,9 @@ pub(super) fn refusal(request: Request, error: ErrorCode) -> Reply {
         Request::LeaveGroup { .. } => {
             Reply::LeaveGroup(LeaveGroupResponse { error_code: error.code(), ..Default::default() })
         }
+        Request::ConsumerGroupHeartbeat { .. } => Reply::ConsumerGroupHeartbeat(Rejection::from(error).into(), None),
+        Request::DescribeConsumerGroup { group_id } => Reply::DescribeConsumerGroup(describe_error(group_id, error)),
+        Request::RegexResolved { .. } => Reply::RegexResolved,
         Request::OffsetCommit { request, .. } | Request::TxnOffsetCommit { request, .. } => {
             Reply::OffsetCommit(commit_error(&request, error))
         }
@@ -82,6 +86,13 @@ pub(super) fn failed(reply: Reply, error: ErrorCode) -> Reply {
         Reply::SyncGroup(_) => Reply::SyncGroup(SyncGroupResponse { error_code: code, ..SyncGroupResponse::default() }),
         Reply::Heartbeat(_) => Reply::Heartbeat(HeartbeatResponse { error_code: code, ..Default::default() }),
         Reply::LeaveGroup(_) => Reply::LeaveGroup(LeaveGroupResponse { error_code: code, ..Default::default() }),
+        Reply::ConsumerGroupHeartbeat(_, regex) => {
+            Reply::ConsumerGroupHeartbeat(Rejection::from(of_append(error)).into(), regex)
+        }
+        Reply::DescribeConsumerGroup(reply) => {
+            Reply::DescribeConsumerGroup(describe_error(reply.group_id, of_append(error)))
+        }
+        Reply::RegexResolved => Reply::RegexResolved,
         Reply::OffsetCommit(reply) => Reply::OffsetCommit(failed_commit(reply, of_offset_append(error).code())),
         Reply::OffsetFetch(reply) => Reply::OffsetFetch(OffsetFetchResponseGroup { error_code: code, ..reply }),
         Reply::OffsetDelete(_) => Reply::OffsetDelete(OffsetDeleteResponse { error_code: code, ..Default::default() }),
@@ -114,11 +125,11 @@ fn failed_commit(mut reply: OffsetCommitResponse, code: i16) -> OffsetCommitResp
     reply
 }
 
-pub(super) fn no_such_group(version: i16, group_id: String) -> DescribedGroup {
+pub(super) fn no_classic_group(version: i16, group_id: String, problem: &str) -> DescribedGroup {
     let is_error = version >= DESCRIBE_UNKNOWN_FROM;
     DescribedGroup {
         error_code: if is_error { ErrorCode::GroupIdNotFound.code() } else { 0 },
-        error_message: is_error.then(|| format!("Group {group_id} not found.")),
+        error_message: is_error.then(|| format!("Group {group_id} {problem}.")),
         group_state: "Dead".to_owned(),
         group_id,
         ..DescribedGroup::default()

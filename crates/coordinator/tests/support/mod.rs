@@ -4,10 +4,12 @@
 pub mod requests;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use bytes::Bytes;
-use coordinator::{Coordinator, GroupCoordinatorState, Loader, Record, Reply, Request, Settings};
+use coordinator::{Coordinator, GroupCoordinatorState, Loader, Notice, Record, Reply, Request, Settings};
 use engine::{Effect, Now, Token};
+use metadata::Image;
 use protocol::ErrorCode;
 use protocol::compression::Compression;
 use protocol::records::BatchBuilder;
@@ -29,6 +31,8 @@ pub struct TestCoordinator {
     last_token: u64,
     replies: BTreeMap<Token, Reply>,
     pub reloads: usize,
+    pub image: Arc<Image>,
+    pub notices: Vec<Notice>,
     /// The last "random" number.
     pub last_random: u128,
 }
@@ -46,6 +50,8 @@ impl TestCoordinator {
             last_token: 0,
             replies: BTreeMap::new(),
             reloads: 0,
+            image: Arc::default(),
+            notices: Vec::new(),
             last_random: 0,
         };
         group.load(0);
@@ -161,6 +167,7 @@ impl TestCoordinator {
     }
 
     fn load(&mut self, high_watermark: usize) {
+        self.coordinator.configure(|state| state.set_image(self.image.clone(), true));
         let mut loader = Loader::new();
         for (key, value) in &self.log {
             let batch = BatchBuilder::new(0, Compression::None);
@@ -180,6 +187,7 @@ impl TestCoordinator {
                 Effect::Reply { token, reply } => {
                     assert!(self.replies.insert(token, reply).is_none(), "two replies to one request");
                 }
+                Effect::Send(notice) => self.notices.push(notice),
                 Effect::SetTimer { at_ms } => self.timer_at_ms = Some(at_ms),
                 Effect::CancelTimer => self.timer_at_ms = None,
                 Effect::Reload => {

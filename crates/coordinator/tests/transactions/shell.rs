@@ -1,7 +1,6 @@
 //! Runs a coordinator of either kind on a toy log.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::fmt::Debug;
 
 use bytes::Bytes;
@@ -31,7 +30,7 @@ impl State for GroupCoordinatorState {
         coordinator::to_batches(records, now_ms, self.settings()).unwrap()
     }
 
-    fn send(_: Infallible, _: &Log, _: &mut Vec<Packet>) {}
+    fn send(_: coordinator::Notice, _: &Log, _: &mut Vec<Packet>) {}
 }
 
 impl State for TransactionCoordinatorState {

@@ -16,10 +16,9 @@ use crate::network::Started;
 
 impl Handle for DescribeGroupsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        let (version, with_operations) = (call.version, self.include_authorized_operations);
-        let (groups, access) = (self.groups.into_iter(), call.access(broker));
+        let (groups, access) = (self.groups.iter().cloned(), call.access(broker));
         let described: Vec<_> =
-            groups.map(|group_id| describe(broker, &access, version, group_id, with_operations)).collect();
+            groups.map(|group_id| describe(broker, &access, call.version, &self, group_id)).collect();
         call.settling(
             async move { DescribeGroupsResponse { groups: join_many(described).await, ..Default::default() } },
         )
@@ -31,23 +30,28 @@ fn describe(
     broker: &Broker,
     access: &Access,
     version: i16,
+    request: &DescribeGroupsRequest,
     group_id: String,
-    with_operations: bool,
 ) -> impl Future<Output = DescribedGroup> + use<> {
     let checked = access.check(checks::describe_groups::GROUP, &group_id);
     let reply = checked.map(|()| broker.groups.request(Request::DescribeGroup { version, group_id: group_id.clone() }));
-    let access = access.clone();
+    let rebalance = request.include_last_rebalance.then(|| broker.groups.last_rebalance(&group_id)).flatten();
+    let (access, with_operations) = (access.clone(), request.include_authorized_operations);
     async move {
         match async { reply?.await }.await {
-            Ok(Reply::DescribeGroup(group)) => DescribedGroup {
-                authorized_operations: operations::if_requested(
-                    with_operations && group.error_code == 0,
-                    &access,
-                    ResourceType::Group,
-                    &group_id,
-                ),
-                ..group
-            },
+            Ok(Reply::DescribeGroup(group)) if group.error_code != 0 => group,
+            Ok(Reply::DescribeGroup(group)) => {
+                let (rebalance_cause, rebalance_description, rebalance_time_ms) = rebalance.unwrap_or_default();
+                let authorized_operations =
+                    operations::if_requested(with_operations, &access, ResourceType::Group, &group_id);
+                DescribedGroup {
+                    authorized_operations,
+                    rebalance_cause,
+                    rebalance_description,
+                    rebalance_time_ms,
+                    ..group
+                }
+            }
             other => DescribedGroup { group_id, error_code: error_code_of(&other), ..Default::default() },
         }
     }

@@ -66,7 +66,6 @@ macro_rules! check {
 // These APIs need no ACL.
 unguarded! {
     ApiVersionsRequest,
-    ConsumerGroupHeartbeatRequest,
     ExpireDelegationTokenRequest,
     GetTelemetrySubscriptionsRequest,
     PushTelemetryRequest,
@@ -78,6 +77,7 @@ unguarded! {
 // The handlers of these APIs check each item.
 unguarded! {
     AlterConfigsRequest,
+    ConsumerGroupDescribeRequest,
     CreateDelegationTokenRequest,
     CreatePartitionsRequest,
     CreateTopicsRequest,

@@ -15,12 +15,7 @@ use crate::{Broker, changes};
 
 impl Handle for JoinGroupRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        let caller = Caller {
-            client_id: call.client_id.to_string(),
-            client_host: client_host(call.peer.address.ip()),
-            client_software: call.peer.software.get().map(|known| format!("{} {}", known.name, known.version).into()),
-            random: draw(&*broker.host.random),
-        };
+        let caller = call.caller(broker);
         if let Some(reason) = self.reason.as_deref() {
             tracing::debug!(group = self.group_id, member = self.member_id, reason, "a member joins a group");
         }
@@ -44,6 +39,18 @@ impl Handle for JoinGroupRequest {
                 },
             }
         })
+    }
+}
+
+impl Call {
+    /// Returns the client as a group coordinator sees it.
+    pub(super) fn caller(&self, broker: &Broker) -> Caller {
+        Caller {
+            client_id: self.client_id.to_string(),
+            client_host: client_host(self.peer.address.ip()),
+            client_software: self.peer.software.get().map(|known| format!("{} {}", known.name, known.version).into()),
+            random: draw(&*broker.host.random),
+        }
     }
 }
 

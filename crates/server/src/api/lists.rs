@@ -84,6 +84,16 @@ impl Listing for m::DescribeGroupsRequest {
     }
 }
 
+impl Listing for m::ConsumerGroupDescribeRequest {
+    fn entries(&self) -> usize {
+        self.group_ids.len()
+    }
+
+    fn repetitions(&self) -> usize {
+        repetitions(self.group_ids.iter())
+    }
+}
+
 impl Listing for m::OffsetFetchRequest {
     fn entries(&self) -> usize {
         self.groups.len()

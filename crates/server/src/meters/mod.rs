@@ -18,6 +18,7 @@ pub(crate) use partition::{PartitionCounts, PartitionMeter};
 pub(crate) use readers::{PartitionReading, Reader, Readers, SliceReads, SourcesReading};
 pub(crate) use refusals::Refusals;
 
+use crate::groups::RebalanceCounts;
 use api::ApiMeters;
 
 /// The counters of a broker, except those of its partitions.
@@ -38,12 +39,14 @@ pub(crate) struct Meters {
     pub(crate) rejected_markers: LogLimiter,
     /// Limits how often the broker logs timeouts and other incidents of transactions.
     pub(crate) transaction_incidents: LogLimiter,
-    /// Limits how often the broker logs that it rejects members of groups with the new protocol.
+    /// Limits how often the broker logs that it rejects members of groups with a disabled protocol.
     pub(crate) rejected_protocols: LogLimiter,
     /// Limits how often the broker logs that consumer groups wait.
     pub(crate) waiting_groups: LogLimiter,
     /// Limits how often the broker logs that it cannot create a topic automatically.
     pub(crate) uncreated_topics: LogLimiter,
+    /// The rebalances of groups by their causes.
+    pub(crate) rebalances: RebalanceCounts,
     /// The number of slow requests.
     pub(crate) slow_requests: AtomicU64,
 }
@@ -64,6 +67,7 @@ impl Meters {
             rejected_protocols: LogLimiter::each_minute(),
             waiting_groups: LogLimiter::each_minute(),
             uncreated_topics: LogLimiter::each_minute(),
+            rebalances: RebalanceCounts::default(),
             slow_requests: AtomicU64::new(0),
         }
     }

@@ -1,6 +1,6 @@
-//! Metrics of groups: their number by state, and the lag of each in records and in seconds.
+//! Metrics of groups: their number by state, their rebalances by cause, and the lag of each in records and in seconds.
 
-use coordinator::{Reply, Request};
+use coordinator::{Cause, GroupType, Reply, Request};
 use futures::future::join_all;
 use host::HashMap;
 use protocol::messages::ListGroupsRequest;
@@ -24,9 +24,13 @@ const STATES: [(&str, &str); 5] = [
     ("kafka_coordinator_group_groupmetadatamanager_numgroupsdead", "Dead"),
 ];
 
+const CONSUMER_STATES: [&str; 5] = ["Empty", "Assigning", "Reconciling", "Stable", "Dead"];
+const TYPES: [GroupType; 2] = [GroupType::Classic, GroupType::Consumer];
+
 /// A group with its committed offsets.
 pub(crate) struct GroupOffsets {
     pub(crate) id: String,
+    pub(crate) group_type: String,
     pub(crate) state: String,
     /// The topic, partition and offset.
     pub(crate) committed: Vec<(String, i32, i64)>,
@@ -42,7 +46,12 @@ pub(crate) async fn groups_of(broker: &Broker) -> Vec<GroupOffsets> {
         let Ok(Reply::ListGroups(listed)) = reply else { continue };
         for group in listed.groups {
             let committed = committed_by(broker, &group.group_id).await;
-            groups.push(GroupOffsets { id: group.group_id, state: group.group_state, committed });
+            groups.push(GroupOffsets {
+                id: group.group_id,
+                group_type: group.group_type,
+                state: group.group_state,
+                committed,
+            });
         }
     }
     groups
@@ -118,8 +127,37 @@ pub(super) fn of_groups(
         let count = groups.iter().filter(|group| group.state == state).count();
         families.push(Family::gauge(name, "Groups in this state").with(Vec::new(), Value::whole(count)));
     }
+    families.extend([of_types(groups), of_consumer_states(groups), of_rebalances(broker)]);
     families.extend(lags(broker, groups, ends, next_records, now_ms));
     families
+}
+
+fn of_types(groups: &[GroupOffsets]) -> Family {
+    let mut family = Family::gauge("kafka_server_group_coordinator_metrics_group_count", "Groups with this protocol");
+    for name in TYPES.map(GroupType::name) {
+        let count = groups.iter().filter(|group| group.group_type == name).count();
+        family.add(vec![("protocol", name.to_owned())], Value::whole(count));
+    }
+    family
+}
+
+fn of_consumer_states(groups: &[GroupOffsets]) -> Family {
+    let name = "kafka_server_group_coordinator_metrics_consumer_group_count";
+    let mut family = Family::gauge(name, "Groups with the consumer protocol in this state");
+    for state in CONSUMER_STATES {
+        let is_counted = |group: &&GroupOffsets| group.group_type == GroupType::Consumer.name() && group.state == state;
+        family.add(vec![("state", state.to_lowercase())], Value::whole(groups.iter().filter(is_counted).count()));
+    }
+    family
+}
+
+fn of_rebalances(broker: &Broker) -> Family {
+    let mut family = Family::counter("yeoul_group_rebalances", "Rebalances that groups have started, by cause");
+    for (group_type, cause) in TYPES.into_iter().flat_map(|group_type| Cause::ALL.map(|cause| (group_type, cause))) {
+        let labels = vec![("protocol", group_type.name().to_owned()), ("cause", cause.name().to_owned())];
+        family.add(labels, Value::Counter(broker.meters.rebalances.of(group_type, cause)));
+    }
+    family
 }
 
 fn lags(

@@ -155,6 +155,7 @@ impl Assembly<'_> {
                 config.transaction_topic.partitions,
             )),
             hanging_transactions: Default::default(),
+            regex_resolver: groups::RegexResolver::default(),
             pattern_turn: Default::default(),
             controller_channel: Default::default(),
             broker_channel: Default::default(),

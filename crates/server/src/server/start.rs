@@ -189,6 +189,7 @@ impl Server {
         producer_expiry::start(&broker);
         fetch_session_expiry::start(&broker);
         replication::start(&broker);
+        crate::groups::start(&broker);
         transactions::start(&broker);
         self.listen(listeners, 0, Arc::clone(&broker.meters.at_work));
         // Compaction needs the topic configurations, which are known only now.

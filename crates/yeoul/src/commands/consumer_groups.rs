@@ -136,6 +136,11 @@ async fn describe(
         if !lines.is_empty() {
             writeln!(out, "\n{}", lines.join("\n"))?;
         }
+        // Standard output stays equal to that of Kafka's tool.
+        if let Some(rebalance) = group.last_rebalance.as_ref().filter(|_| options.view == View::State) {
+            out.flush()?;
+            say(format_args!("\n{}", describe::rebalance_message(rebalance)));
+        }
     }
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::{CommittedOffset, DescribedGroup, DescribedMember, TopicPartition};
+use client::{CommittedOffset, DescribedGroup, DescribedMember, LastRebalance, TopicPartition};
 use serde_json::{Value, json};
 
 use crate::commands::columns::{DEFAULT_WIDTH, MISSING, line, or_missing, width};
@@ -290,6 +290,12 @@ pub fn state_table(group: &DescribedGroup, verbose: bool) -> Vec<String> {
     ]
 }
 
+/// Explains why a group last rebalanced.
+pub fn rebalance_message(LastRebalance { cause, description, time_ms }: &LastRebalance) -> String {
+    let time = chrono::DateTime::from_timestamp_millis(*time_ms).unwrap_or_default().format("%Y-%m-%dT%H:%M:%SZ");
+    format!("Last rebalance at {time} ({cause}): {description}.")
+}
+
 /// Returns the state as JSON.
 pub fn state_json(group: &DescribedGroup) -> Value {
     json!({
@@ -300,6 +306,9 @@ pub fn state_json(group: &DescribedGroup) -> Value {
         "groupEpoch": group.epochs.map(|(epoch, _)| epoch),
         "targetAssignmentEpoch": group.epochs.map(|(_, target)| target),
         "members": group.members.len(),
+        "lastRebalance": group.last_rebalance.as_ref().map(|rebalance| {
+            json!({"cause": rebalance.cause, "description": rebalance.description, "timestamp": rebalance.time_ms})
+        }),
     })
 }
 
@@ -331,6 +340,7 @@ mod tests {
             assignor: String::new(),
             coordinator: Coordinator { node_id: 1, address: "h:9092".to_owned() },
             epochs: None,
+            last_rebalance: None,
             members,
         }
     }

@@ -1,16 +1,26 @@
 //! The group coordinators of this broker.
 
+mod notices;
+mod resolver;
+
+use std::sync::Arc;
+
 use bytes::Bytes;
 use config::BrokerConfig;
 use coordinator::transactions::Producer;
 use coordinator::{GroupCoordinatorState, Record, Reply, Request, Settings};
 use futures::FutureExt;
+use metadata::{Delta, Image};
 use protocol::compression::Compression;
 use protocol::messages::ListGroupsResponse;
 use protocol::messages::write_txn_markers_request::WritableTxnMarker;
 use protocol::records::{EndTxn, end_txn_marker};
 use protocol::{EncodeError, ErrorCode};
 
+pub(crate) use notices::{RebalanceCounts, start};
+pub(crate) use resolver::{RegexResolver, resolve};
+
+use crate::Broker;
 use crate::coordinators::{CoordinatorState, Coordinators, PartitionLog, error_code_of};
 use crate::internal_topics::CONSUMER_OFFSETS;
 
@@ -21,6 +31,19 @@ impl Groups {
     /// Removes the committed offsets of deleted topics, also from partitions that are still being loaded. Does not wait for it.
     pub fn topics_deleted(&self, topics: &[String]) {
         self.announce(&Request::TopicsDeleted { topics: topics.to_vec() });
+    }
+
+    /// Replaces the metadata image. `delta` leads from `before` to `image`; `None` if it is unknown.
+    pub(crate) fn set_image(&self, before: &Image, image: &Image, delta: Option<&Delta>) {
+        let affects_subscriptions = delta.is_none_or(|delta| affects_subscriptions(before, image, delta));
+        let image = Arc::new(image.clone());
+        self.configure(|state| state.set_image(Arc::clone(&image), affects_subscriptions));
+    }
+
+    /// Returns the cause, the description and the time of a group's last rebalance, if this broker has started it.
+    pub(crate) fn last_rebalance(&self, group_id: &str) -> Option<(String, String, i64)> {
+        let rebalance = self.peek(self.partition_of(group_id)?, |_, live| live.last_rebalance(group_id).cloned())??;
+        Some((rebalance.cause.name().to_owned(), rebalance.to_string(), rebalance.at_ms))
     }
 
     /// Ends a transaction in a partition now. The future returns the error for WriteTxnMarkers after the marker is committed.
@@ -79,6 +102,25 @@ impl CoordinatorState for GroupCoordinatorState {
     }
 }
 
+/// Checks that consumers may use the protocol of KIP-848. The error says how to enable it.
+pub(crate) fn check_consumer_protocol(broker: &Broker) -> Result<(), &'static str> {
+    if !broker.config().consumer_groups.accepts_consumer_protocol {
+        Err("add consumer to group.coordinator.rebalance.protocols of the brokers")
+    } else if broker.published().image.features.level("group.version") < 1 {
+        Err("run `yeoul features upgrade --feature group.version=1`")
+    } else {
+        Ok(())
+    }
+}
+
+/// Most changes of partitions concern their leaders and replicas. ACLs decide which topics a regular expression finds.
+fn affects_subscriptions(before: &Image, image: &Image, delta: &Delta) -> bool {
+    let size = |image: &Image, id| image.topics.by_id(id).map(|topic| topic.partition_count());
+    delta.security_changed
+        || !delta.deleted_topics.is_empty()
+        || delta.changed_partitions.keys().any(|id| size(before, *id) != size(image, *id))
+}
+
 /// Returns the state of an empty partition.
 pub(crate) fn empty_state(broker: &BrokerConfig) -> GroupCoordinatorState {
     GroupCoordinatorState::new(settings(broker))
@@ -96,6 +138,7 @@ fn settings(broker: &BrokerConfig) -> Settings {
         offsets_retention_check_interval_ms: groups.offsets_retention_check_interval_ms,
         compression: codec(broker.offsets_topic.compression_id),
         commit_timeout_ms: broker.offsets_topic.commit_timeout_ms,
+        consumer: broker.consumer_groups.clone(),
         ..Settings::default()
     }
 }

@@ -1,0 +1,236 @@
+//! ConsumerGroupHeartbeat: a member joins, stays or leaves.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use protocol::messages::consumer_group_heartbeat_response::{Assignment as AssignmentMessage, TopicPartitions};
+use protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
+use protocol::{ErrorCode, Uuid};
+
+use super::members::{check_size, new_member, subscription_is_too_large};
+use super::reconcile::Assignment;
+use super::record::{Member, Partition, Partitions, by_topic, of_topic, sorted};
+use super::{ConsumerGroup, JOIN_EPOCH, Rejection, STATIC_LEAVE_EPOCH, is_classic};
+use crate::context::Context;
+use crate::{Caller, Cause, LiveGroups, Reply};
+
+/// The heartbeat interval while a group reconciles. librdkafka also uses it as request timeout, so it must exceed the time of a commit.
+const RECONCILING_INTERVAL_MS: i64 = 250;
+/// While a group makes no progress, the interval grows to this fraction of the waiting time.
+const BACKOFF_DIVISOR: i64 = 8;
+
+impl LiveGroups {
+    /// Handles a heartbeat that has passed [`validate_heartbeat`](super::validate_heartbeat).
+    pub(crate) fn consumer_heartbeat(
+        &mut self,
+        caller: &Caller,
+        mut request: ConsumerGroupHeartbeatRequest,
+        context: &mut Context,
+    ) -> Reply {
+        if request.member_id.is_empty() && request.member_epoch == JOIN_EPOCH {
+            request.member_id = Uuid::from_random(caller.random.to_be_bytes()).to_string();
+        }
+        // The coordinator must not sort and copy a list that no record can hold.
+        let names = request.subscribed_topic_names.iter().flatten();
+        if names.map(|name| name.len() + 1).sum::<usize>() > context.settings.batch_bytes_max {
+            return Reply::ConsumerGroupHeartbeat(subscription_is_too_large().into(), None);
+        }
+        request.subscribed_topic_names = request.subscribed_topic_names.map(sorted);
+        let reply = match request.member_epoch {
+            JOIN_EPOCH => self.join_consumer_group(caller, &request, context),
+            ..JOIN_EPOCH => self.leave_consumer_group(request, context),
+            _ => self
+                .consumer_group(&request.group_id, "Consumer group")
+                .and_then(|group| group.heartbeat(caller, &request, context)),
+        };
+        reply.unwrap_or_else(|rejection| Reply::ConsumerGroupHeartbeat(rejection.into(), None))
+    }
+
+    /// Finds a group. Kafka's messages call an unknown group by different nouns.
+    fn consumer_group(&mut self, group_id: &str, noun: &str) -> Result<&mut ConsumerGroup, Rejection> {
+        if self.consumer_groups.contains_key(group_id) {
+            return self.consumer_groups.get_mut(group_id).ok_or_else(|| ErrorCode::GroupIdNotFound.into());
+        }
+        Err(self.no_consumer_group(group_id, noun))
+    }
+
+    pub(super) fn no_consumer_group(&self, group_id: &str, noun: &str) -> Rejection {
+        let message = match self.groups.contains_key(group_id) {
+            true => format!("Group {group_id} is not a consumer group."),
+            false => format!("{noun} {group_id} not found."),
+        };
+        Rejection::new(ErrorCode::GroupIdNotFound, message)
+    }
+
+    fn join_consumer_group(
+        &mut self,
+        caller: &Caller,
+        request: &ConsumerGroupHeartbeatRequest,
+        context: &mut Context,
+    ) -> Result<Reply, Rejection> {
+        if !self.consumer_groups.contains_key(request.group_id.as_str()) {
+            // A member that the group would reject must not create or convert it.
+            let (group_id, member) =
+                (request.group_id.as_str().into(), updated(&new_member(), caller, request).into_owned());
+            check_size(&group_id, &request.member_id.as_str().into(), &Arc::new(member), context)?;
+            self.create_consumer_group(group_id, request.instance_id.as_deref(), context)?;
+        }
+        self.consumer_group(&request.group_id, "Consumer group")?.heartbeat(caller, request, context)
+    }
+
+    fn leave_consumer_group(
+        &mut self,
+        request: ConsumerGroupHeartbeatRequest,
+        context: &mut Context,
+    ) -> Result<Reply, Rejection> {
+        let group = self.consumer_group(&request.group_id, "Group")?;
+        let (id, _) = group.find(&request.member_id, request.instance_id.as_deref())?;
+        if request.member_epoch == STATIC_LEAVE_EPOCH {
+            group.suspend(&id, context);
+        } else {
+            let rebalance = group.caused_by(Cause::MemberLeft, &id);
+            self.remove_consumers(&request.group_id, &[id].into(), rebalance, context);
+        }
+        let (member_id, member_epoch) = (Some(request.member_id), request.member_epoch);
+        let response = ConsumerGroupHeartbeatResponse { member_id, member_epoch, ..Default::default() };
+        Ok(Reply::ConsumerGroupHeartbeat(response, None))
+    }
+}
+
+impl ConsumerGroup {
+    fn heartbeat(
+        &mut self,
+        caller: &Caller,
+        request: &ConsumerGroupHeartbeatRequest,
+        context: &mut Context,
+    ) -> Result<Reply, Rejection> {
+        let (id, known) = self.identify(request, context)?;
+        // Only held partitions matter. The filter also limits the memory for a long list.
+        let is_held = |partition: &Partition| self.index.holders.of(partition) > 0;
+        let owned: Option<Partitions> = owned(request).map(|partitions| partitions.filter(is_held).collect());
+        let member = match updated(&known, caller, request) {
+            Cow::Borrowed(_) => known.clone(),
+            Cow::Owned(member) => Arc::new(member),
+        };
+        // A member with the previous epoch has missed a response, which may have contained its partitions.
+        let is_behind = request.member_epoch != self.assignment(&id).epoch;
+        let is_resubscribed = self.admit(&id, &member, context)?;
+        self.update_target(context);
+        let has_new_partitions = self.reconcile(&id, owned.as_ref(), is_resubscribed, context);
+        self.renew_session(&id, context);
+        if request.member_epoch == JOIN_EPOCH {
+            self.note_arrival(&id, caller, context);
+        }
+
+        let regex = self.start_resolution(&member, context);
+        let assignment = self.assignment(&id);
+        let has_news = has_new_partitions || assignment.epoch != request.member_epoch;
+        let response = ConsumerGroupHeartbeatResponse {
+            member_id: Some(id.to_string()),
+            member_epoch: assignment.epoch,
+            heartbeat_interval_ms: self.heartbeat_interval_ms(has_news || regex.is_some(), context),
+            assignment: (has_new_partitions || is_behind || is_full(request)).then(|| to_message(assignment)),
+            ..Default::default()
+        };
+        Ok(Reply::ConsumerGroupHeartbeat(response, regex))
+    }
+
+    /// Returns the sender's id, and the member that the request updates.
+    fn identify(
+        &self,
+        request: &ConsumerGroupHeartbeatRequest,
+        context: &Context,
+    ) -> Result<(Arc<str>, Arc<Member>), Rejection> {
+        let (member_id, instance_id) = (request.member_id.as_str(), request.instance_id.as_deref());
+        self.check_capacity(member_id, instance_id, context)?;
+        if request.member_epoch != JOIN_EPOCH {
+            let (id, member) = self.find(member_id, instance_id)?;
+            return check_epoch(self.assignment(&id), request).map(|()| (id, member));
+        }
+        let (known_id, member) = self.predecessor(member_id, instance_id);
+        // A classic member cannot announce that it will return (KAFKA-17228).
+        if *known_id != *member_id && !is_classic(&member) && self.assignment(&known_id).epoch != STATIC_LEAVE_EPOCH {
+            let message = format!(
+                "Static member {member_id} with instance id {} cannot join the group because the instance id is owned by \
+                 {known_id} member.",
+                instance_id.unwrap_or_default()
+            );
+            return Err(Rejection::new(ErrorCode::UnreleasedInstanceId, message));
+        }
+        Ok((member_id.into(), member))
+    }
+
+    /// Members learn of changes only from responses, so a short interval speeds up each step of a rebalance.
+    fn heartbeat_interval_ms(&self, has_news: bool, context: &Context) -> i32 {
+        let configured = context.catalog.group_config(&self.id, "consumer.heartbeat.interval.ms");
+        let configured_ms = configured.unwrap_or(context.settings.consumer.heartbeat_interval_ms);
+        if !has_news && self.is_stable() && !self.has_unresolved_regex() {
+            return configured_ms;
+        }
+        let waited_ms = if has_news { 0 } else { context.now.uptime_ms - self.written_at_ms };
+        let interval_ms = RECONCILING_INTERVAL_MS.max(waited_ms / BACKOFF_DIVISOR);
+        i32::try_from(interval_ms).map_or(configured_ms, |interval_ms| interval_ms.min(configured_ms))
+    }
+}
+
+/// The partitions that the member reports, if the request contains the list.
+fn owned(request: &ConsumerGroupHeartbeatRequest) -> Option<impl Iterator<Item = Partition>> {
+    Some(request.topic_partitions.as_ref()?.iter().flat_map(|topic| of_topic(topic.topic_id, &topic.partitions)))
+}
+
+/// Accepts the previous epoch too if the member owns only assigned partitions: then it has missed a response.
+fn check_epoch(assignment: &Assignment, request: &ConsumerGroupHeartbeatRequest) -> Result<(), Rejection> {
+    let is_assigned = |partition| assignment.assigned.contains_key(&partition);
+    let (epoch, is_behind) = (request.member_epoch, request.member_epoch < assignment.epoch);
+    if epoch == assignment.epoch
+        || (is_behind
+            && epoch == assignment.previous_epoch
+            && owned(request).is_some_and(|mut owned| owned.all(is_assigned)))
+    {
+        return Ok(());
+    }
+    let message = format!(
+        "The consumer group member has a {} member epoch ({epoch}) than the one known by the group coordinator ({}). The member \
+         must abandon all its partitions and rejoin.",
+        if is_behind { "smaller" } else { "greater" },
+        assignment.epoch
+    );
+    Err(Rejection::new(ErrorCode::FencedMemberEpoch, message))
+}
+
+/// Clients send all fields when they join, and after an error.
+fn is_full(request: &ConsumerGroupHeartbeatRequest) -> bool {
+    request.rebalance_timeout_ms != -1
+        && (request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some())
+        && request.topic_partitions.is_some()
+}
+
+/// Applies the fields that a request contains. Most heartbeats change nothing, and copy nothing.
+fn updated<'a>(member: &'a Member, caller: &Caller, request: &ConsumerGroupHeartbeatRequest) -> Cow<'a, Member> {
+    let mut updated = Cow::Borrowed(member);
+    macro_rules! update {
+        ($field:ident, $value:expr) => {
+            if let Some(value) = $value.filter(|value| **value != member.$field) {
+                updated.to_mut().$field.clone_from(value);
+            }
+        };
+    }
+    let given = |field| Some(field).filter(|field: &&Option<String>| field.is_some());
+    update!(instance_id, given(&request.instance_id));
+    update!(rack_id, given(&request.rack_id));
+    update!(server_assignor, given(&request.server_assignor));
+    update!(subscribed_topic_regex, given(&request.subscribed_topic_regex));
+    update!(subscribed_topic_names, request.subscribed_topic_names.as_ref());
+    update!(rebalance_timeout_ms, Some(&request.rebalance_timeout_ms).filter(|timeout_ms| **timeout_ms != -1));
+    update!(client_id, Some(&caller.client_id));
+    update!(client_host, Some(&caller.client_host));
+    update!(classic_member_metadata, Some(&None));
+    updated
+}
+
+fn to_message(assignment: &Assignment) -> AssignmentMessage {
+    let topics = by_topic(assignment.assigned.keys().copied()).into_iter();
+    AssignmentMessage {
+        topic_partitions: topics.map(|(topic_id, partitions)| TopicPartitions { topic_id, partitions }).collect(),
+    }
+}

@@ -1,0 +1,177 @@
+//! A consumer group (KIP-848): the coordinator assigns the partitions, and each member reconciles on its own.
+//!
+//! ```text
+//!          member joins            assignor runs              all members have their targets
+//!   Empty ─────────────> Assigning ────────────> Reconciling ───────────────────────────────> Stable
+//!                            ^                        │                                          │
+//!                            └────────────────────────┴──────────────────────────────────────────┘
+//!                                  members, subscriptions or topics change: next group epoch
+//! ```
+
+mod assignor;
+mod classic;
+mod conversion;
+mod describe;
+mod heartbeat;
+mod index;
+mod members;
+mod offsets;
+mod reconcile;
+mod record;
+mod regex;
+mod resolution;
+mod session;
+mod target;
+mod validation;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use protocol::ErrorCode;
+
+pub(crate) use describe::describe_error;
+pub use record::ConsumerRecord;
+pub(crate) use record::SavedConsumerGroup;
+pub use regex::TopicRegex;
+pub use validation::{Rejection, validate_heartbeat};
+
+use self::index::{Index, Sign};
+use self::reconcile::{Assignment, UNASSIGNED};
+use self::record::Member;
+use self::resolution::Resolution;
+use self::session::Session;
+use crate::context::Context;
+use crate::{Rebalance, Record};
+
+/// A heartbeat with this epoch joins the group.
+const JOIN_EPOCH: i32 = 0;
+/// A static member that leaves with this epoch keeps its partitions until its session ends.
+const STATIC_LEAVE_EPOCH: i32 = -2;
+
+/// A consumer group in the memory of its coordinator.
+#[derive(Debug)]
+pub(crate) struct ConsumerGroup {
+    pub id: Arc<str>,
+    /// The stored state, with the records of the current decision. Only [`ConsumerGroup::write`] changes it.
+    saved: SavedConsumerGroup,
+    index: Index,
+    sessions: BTreeMap<Arc<str>, Session>,
+    resolutions: BTreeMap<Arc<str>, Resolution>,
+    /// The version of the catalog for which the stored metadata hash is correct.
+    hashed_version: Option<u64>,
+    /// The uptime of the last new group epoch.
+    epoch_at_ms: i64,
+    /// The uptime of the last record.
+    written_at_ms: i64,
+    /// A group epoch whose target assignment is too large for the log.
+    oversized_epoch: Option<i32>,
+    /// The rebalance of a classic group that a conversion has interrupted. The next group epoch completes it.
+    interrupted_rebalance: Option<Rebalance>,
+    /// The start of the current state, in milliseconds since 1970. The log does not store it.
+    state_since_ms: Option<i64>,
+    pub last_rebalance: Option<Rebalance>,
+}
+
+impl ConsumerGroup {
+    fn new(id: Arc<str>, context: &Context) -> ConsumerGroup {
+        ConsumerGroup {
+            id,
+            saved: SavedConsumerGroup::default(),
+            index: Index::default(),
+            sessions: BTreeMap::new(),
+            resolutions: BTreeMap::new(),
+            hashed_version: None,
+            epoch_at_ms: context.now.uptime_ms,
+            written_at_ms: context.now.uptime_ms,
+            oversized_epoch: None,
+            interrupted_rebalance: None,
+            state_since_ms: None,
+            last_rebalance: None,
+        }
+    }
+
+    /// Restores a group from its records, and starts the sessions of its members.
+    pub fn load(id: Arc<str>, saved: &SavedConsumerGroup, context: &mut Context) -> ConsumerGroup {
+        let mut group =
+            ConsumerGroup { saved: saved.clone(), index: Index::of(saved), ..ConsumerGroup::new(id, context) };
+        // A crash can cut a decision that needs several batches. Partitions without a member would stay blocked.
+        for id in saved.assignments.keys().chain(saved.targets.keys()).filter(|id| !saved.members.contains_key(*id)) {
+            group.write_member_tombstones(id, context);
+        }
+        group.start_sessions(context);
+        group
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.saved.members.is_empty()
+    }
+
+    pub fn is_subscribed_to(&self, topic: &str) -> bool {
+        self.index.topics.of(topic) > 0
+    }
+
+    /// Appends the records that delete the group.
+    pub fn delete(self, context: &mut Context) {
+        self.saved.tombstones().for_each(|record| context.append(Record::Consumer(self.id.clone(), record)));
+        self.sessions.keys().for_each(|id| context.cancel_timer(self.session_timer(id)));
+    }
+
+    /// Whether the group equals its stored state, its sums are correct, and each partition has a single holder.
+    pub fn is_consistent_with(&self, saved: Option<&SavedConsumerGroup>) -> bool {
+        saved == Some(&self.saved)
+            && self.index == Index::of(&self.saved)
+            && self.sessions.keys().eq(self.saved.members.keys())
+            && self.index.holders.keys().all(|partition| self.index.holders.of(partition) == 1)
+    }
+
+    fn write(&mut self, record: ConsumerRecord, context: &mut Context) {
+        let state = self.state();
+        let lost_topics = self.index.count(&self.saved.current(&record), Sign::Minus);
+        if self.index.count(&record, Sign::Plus) || lost_topics {
+            self.hashed_version = None;
+        }
+        self.saved.apply(&record);
+        if self.state() != state {
+            self.state_since_ms = Some(context.now.wall_ms);
+        }
+        self.written_at_ms = context.now.uptime_ms;
+        context.append(Record::Consumer(self.id.clone(), record));
+    }
+
+    fn assignment(&self, member_id: &str) -> &Assignment {
+        self.saved.assignments.get(member_id).map_or(&UNASSIGNED, Arc::as_ref)
+    }
+
+    /// Finds a member by its instance id if there is one, and checks its member id.
+    fn find(&self, member_id: &str, instance_id: Option<&str>) -> Result<(Arc<str>, Arc<Member>), Rejection> {
+        if let Some(instance_id) = instance_id {
+            let unknown =
+                || Rejection::new(ErrorCode::UnknownMemberId, format!("Instance id {instance_id} is unknown."));
+            let owner = self.index.static_members.get(instance_id).ok_or_else(unknown)?;
+            if **owner != *member_id {
+                let message =
+                    format!("Static member {member_id} with instance id {instance_id} was fenced by member {owner}.");
+                return Err(Rejection::new(ErrorCode::FencedInstanceId, message));
+            }
+        }
+        let found = self.saved.members.get_key_value(member_id).map(|(id, member)| (id.clone(), member.clone()));
+        found.ok_or_else(|| {
+            let message = format!("Member {member_id} is not a member of group {}.", self.id);
+            Rejection::new(ErrorCode::UnknownMemberId, message)
+        })
+    }
+}
+
+/// Whether a record of this group fits into a batch. A larger record would fail the requests of all groups in the partition.
+fn fits(group_id: &Arc<str>, record: &ConsumerRecord, context: &Context) -> bool {
+    Record::Consumer(group_id.clone(), record.clone()).fits_into(context.settings.batch_bytes_max)
+}
+
+/// Kafka stores an empty text for a member without a regular expression.
+fn regex_of(member: &Member) -> Option<&str> {
+    member.subscribed_topic_regex.as_deref().filter(|regex| !regex.is_empty())
+}
+
+fn is_classic(member: &Member) -> bool {
+    member.classic_member_metadata.is_some()
+}

@@ -1,0 +1,93 @@
+//! The checks of ConsumerGroupHeartbeat that need no group.
+
+use config::Assignor;
+use protocol::ErrorCode;
+use protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
+
+use super::{JOIN_EPOCH, STATIC_LEAVE_EPOCH, TopicRegex};
+
+/// From this version on, clients generate their member ids (KIP-1082).
+const CLIENT_MEMBER_ID_FROM: i16 = 1;
+/// A message quotes texts of the request, but must fit into a string of the protocol.
+const MESSAGE_BYTES_MAX: usize = 4_096;
+
+/// An error code with Kafka's message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Rejection {
+    pub(crate) error: ErrorCode,
+    pub(crate) message: Option<String>,
+}
+
+impl Rejection {
+    /// Creates a rejection. Cuts a long message.
+    pub fn new(error: ErrorCode, message: impl Into<String>) -> Rejection {
+        let mut message = message.into();
+        message.truncate(message.floor_char_boundary(MESSAGE_BYTES_MAX));
+        Rejection { error, message: Some(message) }
+    }
+}
+
+impl From<ErrorCode> for Rejection {
+    fn from(error: ErrorCode) -> Rejection {
+        Rejection { error, message: None }
+    }
+}
+
+impl From<Rejection> for ConsumerGroupHeartbeatResponse {
+    fn from(Rejection { error, message }: Rejection) -> Self {
+        ConsumerGroupHeartbeatResponse { error_code: error.code(), error_message: message, ..Default::default() }
+    }
+}
+
+/// Checks a heartbeat before it goes to the coordinator. A request with a regular expression can take several milliseconds.
+///
+/// # Errors
+/// `INVALID_REQUEST`, `UNSUPPORTED_ASSIGNOR` or `INVALID_REGULAR_EXPRESSION`.
+pub fn validate_heartbeat(
+    version: i16,
+    request: &ConsumerGroupHeartbeatRequest,
+    assignors: &[Assignor],
+) -> Result<(), Rejection> {
+    if let Some(message) = invalid_id(version, request).or_else(|| invalid_for_epoch(request)) {
+        return Err(Rejection::new(ErrorCode::InvalidRequest, message));
+    }
+    let names = || assignors.iter().map(|assignor| assignor.name());
+    if let Some(name) = request.server_assignor.as_deref().filter(|name| !names().any(|known| known == *name)) {
+        let names = names().collect::<Vec<_>>().join(", ");
+        let message = format!("ServerAssignor {name} is not supported. Supported assignors: {names}.");
+        return Err(Rejection::new(ErrorCode::UnsupportedAssignor, message));
+    }
+    let regex = request.subscribed_topic_regex.as_deref().filter(|regex| !regex.is_empty());
+    let Some(regex) = regex.filter(|_| request.member_epoch >= JOIN_EPOCH) else { return Ok(()) };
+    TopicRegex::new(regex).map(drop).map_err(|problem| {
+        let message = format!("SubscribedTopicRegex `{regex}` is not a valid regular expression: {problem}.");
+        Rejection::new(ErrorCode::InvalidRegularExpression, message)
+    })
+}
+
+fn invalid_id(version: i16, request: &ConsumerGroupHeartbeatRequest) -> Option<&'static str> {
+    let needs_member_id = version >= CLIENT_MEMBER_ID_FROM || request.member_epoch > 0 || request.member_epoch == -1;
+    let ids = [
+        (Some(&request.member_id).filter(|_| needs_member_id), "MemberId can't be empty."),
+        (Some(&request.group_id), "GroupId can't be empty."),
+        (request.instance_id.as_ref(), "InstanceId can't be empty."),
+        (request.rack_id.as_ref(), "RackId can't be empty."),
+    ];
+    let is_blank = |id: &String| id.chars().all(|character| character <= ' ');
+    ids.into_iter().find_map(|(id, message)| id.is_some_and(is_blank).then_some(message))
+}
+
+fn invalid_for_epoch(request: &ConsumerGroupHeartbeatRequest) -> Option<&'static str> {
+    Some(match request.member_epoch {
+        JOIN_EPOCH if request.rebalance_timeout_ms == -1 => "RebalanceTimeoutMs must be provided in first request.",
+        JOIN_EPOCH if request.topic_partitions.as_ref().is_none_or(|topics| !topics.is_empty()) => {
+            "TopicPartitions must be empty when (re-)joining."
+        }
+        JOIN_EPOCH if request.subscribed_topic_names.is_none() && request.subscribed_topic_regex.is_none() => {
+            "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining."
+        }
+        STATIC_LEAVE_EPOCH if request.instance_id.is_none() => "InstanceId can't be null.",
+        ..STATIC_LEAVE_EPOCH => "MemberEpoch is invalid.",
+        _ => return None,
+    })
+}

@@ -1,0 +1,158 @@
+//! The events that a coordinator reports to operators: rebalances with their causes, and records that are too large.
+
+use std::fmt;
+use std::sync::Arc;
+
+/// Texts from clients are cut after this many characters.
+const TEXT_CHARS_MAX: usize = 255;
+
+/// A message of the coordinator for the broker's log and metrics.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Notice {
+    /// A group has started to rebalance.
+    Rebalance(Arc<str>, GroupType, Rebalance),
+    /// The assignment of a member, or the topics of a regular expression, exceed `max.message.bytes`. The group keeps its assignment.
+    TooLarge(Arc<str>),
+}
+
+/// The protocol of a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum GroupType {
+    /// The leader among the members computes the assignment.
+    Classic,
+    /// The coordinator computes the assignment (KIP-848).
+    Consumer,
+}
+
+impl GroupType {
+    /// Kafka's name, as in ListGroups.
+    pub fn name(self) -> &'static str {
+        match self {
+            GroupType::Classic => "classic",
+            GroupType::Consumer => "consumer",
+        }
+    }
+}
+
+/// The event that starts a rebalance.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Cause {
+    /// A member joined.
+    MemberJoined,
+    /// A member left, or an administrator removed it.
+    MemberLeft,
+    /// A classic member joined again with the same topics.
+    MemberRejoined,
+    /// A member sent no heartbeat in time.
+    SessionTimeout,
+    /// A member did not complete its part of a rebalance in time.
+    RebalanceTimeout,
+    /// A member changed its topics or its regular expression.
+    SubscriptionChanged,
+    /// Subscribed topics were created, deleted or extended.
+    TopicsChanged,
+    /// Most members prefer another assignor than before.
+    AssignorChanged,
+    /// The group exceeds `group.max.size`, or its record exceeds `max.message.bytes`.
+    GroupTooLarge,
+}
+
+impl Cause {
+    /// All causes.
+    pub const ALL: [Cause; 9] = [
+        Cause::MemberJoined,
+        Cause::MemberLeft,
+        Cause::MemberRejoined,
+        Cause::SessionTimeout,
+        Cause::RebalanceTimeout,
+        Cause::SubscriptionChanged,
+        Cause::TopicsChanged,
+        Cause::AssignorChanged,
+        Cause::GroupTooLarge,
+    ];
+
+    /// The name in the log, in metrics and in JSON.
+    pub fn name(self) -> &'static str {
+        match self {
+            Cause::MemberJoined => "member_joined",
+            Cause::MemberLeft => "member_left",
+            Cause::MemberRejoined => "member_rejoined",
+            Cause::SessionTimeout => "session_timeout",
+            Cause::RebalanceTimeout => "rebalance_timeout",
+            Cause::SubscriptionChanged => "subscription_changed",
+            Cause::TopicsChanged => "topics_changed",
+            Cause::AssignorChanged => "assignor_changed",
+            Cause::GroupTooLarge => "group_too_large",
+        }
+    }
+
+    /// The end of a sentence about the member, or a whole sentence if the cause has no member.
+    fn text(self) -> &'static str {
+        match self {
+            Cause::MemberJoined => "joined",
+            Cause::MemberLeft => "left",
+            Cause::MemberRejoined => "joined again",
+            Cause::SessionTimeout => "timed out: it sent no heartbeat within its session timeout",
+            Cause::RebalanceTimeout => "timed out: it did not complete a rebalance within its max.poll.interval.ms",
+            Cause::SubscriptionChanged => "changed its subscription",
+            Cause::TopicsChanged => "the subscribed topics or their partitions changed",
+            Cause::AssignorChanged => "requested another assignor",
+            Cause::GroupTooLarge => "the group exceeds group.max.size, or max.message.bytes of __consumer_offsets",
+        }
+    }
+}
+
+/// The start of a rebalance. It displays as a sentence without control characters.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Rebalance {
+    /// The kind of event.
+    pub cause: Cause,
+    /// The id, client id and host of the responsible member, if there is one.
+    pub member: Option<[String; 3]>,
+    /// The reason that the client gave (KIP-800).
+    pub reason: Option<String>,
+    /// The time, in milliseconds since 1970.
+    pub at_ms: i64,
+}
+
+impl Rebalance {
+    /// [`Context::report_rebalance`](crate::context::Context::report_rebalance) sets the time.
+    pub(crate) fn new(cause: Cause) -> Rebalance {
+        Rebalance { cause, member: None, reason: None, at_ms: 0 }
+    }
+
+    pub(crate) fn of_member(cause: Cause, member_id: &str, client_id: &str, client_host: &str) -> Rebalance {
+        Rebalance { member: Some([member_id, client_id, client_host].map(printable)), ..Rebalance::new(cause) }
+    }
+
+    pub(crate) fn with_reason(self, reason: Option<&str>) -> Rebalance {
+        Rebalance { reason: reason.filter(|reason| !reason.is_empty()).map(printable), ..self }
+    }
+}
+
+impl fmt::Display for Rebalance {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some([member_id, client_id, client_host]) = &self.member {
+            write!(formatter, "member {member_id} (client {client_id} at {client_host}) ")?;
+        }
+        formatter.write_str(self.cause.text())?;
+        self.reason.iter().try_for_each(|reason| write!(formatter, " (client's reason: {reason})"))
+    }
+}
+
+fn printable(text: &str) -> String {
+    let replace = |character: char| if character.is_control() { char::REPLACEMENT_CHARACTER } else { character };
+    text.chars().take(TEXT_CHARS_MAX).map(replace).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_client_cannot_forge_or_flood_lines_of_the_log() {
+        let rebalance = Rebalance::of_member(Cause::MemberLeft, "m\n1", "c", "/h").with_reason(Some("closed"));
+        assert_eq!(rebalance.to_string(), "member m\u{fffd}1 (client c at /h) left (client's reason: closed)");
+        assert!(rebalance.with_reason(Some(&"x".repeat(30_000))).to_string().len() < 400);
+    }
+}
