@@ -198,10 +198,16 @@ impl ConsumerGroup {
         }
         let Some(next) = self.next_assignment(id, owned, context).filter(|next| next != current) else { return false };
         let has_new_partitions = !next.assigned.keys().eq(current.assigned.keys());
+        let has_confirmed = !current.revoking.keys().any(|partition| next.revoking.contains_key(partition));
         let state = next.state;
         self.write(ConsumerRecord::Assignment(id.clone(), Some(Arc::new(next))), context);
         match state {
             _ if self.saved.members.get(id).is_some_and(|member| is_classic(member)) => {}
+            // Each revocation gets the whole timeout, also if it follows directly on a confirmation.
+            MemberState::Unrevoked if has_confirmed => {
+                self.stop_rebalance_timeout(id);
+                self.start_rebalance_timeout(id, context);
+            }
             MemberState::Unrevoked => self.start_rebalance_timeout(id, context),
             MemberState::Stable | MemberState::Unreleased => self.stop_rebalance_timeout(id),
         }

@@ -92,6 +92,20 @@ fn a_member_that_does_not_revoke_in_time_is_removed() {
 }
 
 #[test]
+fn a_second_revocation_gets_the_whole_rebalance_timeout() {
+    let (mut group, kept, _) = while_revoking();
+    group.beat(joining("c", &["t"]));
+    group.beat(joining("d", &["t"]));
+    group.advance(i64::from(REBALANCE_MS) - 1);
+    let revocation = group.beat(owning("a", 2, &kept));
+    assert_eq!((revocation.member_epoch, assigned(&revocation).unwrap().len()), (2, 1));
+    group.advance(i64::from(REBALANCE_MS) - 1);
+    assert_eq!(error(&mut group, staying("a", 2)), ErrorCode::None);
+    group.advance(1);
+    assert_eq!(error(&mut group, staying("a", 2)), ErrorCode::UnknownMemberId);
+}
+
+#[test]
 fn the_previous_epoch_is_valid_only_without_revoked_partitions() {
     let (mut group, kept, lost) = while_revoking();
     group.beat(owning("a", 2, &kept));
