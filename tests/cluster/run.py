@@ -14,6 +14,7 @@ TESTS = Path(__file__).resolve().parent.parent
 sys.path[1:1] = [str(TESTS), str(TESTS / "clients")]
 
 import admin
+import consumer_groups
 import elections
 import failover
 import lagging
@@ -41,6 +42,7 @@ LAYOUTS = {
     "elections": Layout(elections.SCENARIOS, SEPARATE),
     "transactions": Layout(transactions.SCENARIOS, SEPARATE, transactions.PROPERTIES),
     "failover": Layout(failover.SCENARIOS, [COMBINED] * 3, failover.PROPERTIES),
+    "consumer groups": Layout(consumer_groups.SCENARIOS, SEPARATE, consumer_groups.PROPERTIES),
     "replication": Layout(replication.SCENARIOS, SEPARATE, replication.PROPERTIES),
     "mixed, Yeoul controls": Layout(mixed.SCENARIOS + admin.MIXED_SCENARIOS, [BROKER, BROKER, COMBINED], kinds=[KAFKA, TESTED, TESTED]),
     "admin": Layout(admin.SCENARIOS, admin.ROLES, admin.PROPERTIES, configure=admin.configure),
