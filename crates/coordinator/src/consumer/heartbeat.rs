@@ -116,7 +116,15 @@ impl ConsumerGroup {
         let is_behind = request.member_epoch != self.assignment(&id).epoch;
         let is_resubscribed = self.admit(&id, &member, context)?;
         self.update_target(context);
-        let has_new_partitions = self.reconcile(&id, owned.as_ref(), is_resubscribed, context);
+        // Another step would fence the member if it misses this response too, for example while a follower stalls.
+        let must_catch_up = is_behind
+            && request.member_epoch != JOIN_EPOCH
+            && !is_resubscribed
+            && self.assignment(&id).epoch < self.saved.assignment_epoch();
+        if must_catch_up {
+            self.start_rebalance_timeout(&id, context);
+        }
+        let has_new_partitions = !must_catch_up && self.reconcile(&id, owned.as_ref(), is_resubscribed, context);
         self.renew_session(&id, context);
         if request.member_epoch == JOIN_EPOCH {
             self.note_arrival(&id, caller, context);

@@ -117,6 +117,23 @@ fn the_previous_epoch_is_valid_only_without_revoked_partitions() {
 }
 
 #[test]
+fn a_member_that_misses_responses_keeps_its_partitions_until_its_rebalance_timeout() {
+    for (last_epoch, expected) in [(3, ErrorCode::None), (2, ErrorCode::UnknownMemberId)] {
+        let (mut group, kept, _) = while_revoking();
+        group.beat(owning("a", 2, &kept));
+        for newcomer in ["c", "d", "e"] {
+            group.beat(joining(newcomer, &["t"]));
+            let repeated = group.beat(owning("a", 2, &kept));
+            assert_eq!((repeated.member_epoch, assigned(&repeated)), (3, Some(kept.clone())));
+        }
+        group.advance(i64::from(REBALANCE_MS) - 1);
+        assert_eq!(error(&mut group, owning("a", last_epoch, &kept)), ErrorCode::None);
+        group.advance(1);
+        assert_eq!(error(&mut group, owning("a", last_epoch, &kept)), expected);
+    }
+}
+
+#[test]
 fn an_old_epoch_commits_only_partitions_that_the_member_has_held_since() {
     let (mut group, kept, lost) = while_revoking();
     let (own, moved) = (*kept.first().unwrap(), *lost.first().unwrap());
