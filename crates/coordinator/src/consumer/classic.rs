@@ -82,6 +82,10 @@ impl ConsumerGroup {
         let request = &joining.request;
         self.check_join(id, joining, context)?;
         let first = request.protocols.first().ok_or(ErrorCode::InconsistentGroupProtocol)?;
+        // The coordinator must not decode and sort a subscription that no record can hold.
+        if first.metadata.len() > context.settings.batch_bytes_max {
+            return Err(ErrorCode::UnknownServerError);
+        }
         let subscription: ConsumerProtocolSubscription =
             decode_embedded(&first.metadata).ok_or(ErrorCode::InconsistentGroupProtocol)?;
         let owned = owned_partitions(&subscription, context.catalog);

@@ -35,6 +35,11 @@ impl LiveGroups {
         if names.map(|name| name.len() + 1).sum::<usize>() > context.settings.batch_bytes_max {
             return Reply::ConsumerGroupHeartbeat(subscription_is_too_large().into(), None);
         }
+        let owned_count: usize = request.topic_partitions.iter().flatten().map(|topic| topic.partitions.len()).sum();
+        if owned_count > context.settings.batch_bytes_max / size_of::<i32>() {
+            let message = "TopicPartitions contains more partitions than a member can own.";
+            return Reply::ConsumerGroupHeartbeat(Rejection::new(ErrorCode::InvalidRequest, message).into(), None);
+        }
         request.subscribed_topic_names = request.subscribed_topic_names.map(sorted);
         let reply = match request.member_epoch {
             JOIN_EPOCH => self.join_consumer_group(caller, &request, context),
@@ -105,7 +110,7 @@ impl ConsumerGroup {
         context: &mut Context,
     ) -> Result<Reply, Rejection> {
         let (id, known) = self.identify(request, context)?;
-        // Only held partitions matter. The filter also limits the memory for a long list.
+        // Only held partitions matter.
         let is_held = |partition: &Partition| self.index.holders.of(partition) > 0;
         let owned: Option<Partitions> = owned(request).map(|partitions| partitions.filter(is_held).collect());
         let member = match updated(&known, caller, request) {

@@ -10,7 +10,7 @@ use protocol::messages::{ConfigRecord, ConsumerGroupHeartbeatRequest, ListGroups
 use super::client::{Client, Protocol, SESSION_MS, run_round};
 use super::requests::{Partitions, REBALANCE_MS, assigned, joining, owning, staying};
 use crate::support::TestCoordinator;
-use crate::support::requests::GROUP;
+use crate::support::requests::{GROUP, join_request};
 
 /// A coordinator with the topic `t` of four partitions.
 fn coordinator(consumer: ConsumerGroups) -> TestCoordinator {
@@ -246,6 +246,21 @@ fn a_request_that_the_log_cannot_hold_fails_alone() {
     assert_eq!(assigned(&group.beat(joining("a", &["t"]))), Some(Partitions::new()));
     assert!(matches!(group.notices[..], [Notice::Rebalance(..), Notice::TooLarge(_)]));
     assert_eq!(error(&mut group, joining("b", &["t"])), ErrorCode::GroupMaxSizeReached);
+}
+
+#[test]
+fn lists_that_no_record_can_hold_are_rejected_unread() {
+    let (mut group, kept, _) = while_revoking();
+    let batch_bytes_max = group.coordinator.state().settings().batch_bytes_max;
+    let mut heartbeat = owning("a", 2, &kept);
+    heartbeat.topic_partitions.as_mut().unwrap()[0].partitions.resize(batch_bytes_max, 0);
+    assert_eq!(error(&mut group, heartbeat), ErrorCode::InvalidRequest);
+
+    let mut join = join_request("", Some("i"));
+    join.protocols[0].metadata = vec![0xff_u8; batch_bytes_max + 1].into();
+    let token = group.send_join(join);
+    let Some(Reply::JoinGroup(response)) = group.reply(token) else { panic!("no reply") };
+    assert_eq!(response.error_code, ErrorCode::UnknownServerError.code());
 }
 
 #[test]
