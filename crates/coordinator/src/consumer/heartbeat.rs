@@ -177,7 +177,8 @@ impl ConsumerGroup {
     fn heartbeat_interval_ms(&self, has_news: bool, context: &Context) -> i32 {
         let configured = context.catalog.group_config(&self.id, "consumer.heartbeat.interval.ms");
         let configured_ms = configured.unwrap_or(context.settings.consumer.heartbeat_interval_ms);
-        if !has_news && self.is_stable() && !self.has_unresolved_regex() {
+        // The group's own interval always applies, because librdkafka needs a longer timeout on a slow link.
+        if configured.is_some() || (!has_news && self.is_stable() && !self.has_unresolved_regex()) {
             return configured_ms;
         }
         let waited_ms = if has_news { 0 } else { context.now.uptime_ms - self.written_at_ms };

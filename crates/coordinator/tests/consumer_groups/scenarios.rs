@@ -222,6 +222,13 @@ fn heartbeats_are_frequent_only_while_a_group_makes_progress() {
 }
 
 #[test]
+fn the_heartbeat_interval_of_a_group_also_applies_during_a_rebalance() {
+    let (mut group, ..) = while_revoking();
+    configure(&mut group, "consumer.heartbeat.interval.ms", "7000");
+    assert_eq!(group.beat(joining("c", &["t"])).heartbeat_interval_ms, 7_000);
+}
+
+#[test]
 fn many_joins_share_an_assignment_and_only_the_default_interval_ends_early() {
     for (interval, wait_ms) in [(None, 100), (Some("1000"), 1_000)] {
         let mut group = coordinator(ConsumerGroups::default());
