@@ -44,7 +44,7 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// Returns the console of a broker. It answers all paths. Each request must have the extension [`server::inspection::HttpPeer`].
 pub fn router(inspector: Inspector) -> Router {
-    // A broker that nobody looks at spends neither time nor memory on the console.
+    // The routes need time and memory, so the first request builds them.
     let console = Arc::new(LazyLock::new(move || Arc::new(Console::new(inspector, routes()))));
     Router::new().fallback(move |request: Request| dispatch::answer(Arc::clone(&**console), request))
 }
