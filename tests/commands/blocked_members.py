@@ -76,10 +76,14 @@ class Busy(Runner):
         check(code == 128 + signal.SIGINT and not said, f"it exited with {code}: {self.said[-3:]}")
 
 
-def run(commands, suite, kind, protocols):
-    """Runs all checks of this file with each group protocol that the broker supports."""
+def fill_topic(commands):
     commands.create(TOPIC, PARTITIONS)
     commands.produce(TOPIC, LINES)
+
+
+def run(commands, suite, kind, protocols):
+    """Runs all checks of this file with each group protocol that the broker supports."""
+    fill_topic(commands)
     for protocol in protocols:
         suite.step(f"{kind}: members whose output is not read, {protocol}", busy, commands, protocol)
 
@@ -184,6 +188,7 @@ def interrupted(commands, protocol):
 
 def survives(commands):
     """Kills and restarts the broker under a blocked member, which must stay in the group."""
+    fill_topic(commands)
     group = "survives"
     with blocked(commands, group, "classic", *SESSION["classic"]) as member:
         before = ids(commands, group)
