@@ -208,7 +208,15 @@ impl Segment {
             entry.relative_offset < indexed.min(end)
         })?;
         self.set_indexes(offsets, times)?;
-        if self.last_time_holds(len)? { Ok(()) } else { self.empty_indexes() }
+        if self.last_offset_holds(len)? && self.last_time_holds(len)? { Ok(()) } else { self.empty_indexes() }
+    }
+
+    /// Returns whether the log confirms the last offset index entry. Recovery would skip the batches before an entry whose offset is too low.
+    fn last_offset_holds(&self, len: u64) -> Result<bool, SegmentError> {
+        let Some(last) = self.state.read().offsets.last() else { return Ok(true) };
+        let indexed = Headers::new(self, u64::from(last.position), len)?.next()?;
+        Ok(indexed
+            .is_some_and(|(_, header)| header.last_offset() <= self.base_offset + i64::from(last.relative_offset)))
     }
 
     /// Returns whether the log confirms the last time index entry. After a power failure, a torn entry can look valid by chance.

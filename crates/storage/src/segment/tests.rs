@@ -276,6 +276,22 @@ fn recovery_creates_the_same_indexes_from_every_recovery_point() {
     }
 }
 
+/// The skipped batches would be missing from the producer state and from the transaction index.
+#[test]
+fn recovery_skips_no_batch_because_of_an_index_entry_with_too_low_an_offset() {
+    let bench = Bench::new();
+    let segment = Segment::create(bench.partition_dir.clone(), 0, 0).unwrap();
+    fill(&segment, &batches(0, 40, 900));
+    segment.flush_indexes(true).unwrap();
+    let mut index = bench.bytes(0, names::OFFSET_INDEX);
+    let damaged_offset = offset_index::decode(&index).unwrap()[0].relative_offset + 1;
+    index[8..12].copy_from_slice(&damaged_offset.to_be_bytes());
+    fs::write(bench.partition_dir.file(0, names::OFFSET_INDEX), &index).unwrap();
+    let recovery_point = i64::from(damaged_offset) + 3;
+    let (_, report) = bench.recover(0, recovery_point);
+    assert_eq!(report.batches as i64, 40 - recovery_point / 3);
+}
+
 #[test]
 fn invalid_indexes_are_rebuilt() {
     let all = batches(0, 40, 900);
