@@ -30,8 +30,9 @@ def shown(name):
 BOTH = ("AlterUserScramCredentials", "DescribeUserScramCredentials")
 
 CASES = [
+    # Apache Kafka 4.4.0 can lose a new credential if the same request deletes all others of its mechanism. So a user always remains.
     Case(BOTH, "credentials are set, replaced and deleted",
-         alter(upsertion()), alter(upsertion(mechanism=SHA_512, iterations=16384)), alter(upsertion(iterations=5000), upsertion("second@")),
+         alter(upsertion(), upsertion("kept@")), alter(upsertion(mechanism=SHA_512, iterations=16384)), alter(upsertion(iterations=5000), upsertion("second@")),
          shown("second@"), describe("u@"), describe(), Ask("DescribeUserScramCredentials", {"users": None}),
          alter(deletion(), deletion("second@"), upsertion("third@")), shown("third@"), describe("u@", "second@", "third@", "third@", "")),
     Case("AlterUserScramCredentials", "invalid changes", alter(), *[alter(change) for change in (
