@@ -22,7 +22,6 @@ use std::{env, fs};
 
 fn main() {
     let schemas = Path::new("../../schemas");
-    println!("cargo::rerun-if-changed={}", schemas.display());
     println!("cargo::rerun-if-changed=build");
     let out = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets OUT_DIR for build scripts"));
     write(&out, "api_keys.rs", tables::api_keys(&read(schemas, "api_keys.tsv")));
@@ -74,6 +73,7 @@ fn generate(schemas: &Path) -> String {
 
 fn read(schemas: &Path, name: &str) -> String {
     let path = schemas.join(name);
+    println!("cargo::rerun-if-changed={}", path.display());
     fs::read_to_string(&path).unwrap_or_else(|error| panic!("cannot read {}: {error}", path.display()))
 }
 

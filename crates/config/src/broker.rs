@@ -8,6 +8,8 @@ mod network;
 mod node;
 mod replication;
 mod sections;
+mod share;
+mod streams;
 mod transactions;
 mod unenforced;
 mod zookeeper;
@@ -18,6 +20,8 @@ pub use network::Network;
 pub use node::{Node, Roles, Voter};
 pub use replication::{ReplicaSelector, Replication};
 pub use sections::{ConsumerGroups, Groups, Limits, LogCleaner, Logs, OffsetsTopic, Topics};
+pub use share::{ShareGroups, ShareTopic};
+pub use streams::StreamsGroups;
 pub use transactions::{TransactionTopic, Transactions};
 
 pub(crate) use consistency::check as check_consistency;
@@ -54,6 +58,12 @@ pub struct BrokerConfig {
     pub groups: Groups,
     /// Consumer groups (KIP-848).
     pub consumer_groups: ConsumerGroups,
+    /// Share groups (KIP-932).
+    pub share_groups: ShareGroups,
+    /// `__share_group_state`.
+    pub share_topic: ShareTopic,
+    /// Streams groups (KIP-1071).
+    pub streams_groups: StreamsGroups,
     /// `__consumer_offsets`.
     pub offsets_topic: OffsetsTopic,
     /// Limits and timeouts of transactions.
@@ -114,6 +124,9 @@ impl BrokerConfig {
             log_cleaner: LogCleaner::read(&layers),
             groups: Groups::read(&layers),
             consumer_groups: ConsumerGroups::read(&layers),
+            share_groups: ShareGroups::read(&layers),
+            share_topic: ShareTopic::read(&layers),
+            streams_groups: StreamsGroups::read(&layers),
             offsets_topic: OffsetsTopic::read(&layers),
             transactions: Transactions::read(&layers),
             transaction_topic: TransactionTopic::read(&layers),
@@ -135,6 +148,9 @@ impl BrokerConfig {
             log_cleaner: LogCleaner::read(&layers),
             groups: Groups::read(&layers),
             consumer_groups: ConsumerGroups::read(&layers),
+            share_groups: ShareGroups::read(&layers),
+            share_topic: ShareTopic::read(&layers),
+            streams_groups: StreamsGroups::read(&layers),
             offsets_topic: OffsetsTopic::read(&layers),
             transactions: Transactions::read(&layers),
             transaction_topic: TransactionTopic::read(&layers),

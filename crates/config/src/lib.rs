@@ -23,7 +23,8 @@ mod value;
 
 pub use broker::{
     Authorization, BrokerConfig, ConsumerGroups, Groups, Limits, Logs, Monitoring, Network, Node, OffsetsTopic,
-    ReplicaSelector, Replication, Roles, Topics, TracesEndpoint, TransactionTopic, Transactions, Voter,
+    ReplicaSelector, Replication, Roles, ShareGroups, ShareTopic, StreamsGroups, Topics, TracesEndpoint,
+    TransactionTopic, Transactions, Voter,
 };
 pub use client_metrics::{
     ClientAttribute, ClientMetricsConfig, Fault, PUSH_INTERVAL_DEFAULT_MS, validate_client_metrics,

@@ -1,6 +1,6 @@
 //! The settings of groups.
 
-use config::ConsumerGroups;
+use config::{ConsumerGroups, ShareGroups, StreamsGroups};
 use protocol::compression::Compression;
 
 /// Limits and delays of groups, with the names of Kafka's broker settings. The broker fills them from its configuration.
@@ -28,6 +28,10 @@ pub struct Settings {
     pub commit_timeout_ms: i64,
     /// The defaults and limits of consumer groups.
     pub consumer: ConsumerGroups,
+    /// The defaults and limits of share groups.
+    pub share: ShareGroups,
+    /// The defaults and limits of streams groups.
+    pub streams: StreamsGroups,
 }
 
 impl Default for Settings {
@@ -45,6 +49,8 @@ impl Default for Settings {
             compression: Compression::None,
             commit_timeout_ms: 5_000,
             consumer: ConsumerGroups::default(),
+            share: ShareGroups::default(),
+            streams: StreamsGroups::default(),
         }
     }
 }

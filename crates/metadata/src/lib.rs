@@ -32,7 +32,6 @@ pub use loader::Loader;
 pub use security::{ClientQuotas, QuotaEntity, Security};
 pub use supported::{
     KRAFT_VERSION, bootstrap_features, check_readable, default_levels, needed_metadata_version, readable_features,
-    served_features, served_level,
 };
 pub use topics::{LeaderRecovery, Partition, Topic, Topics};
 pub use visits::partition_visits;

@@ -1,25 +1,23 @@
-//! The features that Yeoul can read, the features that brokers offer to clients, and the default levels of a new cluster.
+//! The features that Yeoul supports, and the default levels of a new cluster.
 
 use protocol::messages::{FeatureLevelRecord, MetadataRecord};
 
 use crate::{ApplyError, ELIGIBLE_LEADER_REPLICAS, METADATA_VERSION, MetadataVersion};
 
-/// A feature: the newest level that Yeoul can read, the newest level that brokers offer, and pairs of a `metadata.version` and the default
-/// level since then.
+/// A feature: its newest level, and pairs of a `metadata.version` and the default level since then.
 struct Feature {
     name: &'static str,
-    readable_max: i16,
-    served_max: i16,
+    level_max: i16,
     default_since: &'static [(i16, i16)],
 }
 
-/// All features except `metadata.version`, in Kafka's order. Brokers do not offer share groups and streams groups yet.
+/// All features except `metadata.version`, in Kafka's order.
 const FEATURES: [Feature; 5] = [
-    Feature { name: ELIGIBLE_LEADER_REPLICAS, readable_max: 1, served_max: 1, default_since: &[(26, 1)] },
-    Feature { name: "group.version", readable_max: 1, served_max: 1, default_since: &[(22, 1)] },
-    Feature { name: "share.version", readable_max: 2, served_max: 0, default_since: &[(28, 1), (31, 2)] },
-    Feature { name: "streams.version", readable_max: 1, served_max: 0, default_since: &[(29, 1)] },
-    Feature { name: "transaction.version", readable_max: 2, served_max: 2, default_since: &[(24, 2)] },
+    Feature { name: ELIGIBLE_LEADER_REPLICAS, level_max: 1, default_since: &[(26, 1)] },
+    Feature { name: "group.version", level_max: 1, default_since: &[(22, 1)] },
+    Feature { name: "share.version", level_max: 2, default_since: &[(28, 1), (31, 2)] },
+    Feature { name: "streams.version", level_max: 1, default_since: &[(29, 1)] },
+    Feature { name: "transaction.version", level_max: 2, default_since: &[(24, 2)] },
 ];
 
 /// The version of the Raft protocol (KIP-853). It is not in the metadata records, because the voters store it themselves.
@@ -55,10 +53,9 @@ pub fn needed_metadata_version(feature: &str, level: i16) -> Option<MetadataVers
 const OWN_LEVELS: [(&str, i16, i16); 2] =
     [(KRAFT_VERSION, 0, 1), (METADATA_VERSION, MetadataVersion::MINIMUM.0, MetadataVersion::LATEST.0)];
 
-/// Returns the features that Yeoul can read: name, lowest and highest level. A single node keeps levels that it does not offer, so that
-/// Apache Kafka finds them when it uses the directory again.
+/// Returns the features that Yeoul supports: name, lowest and highest level.
 pub fn readable_features() -> impl Iterator<Item = (&'static str, i16, i16)> {
-    OWN_LEVELS.into_iter().chain(FEATURES.iter().map(|feature| (feature.name, 0, feature.readable_max)))
+    OWN_LEVELS.into_iter().chain(FEATURES.iter().map(|feature| (feature.name, 0, feature.level_max)))
 }
 
 /// Checks that Yeoul can read metadata with this feature level. With a higher level, records can contain unknown fields, which the next
@@ -68,18 +65,6 @@ pub fn check_readable(feature: &str, level: i16) -> Result<(), ApplyError> {
     let (min, max) = known.map_or((0, 0), |(_, min, max)| (min, max));
     let unsupported = || ApplyError::UnsupportedLevel { feature: feature.to_owned(), level, min, max };
     if (min..=max).contains(&level) { Ok(()) } else { Err(unsupported()) }
-}
-
-/// Returns the features that brokers offer to clients: name, lowest and highest level. Omits features of which only level 0 is supported.
-pub fn served_features() -> impl Iterator<Item = (&'static str, i16, i16)> {
-    let served = FEATURES.iter().filter(|feature| feature.served_max > 0);
-    OWN_LEVELS.into_iter().chain(served.map(|feature| (feature.name, 0, feature.served_max)))
-}
-
-/// Returns the level of a feature that clients can use, if the finalized level of the cluster is `level`.
-pub fn served_level(feature: &str, level: i16) -> Option<i16> {
-    let (_, min, max) = served_features().find(|(name, ..)| *name == feature)?;
-    Some(level.min(max)).filter(|level| *level >= min)
 }
 
 #[cfg(test)]
@@ -126,21 +111,5 @@ mod tests {
         let error = "metadata.version has level 34, but Yeoul supports levels 7 to 33";
         assert_eq!(check(METADATA_VERSION, 34), Err(error.to_owned()));
         assert!(check(METADATA_VERSION, 6).is_err() && check("no.such", 1).is_err());
-    }
-
-    #[test]
-    fn every_level_that_brokers_offer_can_be_read() {
-        for (name, min, max) in served_features() {
-            let readable = readable_features().find(|(known, ..)| *known == name);
-            assert!(readable.is_some_and(|(_, lowest, highest)| lowest <= min && max <= highest), "{name}");
-        }
-    }
-
-    #[test]
-    fn brokers_do_not_offer_levels_that_yeoul_can_only_read() {
-        assert_eq!(served_level("share.version", 2), None);
-        assert_eq!(served_level(ELIGIBLE_LEADER_REPLICAS, 1), Some(1));
-        assert_eq!(served_level(METADATA_VERSION, 30), Some(30));
-        assert_eq!(served_level("no.such", 1), None);
     }
 }

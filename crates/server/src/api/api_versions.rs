@@ -77,10 +77,10 @@ fn supported(broker: &Broker, call: &Call) -> ApiVersionsResponse {
         min_version,
         max_version,
     };
-    let finalized = |(name, level): (&str, i16)| {
-        let level = metadata::served_level(name, level)?;
-        let name = name.to_owned();
-        Some(FinalizedFeatureKey { name, max_version_level: level, min_version_level: level })
+    let finalized = |(name, level): (&str, i16)| FinalizedFeatureKey {
+        name: name.to_owned(),
+        max_version_level: level,
+        min_version_level: level,
     };
     // `kraft.version` is not in the metadata records. Like all features, it is omitted at level 0.
     let kraft_version = Some(("kraft.version", broker.quorum.kraft_version())).filter(|(_, level)| *level > 0);
@@ -88,8 +88,8 @@ fn supported(broker: &Broker, call: &Call) -> ApiVersionsResponse {
     let apis = rows_on(call.listener).filter(|row| row.advertised).map(|row| advertised(broker, row));
     ApiVersionsResponse {
         api_keys: apis.chain(inspect::advertised(broker, call)).collect(),
-        supported_features: metadata::served_features().filter(shown).map(feature).collect(),
-        finalized_features: committed.image.features.iter().chain(kraft_version).filter_map(finalized).collect(),
+        supported_features: metadata::readable_features().filter(shown).map(feature).collect(),
+        finalized_features: committed.image.features.iter().chain(kraft_version).map(finalized).collect(),
         finalized_features_epoch: committed.offset - 1,
         ..Default::default()
     }

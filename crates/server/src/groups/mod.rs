@@ -139,6 +139,8 @@ fn settings(broker: &BrokerConfig) -> Settings {
         compression: codec(broker.offsets_topic.compression_id),
         commit_timeout_ms: broker.offsets_topic.commit_timeout_ms,
         consumer: broker.consumer_groups.clone(),
+        share: broker.share_groups.clone(),
+        streams: broker.streams_groups.clone(),
         ..Settings::default()
     }
 }
