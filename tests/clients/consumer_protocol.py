@@ -8,8 +8,9 @@ import urllib.request
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 
-from broker import Broker, check, free_ports, java, wait_until, yeoul_binary
+from broker import NIGHTLY, Broker, check, free_ports, java, wait_until, yeoul_binary
 from observer import Observer
+from proxy import Proxy
 
 GROUP, TOPIC, LATER_TOPIC, PARTITIONS = "converting", "orders", "orders-later", 6
 SECONDS_MAX = 60
@@ -69,9 +70,12 @@ class Group:
 
     def __init__(self, broker):
         self.broker = broker
-        Observer(broker.port).create(TOPIC, PARTITIONS, {})
+        self.create_first_topic()
         self.producer = Producer({"bootstrap.servers": broker.bootstrap, "enable.idempotence": True, **RETRIES})
         self.members, self.former, self.sent = {}, [], 0
+
+    def create_first_topic(self):
+        Observer(self.broker.port).create(TOPIC, PARTITIONS, {})
 
     def steps(self):
         yield "a classic member reads", self.start_classic
@@ -174,6 +178,24 @@ def observed_broker(home, kind):
     return broker
 
 
+def join_over_a_slow_link(kind):
+    """librdkafka uses the heartbeat interval as its request timeout, so the interval must exceed the round-trip time."""
+    with (
+        tempfile.TemporaryDirectory(prefix="yeoul-slow-link-") as home,
+        Proxy() as proxy,
+        Broker(home, kind, {"advertised.listeners": f"PLAINTEXT://{proxy.bootstrap}", "offsets.topic.num.partitions": "1"}) as broker,
+    ):
+        proxy.broker_port = broker.port
+        producer = Producer({"bootstrap.servers": proxy.bootstrap})
+        producer.produce(TOPIC, b"first")
+        check(producer.flush(SECONDS_MAX) == 0, "the broker has not created the topic")
+        proxy.delay_seconds = 1.4
+        member = Librdkafka(proxy, "distant", TOPIC, {"group.protocol": "consumer"})
+        wait_until(member.poll, SECONDS_MAX, "the member has a partition")
+        proxy.delay_seconds = 0
+        member.close()
+
+
 def run(suite, kind):
     """Runs the steps on a broker of their own, because they kill it."""
     with tempfile.TemporaryDirectory(prefix="yeoul-consumer-protocol-") as home, observed_broker(home, kind) as broker:
@@ -181,3 +203,5 @@ def run(suite, kind):
         if not all(suite.step(f"consumer protocol: {title}", action) for title, action in group.steps()):
             suite.last_words_of(broker)
         group.close()
+    if NIGHTLY:
+        suite.step("consumer protocol: librdkafka joins over a link with 1.4 s of delay", lambda: join_over_a_slow_link(kind))

@@ -18,6 +18,8 @@ class Proxy:
         # The client whose next Produce request is forwarded, but gets no response.
         self.losing = set()
         self.lost = set()
+        # The time for which each response is held back.
+        self.delay_seconds = 0
         self.loop = asyncio.new_event_loop()
         self.server = self.loop.run_until_complete(asyncio.start_server(self.serve, "127.0.0.1", 0))
         self.port = self.server.sockets[0].getsockname()[1]
@@ -65,6 +67,7 @@ class Proxy:
         while frame := await whole_frame(reader):
             if struct.unpack_from(">i", frame)[0] in doomed:
                 return
+            await asyncio.sleep(self.delay_seconds)
             await forward(writer, frame)
 
 

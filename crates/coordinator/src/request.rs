@@ -27,6 +27,9 @@ pub struct Caller {
     pub client_host: String,
     /// The name and version of the client software, if the client sent them (KIP-511).
     pub client_software: Option<Arc<str>>,
+    /// The round-trip time of the connection if the client is librdkafka, otherwise 0. librdkafka uses the heartbeat interval as its
+    /// request timeout.
+    pub librdkafka_round_trip_ms: u32,
     /// 128 random bits, different for each request.
     pub random: u128,
 }

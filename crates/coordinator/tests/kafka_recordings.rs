@@ -63,7 +63,7 @@ fn through<M: Message>(version: i16, message: M) -> M {
 
 fn caller(random: &str) -> Caller {
     let random = u128::from_str_radix(&random.replace('-', ""), 16).unwrap_or(0);
-    Caller { client_id: "cl".to_owned(), client_host: "/127.0.0.1".to_owned(), client_software: None, random }
+    Caller { client_id: "cl".to_owned(), client_host: "/127.0.0.1".to_owned(), random, ..Caller::default() }
 }
 
 impl Conversation {

@@ -141,7 +141,7 @@ impl ConsumerGroup {
         let response = ConsumerGroupHeartbeatResponse {
             member_id: Some(id.to_string()),
             member_epoch: assignment.epoch,
-            heartbeat_interval_ms: self.heartbeat_interval_ms(has_news || regex.is_some(), context),
+            heartbeat_interval_ms: self.heartbeat_interval_ms(has_news || regex.is_some(), caller, context),
             assignment: (has_new_partitions || is_behind || is_full(request)).then(|| to_message(assignment)),
             ..Default::default()
         };
@@ -174,7 +174,7 @@ impl ConsumerGroup {
     }
 
     /// Members learn of changes only from responses, so a short interval speeds up each step of a rebalance.
-    fn heartbeat_interval_ms(&self, has_news: bool, context: &Context) -> i32 {
+    fn heartbeat_interval_ms(&self, has_news: bool, caller: &Caller, context: &Context) -> i32 {
         let configured = context.catalog.group_config(&self.id, "consumer.heartbeat.interval.ms");
         let configured_ms = configured.unwrap_or(context.settings.consumer.heartbeat_interval_ms);
         // The group's own interval always applies, because librdkafka needs a longer timeout on a slow link.
@@ -182,7 +182,8 @@ impl ConsumerGroup {
             return configured_ms;
         }
         let waited_ms = if has_news { 0 } else { context.now.uptime_ms - self.written_at_ms };
-        let interval_ms = RECONCILING_INTERVAL_MS.max(waited_ms / BACKOFF_DIVISOR);
+        let interval_ms =
+            RECONCILING_INTERVAL_MS.max(waited_ms / BACKOFF_DIVISOR) + 2 * i64::from(caller.librdkafka_round_trip_ms);
         i32::try_from(interval_ms).map_or(configured_ms, |interval_ms| interval_ms.min(configured_ms))
     }
 }

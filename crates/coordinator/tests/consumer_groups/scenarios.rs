@@ -205,6 +205,19 @@ fn a_group_follows_its_topics_and_subscriptions() {
 }
 
 #[test]
+fn librdkafka_gets_a_heartbeat_interval_above_its_round_trip_time() {
+    let (mut group, ..) = while_revoking();
+    let intervals_ms = [1_400, 60_000].map(|librdkafka_round_trip_ms| {
+        let caller = coordinator::Caller { librdkafka_round_trip_ms, ..Default::default() };
+        match group.call(coordinator::Request::ConsumerGroupHeartbeat { caller, request: staying("b", 3) }) {
+            coordinator::Reply::ConsumerGroupHeartbeat(response, _) => response.heartbeat_interval_ms,
+            other => panic!("{other:?}"),
+        }
+    });
+    assert_eq!(intervals_ms, [3_050, 5_000]);
+}
+
+#[test]
 fn heartbeats_are_frequent_only_while_a_group_makes_progress() {
     let (mut group, kept, _) = while_revoking();
     assert_eq!(group.beat(staying("b", 3)).heartbeat_interval_ms, 250);

@@ -42,8 +42,8 @@ impl TestCoordinator {
         let caller = Caller {
             client_id: "c".to_owned(),
             client_host: "/127.0.0.1".to_owned(),
-            client_software: None,
             random: self.last_random,
+            ..Caller::default()
         };
         self.send(Request::JoinGroup { version: JOIN_VERSION, caller, request })
     }

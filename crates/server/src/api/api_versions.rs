@@ -40,8 +40,10 @@ fn answer(request: ApiVersionsRequest, broker: &Broker, call: &Call) -> ApiVersi
     }
     if call.version >= SOFTWARE_SINCE {
         let [name, version] = [request.client_software_name, request.client_software_version].map(shortened);
+        let software =
+            Software { name, version, named_at: broker.host.clock.monotonic(), round_trip: Default::default() };
         // Fails if the client has sent its software before, which changes nothing.
-        let _ = call.peer.software.set(Software { name, version });
+        let _ = call.peer.software.set(software);
     }
     supported(broker, call)
 }

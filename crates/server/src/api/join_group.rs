@@ -45,7 +45,10 @@ impl Handle for JoinGroupRequest {
 impl Call {
     /// Returns the client as a group coordinator sees it.
     pub(super) fn caller(&self, broker: &Broker) -> Caller {
+        let librdkafka = self.peer.software.get().filter(|software| software.is_librdkafka());
+        let round_trip = librdkafka.and_then(|software| software.round_trip.get());
         Caller {
+            librdkafka_round_trip_ms: round_trip.map_or(0, |time| u32::try_from(time.as_millis()).unwrap_or(u32::MAX)),
             client_id: self.client_id.to_string(),
             client_host: client_host(self.peer.address.ip()),
             client_software: self.peer.software.get().map(|known| format!("{} {}", known.name, known.version).into()),

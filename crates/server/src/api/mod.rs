@@ -473,6 +473,9 @@ impl Requests {
         let header = decode_request_header(&mut reader)?;
         let mut call = Call::new(header, Arc::clone(peer), self.broker.listener_kind(peer.listener), request_bytes);
         tracing::trace!(api = %call.key, version = call.version, client = &*call.client_id, "request");
+        if let Some(software) = peer.software.get() {
+            software.round_trip.get_or_init(|| self.broker.host.clock.monotonic().saturating_sub(software.named_at));
+        }
         if call.key == INSPECT && inspect::is_offered(&self.broker, &call) {
             return inspect::start(&self.broker, call, reader);
         }

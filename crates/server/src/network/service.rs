@@ -172,6 +172,17 @@ pub struct Software {
     pub name: String,
     /// The version.
     pub version: String,
+    /// The monotonic time of the ApiVersions request with these names.
+    pub named_at: Duration,
+    /// The time from that request to the next request after the login. It includes at least one round trip.
+    pub round_trip: OnceLock<Duration>,
+}
+
+impl Software {
+    /// Confluent's clients report their own names, and mention librdkafka at most in their versions.
+    pub(crate) fn is_librdkafka(&self) -> bool {
+        self.name.starts_with("confluent-kafka") || self.name.contains("rdkafka") || self.version.contains("rdkafka")
+    }
 }
 
 /// The reason why a connection is refused, delayed or closed.

@@ -47,7 +47,7 @@ impl Client {
     pub async fn join(&self, member_id: &str) -> JoinGroupResponse {
         let random = u128::from(DRAWN.fetch_add(1, Ordering::Relaxed));
         let caller =
-            Caller { client_id: "c".to_owned(), client_host: "/127.0.0.1".to_owned(), client_software: None, random };
+            Caller { client_id: "c".to_owned(), client_host: "/127.0.0.1".to_owned(), random, ..Caller::default() };
         let request = JoinGroupRequest {
             group_id: self.group.clone(),
             session_timeout_ms: SESSION_MS,
