@@ -19,6 +19,8 @@ use crate::group::{self, Group, Phase};
 use crate::subscription::decode_embedded;
 use crate::{LiveGroups, Record};
 
+/// With this assignor, librdkafka copies the user data of a subscription into the assignment, and never reads it there.
+const COOPERATIVE_STICKY: &str = "cooperative-sticky";
 const MALFORMED: &str = "the embedded consumer protocol is malformed.";
 const CUSTOM_ASSIGNOR: &str = "an unsupported custom assignor is in use. Please refer to the documentation or switch to a default \
                                assignor before re-attempting the upgrade.";
@@ -102,7 +104,8 @@ fn upgraded(classic: &Group, member: &group::Member, context: &Context) -> Resul
         true => ConsumerProtocolAssignment::default(),
         false => decode_embedded(&member.assignment).ok_or(MALFORMED)?,
     };
-    if assignment.user_data.is_some_and(|data| !data.is_empty()) {
+    let is_sticky = classic.protocol.as_deref() == Some(COOPERATIVE_STICKY);
+    if !is_sticky && assignment.user_data.is_some_and(|data| !data.is_empty()) {
         return Err(CUSTOM_ASSIGNOR);
     }
     let topics = assignment.assigned_partitions.iter().map(|topic| (&topic.topic, &topic.partitions));
