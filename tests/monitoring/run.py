@@ -86,6 +86,8 @@ def metrics_count(broker):
     """Counters match what a client did, and totals are the sums of all topics."""
     before = samples(broker)
     produce(broker)
+    # The broker counts a request after it has sent the response, and before it notices the closed connection.
+    wait_until(lambda: connections(broker) == 0, ANSWER_SECONDS, "the producer's connections are closed")
     after = samples(broker)
     name = "kafka_server_brokertopicmetrics_messagesin_total"
     grown = value(after, name, topic=TOPIC) - value(before, name, topic=TOPIC)
