@@ -25,8 +25,6 @@ from schema import errors
 BROKER, CONTROLLER, COMBINED = "broker", "controller", "broker,controller"
 SECONDS_MAX = 90
 METADATA_LOG = {"topics": [{"topic_name": "__cluster_metadata", "partitions": [{"partition_index": 0}]}]}
-# A controller rejects a broker that does not support a finalized feature.
-WITHOUT_UNSUPPORTED_FEATURES = [f"--feature={name}.version=0" for name in ("group", "share", "streams")]
 ASSIGNED_PORTS, PORTS_LOCK = set(), threading.Lock()
 
 # `replicas` is a list, `isr` and `elr` are sets of node ids.
@@ -167,8 +165,6 @@ class Cluster:
         self.nodes = [self.node_class(self, node_id, *pair) for node_id, pair in enumerate(zip(roles, kinds, strict=True), 1)]
         self.brokers = [node for node in self.nodes if BROKER in node.roles]
         self.controllers = [node for node in self.nodes if CONTROLLER in node.roles]
-        for node in self.nodes:
-            node.format_flags = WITHOUT_UNSUPPORTED_FEATURES if len(set(kinds)) > 1 else []
 
     def __getitem__(self, node_id):
         check(1 <= node_id <= len(self.nodes), f"the cluster has no node {node_id}")
