@@ -68,8 +68,19 @@ def free_ports(count):
 
 def yeoul_binary():
     """The path of the tested program."""
-    target = Path(os.environ.get("CARGO_TARGET_DIR", REPOSITORY / "target"))
-    return os.environ.get("YEOUL", str(target / "debug" / "yeoul"))
+    return os.environ.get("YEOUL", str(debug_folder() / "yeoul"))
+
+
+def debug_folder():
+    return Path(os.environ.get("CARGO_TARGET_DIR", REPOSITORY / "target")) / "debug"
+
+
+@functools.cache
+def built_example(name):
+    """The path of an example program of a crate. With `--workspace`, it shares the compiled crates with the other tests."""
+    if not os.environ.get("COMPILED"):
+        subprocess.run(["cargo", "build", "--quiet", "--locked", "--workspace", "--example", name], cwd=REPOSITORY, check=True)
+    return debug_folder() / "examples" / name
 
 
 @functools.cache

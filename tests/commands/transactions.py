@@ -5,19 +5,17 @@ write in transactions, and consumers must read exactly the committed records.
 """
 
 import json
-import os
 import re
 import signal
 import struct
 import subprocess
 import time
-from pathlib import Path
 
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 from kafka.record.default_records import DefaultRecordBatchBuilder
 
-from broker import NIGHTLY, REPOSITORY, Broker, ask, check, default_kind, frame, wait_until, yeoul_binary
+from broker import NIGHTLY, Broker, ask, built_example, check, default_kind, frame, wait_until, yeoul_binary
 from cases import Case
 import conventions
 import kafka_internal_topics
@@ -359,9 +357,3 @@ class Transactions:
 def run_tool(tool, *words, stdin=""):
     """Runs Yeoul's command and returns the finished process."""
     return subprocess.run([yeoul_binary(), tool, *words], input=stdin, capture_output=True, text=True, timeout=SECONDS_MAX)
-
-
-def built_example(name):
-    """Builds and returns a program that uses Yeoul's client."""
-    subprocess.run(["cargo", "build", "--quiet", "--locked", "--workspace", "--example", name], cwd=REPOSITORY, check=True)
-    return Path(os.environ.get("CARGO_TARGET_DIR", REPOSITORY / "target")) / "debug" / "examples" / name

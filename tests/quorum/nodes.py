@@ -1,14 +1,12 @@
 """The nodes of a metadata quorum: Apache Kafka, and the program `quorum_node` of the crate `quorum`."""
 
-import functools
-import json
 import re
 import select
 import subprocess
 from collections import namedtuple
 
 import wire
-from broker import REPOSITORY, Broker, check, wait_until
+from broker import Broker, built_example, check, wait_until
 from replica_logs import batches_in
 
 SECONDS_MAX = 90
@@ -16,14 +14,6 @@ METADATA_LOG = {"topics": [{"topic_name": "__cluster_metadata", "partitions": [{
 CLIENT_METRICS = 16
 
 Status = namedtuple("Status", "epoch leader_id is_active high_watermark log_end_offset kraft_version")
-
-
-@functools.cache
-def quorum_node():
-    """Builds the program and returns its path. With `--workspace`, it shares the compiled crates with the other tests."""
-    command = "cargo build --quiet --locked --workspace --example quorum_node --message-format json-render-diagnostics"
-    lines = subprocess.run(command.split(), cwd=REPOSITORY, check=True, stdout=subprocess.PIPE).stdout.splitlines()
-    return next(filter(None, (json.loads(line).get("executable") for line in reversed(lines))))
 
 
 class Node(Broker):
@@ -107,7 +97,7 @@ class Yeoul(Node):
         self.format()
         with open(self.log, "ab") as log:
             self.process = subprocess.Popen(
-                [quorum_node(), self.write_properties()], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True)
+                [built_example("quorum_node"), self.write_properties()], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True)
         self.status()
 
     def stop(self):

@@ -8,7 +8,6 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
 from broker import NIGHTLY, Suite
 from kafka_tools import KafkaTools
-from nodes import quorum_node
 from observer import Observer
 from voters import Kills, Voters
 
@@ -30,7 +29,6 @@ def run(suite, name, cluster):
 def main():
     """Runs all clusters."""
     suite = Suite("quorum")
-    quorum_node()
     with KafkaTools() as tools:
         for name, (kind, *arguments) in (CLUSTERS | (LONG_CLUSTERS if NIGHTLY else {})).items():
             with tempfile.TemporaryDirectory(prefix="yeoul-quorum-") as home:
