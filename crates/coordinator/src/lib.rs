@@ -1,5 +1,5 @@
 //! The coordinator of one partition of `__consumer_offsets`, with its groups and committed offsets. Contains only pure rules.
-//! The module [`transactions`] contains the coordinator of `__transaction_state`.
+//! The module [`transactions`] contains the coordinator of `__transaction_state`, and [`share_state`] that of `__share_group_state`.
 //!
 //! [`GroupCoordinatorState`] is a replicated state of the [`engine`]. It supports committed offsets and classic groups (JoinGroup,
 //! SyncGroup, Heartbeat, LeaveGroup), with static members (KIP-345) and member ids that are assigned before joining (KIP-394). It also
@@ -37,6 +37,7 @@
 //! - `docs/decisions/consumer-groups.md` lists the differences of consumer groups.
 //! - Share groups and streams groups are not supported yet. Their records are skipped.
 
+pub mod share_state;
 pub mod transactions;
 
 mod catalog;

@@ -39,6 +39,9 @@ use crate::producer_ids::ProducerIds;
 use crate::quotas::Quotas;
 use crate::replication::Replicas;
 use crate::sampling::Start;
+use crate::share::StateChannel;
+use crate::share::coordinators::ShareStates;
+use crate::share::dead_letters::DeadLetters;
 use crate::traces::Tracer;
 use crate::transactions::{HangingTransactions, Transactions};
 
@@ -96,6 +99,9 @@ pub struct Broker {
     pub(crate) moves: Moves,
     pub(crate) groups: Arc<Groups>,
     pub(crate) transactions: Arc<Transactions>,
+    pub(crate) share_states: Arc<ShareStates>,
+    pub(crate) share_state_channel: StateChannel,
+    pub(crate) dead_letters: DeadLetters,
     pub(crate) hanging_transactions: HangingTransactions,
     /// Matches the regular expressions of consumer groups.
     pub(crate) regex_resolver: RegexResolver,

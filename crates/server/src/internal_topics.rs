@@ -9,8 +9,10 @@ pub(crate) const METADATA: &str = "__cluster_metadata";
 pub(crate) const CONSUMER_OFFSETS: &str = "__consumer_offsets";
 /// The topic of the transaction coordinators.
 pub(crate) const TRANSACTION_STATE: &str = "__transaction_state";
+/// The topic of the share coordinators.
+pub(crate) const SHARE_GROUP_STATE: &str = "__share_group_state";
 
-const INTERNAL: [&str; 3] = [CONSUMER_OFFSETS, TRANSACTION_STATE, "__share_group_state"];
+const INTERNAL: [&str; 3] = [CONSUMER_OFFSETS, TRANSACTION_STATE, SHARE_GROUP_STATE];
 
 /// Whether a topic is internal in Kafka's sense.
 pub(crate) fn is_internal(topic: &str) -> bool {
@@ -22,6 +24,7 @@ pub(crate) fn creatable(config: &BrokerConfig, name: String) -> CreatableTopic {
     match &*name {
         CONSUMER_OFFSETS => consumer_offsets(config),
         TRANSACTION_STATE => transaction_state(config),
+        SHARE_GROUP_STATE => share_group_state(config),
         _ => with_defaults(config, name),
     }
 }
@@ -31,6 +34,9 @@ pub(crate) fn single_node_settings(topic: &str) -> &'static str {
     match topic {
         CONSUMER_OFFSETS => "offsets.topic.replication.factor=1",
         TRANSACTION_STATE => "transaction.state.log.replication.factor=1 and transaction.state.log.min.isr=1",
+        SHARE_GROUP_STATE => {
+            "share.coordinator.state.topic.replication.factor=1 and share.coordinator.state.topic.min.isr=1"
+        }
         _ => "default.replication.factor=1",
     }
 }
@@ -75,6 +81,23 @@ fn transaction_state(config: &BrokerConfig) -> CreatableTopic {
     }
 }
 
-fn setting(name: &str, value: impl ToString) -> CreatableTopicConfig {
+fn share_group_state(config: &BrokerConfig) -> CreatableTopic {
+    let topic = &config.share_topic;
+    CreatableTopic {
+        name: SHARE_GROUP_STATE.to_owned(),
+        num_partitions: topic.partitions,
+        replication_factor: topic.replication_factor,
+        configs: vec![
+            setting("compression.type", "producer"),
+            setting("cleanup.policy", "delete"),
+            setting("min.insync.replicas", topic.in_sync_min),
+            setting("segment.bytes", topic.segment_bytes),
+            setting("retention.ms", -1),
+        ],
+        ..Default::default()
+    }
+}
+
+pub(crate) fn setting(name: &str, value: impl ToString) -> CreatableTopicConfig {
     CreatableTopicConfig { name: name.to_owned(), value: Some(value.to_string()) }
 }

@@ -68,6 +68,7 @@ mod replication;
 mod retention;
 mod sampling;
 mod server;
+mod share;
 mod slow;
 mod small_parts;
 mod status;

@@ -30,6 +30,7 @@ use crate::membership::{Incarnation, stored_epoch};
 use crate::partitions::{Partition, Partitions};
 use crate::quotas::Quotas;
 use crate::replication::{LocalReplica, Replicas, Role, complete_truncation};
+use crate::share::coordinators::ShareStates;
 use crate::transactions::Transactions;
 
 /// The delay before an unusable log is tried again.
@@ -95,6 +96,7 @@ pub(crate) struct Publisher {
     pub(crate) replicas: Arc<Replicas>,
     pub(crate) groups: Arc<Groups>,
     pub(crate) transactions: Arc<Transactions>,
+    pub(crate) share_states: Arc<ShareStates>,
     pub(crate) quotas: Arc<Quotas>,
     pub(crate) config: Arc<ArcSwap<BrokerConfig>>,
     pub(crate) published: watch::Sender<Arc<CommittedImage>>,
@@ -129,6 +131,7 @@ impl Publisher {
                     has_partitions |= self.incarnation.registration(&image.image).is_some();
                     // A coordinator that starts with this image must already know its topics.
                     self.groups.set_image(&self.published.get().image, &image.image, delta.as_ref());
+                    self.share_states.set_image(&image.image);
                     match delta {
                         Some(delta) => self.publish(&image, &delta),
                         None if has_partitions => self.publish_all(&image),
@@ -263,6 +266,7 @@ impl Publisher {
         let names: Vec<String> = delta.deleted_topics.values().map(|topic| topic.name.to_string()).collect();
         if !names.is_empty() {
             self.groups.topics_deleted(&names);
+            self.share_states.topics_deleted(delta.deleted_topics.keys().copied().collect());
         }
         self.delete_copies(delta);
         self.delete_logs(&deleted);
@@ -418,8 +422,8 @@ impl Publisher {
         self.coordinated_topics().into_iter().find(|coordinated| coordinated.name() == topic)
     }
 
-    fn coordinated_topics(&self) -> [&dyn CoordinatedTopic; 2] {
-        [&*self.groups, &*self.transactions]
+    fn coordinated_topics(&self) -> [&dyn CoordinatedTopic; 3] {
+        [&*self.groups, &*self.transactions, &*self.share_states]
     }
 
     /// Marks a partition as unusable, so that it is retried. Logs each reason once.

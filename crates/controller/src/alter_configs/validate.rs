@@ -60,7 +60,9 @@ fn check_settings(context: &Context<'_>, resource: &ConfigResource, settings: &O
             validate_topic_configs(context.config, settings).map_err(invalid)
         }
         ResourceType::GROUP if resource.name.is_empty() => default_refused("group"),
-        ResourceType::GROUP => validate_group_configs(context.config, settings).map_err(invalid),
+        ResourceType::GROUP => validate_group_configs(context.config, settings)
+            .and_then(|()| check_dead_letter_topic(settings))
+            .map_err(invalid),
         ResourceType::CLIENT_METRICS if resource.name.is_empty() => {
             Err(Refusal::new(ErrorCode::InvalidRequest, "Subscription name can't be empty"))
         }
@@ -107,4 +109,15 @@ fn check_node_exists(context: &Context<'_>, name: &str) -> Result<(), Refusal> {
     }
     let message = format!("No node with id {name} found.");
     Err(Refusal::new(ErrorCode::BrokerIdNotRegistered, message))
+}
+
+/// The broker checks the other rules for the topic when it writes a letter, because they depend on settings that can change.
+fn check_dead_letter_topic(settings: &Overrides) -> Result<(), String> {
+    const NAME: &str = "errors.deadletterqueue.topic.name";
+    match settings.get(NAME) {
+        Some(topic) if topic.trim().starts_with("__") => {
+            Err(format!("{NAME}: DLQ topic name must not start with '__'"))
+        }
+        _ => Ok(()),
+    }
 }

@@ -1,10 +1,11 @@
-//! Creates the missing topics that Metadata and FindCoordinator need.
+//! Creates the missing topics that Metadata, FindCoordinator and the broker itself need.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use host::threads::Mutex;
+use protocol::messages::create_topics_request::CreatableTopic;
 use protocol::messages::create_topics_response::CreatableTopicResult;
 use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use protocol::{ErrorCode, Message};
@@ -73,6 +74,21 @@ pub(super) async fn create(broker: &Arc<Broker>, call: &Call, creator: Creator, 
     }
 }
 
+/// Starts to create a topic that this broker needs, unless that is in progress. The caller waits for the metadata, and calls again.
+pub(crate) fn request_topic(broker: &Arc<Broker>, topic: CreatableTopic) {
+    let Some(name) = broker.automatic_topics.claim(vec![topic.name.clone()]).pop() else { return };
+    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: TIMEOUT_MS, validate_only: false };
+    let broker = Arc::clone(broker);
+    tokio::spawn(async move {
+        if !broker.is_active_controller() {
+            log_failures(&broker, &send_change(&request, &broker).await);
+        } else if let Ok(response) = broker.change(|context, _| controller::create_topics(context, &request)).await {
+            log_failures(&broker, &response);
+        }
+        broker.automatic_topics.release(&name);
+    });
+}
+
 fn request(broker: &Broker, names: Vec<String>) -> CreateTopicsRequest {
     let config = broker.config();
     let topics = names.into_iter().map(|name| internal_topics::creatable(&config, name)).collect();
@@ -98,6 +114,10 @@ fn report(
     start_offset: i64,
 ) {
     record_automatic_topics(broker, call, request, response, start_offset);
+    log_failures(broker, response);
+}
+
+fn log_failures(broker: &Broker, response: &CreateTopicsResponse) {
     let exists = |code: i16| matches!(code.into(), ErrorCode::None | ErrorCode::TopicAlreadyExists);
     response.topics.iter().filter(|topic| !exists(topic.error_code)).for_each(|topic| log_uncreated(broker, topic));
 }

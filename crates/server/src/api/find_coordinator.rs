@@ -1,8 +1,10 @@
-//! FindCoordinator (KIP-98, KIP-699, KIP-932): returns the broker that coordinates a group or a transactional id.
+//! FindCoordinator (KIP-98, KIP-699, KIP-932): returns the broker that coordinates a group, a transactional id or a share partition.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use authorizer::{Check, checks};
+use coordinator::share_state::SharePartitionKey;
 use protocol::ErrorCode;
 use protocol::messages::find_coordinator_response::Coordinator;
 use protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
@@ -12,7 +14,7 @@ use crate::Broker;
 use crate::access::Access;
 use crate::coordinators::partition_in;
 use crate::group_replicas::groups_wait;
-use crate::internal_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE};
+use crate::internal_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
 use crate::network::Started;
 
 const GROUP: i8 = 0;
@@ -25,7 +27,7 @@ const SHARE_SINCE: i16 = 6;
 
 impl Handle for FindCoordinatorRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        let Some(topic) = topic_of(self.key_type)
+        let Some(topic) = topic_of(self.key_type, call.version)
             .ok()
             .filter(|topic| should_create(broker, topic) && allows_any_key(broker, &call, &self))
         else {
@@ -38,12 +40,20 @@ impl Handle for FindCoordinatorRequest {
     }
 }
 
-fn topic_of(key_type: i8) -> Result<&'static str, ErrorCode> {
+fn topic_of(key_type: i8, version: i16) -> Result<&'static str, ErrorCode> {
     match key_type {
         GROUP => Ok(CONSUMER_OFFSETS),
         TRANSACTION => Ok(TRANSACTION_STATE),
-        // Share groups are disabled, and there are no other types.
+        SHARE if version >= SHARE_SINCE => Ok(SHARE_GROUP_STATE),
         _ => Err(ErrorCode::InvalidRequest),
+    }
+}
+
+/// Returns the text whose hash selects the partition. A share partition has several spellings.
+fn hashed_text(key_type: i8, key: &str) -> Result<Cow<'_, str>, ErrorCode> {
+    match key_type {
+        SHARE => Ok(SharePartitionKey::parse(key).ok_or(ErrorCode::InvalidRequest)?.to_string().into()),
+        _ => Ok(key.into()),
     }
 }
 
@@ -60,7 +70,8 @@ fn allows_any_key(broker: &Broker, call: &Call, request: &FindCoordinatorRequest
     let keys =
         if call.version >= KEYS_SINCE { &request.coordinator_keys[..] } else { std::slice::from_ref(&request.key) };
     let access = call.access(broker);
-    check_of(request.key_type, call.version).is_some_and(|check| keys.iter().any(|key| access.allows(check, key)))
+    let mut valid = keys.iter().filter(|key| hashed_text(request.key_type, key).is_ok());
+    check_of(request.key_type, call.version).is_some_and(|check| valid.any(|key| access.allows(check, key)))
 }
 
 fn should_create(broker: &Broker, topic: &str) -> bool {
@@ -89,7 +100,8 @@ fn respond(broker: &Broker, call: &Call, request: FindCoordinatorRequest) -> Fin
 
 fn find(broker: &Broker, call: &Call, access: &Access, key_type: i8, key: String) -> Coordinator {
     let checked = check_of(key_type, call.version).map_or(Ok(()), |check| access.check(check, &key));
-    match checked.and_then(|()| topic_of(key_type)).and_then(|topic| coordinator_of(broker, call, topic, &key)) {
+    let topic = checked.and_then(|()| topic_of(key_type, call.version));
+    match topic.and_then(|topic| coordinator_of(broker, call, topic, &hashed_text(key_type, &key)?)) {
         Ok(found) => Coordinator { key, ..found },
         Err(error) => Coordinator {
             key,

@@ -7,7 +7,7 @@ use crate::memory::MemoryShares;
 use crate::network::CloseReason;
 
 /// The estimated memory for the result of an entry, in bytes.
-const ENTRY_BYTES: usize = 512;
+pub(super) const ENTRY_BYTES: usize = 512;
 /// Each machine has the memory for this many entries.
 const FREE_ENTRIES: usize = 16_000;
 /// The limit for entries that repeat an earlier entry. Each of them can request a large result again.
@@ -44,7 +44,7 @@ pub(super) fn check(request: &impl Listing, broker: &Broker) -> Result<(), Close
     Ok(())
 }
 
-fn repetitions<K: Ord>(keys: impl Iterator<Item = K>) -> usize {
+pub(super) fn repetitions<K: Ord>(keys: impl Iterator<Item = K>) -> usize {
     let mut keys: Vec<K> = keys.collect();
     keys.sort_unstable();
     keys.windows(2).filter(|pair| pair[0] == pair[1]).count()

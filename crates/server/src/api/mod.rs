@@ -65,6 +65,7 @@ mod push_telemetry;
 mod raft_voters;
 mod sasl;
 mod scram_credentials;
+mod share_group_state;
 mod sync_group;
 mod throttling;
 mod txn_offset_commit;
@@ -101,6 +102,10 @@ use protocol::messages::{
     SyncGroupRequest, TxnOffsetCommitRequest, UnregisterBrokerRequest, UnregisterControllerRequest,
     UpdateFeaturesRequest, UpdateRaftVoterRequest, VoteRequest, WriteTxnMarkersRequest,
 };
+use protocol::messages::{
+    DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ReadShareGroupStateRequest,
+    ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
+};
 use protocol::{
     ApiKey, Listener, Message, Reader, Request, Uuid, VersionRange, Writer, decode_request_header,
     encode_response_header,
@@ -109,7 +114,7 @@ use tokio::time::Instant;
 
 pub(crate) use add_partitions_to_txn::add_partitions_to_txn;
 use auditing::{Noting, Recording};
-pub(crate) use automatic_topics::AutomaticTopics;
+pub(crate) use automatic_topics::{AutomaticTopics, request_topic};
 use cluster_view::ClusterView;
 pub(crate) use describe_transactions::describe_transactions;
 use finished::{RequestInfo, Ticket};
@@ -219,6 +224,11 @@ const ROWS: &[Row] = &[
     row::<AddRaftVoterRequest>().on_controllers(),
     row::<RemoveRaftVoterRequest>().on_controllers(),
     row::<UpdateRaftVoterRequest>().only_on_controllers(),
+    listing::<InitializeShareGroupStateRequest>(),
+    listing::<ReadShareGroupStateRequest>(),
+    listing::<WriteShareGroupStateRequest>(),
+    listing::<DeleteShareGroupStateRequest>(),
+    listing::<ReadShareGroupStateSummaryRequest>(),
     row::<UnregisterControllerRequest>().on_controllers(),
 ];
 

@@ -142,6 +142,11 @@ fn is_between_nodes(broker: &Broker, call: &Call) -> bool {
     let check = match call.key {
         _ if call.listener == Listener::Controller => return true,
         ApiKey::WRITE_TXN_MARKERS => checks::write_txn_markers::CLUSTER,
+        ApiKey::INITIALIZE_SHARE_GROUP_STATE => checks::initialize_share_group_state::CLUSTER,
+        ApiKey::READ_SHARE_GROUP_STATE => checks::read_share_group_state::CLUSTER,
+        ApiKey::WRITE_SHARE_GROUP_STATE => checks::write_share_group_state::CLUSTER,
+        ApiKey::DELETE_SHARE_GROUP_STATE => checks::delete_share_group_state::CLUSTER,
+        ApiKey::READ_SHARE_GROUP_STATE_SUMMARY => checks::read_share_group_state_summary::CLUSTER,
         ApiKey::ADD_PARTITIONS_TO_TXN if call.version >= ADD_PARTITIONS_OF_BROKERS_SINCE => {
             checks::add_partitions_to_txn::BROKER
         }

@@ -17,7 +17,7 @@ const RUN_BYTES: usize = 1024 * 1024;
 
 /// The reason why a log cannot be loaded.
 #[derive(Debug, Error)]
-enum LoadError {
+pub(crate) enum LoadError {
     #[error(transparent)]
     Read(#[from] ReadError),
     #[error("cannot read a segment: {0}")]
@@ -93,7 +93,7 @@ impl<S: CoordinatorState> Load<'_, S> {
 }
 
 /// Reads complete batches from this offset on. Returns none at the end of the log.
-fn read_runs(log: &Log, offset: i64) -> Result<Vec<Bytes>, LoadError> {
+pub(crate) fn read_runs(log: &Log, offset: i64) -> Result<Vec<Bytes>, LoadError> {
     let request = ReadRequest { offset, max_bytes: RUN_BYTES, min_one_batch: true, up_to: ReadLimit::LogEnd };
     Ok(match log.read(request)?.data {
         SliceData::Empty => Vec::new(),

@@ -3,6 +3,7 @@
 mod audit;
 mod certificates;
 mod cluster;
+mod dead_letters;
 mod directories;
 mod family;
 mod groups;
@@ -66,6 +67,7 @@ fn of_serving(
     families.extend(cluster::of_cluster(broker));
     families.extend(cluster::of_quorum(broker));
     families.extend(directories::of_directories(&serving.log_dirs));
+    families.extend(dead_letters::of_groups(broker));
     families.extend(groups::of_groups(broker, groups, ends, next_records, now_ms));
     families
 }

@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicI64;
 
 use arc_swap::ArcSwap;
 use config::{BrokerConfig, Listener};
+use coordinator::share_state::ShareCoordinatorState;
 use host::threads::{self, JoinHandle, Receiver};
 use host::{HashMap, Host};
 use net::Sockets;
@@ -37,6 +38,7 @@ use crate::publisher::{Publisher, Queue, Update};
 use crate::quotas::Quotas;
 use crate::replication::Replicas;
 use crate::sampling::Start;
+use crate::share::coordinators::ShareStates;
 use crate::status::BrokerStatus;
 use crate::traces::Tracer;
 use crate::transactions::{self, Transactions};
@@ -154,6 +156,13 @@ impl Assembly<'_> {
                 transactions::empty_state(),
                 config.transaction_topic.partitions,
             )),
+            share_states: Arc::new(ShareStates::new(
+                host.clone(),
+                ShareCoordinatorState::new(config.share_topic.clone()),
+                config.share_topic.partitions,
+            )),
+            share_state_channel: Default::default(),
+            dead_letters: Default::default(),
             hanging_transactions: Default::default(),
             regex_resolver: groups::RegexResolver::default(),
             pattern_turn: Default::default(),
@@ -196,6 +205,7 @@ fn publisher(
         replicas: Arc::clone(&broker.replicas),
         groups: Arc::clone(&broker.groups),
         transactions: Arc::clone(&broker.transactions),
+        share_states: Arc::clone(&broker.share_states),
         quotas: Arc::clone(&broker.quotas),
         config: Arc::clone(&broker.config),
         published,

@@ -191,6 +191,7 @@ impl Server {
         replication::start(&broker);
         crate::groups::start(&broker);
         transactions::start(&broker);
+        crate::share::coordinators::start(&broker);
         self.listen(listeners, 0, Arc::clone(&broker.meters.at_work));
         // Compaction needs the topic configurations, which are known only now.
         self.cleaner = start_cleaner(self, destage)?;

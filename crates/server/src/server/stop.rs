@@ -56,6 +56,7 @@ impl Server {
         self.stopping.send_replace(true);
         self.broker.groups.stop();
         self.broker.transactions.stop();
+        self.broker.share_states.stop();
         // A retention run may be in progress.
         if let Some(retention) = self.retention.take() {
             let _ = retention.await;

@@ -1,0 +1,124 @@
+//! The requests, replies and messages of a share coordinator.
+
+use protocol::{ErrorCode, Uuid};
+
+use super::{SharePartitionKey, StateBatch};
+
+/// A request to a share coordinator.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Request {
+    /// An entry of one of the five APIs.
+    Partition(SharePartitionKey, Operation),
+    /// Removes the state of these topics for all groups.
+    TopicsDeleted(Vec<Uuid>),
+}
+
+/// An operation on the state of a share partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Operation {
+    /// InitializeShareGroupState: discards the state.
+    Initialize {
+        /// Writers with an older epoch are fenced from now on.
+        state_epoch: i32,
+        /// -1 lets the partition's leader apply `share.auto.offset.reset`.
+        start_offset: i64,
+    },
+    /// ReadShareGroupState.
+    Read {
+        /// Leaders with an older epoch are fenced from now on.
+        leader_epoch: i32,
+    },
+    /// WriteShareGroupState.
+    Write(StateUpdate),
+    /// DeleteShareGroupState.
+    Delete,
+    /// ReadShareGroupStateSummary.
+    Summarize,
+}
+
+/// The changes that a partition's leader stores.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StateUpdate {
+    /// The epoch of the state that the leader has read.
+    pub state_epoch: i32,
+    /// The leader epoch of the partition.
+    pub leader_epoch: i32,
+    /// All earlier records are finished. The stored offset never decreases.
+    pub start_offset: i64,
+    /// The number of finished records from the start offset on (KIP-1226). -1 if it is unknown.
+    pub delivery_complete_count: i32,
+    /// The changed offsets, in any order.
+    pub batches: Vec<StateBatch>,
+}
+
+/// The state with which a partition's leader starts.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StoredState {
+    /// The epoch of the last initialization.
+    pub state_epoch: i32,
+    /// All earlier records are finished. -1 if it is not set yet.
+    pub start_offset: i64,
+    /// Sorted, without overlaps. An offset without a batch is available.
+    pub batches: Vec<StateBatch>,
+}
+
+/// The progress of a share partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StateSummary {
+    /// The epoch of the last initialization.
+    pub state_epoch: i32,
+    /// The epoch of the last leader that has read the state.
+    pub leader_epoch: i32,
+    /// All earlier records are finished. -1 if it is not set yet.
+    pub start_offset: i64,
+    /// The number of finished records from the start offset on. -1 if it is unknown.
+    pub delivery_complete_count: i32,
+}
+
+impl StateSummary {
+    /// The summary of a share partition without a state.
+    pub const UNINITIALIZED: StateSummary =
+        StateSummary { state_epoch: 0, leader_epoch: 0, start_offset: -1, delivery_complete_count: -1 };
+}
+
+/// The result of a successful operation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// The change is committed.
+    Done,
+    /// The result of [`Operation::Read`].
+    State(StoredState),
+    /// The result of [`Operation::Summarize`].
+    Summary(StateSummary),
+}
+
+/// The error of an operation, as a response contains it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StateError {
+    /// The error code.
+    pub code: ErrorCode,
+    /// Kafka's message.
+    pub message: String,
+}
+
+impl From<ErrorCode> for StateError {
+    fn from(code: ErrorCode) -> StateError {
+        StateError { code, message: code.message().to_owned() }
+    }
+}
+
+/// A reply of a share coordinator.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Reply {
+    /// The coordinator has accepted or rejected the request.
+    Decided(Result<Outcome, StateError>),
+    /// The coordinator is absent or loading, or it could not commit its decision.
+    Failed(ErrorCode),
+}
+
+/// Asks the broker to delete the records at the start of the log, because committed snapshots have replaced them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Prune {
+    /// The offset of the first record to keep.
+    pub log_start_offset: i64,
+}

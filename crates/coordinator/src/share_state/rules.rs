@@ -1,0 +1,151 @@
+//! The five operations, with Kafka's checks in Kafka's order.
+
+use std::cmp::Ordering;
+
+use protocol::ErrorCode;
+
+use super::batches::merge;
+use super::state::SharePartition;
+use super::{
+    Change, Operation, Outcome, ShareCoordinatorState, SharePartitionKey, Snapshot, StateError, StateSummary,
+    StateUpdate, StoredState, Update,
+};
+
+impl ShareCoordinatorState {
+    /// Returns the outcome of an operation, and the record that it needs.
+    pub(super) fn execute(
+        &self,
+        key: &SharePartitionKey,
+        operation: Operation,
+        now_ms: i64,
+    ) -> Result<(Outcome, Option<Change>), StateError> {
+        check_sign(key.partition, "partition id")?;
+        Ok(match operation {
+            Operation::Initialize { state_epoch, start_offset } => {
+                (Outcome::Done, Some(self.initialize(key, state_epoch, start_offset, now_ms)?))
+            }
+            Operation::Read { leader_epoch } => self.read(key, leader_epoch, now_ms)?,
+            Operation::Write(update) => (Outcome::Done, Some(self.write(key, &update, now_ms)?)),
+            Operation::Delete => {
+                self.check_exists(key)?;
+                (Outcome::Done, self.partitions.contains_key(key).then_some(Change::Tombstone))
+            }
+            Operation::Summarize => (self.summarize(key)?, None),
+        })
+    }
+
+    pub(super) fn summarize(&self, key: &SharePartitionKey) -> Result<Outcome, StateError> {
+        self.check_exists(key)?;
+        let summary = self.partitions.get(key).map(|partition| partition.current.summary());
+        Ok(Outcome::Summary(summary.unwrap_or(StateSummary::UNINITIALIZED)))
+    }
+
+    fn initialize(
+        &self,
+        key: &SharePartitionKey,
+        state_epoch: i32,
+        start_offset: i64,
+        now_ms: i64,
+    ) -> Result<Change, StateError> {
+        check_sign(state_epoch, "state epoch")?;
+        let before = self.partitions.get(key).map(|partition| &partition.current);
+        check_epoch(state_epoch, before.map_or(0, |before| before.state_epoch), ErrorCode::FencedStateEpoch)?;
+        self.check_exists(key)?;
+        let progress = Update {
+            snapshot_epoch: before.map_or(0, |before| before.progress.snapshot_epoch.wrapping_add(1)),
+            start_offset,
+            delivery_complete_count: if start_offset == -1 { -1 } else { 0 },
+            ..Update::default()
+        };
+        let snapshot = Snapshot { state_epoch, create_timestamp_ms: now_ms, write_timestamp_ms: now_ms, progress };
+        self.check_size(key, &snapshot)?;
+        Ok(Change::Snapshot(snapshot))
+    }
+
+    fn read(
+        &self,
+        key: &SharePartitionKey,
+        leader_epoch: i32,
+        now_ms: i64,
+    ) -> Result<(Outcome, Option<Change>), StateError> {
+        check_sign(leader_epoch, "leader epoch")?;
+        let partition = self.initialized(key, "Read")?;
+        check_epoch(leader_epoch, partition.fencing_leader_epoch, ErrorCode::FencedLeaderEpoch)?;
+        self.check_exists(key)?;
+        let Snapshot { state_epoch, ref progress, .. } = partition.current;
+        let state = StoredState { state_epoch, start_offset: progress.start_offset, batches: progress.batches.clone() };
+        let is_new_leader = leader_epoch > partition.fencing_leader_epoch;
+        let update = is_new_leader.then(|| Update { leader_epoch, batches: Vec::new(), ..*progress });
+        let change = update.map(|update| self.update_or_snapshot(key, partition, update, now_ms)).transpose()?;
+        Ok((Outcome::State(state), change))
+    }
+
+    fn write(&self, key: &SharePartitionKey, written: &StateUpdate, now_ms: i64) -> Result<Change, StateError> {
+        check_sign(written.leader_epoch, "leader epoch")?;
+        check_sign(written.state_epoch, "state epoch")?;
+        let partition = self.initialized(key, "Write")?;
+        check_epoch(written.leader_epoch, partition.fencing_leader_epoch, ErrorCode::FencedLeaderEpoch)?;
+        check_epoch(written.state_epoch, partition.current.state_epoch, ErrorCode::FencedStateEpoch)?;
+        self.check_exists(key)?;
+        // Writes can overtake each other. The count belongs to its start offset.
+        let stored = &partition.current.progress;
+        let delivery_complete_count = match written.start_offset.cmp(&stored.start_offset) {
+            Ordering::Less => stored.delivery_complete_count,
+            Ordering::Equal => stored.delivery_complete_count.max(written.delivery_complete_count),
+            Ordering::Greater => written.delivery_complete_count,
+        };
+        let start_offset = stored.start_offset.max(written.start_offset);
+        let batches = merge(&[], &written.batches, start_offset);
+        let update = Update { start_offset, delivery_complete_count, batches, ..*stored };
+        self.update_or_snapshot(key, partition, update, now_ms)
+    }
+
+    fn update_or_snapshot(
+        &self,
+        key: &SharePartitionKey,
+        partition: &SharePartition,
+        update: Update,
+        now_ms: i64,
+    ) -> Result<Change, StateError> {
+        let after = partition.current.with_update(&update);
+        self.check_size(key, &after)?;
+        // Only the size of the snapshot is checked, so it also replaces a larger update.
+        let is_due = partition.updates_since_snapshot >= self.settings.updates_per_snapshot;
+        Ok(if is_due || update.batches.len() > after.progress.batches.len() {
+            Snapshot { create_timestamp_ms: now_ms, ..after }.rewritten(now_ms)
+        } else {
+            Change::Update(update)
+        })
+    }
+
+    fn initialized(&self, key: &SharePartitionKey, operation: &str) -> Result<&SharePartition, StateError> {
+        let error = || invalid(format!("{operation} operation on uninitialized share partition not allowed."));
+        Ok(self.partitions.get(key).ok_or_else(error)?)
+    }
+
+    fn check_exists(&self, key: &SharePartitionKey) -> Result<(), StateError> {
+        let partition = self.image.topics.by_id(key.topic_id).and_then(|topic| topic.partition(key.partition));
+        partition.map(drop).ok_or_else(|| ErrorCode::UnknownTopicOrPartition.into())
+    }
+
+    /// A failed append would make all share partitions of this coordinator load again.
+    fn check_size(&self, key: &SharePartitionKey, snapshot: &Snapshot) -> Result<(), StateError> {
+        if i16::try_from(key.group_id.len()).is_ok() && snapshot.batch_bytes_max(key) <= self.batch_bytes_max {
+            return Ok(());
+        }
+        let message = "The state of the share partition exceeds max.message.bytes of __share_group_state.";
+        Err(StateError { code: ErrorCode::UnknownServerError, message: message.to_owned() })
+    }
+}
+
+fn check_sign(number: i32, name: &str) -> Result<(), StateError> {
+    if number < 0 { Err(invalid(format!("The {name} cannot be a negative number."))) } else { Ok(()) }
+}
+
+fn check_epoch(requested: i32, stored: i32, error: ErrorCode) -> Result<(), StateError> {
+    if requested < stored { Err(error.into()) } else { Ok(()) }
+}
+
+fn invalid(message: String) -> StateError {
+    StateError { code: ErrorCode::InvalidRequest, message }
+}
