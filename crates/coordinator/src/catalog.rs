@@ -1,4 +1,4 @@
-//! The cluster metadata that consumer groups depend on.
+//! The cluster metadata that groups depend on.
 
 use std::sync::Arc;
 

@@ -43,19 +43,24 @@ pub mod transactions;
 mod catalog;
 mod consumer;
 mod context;
+mod counts;
 mod group;
+mod kind;
 mod log;
 mod notice;
 mod offsets;
+mod pace;
 mod partition;
 mod record;
+mod rejection;
 mod request;
+mod sessions;
 mod settings;
 mod state;
 mod subscription;
 mod summary;
 
-pub use consumer::{ConsumerRecord, Rejection, TopicRegex, validate_heartbeat};
+pub use consumer::{ConsumerRecord, TopicRegex, validate_heartbeat};
 pub use log::{Loader, LogRecord, to_batches};
 pub use notice::{Cause, GroupType, Notice, Rebalance};
 pub use offsets::{
@@ -63,6 +68,7 @@ pub use offsets::{
 };
 pub use partition::group_partition;
 pub use record::{CommittedOffset, Record};
+pub use rejection::Rejection;
 pub use request::{Caller, Reply, Request};
 pub use settings::Settings;
 pub use state::{GroupCoordinatorState, LiveGroups, SavedGroup, Timer};

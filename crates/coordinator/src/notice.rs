@@ -22,14 +22,23 @@ pub enum GroupType {
     Classic,
     /// The coordinator computes the assignment (KIP-848).
     Consumer,
+    /// Members share partitions, and acknowledge single records (KIP-932).
+    Share,
+    /// The coordinator assigns the tasks of Kafka Streams (KIP-1071).
+    Streams,
 }
 
 impl GroupType {
+    /// All types.
+    pub const ALL: [GroupType; 4] = [GroupType::Classic, GroupType::Consumer, GroupType::Share, GroupType::Streams];
+
     /// Kafka's name, as in ListGroups.
     pub fn name(self) -> &'static str {
         match self {
             GroupType::Classic => "classic",
             GroupType::Consumer => "consumer",
+            GroupType::Share => "share",
+            GroupType::Streams => "streams",
         }
     }
 }

@@ -5,13 +5,12 @@ mod errors;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use config::ConsumerGroups;
+use config::BrokerConfig;
 use engine::{Decision, Now, ReplicatedState, Token};
 use metadata::Image;
 use protocol::ErrorCode;
 use protocol::messages::{
-    GroupMetadataValue, HeartbeatRequest, HeartbeatResponse, LeaveGroupRequest, ListGroupsRequest, ListGroupsResponse,
-    SyncGroupRequest,
+    GroupMetadataValue, HeartbeatRequest, HeartbeatResponse, LeaveGroupRequest, SyncGroupRequest,
 };
 
 pub(crate) use errors::{deletion, of_append};
@@ -21,7 +20,7 @@ use crate::consumer::{ConsumerGroup, SavedConsumerGroup};
 use crate::context::Context;
 use crate::group::{Group, Joining, leave_each};
 use crate::offsets::{OffsetKey, OffsetState, Offsets, PendingOffset};
-use crate::{ConsumerRecord, Notice, Rebalance, Record, Reply, Request, Settings};
+use crate::{ConsumerRecord, GroupType, Notice, Record, Reply, Request, Settings};
 
 /// From this version on, SyncGroup must contain the protocol of the assignment (KIP-559).
 const SYNC_NAMES_PROTOCOL_FROM: i16 = 5;
@@ -56,12 +55,11 @@ pub enum Inverse {
     Offsets(Vec<(OffsetKey, OffsetState)>),
 }
 
-/// The state in the leader's memory: groups with their waiting requests and sessions.
+/// The state in the leader's memory: groups with their waiting requests and sessions. No id is in two maps.
 #[derive(Debug, Default)]
 pub struct LiveGroups {
     /// The classic groups, and those that only commit offsets.
     pub(crate) groups: BTreeMap<Arc<str>, Group>,
-    /// No id is in both maps.
     pub(crate) consumer_groups: BTreeMap<Arc<str>, ConsumerGroup>,
 }
 
@@ -110,9 +108,11 @@ impl GroupCoordinatorState {
         self.settings.batch_bytes_max = batch_bytes_max;
     }
 
-    /// Changes the settings of consumer groups.
-    pub fn set_consumer_settings(&mut self, settings: ConsumerGroups) {
-        self.settings.consumer = settings;
+    /// Applies the broker's settings of consumer groups, share groups and streams groups, which can change at run time.
+    pub fn reconfigure(&mut self, config: &BrokerConfig) {
+        self.settings.consumer.clone_from(&config.consumer_groups);
+        self.settings.share.clone_from(&config.share_groups);
+        self.settings.streams.clone_from(&config.streams_groups);
     }
 
     /// Replaces the cluster metadata. If topics, their sizes or permissions may have changed, each consumer group checks its subscriptions
@@ -296,20 +296,15 @@ impl ReplicatedState for GroupCoordinatorState {
 
     fn expire(&self, live: &mut LiveGroups, now: Now, timer: Timer, decision: &mut Decision<Self>) {
         let mut context = self.context(now, decision);
-        let (Timer::Session { group, .. } | Timer::Join { group } | Timer::Sync { group }) = &timer else {
-            return self.expire_offsets(live, &mut context);
-        };
-        if let Timer::Session { member, .. } = &timer
-            && live.consumer_groups.contains_key(group)
-        {
-            return live.consumer_timer_fired(group, member, &mut context);
-        }
-        let Some(group) = live.groups.get_mut(group) else { return };
         match &timer {
-            Timer::Session { member, .. } => group.session_timer_fired(member, &mut context),
-            Timer::Join { .. } => group.join_timer_fired(&mut context),
-            Timer::Sync { .. } => group.sync_timer_fired(&mut context),
-            Timer::Retention => {}
+            Timer::Session { group, member } => live.session_timer_fired(group, member, &mut context),
+            Timer::Join { group } => {
+                live.groups.get_mut(group).into_iter().for_each(|group| group.join_timer_fired(&mut context));
+            }
+            Timer::Sync { group } => {
+                live.groups.get_mut(group).into_iter().for_each(|group| group.sync_timer_fired(&mut context));
+            }
+            Timer::Retention => self.expire_offsets(live, &mut context),
         }
     }
 
@@ -332,7 +327,7 @@ impl ReplicatedState for GroupCoordinatorState {
 impl LiveGroups {
     /// Whether the counters and states of all groups match their members; for tests.
     pub fn is_consistent(&self) -> bool {
-        self.groups.values().all(Group::is_consistent)
+        self.has_distinct_ids() && self.groups.values().all(Group::is_consistent)
     }
 
     /// Whether each consumer group equals its stored state, has a single type, and has a single holder for each partition; for tests.
@@ -346,12 +341,11 @@ impl LiveGroups {
                 .all(|(id, group)| is_only_consumer(id) && group.is_consistent_with(state.consumer_group(id)))
     }
 
-    /// The start of a group's last rebalance. The log does not store it, so a new coordinator knows none.
-    pub fn last_rebalance(&self, group_id: &str) -> Option<&Rebalance> {
-        match self.consumer_groups.get(group_id) {
-            Some(group) => group.last_rebalance.as_ref(),
-            None => self.groups.get(group_id)?.last_rebalance.as_ref(),
+    fn session_timer_fired(&mut self, group_id: &str, member_id: &Arc<str>, context: &mut Context) {
+        if let Some(group) = self.groups.get_mut(group_id) {
+            return group.session_timer_fired(member_id, context);
         }
+        self.consumer_timer_fired(group_id, member_id, context);
     }
 
     fn join(&mut self, joining: Joining, context: &mut Context) {
@@ -363,8 +357,12 @@ impl LiveGroups {
         if !(min_ms..=max_ms).contains(&request.session_timeout_ms) {
             return joining.refuse(&request.member_id, ErrorCode::InvalidSessionTimeout, context);
         }
-        if self.consumer_groups.get(request.group_id.as_str()).is_some_and(|group| !group.is_empty()) {
-            return self.join_as_classic_member(&joining, context);
+        match self.find(&request.group_id).map(|group| (group.group_type(), group.is_empty())) {
+            Some((GroupType::Consumer, false)) => return self.join_as_classic_member(&joining, context),
+            Some((GroupType::Share, _) | (GroupType::Streams, false)) => {
+                return joining.refuse("", ErrorCode::InconsistentGroupProtocol, context);
+            }
+            _ => {}
         }
         match self.groups.get_mut(request.group_id.as_str()) {
             Some(group) => group.join(joining, context),
@@ -376,12 +374,10 @@ impl LiveGroups {
     }
 
     /// Creates a group. Its first record precedes the first member; if no member joins, retention removes the group. It replaces an
-    /// empty consumer group.
+    /// empty group of another kind.
     fn join_new_group(&mut self, joining: Joining, context: &mut Context) {
         let id: Arc<str> = joining.request.group_id.as_str().into();
-        if let Some(empty) = self.consumer_groups.remove(&id) {
-            empty.delete(context);
-        }
+        self.remove_group(&id, context);
         let mut group = Group::new(id.clone(), context.now.wall_ms);
         group.save(context);
         group.join(joining, context);
@@ -435,23 +431,10 @@ impl LiveGroups {
     fn describe(&self, version: i16, group_id: String) -> Reply {
         Reply::DescribeGroup(match self.groups.get(group_id.as_str()) {
             Some(group) => group.describe(),
-            None if self.consumer_groups.contains_key(group_id.as_str()) => {
+            None if self.find(&group_id).is_some() => {
                 errors::no_classic_group(version, group_id, "is not a classic group")
             }
             None => errors::no_classic_group(version, group_id, "not found"),
         })
-    }
-
-    fn list(&self, request: &ListGroupsRequest) -> ListGroupsResponse {
-        let passes = |filter: &[String], name: &str| {
-            filter.is_empty() || filter.iter().any(|wanted| wanted.eq_ignore_ascii_case(name))
-        };
-        let all = self.groups.values().map(Group::list).chain(self.consumer_groups.values().map(ConsumerGroup::list));
-        let listed = all.filter(|group| {
-            passes(&request.states_filter, &group.group_state) && passes(&request.types_filter, &group.group_type)
-        });
-        let mut groups: Vec<_> = listed.collect();
-        groups.sort_unstable_by(|a, b| a.group_id.cmp(&b.group_id));
-        ListGroupsResponse { groups, ..ListGroupsResponse::default() }
     }
 }

@@ -1,6 +1,5 @@
 //! Summaries of groups for monitoring. They include changes that are not committed yet, so they never wait for the log.
 
-use std::ops::Bound;
 use std::sync::Arc;
 
 use crate::{GroupCoordinatorState, GroupType, LiveGroups, Offsets};
@@ -48,18 +47,6 @@ impl GroupCoordinatorState {
         live: &'a LiveGroups,
         after: Option<&str>,
     ) -> impl Iterator<Item = (GroupSummary, Option<&'a Offsets>)> + use<'a> {
-        let ids = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
-        let mut classic = live.groups.range::<str, _>(ids).peekable();
-        let mut consumer = live.consumer_groups.range::<str, _>(ids).peekable();
-        let summaries = std::iter::from_fn(move || {
-            match classic.next_if(|(id, _)| consumer.peek().is_none_or(|(other, _)| id < other)) {
-                Some((_, group)) => Some(group.summary()),
-                None => consumer.next().map(|(_, group)| group.summary(&self.catalog)),
-            }
-        });
-        summaries.map(|summary| {
-            let offsets = self.group(&summary.id).map(|saved| &saved.offsets);
-            (summary, offsets)
-        })
+        live.all(after).map(|(id, group)| (group.summary(&self.catalog), self.group(id).map(|saved| &saved.offsets)))
     }
 }

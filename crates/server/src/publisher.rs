@@ -233,7 +233,7 @@ impl Publisher {
         let (own, all) = (of(ConfigResource::broker(self.node_id)), of(ConfigResource::all_brokers()));
         self.config.store(Arc::new(self.config.load().with_dynamic(&all, &own)));
         self.transactions.apply_settings(&self.config.load(), &committed.image);
-        self.groups.configure(|state| state.set_consumer_settings(self.config.load().consumer_groups.clone()));
+        self.groups.configure(|state| state.reconfigure(&self.config.load()));
     }
 
     /// Applies the partitions that this broker has or should have, and the topics of the coordinators. Skips the rest of a large cluster.

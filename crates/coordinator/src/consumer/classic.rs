@@ -101,8 +101,8 @@ impl ConsumerGroup {
         self.update_target(context);
         self.reconcile(id, Some(&owned), is_resubscribed, context);
         self.renew_session(id, context);
-        self.note_arrival(id, &joining.caller, context);
-        self.stop_rebalance_timeout(id);
+        self.sessions.note_arrival(id, &joining.caller, context);
+        self.sessions.stop_rebalance_timeout(id);
         self.start_rebalance_timeout(id, context);
         Ok(JoinGroupResponse {
             member_id: id.to_string(),
@@ -147,7 +147,7 @@ impl ConsumerGroup {
             self.start_rebalance_timeout(&id, context);
             return Err(ErrorCode::RebalanceInProgress);
         }
-        self.stop_rebalance_timeout(&id);
+        self.sessions.stop_rebalance_timeout(&id);
         self.renew_session(&id, context);
         Ok(SyncGroupResponse {
             protocol_type: request.protocol_type,

@@ -16,6 +16,7 @@ use super::record::{ConsumerRecord, Member, Partitions};
 use super::{ConsumerGroup, Rejection, fits, is_classic};
 use crate::context::Context;
 use crate::group::{self, Group, Phase};
+use crate::kind::AnyGroup;
 use crate::subscription::decode_embedded;
 use crate::{LiveGroups, Record};
 

@@ -1,4 +1,4 @@
-//! Descriptions of a group for ConsumerGroupDescribe, ListGroups and monitoring.
+//! Descriptions of a group for ConsumerGroupDescribe and monitoring.
 
 use std::sync::Arc;
 
@@ -6,12 +6,12 @@ use protocol::ErrorCode;
 use protocol::messages::consumer_group_describe_response::{
     Assignment, DescribedGroup, Member as DescribedMember, TopicPartitions,
 };
-use protocol::messages::list_groups_response::ListedGroup;
 
 use super::record::{Member, Partition, Partitions, by_topic};
 use super::{ConsumerGroup, Rejection, is_classic};
 use crate::catalog::Catalog;
 use crate::group::CONSUMER;
+use crate::kind::AnyGroup;
 use crate::{GroupCoordinatorState, GroupSummary, GroupType, LiveGroups, MemberSummary};
 
 /// Builds the description of a group that is not available.
@@ -25,7 +25,7 @@ impl GroupCoordinatorState {
         let Some(group) = live.consumer_groups.get(group_id.as_str()) else {
             let rejection = match group_id.is_empty() {
                 true => ErrorCode::InvalidGroupId.into(),
-                false => live.no_consumer_group(&group_id, "Group"),
+                false => live.no_such_group(&group_id, GroupType::Consumer, "Group"),
             };
             return describe_error(group_id, rejection);
         };
@@ -43,32 +43,9 @@ impl GroupCoordinatorState {
 }
 
 impl ConsumerGroup {
-    /// Kafka's name of the state.
-    pub fn state(&self) -> &'static str {
-        if self.is_empty() {
-            "Empty"
-        } else if self.is_assigning() {
-            "Assigning"
-        } else if self.is_stable() {
-            "Stable"
-        } else {
-            "Reconciling"
-        }
-    }
-
-    pub fn list(&self) -> ListedGroup {
-        ListedGroup {
-            group_id: self.id.to_string(),
-            protocol_type: CONSUMER.to_owned(),
-            group_state: self.state().to_owned(),
-            group_type: GroupType::Consumer.name().to_owned(),
-        }
-    }
-
-    pub fn summary(&self, catalog: &Catalog) -> GroupSummary {
+    pub(super) fn summarize(&self, catalog: &Catalog) -> GroupSummary {
         let summary = |(id, member): (&Arc<str>, &Arc<Member>)| {
-            let (client_software, joined_ms) =
-                self.arrival(id).map_or((None, None), |(software, at_ms)| (software.clone(), Some(*at_ms)));
+            let (client_software, joined_ms) = self.sessions.arrival(id);
             let held: Partitions = self.assignment(id).held().copied().collect();
             let topics = with_names(held, catalog).topic_partitions.into_iter();
             MemberSummary {

@@ -12,12 +12,7 @@ use super::reconcile::Assignment;
 use super::record::{Member, Partition, Partitions, by_topic, of_topic, sorted};
 use super::{ConsumerGroup, JOIN_EPOCH, Rejection, STATIC_LEAVE_EPOCH, is_classic};
 use crate::context::Context;
-use crate::{Caller, Cause, LiveGroups, Reply};
-
-/// The heartbeat interval while a group reconciles. librdkafka also uses it as request timeout, so it must exceed the time of a commit.
-const RECONCILING_INTERVAL_MS: i64 = 250;
-/// While a group makes no progress, the interval grows to this fraction of the waiting time.
-const BACKOFF_DIVISOR: i64 = 8;
+use crate::{Caller, Cause, GroupType, LiveGroups, Reply};
 
 impl LiveGroups {
     /// Handles a heartbeat that has passed [`validate_heartbeat`](super::validate_heartbeat).
@@ -56,15 +51,7 @@ impl LiveGroups {
         if self.consumer_groups.contains_key(group_id) {
             return self.consumer_groups.get_mut(group_id).ok_or_else(|| ErrorCode::GroupIdNotFound.into());
         }
-        Err(self.no_consumer_group(group_id, noun))
-    }
-
-    pub(super) fn no_consumer_group(&self, group_id: &str, noun: &str) -> Rejection {
-        let message = match self.groups.contains_key(group_id) {
-            true => format!("Group {group_id} is not a consumer group."),
-            false => format!("{noun} {group_id} not found."),
-        };
-        Rejection::new(ErrorCode::GroupIdNotFound, message)
+        Err(self.no_such_group(group_id, GroupType::Consumer, noun))
     }
 
     fn join_consumer_group(
@@ -73,7 +60,7 @@ impl LiveGroups {
         request: &ConsumerGroupHeartbeatRequest,
         context: &mut Context,
     ) -> Result<Reply, Rejection> {
-        if !self.consumer_groups.contains_key(request.group_id.as_str()) {
+        if matches!(self.type_of(&request.group_id), None | Some(GroupType::Classic)) {
             // A member that the group would reject must not create or convert it.
             let (group_id, member) =
                 (request.group_id.as_str().into(), updated(&new_member(), caller, request).into_owned());
@@ -132,7 +119,7 @@ impl ConsumerGroup {
         let has_new_partitions = !must_catch_up && self.reconcile(&id, owned.as_ref(), is_resubscribed, context);
         self.renew_session(&id, context);
         if request.member_epoch == JOIN_EPOCH {
-            self.note_arrival(&id, caller, context);
+            self.sessions.note_arrival(&id, caller, context);
         }
 
         let regex = self.start_resolution(&member, context);
@@ -173,7 +160,6 @@ impl ConsumerGroup {
         Ok((member_id.into(), member))
     }
 
-    /// Members learn of changes only from responses, so a short interval speeds up each step of a rebalance.
     fn heartbeat_interval_ms(&self, has_news: bool, caller: &Caller, context: &Context) -> i32 {
         let configured = context.catalog.group_config(&self.id, "consumer.heartbeat.interval.ms");
         let configured_ms = configured.unwrap_or(context.settings.consumer.heartbeat_interval_ms);
@@ -181,10 +167,7 @@ impl ConsumerGroup {
         if configured.is_some() || (!has_news && self.is_stable() && !self.has_unresolved_regex()) {
             return configured_ms;
         }
-        let waited_ms = if has_news { 0 } else { context.now.uptime_ms - self.written_at_ms };
-        let interval_ms =
-            RECONCILING_INTERVAL_MS.max(waited_ms / BACKOFF_DIVISOR) + 2 * i64::from(caller.librdkafka_round_trip_ms);
-        i32::try_from(interval_ms).map_or(configured_ms, |interval_ms| interval_ms.min(configured_ms))
+        self.pace.short_interval_ms(has_news, configured_ms, caller, context)
     }
 }
 

@@ -1,60 +1,12 @@
-//! Sums over the records of a group, so that a heartbeat does not read the other members.
+//! The sums over the records of a consumer group.
 
-use std::borrow::Borrow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::reconcile::MemberState;
 use super::record::{ConsumerRecord, Member, Partition, SavedConsumerGroup};
 use super::regex_of;
-
-/// The number of occurrences of each key. No count is zero.
-#[derive(Debug, PartialEq)]
-pub(super) struct Counts<K>(BTreeMap<K, usize>);
-
-impl<K> Default for Counts<K> {
-    fn default() -> Self {
-        Counts(BTreeMap::new())
-    }
-}
-
-impl<K: Ord> Counts<K> {
-    pub fn of<Q: Ord + ?Sized>(&self, key: &Q) -> usize
-    where
-        K: Borrow<Q>,
-    {
-        self.0.get(key).copied().unwrap_or(0)
-    }
-
-    pub fn keys(&self) -> impl ExactSizeIterator<Item = &K> {
-        self.0.keys()
-    }
-
-    /// Returns whether a key has appeared or disappeared.
-    fn count<'a, Q>(&mut self, keys: impl IntoIterator<Item = &'a Q>, sign: Sign) -> bool
-    where
-        K: Borrow<Q>,
-        Q: Ord + ToOwned<Owned = K> + ?Sized + 'a,
-    {
-        let before = self.0.len();
-        for key in keys {
-            match (self.0.get_mut(key), sign) {
-                (Some(count), Sign::Plus) => *count += 1,
-                (None, Sign::Plus) => drop(self.0.insert(key.to_owned(), 1)),
-                (Some(1) | None, Sign::Minus) => drop(self.0.remove(key)),
-                (Some(count), Sign::Minus) => *count -= 1,
-            }
-        }
-        before != self.0.len()
-    }
-}
-
-/// Whether a record enters or leaves the sums.
-#[derive(Clone, Copy)]
-pub(super) enum Sign {
-    Plus,
-    Minus,
-}
+use crate::counts::{Counts, Sign};
 
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Index {

@@ -11,6 +11,7 @@ use super::record::{ConsumerRecord, Member, Partition, Partitions, texts_of};
 use super::{ConsumerGroup, JOIN_EPOCH, Rejection, STATIC_LEAVE_EPOCH, fits, is_classic, regex_of};
 use crate::context::Context;
 use crate::group::STRING_BYTES_MAX;
+use crate::kind::AnyGroup;
 use crate::{Cause, LiveGroups, Rebalance};
 
 /// Returns a member before its first request.
@@ -167,7 +168,7 @@ impl ConsumerGroup {
         let assigned = current.assigned.keys().map(|partition| (*partition, JOIN_EPOCH)).collect();
         let assignment = Assignment { epoch: STATIC_LEAVE_EPOCH, assigned, revoking: [].into(), ..current.clone() };
         self.write(ConsumerRecord::Assignment(id.clone(), Some(Arc::new(assignment))), context);
-        self.stop_rebalance_timeout(id);
+        self.sessions.stop_rebalance_timeout(id);
     }
 
     fn remove(&mut self, id: &Arc<str>, context: &mut Context) {
@@ -181,7 +182,7 @@ impl ConsumerGroup {
         self.write(ConsumerRecord::Assignment(id.clone(), None), context);
         self.write(ConsumerRecord::Target(id.clone(), None), context);
         self.write(ConsumerRecord::Member(id.clone(), None), context);
-        self.end_session(id, context);
+        self.sessions.end(id, context);
     }
 
     /// Moves a member towards its target. Returns whether its assigned partitions have changed.
@@ -205,11 +206,11 @@ impl ConsumerGroup {
             _ if self.saved.members.get(id).is_some_and(|member| is_classic(member)) => {}
             // Each revocation gets the whole timeout, also if it follows directly on a confirmation.
             MemberState::Unrevoked if has_confirmed => {
-                self.stop_rebalance_timeout(id);
+                self.sessions.stop_rebalance_timeout(id);
                 self.start_rebalance_timeout(id, context);
             }
             MemberState::Unrevoked => self.start_rebalance_timeout(id, context),
-            MemberState::Stable | MemberState::Unreleased => self.stop_rebalance_timeout(id),
+            MemberState::Stable | MemberState::Unreleased => self.sessions.stop_rebalance_timeout(id),
         }
         has_new_partitions
     }

@@ -28,20 +28,25 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use protocol::ErrorCode;
+use protocol::messages::OffsetCommitRequest;
 
 pub(crate) use describe::describe_error;
 pub use record::ConsumerRecord;
-pub(crate) use record::SavedConsumerGroup;
+pub(crate) use record::{Partition, Partitions, SavedConsumerGroup, by_topic, of_topic, set, sorted, texts_bytes_max};
 pub use regex::TopicRegex;
-pub use validation::{Rejection, validate_heartbeat};
+pub use validation::validate_heartbeat;
 
-use self::index::{Index, Sign};
+use self::index::Index;
 use self::reconcile::{Assignment, UNASSIGNED};
 use self::record::Member;
 use self::resolution::Resolution;
-use self::session::Session;
+use crate::catalog::Catalog;
 use crate::context::Context;
-use crate::{Rebalance, Record};
+use crate::counts::Sign;
+use crate::kind::AnyGroup;
+use crate::pace::Pace;
+use crate::sessions::Sessions;
+use crate::{GroupSummary, GroupType, Rebalance, Record, Rejection};
 
 /// A heartbeat with this epoch joins the group.
 const JOIN_EPOCH: i32 = 0;
@@ -55,14 +60,11 @@ pub(crate) struct ConsumerGroup {
     /// The stored state, with the records of the current decision. Only [`ConsumerGroup::write`] changes it.
     saved: SavedConsumerGroup,
     index: Index,
-    sessions: BTreeMap<Arc<str>, Session>,
+    sessions: Sessions,
     resolutions: BTreeMap<Arc<str>, Resolution>,
     /// The version of the catalog for which the stored metadata hash is correct.
     hashed_version: Option<u64>,
-    /// The uptime of the last new group epoch.
-    epoch_at_ms: i64,
-    /// The uptime of the last record.
-    written_at_ms: i64,
+    pace: Pace,
     /// A group epoch whose target assignment is too large for the log.
     oversized_epoch: Option<i32>,
     /// The rebalance of a classic group that a conversion has interrupted. The next group epoch completes it.
@@ -75,14 +77,13 @@ pub(crate) struct ConsumerGroup {
 impl ConsumerGroup {
     fn new(id: Arc<str>, context: &Context) -> ConsumerGroup {
         ConsumerGroup {
+            sessions: Sessions::new(id.clone()),
             id,
             saved: SavedConsumerGroup::default(),
             index: Index::default(),
-            sessions: BTreeMap::new(),
             resolutions: BTreeMap::new(),
             hashed_version: None,
-            epoch_at_ms: context.now.uptime_ms,
-            written_at_ms: context.now.uptime_ms,
+            pace: Pace::new(context),
             oversized_epoch: None,
             interrupted_rebalance: None,
             state_since_ms: None,
@@ -102,25 +103,11 @@ impl ConsumerGroup {
         group
     }
 
-    pub fn is_empty(&self) -> bool {
-        self.saved.members.is_empty()
-    }
-
-    pub fn is_subscribed_to(&self, topic: &str) -> bool {
-        self.index.topics.of(topic) > 0
-    }
-
-    /// Appends the records that delete the group.
-    pub fn delete(self, context: &mut Context) {
-        self.saved.tombstones().for_each(|record| context.append(Record::Consumer(self.id.clone(), record)));
-        self.sessions.keys().for_each(|id| context.cancel_timer(self.session_timer(id)));
-    }
-
     /// Whether the group equals its stored state, its sums are correct, and each partition has a single holder.
     pub fn is_consistent_with(&self, saved: Option<&SavedConsumerGroup>) -> bool {
         saved == Some(&self.saved)
             && self.index == Index::of(&self.saved)
-            && self.sessions.keys().eq(self.saved.members.keys())
+            && self.sessions.ids().eq(self.saved.members.keys())
             && self.index.holders.keys().all(|partition| self.index.holders.of(partition) == 1)
     }
 
@@ -134,7 +121,7 @@ impl ConsumerGroup {
         if self.state() != state {
             self.state_since_ms = Some(context.now.wall_ms);
         }
-        self.written_at_ms = context.now.uptime_ms;
+        self.pace.note_record(context);
         context.append(Record::Consumer(self.id.clone(), record));
     }
 
@@ -159,6 +146,54 @@ impl ConsumerGroup {
             let message = format!("Member {member_id} is not a member of group {}.", self.id);
             Rejection::new(ErrorCode::UnknownMemberId, message)
         })
+    }
+}
+
+impl AnyGroup for ConsumerGroup {
+    fn group_type(&self) -> GroupType {
+        GroupType::Consumer
+    }
+
+    fn state(&self) -> &'static str {
+        if self.is_empty() {
+            "Empty"
+        } else if self.is_assigning() {
+            "Assigning"
+        } else if self.is_stable() {
+            "Stable"
+        } else {
+            "Reconciling"
+        }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.saved.members.is_empty()
+    }
+
+    fn summary(&self, catalog: &Catalog) -> GroupSummary {
+        self.summarize(catalog)
+    }
+
+    fn last_rebalance(&self) -> Option<&Rebalance> {
+        self.last_rebalance.as_ref()
+    }
+
+    fn check_commit(
+        &self,
+        version: i16,
+        request: &OffsetCommitRequest,
+        is_transactional: bool,
+    ) -> Result<(), ErrorCode> {
+        self.check_committer(version, request, is_transactional)
+    }
+
+    fn is_subscribed_to(&self, topic: &str) -> bool {
+        self.index.topics.of(topic) > 0
+    }
+
+    fn delete(&self, context: &mut Context) {
+        self.saved.tombstones().for_each(|record| context.append(Record::Consumer(self.id.clone(), record)));
+        self.sessions.cancel_timers(context);
     }
 }
 

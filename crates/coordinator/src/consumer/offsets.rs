@@ -6,6 +6,7 @@ use protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 
 use super::reconcile::{Assignment, UNASSIGNED};
 use super::{ConsumerGroup, SavedConsumerGroup, is_classic};
+use crate::kind::AnyGroup;
 
 /// From this version on, OffsetCommit contains a member epoch.
 const MEMBER_EPOCH_FROM: i16 = 9;
@@ -14,7 +15,7 @@ const TXN_STALE_EPOCH_FROM: i16 = 6;
 
 impl ConsumerGroup {
     /// Clients without group management can commit while the group is empty. Old producers do not name a member.
-    pub fn check_commit(
+    pub(super) fn check_committer(
         &self,
         version: i16,
         request: &OffsetCommitRequest,

@@ -112,7 +112,8 @@ impl SavedConsumerGroup {
     }
 }
 
-fn set<T>(map: &mut BTreeMap<Arc<str>, Arc<T>>, key: &Arc<str>, value: &Option<Arc<T>>) {
+/// Applies a record or a tombstone.
+pub(crate) fn set<T>(map: &mut BTreeMap<Arc<str>, Arc<T>>, key: &Arc<str>, value: &Option<Arc<T>>) {
     match value {
         Some(value) => map.insert(key.clone(), value.clone()),
         None => map.remove(key),
@@ -217,7 +218,7 @@ fn member_bytes_max(member: &Member) -> usize {
     texts_bytes_max(texts_of(member)) + metadata.sum::<usize>()
 }
 
-fn texts_bytes_max<'a>(texts: impl IntoIterator<Item = &'a String>) -> usize {
+pub(crate) fn texts_bytes_max<'a>(texts: impl IntoIterator<Item = &'a String>) -> usize {
     texts.into_iter().map(|text| text.len() + LENGTH_BYTES).sum()
 }
 

@@ -13,9 +13,6 @@ use super::{ConsumerGroup, fits, regex_of};
 use crate::context::Context;
 use crate::{Cause, GroupType, Notice, Rebalance, Settings};
 
-/// Without a configured assignment interval, the assignor runs as soon as the group has not changed for this long.
-const PAUSE_MS: i64 = 100;
-
 impl ConsumerGroup {
     /// Starts a rebalance.
     pub(super) fn next_epoch(&mut self, rebalance: Rebalance, context: &mut Context) {
@@ -28,7 +25,7 @@ impl ConsumerGroup {
         let metadata_hash = self.metadata_hash(context);
         self.write(ConsumerRecord::GroupEpoch(Some(ConsumerGroupMetadataValue { epoch, metadata_hash })), context);
         self.hashed_version = Some(context.catalog.version);
-        self.epoch_at_ms = context.now.uptime_ms;
+        self.pace.note_epoch(context);
     }
 
     fn stored_hash(&self) -> i64 {
@@ -69,15 +66,13 @@ impl ConsumerGroup {
         }
     }
 
-    /// Many members often join at once. An assignment for each of them would fill the log (KIP-1263).
     fn may_assign(&self, context: &Context) -> bool {
         let settings = &context.settings.consumer;
         let own_interval_ms = context.catalog.group_config(&self.id, "consumer.assignment.interval.ms");
-        let interval_ms = i64::from(own_interval_ms.unwrap_or(settings.assignment_interval_ms));
+        let interval_ms = own_interval_ms.unwrap_or(settings.assignment_interval_ms);
         let assigned_at_ms = self.saved.assignment_epoch.as_ref().map_or(0, |value| value.assignment_timestamp);
         let is_configured = own_interval_ms.is_some() || settings.is_assignment_interval_set;
-        !(0..interval_ms).contains(&context.now.wall_ms.saturating_sub(assigned_at_ms))
-            || (!is_configured && context.now.uptime_ms - self.epoch_at_ms >= PAUSE_MS)
+        self.pace.may_assign(assigned_at_ms, interval_ms, is_configured, context)
     }
 
     fn assign(&mut self, context: &mut Context) {

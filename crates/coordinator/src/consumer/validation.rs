@@ -5,33 +5,10 @@ use protocol::ErrorCode;
 use protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 
 use super::{JOIN_EPOCH, STATIC_LEAVE_EPOCH, TopicRegex};
+use crate::rejection::{Rejection, is_blank};
 
 /// From this version on, clients generate their member ids (KIP-1082).
 const CLIENT_MEMBER_ID_FROM: i16 = 1;
-/// A message quotes texts of the request, but must fit into a string of the protocol.
-const MESSAGE_BYTES_MAX: usize = 4_096;
-
-/// An error code with Kafka's message.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Rejection {
-    pub(crate) error: ErrorCode,
-    pub(crate) message: Option<String>,
-}
-
-impl Rejection {
-    /// Creates a rejection. Cuts a long message.
-    pub fn new(error: ErrorCode, message: impl Into<String>) -> Rejection {
-        let mut message = message.into();
-        message.truncate(message.floor_char_boundary(MESSAGE_BYTES_MAX));
-        Rejection { error, message: Some(message) }
-    }
-}
-
-impl From<ErrorCode> for Rejection {
-    fn from(error: ErrorCode) -> Rejection {
-        Rejection { error, message: None }
-    }
-}
 
 impl From<Rejection> for ConsumerGroupHeartbeatResponse {
     fn from(Rejection { error, message }: Rejection) -> Self {
@@ -73,8 +50,7 @@ fn invalid_id(version: i16, request: &ConsumerGroupHeartbeatRequest) -> Option<&
         (request.instance_id.as_ref(), "InstanceId can't be empty."),
         (request.rack_id.as_ref(), "RackId can't be empty."),
     ];
-    let is_blank = |id: &String| id.chars().all(|character| character <= ' ');
-    ids.into_iter().find_map(|(id, message)| id.is_some_and(is_blank).then_some(message))
+    ids.into_iter().find_map(|(id, message)| id.is_some_and(|id| is_blank(id)).then_some(message))
 }
 
 fn invalid_for_epoch(request: &ConsumerGroupHeartbeatRequest) -> Option<&'static str> {

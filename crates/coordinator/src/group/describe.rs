@@ -1,8 +1,7 @@
-//! Descriptions of a group for DescribeGroups, ListGroups and monitoring.
+//! Descriptions of a group for DescribeGroups and monitoring.
 
 use bytes::Bytes;
 use protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
-use protocol::messages::list_groups_response::ListedGroup;
 
 use super::{CONSUMER, Group, Member, Phase};
 use crate::subscription::assigned_partitions;
@@ -33,7 +32,7 @@ impl Group {
         }
     }
 
-    pub fn summary(&self) -> GroupSummary {
+    pub(super) fn summarize(&self) -> GroupSummary {
         let is_consumer = self.protocol_type.as_deref() == Some(CONSUMER);
         let summary = |member: &Member| MemberSummary {
             id: member.id.to_string(),
@@ -54,15 +53,6 @@ impl Group {
             state_since_ms: Some(self.phase_since_ms).filter(|since_ms| *since_ms >= 0),
             protocol_type: self.protocol_type.clone().unwrap_or_default(),
             members: self.members.values().map(summary).collect(),
-        }
-    }
-
-    pub fn list(&self) -> ListedGroup {
-        ListedGroup {
-            group_id: self.id.to_string(),
-            protocol_type: self.protocol_type.clone().unwrap_or_default(),
-            group_state: self.phase.name().to_owned(),
-            group_type: GroupType::Classic.name().to_owned(),
         }
     }
 }

@@ -11,6 +11,7 @@
 mod describe;
 mod join;
 mod join_known;
+mod kind;
 mod leave;
 mod member;
 mod rebalance;
@@ -157,7 +158,7 @@ impl Group {
     }
 
     /// Whether a member subscribes to the topic. A consumer group with an unreadable subscription counts as subscribed to every topic.
-    pub fn is_subscribed_to(&self, topic: &str) -> bool {
+    fn has_subscriber(&self, topic: &str) -> bool {
         if self.protocol_type.as_deref() != Some(CONSUMER) {
             return false;
         }

@@ -6,7 +6,7 @@ use protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, 
 use protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 
 use crate::context::Context;
-use crate::group::{Group, Phase};
+use crate::group::Group;
 use crate::transactions::Producer;
 use crate::{CommittedOffset, LiveGroups, Record, Reply};
 
@@ -16,30 +16,6 @@ const GROUP_ID_NOT_FOUND_FROM: i16 = 9;
 const TXN_GROUP_ID_NOT_FOUND_FROM: i16 = 6;
 /// Stands for the retention time of the broker.
 const NO_RETENTION: i64 = -1;
-
-impl Group {
-    /// Checks that the commit comes from a member of this generation, or from a client without group management while the group is empty.
-    /// Members can still commit during a rebalance until the new generation starts. Transactions can commit in each phase, and old
-    /// producers do not name a member.
-    fn check_commit(&self, request: &OffsetCommitRequest, is_transactional: bool) -> Result<(), ErrorCode> {
-        let generation = request.generation_id_or_member_epoch;
-        let instance_id = request.group_instance_id.as_deref();
-        if generation < 0 && self.phase == Phase::Empty {
-            return Ok(());
-        }
-        if generation < 0 && request.member_id.is_empty() && instance_id.is_none() {
-            return if is_transactional { Ok(()) } else { Err(ErrorCode::UnknownMemberId) };
-        }
-        self.check_member(&request.member_id, instance_id)?;
-        if generation != self.generation {
-            Err(ErrorCode::IllegalGeneration)
-        } else if self.phase == Phase::CompletingRebalance && !is_transactional {
-            Err(ErrorCode::RebalanceInProgress)
-        } else {
-            Ok(())
-        }
-    }
-}
 
 impl LiveGroups {
     /// Commits offsets. With a producer, they are pending until its transaction ends. Other commits extend the session of the member.
@@ -62,8 +38,7 @@ impl LiveGroups {
         if records.iter().map(Record::offset_bytes_min).sum::<usize>() > context.settings.batch_bytes_max {
             return Reply::OffsetCommit(commit_error(&request, ErrorCode::InvalidCommitOffsetSize));
         }
-        let group_id = request.group_id.as_str();
-        if !records.is_empty() && !self.groups.contains_key(group_id) && !self.consumer_groups.contains_key(group_id) {
+        if !records.is_empty() && self.find(&request.group_id).is_none() {
             let id: std::sync::Arc<str> = request.group_id.into();
             self.groups.insert(id.clone(), Group::new(id, context.now.wall_ms));
         }
@@ -77,12 +52,9 @@ impl LiveGroups {
         request: &OffsetCommitRequest,
         is_transactional: bool,
     ) -> Result<(), ErrorCode> {
-        if let Some(group) = self.consumer_groups.get(request.group_id.as_str()) {
-            return group.check_commit(version, request, is_transactional);
-        }
         let not_found_from = if is_transactional { TXN_GROUP_ID_NOT_FOUND_FROM } else { GROUP_ID_NOT_FOUND_FROM };
-        match self.groups.get(request.group_id.as_str()) {
-            Some(group) => group.check_commit(request, is_transactional),
+        match self.find(&request.group_id) {
+            Some(group) => group.check_commit(version, request, is_transactional),
             None if request.generation_id_or_member_epoch < 0 => Ok(()),
             None if version >= not_found_from => Err(ErrorCode::GroupIdNotFound),
             None => Err(ErrorCode::IllegalGeneration),

@@ -6,10 +6,9 @@ use protocol::messages::offset_delete_response::{OffsetDeleteResponsePartition, 
 use protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 
 use super::tombstone;
-use crate::consumer::ConsumerGroup;
 use crate::context::Context;
-use crate::group::Phase;
-use crate::{GroupCoordinatorState, LiveGroups, Record, Reply};
+use crate::kind::AnyGroup;
+use crate::{GroupCoordinatorState, LiveGroups, Reply};
 
 impl GroupCoordinatorState {
     /// Deletes offsets of topics to which no member subscribes.
@@ -20,18 +19,16 @@ impl GroupCoordinatorState {
         context: &mut Context,
     ) -> Reply {
         let group_id = request.group_id.as_str();
-        let (classic, consumer) = (live.groups.get(group_id), live.consumer_groups.get(group_id));
-        match (classic, consumer) {
+        let group = match live.find(group_id) {
             _ if group_id.is_empty() => return deletion_error(ErrorCode::InvalidGroupId),
-            (None, None) => return deletion_error(ErrorCode::GroupIdNotFound),
-            (Some(group), _) if group.phase != Phase::Empty && !group.is_consumer_group() => {
-                return deletion_error(ErrorCode::NonEmptyGroup);
-            }
-            _ => {}
+            None => return deletion_error(ErrorCode::GroupIdNotFound),
+            Some(group) => group,
+        };
+        if let Err(error) = group.check_offset_deletion() {
+            return deletion_error(error);
         }
         let topics = request.topics.into_iter().map(|topic| {
-            let is_read = classic.is_some_and(|group| group.is_subscribed_to(&topic.name))
-                || consumer.is_some_and(|group| group.is_subscribed_to(&topic.name));
+            let is_read = group.is_subscribed_to(&topic.name);
             self.delete_topic(group_id, topic, is_read, context)
         });
         let topics = topics.collect();
@@ -68,9 +65,7 @@ impl GroupCoordinatorState {
 
     /// Deletes an empty group with its offsets.
     pub(crate) fn delete_group(&self, live: &mut LiveGroups, group_id: String, context: &mut Context) -> Reply {
-        let is_empty = live.groups.get(group_id.as_str()).map(|group| group.phase == Phase::Empty);
-        let error = match is_empty.or_else(|| live.consumer_groups.get(group_id.as_str()).map(ConsumerGroup::is_empty))
-        {
+        let error = match live.find(&group_id).map(AnyGroup::is_empty) {
             None => ErrorCode::GroupIdNotFound,
             Some(false) => ErrorCode::NonEmptyGroup,
             Some(true) => {
@@ -83,17 +78,6 @@ impl GroupCoordinatorState {
             }
         };
         Reply::DeleteGroup(crate::state::deletion(group_id, error))
-    }
-}
-
-impl LiveGroups {
-    /// Removes a group and appends its tombstone.
-    pub(super) fn remove_group(&mut self, group_id: &str, context: &mut Context) {
-        if let Some(group) = self.consumer_groups.remove(group_id) {
-            return group.delete(context);
-        }
-        self.groups.remove(group_id);
-        context.append(Record::Group { group_id: group_id.to_owned(), value: None });
     }
 }
 

@@ -42,7 +42,7 @@ fn report(broker: &Broker, notice: Notice) {
         Notice::TooLarge(group) => tracing::warn!(
             group = &*group,
             hint = "raise max.message.bytes of the topic __consumer_offsets, and restart a member",
-            "a consumer group keeps its old assignment, because it subscribes to more topics or partitions than a record can hold"
+            "a group keeps its old assignment, because it subscribes to more topics or partitions than a record can hold"
         ),
     }
 }

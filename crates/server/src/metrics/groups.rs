@@ -25,7 +25,6 @@ const STATES: [(&str, &str); 5] = [
 ];
 
 const CONSUMER_STATES: [&str; 5] = ["Empty", "Assigning", "Reconciling", "Stable", "Dead"];
-const TYPES: [GroupType; 2] = [GroupType::Classic, GroupType::Consumer];
 
 /// A group with its committed offsets.
 pub(crate) struct GroupOffsets {
@@ -134,7 +133,7 @@ pub(super) fn of_groups(
 
 fn of_types(groups: &[GroupOffsets]) -> Family {
     let mut family = Family::gauge("kafka_server_group_coordinator_metrics_group_count", "Groups with this protocol");
-    for name in TYPES.map(GroupType::name) {
+    for name in GroupType::ALL.map(GroupType::name) {
         let count = groups.iter().filter(|group| group.group_type == name).count();
         family.add(vec![("protocol", name.to_owned())], Value::whole(count));
     }
@@ -153,7 +152,9 @@ fn of_consumer_states(groups: &[GroupOffsets]) -> Family {
 
 fn of_rebalances(broker: &Broker) -> Family {
     let mut family = Family::counter("yeoul_group_rebalances", "Rebalances that groups have started, by cause");
-    for (group_type, cause) in TYPES.into_iter().flat_map(|group_type| Cause::ALL.map(|cause| (group_type, cause))) {
+    for (group_type, cause) in
+        GroupType::ALL.into_iter().flat_map(|group_type| Cause::ALL.map(|cause| (group_type, cause)))
+    {
         let labels = vec![("protocol", group_type.name().to_owned()), ("cause", cause.name().to_owned())];
         family.add(labels, Value::Counter(broker.meters.rebalances.of(group_type, cause)));
     }

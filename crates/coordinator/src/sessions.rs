@@ -1,0 +1,107 @@
+//! The session timeouts and rebalance timeouts in consumer groups, share groups and streams groups.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::context::Context;
+use crate::{Caller, Cause, Timer};
+
+/// The sessions of a group's members. Each has a [`Timer::Session`].
+#[derive(Debug)]
+pub(crate) struct Sessions {
+    group_id: Arc<str>,
+    members: BTreeMap<Arc<str>, Session>,
+}
+
+/// The deadlines of a member, as uptimes. A heartbeat leaves the timer unchanged. If the timer fires early, it is set again.
+#[derive(Debug, Default)]
+struct Session {
+    heartbeat_by_ms: Option<i64>,
+    /// The member must revoke its partitions by then. A classic member must send its next JoinGroup or SyncGroup.
+    rebalance_by_ms: Option<i64>,
+    timer_ms: Option<i64>,
+    arrival: Option<(Option<Arc<str>>, i64)>,
+}
+
+impl Session {
+    fn expired(&self, now_ms: i64) -> Option<Cause> {
+        let deadlines =
+            [(self.heartbeat_by_ms, Cause::SessionTimeout), (self.rebalance_by_ms, Cause::RebalanceTimeout)];
+        deadlines.into_iter().find_map(|(by_ms, cause)| (by_ms? <= now_ms).then_some(cause))
+    }
+}
+
+impl Sessions {
+    pub fn new(group_id: Arc<str>) -> Sessions {
+        Sessions { group_id, members: BTreeMap::new() }
+    }
+
+    pub fn ids(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.members.keys()
+    }
+
+    /// Starts or extends a session.
+    pub fn renew(&mut self, id: &Arc<str>, timeout_ms: i32, context: &mut Context) {
+        let by_ms = context.now.uptime_ms + i64::from(timeout_ms);
+        self.change(id, |session| session.heartbeat_by_ms = Some(by_ms), context);
+    }
+
+    /// Starts the rebalance timeout, unless it already runs.
+    pub fn start_rebalance_timeout(&mut self, id: &Arc<str>, timeout_ms: i32, context: &mut Context) {
+        let by_ms = context.now.uptime_ms + i64::from(timeout_ms);
+        self.change(id, |session| session.rebalance_by_ms = session.rebalance_by_ms.or(Some(by_ms)), context);
+    }
+
+    pub fn stop_rebalance_timeout(&mut self, id: &str) {
+        if let Some(session) = self.members.get_mut(id) {
+            session.rebalance_by_ms = None;
+        }
+    }
+
+    /// Handles the timer of a member. Returns a cause if the member has missed a deadline: then the group must remove it.
+    pub fn timer_fired(&mut self, id: &Arc<str>, context: &mut Context) -> Option<Cause> {
+        let cause = self.members.get(id)?.expired(context.now.uptime_ms);
+        if cause.is_none() {
+            self.change(id, |session| session.timer_ms = None, context);
+        }
+        cause
+    }
+
+    /// Keeps the data of a member's first join for [`Sessions::arrival`].
+    pub fn note_arrival(&mut self, id: &str, caller: &Caller, context: &Context) {
+        if let Some(session) = self.members.get_mut(id) {
+            session.arrival.get_or_insert_with(|| (caller.client_software.clone(), context.now.wall_ms));
+        }
+    }
+
+    /// The client software of a member, and the time of its join in milliseconds since 1970. The log stores neither.
+    pub fn arrival(&self, id: &str) -> (Option<Arc<str>>, Option<i64>) {
+        let arrival = self.members.get(id).and_then(|session| session.arrival.clone());
+        arrival.map_or((None, None), |(software, at_ms)| (software, Some(at_ms)))
+    }
+
+    pub fn end(&mut self, id: &Arc<str>, context: &mut Context) {
+        self.members.remove(id);
+        context.cancel_timer(self.timer(id));
+    }
+
+    /// Cancels all timers, before the group is deleted.
+    pub fn cancel_timers(&self, context: &mut Context) {
+        self.ids().for_each(|id| context.cancel_timer(self.timer(id)));
+    }
+
+    fn timer(&self, id: &Arc<str>) -> Timer {
+        Timer::Session { group: self.group_id.clone(), member: id.clone() }
+    }
+
+    /// Changes the deadlines, and sets the timer if it would fire too late.
+    fn change(&mut self, id: &Arc<str>, change: impl FnOnce(&mut Session), context: &mut Context) {
+        let session = self.members.entry(id.clone()).or_default();
+        change(session);
+        let next_ms = session.heartbeat_by_ms.into_iter().chain(session.rebalance_by_ms).min();
+        if let Some(next_ms) = next_ms.filter(|next_ms| session.timer_ms.is_none_or(|timer_ms| timer_ms > *next_ms)) {
+            session.timer_ms = Some(next_ms);
+            context.decision.set_timer(self.timer(id), next_ms);
+        }
+    }
+}
