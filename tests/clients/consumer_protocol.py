@@ -8,7 +8,7 @@ import urllib.request
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 
-from broker import NIGHTLY, Broker, check, free_ports, java, wait_until, yeoul_binary
+from broker import NIGHTLY, Broker, Failure, check, free_ports, java, wait_until, yeoul_binary
 from observer import Observer
 from proxy import Proxy
 
@@ -101,7 +101,11 @@ class Group:
             return len(set(self.values())) == self.sent
 
         shares = wait_until(has_shares, SECONDS_MAX, f"the members have {sizes} partitions")
-        wait_until(has_all, SECONDS_MAX, "the members have read all records")
+        try:
+            wait_until(has_all, SECONDS_MAX, "the members have read all records")
+        except Failure as failure:
+            missing = sorted(set(range(1, self.sent + 1)) - set(map(int, self.values())))
+            raise Failure(f"{failure}; {len(missing)} are missing, first {missing[:20]}, and {self.producer.flush(0)} are unsent") from None
         return shares
 
     def values(self):
