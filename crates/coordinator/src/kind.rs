@@ -94,11 +94,11 @@ impl<G: AnyGroup> Kind for BTreeMap<Arc<str>, G> {
 
 impl LiveGroups {
     fn kinds(&self) -> impl Iterator<Item = &dyn Kind> {
-        [&self.groups as &dyn Kind, &self.consumer_groups].into_iter()
+        [&self.groups as &dyn Kind, &self.consumer_groups, &self.share_groups].into_iter()
     }
 
     fn kinds_mut(&mut self) -> impl Iterator<Item = &mut dyn Kind> {
-        [&mut self.groups as &mut dyn Kind, &mut self.consumer_groups].into_iter()
+        [&mut self.groups as &mut dyn Kind, &mut self.consumer_groups, &mut self.share_groups].into_iter()
     }
 
     pub(crate) fn find(&self, group_id: &str) -> Option<&dyn AnyGroup> {

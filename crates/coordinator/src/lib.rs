@@ -3,7 +3,7 @@
 //!
 //! [`GroupCoordinatorState`] is a replicated state of the [`engine`]. It supports committed offsets and classic groups (JoinGroup,
 //! SyncGroup, Heartbeat, LeaveGroup), with static members (KIP-345) and member ids that are assigned before joining (KIP-394). It also
-//! supports consumer groups (KIP-848), and converts groups between the two protocols.
+//! supports consumer groups (KIP-848), and converts groups between the two protocols. Share groups (KIP-932) never convert.
 //!
 //! # Duties of the broker
 //! The broker that leads a partition of `__consumer_offsets` runs one [`Coordinator`] for it. [`group_partition`] returns the partition
@@ -22,6 +22,8 @@
 //!   request. For [`Effect::Reload`](engine::Effect::Reload), call [`reset`](engine::Runtime::reset) and load the log again.
 //! - **Consumer groups.** Check each heartbeat with [`validate_heartbeat`], and resolve the regular expression in its reply. Pass each new
 //!   metadata image to [`GroupCoordinatorState::set_image`]. Log and count each [`Notice`].
+//! - **Share groups.** Check each heartbeat with [`validate_share_heartbeat`]. Execute each [`StateChange`] in a notice or a reply, and
+//!   report its outcome. If DeleteGroups returns a change, repeat the request after the change has succeeded.
 //! - **Timers.** Each partition has one timer, set by [`Effect::SetTimer`](engine::Effect::SetTimer).
 //! - **Stopping.** Call [`resign`](engine::Runtime::resign) with `NOT_COORDINATOR`, or with `COORDINATOR_NOT_AVAILABLE` when the broker stops.
 //!
@@ -35,7 +37,8 @@
 //! - OffsetFetch, DescribeGroups and ListGroups wait for earlier writes until a commit times out. After that, OffsetFetch returns the
 //!   replicated offsets, and the other two can show uncommitted changes.
 //! - `docs/decisions/consumer-groups.md` lists the differences of consumer groups.
-//! - Share groups and streams groups are not supported yet. Their records are skipped.
+//! - `docs/decisions/share-members.md` lists the differences of share groups.
+//! - Streams groups are not supported yet. Their records are skipped.
 
 pub mod share_state;
 pub mod transactions;
@@ -56,6 +59,7 @@ mod rejection;
 mod request;
 mod sessions;
 mod settings;
+mod share;
 mod state;
 mod subscription;
 mod summary;
@@ -71,6 +75,9 @@ pub use record::{CommittedOffset, Record};
 pub use rejection::Rejection;
 pub use request::{Caller, Reply, Request};
 pub use settings::Settings;
+pub use share::{
+    ShareRecord, ShareReply, ShareRequest, StateAction, StateChange, TopicChange, validate_share_heartbeat,
+};
 pub use state::{GroupCoordinatorState, LiveGroups, SavedGroup, Timer};
 pub use summary::{GroupSummary, MemberSummary};
 

@@ -3,16 +3,20 @@
 use std::fmt;
 use std::sync::Arc;
 
+use crate::StateChange;
+
 /// Texts from clients are cut after this many characters.
 const TEXT_CHARS_MAX: usize = 255;
 
-/// A message of the coordinator for the broker's log and metrics.
+/// A message of the coordinator for the broker. Most messages go to the log and the metrics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
     /// A group has started to rebalance.
     Rebalance(Arc<str>, GroupType, Rebalance),
     /// The assignment of a member, or the topics of a regular expression, exceed `max.message.bytes`. The group keeps its assignment.
     TooLarge(Arc<str>),
+    /// The broker must initialize partitions of a share group, and report the outcome with [`ShareRequest`](crate::ShareRequest).
+    ShareState(StateChange),
 }
 
 /// The protocol of a group.

@@ -8,8 +8,10 @@ const MESSAGE_BYTES_MAX: usize = 4_096;
 /// An error code with Kafka's message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rejection {
-    pub(crate) error: ErrorCode,
-    pub(crate) message: Option<String>,
+    /// The error code.
+    pub error: ErrorCode,
+    /// The message, if the code does not say enough.
+    pub message: Option<String>,
 }
 
 impl Rejection {
@@ -18,6 +20,20 @@ impl Rejection {
         let mut message = message.into();
         message.truncate(message.floor_char_boundary(MESSAGE_BYTES_MAX));
         Rejection { error, message: Some(message) }
+    }
+
+    /// Returns the message, or the general description of the error code.
+    pub fn into_message(self) -> String {
+        self.message.unwrap_or_else(|| self.error.message().to_owned())
+    }
+
+    pub(crate) fn invalid_text() -> Rejection {
+        Rejection::new(ErrorCode::InvalidRequest, "A text of the request is not valid UTF-8.")
+    }
+
+    pub(crate) fn large_subscription() -> Rejection {
+        let message = "The subscription exceeds max.message.bytes of __consumer_offsets. Subscribe to fewer topics, or raise this setting.";
+        Rejection::new(ErrorCode::UnknownServerError, message)
     }
 }
 

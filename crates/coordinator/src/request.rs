@@ -17,6 +17,7 @@ use protocol::messages::{
 use protocol::records::EndTxn;
 
 use crate::transactions::Producer;
+use crate::{Rejection, ShareReply, ShareRequest};
 
 /// The sender of a JoinGroup or a ConsumerGroupHeartbeat, and a random number for its member id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -85,6 +86,8 @@ pub enum Request {
         /// The offset of the metadata that contained these topics.
         metadata_offset: i64,
     },
+    /// Returns [`Reply::Share`].
+    Share(ShareRequest),
     /// Returns [`Reply::OffsetCommit`]. Before, the broker resolves topic ids to names (from version 10 on) or names to ids (older
     /// versions), and answers for unknown topics itself.
     OffsetCommit {
@@ -123,7 +126,7 @@ pub enum Request {
     },
     /// Returns [`Reply::ListGroups`] with the groups of this partition.
     ListGroups(ListGroupsRequest),
-    /// Returns [`Reply::DeleteGroup`].
+    /// Returns [`Reply::DeleteGroup`]. A share group that still has state returns a [`ShareReply::Change`] instead.
     DeleteGroup {
         /// The group id.
         group_id: String,
@@ -146,6 +149,7 @@ impl Request {
             Request::LeaveGroup { request, .. } => Some(&request.group_id),
             Request::OffsetCommit { request, .. } | Request::TxnOffsetCommit { request, .. } => Some(&request.group_id),
             Request::OffsetFetch { request, .. } => Some(&request.group_id),
+            Request::Share(request) => Some(request.group_id()),
             Request::OffsetDelete(request) => Some(&request.group_id),
             Request::ConsumerGroupHeartbeat { request, .. } => Some(&request.group_id),
             Request::DescribeConsumerGroup { group_id }
@@ -169,6 +173,7 @@ pub enum Reply {
     ConsumerGroupHeartbeat(ConsumerGroupHeartbeatResponse, Option<Arc<str>>),
     DescribeConsumerGroup(DescribedConsumerGroup),
     RegexResolved,
+    Share(Result<ShareReply, Rejection>),
     OffsetCommit(OffsetCommitResponse),
     OffsetFetch(OffsetFetchResponseGroup),
     OffsetDelete(OffsetDeleteResponse),

@@ -20,7 +20,8 @@ use crate::consumer::{ConsumerGroup, SavedConsumerGroup};
 use crate::context::Context;
 use crate::group::{Group, Joining, leave_each};
 use crate::offsets::{OffsetKey, OffsetState, Offsets, PendingOffset};
-use crate::{ConsumerRecord, GroupType, Notice, Record, Reply, Request, Settings};
+use crate::share::{SavedShareGroup, ShareGroup};
+use crate::{ConsumerRecord, GroupType, Notice, Record, Reply, Request, Settings, ShareRecord, ShareReply};
 
 /// From this version on, SyncGroup must contain the protocol of the assignment (KIP-559).
 const SYNC_NAMES_PROTOCOL_FROM: i16 = 5;
@@ -42,6 +43,8 @@ pub struct SavedGroup {
     pub metadata: Option<GroupMetadataValue>,
     /// The records of a consumer group.
     pub(crate) consumer: Option<Box<SavedConsumerGroup>>,
+    /// The records of a share group.
+    pub(crate) share: Option<Box<SavedShareGroup>>,
     /// The committed offsets, by topic and partition.
     pub offsets: Offsets,
     /// The offsets of open transactions. Each list is in log order, and not empty.
@@ -52,6 +55,7 @@ pub struct SavedGroup {
 pub enum Inverse {
     Group(String, Option<GroupMetadataValue>),
     Consumer(Arc<str>, ConsumerRecord),
+    Share(Arc<str>, ShareRecord),
     Offsets(Vec<(OffsetKey, OffsetState)>),
 }
 
@@ -61,6 +65,7 @@ pub struct LiveGroups {
     /// The classic groups, and those that only commit offsets.
     pub(crate) groups: BTreeMap<Arc<str>, Group>,
     pub(crate) consumer_groups: BTreeMap<Arc<str>, ConsumerGroup>,
+    pub(crate) share_groups: BTreeMap<Arc<str>, ShareGroup>,
 }
 
 /// The timers of a partition.
@@ -146,6 +151,17 @@ impl GroupCoordinatorState {
         self.group(group_id)?.consumer.as_deref()
     }
 
+    fn apply_share(&mut self, group_id: &str, record: &ShareRecord) {
+        let share = &mut self.entry(group_id).share;
+        share.get_or_insert_default().apply(record);
+        share.take_if(|saved| **saved == SavedShareGroup::default());
+        self.remove_if_empty(group_id);
+    }
+
+    pub(crate) fn share_group(&self, group_id: &str) -> Option<&SavedShareGroup> {
+        self.group(group_id)?.share.as_deref()
+    }
+
     pub(crate) fn entry(&mut self, group_id: &str) -> &mut SavedGroup {
         if !self.groups.contains_key(group_id) {
             self.groups.insert(group_id.to_owned(), SavedGroup::default());
@@ -173,6 +189,7 @@ impl ReplicatedState for GroupCoordinatorState {
         match record {
             Record::Group { group_id, value } => self.set_metadata(group_id, value.clone()),
             Record::Consumer(group_id, record) => self.apply_consumer(group_id, record),
+            Record::Share(group_id, record) => self.apply_share(group_id, record),
             Record::Offset { group_id, topic, partition, value, producer } => {
                 self.apply_offset(&OffsetKey::new(group_id, topic, *partition), value.clone(), *producer);
             }
@@ -193,6 +210,10 @@ impl ReplicatedState for GroupCoordinatorState {
                 let absent = SavedConsumerGroup::default();
                 Inverse::Consumer(group_id.clone(), self.consumer_group(group_id).unwrap_or(&absent).current(record))
             }
+            Record::Share(group_id, record) => {
+                let absent = SavedShareGroup::default();
+                Inverse::Share(group_id.clone(), self.share_group(group_id).unwrap_or(&absent).current(record))
+            }
             Record::Offset { group_id, topic, partition, .. } => {
                 Inverse::Offsets(vec![with_state(OffsetKey::new(group_id, topic, *partition))])
             }
@@ -206,6 +227,7 @@ impl ReplicatedState for GroupCoordinatorState {
         match inverse {
             Inverse::Group(group_id, metadata) => self.set_metadata(group_id, metadata.clone()),
             Inverse::Consumer(group_id, record) => self.apply_consumer(group_id, record),
+            Inverse::Share(group_id, record) => self.apply_share(group_id, record),
             Inverse::Offsets(states) => {
                 states.iter().for_each(|(key, state)| self.set_offset_state(key, state.clone()))
             }
@@ -219,6 +241,10 @@ impl ReplicatedState for GroupCoordinatorState {
             let id: Arc<str> = group_id.as_str().into();
             if let Some(consumer) = &saved.consumer {
                 live.consumer_groups.insert(id.clone(), ConsumerGroup::load(id, consumer, &mut context));
+                continue;
+            }
+            if let Some(share) = &saved.share {
+                live.share_groups.insert(id.clone(), ShareGroup::load(id, share, &mut context));
                 continue;
             }
             let mut group = match &saved.metadata {
@@ -255,6 +281,7 @@ impl ReplicatedState for GroupCoordinatorState {
                 }
                 Reply::RegexResolved
             }
+            Request::Share(request) => Reply::Share(self.decide_share(live, token, request, &mut context)),
             Request::OffsetCommit { version, request } => live.commit(version, None, request, &mut context),
             Request::TxnOffsetCommit { version, producer, request } => {
                 live.commit(version, Some(producer), request, &mut context)
@@ -269,8 +296,14 @@ impl ReplicatedState for GroupCoordinatorState {
             Request::OffsetDelete(request) => self.delete_offsets(live, request, &mut context),
             Request::DescribeGroup { version, group_id } => live.describe(version, group_id),
             Request::ListGroups(request) => Reply::ListGroups(live.list(&request)),
-            Request::DeleteGroup { group_id } => self.delete_group(live, group_id, &mut context),
-            Request::TopicsDeleted { topics } => self.delete_topic_offsets(&topics, &mut context),
+            Request::DeleteGroup { group_id } => match live.delete_share_state(token, &group_id, &mut context) {
+                Some(change) => Reply::Share(Ok(ShareReply::Change(change))),
+                None => self.delete_group(live, group_id, &mut context),
+            },
+            Request::TopicsDeleted { topics } => {
+                live.forget_deleted_share_topics(&mut context);
+                self.delete_topic_offsets(&topics, &mut context)
+            }
         };
         context.reply(token, reply);
     }
@@ -278,6 +311,7 @@ impl ReplicatedState for GroupCoordinatorState {
     fn is_read(request: &Request) -> bool {
         use Request::*;
         matches!(request, OffsetFetch { .. } | DescribeGroup { .. } | DescribeConsumerGroup { .. } | ListGroups(_))
+            || matches!(request, Share(request) if request.is_read())
     }
 
     fn read_stalled(committed: Option<&Self>, live: &LiveGroups, request: &Request) -> Option<Reply> {
@@ -290,6 +324,7 @@ impl ReplicatedState for GroupCoordinatorState {
                 Some(Reply::DescribeConsumerGroup(committed?.describe_consumer_group(live, group_id.clone())))
             }
             Request::ListGroups(request) => Some(Reply::ListGroups(live.list(request))),
+            Request::Share(request) if request.is_read() => Some(Reply::Share(committed?.read_share(live, request))),
             _ => None,
         }
     }
@@ -341,10 +376,20 @@ impl LiveGroups {
                 .all(|(id, group)| is_only_consumer(id) && group.is_consistent_with(state.consumer_group(id)))
     }
 
+    /// Whether each share group equals its stored state, and no other kind has records with its id; for tests.
+    pub fn matches_share_groups(&self, state: &GroupCoordinatorState) -> bool {
+        let has_only_share =
+            |saved: &SavedGroup| *saved == SavedGroup { share: saved.share.clone(), ..SavedGroup::default() };
+        let saved = state.groups.iter().filter(|(_, saved)| saved.share.is_some() && has_only_share(saved));
+        saved.map(|(id, _)| id.as_str()).eq(self.share_groups.keys().map(|id| &**id))
+            && self.share_groups.iter().all(|(id, group)| group.is_consistent_with(state.share_group(id)))
+    }
+
     fn session_timer_fired(&mut self, group_id: &str, member_id: &Arc<str>, context: &mut Context) {
         if let Some(group) = self.groups.get_mut(group_id) {
             return group.session_timer_fired(member_id, context);
         }
+        self.share_timer_fired(group_id, member_id, context);
         self.consumer_timer_fired(group_id, member_id, context);
     }
 

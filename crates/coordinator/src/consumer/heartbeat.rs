@@ -7,7 +7,7 @@ use protocol::messages::consumer_group_heartbeat_response::{Assignment as Assign
 use protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use protocol::{ErrorCode, Uuid};
 
-use super::members::{check_size, new_member, subscription_is_too_large};
+use super::members::{check_size, new_member};
 use super::reconcile::Assignment;
 use super::record::{Member, Partition, Partitions, by_topic, of_topic, sorted};
 use super::{ConsumerGroup, JOIN_EPOCH, Rejection, STATIC_LEAVE_EPOCH, is_classic};
@@ -28,7 +28,7 @@ impl LiveGroups {
         // The coordinator must not sort and copy a list that no record can hold.
         let names = request.subscribed_topic_names.iter().flatten();
         if names.map(|name| name.len() + 1).sum::<usize>() > context.settings.batch_bytes_max {
-            return Reply::ConsumerGroupHeartbeat(subscription_is_too_large().into(), None);
+            return Reply::ConsumerGroupHeartbeat(Rejection::large_subscription().into(), None);
         }
         let owned_count: usize = request.topic_partitions.iter().flatten().map(|topic| topic.partitions.len()).sum();
         if owned_count > context.settings.batch_bytes_max / size_of::<i32>() {

@@ -35,17 +35,12 @@ pub(super) fn check_size(
     // The decoder replaces each invalid byte of a text with three bytes.
     let ids = [&**group_id, member_id].into_iter();
     if ids.chain(texts_of(member).map(String::as_str)).any(|text| text.len() > STRING_BYTES_MAX) {
-        return Err(Rejection::new(ErrorCode::InvalidRequest, "A text of the request is not valid UTF-8."));
+        return Err(Rejection::invalid_text());
     }
     if fits(group_id, &ConsumerRecord::Member(member_id.clone(), Some(member.clone())), context) {
         return Ok(());
     }
-    Err(subscription_is_too_large())
-}
-
-pub(super) fn subscription_is_too_large() -> Rejection {
-    let message = "The subscription exceeds max.message.bytes of __consumer_offsets. Subscribe to fewer topics, or raise this setting.";
-    Rejection::new(ErrorCode::UnknownServerError, message)
+    Err(Rejection::large_subscription())
 }
 
 pub(super) fn group_is_full(members_max: usize) -> Rejection {

@@ -58,6 +58,7 @@ pub(super) fn refusal(request: Request, error: ErrorCode) -> Reply {
         Request::OffsetCommit { request, .. } | Request::TxnOffsetCommit { request, .. } => {
             Reply::OffsetCommit(commit_error(&request, error))
         }
+        Request::Share(_) => Reply::Share(Err(error.into())),
         Request::OffsetFetch { request, .. } => Reply::OffsetFetch(fetch_error(request, error)),
         Request::OffsetDelete(_) => {
             Reply::OffsetDelete(OffsetDeleteResponse { error_code: error.code(), ..Default::default() })
@@ -94,6 +95,7 @@ pub(super) fn failed(reply: Reply, error: ErrorCode) -> Reply {
         }
         Reply::RegexResolved => Reply::RegexResolved,
         Reply::OffsetCommit(reply) => Reply::OffsetCommit(failed_commit(reply, of_offset_append(error).code())),
+        Reply::Share(_) => Reply::Share(Err(of_append(error).into())),
         Reply::OffsetFetch(reply) => Reply::OffsetFetch(OffsetFetchResponseGroup { error_code: code, ..reply }),
         Reply::OffsetDelete(_) => Reply::OffsetDelete(OffsetDeleteResponse { error_code: code, ..Default::default() }),
         Reply::DescribeGroup(reply) => {

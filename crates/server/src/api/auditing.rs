@@ -55,6 +55,8 @@ const TABLE: &[(ApiKey, Describe)] = &[
     row::<m::UnregisterBrokerRequest>(),
     row::<m::AddRaftVoterRequest>(),
     row::<m::RemoveRaftVoterRequest>(),
+    row::<m::AlterShareGroupOffsetsRequest>(),
+    row::<m::DeleteShareGroupOffsetsRequest>(),
     row::<m::UnregisterControllerRequest>(),
 ];
 

@@ -15,7 +15,8 @@ use crate::long_work::join_many;
 use crate::network::Started;
 use crate::{Broker, groups};
 
-const DENIED_TOPICS: &str = "The group has described topic(s) that the client is not authorized to describe.";
+pub(super) const DENIED_TOPICS: &str =
+    "The group has described topic(s) that the client is not authorized to describe.";
 
 impl Handle for ConsumerGroupDescribeRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {

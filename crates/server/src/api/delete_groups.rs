@@ -1,10 +1,11 @@
-//! DeleteGroups (KIP-229): deletes groups without members, including their offsets.
+//! DeleteGroups (KIP-229): deletes groups without members, including their offsets or their share state.
 
 use std::sync::Arc;
 
 use authorizer::checks;
-use coordinator::{Reply, Request};
+use coordinator::{Reply, Request, ShareReply, StateChange};
 use indexmap::IndexSet;
+use protocol::ErrorCode;
 use protocol::messages::delete_groups_response::DeletableGroupResult;
 use protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 
@@ -12,6 +13,7 @@ use super::{Call, Handle};
 use crate::Broker;
 use crate::access::Access;
 use crate::coordinators::error_code_of;
+use crate::groups::share_state;
 use crate::long_work::join_many;
 use crate::network::Started;
 
@@ -26,13 +28,43 @@ impl Handle for DeleteGroupsRequest {
 }
 
 /// Sends the request now. The future returns the response.
-fn delete(broker: &Broker, access: &Access, group_id: String) -> impl Future<Output = DeletableGroupResult> + use<> {
+fn delete(
+    broker: &Arc<Broker>,
+    access: &Access,
+    group_id: String,
+) -> impl Future<Output = DeletableGroupResult> + use<> {
     let checked = access.check(checks::delete_groups::GROUP, &group_id);
     let reply = checked.map(|()| broker.groups.request(Request::DeleteGroup { group_id: group_id.clone() }));
+    let broker = Arc::clone(broker);
     async move {
-        match async { reply?.await }.await {
-            Ok(Reply::DeleteGroup(result)) => result,
-            other => DeletableGroupResult { group_id, error_code: error_code_of(&other), ..Default::default() },
-        }
+        let reply = match async { reply?.await }.await {
+            // The box keeps the futures of all other groups small.
+            Ok(Reply::Share(Ok(ShareReply::Change(change)))) => Box::pin(delete_share_group(&broker, change)).await,
+            other => other,
+        };
+        let error_code = match reply {
+            Ok(Reply::DeleteGroup(result)) => return result,
+            Ok(Reply::Share(Err(rejection))) => rejection.error.code(),
+            other => error_code_of(&other),
+        };
+        DeletableGroupResult { group_id, error_code, ..Default::default() }
     }
+}
+
+/// Deletes the state of a share group, and then the group.
+async fn delete_share_group(broker: &Arc<Broker>, change: StateChange) -> Result<Reply, ErrorCode> {
+    let group_id = change.group_id.to_string();
+    delete_share_state(broker, change).await?;
+    match broker.groups.request(Request::DeleteGroup { group_id }).await? {
+        // The group has got new state in the meantime. Clients repeat the request after this error.
+        Reply::Share(Ok(ShareReply::Change(change))) => {
+            delete_share_state(broker, change).await.and(Err(ErrorCode::CoordinatorLoadInProgress))
+        }
+        reply => Ok(reply),
+    }
+}
+
+async fn delete_share_state(broker: &Arc<Broker>, change: StateChange) -> Result<(), ErrorCode> {
+    let failures = share_state::start(broker, change).await.map_err(|rejection| rejection.error)?;
+    failures.values().next().map_or(Ok(()), |error| Err(error.code))
 }

@@ -88,6 +88,7 @@ unguarded! {
     DescribeDelegationTokenRequest,
     DescribeGroupsRequest,
     DescribeProducersRequest,
+    DescribeShareGroupOffsetsRequest,
     DescribeTopicPartitionsRequest,
     DescribeTransactionsRequest,
     FindCoordinatorRequest,
@@ -98,6 +99,7 @@ unguarded! {
     MetadataRequest,
     OffsetFetchRequest,
     OffsetForLeaderEpochRequest,
+    ShareGroupDescribeRequest,
 }
 
 forwardable! {
@@ -120,11 +122,13 @@ with_error_code! {
     AddOffsetsToTxnRequest: (checks::add_offsets_to_txn::TRANSACTION, transactional_id) (checks::add_offsets_to_txn::GROUP, group_id),
     AllocateProducerIdsRequest: (checks::allocate_producer_ids::CLUSTER),
     AlterPartitionRequest: (checks::alter_partition::CLUSTER),
+    AlterShareGroupOffsetsRequest: (checks::alter_share_group_offsets::GROUP, group_id),
     AssignReplicasToDirsRequest: (checks::assign_replicas_to_dirs::CLUSTER),
     BeginQuorumEpochRequest: (checks::begin_quorum_epoch::CLUSTER),
     BrokerHeartbeatRequest: (checks::broker_heartbeat::CLUSTER),
     BrokerRegistrationRequest: (checks::broker_registration::CLUSTER),
     ControllerRegistrationRequest: (checks::controller_registration::CLUSTER),
+    DeleteShareGroupOffsetsRequest: (checks::delete_share_group_offsets::GROUP, group_id),
     DescribeAclsRequest: (checks::describe_acls::CLUSTER),
     DescribeClientQuotasRequest: (checks::describe_client_quotas::CLUSTER),
     DescribeLogDirsRequest: (checks::describe_log_dirs::CLUSTER),

@@ -62,6 +62,7 @@ macro_rules! with_small_results {
 
 with_small_results! {
     DeleteGroupsRequest: groups_names,
+    DeleteShareGroupOffsetsRequest: topics,
     DeleteTopicsRequest: topic_names topics,
     DescribeTopicPartitionsRequest: topics,
     DescribeTransactionsRequest: transactional_ids,
@@ -91,6 +92,34 @@ impl Listing for m::ConsumerGroupDescribeRequest {
 
     fn repetitions(&self) -> usize {
         repetitions(self.group_ids.iter())
+    }
+}
+
+impl Listing for m::ShareGroupDescribeRequest {
+    fn entries(&self) -> usize {
+        self.group_ids.len()
+    }
+
+    fn repetitions(&self) -> usize {
+        repetitions(self.group_ids.iter())
+    }
+}
+
+impl Listing for m::DescribeShareGroupOffsetsRequest {
+    /// Each partition waits for its share coordinator, which needs more memory than a result.
+    fn entries(&self) -> usize {
+        let topics = self.groups.iter().flat_map(|group| group.topics.iter().flatten());
+        4 * self.groups.len() + topics.map(|topic| 1 + 4 * topic.partitions.len()).sum::<usize>()
+    }
+
+    fn repetitions(&self) -> usize {
+        repetitions(self.groups.iter().map(|group| &group.group_id))
+    }
+}
+
+impl Listing for m::AlterShareGroupOffsetsRequest {
+    fn entries(&self) -> usize {
+        self.topics.iter().map(|topic| 1 + topic.partitions.len()).sum()
     }
 }
 

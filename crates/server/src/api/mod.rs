@@ -9,6 +9,7 @@ mod add_partitions_to_txn;
 mod alter_configs;
 mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
+mod alter_share_group_offsets;
 mod api_versions;
 mod auditing;
 mod automatic_topics;
@@ -21,6 +22,7 @@ mod create_topics;
 mod delegation_tokens;
 mod delete_groups;
 mod delete_records;
+mod delete_share_group_offsets;
 mod delete_topics;
 mod describe_cluster;
 mod describe_configs;
@@ -28,6 +30,7 @@ mod describe_groups;
 mod describe_log_dirs;
 mod describe_producers;
 mod describe_quorum;
+mod describe_share_group_offsets;
 mod describe_topic_partitions;
 mod describe_transactions;
 mod elect_leaders;
@@ -65,6 +68,8 @@ mod push_telemetry;
 mod raft_voters;
 mod sasl;
 mod scram_credentials;
+mod share_group_describe;
+mod share_group_heartbeat;
 mod share_group_state;
 mod sync_group;
 mod throttling;
@@ -101,6 +106,10 @@ use protocol::messages::{
     RemoveRaftVoterRequest, RenewDelegationTokenRequest, RequestHeader, SaslAuthenticateRequest, SaslHandshakeRequest,
     SyncGroupRequest, TxnOffsetCommitRequest, UnregisterBrokerRequest, UnregisterControllerRequest,
     UpdateFeaturesRequest, UpdateRaftVoterRequest, VoteRequest, WriteTxnMarkersRequest,
+};
+use protocol::messages::{
+    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest,
+    ShareGroupDescribeRequest, ShareGroupHeartbeatRequest,
 };
 use protocol::messages::{
     DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ReadShareGroupStateRequest,
@@ -221,6 +230,8 @@ const ROWS: &[Row] = &[
     row::<AssignReplicasToDirsRequest>().only_on_controllers(),
     row::<ListConfigResourcesRequest>(),
     listing::<DescribeTopicPartitionsRequest>(),
+    row::<ShareGroupHeartbeatRequest>(),
+    listing::<ShareGroupDescribeRequest>(),
     row::<AddRaftVoterRequest>().on_controllers(),
     row::<RemoveRaftVoterRequest>().on_controllers(),
     row::<UpdateRaftVoterRequest>().only_on_controllers(),
@@ -229,6 +240,9 @@ const ROWS: &[Row] = &[
     listing::<WriteShareGroupStateRequest>(),
     listing::<DeleteShareGroupStateRequest>(),
     listing::<ReadShareGroupStateSummaryRequest>(),
+    listing::<DescribeShareGroupOffsetsRequest>(),
+    listing::<AlterShareGroupOffsetsRequest>(),
+    listing::<DeleteShareGroupOffsetsRequest>(),
     row::<UnregisterControllerRequest>().on_controllers(),
 ];
 

@@ -1,5 +1,8 @@
 //! The group coordinators of this broker.
 
+pub(crate) mod share_offsets;
+pub(crate) mod share_state;
+
 mod notices;
 mod resolver;
 
@@ -8,7 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use config::BrokerConfig;
 use coordinator::transactions::Producer;
-use coordinator::{GroupCoordinatorState, Record, Reply, Request, Settings};
+use coordinator::{GroupCoordinatorState, Record, Rejection, Reply, Request, Settings, ShareRequest};
 use futures::FutureExt;
 use metadata::{Delta, Image};
 use protocol::compression::Compression;
@@ -92,7 +95,12 @@ impl CoordinatorState for GroupCoordinatorState {
         use Request::*;
         matches!(
             request,
-            OffsetCommit { .. } | TxnOffsetCommit { .. } | WriteMarker(..) | OffsetDelete(_) | DeleteGroup { .. }
+            OffsetCommit { .. }
+                | TxnOffsetCommit { .. }
+                | WriteMarker(..)
+                | OffsetDelete(_)
+                | DeleteGroup { .. }
+                | Share(ShareRequest::AlterOffsets(_) | ShareRequest::DeleteOffsets(_))
         )
     }
 
@@ -111,6 +119,15 @@ pub(crate) fn check_consumer_protocol(broker: &Broker) -> Result<(), &'static st
     } else {
         Ok(())
     }
+}
+
+/// Checks that the cluster has share groups (KIP-932).
+pub(crate) fn check_share_groups(broker: &Broker) -> Result<(), Rejection> {
+    if broker.published().image.features.level("share.version") >= 1 {
+        return Ok(());
+    }
+    let message = "share groups are disabled: run `yeoul features upgrade --feature share.version=1`";
+    Err(Rejection::new(ErrorCode::UnsupportedVersion, message))
 }
 
 /// Most changes of partitions concern their leaders and replicas. ACLs decide which topics a regular expression finds.

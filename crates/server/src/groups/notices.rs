@@ -1,4 +1,4 @@
-//! Logs and counts the notices of the group coordinators.
+//! Logs, counts and executes the notices of the group coordinators.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,13 +32,14 @@ pub(crate) fn start(broker: &Arc<Broker>) {
     });
 }
 
-fn report(broker: &Broker, notice: Notice) {
+fn report(broker: &Arc<Broker>, notice: Notice) {
     match notice {
         Notice::Rebalance(group, group_type, rebalance) => {
             *broker.meters.rebalances.0.lock().entry((group_type, rebalance.cause)).or_default() += 1;
             let (protocol, cause) = (group_type.name(), rebalance.cause.name());
             tracing::info!(group = &*group, protocol, cause, "a group rebalances, because {rebalance}");
         }
+        Notice::ShareState(change) => drop(super::share_state::start(broker, change)),
         Notice::TooLarge(group) => tracing::warn!(
             group = &*group,
             hint = "raise max.message.bytes of the topic __consumer_offsets, and restart a member",

@@ -1,12 +1,16 @@
 //! The entries for groups and their offsets.
 
 use protocol::messages::{
-    DeleteGroupsRequest, DeleteGroupsResponse, OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest,
-    OffsetDeleteResponse,
+    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, DeleteGroupsRequest, DeleteGroupsResponse,
+    DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse, OffsetCommitRequest, OffsetCommitResponse,
+    OffsetDeleteRequest, OffsetDeleteResponse,
 };
 
 use super::{Audited, Before, Results, cut};
 use crate::audit::{Change, Entries, Resource};
+
+/// A share group deletes the offsets of whole topics.
+const ALL_PARTITIONS: i32 = -1;
 
 impl Audited for DeleteGroupsRequest {
     fn describe(&self, response: &DeleteGroupsResponse, _: &Before, entries: &mut Entries<'_>) {
@@ -48,6 +52,32 @@ impl Audited for OffsetDeleteRequest {
                 let resource = offset(&self.group_id, &topic.name, index);
                 entries.add(resource, Change::DeleteOffset, results.of((&topic.name, index)));
             }
+        }
+    }
+}
+
+impl Audited for AlterShareGroupOffsetsRequest {
+    fn describe(&self, response: &AlterShareGroupOffsetsResponse, _: &Before, entries: &mut Entries<'_>) {
+        let results = response.responses.iter().flat_map(|topic| {
+            topic.partitions.iter().map(|result| ((&topic.topic_name, result.partition_index), result.error_code))
+        });
+        let results = Results::new(response.error_code, results);
+        for topic in &self.topics {
+            for partition in &topic.partitions {
+                let (index, change) = (partition.partition_index, Change::SetOffset { offset: partition.start_offset });
+                let resource = offset(&self.group_id, &topic.topic_name, index);
+                entries.add(resource, change, results.of((&topic.topic_name, index)));
+            }
+        }
+    }
+}
+
+impl Audited for DeleteShareGroupOffsetsRequest {
+    fn describe(&self, response: &DeleteShareGroupOffsetsResponse, _: &Before, entries: &mut Entries<'_>) {
+        let results = response.responses.iter().map(|topic| (&topic.topic_name, topic.error_code));
+        let results = Results::new(response.error_code, results);
+        for topic in self.topics.iter().map(|topic| &topic.topic_name) {
+            entries.add(offset(&self.group_id, topic, ALL_PARTITIONS), Change::DeleteOffset, results.of(topic));
         }
     }
 }

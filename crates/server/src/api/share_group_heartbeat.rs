@@ -1,0 +1,52 @@
+//! ShareGroupHeartbeat (KIP-932).
+
+use std::sync::Arc;
+
+use authorizer::checks;
+use coordinator::{Rejection, ShareReply, ShareRequest, validate_share_heartbeat};
+use protocol::ErrorCode;
+use protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
+
+use super::guards::Guard;
+use super::{Call, Handle};
+use crate::access::Access;
+use crate::groups::{self, share_state};
+use crate::network::Started;
+use crate::{Broker, changes};
+
+impl Guard for ShareGroupHeartbeatRequest {
+    fn denial(&self, access: &Access, _: &Call) -> Option<ShareGroupHeartbeatResponse> {
+        use checks::share_group_heartbeat::{GROUP, TOPIC};
+        let mut topics = self.subscribed_topic_names.iter().flatten();
+        let checked = access.check(GROUP, &self.group_id);
+        checked.and_then(|()| topics.try_for_each(|topic| access.check(TOPIC, topic))).err().map(refused)
+    }
+}
+
+impl Handle for ShareGroupHeartbeatRequest {
+    fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
+        if let Err(rejection) = groups::check_share_groups(broker).and_then(|()| validate_share_heartbeat(&self)) {
+            return call.done(&refused(rejection));
+        }
+        let newcomer =
+            (self.member_epoch == 0).then(|| (Arc::clone(broker), self.group_id.clone(), Arc::clone(&call.client_id)));
+        let reply = share_state::request(broker, ShareRequest::Heartbeat(call.caller(broker), self));
+        call.settling(async move {
+            match reply.await {
+                Ok(ShareReply::Heartbeat(response)) => {
+                    if let Some((broker, group_id, client_id)) = newcomer {
+                        changes::note_join(&broker, &group_id, &client_id);
+                    }
+                    response
+                }
+                Ok(_) => refused(ErrorCode::UnknownServerError),
+                Err(rejection) => refused(rejection),
+            }
+        })
+    }
+}
+
+fn refused(rejection: impl Into<Rejection>) -> ShareGroupHeartbeatResponse {
+    let Rejection { error, message } = rejection.into();
+    ShareGroupHeartbeatResponse { error_code: error.code(), error_message: message, ..Default::default() }
+}
