@@ -7,6 +7,7 @@ mod fetched;
 mod group;
 mod offsets;
 mod read_replicas;
+mod share;
 mod subscription;
 
 use std::collections::BTreeMap;
@@ -26,6 +27,7 @@ pub use fetched::Aborted;
 pub use group::committed::CommittedOffset;
 pub(crate) use group::{COMMIT_BY_NAME_MAX, assigned_partitions, commit_topics, committed};
 use group::{Change, Membership, PollGuard};
+pub use share::{AcknowledgeOutcome, AcknowledgeType, AcknowledgedRange, AcquireMode, ShareConsumer, ShareOptions};
 pub use subscription::Topics;
 use subscription::{Counts, Subscription};
 
@@ -151,6 +153,8 @@ pub struct ConsumerRecord {
     pub value: Option<Bytes>,
     /// Its headers.
     pub headers: Vec<Header>,
+    /// How often a share group has delivered it, starting at 1. `None` outside of share groups.
+    pub delivery_count: Option<i16>,
 }
 
 /// A change to the assignment of a group member.

@@ -72,6 +72,12 @@ pub enum ClientError {
          to revert to the CLASSIC protocol until the cluster is upgraded."
     )]
     NoConsumerProtocol,
+    /// The cluster does not support share groups (KIP-932). The message is that of Kafka's client.
+    #[error(
+        "The cluster does not support the share group protocol. To use share groups, the cluster must have the share group protocol \
+         enabled."
+    )]
+    NoShareProtocol,
     /// A consumer that is not a member of the group cannot commit. The message is that of Kafka's client.
     #[error(
         "Offset commit cannot be completed since the consumer is not part of an active group for auto partition assignment; \

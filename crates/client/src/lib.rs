@@ -1,4 +1,4 @@
-//! Kafka client for the command-line tools and for connections between brokers: connections, metadata, producer, consumer, admin.
+//! Kafka client for the command-line tools and for connections between brokers: connections, metadata, producer, consumers, admin.
 //!
 //! Works with Apache Kafka and with Yeoul. Everything runs on the caller's tokio runtime. [`ClientOptions::response_bytes_max`] limits the
 //! size of responses.
@@ -27,8 +27,9 @@ pub use backoff::Backoff;
 pub use cluster::{ClientOptions, Cluster, Coordinator, CoordinatorType, Partition};
 pub use connection::{Connection, api_versions_request};
 pub use consumer::{
-    Aborted, AssignmentChange, Assignor, CommittedOffset, Consumer, ConsumerOptions, ConsumerRecord, GroupOptions,
-    GroupProtocol, Start, TopicPartition, Topics,
+    Aborted, AcknowledgeOutcome, AcknowledgeType, AcknowledgedRange, AcquireMode, AssignmentChange, Assignor,
+    CommittedOffset, Consumer, ConsumerOptions, ConsumerRecord, GroupOptions, GroupProtocol, ShareConsumer,
+    ShareOptions, Start, TopicPartition, Topics,
 };
 pub use error::ClientError;
 pub use partitioner::{Partitioner, Sticky, murmur2, partition_for_key};

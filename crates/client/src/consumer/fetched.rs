@@ -71,37 +71,46 @@ impl Fetched {
         found: &mut Vec<ConsumerRecord>,
         count_max: usize,
     ) -> Result<bool, ClientError> {
-        self.read(found, count_max).map_err(|error| ClientError::Corrupt {
-            topic: self.partition.0.clone(),
-            partition: self.partition.1,
-            why: error.to_string(),
-        })
+        self.read(found, count_max).map_err(|error| self.corrupt(&error))
+    }
+
+    /// Adds the records of the next batch. Returns false if no batch remains.
+    pub(super) fn take_batch(&mut self, found: &mut Vec<ConsumerRecord>) -> Result<bool, ClientError> {
+        let mut read = || {
+            let has_batch = self.open_next()?;
+            while self.read_record(found)? {}
+            Ok(has_batch)
+        };
+        read().map_err(|error| self.corrupt(&error))
+    }
+
+    fn corrupt(&self, error: &BatchError) -> ClientError {
+        ClientError::Corrupt { topic: self.partition.0.clone(), partition: self.partition.1, why: error.to_string() }
     }
 
     fn read(&mut self, found: &mut Vec<ConsumerRecord>, count_max: usize) -> Result<bool, BatchError> {
         while found.len() < count_max {
-            let Some(open) = &mut self.open else {
-                if !self.open_next()? {
-                    return Ok(true);
-                }
-                continue;
-            };
-            match open.next() {
-                Some(record) => {
-                    let record = record?;
-                    // A batch may start before the fetch offset.
-                    if record.offset >= self.next {
-                        self.next = record.offset + 1;
-                        found.push(self.owned(record));
-                    }
-                }
-                None => {
-                    self.next = open.header().next_offset();
-                    self.open = None;
-                }
+            if !self.read_record(found)? && !self.open_next()? {
+                return Ok(true);
             }
         }
         Ok(false)
+    }
+
+    /// Reads the next record of the open batch. Returns false if there is none.
+    fn read_record(&mut self, found: &mut Vec<ConsumerRecord>) -> Result<bool, BatchError> {
+        let Some(open) = &mut self.open else { return Ok(false) };
+        let Some(record) = open.next().transpose()? else {
+            self.next = open.header().next_offset();
+            self.open = None;
+            return Ok(false);
+        };
+        // A batch may start before the fetch offset.
+        if record.offset >= self.next {
+            self.next = record.offset + 1;
+            found.push(self.owned(record));
+        }
+        Ok(true)
     }
 
     fn owned(&self, record: Record) -> ConsumerRecord {
@@ -114,6 +123,7 @@ impl Fetched {
             key: record.key,
             value: record.value,
             headers: record.headers,
+            delivery_count: None,
         }
     }
 

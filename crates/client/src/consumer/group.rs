@@ -31,8 +31,8 @@ pub(crate) use commit::{COMMIT_BY_NAME_MAX, commit_topics};
 use consumer::ConsumerMember;
 pub(crate) use embedded::assigned_partitions;
 use exchange::{MemberResponse, exchange};
-pub(super) use heartbeat::PollGuard;
 use heartbeat::{HeartbeatTask, Shared};
+pub(super) use heartbeat::{PollGuard, connect_to_coordinator};
 use member::{Identity, Member, PollStep, TopicNames};
 
 /// Since this version of ConsumerGroupHeartbeat, the coordinator evaluates topic expressions.
@@ -189,7 +189,7 @@ impl Membership {
         if let Some(connection) = self.shared.coordinator() {
             return Ok(connection);
         }
-        let connection = heartbeat::connect(cluster, &self.shared.options.group_id).await?;
+        let connection = connect_to_coordinator(cluster, &self.shared.options.group_id).await?;
         let version = connection.version::<ConsumerGroupHeartbeatRequest>(i16::MAX);
         self.may_send_regex &= version.is_ok_and(|version| version >= REGEX_FROM);
         self.shared.set_coordinator(Some(connection.clone()));

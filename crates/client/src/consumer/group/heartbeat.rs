@@ -276,7 +276,7 @@ impl HeartbeatLoop {
         if let Some(connection) = self.shared.coordinator() {
             return Ok(connection);
         }
-        let connection = connect(&mut self.cluster, &self.shared.options.group_id).await?;
+        let connection = connect_to_coordinator(&mut self.cluster, &self.shared.options.group_id).await?;
         self.shared.set_coordinator(Some(connection.clone()));
         Ok(connection)
     }
@@ -310,7 +310,10 @@ impl HeartbeatLoop {
 }
 
 /// Opens a separate connection to the coordinator of a group.
-pub(super) async fn connect(cluster: &mut Cluster, group_id: &str) -> Result<Connection, ClientError> {
+pub(in crate::consumer) async fn connect_to_coordinator(
+    cluster: &mut Cluster,
+    group_id: &str,
+) -> Result<Connection, ClientError> {
     let found = cluster.find_coordinator_once(CoordinatorType::Group, group_id).await?;
     cluster.connect_separately(found.node_id).await
 }
