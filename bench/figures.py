@@ -102,6 +102,12 @@ FIGURES += [
     Figure("cleaner_from_start_s", "… from the start of the broker until the log is clean", "s"),
     Figure("tools_list_times", "topics --list over kafka-topics --list, seconds", "×", reach=1 / 50, absolute=True),
 ]
+for shape, shape_title in {
+        "1_1": "share group, 256 bytes: 1 partition, 1 consumer", "1_4": "… 1 partition, 4 consumers",
+        "8_1": "… 8 partitions, 1 consumer", "8_4": "… 8 partitions, 4 consumers"}.items():
+    FIGURES += [
+        Figure(f"share_{shape}_per_s", shape_title, "records/s", True, 1),
+        Figure(f"share_{shape}_cpu_us", "… broker CPU per record", "µs")]
 for role, role_title in {"broker": "a leader", "controller": "a leader that is the active controller"}.items():
     FIGURES += [
         Figure(f"kill_{role}_s", f"three nodes: kill -9 of {role_title}, until all partitions acknowledge", "s", reach=1, absolute=True),

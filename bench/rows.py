@@ -16,6 +16,7 @@ import many_partitions
 import measure
 import reassignment
 import replication
+import share
 import throughput
 import tls
 import tools
@@ -293,6 +294,7 @@ ROWS = {
     "memory": Row(memory),
     "join": Row(join),
     "groups": Row(groups.run),
+    "share": Row(share.run, 1),
     "partitions": Row(partitions),
     "behind": Row(behind, 5),
     "cleaner": Row(cleaner, 3),

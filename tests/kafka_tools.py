@@ -3,7 +3,7 @@
 import base64
 import subprocess
 
-from broker import REPOSITORY, check, java
+from broker import REPOSITORY, TEST_JVM, check, java
 
 ALONE_SECONDS_MAX = 90
 
@@ -11,8 +11,8 @@ ALONE_SECONDS_MAX = 90
 class KafkaTools:
     """The JVM. It exits at the end of the `with` block."""
 
-    def __init__(self):
-        command = java([str(REPOSITORY / "tests" / "commands" / "Calls.java")])
+    def __init__(self, jvm=TEST_JVM):
+        command = java([str(REPOSITORY / "tests" / "commands" / "Calls.java")], jvm)
         self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         # (tool, arguments) of each call.
         self.called = []
