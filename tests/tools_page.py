@@ -30,6 +30,7 @@ SCRIPTS = {
     "MetadataQuorumCommand": "metadata-quorum", "ProducerPerformance": "producer-perf-test",
     "ReassignPartitionsCommand": "reassign-partitions", "StorageTool": "storage", "TopicCommand": "topics",
     "TransactionsCommand": "transactions", "VerifiableConsumer": "verifiable-consumer", "VerifiableProducer": "verifiable-producer",
+    "ConsoleShareConsumer": "console-share-consumer", "ShareConsumerPerformance": "share-consumer-perf-test",
 }
 PLACES = {"--bootstrap-server", "--bootstrap-controller"}
 # This tool has no subcommands. Its arguments without a flag are values, which differ in each run.

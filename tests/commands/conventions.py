@@ -171,6 +171,7 @@ CALLS = {
     "topics": [f"{BROKER} --list", f"{BROKER} --describe", f"{BROKER} --describe --topics-with-overrides", f"{BROKER} --list --topic none"],
     "configs": [f"{BROKER} --describe --topic {TOPIC}", f"{BROKER} --describe --broker-defaults"],
     "console-consumer": [f"{BROKER} --topic {TOPIC} --from-beginning --max-messages 1"],
+    "console-share-consumer": [f"{BROKER} --topic {TOPIC} --group {GROUP}-sharing --max-messages 1"],
     "consumer-groups": [
         f"{BROKER} --list", *[f"{BROKER} --describe --group {GROUP} {view}" for view in ("", "--lag-time", "--members", "--state", "--watch 1")],
         f"{BROKER} --reset-offsets --group {GROUP}-gone --topic {TOPIC} --to-latest --dry-run",
@@ -194,6 +195,7 @@ CALLS = {
     "producer-perf-test": [
         f"{BROKER} --topic {TOPIC} --num-records 20 --record-size 10 --throughput -1 --reporting-interval 1 --warmup-records 5"],
     "consumer-perf-test": [f"{BROKER} --topic {TOPIC} --messages 1 --show-detailed-stats --reporting-interval 1"],
+    "share-consumer-perf-test": [f"{BROKER} --topic {TOPIC} --num-records 1 --timeout 100"],
     "e2e-latency": [f"{BROKER} --topic {TOPIC}-late --num-records 3 --producer-acks 1 --record-size 8"],
     "metadata-quorum describe": [f"{BROKER} --replication", f"{BROKER} --status"],
 }
@@ -201,6 +203,7 @@ CALLS = {
 EXITS = [
     ("storage info --config {home}/nowhere.properties", 1),
     (f"console-consumer {BROKER} --topic {TOPIC}-late --timeout-ms 200", 0),
+    (f"console-share-consumer {BROKER} --topic {TOPIC}-late --timeout-ms 200", 0),
     (f"consumer-groups {BROKER} --delete --group nobody", 0),
     (f"consumer-groups {BROKER} --delete --group nobody --output json", 1),
     (f"get-offsets {BROKER} --topic nothing-like-it", 1),
@@ -297,6 +300,7 @@ def prepare(commands):
     commands.create(TOPIC, 1)
     commands.produce(TOPIC, ["h:v\tkey\tvalue"], "--reader-property", "parse.key=true", "--reader-property", "parse.headers=true")
     for words in (["configs", "--alter", "--topic", TOPIC, "--add-config", "retention.ms=90000000"],
+                  ["configs", "--alter", "--group", f"{GROUP}-sharing", "--add-config", "share.auto.offset.reset=earliest"],
                   ["client-metrics", "--alter", "--name", TOPIC, "--metrics", "org"]):
         done = run(words[0], "--bootstrap-server", commands.broker.bootstrap, *words[1:])
         check(done.returncode == 0, f"{words} exited with {done.returncode}: {done.stderr}")

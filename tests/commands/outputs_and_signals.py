@@ -35,10 +35,12 @@ PRINTING = [
     ("log-dirs", "--describe"),
     ("metadata-quorum", "describe", "--status"),
     ("producer-perf-test", "--topic", TOPIC, "--num-records", "3", "--throughput", "-1", "--record-size", "1"),
+    ("share-consumer-perf-test", "--topic", TOPIC, "--num-records", "0"),
     ("topics", "--list"),
     ("topics", "--describe"),
     ("verifiable-consumer", "--topic", TOPIC, "--group-id", "ended", "--max-messages", "3"),
     ("verifiable-producer", "--topic", TOPIC, "--max-messages", "3"),
+    ("verifiable-share-consumer", "--topic", TOPIC, "--group-id", "ended-sharing", "--max-messages", "0"),
 ]
 WITHOUT_BROKER = [("storage", "random-uuid"), ("storage", "version-mapping"), ("completion", "bash"), ("topics", "--help"), ("--version",)]
 # Commands that wait for a broker, for input or for records until they receive a signal.
@@ -46,10 +48,12 @@ WAITING = [
     ("console-consumer", "--topic", TOPIC),
     ("console-consumer", "--topic", TOPIC, "--group", "waiting"),
     ("console-producer", "--topic", TOPIC),
+    ("console-share-consumer", "--topic", TOPIC),
     ("consumer-groups", "--describe", "--all-groups", "--watch", "1"),
     ("consumer-perf-test", "--topic", TOPIC, "--num-records", "999999", "--timeout", "60000"),
     ("e2e-latency", "--topic", ALONE, "--num-records", "999999", "--producer-acks", "1", "--record-size", "1"),
     ("producer-perf-test", "--topic", TOPIC, "--num-records", "9", "--throughput", "1", "--record-size", "1"),
+    ("share-consumer-perf-test", "--topic", TOPIC, "--num-records", "999999", "--timeout", "60000"),
     ("verifiable-consumer", "--topic", TOPIC, "--group-id", "waiting"),
     ("verifiable-producer", "--topic", TOPIC, "--throughput", "1"),
 ]

@@ -41,6 +41,7 @@ import operators  # noqa: E402
 import outputs_and_signals  # noqa: E402
 import perf  # noqa: E402
 import reassignments  # noqa: E402
+import share_consumers  # noqa: E402
 import transactions  # noqa: E402
 import wrong_servers  # noqa: E402
 from cases import CLASSES, CONSUMER, INTERNAL, KEYED_LINES, PRODUCER, STORAGE, TOPICS  # noqa: E402
@@ -505,6 +506,11 @@ def main(words):
             outputs_and_signals.run(commands, suite)
             broker_restarts.run(commands, suite)
             fetches.run(commands, suite, home)
+            share_consumers.run(commands, suite)
+            if NIGHTLY:
+                # Another JVM, because docs/reports/tools.md lists only the calls of every run.
+                with Kafka() as nightly:
+                    share_consumers.compare(Commands(broker, home, nightly), suite)
             kafka_internal_topics.run(commands, suite, Path(home))
             suite.step("the broker stops", broker.stop)
             for case in [*dumps.cases(broker.data), *internal_topics.dumped(broker.data)]:

@@ -152,6 +152,7 @@ TOOLS = [
     ("configs", "--describe", "--topic", "t"),
     ("console-consumer", "--topic", "t"),
     ("console-producer", "--topic", "t"),
+    ("console-share-consumer", "--topic", "t"),
     ("consumer-perf-test", "--topic", "t", "--num-records", "1"),
     ("e2e-latency", "--topic", "t", "--num-records", "1", "--producer-acks", "1", "--record-size", "1"),
     ("features", "describe"),
@@ -161,9 +162,11 @@ TOOLS = [
     ("log-dirs", "--describe"),
     ("metadata-quorum", "describe", "--status"),
     ("producer-perf-test", "--topic", "t", "--num-records", "1", "--throughput", "-1", "--record-size", "1"),
+    ("share-consumer-perf-test", "--topic", "t", "--num-records", "1"),
     ("topics", "--describe"),
     ("transactions", "list"),
     ("verifiable-consumer", "--topic", "t", "--group-id", "g", "--max-messages", "1"),
+    ("verifiable-share-consumer", "--topic", "t", "--group-id", "g"),
 ]
 
 
@@ -182,7 +185,8 @@ def no_broker(commands):
 
 def nobody(commands):
     """Without a server, tools that write or query must fail in time."""
-    patient = ("console-consumer", "consumer-perf-test", "verifiable-consumer", "verifiable-producer")
+    patient = ("console-consumer", "consumer-perf-test", "verifiable-consumer", "verifiable-producer",
+               "console-share-consumer", "share-consumer-perf-test", "verifiable-share-consumer")
     of_all(commands, "cannot connect", f"127.0.0.1:{free_ports(1)[0]}", [tool for tool in TOOLS if tool[0] not in patient])
 
 

@@ -26,7 +26,7 @@ REPLACEMENTS = [
     (r"--watch 10", "--watch 1", "it takes less time"),
     (r"--warmup-records \d+", "--warmup-records 100", "it takes less time"),
     (r"^((yeoul server|bin/kafka-server-start\.sh)\b.*)", r"another_terminal \1", "it serves until Ctrl-C"),
-    (r"^((yeoul |bin/kafka-)(consume|console-consumer|verifiable-consumer)\b(?!.*--max-messages).*)", r"until_ctrl_c \1", "it reads until Ctrl-C"),
+    (r"^((yeoul |bin/kafka-)(consume|(console|verifiable)(-share)?-consumer)\b(?!.*--max-messages).*)", r"until_ctrl_c \1", "it reads until Ctrl-C"),
     (r"^(yeoul verifiable-producer (?!.*--max-messages).*)", r"until_ctrl_c \1", "it writes until Ctrl-C"),
     (r"^(yeoul consumer-groups .*--watch.*)", r"until_ctrl_c \1", "it prints until Ctrl-C"),
 ]
@@ -60,6 +60,11 @@ yeoul verifiable-producer --bootstrap-server 127.0.0.1:{port} --topic flights --
 trap "kill $!" EXIT
 """
 NUMBERS = "yeoul verifiable-producer --bootstrap-server 127.0.0.1:{port} --topic checked --max-messages 1000 >/dev/null"
+EARLIEST = """
+for group in gates perf-share-consumer workers; do
+  yeoul configs --bootstrap-server 127.0.0.1:{port} --alter --group $group --add-config share.auto.offset.reset=earliest
+done
+"""
 SHELLS = "mkdir -p ~/.config/fish/completions {home}/usr/share/bash-completion/completions {home}/usr/local/share/zsh/site-functions"
 KILLED = "rm -rf {home}/var/lib/kafka; mkdir -p {home}/var/lib/kafka; cp -r ~/.local/share/yeoul {home}/var/lib/kafka/data"
 FILES = """
@@ -92,7 +97,8 @@ GIVEN = [
     (r"^yeoul broker-api-versions", SERVER, "a broker without logins"),
     (r"^yeoul transactions .*--topic orders", ORDERS, "the topic"),
     (r"^yeoul transactions .* describe ", TRANSACTIONAL_ID, "the transactional id"),
-    (r"^yeoul verifiable-consumer .*--max-messages", NUMBERS, "as many new records"),
+    (r"^yeoul verifiable-(share-)?consumer .*--max-messages", NUMBERS, "as many new records"),
+    (r"^yeoul (console-share-consumer|share-consumer-perf-test)", EARLIEST, "a group that reads the existing records"),
     (r"^yeoul dump-log", FILES, "the files of a stopped broker"),
     (r"^yeoul producer-perf-test .*acks=all", SERVER, "a broker"),
 ]

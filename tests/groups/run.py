@@ -12,6 +12,7 @@ from broker import Suite  # noqa: E402
 # Each area is a module with a function `run(suite)`.
 AREAS = """
 converting
+share_tools
 """.split()
 
 

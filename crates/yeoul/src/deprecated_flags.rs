@@ -16,7 +16,7 @@ struct Tool {
     conflict: fn(Name) -> String,
 }
 
-const TOOLS: [Tool; 6] = [
+const TOOLS: [Tool; 7] = [
     Tool { name: "cluster", names: &[("config", "command-config")], warning: deprecated, conflict: both_names },
     Tool {
         name: "console-producer",
@@ -39,10 +39,18 @@ const TOOLS: [Tool; 6] = [
             ("property", "formatter-property"),
             ("consumer.config", "command-config"),
         ],
-        warning: |(old, new)| {
-            format!("Option --{old} is deprecated and will be removed in a future version. Use --{new} instead.")
-        },
-        conflict: |(old, new)| format!("Options --{old} and --{new} cannot be specified together."),
+        warning: deprecated_in_consoles,
+        conflict: both_names_in_consoles,
+    },
+    Tool {
+        name: "console-share-consumer",
+        names: &[
+            ("consumer-property", "command-property"),
+            ("consumer-config", "command-config"),
+            ("property", "formatter-property"),
+        ],
+        warning: deprecated_in_consoles,
+        conflict: both_names_in_consoles,
     },
     Tool {
         name: "verifiable-producer",
@@ -70,6 +78,14 @@ fn deprecated((old, new): Name) -> String {
 
 fn both_names((old, new): Name) -> String {
     format!("Option \"[{old}]\" can't be used with option \"[{new}]\"")
+}
+
+fn deprecated_in_consoles((old, new): Name) -> String {
+    format!("Option --{old} is deprecated and will be removed in a future version. Use --{new} instead.")
+}
+
+fn both_names_in_consoles((old, new): Name) -> String {
+    format!("Options --{old} and --{new} cannot be specified together.")
 }
 
 /// The tool that also accepts its values without flags, and the flags in the order of the values. The last value is optional.

@@ -7,13 +7,14 @@ use clap::{Arg, ArgAction, Command, Parser};
 use crate::{commands, deprecated_flags};
 
 /// The commands whose Kafka tools parse their flags with jopt-simple. The other tools use argparse4j, which parses like clap.
-const BY_JOPT: [&str; 18] = [
+const BY_JOPT: [&str; 20] = [
     "acls",
     "broker-api-versions",
     "client-metrics",
     "configs",
     "console-consumer",
     "console-producer",
+    "console-share-consumer",
     "consumer-groups",
     "consumer-perf-test",
     "delegation-tokens",
@@ -25,6 +26,7 @@ const BY_JOPT: [&str; 18] = [
     "leader-election",
     "log-dirs",
     "reassign-partitions",
+    "share-consumer-perf-test",
     "topics",
 ];
 

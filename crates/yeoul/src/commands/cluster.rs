@@ -19,7 +19,7 @@ use crate::progress::waiting;
 const CONNECT_FOR: Duration = Duration::from_secs(3);
 
 /// Client settings that Yeoul's client accepts and ignores without a warning.
-const IGNORED: [&str; 13] = [
+const IGNORED: [&str; 14] = [
     "bootstrap.servers",
     "client.dns.lookup",
     "enable.metrics.push",
@@ -28,6 +28,7 @@ const IGNORED: [&str; 13] = [
     "metric.reporters",
     "receive.buffer.bytes",
     "send.buffer.bytes",
+    "share.acknowledgement.mode",
     "ssl.keystore.type",
     "ssl.protocol",
     "ssl.truststore.type",
@@ -86,6 +87,7 @@ const SUPPORTED: &[&str] = &[
     "sasl.oauthbearer.token.endpoint.url",
     "security.protocol",
     "session.timeout.ms",
+    "share.acquire.mode",
     "socket.connection.setup.timeout.ms",
     "ssl.cipher.suites",
     "ssl.enabled.protocols",

@@ -1,18 +1,23 @@
-//! `yeoul console-consumer`: prints records as lines on standard output. Replaces `kafka-console-consumer`.
+//! `yeoul console-consumer` and `yeoul console-share-consumer`: print records as lines on standard output. They replace
+//! `kafka-console-consumer` and `kafka-console-share-consumer`.
 
 mod arguments;
 mod format;
 mod internal;
 mod json;
+mod reader;
+mod share_arguments;
 
 use std::io::{self, Write};
 use std::time::Duration;
 
-use client::{ClientError, Consumer, ConsumerRecord};
+use client::{ClientError, ConsumerRecord};
 use tokio::time::timeout;
 
 pub use arguments::ConsoleConsumerArgs;
 use arguments::{Plan, Source, Writer};
+use reader::Reader;
+pub use share_arguments::ConsoleShareConsumerArgs;
 
 use super::automatic_topics::report_if_missing;
 use super::cluster::{block_on, connect_in_background};
@@ -30,6 +35,11 @@ const PROTOCOL_HINT: &str = "The consumer rebalance protocol (KIP-848) is produc
 
 /// Prints records until the maximum number, the timeout, the end of the output or a stop signal.
 pub fn run(args: ConsoleConsumerArgs) -> Result<(), Failure> {
+    block_on(consume(args.plan()?))
+}
+
+/// Like [`run`], in a share group.
+pub fn run_in_share_group(args: ConsoleShareConsumerArgs) -> Result<(), Failure> {
     block_on(consume(args.plan()?))
 }
 
@@ -84,7 +94,7 @@ impl Printer {
         }
     }
 
-    async fn print_records(&mut self, consumer: &mut Consumer) -> End {
+    async fn print_records(&mut self, consumer: &mut Reader) -> End {
         while self.plan.max_messages.is_none_or(|max| self.written < max) {
             let records = match next(consumer, self.plan.timeout).await {
                 Ok(Some(records)) => records,
@@ -102,27 +112,19 @@ impl Printer {
     }
 
     /// Prints records. Records beyond the limit and records that could not be printed are returned to the consumer.
-    fn write(&mut self, consumer: &mut Consumer, records: &[ConsumerRecord]) -> Result<(), Failure> {
+    fn write(&mut self, consumer: &mut Reader, records: &[ConsumerRecord]) -> Result<(), Failure> {
         let left = self.plan.max_messages.map_or(u64::MAX, |max| max - self.written);
         let selected = records.len().min(usize::try_from(left).unwrap_or(usize::MAX));
         let mut lines = Vec::new();
-        let mut formatted = 0;
-        let mut result = Ok(());
-        for record in &records[..selected] {
-            if let Err(failure) = self.format(record, &mut lines) {
-                result = Err(failure);
-                break;
-            }
-            formatted += 1;
-        }
+        let mut was_printed = Vec::new();
+        let result = records[..selected]
+            .iter()
+            .try_for_each(|record| self.format(record, &mut lines).map(|it| was_printed.push(it)));
         let mut out = io::stdout().lock();
         let printed = out.write_all(&lines).and_then(|()| out.flush());
-        let printed_records = if printed.is_ok() { formatted } else { 0 };
-        self.written += printed_records as u64;
-        // Seek from the last record to the first, so that each partition ends at its first unprinted record.
-        for record in records[printed_records..].iter().rev() {
-            consumer.seek(&record.topic, record.partition, record.offset);
-        }
+        let finished = if printed.is_ok() { &was_printed[..] } else { &[] };
+        self.written += finished.len() as u64;
+        consumer.finish(records, finished);
         if printed.is_err() {
             say(format_args!("Unable to write to standard out, closing consumer."));
         }
@@ -130,7 +132,8 @@ impl Printer {
         result
     }
 
-    fn format(&self, record: &ConsumerRecord, lines: &mut Vec<u8>) -> Result<(), Failure> {
+    /// Appends a record to the lines. Returns false if it skips the record.
+    fn format(&self, record: &ConsumerRecord, lines: &mut Vec<u8>) -> Result<bool, Failure> {
         let written = match &self.plan.writer {
             Writer::Lines(writer) => writer.write(record, lines),
             Writer::LinesAndLog(writer) => {
@@ -143,10 +146,11 @@ impl Printer {
         };
         match written {
             Err(reason) if self.plan.skip_errors => {
-                tracing::error!("Error processing message, skipping this message: {reason}");
-                Ok(())
+                let action = if matches!(self.plan.source, Source::Share(..)) { "rejecting" } else { "skipping" };
+                tracing::error!("Error processing message, {action} this message: {reason}");
+                Ok(false)
             }
-            written => written.map_err(Failure::Failed),
+            written => written.map(|()| true).map_err(Failure::Failed),
         }
     }
 }
@@ -159,23 +163,16 @@ fn log(record: &ConsumerRecord) {
     tracing::info!("{:?}:{time}, key:{key}, value:{value}", record.timestamp_type);
 }
 
-async fn consumer(plan: &Plan) -> Result<Consumer, Failure> {
+async fn consumer(plan: &Plan) -> Result<Reader, Failure> {
     let cluster = connect_in_background(&plan.servers, plan.client.clone()).await?;
     if let Some(topic) = plan.source.topic().filter(|_| !is_called_as_script()) {
         report_if_missing(&plan.servers, &plan.client, topic).await;
     }
-    let options = plan.consumer.clone();
-    Ok(match &plan.source {
-        Source::Partition(topic, partition, start) => {
-            Consumer::assign(cluster, options, vec![(topic.clone(), *partition, *start)])
-        }
-        Source::All(topics) => Consumer::read_all(cluster, options, topics.clone()),
-        Source::Group(group, topics) => Consumer::subscribe(cluster, options, group.clone(), topics.clone()),
-    })
+    Ok(Reader::new(cluster, plan.consumer.clone(), &plan.source))
 }
 
 /// Returns the next records, or `None` after the timeout.
-async fn next(consumer: &mut Consumer, limit: Option<Duration>) -> Result<Option<Vec<ConsumerRecord>>, ClientError> {
+async fn next(consumer: &mut Reader, limit: Option<Duration>) -> Result<Option<Vec<ConsumerRecord>>, ClientError> {
     let some_records = async {
         loop {
             let records = consumer.poll().await?;
@@ -190,7 +187,7 @@ async fn next(consumer: &mut Consumer, limit: Option<Duration>) -> Result<Option
     }
 }
 
-async fn close(consumer: Consumer) {
+async fn close(consumer: Reader) {
     match timeout(CLOSE_TIMEOUT, consumer.close()).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => tracing::warn!("the consumer could not leave its group: {error}"),

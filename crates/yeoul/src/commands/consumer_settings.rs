@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use client::{Assignor, ConsumerOptions, GroupOptions, GroupProtocol, Start};
+use client::{AcquireMode, Assignor, ConsumerOptions, GroupOptions, GroupProtocol, ShareOptions, Start};
 use host::OsRandom;
 
 use super::cluster::{Settings, invalid};
@@ -14,6 +14,19 @@ const STRATEGY: &str = "partition.assignment.strategy";
 const REMOTE_ASSIGNOR: &str = "group.remote.assignor";
 /// Settings for members of classic groups. With the consumer protocol, the coordinator determines them.
 const CLASSIC_ONLY: [&str; 3] = [STRATEGY, "heartbeat.interval.ms", "session.timeout.ms"];
+/// Settings that a share consumer rejects, in the order of Kafka's message. The group's configs replace most of them.
+const NOT_IN_SHARE_GROUPS: [&str; 10] = [
+    "auto.offset.reset",
+    "enable.auto.commit",
+    "group.instance.id",
+    "isolation.level",
+    STRATEGY,
+    "interceptor.classes",
+    "session.timeout.ms",
+    "heartbeat.interval.ms",
+    "group.protocol",
+    REMOTE_ASSIGNOR,
+];
 
 /// Returns the options of a consumer.
 pub fn consumer_options(settings: &Settings, reset: Start) -> Result<ConsumerOptions, Failure> {
@@ -113,6 +126,22 @@ pub fn group_options(settings: &Settings, id: String) -> Result<GroupOptions, Fa
         auto_commit_interval: settings.boolean("enable.auto.commit", true)?.then_some(interval),
         ..default
     })
+}
+
+/// Returns the options of a member of a share group. Each call creates a new member ID.
+pub fn share_options(settings: &Settings, id: String) -> Result<(ConsumerOptions, ShareOptions), Failure> {
+    let rejected: Vec<&str> = NOT_IN_SHARE_GROUPS.into_iter().filter(|key| settings.text(key).is_some()).collect();
+    if !rejected.is_empty() {
+        return Err(Failure::failed(format!("{} cannot be set when using a share group.", rejected.join(", "))));
+    }
+    let GroupOptions { group_id, poll_interval_max, .. } = group_options(settings, id)?;
+    let mode = settings.one_of("share.acquire.mode", &["batch_optimized", "record_limit"])?;
+    let acquire_mode = match mode.is_some_and(|mode| mode.eq_ignore_ascii_case("record_limit")) {
+        true => AcquireMode::RecordLimit,
+        false => AcquireMode::BatchOptimized,
+    };
+    let share = ShareOptions { group_id, member_id: random_uuid(&OsRandom), acquire_mode, poll_interval_max };
+    Ok((consumer_options(settings, Start::Latest)?, share))
 }
 
 #[cfg(test)]

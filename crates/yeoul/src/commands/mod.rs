@@ -42,6 +42,7 @@ mod scripts;
 mod security;
 mod send_rate;
 mod server;
+mod share_consumers;
 mod stop;
 mod storage;
 mod suggested_values;
@@ -64,12 +65,13 @@ pub use scripts::{command_called, is_script, unsupported};
 pub const HELP: &str = "{about}\n\nExamples:\n  {before-help}{usage-heading} {usage}\n\n{all-args}";
 
 /// The commands that replace a Kafka tool. They accept its flags, print the same text and return the same exit codes.
-pub const KAFKA_TOOLS: [&str; 26] = [
+pub const KAFKA_TOOLS: [&str; 29] = [
     "storage",
     "topics",
     "acls",
     "console-producer",
     "console-consumer",
+    "console-share-consumer",
     "consumer-groups",
     "groups",
     "get-offsets",
@@ -82,9 +84,11 @@ pub const KAFKA_TOOLS: [&str; 26] = [
     "metadata-quorum",
     "verifiable-producer",
     "verifiable-consumer",
+    "verifiable-share-consumer",
     "dump-log",
     "producer-perf-test",
     "consumer-perf-test",
+    "share-consumer-perf-test",
     "e2e-latency",
     "client-metrics",
     "delegation-tokens",
@@ -139,6 +143,8 @@ pub enum Command {
     /// Consume records and print them to standard output
     #[command(visible_alias = "consume")]
     ConsoleConsumer(console_consumer::ConsoleConsumerArgs),
+    /// Consume records in a share group, print them and acknowledge them
+    ConsoleShareConsumer(console_consumer::ConsoleShareConsumerArgs),
     /// List, describe, reset and delete consumer groups
     ConsumerGroups(consumer_groups::ConsumerGroupsArgs),
     /// List groups of all types
@@ -173,12 +179,16 @@ pub enum Command {
     VerifiableProducer(verifiable::producer::VerifiableProducerArgs),
     /// Consume in a consumer group and print assignments, records and commits as JSON
     VerifiableConsumer(verifiable::consumer::VerifiableConsumerArgs),
+    /// Consume in a share group and print records and acknowledgements as JSON
+    VerifiableShareConsumer(verifiable::share_consumer::VerifiableShareConsumerArgs),
     /// Print the contents of segment, index and snapshot files
     DumpLog(dump_log::DumpLogArgs),
     /// Measure producer throughput and latency
     ProducerPerfTest(perf::producer::ProducerPerfArgs),
     /// Measure consumer throughput
     ConsumerPerfTest(perf::consumer::ConsumerPerfArgs),
+    /// Measure the throughput of a share group
+    ShareConsumerPerfTest(perf::share_consumer::ShareConsumerPerfArgs),
     /// Measure the latency from producer to consumer
     E2eLatency(perf::latency::LatencyArgs),
 }
@@ -219,6 +229,7 @@ impl Command {
             Command::Topics(args) => topics::run(args),
             Command::ConsoleProducer(args) => console_producer::run(args),
             Command::ConsoleConsumer(args) => console_consumer::run(args),
+            Command::ConsoleShareConsumer(args) => console_consumer::run_in_share_group(args),
             Command::ConsumerGroups(args) => consumer_groups::run(&args),
             Command::Groups(args) => groups::run(&args),
             Command::GetOffsets(args) => get_offsets::run(&args),
@@ -237,9 +248,11 @@ impl Command {
             Command::MetadataQuorum(args) => metadata_quorum::run(&args),
             Command::VerifiableProducer(args) => verifiable::producer::run(args),
             Command::VerifiableConsumer(args) => verifiable::consumer::run(args),
+            Command::VerifiableShareConsumer(args) => verifiable::share_consumer::run(args),
             Command::DumpLog(args) => dump_log::run(&args),
             Command::ProducerPerfTest(args) => perf::producer::run(&args),
             Command::ConsumerPerfTest(args) => perf::consumer::run(&args),
+            Command::ShareConsumerPerfTest(args) => perf::share_consumer::run(&args),
             Command::E2eLatency(args) => perf::latency::run(&args),
         }
     }

@@ -9,22 +9,19 @@ const CONNECT: &str = "run the script of Apache Kafka, which works with a Yeoul 
 const SHARE_GROUPS: &str = "use a consumer group, for example with kafka-console-consumer.sh";
 
 /// Scripts that Yeoul does not support yet, without `.sh`, and what to use instead.
-const UNSUPPORTED: [(&str, &str); 16] = [
+const UNSUPPORTED: [(&str, &str); 13] = [
     ("connect-distributed", CONNECT),
     ("connect-internal-topics", CONNECT),
     ("connect-mirror-maker", CONNECT),
     ("connect-plugin-path", CONNECT),
     ("connect-standalone", CONNECT),
-    ("kafka-console-share-consumer", SHARE_GROUPS),
     ("kafka-jmx", "set yeoul.http.listener and read the metrics over HTTP"),
     ("kafka-metadata-shell", "use kafka-dump-log.sh --cluster-metadata-decoder"),
     ("kafka-replica-verification", "use kafka-topics.sh --describe, which shows the replicas in sync"),
     ("kafka-run-class", "call the script of the tool, for example kafka-topics.sh"),
-    ("kafka-share-consumer-perf-test", "use kafka-consumer-perf-test.sh"),
     ("kafka-share-groups", SHARE_GROUPS),
     ("kafka-streams-application-reset", "use kafka-consumer-groups.sh --reset-offsets, and delete the internal topics"),
     ("kafka-streams-groups", "use kafka-consumer-groups.sh: Kafka Streams works with the classic protocol"),
-    ("kafka-verifiable-share-consumer", "use kafka-verifiable-consumer.sh"),
     ("trogdor", "run the script of Apache Kafka, which works with a Yeoul broker"),
 ];
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use client::{ClientOptions, ConsumerOptions, GroupOptions, Start, Topics};
+use client::{AcknowledgeType, ClientOptions, ConsumerOptions, GroupOptions, ShareOptions, Start, Topics};
 
 use super::format::LineWriter;
 use super::internal::Internal;
@@ -57,12 +57,8 @@ pub struct ConsoleConsumerArgs {
     #[arg(long)]
     pub group: Option<String>,
 
-    /// Exit after this number of records
-    #[arg(long, value_name = "N", allow_negative_numbers = true)]
-    pub max_messages: Option<i64>,
-    /// Exit if no record arrives for this time
-    #[arg(long, value_name = "MS", allow_negative_numbers = true)]
-    pub timeout_ms: Option<i64>,
+    #[command(flatten)]
+    pub limits: LimitFlags,
     /// read_committed or read_uncommitted [default: read_uncommitted]
     #[arg(long, value_name = "LEVEL", hide_possible_values = true, value_parser = SuggestedValues(&["read_committed", "read_uncommitted"]))]
     pub isolation_level: Option<String>,
@@ -70,8 +66,35 @@ pub struct ConsoleConsumerArgs {
     #[arg(long)]
     pub skip_message_on_error: bool,
 
-    /// Output of a record: print.timestamp, print.partition, print.offset, print.headers, print.key, print.value, key.separator,
-    /// line.separator, headers.separator, null.literal, key.deserializer, value.deserializer, headers.deserializer
+    #[command(flatten)]
+    pub format: FormatFlags,
+    /// Client setting
+    #[arg(long, alias = "consumer-property", value_name = "KEY=VALUE", allow_hyphen_values = true)]
+    pub command_property: Vec<String>,
+    /// Properties file with client settings
+    #[arg(long, alias = "consumer.config", value_name = "FILE")]
+    pub command_config: Option<PathBuf>,
+    /// Print an event for Kafka's system tests at shutdown
+    #[arg(long, hide = true)]
+    pub enable_systest_events: bool,
+}
+
+/// The flags that end a console consumer.
+#[derive(Args, Debug, Default)]
+pub struct LimitFlags {
+    /// Exit after this number of records
+    #[arg(long, value_name = "N", allow_negative_numbers = true)]
+    pub max_messages: Option<i64>,
+    /// Exit if no record arrives for this time
+    #[arg(long, value_name = "MS", allow_negative_numbers = true)]
+    pub timeout_ms: Option<i64>,
+}
+
+/// The flags for the output of a console consumer.
+#[derive(Args, Debug, Default)]
+pub struct FormatFlags {
+    /// Output of a record: print.timestamp, print.partition, print.offset, print.delivery, print.headers, print.key, print.value,
+    /// key.separator, line.separator, headers.separator, null.literal, key.deserializer, value.deserializer, headers.deserializer
     #[arg(long, alias = "property", value_name = "KEY=VALUE", allow_hyphen_values = true)]
     pub formatter_property: Vec<String>,
     /// Properties file with formatter properties
@@ -92,19 +115,9 @@ pub struct ConsoleConsumerArgs {
     /// Data type of the values, as the class name of a Kafka deserializer
     #[arg(long, value_name = "CLASS")]
     pub value_deserializer: Option<String>,
-    /// Client setting
-    #[arg(long, alias = "consumer-property", value_name = "KEY=VALUE", allow_hyphen_values = true)]
-    pub command_property: Vec<String>,
-    /// Properties file with client settings
-    #[arg(long, alias = "consumer.config", value_name = "FILE")]
-    pub command_config: Option<PathBuf>,
-
     /// Class name of a Kafka formatter: for an internal topic, the log, or no output
     #[arg(long, value_name = "CLASS")]
     pub formatter: Option<String>,
-    /// Print an event for Kafka's system tests at shutdown
-    #[arg(long, hide = true)]
-    pub enable_systest_events: bool,
 }
 
 /// The options that follow from the arguments.
@@ -144,13 +157,15 @@ pub enum Source {
     Partition(String, i32, Start),
     All(Topics),
     Group(GroupOptions, Topics),
+    /// A share group, its topic, and the acknowledgement of printed records.
+    Share(ShareOptions, String, AcknowledgeType),
 }
 
 impl Source {
     /// Returns the topic, if it is selected by name.
     pub fn topic(&self) -> Option<&str> {
         match self {
-            Source::Partition(topic, ..) => Some(topic),
+            Source::Partition(topic, ..) | Source::Share(_, topic, _) => Some(topic),
             Source::All(Topics::Named(names)) | Source::Group(_, Topics::Named(names)) => {
                 names.first().map(String::as_str)
             }
@@ -176,9 +191,9 @@ impl ConsoleConsumerArgs {
         let reset = self.reset(&settings)?;
         Ok(Plan {
             source: self.source(&settings, reset)?,
-            writer: self.writer()?,
-            max_messages: self.max_messages(),
-            timeout: self.timeout_ms.and_then(|millis| u64::try_from(millis).ok()).map(Duration::from_millis),
+            writer: self.format.writer()?,
+            max_messages: self.limits.max_messages(),
+            timeout: self.limits.timeout(),
             skip_errors: self.skip_message_on_error,
             print_shutdown_event: self.enable_systest_events,
             client: settings.client("console-consumer", "default.api.timeout.ms")?,
@@ -186,12 +201,6 @@ impl ConsoleConsumerArgs {
             suggests_new_protocol: self.partition.is_none() && is_classic(&settings),
             servers: self.bootstrap_server,
         })
-    }
-
-    /// Returns the limit on printed records. Like in Kafka's tool, -1 means no limit, and other negative numbers allow no records.
-    fn max_messages(&self) -> Option<u64> {
-        let count = self.max_messages.filter(|count| *count != -1)?;
-        Some(u64::try_from(count).unwrap_or(0))
     }
 
     /// Rejects invalid combinations of flags with Kafka's messages.
@@ -229,13 +238,11 @@ impl ConsoleConsumerArgs {
     }
 
     fn source(&self, settings: &Settings, reset: Start) -> Result<Source, Failure> {
-        let group = self.group_id(settings)?;
+        let group = group_id(self.group.as_deref(), settings, ["--command-property", "--command-config"])?;
         if self.partition.is_some() && group.is_some() {
             return conflict("group", "partition");
         }
-        if self.topic.as_deref().is_some_and(|topic| topic.trim().is_empty()) {
-            return Err(Failure::failed("Topic collection to subscribe to cannot contain null or empty topic"));
-        }
+        self.topic.as_deref().map(check_topic).transpose()?;
         if let (Some(topic), Some(partition)) = (&self.topic, self.partition) {
             let default = if self.from_beginning { reset } else { Start::Latest };
             return Ok(Source::Partition(topic.clone(), partition, self.start(default)?));
@@ -245,17 +252,6 @@ impl ConsoleConsumerArgs {
             Some(id) => Source::Group(group_options(settings, id)?, topics),
             None => Source::All(topics),
         })
-    }
-
-    /// Returns the group ID from the flag or the setting. They must not differ.
-    fn group_id(&self, settings: &Settings) -> Result<Option<String>, Failure> {
-        match (self.group.as_deref(), settings.text("group.id")) {
-            (Some(flag), Some(setting)) if flag != setting => Err(usage(format!(
-                "The group ids provided in different places (directly using '--group', via '--command-property', \
-                 or via '--command-config') do not match. Detected group ids: '{flag}', '{setting}'"
-            ))),
-            (flag, setting) => Ok(flag.or(setting).map(str::to_owned)),
-        }
     }
 
     fn start(&self, default: Start) -> Result<Start, Failure> {
@@ -272,8 +268,47 @@ impl ConsoleConsumerArgs {
             },
         }
     }
+}
 
-    fn writer(&self) -> Result<Writer, Failure> {
+/// Rejects an empty name with Kafka's message.
+pub fn check_topic(topic: &str) -> Result<(), Failure> {
+    match topic.trim().is_empty() {
+        true => Err(Failure::failed("Topic collection to subscribe to cannot contain null or empty topic")),
+        false => Ok(()),
+    }
+}
+
+/// Returns the group ID from the flag or the setting. They must not differ. The error names the two flags for settings.
+pub fn group_id(
+    flag: Option<&str>,
+    settings: &Settings,
+    [property, config]: [&str; 2],
+) -> Result<Option<String>, Failure> {
+    match (flag, settings.text("group.id")) {
+        (Some(flag), Some(setting)) if flag != setting => Err(usage(format!(
+            "The group ids provided in different places (directly using '--group', via '{property}', \
+             or via '{config}') do not match. Detected group ids: '{flag}', '{setting}'"
+        ))),
+        (flag, setting) => Ok(flag.or(setting).map(str::to_owned)),
+    }
+}
+
+impl LimitFlags {
+    /// Returns the limit on printed records. Like in Kafka's tool, -1 means no limit, and other negative numbers allow no records.
+    pub fn max_messages(&self) -> Option<u64> {
+        let count = self.max_messages.filter(|count| *count != -1)?;
+        Some(u64::try_from(count).unwrap_or(0))
+    }
+
+    /// Returns the longest wait for a record. A negative number means no limit.
+    pub fn timeout(&self) -> Option<Duration> {
+        self.timeout_ms.and_then(|millis| u64::try_from(millis).ok()).map(Duration::from_millis)
+    }
+}
+
+impl FormatFlags {
+    /// Returns the writer that the flags select.
+    pub fn writer(&self) -> Result<Writer, Failure> {
         if self.output == Output::Json {
             let (key_type, value_type) = (self.key_format, self.value_format);
             return Ok(Writer::Json(JsonWriter { key_type, value_type }));

@@ -106,10 +106,11 @@ impl LineWriter {
         if next(self.offset, out) {
             put(out, format_args!("Offset:{}", record.offset));
         }
-        // Only share groups count deliveries, and Kafka's tool does not pass the epoch to its formatter.
         if next(self.delivery, out) {
-            put(out, format_args!("Delivery:{NOT_PRESENT}"));
+            let count = record.delivery_count.map(|count| count.to_string());
+            put(out, format_args!("Delivery:{}", count.as_deref().unwrap_or(NOT_PRESENT)));
         }
+        // Kafka's tools do not pass the epoch to their formatter.
         if next(self.epoch, out) {
             put(out, format_args!("Epoch:{NOT_PRESENT}"));
         }
@@ -197,6 +198,7 @@ mod tests {
             offset: 7,
             timestamp: 1_700_000_000_000,
             timestamp_type: TimestampType::CreateTime,
+            delivery_count: None,
             key: key.map(|key| Bytes::from_static(key.as_bytes())),
             value: value.map(Bytes::from_static),
             headers: Vec::new(),

@@ -103,6 +103,7 @@ mod tests {
             offset: 7,
             timestamp: 0,
             timestamp_type: TimestampType::CreateTime,
+            delivery_count: None,
             key: Some(Bytes::from_static(key)),
             value: value.map(Bytes::from_static),
             headers: Vec::new(),

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use client::ConsumerRecord;
 use serde_json::{Value, json};
 
 use super::{MB, decimal, per_second};
@@ -12,6 +13,9 @@ pub const HEADER: &str = "start.time, end.time, data.consumed.in.MB, MB.sec, dat
 /// The column titles for periodic statistics.
 pub const DETAILED_HEADER: &str = "time, threadId, data.consumed.in.MB, MB.sec, data.consumed.in.nMsg, nMsg.sec, \
                                     rebalance.time.ms, fetch.time.ms, fetch.MB.sec, fetch.nMsg.sec";
+/// The column titles for share groups.
+pub const SHARE_HEADER: &str =
+    "start.time, end.time, data.consumed.in.MB, MB.sec, nMsg.sec, data.consumed.in.nMsg, fetch.time.ms";
 
 /// The number of consumed records and bytes, and the elapsed time.
 #[derive(Clone, Copy, Debug, Default)]
@@ -24,6 +28,14 @@ pub struct Consumed {
 }
 
 impl Consumed {
+    /// Adds records that arrived at this time after the start.
+    pub fn add(&mut self, records: &[ConsumerRecord], time: Duration) {
+        let size = |bytes: &Option<bytes::Bytes>| bytes.as_ref().map_or(0, bytes::Bytes::len) as u64;
+        self.records += records.len() as u64;
+        self.bytes += records.iter().map(|record| size(&record.key) + size(&record.value)).sum::<u64>();
+        self.time = time;
+    }
+
     /// Returns the difference to an earlier total.
     pub fn since(&self, earlier: &Consumed) -> Consumed {
         Consumed {
@@ -50,6 +62,25 @@ impl Consumed {
             decimal(per_second(mb, fetching), 4),
             decimal(per_second(records, fetching), 4),
         )
+    }
+
+    /// Like [`columns`](Consumed::columns), for a share group.
+    pub fn share_columns(&self, total: &Consumed) -> String {
+        let time = whole_millis(self.time);
+        let rate = |amount| decimal(per_second(amount, time), 4);
+        let (mb_rate, record_rate) = (rate(self.bytes as f64 / MB), rate(self.records as f64));
+        format!("{:.4}, {mb_rate}, {record_rate}, {}, {}", total.bytes as f64 / MB, total.records, time.as_millis())
+    }
+
+    /// Like [`json`](Consumed::json), for a share group. Its members do not wait for rebalances.
+    pub fn share_json(&self, start: &str, end: &str) -> Value {
+        let mut json = self.json(start, end);
+        if let Some(fields) = json.as_object_mut() {
+            fields.retain(|name, _| {
+                !["rebalanceTimeMs", "fetchMbPerSecond", "fetchRecordsPerSecond"].contains(&name.as_str())
+            });
+        }
+        json
     }
 
     /// Returns the statistics as JSON, with the start and end time. Rates that are not a number are null.
@@ -92,6 +123,7 @@ mod tests {
         assert_eq!(all.columns(&all), "2.0000, 1.0000, 290, 145.0000, 1000, 1000, 2.0000, 290.0000");
         let earlier = consumed(90, 1 << 20, 1_500, 1_000);
         assert_eq!(all.since(&earlier).columns(&all), "2.0000, 2.0000, 290, 400.0000, 0, 500, 2.0000, 400.0000");
+        assert_eq!(all.since(&earlier).share_columns(&all), "2.0000, 2.0000, 400.0000, 290, 500");
     }
 
     #[test]

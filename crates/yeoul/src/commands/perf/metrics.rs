@@ -25,6 +25,13 @@ impl Metrics {
         metrics
     }
 
+    /// Creates the metrics of a consumer. `group` is the name of the group of its fetch metrics.
+    pub fn of_consumer(client_id: &str, start_ms: i64, group: &str, records: u64) -> Metrics {
+        let mut metrics = Metrics::of_client(client_id, start_ms);
+        metrics.add(group, "records-consumed-total", &[("client-id", client_id)], Value::Measured(records as f64));
+        metrics
+    }
+
     /// Adds a metric. The tags must be in alphabetical order.
     pub fn add(&mut self, group: &str, name: &str, tags: &[(&str, &str)], value: Value) {
         let tags: Vec<_> = tags.iter().map(|(key, value)| format!("{key}={value}")).collect();

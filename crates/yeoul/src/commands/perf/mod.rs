@@ -3,12 +3,14 @@
 
 pub mod consumer;
 mod consumer_figures;
+mod consumer_flags;
 mod date_format;
 pub mod latency;
 mod metrics;
 mod payload;
 pub mod producer;
 mod producer_figures;
+pub mod share_consumer;
 mod transactions;
 
 use std::time::Duration;

@@ -162,12 +162,7 @@ impl Reader {
     }
 
     fn print_records(&self, records: &[ConsumerRecord]) -> Result<(), Failure> {
-        for record in records.iter().filter(|_| self.plan.verbose) {
-            let text = |bytes: &Option<bytes::Bytes>| bytes.as_ref().map(|bytes| java_text::utf8(bytes).into_owned());
-            let (topic, partition, offset) = (&*record.topic, record.partition, record.offset);
-            let (key, value) = (text(&record.key), text(&record.value));
-            print_event("record_data", RecordData { key, value, topic, partition, offset })?;
-        }
+        records.iter().filter(|_| self.plan.verbose).try_for_each(print_record)?;
         let consumed = Consumed { count: records.len(), partitions: runs(records) };
         Ok(print_event("records_consumed", consumed)?)
     }
@@ -181,6 +176,16 @@ impl Reader {
         let error = done.err().map(|error| error.to_string());
         Ok(print_event("offsets_committed", Committed { offsets, success: error.is_none(), error })?)
     }
+}
+
+/// Prints the event with the key and the value of a record.
+pub(super) fn print_record(record: &ConsumerRecord) -> std::io::Result<()> {
+    let text = |bytes: &Option<bytes::Bytes>| bytes.as_ref().map(|bytes| java_text::utf8(bytes).into_owned());
+    let (topic, partition, offset) = (&*record.topic, record.partition, record.offset);
+    print_event(
+        "record_data",
+        RecordData { key: text(&record.key), value: text(&record.value), topic, partition, offset },
+    )
 }
 
 fn names(places: &[TopicPartition]) -> Partitions<'_> {
@@ -215,6 +220,7 @@ mod tests {
             offset,
             timestamp: 0,
             timestamp_type: TimestampType::CreateTime,
+            delivery_count: None,
             key: None,
             value: None,
             headers: Vec::new(),

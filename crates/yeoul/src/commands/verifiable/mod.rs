@@ -1,9 +1,12 @@
 //! The tools for automated tests. They print events as lines of JSON on standard output, in the format of Kafka's system tests. Each event
 //! starts with its time and name.
 
+mod acknowledge_pattern;
 pub mod consumer;
 mod consumer_arguments;
 pub mod producer;
+mod share_arguments;
+pub mod share_consumer;
 
 use std::io::{self, Write};
 
