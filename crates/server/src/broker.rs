@@ -42,6 +42,7 @@ use crate::sampling::Start;
 use crate::share::StateChannel;
 use crate::share::coordinators::ShareStates;
 use crate::share::dead_letters::DeadLetters;
+use crate::share::deliveries::Deliveries;
 use crate::traces::Tracer;
 use crate::transactions::{HangingTransactions, Transactions};
 
@@ -112,6 +113,7 @@ pub struct Broker {
     pub(crate) automatic_topics: AutomaticTopics,
     pub(crate) producer_ids: ProducerIds,
     pub(crate) fetch_sessions: FetchSessions,
+    pub(crate) deliveries: Deliveries,
     pub(crate) client_metrics: ClientMetrics,
     /// None if the audit trail is off.
     pub(crate) audit: Option<Arc<AuditTrail>>,

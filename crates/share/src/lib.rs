@@ -1,1 +1,23 @@
 //! Share delivery (KIP-932): the rules by which a partition's leader locks records for the members of a share group. Pure.
+//!
+//! | topic | type |
+//! |---|---|
+//! | the records of one partition for one group | [`SharePartition`] |
+//! | the partitions that a member reads from this broker | [`Sessions`] |
+//! | the acknowledgements in a request | [`Acknowledgements`] |
+//! | the settings of a group | [`Settings`] |
+//!
+//! All times are milliseconds of a clock that never decreases.
+
+mod acknowledgements;
+mod partition;
+mod sessions;
+mod settings;
+
+pub use acknowledgements::{AcknowledgeType, AcknowledgementBatch, Acknowledgements};
+pub use partition::{
+    AcknowledgeError, AcquireMode, Acquired, Acquisition, Cause, DeadRecords, Demand, LogBatch, SharePartition,
+    StateBatch, StateWrite,
+};
+pub use sessions::{Departure, FINAL_EPOCH, INITIAL_EPOCH, Member, Outcome, Sessions, TopicPartition};
+pub use settings::{OffsetReset, Settings};

@@ -68,6 +68,8 @@ mod push_telemetry;
 mod raft_voters;
 mod sasl;
 mod scram_credentials;
+mod share_acknowledge;
+mod share_fetch;
 mod share_group_describe;
 mod share_group_heartbeat;
 mod share_group_state;
@@ -104,8 +106,8 @@ use protocol::messages::{
     ListPartitionReassignmentsRequest, ListTransactionsRequest, MetadataRequest, OffsetCommitRequest,
     OffsetDeleteRequest, OffsetFetchRequest, OffsetForLeaderEpochRequest, ProduceRequest, PushTelemetryRequest,
     RemoveRaftVoterRequest, RenewDelegationTokenRequest, RequestHeader, SaslAuthenticateRequest, SaslHandshakeRequest,
-    SyncGroupRequest, TxnOffsetCommitRequest, UnregisterBrokerRequest, UnregisterControllerRequest,
-    UpdateFeaturesRequest, UpdateRaftVoterRequest, VoteRequest, WriteTxnMarkersRequest,
+    ShareAcknowledgeRequest, ShareFetchRequest, SyncGroupRequest, TxnOffsetCommitRequest, UnregisterBrokerRequest,
+    UnregisterControllerRequest, UpdateFeaturesRequest, UpdateRaftVoterRequest, VoteRequest, WriteTxnMarkersRequest,
 };
 use protocol::messages::{
     AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest,
@@ -142,6 +144,7 @@ use crate::membership::active_controller;
 use crate::network::{
     CloseReason, Done, FileSlice, Finish, Notes, Peer, Refusal, Response, Service, Software, Started,
 };
+use crate::share::deliveries::Deliveries;
 
 /// A supported API.
 pub(crate) struct Row {
@@ -232,6 +235,8 @@ const ROWS: &[Row] = &[
     listing::<DescribeTopicPartitionsRequest>(),
     row::<ShareGroupHeartbeatRequest>(),
     listing::<ShareGroupDescribeRequest>(),
+    listing::<ShareFetchRequest>(),
+    listing::<ShareAcknowledgeRequest>(),
     row::<AddRaftVoterRequest>().on_controllers(),
     row::<RemoveRaftVoterRequest>().on_controllers(),
     row::<UpdateRaftVoterRequest>().only_on_controllers(),
@@ -577,6 +582,7 @@ impl Service for Requests {
     fn closed(&self, peer: &Peer) {
         self.broker.meters.connections_changed(peer.listener, -1);
         self.broker.client_metrics.forget_connection(peer.connection_id);
+        Deliveries::with_sessions(&self.broker, |sessions| sessions.disconnect(peer.connection_id));
         if self.broker.listener_kind(peer.listener) == Listener::Controller {
             active_controller::connection_closed(&self.broker, peer.connection_id);
         }

@@ -1,7 +1,10 @@
 //! Names the new leader in a response, so that the client needs no Metadata request after a change of leaders (KIP-951).
 
 use metadata::{Image, Topic};
-use protocol::messages::{FetchResponse, ProduceResponse, fetch_response, produce_response};
+use protocol::messages::{
+    FetchResponse, ProduceResponse, ShareAcknowledgeResponse, ShareFetchResponse, fetch_response, produce_response,
+    share_acknowledge_response, share_fetch_response,
+};
 use protocol::{ErrorCode, Uuid};
 
 use super::Call;
@@ -40,6 +43,36 @@ pub(super) fn add_to_fetch(broker: &Broker, call: &Call, response: &mut FetchRes
             partition.current_leader = fetch_response::LeaderIdAndEpoch { leader_id: id, leader_epoch: epoch };
             if response.node_endpoints.iter().all(|known| known.node_id != id) {
                 response.node_endpoints.push(fetch_response::NodeEndpoint { node_id: id, host, port, rack });
+            }
+        }
+    }
+}
+
+pub(super) fn add_to_share_fetch(broker: &Broker, call: &Call, response: &mut ShareFetchResponse) {
+    use share_fetch_response::{LeaderIdAndEpoch, NodeEndpoint};
+    for topic in &mut response.responses {
+        for partition in topic.partitions.iter_mut().filter(|partition| has_moved(partition.error_code)) {
+            partition.current_leader = LeaderIdAndEpoch { leader_id: -1, leader_epoch: -1 };
+            let found = find(broker, call, ("", topic.topic_id), partition.partition_index);
+            let Some(Leader { id, epoch, host, port, rack }) = found else { continue };
+            partition.current_leader = LeaderIdAndEpoch { leader_id: id, leader_epoch: epoch };
+            if response.node_endpoints.iter().all(|known| known.node_id != id) {
+                response.node_endpoints.push(NodeEndpoint { node_id: id, host, port, rack });
+            }
+        }
+    }
+}
+
+pub(super) fn add_to_share_acknowledge(broker: &Broker, call: &Call, response: &mut ShareAcknowledgeResponse) {
+    use share_acknowledge_response::{LeaderIdAndEpoch, NodeEndpoint};
+    for topic in &mut response.responses {
+        for partition in topic.partitions.iter_mut().filter(|partition| has_moved(partition.error_code)) {
+            partition.current_leader = LeaderIdAndEpoch { leader_id: -1, leader_epoch: -1 };
+            let found = find(broker, call, ("", topic.topic_id), partition.partition_index);
+            let Some(Leader { id, epoch, host, port, rack }) = found else { continue };
+            partition.current_leader = LeaderIdAndEpoch { leader_id: id, leader_epoch: epoch };
+            if response.node_endpoints.iter().all(|known| known.node_id != id) {
+                response.node_endpoints.push(NodeEndpoint { node_id: id, host, port, rack });
             }
         }
     }

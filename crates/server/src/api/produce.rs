@@ -34,7 +34,7 @@ pub(super) fn start(broker: &Arc<Broker>, call: Call, reader: Reader) -> Started
         Ok(request) => request,
         Err(error) => return Started::Done(Done::Close(error.into())),
     };
-    call.throttle.iter().for_each(|throttle| throttle.charge_produce(call.request_bytes));
+    call.throttle.iter().for_each(|throttle| throttle.charge_bytes(call.request_bytes));
     let records = records::take(&mut request, frame);
     let mut work = Work::new(broker, &call, request, records);
     if work.needs_coordinator() {

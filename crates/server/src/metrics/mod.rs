@@ -11,6 +11,7 @@ mod partitions;
 mod quotas;
 mod remote_ends;
 mod requests;
+mod share_delivery;
 mod transactions;
 
 use std::fmt;
@@ -64,6 +65,7 @@ fn of_serving(
     families.extend(requests::of_logins(broker));
     families.extend(certificates::of_listeners(&broker.certificates));
     families.extend(partitions::of_partitions(broker));
+    families.extend(share_delivery::of_deliveries(broker));
     families.extend(cluster::of_cluster(broker));
     families.extend(cluster::of_quorum(broker));
     families.extend(directories::of_directories(&serving.log_dirs));

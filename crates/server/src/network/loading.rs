@@ -1,4 +1,4 @@
-//! Loads a response into memory, for the console. Like a socket, it reads old records without displacing the page cache.
+//! Loads records into memory, for the console and for share groups. Like a socket, it reads old records without displacing the page cache.
 
 use std::future::poll_fn;
 use std::io;
@@ -23,6 +23,18 @@ impl Response {
         }
         let length_bytes = frame.len().min(size_of::<i32>());
         Ok(Bytes::from(frame).slice(length_bytes..))
+    }
+}
+
+impl FileSlice {
+    /// Returns the bytes. A slice of up to one megabyte is not copied.
+    pub(crate) async fn load(self) -> io::Result<Bytes> {
+        if self.len <= STEP_BYTES {
+            return read(self).await;
+        }
+        let mut bytes = Vec::with_capacity(self.len);
+        append(&mut bytes, self).await?;
+        Ok(bytes.into())
     }
 }
 

@@ -171,6 +171,7 @@ impl Assembly<'_> {
             automatic_topics: Default::default(),
             producer_ids: ProducerIds::default(),
             fetch_sessions: FetchSessions::new(config.limits.fetch_sessions_max),
+            deliveries: Default::default(),
             client_metrics: ClientMetrics::default(),
             audit,
             changes: options.console.map(|_| ChangeLog::new(&host)),

@@ -1,0 +1,231 @@
+//! Chooses and locks the records for a fetch: first the available records in flight, then new records.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::{Lock, Run, SharePartition, State};
+use crate::Settings;
+
+/// The meaning of a fetch's `max_records` (KIP-1206).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AcquireMode {
+    /// The member also receives the rest of the batch that reaches the limit.
+    BatchOptimized,
+    /// The limit is exact.
+    RecordLimit,
+}
+
+/// The records that a fetch requests.
+#[derive(Clone, Debug)]
+pub struct Demand {
+    /// The member that receives the locks.
+    pub member_id: Arc<str>,
+    /// The meaning of `records_max`.
+    pub mode: AcquireMode,
+    /// The number of records.
+    pub records_max: i64,
+    /// The preferred size of each range of new records. Ranges end with a batch of the log.
+    pub batch_size: i64,
+}
+
+/// A batch of the log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LogBatch {
+    /// The offsets. Members acknowledge control records and removed records among them as gaps.
+    pub offsets: Range<i64>,
+    /// False if the batch is empty, or belongs to an aborted transaction that the group must not read.
+    pub is_deliverable: bool,
+}
+
+/// Consecutive records that a member has locked.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Acquired {
+    /// The offsets.
+    pub offsets: Range<i64>,
+    /// The number of deliveries, including this one.
+    pub delivery_count: i16,
+}
+
+/// The result of [`SharePartition::acquire`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Acquisition {
+    /// The locked records, ascending.
+    pub ranges: Vec<Acquired>,
+    /// The number of their offsets.
+    pub count: i64,
+    /// Whether records near the delivery limit have ended the acquisition. The response must contain no further records of the partition.
+    pub is_throttled: bool,
+}
+
+impl Acquisition {
+    fn add(&mut self, offsets: Range<i64>, delivery_count: i16, is_same_batch: bool) {
+        self.count += offsets.end - offsets.start;
+        match self.ranges.last_mut() {
+            Some(last)
+                if is_same_batch && (last.offsets.end, last.delivery_count) == (offsets.start, delivery_count) =>
+            {
+                last.offsets.end = offsets.end;
+            }
+            _ => self.ranges.push(Acquired { offsets, delivery_count }),
+        }
+    }
+}
+
+impl SharePartition {
+    /// Returns the first offset at or after `floor` that a member can acquire. Returns `None` if the limit of locks permits none.
+    pub fn next_offset(&self, floor: i64, settings: &Settings) -> Option<i64> {
+        let end_offset = self.runs.end_offset();
+        match self.runs.overlapping(&(floor..end_offset)).iter().find(|run| run.is_acquirable()) {
+            Some(run) => Some(run.offsets.start.max(floor)),
+            None => (self.free_locks(settings) > 0 && floor <= end_offset).then_some(end_offset),
+        }
+    }
+
+    /// Locks records for a member. `batches` are consecutive batches of the log from a read at `read_offset`.
+    ///
+    /// The state can have changed since [`next_offset`](Self::next_offset) returned that offset.
+    pub fn acquire(
+        &mut self,
+        demand: &Demand,
+        read_offset: i64,
+        batches: &[LogBatch],
+        settings: &Settings,
+        now_ms: i64,
+    ) -> Acquisition {
+        let Some(last) = batches.last().filter(|_| read_offset <= self.runs.end_offset()) else {
+            return Acquisition::default();
+        };
+        let start_offset = self.start_offset();
+        let lock = Lock {
+            member_id: Arc::clone(&demand.member_id),
+            expires_ms: now_ms + i64::from(settings.lock_duration_ms),
+        };
+        self.archive_missing(read_offset, batches);
+        let mut acquisition = self.choose_available(demand, read_offset..last.offsets.end, batches, settings);
+        let chosen: Vec<_> =
+            acquisition.ranges.iter().map(|range| (range.offsets.clone(), range.delivery_count)).collect();
+        self.runs.edit(&chosen, |run, count| (run.state, run.deliveries) = (State::Acquired(lock.clone()), *count));
+        if !acquisition.is_throttled {
+            self.acquire_new(demand, batches, &lock, settings, &mut acquisition);
+        }
+        // Without a stored start offset, the next leader would apply share.auto.offset.reset again and could skip these records.
+        let lacks_start = self.stored_start_offset.is_none() && !self.is_writing && acquisition.count > 0;
+        self.must_write |= lacks_start || self.start_offset() > start_offset;
+        acquisition
+    }
+
+    fn free_locks(&self, settings: &Settings) -> i64 {
+        i64::from(settings.locks_max) - self.in_flight()
+    }
+
+    /// Archives the available offsets in flight for which the log has no deliverable batch.
+    fn archive_missing(&mut self, read_offset: i64, batches: &[LogBatch]) {
+        let (mut next, end_offset, mut missing) = (read_offset, self.runs.end_offset(), Vec::new());
+        for LogBatch { offsets, is_deliverable } in batches {
+            let hole = next..if *is_deliverable { offsets.start } else { offsets.end };
+            if self.runs.overlapping(&hole).iter().any(Run::is_acquirable) {
+                missing.push((hole, ()));
+            }
+            next = next.max(offsets.end);
+            if next >= end_offset {
+                break;
+            }
+        }
+        self.runs.edit(&missing, |run, ()| {
+            if run.is_acquirable() {
+                run.state = State::Archived;
+            }
+        });
+        self.runs.advance();
+    }
+
+    fn choose_available(
+        &self,
+        demand: &Demand,
+        read: Range<i64>,
+        batches: &[LogBatch],
+        settings: &Settings,
+    ) -> Acquisition {
+        let mut acquisition = Acquisition::default();
+        let (mut records_max, mut mode, mut previous) = (demand.records_max, demand.mode, None);
+        for run in self.runs.overlapping(&read).iter().filter(|run| run.is_acquirable()) {
+            let is_same_batch = previous.replace(&run.batch) == Some(&run.batch);
+            let throttle = throttled_size(run, settings);
+            let can_join =
+                if acquisition.is_throttled { is_same_batch && throttle != Some(1) } else { throttle.is_none() };
+            acquisition.is_throttled |= throttle.is_some();
+            if acquisition.count >= records_max || (acquisition.count > 0 && !can_join) {
+                break;
+            }
+            if let Some(size) = throttle.filter(|_| acquisition.count == 0) {
+                (records_max, mode) = (records_max.min(size), AcquireMode::RecordLimit);
+            }
+            let first = run.offsets.start.max(read.start);
+            let end = rounded(first.saturating_add(records_max - acquisition.count), mode, batches);
+            acquisition.add(
+                first..end.min(run.offsets.end).min(read.end),
+                run.deliveries.saturating_add(1),
+                is_same_batch,
+            );
+        }
+        acquisition
+    }
+
+    fn acquire_new(
+        &mut self,
+        demand: &Demand,
+        batches: &[LogBatch],
+        lock: &Lock,
+        settings: &Settings,
+        acquisition: &mut Acquisition,
+    ) {
+        loop {
+            let wanted = (demand.records_max - acquisition.count).min(self.free_locks(settings));
+            let end_offset = self.runs.end_offset();
+            let rest = &batches[batches.partition_point(|batch| batch.offsets.end <= end_offset)..];
+            let Some(next) = rest.first().filter(|_| wanted > 0) else { return };
+            if next.is_deliverable && next.offsets.start <= end_offset {
+                let size =
+                    if demand.mode == AcquireMode::RecordLimit { wanted } else { wanted.min(demand.batch_size.max(1)) };
+                let limit = rounded(end_offset.saturating_add(size), demand.mode, rest);
+                let end = deliverable_end(rest, limit);
+                self.runs.extend_to(end, State::Acquired(lock.clone()), 1);
+                acquisition.add(end_offset..end, 1, false);
+            } else {
+                let end = if next.is_deliverable { next.offsets.start } else { next.offsets.end };
+                self.runs.extend_to(end, State::Archived, 0);
+                self.runs.advance();
+            }
+        }
+    }
+}
+
+/// Moves the end of a range to the end of its batch, if the mode permits it.
+fn rounded(end: i64, mode: AcquireMode, batches: &[LogBatch]) -> i64 {
+    let batch = batches.get(batches.partition_point(|batch| batch.offsets.end < end));
+    batch
+        .filter(|batch| mode == AcquireMode::BatchOptimized && batch.offsets.start < end)
+        .map_or(end, |batch| batch.offsets.end)
+}
+
+/// Returns the end of the leading batches that are deliverable and have no hole between them, but at most `limit`.
+fn deliverable_end(batches: &[LogBatch], limit: i64) -> i64 {
+    let mut end = batches[0].offsets.end;
+    for batch in &batches[1..] {
+        if end >= limit || !batch.is_deliverable || batch.offsets.start != end {
+            break;
+        }
+        end = batch.offsets.end;
+    }
+    end.min(limit)
+}
+
+/// Returns the number of records that a member may receive together with this run, if the run has used half of its deliveries.
+///
+/// One bad record can fail its whole batch. Each further delivery halves the number, and the last delivery contains a single record.
+fn throttled_size(run: &Run, settings: &Settings) -> Option<i64> {
+    let (deliveries, limit) = (i32::from(run.deliveries), i32::from(settings.deliveries_max));
+    let halvings = u32::try_from(deliveries - ((limit + 1) / 2).max(2)).ok()? + 1;
+    let size = (run.batch.end - run.batch.start).checked_shr(halvings).unwrap_or(0);
+    Some(if deliveries + 1 >= limit { 1 } else { size.max(1) })
+}

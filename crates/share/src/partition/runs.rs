@@ -1,0 +1,180 @@
+//! The states of the offsets in flight, as runs of consecutive offsets with equal states.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::Cause;
+
+/// A member's exclusive right to acknowledge records.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Lock {
+    pub(super) member_id: Arc<str>,
+    pub(super) expires_ms: i64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum State {
+    Available,
+    Acquired(Lock),
+    Acknowledged,
+    /// The records wait for their dead letters.
+    Archiving(Cause),
+    Archived,
+}
+
+impl State {
+    pub(super) fn is_complete(&self) -> bool {
+        matches!(self, State::Acknowledged | State::Archived)
+    }
+}
+
+/// A change of state that the share coordinator has not confirmed. Until it does, the run cannot change again.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Unstored {
+    /// Whether the write in progress contains the change. Otherwise the next write will.
+    pub(super) is_sent: bool,
+    /// The lock that returns if the write fails. Without one, the change stays in memory.
+    pub(super) rollback: Option<Lock>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Run {
+    pub(super) offsets: Range<i64>,
+    /// The offsets that were first delivered together with this run. Their number scales the throttle near the delivery limit.
+    pub(super) batch: Range<i64>,
+    pub(super) state: State,
+    pub(super) deliveries: i16,
+    pub(super) unstored: Option<Unstored>,
+}
+
+impl Run {
+    pub(super) fn new(offsets: Range<i64>, state: State, deliveries: i16) -> Run {
+        Run { batch: offsets.clone(), offsets, state, deliveries, unstored: None }
+    }
+
+    pub(super) fn len(&self) -> i64 {
+        self.offsets.end - self.offsets.start
+    }
+
+    pub(super) fn is_acquirable(&self) -> bool {
+        self.state == State::Available && self.unstored.is_none()
+    }
+
+    pub(super) fn lock(&self) -> Option<&Lock> {
+        match &self.state {
+            State::Acquired(lock) => Some(lock),
+            _ => None,
+        }
+    }
+
+    /// Sets a state that the next write must contain.
+    pub(super) fn change(&mut self, state: State, rollback: Option<Lock>) {
+        (self.state, self.unstored) = (state, Some(Unstored { is_sent: false, rollback }));
+    }
+
+    fn can_merge(&self, next: &Run) -> bool {
+        (&self.batch, &self.state, self.deliveries, &self.unstored)
+            == (&next.batch, &next.state, next.deliveries, &next.unstored)
+    }
+}
+
+/// Runs without holes between them, from the start offset on.
+#[derive(Clone, Debug)]
+pub(super) struct Runs {
+    start_offset: i64,
+    list: Vec<Run>,
+}
+
+impl Runs {
+    pub(super) fn new(start_offset: i64) -> Runs {
+        Runs { start_offset, list: Vec::new() }
+    }
+
+    pub(super) fn start_offset(&self) -> i64 {
+        self.start_offset
+    }
+
+    /// Returns the offset after the last run.
+    pub(super) fn end_offset(&self) -> i64 {
+        self.list.last().map_or(self.start_offset, |run| run.offsets.end)
+    }
+
+    pub(super) fn all(&self) -> &[Run] {
+        &self.list
+    }
+
+    pub(super) fn all_mut(&mut self) -> &mut [Run] {
+        &mut self.list
+    }
+
+    /// Returns the runs that contain some of these offsets.
+    pub(super) fn overlapping(&self, offsets: &Range<i64>) -> &[Run] {
+        &self.list[self.indexes(offsets)]
+    }
+
+    fn indexes(&self, offsets: &Range<i64>) -> Range<usize> {
+        let first = self.list.partition_point(|run| run.offsets.end <= offsets.start);
+        let count = self.list[first..].partition_point(|run| run.offsets.start < offsets.end);
+        first..first + if offsets.is_empty() { 0 } else { count }
+    }
+
+    /// Adds a run up to `end`, unless it would be empty.
+    pub(super) fn extend_to(&mut self, end: i64, state: State, deliveries: i16) {
+        if end > self.end_offset() {
+            self.list.push(Run::new(self.end_offset()..end, state, deliveries));
+        }
+    }
+
+    /// Calls `edit` for exactly the offsets of each range. The ranges ascend and do not overlap. The time is linear in runs and ranges.
+    pub(super) fn edit<T>(&mut self, ranges: &[(Range<i64>, T)], mut edit: impl FnMut(&mut Run, &T)) {
+        if ranges.is_empty() {
+            return;
+        }
+        self.split(ranges.iter().flat_map(|(offsets, _)| [offsets.start, offsets.end]));
+        for (offsets, value) in ranges {
+            let indexes = self.indexes(offsets);
+            self.list[indexes].iter_mut().for_each(|run| edit(run, value));
+        }
+    }
+
+    fn split(&mut self, cuts: impl Iterator<Item = i64>) {
+        let mut cuts = cuts.peekable();
+        for mut run in std::mem::take(&mut self.list) {
+            while let Some(cut) = cuts.next_if(|cut| *cut < run.offsets.end) {
+                if cut > run.offsets.start {
+                    self.list.push(Run { offsets: run.offsets.start..cut, ..run.clone() });
+                    run.offsets.start = cut;
+                }
+            }
+            self.list.push(run);
+        }
+    }
+
+    /// Forgets the offsets below a new start offset.
+    pub(super) fn start_at(&mut self, offset: i64) {
+        self.start_offset = self.start_offset.max(offset);
+        self.list.drain(..self.list.partition_point(|run| run.offsets.end <= offset));
+        if let Some(first) = self.list.first_mut() {
+            first.offsets.start = self.start_offset;
+        }
+    }
+
+    /// Moves the start offset past the leading runs that are complete and stored.
+    pub(super) fn advance(&mut self) {
+        let finished = self.list.iter().take_while(|run| run.state.is_complete() && run.unstored.is_none());
+        if let Some(end) = finished.last().map(|run| run.offsets.end) {
+            self.start_at(end);
+        }
+    }
+
+    /// Joins equal neighbors.
+    pub(super) fn merge(&mut self) {
+        self.list.dedup_by(|next, run| {
+            let is_equal = run.can_merge(next);
+            if is_equal {
+                run.offsets.end = next.offsets.end;
+            }
+            is_equal
+        });
+    }
+}

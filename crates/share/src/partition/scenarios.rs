@@ -1,0 +1,245 @@
+//! The rules of delivery, one scenario each.
+
+use std::ops::Range;
+
+use protocol::ErrorCode;
+
+use super::*;
+use crate::AcknowledgeType::{self, Accept, Gap, Reject, Release, Renew};
+use crate::{AcknowledgementBatch, Acknowledgements};
+
+/// A leader with a log of 100 batches of 10 records.
+struct Leader {
+    partition: SharePartition,
+    log: Vec<LogBatch>,
+    settings: Settings,
+    mode: AcquireMode,
+    now_ms: i64,
+}
+
+impl Leader {
+    fn new() -> Leader {
+        let log =
+            (0..100).map(|index| LogBatch { offsets: index * 10..index * 10 + 10, is_deliverable: true }).collect();
+        let settings = Settings::default();
+        let partition = SharePartition::restore(0, &[], &settings);
+        Leader { partition, log, settings, mode: AcquireMode::BatchOptimized, now_ms: 0 }
+    }
+
+    /// Returns the offsets and the delivery count of each range.
+    fn fetch(&mut self, member_id: &str, records_max: i64) -> Vec<(Range<i64>, i16)> {
+        let Some(offset) = self.partition.next_offset(0, &self.settings) else { return Vec::new() };
+        let batches = &self.log[self.log.partition_point(|batch| batch.offsets.end <= offset)..];
+        let demand = Demand { member_id: member_id.into(), mode: self.mode, records_max, batch_size: 20 };
+        let acquisition = self.partition.acquire(&demand, offset, batches, &self.settings, self.now_ms);
+        acquisition.ranges.into_iter().map(|range| (range.offsets, range.delivery_count)).collect()
+    }
+
+    fn acknowledge(&mut self, member_id: &str, verdicts: &[(Range<i64>, AcknowledgeType)]) -> Result<(), ErrorCode> {
+        let batches = verdicts.iter().map(|(offsets, kind)| AcknowledgementBatch {
+            first_offset: offsets.start,
+            last_offset: offsets.end - 1,
+            types: vec![*kind as i8],
+        });
+        let acknowledgements = Acknowledgements::new(batches.collect(), true).ok_or(ErrorCode::InvalidRequest)?;
+        self.partition
+            .acknowledge(member_id, &acknowledgements, &self.settings, self.now_ms)
+            .map(drop)
+            .map_err(|error| error.code)
+    }
+
+    fn write(&mut self, is_stored: bool) -> StateWrite {
+        let write = self.partition.begin_write().expect("the scenario has changed the state");
+        self.partition.end_write(&write, is_stored);
+        write
+    }
+
+    /// Acknowledges records of the member `a`, and stores the change.
+    fn settle(&mut self, offsets: Range<i64>, kind: AcknowledgeType) -> StateWrite {
+        assert_eq!(self.acknowledge("a", &[(offsets, kind)]), Ok(()));
+        self.write(true)
+    }
+
+    fn wait(&mut self, ms: i64) {
+        self.now_ms += ms;
+        self.partition.expire_locks(&self.settings, self.now_ms);
+    }
+}
+
+fn states(write: &StateWrite) -> Vec<(i64, i64, i8, i16)> {
+    write
+        .batches
+        .iter()
+        .map(|batch| (batch.first_offset, batch.last_offset, batch.delivery_state, batch.delivery_count))
+        .collect()
+}
+
+#[test]
+fn the_modes_differ_in_the_batch_that_reaches_the_limit() {
+    let mut leader = Leader::new();
+    assert_eq!(leader.fetch("a", 25), [(0..20, 1), (20..30, 1)]);
+    leader.mode = AcquireMode::RecordLimit;
+    assert_eq!(leader.fetch("b", 25), [(30..55, 1)]);
+    assert_eq!(leader.fetch("c", 1), [(55..56, 1)]);
+}
+
+#[test]
+fn the_start_offset_passes_only_stored_and_complete_records() {
+    let mut leader = Leader::new();
+    leader.fetch("a", 20);
+    assert_eq!(leader.acknowledge("a", &[(0..5, Accept), (5..6, Gap), (6..8, Release), (8..20, Reject)]), Ok(()));
+    assert_eq!(leader.partition.start_offset(), 0);
+    let write = leader.write(true);
+    assert_eq!(states(&write), [(0, 4, 2, 1), (5, 5, 4, 1), (6, 7, 0, 1), (8, 19, 4, 1)]);
+    assert_eq!((write.start_offset, write.delivery_complete_count, leader.partition.start_offset()), (0, 18, 6));
+    assert_eq!(leader.fetch("a", 5), [(6..8, 2), (20..30, 1)]);
+    assert_eq!(leader.settle(6..8, Accept).delivery_complete_count, 14);
+    assert_eq!(leader.partition.start_offset(), 20);
+}
+
+#[test]
+fn one_invalid_acknowledgement_rejects_all_of_the_partition() {
+    let mut leader = Leader::new();
+    assert_eq!(leader.acknowledge("a", &[(0..1, Accept)]), Err(ErrorCode::InvalidRecordState));
+    leader.fetch("a", 10);
+    leader.fetch("b", 10);
+    assert_eq!(leader.acknowledge("a", &[(0..10, Accept), (10..11, Accept)]), Err(ErrorCode::InvalidRecordState));
+    assert_eq!(leader.acknowledge("a", &[(0..5, Accept), (4..10, Release)]), Err(ErrorCode::InvalidRecordState));
+    assert_eq!(leader.acknowledge("a", &[(0..i64::MAX, Accept)]), Err(ErrorCode::InvalidRequest));
+    assert_eq!(leader.partition.begin_write(), None);
+}
+
+#[test]
+fn a_full_window_permits_only_redeliveries() {
+    let mut leader = Leader::new();
+    leader.settings.locks_max = 25;
+    assert_eq!(leader.fetch("a", 500), [(0..20, 1), (20..30, 1)]);
+    leader.settle(1..30, Accept);
+    assert_eq!(leader.fetch("b", 500), []);
+    leader.settle(0..1, Release);
+    assert_eq!(leader.fetch("a", 500), [(0..1, 2)]);
+    leader.settle(0..1, Accept);
+    assert_eq!(leader.fetch("b", 1), [(30..40, 1)]);
+}
+
+#[test]
+fn a_renewed_lock_outlasts_its_neighbors_and_needs_no_write() {
+    let mut leader = Leader::new();
+    leader.fetch("a", 10);
+    leader.wait(29_999);
+    assert_eq!(leader.acknowledge("a", &[(3..4, Renew)]), Ok(()));
+    assert_eq!(leader.partition.begin_write(), None);
+    leader.wait(1);
+    assert_eq!(states(&leader.write(true)), [(0, 2, 0, 1), (4, 9, 0, 1)]);
+    assert_eq!((leader.partition.next_expiry_ms(), leader.partition.expired_locks()), (Some(59_999), 9));
+    leader.settings.allows_renewal = false;
+    assert_eq!(leader.acknowledge("a", &[(3..4, Renew)]), Err(ErrorCode::InvalidRecordState));
+}
+
+#[test]
+fn deliveries_shrink_near_the_limit_and_end_at_it() {
+    let mut leader = Leader::new();
+    leader.log.truncate(2);
+    for (offsets, count) in [(0..20, 1), (0..20, 2), (0..20, 3), (0..10, 4), (0..1, 5), (1..2, 5)] {
+        assert_eq!(leader.fetch("a", 500), [(offsets.clone(), count)]);
+        leader.settle(offsets, Release);
+    }
+    assert_eq!(leader.partition.start_offset(), 2);
+}
+
+#[test]
+fn a_failed_write_restores_the_locks_of_its_acknowledgements_only() {
+    let mut leader = Leader::new();
+    leader.fetch("a", 10);
+    assert_eq!(leader.acknowledge("a", &[(0..5, Release)]), Ok(()));
+    let write = leader.partition.begin_write().unwrap();
+    assert_eq!(leader.acknowledge("a", &[(5..7, Accept)]), Ok(()));
+    assert_eq!(leader.acknowledge("a", &[(7..10, Accept)]), Ok(()));
+    assert_eq!(leader.partition.begin_write(), None);
+    assert_eq!(leader.fetch("b", 1), [(10..20, 1)]);
+    leader.partition.end_write(&write, false);
+    assert_eq!(states(&leader.write(true)), [(5, 9, 2, 1)]);
+    leader.settle(0..5, Accept);
+    assert_eq!(leader.partition.start_offset(), 10);
+}
+
+/// KAFKA-19476.
+#[test]
+fn a_record_becomes_available_if_its_lock_or_its_session_ends_during_a_failing_write() {
+    for end in [
+        |leader: &mut Leader| leader.wait(30_000),
+        |leader: &mut Leader| leader.partition.release_member("a", &leader.settings),
+    ] {
+        let mut leader = Leader::new();
+        leader.fetch("a", 10);
+        assert_eq!(leader.acknowledge("a", &[(0..10, Accept)]), Ok(()));
+        let write = leader.partition.begin_write().unwrap();
+        end(&mut leader);
+        leader.partition.end_write(&write, false);
+        leader.wait(0);
+        leader.write(false);
+        assert_eq!(leader.fetch("b", 10), [(0..10, 2)]);
+    }
+}
+
+/// KAFKA-20672.
+#[test]
+fn the_next_leader_resumes_the_dead_letters() {
+    let mut leader = Leader::new();
+    (leader.settings.has_dead_letters, leader.settings.deliveries_max) = (true, 2);
+    leader.fetch("a", 10);
+    leader.settle(5..10, Release);
+    leader.fetch("a", 5);
+    assert_eq!(leader.acknowledge("a", &[(0..5, Reject), (5..10, Release)]), Ok(()));
+    assert_eq!(leader.partition.dead_records(), []);
+    let write = leader.write(true);
+    let dead = leader.partition.dead_records();
+    assert_eq!(dead.iter().map(|dead| dead.cause).collect::<Vec<_>>(), [Cause::Rejected, Cause::DeliveryCountExceeded]);
+
+    leader.partition = SharePartition::restore(write.start_offset, &write.batches, &leader.settings);
+    assert_eq!((leader.partition.dead_records(), leader.partition.is_idle()), (dead.clone(), false));
+    dead.iter().for_each(|dead| leader.partition.archive(dead));
+    assert_eq!(states(&leader.write(true)), [(0, 4, 4, 1), (5, 9, 4, 2)]);
+    assert_eq!((leader.partition.start_offset(), leader.partition.is_idle()), (10, true));
+}
+
+#[test]
+fn the_next_leader_delivers_the_offsets_between_the_stored_batches() {
+    let mut leader = Leader::new();
+    leader.fetch("a", 20);
+    let write = leader.settle(5..15, Accept);
+    leader.partition = SharePartition::restore(write.start_offset, &write.batches, &leader.settings);
+    assert_eq!(leader.fetch("b", 10), [(0..5, 1), (15..20, 1)]);
+}
+
+#[test]
+fn the_first_delivery_stores_the_start_offset() {
+    let mut leader = Leader { partition: SharePartition::new(995), ..Leader::new() };
+    assert_eq!((leader.partition.begin_write(), leader.partition.continues(-1)), (None, true));
+    assert_eq!(leader.fetch("a", 10), [(995..1000, 1)]);
+    assert_eq!(leader.write(true).start_offset, 995);
+    assert!(leader.partition.continues(995) && !leader.partition.continues(-1));
+}
+
+#[test]
+fn aborted_and_compacted_records_are_archived_without_delivery() {
+    let mut leader = Leader::new();
+    leader.settings.locks_max = 100;
+    leader.log[..50].iter_mut().for_each(|batch| batch.is_deliverable = false);
+    leader.log.remove(51);
+    assert_eq!(leader.fetch("a", 20), [(500..510, 1), (520..530, 1)]);
+    leader.settle(500..510, Release);
+    leader.log.remove(50);
+    assert_eq!(leader.fetch("a", 1), [(530..540, 1)]);
+    assert_eq!(leader.write(true).start_offset, 520);
+}
+
+#[test]
+fn a_member_can_acknowledge_records_that_retention_has_removed() {
+    let mut leader = Leader::new();
+    leader.fetch("a", 20);
+    leader.partition.set_log_start(15);
+    assert_eq!(states(&leader.settle(0..20, Release)), [(15, 19, 0, 1)]);
+    leader.partition.set_log_start(500);
+    assert_eq!(leader.fetch("a", 1), [(500..510, 1)]);
+}

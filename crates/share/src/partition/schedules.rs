@@ -1,0 +1,297 @@
+//! Random schedules of members, writes, failures and leaders, checked against a model with one entry for each offset.
+//!
+//! `SHARE_SCHEDULES` sets their number, and `SEED` the first seed.
+//!
+//! - `one_lock`: no member receives a record that another member holds, or whose acceptance was confirmed.
+//! - `counted`: delivery counts stay within the limit, and grow by one under one leader.
+//! - `in_order`: no start offset passes an unfinished record.
+//! - `nothing_lost`: after the faults stop, each record is finished, and each dead record has its letter.
+
+use std::collections::BTreeMap;
+
+use super::*;
+use crate::{AcknowledgementBatch, Acknowledgements};
+
+const MEMBERS: [&str; 3] = ["a", "b", "c"];
+const STEPS: usize = 150;
+
+/// SplitMix64.
+struct Dice(u64);
+
+impl Dice {
+    fn below(&mut self, limit: i64) -> i64 {
+        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        ((mixed ^ (mixed >> 31)) % limit.unsigned_abs()).cast_signed()
+    }
+}
+
+#[derive(Clone, Default)]
+struct Offset {
+    is_deliverable: bool,
+    /// The member and the end of its lock.
+    lock: Option<(&'static str, i64)>,
+    /// The count of the last delivery by the current leader.
+    deliveries: Option<i16>,
+    /// A member has accepted it or reported a gap, perhaps without a confirmation.
+    may_be_accepted: bool,
+    /// A member has rejected it, or it has reached the delivery limit.
+    may_be_dead: bool,
+    /// A member has received the confirmation of its acceptance or rejection.
+    is_confirmed: bool,
+    has_letter: bool,
+}
+
+/// An acknowledgement that waits for its write: the offset, the type, and the lock before.
+type Unconfirmed = (usize, i8, Option<(&'static str, i64)>);
+
+struct World {
+    dice: Dice,
+    settings: Settings,
+    now_ms: i64,
+    log: Vec<LogBatch>,
+    log_start: i64,
+    offsets: Vec<Offset>,
+    partition: SharePartition,
+    queued: Vec<Unconfirmed>,
+    writing: Option<(StateWrite, Vec<Unconfirmed>)>,
+    stored_start: i64,
+    /// The delivery count and the state. As in the share coordinator, the higher pair wins.
+    stored: BTreeMap<i64, (i16, i8)>,
+}
+
+impl World {
+    fn new(seed: u64) -> World {
+        let mut dice = Dice(seed);
+        let settings = Settings {
+            lock_duration_ms: 100,
+            deliveries_max: 2 + dice.below(5) as i16,
+            locks_max: 5 + dice.below(40) as i32,
+            has_dead_letters: dice.below(2) == 0,
+            ..Settings::default()
+        };
+        let (mut log, mut offsets) = (Vec::new(), Vec::new());
+        while offsets.len() < 80 {
+            let hole = if dice.below(8) == 0 { dice.below(9) as usize } else { 0 };
+            let (start, is_deliverable) = (offsets.len() + hole, dice.below(8) > 0);
+            offsets.resize(start, Offset::default());
+            offsets.resize(start + 1 + dice.below(8) as usize, Offset { is_deliverable, ..Offset::default() });
+            log.push(LogBatch { offsets: start as i64..offsets.len() as i64, is_deliverable });
+        }
+        let partition = SharePartition::restore(0, &[], &settings);
+        World {
+            dice,
+            settings,
+            now_ms: 0,
+            log,
+            log_start: 0,
+            offsets,
+            partition,
+            queued: Vec::new(),
+            writing: None,
+            stored_start: 0,
+            stored: BTreeMap::new(),
+        }
+    }
+
+    fn step(&mut self) {
+        let member = MEMBERS[self.dice.below(3) as usize];
+        match self.dice.below(100) {
+            0..25 => self.fetch(member),
+            25..50 => self.acknowledge(member, None),
+            50..66 => self.begin_write(),
+            66..78 => self.end_write(true, true),
+            78..80 => self.end_write(true, false),
+            80..82 => self.end_write(false, false),
+            82..88 => self.wait(),
+            88..91 => self.close_session(member),
+            91..96 => self.write_letters(),
+            96..98 => self.change_leader(),
+            98 => self.compact(),
+            _ => self.delete_records(),
+        }
+        self.check_in_order(self.partition.start_offset().max(self.stored_start));
+    }
+
+    fn fetch(&mut self, member: &'static str) {
+        let Some(offset) = self.partition.next_offset(0, &self.settings) else { return };
+        // Other requests and writes can run during the read.
+        if self.dice.below(4) == 0 {
+            self.end_write(true, true);
+        }
+        let rest = &self.log[self.log.partition_point(|batch| batch.offsets.end <= offset)..];
+        let batches = &rest[..rest.len().min(1 + self.dice.below(6) as usize)];
+        let mode = if self.dice.below(2) == 0 { AcquireMode::RecordLimit } else { AcquireMode::BatchOptimized };
+        let demand = Demand {
+            member_id: member.into(),
+            mode,
+            records_max: 1 + self.dice.below(15),
+            batch_size: self.dice.below(10),
+        };
+        let acquisition = self.partition.acquire(&demand, offset, batches, &self.settings, self.now_ms);
+        assert!(mode == AcquireMode::BatchOptimized || acquisition.count <= demand.records_max, "record_limit");
+        assert!(acquisition.ranges.is_sorted_by(|a, b| a.offsets.end <= b.offsets.start));
+        for Acquired { offsets, delivery_count } in acquisition.ranges {
+            assert!(offsets.start >= self.log_start && !offsets.is_empty());
+            for model in &mut self.offsets[offsets.start as usize..offsets.end as usize] {
+                let is_locked = model.lock.is_some_and(|(_, end_ms)| end_ms > self.now_ms);
+                assert!(model.is_deliverable && !is_locked && !model.is_confirmed, "one_lock");
+                assert!(delivery_count <= self.settings.deliveries_max, "counted");
+                assert!(model.deliveries.is_none_or(|before| delivery_count == before + 1), "counted");
+                (model.lock, model.deliveries) = (Some((member, self.now_ms + 100)), Some(delivery_count));
+                model.may_be_dead |= delivery_count == self.settings.deliveries_max;
+            }
+        }
+    }
+
+    fn holds(&self, member: &str, offset: usize) -> bool {
+        self.offsets[offset].lock.is_some_and(|(holder, end_ms)| holder == member && end_ms > self.now_ms)
+    }
+
+    /// Acknowledges some of the member's records, and sometimes a record that it does not hold.
+    fn acknowledge(&mut self, member: &'static str, kind: Option<i8>) {
+        let held: Vec<_> = (0..self.offsets.len()).filter(|offset| self.holds(member, *offset)).collect();
+        if held.is_empty() {
+            return;
+        }
+        let first = held[self.dice.below(held.len() as i64) as usize];
+        let extra = usize::from(kind.is_none() && self.dice.below(8) == 0);
+        let length = (first..self.offsets.len()).take_while(|offset| self.holds(member, *offset)).count() + extra;
+        let offsets = first..self.offsets.len().min(first + length.min(1 + self.dice.below(12) as usize));
+        let count = if self.dice.below(2) == 0 { 1 } else { offsets.len() };
+        let types: Vec<_> =
+            (0..count).map(|_| kind.unwrap_or([0, 1, 1, 1, 2, 2, 2, 3, 4][self.dice.below(9) as usize])).collect();
+        let batch = AcknowledgementBatch {
+            first_offset: first as i64,
+            last_offset: offsets.end as i64 - 1,
+            types: types.clone(),
+        };
+        let acknowledgements = Acknowledgements::new(vec![batch], true).expect("the batch is well-formed");
+        let is_valid =
+            offsets.clone().all(|offset| self.holds(member, offset) || (offset as i64) < self.partition.start_offset());
+        let result = self.partition.acknowledge(member, &acknowledgements, &self.settings, self.now_ms);
+        assert_eq!(result.is_ok(), is_valid, "one_lock");
+        for (offset, kind) in offsets.zip(types.into_iter().cycle()).filter(|_| is_valid) {
+            let model = &mut self.offsets[offset];
+            model.may_be_accepted |= kind <= 1;
+            model.may_be_dead |= kind == 3;
+            match kind {
+                4 => model.lock = Some((member, self.now_ms + 100)),
+                _ => self.queued.push((offset, kind, model.lock.take())),
+            }
+        }
+    }
+
+    fn begin_write(&mut self) {
+        if let Some(write) = self.partition.begin_write() {
+            assert!(self.writing.is_none());
+            self.writing = Some((write, std::mem::take(&mut self.queued)));
+        }
+    }
+
+    /// A write can take effect although its response is lost.
+    fn end_write(&mut self, takes_effect: bool, is_confirmed: bool) {
+        let Some((write, acknowledged)) = self.writing.take() else { return };
+        if takes_effect {
+            assert!(write.start_offset >= self.stored_start, "in_order");
+            self.stored_start = write.start_offset;
+            for batch in &write.batches {
+                for offset in batch.first_offset..=batch.last_offset {
+                    let stored = self.stored.entry(offset).or_default();
+                    *stored = (batch.delivery_count, batch.delivery_state).max(*stored);
+                }
+            }
+        }
+        self.partition.end_write(&write, is_confirmed);
+        for (offset, kind, lock) in acknowledged {
+            let model = &mut self.offsets[offset];
+            model.is_confirmed |= is_confirmed && kind != 2;
+            model.lock = lock.filter(|_| !is_confirmed);
+        }
+    }
+
+    fn wait(&mut self) {
+        self.now_ms += self.dice.below(80);
+        self.partition.expire_locks(&self.settings, self.now_ms);
+    }
+
+    fn close_session(&mut self, member: &str) {
+        self.partition.release_member(member, &self.settings);
+        let unconfirmed =
+            self.queued.iter_mut().chain(self.writing.iter_mut().flat_map(|(_, acknowledged)| acknowledged));
+        for lock in unconfirmed.map(|(.., lock)| lock).chain(self.offsets.iter_mut().map(|model| &mut model.lock)) {
+            lock.take_if(|(holder, _)| *holder == member);
+        }
+    }
+
+    fn write_letters(&mut self) {
+        for dead in self.partition.dead_records() {
+            for model in &mut self.offsets[dead.first_offset as usize..=dead.last_offset as usize] {
+                assert!(model.may_be_dead);
+                model.has_letter = true;
+            }
+            self.partition.archive(&dead);
+        }
+    }
+
+    fn change_leader(&mut self) {
+        let takes_effect = self.dice.below(2) == 0;
+        self.end_write(takes_effect, false);
+        let batches = self.stored.range(self.stored_start..).map(|(&offset, &(delivery_count, delivery_state))| {
+            StateBatch { first_offset: offset, last_offset: offset, delivery_state, delivery_count }
+        });
+        self.partition = SharePartition::restore(self.stored_start, &batches.collect::<Vec<_>>(), &self.settings);
+        self.partition.set_log_start(self.log_start);
+        self.queued.clear();
+        self.offsets.iter_mut().for_each(|model| (model.lock, model.deliveries) = (None, None));
+    }
+
+    fn compact(&mut self) {
+        let index = self.dice.below(self.log.len() as i64) as usize;
+        if index + 1 < self.log.len() {
+            self.log.remove(index).offsets.for_each(|offset| self.offsets[offset as usize].is_deliverable = false);
+        }
+    }
+
+    fn delete_records(&mut self) {
+        self.log_start = (self.log_start + self.dice.below(10)).min(self.offsets.len() as i64);
+        self.partition.set_log_start(self.log_start);
+    }
+
+    fn check_in_order(&self, start_offset: i64) {
+        for model in &self.offsets[self.log_start as usize..start_offset as usize] {
+            let is_dead = model.may_be_dead && (model.has_letter || !self.settings.has_dead_letters);
+            assert!(!model.is_deliverable || model.may_be_accepted || is_dead, "in_order");
+        }
+    }
+
+    fn finish(&mut self) {
+        for _ in 0..1_000 {
+            self.fetch("a");
+            self.acknowledge("a", Some(1));
+            self.write_letters();
+            self.begin_write();
+            self.end_write(true, true);
+            self.wait();
+            if self.partition.start_offset() == self.offsets.len() as i64 {
+                return self.check_in_order(self.partition.start_offset());
+            }
+        }
+        panic!("nothing_lost: {:?}", self.partition);
+    }
+}
+
+#[test]
+fn random_schedules_keep_the_invariants() {
+    let number = |name, default| std::env::var(name).map_or(default, |text| text.parse::<u64>().unwrap());
+    let first = number("SEED", 0);
+    for seed in first..first + number("SHARE_SCHEDULES", 200) {
+        let run = std::panic::catch_unwind(|| {
+            let mut world = World::new(seed);
+            (0..STEPS).for_each(|_| world.step());
+            world.finish();
+        });
+        assert!(run.is_ok(), "replay with SEED={seed} SHARE_SCHEDULES=1");
+    }
+}

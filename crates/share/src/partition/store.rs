@@ -1,0 +1,114 @@
+//! The state that the share coordinator stores. One write is in progress at a time, and the next one contains all changes since.
+
+use super::{Cause, Run, SharePartition, State};
+use crate::Settings;
+
+const AVAILABLE: i8 = 0;
+const ACKNOWLEDGED: i8 = 2;
+const ARCHIVING: i8 = 3;
+const ARCHIVED: i8 = 4;
+
+/// Consecutive offsets with the same stored state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StateBatch {
+    /// The first offset.
+    pub first_offset: i64,
+    /// The last offset, inclusive.
+    pub last_offset: i64,
+    /// 0 for Available, 2 for Acknowledged, 3 for Archiving, 4 for Archived.
+    pub delivery_state: i8,
+    /// The number of deliveries.
+    pub delivery_count: i16,
+}
+
+/// The content of a WriteShareGroupState request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StateWrite {
+    /// The start offset before the changes, as in Kafka. It therefore stays true if the write fails.
+    pub start_offset: i64,
+    /// The number of complete records from the start offset on. The group's lag excludes them (KIP-1226).
+    pub delivery_complete_count: i32,
+    /// The changed offsets, ascending.
+    pub batches: Vec<StateBatch>,
+}
+
+impl SharePartition {
+    /// Continues from the stored state. The batches ascend. Offsets between them were never acknowledged, and are available.
+    pub fn restore(start_offset: i64, batches: &[StateBatch], settings: &Settings) -> SharePartition {
+        let mut partition = SharePartition::new(start_offset);
+        for batch in batches {
+            partition.runs.extend_to(batch.first_offset, State::Available, 0);
+            let end = batch.last_offset.saturating_add(1);
+            partition.runs.extend_to(end, restored(batch, settings), batch.delivery_count.max(0));
+        }
+        partition.runs.advance();
+        SharePartition { stored_start_offset: Some(start_offset), ..partition }
+    }
+
+    /// Whether the share coordinator can have this start offset, or -1 for none, without a reset or a deletion of the group.
+    pub fn continues(&self, stored_start_offset: i64) -> bool {
+        self.stored_start_offset.is_none_or(|confirmed| stored_start_offset >= confirmed)
+    }
+
+    /// Returns the changes since the last write. Returns `None` if there are none, or if a write is in progress.
+    pub fn begin_write(&mut self) -> Option<StateWrite> {
+        if self.is_writing || !self.must_write {
+            return None;
+        }
+        (self.is_writing, self.must_write) = (true, false);
+        let mut batches = Vec::new();
+        for run in self.runs.all_mut() {
+            let Some(unstored) = &mut run.unstored else { continue };
+            unstored.is_sent = true;
+            append(&mut batches, run);
+        }
+        let complete: i64 = self.runs.all().iter().filter(|run| run.state.is_complete()).map(Run::len).sum();
+        let delivery_complete_count = i32::try_from(complete).unwrap_or(i32::MAX);
+        Some(StateWrite { start_offset: self.start_offset(), delivery_complete_count, batches })
+    }
+
+    /// Reports the result of the write. After a failure, members hold their acknowledged records again, until the original locks expire.
+    pub fn end_write(&mut self, write: &StateWrite, is_stored: bool) {
+        self.is_writing = false;
+        if is_stored {
+            self.stored_start_offset = Some(write.start_offset);
+        }
+        for run in self.runs.all_mut() {
+            let rollback = run.unstored.take_if(|unstored| unstored.is_sent).and_then(|sent| sent.rollback);
+            if let Some(lock) = rollback.filter(|_| !is_stored) {
+                run.state = State::Acquired(lock);
+            }
+        }
+        self.runs.advance();
+        self.runs.merge();
+    }
+}
+
+/// The stored state lacks the cause of a dead letter. Like Kafka, the leader infers it from the delivery count.
+fn restored(batch: &StateBatch, settings: &Settings) -> State {
+    match batch.delivery_state {
+        ACKNOWLEDGED => State::Acknowledged,
+        ARCHIVING if batch.delivery_count >= settings.deliveries_max => State::Archiving(Cause::DeliveryCountExceeded),
+        ARCHIVING => State::Archiving(Cause::Rejected),
+        ARCHIVED => State::Archived,
+        _ => State::Available,
+    }
+}
+
+fn append(batches: &mut Vec<StateBatch>, run: &Run) {
+    let delivery_state = match run.state {
+        State::Available | State::Acquired(_) => AVAILABLE,
+        State::Acknowledged => ACKNOWLEDGED,
+        State::Archiving(_) => ARCHIVING,
+        State::Archived => ARCHIVED,
+    };
+    let (first_offset, last_offset, delivery_count) = (run.offsets.start, run.offsets.end - 1, run.deliveries);
+    let is_continued = |last: &&mut StateBatch| {
+        (last.last_offset + 1, last.delivery_state, last.delivery_count)
+            == (first_offset, delivery_state, delivery_count)
+    };
+    match batches.last_mut().filter(is_continued) {
+        Some(last) => last.last_offset = last_offset,
+        None => batches.push(StateBatch { first_offset, last_offset, delivery_state, delivery_count }),
+    }
+}
