@@ -10,6 +10,7 @@
 //! | requests to the active controller and to other brokers | `controller_channel`, `broker_channel`, `outgoing` |
 //! | leaders and followers of partitions | `replication` |
 //! | running the coordinators | [`coordinators`], [`groups`], `transactions` |
+//! | delivering records to share groups | `share::deliveries`, `share::driver`, `api::share_fetch` |
 //! | client quotas | `quotas`, `api::throttling` |
 //! | the audit trail | [`audit`], `api::auditing` |
 //! | metrics, traces and the HTTP endpoints | `meters`, `metrics`, `traces`, [`http`] |
