@@ -28,6 +28,7 @@ from wire import Connection  # noqa: E402
 PROPERTIES = {
     "offsets.topic.num.partitions": "1",
     "transaction.state.log.num.partitions": "1",
+    "share.coordinator.state.topic.num.partitions": "1",
     "group.min.session.timeout.ms": "100",
     "group.consumer.assignment.interval.ms": "0",
     "log.retention.ms": "-1",

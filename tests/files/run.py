@@ -17,6 +17,7 @@ HERE = Path(__file__).resolve().parent
 sys.path[:0] = [str(HERE), str(HERE.parent), str(HERE.parent / "clients")]
 
 import metadata  # noqa: E402
+import share_group  # noqa: E402
 from broker import NIGHTLY, START_SECONDS_MAX, Broker, Suite, check, default_kind, free_ports, yeoul_binary  # noqa: E402
 from dump import Dumper, check_names, kept  # noqa: E402
 from kafka_tools import KafkaTools  # noqa: E402
@@ -252,6 +253,8 @@ def main():
     with KafkaTools() as tools:
         for part in (metadata.run, yeoul_first, kafka_first, transactions):
             part(suite, Dumper(tools))
+    if NIGHTLY:
+        share_group.run(suite)
     return suite.end()
 
 

@@ -13,6 +13,8 @@ from broker import Suite  # noqa: E402
 AREAS = """
 converting
 share_tools
+dead_letters
+share_faults
 """.split()
 
 

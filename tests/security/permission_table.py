@@ -110,6 +110,8 @@ def group_probes(topic_id):
         Probe("FindCoordinator", "GROUP", (0, 6), {"key": GROUP, "coordinator_keys": [GROUP]}),
         Probe("FindCoordinator", "TRANSACTION", (6,), {"key_type": 1, "coordinator_keys": [TRANSACTION]}),
         Probe("FindCoordinator", "SHARE", (6,), {"key_type": 2, "coordinator_keys": ["malformed"]}),
+        *[Probe(api, "CLUSTER", (0,), {"group_id": UNKNOWN_GROUP, "topics": [{"partitions": [{}]}]}) for api in (
+            "InitializeShareGroupState", "ReadShareGroupState", "WriteShareGroupState", "DeleteShareGroupState", "ReadShareGroupStateSummary")],
         Probe("JoinGroup", "GROUP", (0, 9), member),
         Probe("Heartbeat", "GROUP", (4,), member),
         Probe("LeaveGroup", "GROUP", (0, 5), member),
