@@ -31,6 +31,8 @@ PROPERTIES = {
     "share.coordinator.state.topic.num.partitions": "1",
     "group.min.session.timeout.ms": "100",
     "group.consumer.assignment.interval.ms": "0",
+    "group.streams.assignment.interval.ms": "0",
+    "group.streams.initial.rebalance.delay.ms": "0",
     "log.retention.ms": "-1",
     "num.partitions": "2",
 }

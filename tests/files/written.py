@@ -11,6 +11,7 @@ from confluent_kafka.admin import (
     AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, ConfigSource, NewTopic, OffsetSpec, ResourceType)
 
 import consumer_group
+import streams_group
 from batch import batch, record
 from broker import ask, check, frame, wait_until
 
@@ -28,7 +29,7 @@ MORE_RECORDS = 30
 # Settings for both brokers. Their checkpoints are written often enough for the test.
 PROPERTIES = {
     "metadata.log.max.record.bytes.between.snapshots": "1500", "log.cleaner.backoff.ms": "200", "log.retention.check.interval.ms": "200",
-    "log.initial.task.delay.ms": "200", **consumer_group.PROPERTIES}
+    "log.initial.task.delay.ms": "200", **consumer_group.PROPERTIES, **streams_group.PROPERTIES}
 TOPIC_CONFIGS = [(ROLLED, "retention.ms", "-1"), (TOPIC, "max.message.bytes", "654321")]
 # The retention of topics without their own setting.
 DEFAULT_OF_ALL_BROKERS = ("log.retention.ms", "987654321")
@@ -55,6 +56,7 @@ class Written:
         self.admin.delete_topics([EMPTIED])[EMPTIED].result(30)
         self.commit()
         consumer_group.write(self.broker, TOPIC, ROLLED)
+        streams_group.write(self.broker, TOPIC)
         self.compact()
         return self.look()
 
@@ -223,6 +225,7 @@ def served(broker):
         "offsets": offsets(admin),
         "groups": groups(admin),
         "consumer groups": consumer_group.served(broker),
+        "streams groups": streams_group.served(broker),
         "commits": {group: committed(admin, group) for group in (SINGLE, MEMBERS)},
         "configs": configs(admin),
     }

@@ -11,6 +11,7 @@ from broker import Suite  # noqa: E402
 
 # Each area is a module with a function `run(suite)`.
 AREAS = """
+streams_groups
 converting
 share_tools
 dead_letters

@@ -12,6 +12,7 @@ from batch import batch, record
 from broker import REPOSITORY, check, default_kind
 from guarded import ALL_ACLS, ALLOW, DENY, PREFIXED, Client, acl, errors_in
 from schema import apis
+from streams_messages import joining, missing_topics_detail, subtopology
 
 with open(REPOSITORY / "schemas" / "permissions.tsv") as table:
     LINES = {(line["api"], line["check"]): line for line in csv.DictReader(table, delimiter="\t")}
@@ -99,6 +100,16 @@ def consumer_group(admin):
     return {"group_ids": [PREFIX + "consumers"]}
 
 
+def streams_join(name, **topics):
+    return joining(PREFIX + name, "m", [subtopology("0", [TOPIC], **topics)])
+
+
+def streams_group(admin):
+    """Keeps a streams group that reads the topic, and returns a request that describes the group."""
+    admin.succeed("StreamsGroupHeartbeat", 1, streams_join("streams"))
+    return {"group_ids": [PREFIX + "streams"]}
+
+
 def group_probes(topic_id):
     topics = [{"name": TOPIC, "topic_id": topic_id, "partitions": [{}], "partition_indexes": [0]}]
     member = {"group_id": UNKNOWN_GROUP, "member_id": "m", "members": [{"member_id": "m"}]}
@@ -119,6 +130,13 @@ def group_probes(topic_id):
         Probe("DescribeGroups", "GROUP", (0, 6), {"groups": [GROUP]}),
         Probe("ConsumerGroupHeartbeat", "GROUP TOPIC", (0, 1), {**member, "member_epoch": 1, "subscribed_topic_names": [TOPIC]}),
         Probe("ConsumerGroupDescribe", "GROUP TOPIC", (0, 1), consumer_group),
+        Probe("StreamsGroupHeartbeat", "GROUP TOPIC", (0, 1), streams_join("streams")),
+        # The creation fails, so that the topic is missing in each case.
+        Probe("StreamsGroupHeartbeat", "GROUP TOPIC CREATE", (1,),
+              streams_join("stateful", changelogs=[{"name": PREFIX + "changelog", "replication_factor": 9}]),
+              lambda response: response["error_code"] == 0 and "Unauthorized to CREATE" not in missing_topics_detail(response)),
+        Probe("StreamsGroupDescribe", "GROUP TOPIC", (0, 1), streams_group),
+        Probe("StreamsGroupTopologyDescriptionUpdate", "GROUP", (0,), {**member, "topology_description": {}}),
         Probe("ListGroups", "GROUP", (5,), {}, lambda response: GROUP in [group["group_id"] for group in response["groups"]]),
         Probe("DeleteGroups", "GROUP", (2,), {"groups_names": [UNKNOWN_GROUP]}),
         Probe("OffsetDelete", "GROUP TOPIC", (0,), {"group_id": GROUP, "topics": [{"name": PREFIX + "missing", "partitions": [{}]}]}),

@@ -1,7 +1,7 @@
-"""Tests Kafka Connect, Kafka Streams and MirrorMaker 2 with the broker. All three use classic groups.
+"""Tests Kafka Connect, Kafka Streams and MirrorMaker 2 with the broker. Kafka Streams uses both of its protocols.
 
 Each system runs as in production. The test kills it and the broker with `kill -9`, and no data may be missing afterwards.
-`tests/systems/run.py streams mirror` runs only these two. MirrorMaker takes the most time, so it runs only by name or with NIGHTLY=1.
+`tests/systems/run.py streams mirror` runs only these two. `mirror` and `streams-cluster` take the most time, so they run only by name or with NIGHTLY=1.
 """
 
 import sys
@@ -13,16 +13,19 @@ sys.path[:0] = [str(Path(__file__).resolve().parent), str(Path(__file__).resolve
 import connect  # noqa: E402
 import mirror  # noqa: E402
 import streams  # noqa: E402
+import streams_cluster  # noqa: E402
 
 from broker import NIGHTLY, Broker, Suite  # noqa: E402
 
-SYSTEMS = {"standalone": connect.standalone, "distributed": connect.distributed, "streams": streams.streams, "mirror": mirror.mirror}
+SYSTEMS = {"standalone": connect.standalone, "distributed": connect.distributed, "streams": streams.streams, "mirror": mirror.mirror,
+           "streams-cluster": streams_cluster.streams_cluster}
+LONG = ("mirror", "streams-cluster")
 
 
 def main(names):
     suite = Suite("systems")
     with tempfile.TemporaryDirectory(prefix="yeoul-systems-") as home, Broker(home, properties=streams.BROKER_PROPERTIES) as broker:
-        for name in names or [name for name in SYSTEMS if NIGHTLY or name != "mirror"]:
+        for name in names or [name for name in SYSTEMS if NIGHTLY or name not in LONG]:
             SYSTEMS[name](suite, home, broker)
         suite.last_words_of(broker)
     return suite.end()

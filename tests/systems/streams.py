@@ -1,20 +1,23 @@
 """Kafka Streams counts words. The words pass through a repartition topic, and a changelog topic stores the counts.
 
-The application runs with `exactly_once_v2`. Its counts must be exact after each kill of the broker or the application.
+The application runs with `exactly_once_v2`. Its counts must be exact after each kill of the broker or the application, and after
+a switch between the classic protocol and streams groups (KIP-1071).
 """
 
 import random
 import shutil
 import struct
 from collections import Counter
+from contextlib import closing
 from pathlib import Path
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic
 
-from broker import check, wait_until
+from broker import NIGHTLY, check, wait_until
 from isolation import read_committed
 from program import Program
+from wire import Connection
 
 SOURCE = Path(__file__).resolve().parent / "WordCount.java"
 APPLICATION, LINES, COUNTS = "word-count", "lines", "word-counts"
@@ -23,7 +26,10 @@ PARTITIONS = 3
 LINES_A_STEP = 1_000
 WORDS = [f"word{number}" for number in range(50)]
 PATIENCE_SECONDS = 90
-BROKER_PROPERTIES = {"log.cleaner.backoff.ms": 500, "transaction.abort.timed.out.transaction.cleanup.interval.ms": 500}
+BROKER_PROPERTIES = {"log.cleaner.backoff.ms": 500, "transaction.abort.timed.out.transaction.cleanup.interval.ms": 500,
+                     "group.streams.initial.rebalance.delay.ms": 0, "group.streams.min.session.timeout.ms": 6_000}
+# The broker decides the session timeout of a streams group.
+STREAMS_PROTOCOL = ["group.protocol=streams", "session.timeout.ms="]
 # Without a cache, each word writes to the changelog at once. A kill then leaves uncommitted counts there.
 SETTINGS = ["processing.guarantee=exactly_once_v2", "statestore.cache.max.bytes=0", "topic.segment.ms=500", "topic.min.cleanable.dirty.ratio=0.01"]
 
@@ -31,14 +37,19 @@ SETTINGS = ["processing.guarantee=exactly_once_v2", "statestore.cache.max.bytes=
 class WordCount:
     """The application, its topics, and the expected counts."""
 
-    def __init__(self, home, broker):
-        self.broker = broker
-        self.state = Path(home) / "streams-state"
-        self.application = Program(home, "word-count", [str(SOURCE), broker.bootstrap, str(self.state), LINES, COUNTS, *SETTINGS], "kafka")
+    def __init__(self, home, broker, replicas=1):
+        self.home, self.broker, self.replicas = Path(home), broker, replicas
+        self.state = self.home / "word-count-state"
+        self.application = self.instance("word-count")
         self.admin = AdminClient({"bootstrap.servers": broker.bootstrap})
         self.consumer = Consumer({"bootstrap.servers": broker.bootstrap, "group.id": "unused", "isolation.level": "read_uncommitted"})
         self.dice = random.Random(5)
         self.expected = Counter()
+
+    def instance(self, name, *settings):
+        """Returns a process of the application. Its name selects its state directory."""
+        places = [self.broker.bootstrap, str(self.home / f"{name}-state"), LINES, COUNTS]
+        return Program(self.home, name, [str(SOURCE), *places, *SETTINGS, f"replication.factor={self.replicas}", *settings], "kafka")
 
     def write(self):
         """Writes lines of words. Some words are more frequent than others. The producer is idempotent, so that no line is duplicated."""
@@ -50,7 +61,7 @@ class WordCount:
         check(producer.flush(60) == 0, "the producer did not send all lines")
 
     def create(self):
-        for future in self.admin.create_topics([NewTopic(LINES, PARTITIONS, 1), NewTopic(COUNTS, PARTITIONS, 1)]).values():
+        for future in self.admin.create_topics([NewTopic(name, PARTITIONS, self.replicas) for name in (LINES, COUNTS)]).values():
             future.result(30)
         return self.start()
 
@@ -123,6 +134,21 @@ class WordCount:
         self.application.stop()
         check(self.counts() == self.expected, "the application counted words again")
 
+    def group(self):
+        """The type and the state of the application's group."""
+        with closing(Connection(self.broker.port)) as connection:
+            groups = connection.ask("ListGroups", 5, {})["groups"]
+        return next((group["group_type"], group["group_state"]) for group in groups if group["group_id"] == APPLICATION)
+
+    def switch_to(self, protocol, settings):
+        """Only an empty group changes its protocol. The application must continue at its committed offsets."""
+        wait_until(lambda: self.group()[1] == "Empty", PATIENCE_SECONDS, "the group is empty", pause=0.2)
+        self.application = self.instance("word-count", *settings)
+        counted = self.start()
+        wait_until(lambda: self.group() == (protocol, "Stable"), PATIENCE_SECONDS, f"the group is a stable {protocol} group", pause=0.2)
+        self.stop()
+        return counted
+
 
 def streams(suite, home, broker):
     job = WordCount(home, broker)
@@ -135,5 +161,8 @@ def streams(suite, home, broker):
         suite.step("streams: restores its state from the changelog after kill -9", job.lose_the_state)
         suite.step("streams: continues after kill -9 of the application", job.die)
         suite.step("streams: stops cleanly", job.stop)
+        suite.step("streams: continues with group.protocol=streams", job.switch_to, "streams", STREAMS_PROTOCOL)
+        if NIGHTLY:
+            suite.step("streams: returns to the classic protocol", job.switch_to, "classic", [])
     finally:
         job.application.kill()

@@ -94,11 +94,12 @@ impl<G: AnyGroup> Kind for BTreeMap<Arc<str>, G> {
 
 impl LiveGroups {
     fn kinds(&self) -> impl Iterator<Item = &dyn Kind> {
-        [&self.groups as &dyn Kind, &self.consumer_groups, &self.share_groups].into_iter()
+        [&self.groups as &dyn Kind, &self.consumer_groups, &self.share_groups, &self.streams_groups].into_iter()
     }
 
     fn kinds_mut(&mut self) -> impl Iterator<Item = &mut dyn Kind> {
-        [&mut self.groups as &mut dyn Kind, &mut self.consumer_groups, &mut self.share_groups].into_iter()
+        [&mut self.groups as &mut dyn Kind, &mut self.consumer_groups, &mut self.share_groups, &mut self.streams_groups]
+            .into_iter()
     }
 
     pub(crate) fn find(&self, group_id: &str) -> Option<&dyn AnyGroup> {
@@ -151,7 +152,10 @@ impl LiveGroups {
             filter.is_empty() || filter.iter().any(|wanted| wanted.eq_ignore_ascii_case(name))
         };
         let listed = self.all(None).filter(|(_, group)| {
-            passes(&request.states_filter, group.state()) && passes(&request.types_filter, group.group_type().name())
+            // Kafka's filter spells this state of streams groups differently.
+            let has_state = passes(&request.states_filter, group.state())
+                || (group.state() == "NotReady" && passes(&request.states_filter, "not_ready"));
+            has_state && passes(&request.types_filter, group.group_type().name())
         });
         let groups = listed.map(|(id, group)| ListedGroup {
             group_id: id.to_string(),

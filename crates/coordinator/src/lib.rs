@@ -24,6 +24,7 @@
 //!   metadata image to [`GroupCoordinatorState::set_image`]. Log and count each [`Notice`].
 //! - **Share groups.** Check each heartbeat with [`validate_share_heartbeat`]. Execute each [`StateChange`] in a notice or a reply, and
 //!   report its outcome. If DeleteGroups returns a change, repeat the request after the change has succeeded.
+//! - **Streams groups** (KIP-1071). Check each heartbeat with [`validate_streams_heartbeat`], and create the [`MissingTopics`] in its reply.
 //! - **Timers.** Each partition has one timer, set by [`Effect::SetTimer`](engine::Effect::SetTimer).
 //! - **Stopping.** Call [`resign`](engine::Runtime::resign) with `NOT_COORDINATOR`, or with `COORDINATOR_NOT_AVAILABLE` when the broker stops.
 //!
@@ -38,7 +39,7 @@
 //!   replicated offsets, and the other two can show uncommitted changes.
 //! - `docs/decisions/consumer-groups.md` lists the differences of consumer groups.
 //! - `docs/decisions/share-members.md` lists the differences of share groups.
-//! - Streams groups are not supported yet. Their records are skipped.
+//! - `docs/decisions/streams-groups.md` lists the differences of streams groups.
 
 pub mod share_state;
 pub mod transactions;
@@ -61,6 +62,7 @@ mod sessions;
 mod settings;
 mod share;
 mod state;
+mod streams;
 mod subscription;
 mod summary;
 
@@ -79,6 +81,7 @@ pub use share::{
     ShareRecord, ShareReply, ShareRequest, StateAction, StateChange, TopicChange, validate_share_heartbeat,
 };
 pub use state::{GroupCoordinatorState, LiveGroups, SavedGroup, Timer};
+pub use streams::{MissingTopics, StreamsRecord, StreamsStatus, validate_streams_heartbeat};
 pub use summary::{GroupSummary, MemberSummary};
 
 /// The coordinator of one partition of `__consumer_offsets`.

@@ -54,7 +54,7 @@ pub enum Cause {
     MemberJoined,
     /// A member left, or an administrator removed it.
     MemberLeft,
-    /// A classic member joined again with the same topics.
+    /// A classic member joined again with the same topics, or a member of a streams group changed its metadata.
     MemberRejoined,
     /// A member sent no heartbeat in time.
     SessionTimeout,
@@ -66,13 +66,15 @@ pub enum Cause {
     TopicsChanged,
     /// Most members prefer another assignor than before.
     AssignorChanged,
+    /// An operator changed the standby replicas or the rack-aware tags of a streams group.
+    SettingsChanged,
     /// The group exceeds `group.max.size`, or its record exceeds `max.message.bytes`.
     GroupTooLarge,
 }
 
 impl Cause {
     /// All causes.
-    pub const ALL: [Cause; 9] = [
+    pub const ALL: [Cause; 10] = [
         Cause::MemberJoined,
         Cause::MemberLeft,
         Cause::MemberRejoined,
@@ -81,6 +83,7 @@ impl Cause {
         Cause::SubscriptionChanged,
         Cause::TopicsChanged,
         Cause::AssignorChanged,
+        Cause::SettingsChanged,
         Cause::GroupTooLarge,
     ];
 
@@ -95,6 +98,7 @@ impl Cause {
             Cause::SubscriptionChanged => "subscription_changed",
             Cause::TopicsChanged => "topics_changed",
             Cause::AssignorChanged => "assignor_changed",
+            Cause::SettingsChanged => "settings_changed",
             Cause::GroupTooLarge => "group_too_large",
         }
     }
@@ -110,6 +114,7 @@ impl Cause {
             Cause::SubscriptionChanged => "changed its subscription",
             Cause::TopicsChanged => "the subscribed topics or their partitions changed",
             Cause::AssignorChanged => "requested another assignor",
+            Cause::SettingsChanged => "the assignment settings of the group changed",
             Cause::GroupTooLarge => "the group exceeds group.max.size, or max.message.bytes of __consumer_offsets",
         }
     }

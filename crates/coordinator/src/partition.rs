@@ -5,8 +5,11 @@
 /// The partition is the absolute value of Java's string hash (over UTF-16 units) modulo the count. The minimum integer, which has no
 /// absolute value, counts as 0.
 pub fn group_partition(group_id: &str, partitions: i32) -> i32 {
-    let hash = group_id.encode_utf16().fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)));
-    hash.checked_abs().unwrap_or(0) % partitions.max(1)
+    java_hash(group_id).checked_abs().unwrap_or(0) % partitions.max(1)
+}
+
+pub(crate) fn java_hash(text: &str) -> i32 {
+    text.encode_utf16().fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)))
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use protocol::records::{BatchHeader, ControlRecord, EndTxn};
 use protocol::{DecodeError, EncodeError, Uuid, coordinator_record};
 
 use crate::transactions::Producer;
-use crate::{ConsumerRecord, LogRecord, ShareRecord};
+use crate::{ConsumerRecord, LogRecord, ShareRecord, StreamsRecord};
 
 /// The version in which Apache Kafka 4.4.0 writes group metadata.
 const GROUP_METADATA_VERSION: i16 = 3;
@@ -21,6 +21,8 @@ const OFFSET_COMMIT_VERSION: i16 = 4;
 const CONSUMER_GROUP_VERSION: i16 = 0;
 /// The only version of the records of share groups.
 const SHARE_GROUP_VERSION: i16 = 0;
+/// The only version of the records of streams groups.
+const STREAMS_GROUP_VERSION: i16 = 0;
 /// The only version with an expiration time.
 const OFFSET_COMMIT_VERSION_WITH_EXPIRY: i16 = 1;
 /// Upper limit for the headers of a batch and a record, with the lengths and fixed fields of a message.
@@ -61,6 +63,8 @@ pub enum Record {
     Consumer(Arc<str>, ConsumerRecord),
     /// A part of the state of the share group with this id.
     Share(Arc<str>, ShareRecord),
+    /// A part of the state of the streams group with this id.
+    Streams(Arc<str>, StreamsRecord),
     /// A committed offset. `None` is a tombstone.
     Offset {
         /// The group id.
@@ -95,6 +99,10 @@ impl Record {
                 let (key, value) = record.to_messages(group_id);
                 encode(&key, value, SHARE_GROUP_VERSION)
             }
+            Record::Streams(group_id, record) => {
+                let (key, value) = record.to_messages(group_id);
+                encode(&key, value, STREAMS_GROUP_VERSION)
+            }
             Record::Marker(_, EndTxn { committed, coordinator_epoch }) => {
                 let record = ControlRecord::EndTxn { committed: *committed, coordinator_epoch: *coordinator_epoch };
                 let (key, value) = record.encode()?.expect("the type of a marker is known");
@@ -109,7 +117,7 @@ impl Record {
         }
     }
 
-    /// Decodes a record of the log. Returns `None` for records of streams groups and newer types. Returns an error
+    /// Decodes a record of the log. Returns `None` for records of newer types. Returns an error
     /// for an invalid record of a known type.
     pub fn decode(key: &Bytes, value: Option<&Bytes>) -> Result<Option<Record>, DecodeError> {
         let key = match coordinator_record::decode_key(key) {
@@ -135,6 +143,9 @@ impl Record {
                 if let Some((group_id, tombstone)) = ShareRecord::tombstone_of(&key) {
                     return Ok(Some(Record::Share(group_id, tombstone.with_value(message(kind)?))));
                 }
+                if let Some((group_id, tombstone)) = StreamsRecord::tombstone_of(&key) {
+                    return Ok(Some(Record::Streams(group_id.into(), tombstone.with_value(message(kind)?))));
+                }
                 let Some((group_id, tombstone)) = ConsumerRecord::tombstone_of(key) else { return Ok(None) };
                 Ok(Some(Record::Consumer(group_id.into(), tombstone.with_value(message(kind)?))))
             }
@@ -147,6 +158,7 @@ impl Record {
             Record::Group { group_id, value } => group_id.len() + value.as_ref().map_or(0, group_metadata_bytes_max),
             Record::Consumer(group_id, record) => group_id.len() + record.bytes_max(),
             Record::Share(group_id, record) => group_id.len() + record.bytes_max(),
+            Record::Streams(group_id, record) => group_id.len() + record.bytes_max(),
             Record::Offset { .. } | Record::Marker(..) => self.offset_bytes_min(),
         };
         fields + OVERHEAD_BYTES <= batch_bytes_max

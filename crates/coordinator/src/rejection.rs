@@ -35,11 +35,36 @@ impl Rejection {
         let message = "The subscription exceeds max.message.bytes of __consumer_offsets. Subscribe to fewer topics, or raise this setting.";
         Rejection::new(ErrorCode::UnknownServerError, message)
     }
+
+    pub(crate) fn unknown_member(member_id: &str, group_id: &str) -> Rejection {
+        Rejection::new(ErrorCode::UnknownMemberId, format!("Member {member_id} is not a member of group {group_id}."))
+    }
+
+    pub(crate) fn unreleased_instance(member_id: &str, instance_id: &str, owner: &str) -> Rejection {
+        let message = format!(
+            "Static member {member_id} with instance id {instance_id} cannot join the group because the instance id is owned by \
+             {owner} member."
+        );
+        Rejection::new(ErrorCode::UnreleasedInstanceId, message)
+    }
 }
 
 impl From<ErrorCode> for Rejection {
     fn from(error: ErrorCode) -> Rejection {
         Rejection { error, message: None }
+    }
+}
+
+/// Checks that a member is the owner of its instance id.
+pub(crate) fn check_static_member(owner: Option<&str>, member_id: &str, instance_id: &str) -> Result<(), Rejection> {
+    match owner {
+        None => Err(Rejection::new(ErrorCode::UnknownMemberId, format!("Instance id {instance_id} is unknown."))),
+        Some(owner) if owner != member_id => {
+            let message =
+                format!("Static member {member_id} with instance id {instance_id} was fenced by member {owner}.");
+            Err(Rejection::new(ErrorCode::FencedInstanceId, message))
+        }
+        Some(_) => Ok(()),
     }
 }
 

@@ -8,16 +8,17 @@ use protocol::messages::delete_groups_response::DeletableGroupResult;
 use protocol::messages::describe_groups_response::DescribedGroup;
 use protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
+use protocol::messages::streams_group_describe_response::DescribedGroup as DescribedStreamsGroup;
 use protocol::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, HeartbeatRequest, HeartbeatResponse,
     JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse, ListGroupsRequest, ListGroupsResponse,
-    OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse, SyncGroupRequest,
-    SyncGroupResponse,
+    OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse, StreamsGroupHeartbeatRequest,
+    StreamsGroupHeartbeatResponse, SyncGroupRequest, SyncGroupResponse,
 };
 use protocol::records::EndTxn;
 
 use crate::transactions::Producer;
-use crate::{Rejection, ShareReply, ShareRequest};
+use crate::{MissingTopics, Rejection, ShareReply, ShareRequest};
 
 /// The sender of a JoinGroup or a ConsumerGroupHeartbeat, and a random number for its member id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -88,6 +89,20 @@ pub enum Request {
     },
     /// Returns [`Reply::Share`].
     Share(ShareRequest),
+    /// Returns [`Reply::StreamsGroupHeartbeat`]. Before, the broker calls [`validate_streams_heartbeat`](crate::validate_streams_heartbeat).
+    StreamsGroupHeartbeat {
+        /// The request's version.
+        version: i16,
+        /// The sender.
+        caller: Caller,
+        /// The message.
+        request: Box<StreamsGroupHeartbeatRequest>,
+    },
+    /// Returns [`Reply::DescribeStreamsGroup`].
+    DescribeStreamsGroup {
+        /// The group id.
+        group_id: String,
+    },
     /// Returns [`Reply::OffsetCommit`]. Before, the broker resolves topic ids to names (from version 10 on) or names to ids (older
     /// versions), and answers for unknown topics itself.
     OffsetCommit {
@@ -150,10 +165,12 @@ impl Request {
             Request::OffsetCommit { request, .. } | Request::TxnOffsetCommit { request, .. } => Some(&request.group_id),
             Request::OffsetFetch { request, .. } => Some(&request.group_id),
             Request::Share(request) => Some(request.group_id()),
+            Request::StreamsGroupHeartbeat { request, .. } => Some(&request.group_id),
             Request::OffsetDelete(request) => Some(&request.group_id),
             Request::ConsumerGroupHeartbeat { request, .. } => Some(&request.group_id),
             Request::DescribeConsumerGroup { group_id }
             | Request::RegexResolved { group_id, .. }
+            | Request::DescribeStreamsGroup { group_id }
             | Request::DescribeGroup { group_id, .. }
             | Request::DeleteGroup { group_id } => Some(group_id),
             Request::ListGroups(_) | Request::TopicsDeleted { .. } | Request::WriteMarker(..) => None,
@@ -174,6 +191,9 @@ pub enum Reply {
     DescribeConsumerGroup(DescribedConsumerGroup),
     RegexResolved,
     Share(Result<ShareReply, Rejection>),
+    /// The response, and the internal topics that the broker must create.
+    StreamsGroupHeartbeat(StreamsGroupHeartbeatResponse, Option<MissingTopics>),
+    DescribeStreamsGroup(DescribedStreamsGroup),
     OffsetCommit(OffsetCommitResponse),
     OffsetFetch(OffsetFetchResponseGroup),
     OffsetDelete(OffsetDeleteResponse),

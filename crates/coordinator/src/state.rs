@@ -21,7 +21,10 @@ use crate::context::Context;
 use crate::group::{Group, Joining, leave_each};
 use crate::offsets::{OffsetKey, OffsetState, Offsets, PendingOffset};
 use crate::share::{SavedShareGroup, ShareGroup};
-use crate::{ConsumerRecord, GroupType, Notice, Record, Reply, Request, Settings, ShareRecord, ShareReply};
+use crate::streams::{Heartbeat, SavedStreamsGroup, StreamsGroup};
+use crate::{
+    ConsumerRecord, GroupType, Notice, Record, Reply, Request, Settings, ShareRecord, ShareReply, StreamsRecord,
+};
 
 /// From this version on, SyncGroup must contain the protocol of the assignment (KIP-559).
 const SYNC_NAMES_PROTOCOL_FROM: i16 = 5;
@@ -45,6 +48,8 @@ pub struct SavedGroup {
     pub(crate) consumer: Option<Box<SavedConsumerGroup>>,
     /// The records of a share group.
     pub(crate) share: Option<Box<SavedShareGroup>>,
+    /// The records of a streams group.
+    pub(crate) streams: Option<Box<SavedStreamsGroup>>,
     /// The committed offsets, by topic and partition.
     pub offsets: Offsets,
     /// The offsets of open transactions. Each list is in log order, and not empty.
@@ -56,6 +61,7 @@ pub enum Inverse {
     Group(String, Option<GroupMetadataValue>),
     Consumer(Arc<str>, ConsumerRecord),
     Share(Arc<str>, ShareRecord),
+    Streams(Arc<str>, StreamsRecord),
     Offsets(Vec<(OffsetKey, OffsetState)>),
 }
 
@@ -66,6 +72,7 @@ pub struct LiveGroups {
     pub(crate) groups: BTreeMap<Arc<str>, Group>,
     pub(crate) consumer_groups: BTreeMap<Arc<str>, ConsumerGroup>,
     pub(crate) share_groups: BTreeMap<Arc<str>, ShareGroup>,
+    pub(crate) streams_groups: BTreeMap<Arc<str>, StreamsGroup>,
 }
 
 /// The timers of a partition.
@@ -78,7 +85,7 @@ pub enum Timer {
         /// The member id.
         member: Arc<str>,
     },
-    /// The timeout of the join phase.
+    /// The timeout of the join phase, or the initial rebalance delay of a streams group.
     Join {
         /// The group id.
         group: Arc<str>,
@@ -162,6 +169,17 @@ impl GroupCoordinatorState {
         self.group(group_id)?.share.as_deref()
     }
 
+    fn apply_streams(&mut self, group_id: &str, record: &StreamsRecord) {
+        let streams = &mut self.entry(group_id).streams;
+        streams.get_or_insert_default().apply(record);
+        streams.take_if(|saved| **saved == SavedStreamsGroup::default());
+        self.remove_if_empty(group_id);
+    }
+
+    pub(crate) fn streams_group(&self, group_id: &str) -> Option<&SavedStreamsGroup> {
+        self.group(group_id)?.streams.as_deref()
+    }
+
     pub(crate) fn entry(&mut self, group_id: &str) -> &mut SavedGroup {
         if !self.groups.contains_key(group_id) {
             self.groups.insert(group_id.to_owned(), SavedGroup::default());
@@ -190,6 +208,7 @@ impl ReplicatedState for GroupCoordinatorState {
             Record::Group { group_id, value } => self.set_metadata(group_id, value.clone()),
             Record::Consumer(group_id, record) => self.apply_consumer(group_id, record),
             Record::Share(group_id, record) => self.apply_share(group_id, record),
+            Record::Streams(group_id, record) => self.apply_streams(group_id, record),
             Record::Offset { group_id, topic, partition, value, producer } => {
                 self.apply_offset(&OffsetKey::new(group_id, topic, *partition), value.clone(), *producer);
             }
@@ -214,6 +233,10 @@ impl ReplicatedState for GroupCoordinatorState {
                 let absent = SavedShareGroup::default();
                 Inverse::Share(group_id.clone(), self.share_group(group_id).unwrap_or(&absent).current(record))
             }
+            Record::Streams(group_id, record) => {
+                let absent = SavedStreamsGroup::default();
+                Inverse::Streams(group_id.clone(), self.streams_group(group_id).unwrap_or(&absent).current(record))
+            }
             Record::Offset { group_id, topic, partition, .. } => {
                 Inverse::Offsets(vec![with_state(OffsetKey::new(group_id, topic, *partition))])
             }
@@ -228,6 +251,7 @@ impl ReplicatedState for GroupCoordinatorState {
             Inverse::Group(group_id, metadata) => self.set_metadata(group_id, metadata.clone()),
             Inverse::Consumer(group_id, record) => self.apply_consumer(group_id, record),
             Inverse::Share(group_id, record) => self.apply_share(group_id, record),
+            Inverse::Streams(group_id, record) => self.apply_streams(group_id, record),
             Inverse::Offsets(states) => {
                 states.iter().for_each(|(key, state)| self.set_offset_state(key, state.clone()))
             }
@@ -245,6 +269,10 @@ impl ReplicatedState for GroupCoordinatorState {
             }
             if let Some(share) = &saved.share {
                 live.share_groups.insert(id.clone(), ShareGroup::load(id, share, &mut context));
+                continue;
+            }
+            if let Some(streams) = &saved.streams {
+                live.streams_groups.insert(id.clone(), StreamsGroup::load(id, streams, &mut context));
                 continue;
             }
             let mut group = match &saved.metadata {
@@ -282,6 +310,12 @@ impl ReplicatedState for GroupCoordinatorState {
                 Reply::RegexResolved
             }
             Request::Share(request) => Reply::Share(self.decide_share(live, token, request, &mut context)),
+            Request::StreamsGroupHeartbeat { version, caller, request } => {
+                live.streams_heartbeat(Heartbeat { version, caller, request: *request }, &mut context)
+            }
+            Request::DescribeStreamsGroup { group_id } => {
+                Reply::DescribeStreamsGroup(self.describe_streams_group(live, group_id))
+            }
             Request::OffsetCommit { version, request } => live.commit(version, None, request, &mut context),
             Request::TxnOffsetCommit { version, producer, request } => {
                 live.commit(version, Some(producer), request, &mut context)
@@ -310,8 +344,14 @@ impl ReplicatedState for GroupCoordinatorState {
 
     fn is_read(request: &Request) -> bool {
         use Request::*;
-        matches!(request, OffsetFetch { .. } | DescribeGroup { .. } | DescribeConsumerGroup { .. } | ListGroups(_))
-            || matches!(request, Share(request) if request.is_read())
+        matches!(
+            request,
+            OffsetFetch { .. }
+                | DescribeGroup { .. }
+                | DescribeConsumerGroup { .. }
+                | DescribeStreamsGroup { .. }
+                | ListGroups(_)
+        ) || matches!(request, Share(request) if request.is_read())
     }
 
     fn read_stalled(committed: Option<&Self>, live: &LiveGroups, request: &Request) -> Option<Reply> {
@@ -322,6 +362,9 @@ impl ReplicatedState for GroupCoordinatorState {
             Request::DescribeGroup { version, group_id } => Some(live.describe(*version, group_id.clone())),
             Request::DescribeConsumerGroup { group_id } => {
                 Some(Reply::DescribeConsumerGroup(committed?.describe_consumer_group(live, group_id.clone())))
+            }
+            Request::DescribeStreamsGroup { group_id } => {
+                Some(Reply::DescribeStreamsGroup(committed?.describe_streams_group(live, group_id.clone())))
             }
             Request::ListGroups(request) => Some(Reply::ListGroups(live.list(request))),
             Request::Share(request) if request.is_read() => Some(Reply::Share(committed?.read_share(live, request))),
@@ -335,6 +378,7 @@ impl ReplicatedState for GroupCoordinatorState {
             Timer::Session { group, member } => live.session_timer_fired(group, member, &mut context),
             Timer::Join { group } => {
                 live.groups.get_mut(group).into_iter().for_each(|group| group.join_timer_fired(&mut context));
+                live.streams_delay_ended(group, &mut context);
             }
             Timer::Sync { group } => {
                 live.groups.get_mut(group).into_iter().for_each(|group| group.sync_timer_fired(&mut context));
@@ -369,7 +413,8 @@ impl LiveGroups {
     pub fn matches(&self, state: &GroupCoordinatorState) -> bool {
         let is_only_consumer =
             |id: &str| !self.groups.contains_key(id) && state.group(id).is_some_and(|saved| saved.metadata.is_none());
-        state.groups.values().filter(|saved| saved.consumer.is_some()).count() == self.consumer_groups.len()
+        self.streams_groups_match(state)
+            && state.groups.values().filter(|saved| saved.consumer.is_some()).count() == self.consumer_groups.len()
             && self
                 .consumer_groups
                 .iter()
@@ -391,6 +436,7 @@ impl LiveGroups {
         }
         self.share_timer_fired(group_id, member_id, context);
         self.consumer_timer_fired(group_id, member_id, context);
+        self.streams_timer_fired(group_id, member_id, context);
     }
 
     fn join(&mut self, joining: Joining, context: &mut Context) {

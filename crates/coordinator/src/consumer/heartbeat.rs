@@ -150,12 +150,7 @@ impl ConsumerGroup {
         let (known_id, member) = self.predecessor(member_id, instance_id);
         // A classic member cannot announce that it will return (KAFKA-17228).
         if *known_id != *member_id && !is_classic(&member) && self.assignment(&known_id).epoch != STATIC_LEAVE_EPOCH {
-            let message = format!(
-                "Static member {member_id} with instance id {} cannot join the group because the instance id is owned by \
-                 {known_id} member.",
-                instance_id.unwrap_or_default()
-            );
-            return Err(Rejection::new(ErrorCode::UnreleasedInstanceId, message));
+            return Err(Rejection::unreleased_instance(member_id, instance_id.unwrap_or_default(), &known_id));
         }
         Ok((member_id.into(), member))
     }

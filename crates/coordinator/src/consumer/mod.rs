@@ -31,6 +31,7 @@ use protocol::ErrorCode;
 use protocol::messages::OffsetCommitRequest;
 
 pub(crate) use describe::describe_error;
+pub(crate) use offsets::{MEMBER_EPOCH_FROM, TXN_STALE_EPOCH_FROM};
 pub use record::ConsumerRecord;
 pub(crate) use record::{Partition, Partitions, SavedConsumerGroup, by_topic, of_topic, set, sorted, texts_bytes_max};
 pub use regex::TopicRegex;
@@ -45,6 +46,7 @@ use crate::context::Context;
 use crate::counts::Sign;
 use crate::kind::AnyGroup;
 use crate::pace::Pace;
+use crate::rejection::check_static_member;
 use crate::sessions::Sessions;
 use crate::{GroupSummary, GroupType, Rebalance, Record, Rejection};
 
@@ -132,20 +134,10 @@ impl ConsumerGroup {
     /// Finds a member by its instance id if there is one, and checks its member id.
     fn find(&self, member_id: &str, instance_id: Option<&str>) -> Result<(Arc<str>, Arc<Member>), Rejection> {
         if let Some(instance_id) = instance_id {
-            let unknown =
-                || Rejection::new(ErrorCode::UnknownMemberId, format!("Instance id {instance_id} is unknown."));
-            let owner = self.index.static_members.get(instance_id).ok_or_else(unknown)?;
-            if **owner != *member_id {
-                let message =
-                    format!("Static member {member_id} with instance id {instance_id} was fenced by member {owner}.");
-                return Err(Rejection::new(ErrorCode::FencedInstanceId, message));
-            }
+            check_static_member(self.index.static_members.get(instance_id).map(Arc::as_ref), member_id, instance_id)?;
         }
         let found = self.saved.members.get_key_value(member_id).map(|(id, member)| (id.clone(), member.clone()));
-        found.ok_or_else(|| {
-            let message = format!("Member {member_id} is not a member of group {}.", self.id);
-            Rejection::new(ErrorCode::UnknownMemberId, message)
-        })
+        found.ok_or_else(|| Rejection::unknown_member(member_id, &self.id))
     }
 }
 

@@ -9,9 +9,9 @@ use super::{ConsumerGroup, SavedConsumerGroup, is_classic};
 use crate::kind::AnyGroup;
 
 /// From this version on, OffsetCommit contains a member epoch.
-const MEMBER_EPOCH_FROM: i16 = 9;
+pub(crate) const MEMBER_EPOCH_FROM: i16 = 9;
 /// From this version on, producers understand STALE_MEMBER_EPOCH in response to TxnOffsetCommit.
-const TXN_STALE_EPOCH_FROM: i16 = 6;
+pub(crate) const TXN_STALE_EPOCH_FROM: i16 = 6;
 
 impl ConsumerGroup {
     /// Clients without group management can commit while the group is empty. Old producers do not name a member.

@@ -87,6 +87,9 @@ impl GroupCoordinatorState {
         if let Some(Err(error)) = self.consumer_group(&request.group_id).map(|group| group.check_fetch(&request)) {
             return fetch_error(request, error);
         }
+        if let Some(Err(error)) = self.streams_group(&request.group_id).map(|group| group.check_fetch(&request)) {
+            return fetch_error(request, error);
+        }
         let mut topics = match request.topics {
             Some(topics) => topics.into_iter().map(|topic| self.fetch_topic(&request.group_id, topic)).collect(),
             None => self.fetch_all(&request.group_id),

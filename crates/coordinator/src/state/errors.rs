@@ -12,7 +12,7 @@ use protocol::messages::{
 use crate::consumer::describe_error;
 use crate::group::{join_error, sync_error};
 use crate::offsets::{commit_error, fetch_error};
-use crate::{Rejection, Reply, Request};
+use crate::{Rejection, Reply, Request, streams};
 
 /// From this version on, DescribeGroups returns an error for an unknown group. Older versions return the state Dead (KIP-1043).
 const DESCRIBE_UNKNOWN_FROM: i16 = 6;
@@ -55,6 +55,10 @@ pub(super) fn refusal(request: Request, error: ErrorCode) -> Reply {
         Request::ConsumerGroupHeartbeat { .. } => Reply::ConsumerGroupHeartbeat(Rejection::from(error).into(), None),
         Request::DescribeConsumerGroup { group_id } => Reply::DescribeConsumerGroup(describe_error(group_id, error)),
         Request::RegexResolved { .. } => Reply::RegexResolved,
+        Request::StreamsGroupHeartbeat { .. } => Reply::StreamsGroupHeartbeat(Rejection::from(error).into(), None),
+        Request::DescribeStreamsGroup { group_id } => {
+            Reply::DescribeStreamsGroup(streams::describe_error(group_id, error))
+        }
         Request::OffsetCommit { request, .. } | Request::TxnOffsetCommit { request, .. } => {
             Reply::OffsetCommit(commit_error(&request, error))
         }
@@ -94,6 +98,12 @@ pub(super) fn failed(reply: Reply, error: ErrorCode) -> Reply {
             Reply::DescribeConsumerGroup(describe_error(reply.group_id, of_append(error)))
         }
         Reply::RegexResolved => Reply::RegexResolved,
+        Reply::StreamsGroupHeartbeat(..) => {
+            Reply::StreamsGroupHeartbeat(Rejection::from(of_append(error)).into(), None)
+        }
+        Reply::DescribeStreamsGroup(reply) => {
+            Reply::DescribeStreamsGroup(streams::describe_error(reply.group_id, of_append(error)))
+        }
         Reply::OffsetCommit(reply) => Reply::OffsetCommit(failed_commit(reply, of_offset_append(error).code())),
         Reply::Share(_) => Reply::Share(Err(of_append(error).into())),
         Reply::OffsetFetch(reply) => Reply::OffsetFetch(OffsetFetchResponseGroup { error_code: code, ..reply }),

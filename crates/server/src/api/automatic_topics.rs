@@ -1,6 +1,6 @@
-//! Creates the missing topics that Metadata, FindCoordinator and the broker itself need.
+//! Creates the missing topics that Metadata, FindCoordinator, StreamsGroupHeartbeat and the broker itself need.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,12 +21,18 @@ use crate::{Broker, internal_topics};
 const WAIT_MAX: Duration = Duration::from_secs(1);
 /// The limit for topics that wait for a controller on another node. Clients request further topics again.
 const FORWARDED_MAX: usize = 1_000;
+/// The limit for remembered failures. Further topics are tried again at each heartbeat.
+const FAILURES_MAX: usize = 1_000;
+/// An error can quote a setting from the client.
+const FAILURE_BYTES_MAX: usize = 1_024;
 const TIMEOUT_MS: i32 = 30_000;
 
 /// The topics whose creation this broker has forwarded, until the response arrives.
 #[derive(Default)]
 pub(crate) struct AutomaticTopics {
     forwarded: Mutex<BTreeSet<String>>,
+    /// The internal topics of streams groups that the controller has refused: the error, and the uptime of the next attempt.
+    failures: Mutex<BTreeMap<String, (String, Duration)>>,
 }
 
 impl AutomaticTopics {
@@ -39,6 +45,22 @@ impl AutomaticTopics {
 
     fn release(&self, name: &str) {
         self.forwarded.lock().remove(name);
+    }
+
+    /// Returns the errors of those topics that must not be tried again yet.
+    fn failures_of(&self, topics: &[CreatableTopic], now: Duration) -> BTreeMap<String, String> {
+        let mut failures = self.failures.lock();
+        failures.retain(|_, (_, retry_at)| *retry_at > now);
+        topics.iter().filter_map(|topic| Some((topic.name.clone(), failures.get(&topic.name)?.0.clone()))).collect()
+    }
+
+    fn note_failures(&self, response: &CreateTopicsResponse, retry_at: Duration) {
+        let mut failures = self.failures.lock();
+        for topic in response.topics.iter().filter(|topic| has_failed(topic)).take(FAILURES_MAX - failures.len()) {
+            let message = topic.error_message.as_deref().unwrap_or(ErrorCode::from(topic.error_code).message());
+            let message = &message[..message.floor_char_boundary(FAILURE_BYTES_MAX)];
+            failures.insert(topic.name.clone(), (message.to_owned(), retry_at));
+        }
     }
 }
 
@@ -53,24 +75,17 @@ pub(super) enum Creator {
 /// Creates topics for a client. If this fails or takes long, the topics are still unknown when the response is built.
 pub(super) async fn create(broker: &Arc<Broker>, call: &Call, creator: Creator, names: Vec<String>) {
     if broker.is_active_controller() {
-        let request = request(broker, names);
-        let start_offset = broker.quorum.high_watermark();
-        let decided = broker.change(|context, _| {
-            let decision = controller::create_topics(context, &request);
-            match creator {
-                Creator::Client => Mutations::of(broker, call).limit(decision, controller::limit_created_topics),
-                Creator::Broker => decision,
-            }
-        });
-        return match decided.await {
-            Ok(response) => report(broker, call, &request, &response, start_offset),
-            Err(error) => tracing::warn!(%error, "cannot create topics automatically"),
-        };
+        create_here(broker, call, creator, &request(broker, names)).await;
+        return;
     }
     let request = request(broker, broker.automatic_topics.claim(names));
     if !request.topics.is_empty() {
-        let call = Call { version: CreateTopicsRequest::MAX_VERSION, ..call.clone() };
-        let _ = timeout(WAIT_MAX, tokio::spawn(forward(Arc::clone(broker), call, creator, request))).await;
+        let (broker, call) = (Arc::clone(broker), call.clone());
+        let creation = tokio::spawn(async move {
+            forward(&broker, call, creator, &request).await;
+            request.topics.iter().for_each(|topic| broker.automatic_topics.release(&topic.name));
+        });
+        let _ = timeout(WAIT_MAX, creation).await;
     }
 }
 
@@ -89,20 +104,70 @@ pub(crate) fn request_topic(broker: &Arc<Broker>, topic: CreatableTopic) {
     });
 }
 
+/// Starts to create the internal topics of a streams group for a client. Returns the errors of topics that have failed less than
+/// `retry_after` ago, and skips those topics.
+pub(super) fn create_in_background(
+    broker: &Arc<Broker>,
+    call: &Call,
+    topics: &[CreatableTopic],
+    retry_after: Duration,
+) -> BTreeMap<String, String> {
+    let failures = broker.automatic_topics.failures_of(topics, broker.host.clock.monotonic());
+    let names = topics.iter().map(|topic| &topic.name).filter(|name| !failures.contains_key(*name));
+    let claimed = BTreeSet::from_iter(broker.automatic_topics.claim(names.cloned().collect()));
+    if !claimed.is_empty() {
+        let topics = topics.iter().filter(|topic| claimed.contains(&topic.name)).cloned().collect();
+        let request = CreateTopicsRequest { topics, timeout_ms: TIMEOUT_MS, validate_only: false };
+        tokio::spawn(create_claimed(Arc::clone(broker), call.clone(), request, retry_after));
+    }
+    failures
+}
+
+async fn create_claimed(broker: Arc<Broker>, call: Call, request: CreateTopicsRequest, retry_after: Duration) {
+    let response = match broker.is_active_controller() {
+        true => create_here(&broker, &call, Creator::Client, &request).await,
+        false => forward(&broker, call, Creator::Client, &request).await,
+    };
+    broker.automatic_topics.note_failures(&response, broker.host.clock.monotonic() + retry_after);
+    request.topics.iter().for_each(|topic| broker.automatic_topics.release(&topic.name));
+}
+
+/// Returns an empty response if this broker is no longer the active controller.
+async fn create_here(
+    broker: &Broker,
+    call: &Call,
+    creator: Creator,
+    request: &CreateTopicsRequest,
+) -> CreateTopicsResponse {
+    let start_offset = broker.quorum.high_watermark();
+    let decided = broker.change(|context, _| {
+        let decision = controller::create_topics(context, request);
+        match creator {
+            Creator::Client => Mutations::of(broker, call).limit(decision, controller::limit_created_topics),
+            Creator::Broker => decision,
+        }
+    });
+    (decided.await)
+        .inspect(|response| report(broker, call, request, response, start_offset))
+        .inspect_err(|error| tracing::warn!(%error, "cannot create topics automatically"))
+        .unwrap_or_default()
+}
+
 fn request(broker: &Broker, names: Vec<String>) -> CreateTopicsRequest {
     let config = broker.config();
     let topics = names.into_iter().map(|name| internal_topics::creatable(&config, name)).collect();
     CreateTopicsRequest { topics, timeout_ms: TIMEOUT_MS, validate_only: false }
 }
 
-async fn forward(broker: Arc<Broker>, call: Call, creator: Creator, request: CreateTopicsRequest) {
-    let start_offset = broker.quorum.high_watermark();
+async fn forward(broker: &Broker, call: Call, creator: Creator, request: &CreateTopicsRequest) -> CreateTopicsResponse {
+    let (call, start_offset) =
+        (Call { version: CreateTopicsRequest::MAX_VERSION, ..call }, broker.quorum.high_watermark());
     let response = match creator {
-        Creator::Client => forward_change(&request, &broker, &call).await,
-        Creator::Broker => send_change(&request, &broker).await,
+        Creator::Client => forward_change(request, broker, &call).await,
+        Creator::Broker => send_change(request, broker).await,
     };
-    report(&broker, &call, &request, &response, start_offset);
-    request.topics.iter().for_each(|topic| broker.automatic_topics.release(&topic.name));
+    report(broker, &call, request, &response, start_offset);
+    response
 }
 
 /// Records the new topics in the audit trail, and logs the failures.
@@ -118,8 +183,11 @@ fn report(
 }
 
 fn log_failures(broker: &Broker, response: &CreateTopicsResponse) {
-    let exists = |code: i16| matches!(code.into(), ErrorCode::None | ErrorCode::TopicAlreadyExists);
-    response.topics.iter().filter(|topic| !exists(topic.error_code)).for_each(|topic| log_uncreated(broker, topic));
+    response.topics.iter().filter(|topic| has_failed(topic)).for_each(|topic| log_uncreated(broker, topic));
+}
+
+fn has_failed(topic: &CreatableTopicResult) -> bool {
+    !matches!(topic.error_code.into(), ErrorCode::None | ErrorCode::TopicAlreadyExists)
 }
 
 /// Clients request a missing topic again and again, and may wait for it without an error.

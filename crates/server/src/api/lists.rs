@@ -95,6 +95,16 @@ impl Listing for m::ConsumerGroupDescribeRequest {
     }
 }
 
+impl Listing for m::StreamsGroupDescribeRequest {
+    fn entries(&self) -> usize {
+        self.group_ids.len()
+    }
+
+    fn repetitions(&self) -> usize {
+        repetitions(self.group_ids.iter())
+    }
+}
+
 impl Listing for m::ShareGroupDescribeRequest {
     fn entries(&self) -> usize {
         self.group_ids.len()

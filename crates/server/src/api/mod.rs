@@ -73,6 +73,9 @@ mod share_fetch;
 mod share_group_describe;
 mod share_group_heartbeat;
 mod share_group_state;
+mod streams_group_describe;
+mod streams_group_heartbeat;
+mod streams_group_topology_description_update;
 mod sync_group;
 mod throttling;
 mod txn_offset_commit;
@@ -106,7 +109,8 @@ use protocol::messages::{
     ListPartitionReassignmentsRequest, ListTransactionsRequest, MetadataRequest, OffsetCommitRequest,
     OffsetDeleteRequest, OffsetFetchRequest, OffsetForLeaderEpochRequest, ProduceRequest, PushTelemetryRequest,
     RemoveRaftVoterRequest, RenewDelegationTokenRequest, RequestHeader, SaslAuthenticateRequest, SaslHandshakeRequest,
-    ShareAcknowledgeRequest, ShareFetchRequest, SyncGroupRequest, TxnOffsetCommitRequest, UnregisterBrokerRequest,
+    ShareAcknowledgeRequest, ShareFetchRequest, StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest,
+    StreamsGroupTopologyDescriptionUpdateRequest, SyncGroupRequest, TxnOffsetCommitRequest, UnregisterBrokerRequest,
     UnregisterControllerRequest, UpdateFeaturesRequest, UpdateRaftVoterRequest, VoteRequest, WriteTxnMarkersRequest,
 };
 use protocol::messages::{
@@ -245,9 +249,12 @@ const ROWS: &[Row] = &[
     listing::<WriteShareGroupStateRequest>(),
     listing::<DeleteShareGroupStateRequest>(),
     listing::<ReadShareGroupStateSummaryRequest>(),
+    row::<StreamsGroupHeartbeatRequest>(),
+    listing::<StreamsGroupDescribeRequest>(),
     listing::<DescribeShareGroupOffsetsRequest>(),
     listing::<AlterShareGroupOffsetsRequest>(),
     listing::<DeleteShareGroupOffsetsRequest>(),
+    row::<StreamsGroupTopologyDescriptionUpdateRequest>(),
     row::<UnregisterControllerRequest>().on_controllers(),
 ];
 

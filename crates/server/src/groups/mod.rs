@@ -130,6 +130,17 @@ pub(crate) fn check_share_groups(broker: &Broker) -> Result<(), Rejection> {
     Err(Rejection::new(ErrorCode::UnsupportedVersion, message))
 }
 
+/// Checks that Kafka Streams may use the protocol of KIP-1071. The error says how to enable it.
+pub(crate) fn check_streams_protocol(broker: &Broker) -> Result<(), &'static str> {
+    if !broker.config().streams_groups.accepts_streams_protocol {
+        Err("add streams to group.coordinator.rebalance.protocols of the brokers")
+    } else if broker.published().image.features.level("streams.version") < 1 {
+        Err("run `yeoul features upgrade --feature streams.version=1`")
+    } else {
+        Ok(())
+    }
+}
+
 /// Most changes of partitions concern their leaders and replicas. ACLs decide which topics a regular expression finds.
 fn affects_subscriptions(before: &Image, image: &Image, delta: &Delta) -> bool {
     let size = |image: &Image, id| image.topics.by_id(id).map(|topic| topic.partition_count());
