@@ -76,9 +76,9 @@ impl Window {
         if offsets.is_empty() || self.batches.last().is_some_and(|last| last.offsets.end > offsets.start) {
             return Err(ErrorCode::CorruptMessage);
         }
+        self.positions.push(self.bytes() + content.len());
         self.batches
             .push(LogBatch { offsets, is_deliverable: header.records_count != 0 && !is_aborted(&header, aborted) });
-        self.positions.push(self.bytes() + content.len());
         self.contents.push(content);
         Ok(())
     }
