@@ -45,8 +45,9 @@ class Worker:
 def deliver_round(cluster, workers, number):
     """Writes records to all partitions, and waits until the group has received all records so far."""
     lines = "".join(f"{value}\n" for value in range(number * ROUND, (number + 1) * ROUND))
-    subprocess.run(command(cluster, "console-producer", "--partitioner", "round-robin"), input=lines, text=True, check=True,
-                   stderr=subprocess.DEVNULL, timeout=SECONDS_MAX)
+    producer = command(cluster, "console-producer", "--partitioner", "round-robin", "--message-send-max-retries", "1000")
+    done = subprocess.run(producer, input=lines, capture_output=True, text=True, timeout=SECONDS_MAX)
+    check(done.returncode == 0, f"the producer exited with {done.returncode}: {done.stderr[-500:]}")
     cluster.until(lambda: len(set().union(*[worker.values for worker in workers])) == (number + 1) * ROUND,
                   f"the group has received round {number}", SECONDS_MAX)
 
