@@ -48,7 +48,7 @@ def fill(call, partitions, records):
 
 def consume(broker, call, group, records, partitions, consumers):
     """Reads in a new group. The time starts at the first progress line, so it excludes the join."""
-    call("kafka.admin.ConfigCommand", f"--alter --group {group} --add-config share.auto.offset.reset=earliest")
+    call("org.apache.kafka.tools.ConfigCommand", f"--alter --group {group} --add-config share.auto.offset.reset=earliest")
     before = measure.broker_cpu_seconds(broker)
     out = call("org.apache.kafka.tools.ShareConsumerPerformance",
                f"--topic share-{partitions} --group {group} --num-records {records} --threads {consumers} --timeout 600000 "
