@@ -11,6 +11,8 @@ mod nodes;
 mod quorum;
 mod quotas;
 mod reassignments;
+mod share_groups;
+mod streams_groups;
 mod transactions;
 
 mod groups;
@@ -49,6 +51,7 @@ pub use log_dirs::{Replica, ReplicaLogDirs};
 pub use quorum::DescribedQuorum;
 pub use quotas::{DescribedQuotas, QuotaEntity, QuotaEntityType, QuotaMatch};
 pub use reassignments::PartitionReassignment;
+pub use share_groups::SharePartitionOffset;
 pub use transactions::{AbortSpec, DescribedProducer, DescribedTransaction, ListedTransaction, TransactionFilter};
 
 /// The resource type of topics in DescribeConfigs.

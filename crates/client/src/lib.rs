@@ -21,7 +21,7 @@ pub use admin::{
     DescribedGroup, DescribedMember, DescribedPartition, DescribedProducer, DescribedQuorum, DescribedQuotas,
     DescribedTopic, DescribedTransaction, ElectionType, FoundOffset, LastRebalance, ListedTransaction, NewTopic,
     OffsetSpec, PartitionReassignment, QuotaEntity, QuotaEntityType, QuotaMatch, Replica, ReplicaLogDirs, ScramChange,
-    ScramUser, TransactionFilter, UpgradeType,
+    ScramUser, SharePartitionOffset, TransactionFilter, UpgradeType,
 };
 pub use backoff::Backoff;
 pub use cluster::{ClientOptions, Cluster, Coordinator, CoordinatorType, Partition};

@@ -7,7 +7,7 @@ use clap::{Arg, ArgAction, Command, Parser};
 use crate::{commands, deprecated_flags};
 
 /// The commands whose Kafka tools parse their flags with jopt-simple. The other tools use argparse4j, which parses like clap.
-const BY_JOPT: [&str; 20] = [
+const BY_JOPT: [&str; 23] = [
     "acls",
     "broker-api-versions",
     "client-metrics",
@@ -27,6 +27,9 @@ const BY_JOPT: [&str; 20] = [
     "log-dirs",
     "reassign-partitions",
     "share-consumer-perf-test",
+    "share-groups",
+    "streams-application-reset",
+    "streams-groups",
     "topics",
 ];
 

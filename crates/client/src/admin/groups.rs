@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use protocol::messages::consumer_group_describe_response as consumer;
 use protocol::messages::describe_groups_response as classic;
+use protocol::messages::leave_group_request::MemberIdentity;
 use protocol::messages::list_groups_response::ListedGroup;
 use protocol::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
 use protocol::messages::{
-    ConsumerGroupDescribeRequest, DeleteGroupsRequest, DescribeGroupsRequest, ListGroupsRequest, OffsetCommitRequest,
-    OffsetCommitResponse, OffsetDeleteRequest,
+    ConsumerGroupDescribeRequest, DeleteGroupsRequest, DescribeGroupsRequest, LeaveGroupRequest, ListGroupsRequest,
+    OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest,
 };
 use protocol::{ErrorCode, Request};
 use tokio::time::Instant;
@@ -19,20 +20,20 @@ use crate::consumer::{
 };
 use crate::error::{ClientError, check};
 
-/// The description of a group of either protocol.
+/// The description of a classic group, a consumer group or a share group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribedGroup {
     /// Its id.
     pub group_id: String,
     /// The state by Kafka's name, for example `Stable`.
     pub state: String,
-    /// The protocol type of the members: `consumer`, or empty if the group never had members.
+    /// The protocol type of the members: `consumer`, `share`, or empty if the group never had members.
     pub protocol_type: String,
     /// The name of the assignor; empty if the group has no members.
     pub assignor: String,
     /// The coordinator of the group.
     pub coordinator: Coordinator,
-    /// The group epoch and the assignment epoch. Only groups of the consumer protocol have them (KIP-848).
+    /// The group epoch and the assignment epoch. Classic groups have neither.
     pub epochs: Option<(i32, i32)>,
     /// The members, in the order of the response.
     pub members: Vec<DescribedMember>,
@@ -70,7 +71,7 @@ pub struct DescribedMember {
     pub assigned: Vec<TopicPartition>,
     /// The partitions of its target assignment. Only the consumer protocol has it.
     pub target: Option<Vec<TopicPartition>>,
-    /// Its member epoch. Only the consumer protocol has it.
+    /// Its member epoch. The classic protocol has none.
     pub epoch: Option<i32>,
     /// Whether it uses the consumer protocol, in a group of that protocol. `None` if the broker does not report it (KIP-1099).
     pub is_upgraded: Option<bool>,
@@ -133,6 +134,22 @@ impl Cluster {
     }
 
     async fn describe_classic_group(&mut self, group_id: &str) -> Result<DescribedGroup, ClientError> {
+        let (coordinator, group) = self.call_describe_groups(group_id).await?;
+        check(group.error_code, group.error_message.as_deref())?;
+        described_classic(group, coordinator)
+    }
+
+    /// Returns the last rebalance of a group of any type. Only Yeoul reports it, and only if the current coordinator has started it.
+    pub async fn last_rebalance(&mut self, group_id: &str) -> Result<Option<LastRebalance>, ClientError> {
+        // For other types than classic groups, the response has these fields next to its error.
+        let (_, group) = self.call_describe_groups(group_id).await?;
+        Ok(last_rebalance(group.rebalance_cause, group.rebalance_description, group.rebalance_time_ms))
+    }
+
+    async fn call_describe_groups(
+        &mut self,
+        group_id: &str,
+    ) -> Result<(Coordinator, classic::DescribedGroup), ClientError> {
         let request = DescribeGroupsRequest {
             groups: vec![group_id.to_owned()],
             include_last_rebalance: true,
@@ -143,9 +160,23 @@ impl Cluster {
                 response.groups.first().map_or(0, |group| group.error_code)
             })
             .await?;
-        let group = response.groups.into_iter().next().ok_or_else(no_response)?;
-        check(group.error_code, group.error_message.as_deref())?;
-        described_classic(group, coordinator)
+        Ok((coordinator, response.groups.into_iter().next().ok_or_else(no_response)?))
+    }
+
+    /// Removes members from a classic group or a consumer group (KIP-571). A member that has already left is not an error.
+    pub async fn remove_members(&mut self, group_id: &str, members: &[DescribedMember]) -> Result<(), ClientError> {
+        let identity = |member: &DescribedMember| MemberIdentity {
+            // A static member gets a new member id when it restarts.
+            member_id: if member.instance_id.is_some() { String::new() } else { member.member_id.clone() },
+            group_instance_id: member.instance_id.clone(),
+            reason: Some("an administrator removed the member".to_owned()),
+        };
+        let members = members.iter().map(identity).collect();
+        let request = LeaveGroupRequest { group_id: group_id.to_owned(), members, ..Default::default() };
+        let (_, response) =
+            self.call_group_coordinator(group_id, &request, i16::MAX, |response| response.error_code).await?;
+        let codes = response.members.iter().map(|member| member.error_code).chain([response.error_code]);
+        codes.filter(|code| *code != ErrorCode::UnknownMemberId.code()).try_for_each(|code| check(code, None))
     }
 
     /// Returns all committed offsets of a group. A group that does not exist has none.
@@ -227,7 +258,7 @@ impl Cluster {
     }
 
     /// Sends a request to the coordinator of a group. Retries while the response has a retriable error code.
-    async fn call_group_coordinator<R: Request>(
+    pub(super) async fn call_group_coordinator<R: Request>(
         &mut self,
         group_id: &str,
         request: &R,
@@ -240,7 +271,7 @@ impl Cluster {
     }
 }
 
-fn no_response() -> ClientError {
+pub(super) fn no_response() -> ClientError {
     ClientError::refused(ErrorCode::UnknownServerError)
 }
 

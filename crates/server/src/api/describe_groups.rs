@@ -39,18 +39,15 @@ fn describe(
     let (access, with_operations) = (access.clone(), request.include_authorized_operations);
     async move {
         match async { reply?.await }.await {
-            Ok(Reply::DescribeGroup(group)) if group.error_code != 0 => group,
-            Ok(Reply::DescribeGroup(group)) => {
-                let (rebalance_cause, rebalance_description, rebalance_time_ms) = rebalance.unwrap_or_default();
-                let authorized_operations =
-                    operations::if_requested(with_operations, &access, ResourceType::Group, &group_id);
-                DescribedGroup {
-                    authorized_operations,
-                    rebalance_cause,
-                    rebalance_description,
-                    rebalance_time_ms,
-                    ..group
+            Ok(Reply::DescribeGroup(mut group)) => {
+                // A share group or a streams group is not found here, but its tool gets the last rebalance from this request.
+                (group.rebalance_cause, group.rebalance_description, group.rebalance_time_ms) =
+                    rebalance.unwrap_or_default();
+                if group.error_code == 0 {
+                    group.authorized_operations =
+                        operations::if_requested(with_operations, &access, ResourceType::Group, &group_id);
                 }
+                group
             }
             other => DescribedGroup { group_id, error_code: error_code_of(&other), ..Default::default() },
         }

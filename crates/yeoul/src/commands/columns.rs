@@ -12,6 +12,11 @@ pub fn line(cells: &[(&str, usize)]) -> String {
     filled.join(" ")
 }
 
+/// Joins lines, and puts an empty line before them. Without lines, only the empty line remains.
+pub fn paragraph(lines: &[String]) -> String {
+    lines.iter().flat_map(|line| ["\n", line]).chain(["\n"]).collect()
+}
+
 /// Returns the width of a column: that of its longest cell, but at least `min`.
 pub fn width<'a>(cells: impl Iterator<Item = &'a str>, min: usize) -> usize {
     cells.map(|cell| cell.chars().count()).max().unwrap_or(0).max(min)
@@ -30,6 +35,45 @@ pub fn aligned<'a>(titles: impl IntoIterator<Item = &'a str>, rows: impl Iterato
         format!("{}\n", cells.join("  ").trim_end())
     };
     rows.iter().map(line).collect()
+}
+
+/// A column of a [`table`].
+#[derive(Clone, Copy, Debug)]
+pub struct Column {
+    title: &'static str,
+    width: usize,
+    grows: bool,
+    is_shown: bool,
+}
+
+impl Column {
+    /// A column with this width. A longer cell moves the rest of its row.
+    pub fn fixed(title: &'static str, width: usize) -> Column {
+        Column { title, width, grows: false, is_shown: true }
+    }
+
+    /// A column that is as wide as its longest cell, and has at least this width.
+    pub fn growing(title: &'static str, width: usize) -> Column {
+        Column { grows: true, ..Column::fixed(title, width) }
+    }
+
+    /// Omits the column unless the condition is true.
+    pub fn only_if(self, is_shown: bool) -> Column {
+        Column { is_shown, ..self }
+    }
+}
+
+/// Formats a table with its titles.
+pub fn table<const N: usize>(columns: [Column; N], rows: impl IntoIterator<Item = [String; N]>) -> Vec<String> {
+    let rows: Vec<[String; N]> = [columns.map(|column| column.title.to_owned())].into_iter().chain(rows).collect();
+    let width_of = |at: usize| match columns[at].grows {
+        true => width(rows.iter().map(|row| row[at].as_str()), columns[at].width),
+        false => columns[at].width,
+    };
+    let shown: Vec<(usize, usize)> = (0..N).filter(|at| columns[*at].is_shown).map(|at| (at, width_of(at))).collect();
+    let format =
+        |row: &[String; N]| line(&shown.iter().map(|&(at, width)| (row[at].as_str(), width)).collect::<Vec<_>>());
+    rows.iter().map(format).collect()
 }
 
 /// Formats a value, or returns the text for an unknown value.

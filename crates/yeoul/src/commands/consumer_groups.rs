@@ -1,11 +1,15 @@
 //! `yeoul consumer-groups`: lists, describes, resets and deletes consumer groups. Replaces `kafka-consumer-groups`.
+//!
+//! The tools for share groups and streams groups use the public modules too.
 
 mod arguments;
-mod deletion_results;
-mod describe;
+pub mod deletion_results;
+pub mod describe;
+pub mod flags;
 pub mod listing;
+pub mod new_offsets;
 mod regex;
-mod reset;
+pub mod reset;
 pub mod time;
 mod watch;
 
@@ -13,22 +17,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 use std::time::Duration;
 
-use client::{
-    ClientError, Cluster, CommittedOffset, Consumer, ConsumerOptions, DescribedGroup, OffsetSpec, Start, TopicPartition,
-};
+use client::{ClientError, Cluster, Consumer, ConsumerOptions, DescribedGroup, OffsetSpec, Start, TopicPartition};
 use protocol::ErrorCode;
 use tokio::time::Instant;
 
 pub use arguments::ConsumerGroupsArgs;
-use arguments::{Action, Reset, View};
+use arguments::{Action, View};
 use describe::{Progress, StateMessage};
+use flags::Reset;
 use listing::Listing;
-use reset::{Goal, PartitionOffsets, Plan, Scenario, Target, TopicChoice};
+use reset::{Goal, Plan, TopicChoice};
 
 use super::cluster::{block_on, now_ms};
 use super::java_order::{DEFAULT_CAPACITY, name_hash, sort_as_java_map};
 use super::kafka_exceptions;
-use super::table::Output;
+use super::table::{Output, Report};
 use crate::failure::{Failure, say};
 use crate::interrupt::Interrupt;
 use crate::progress::Work;
@@ -66,15 +69,13 @@ async fn act(args: &ConsumerGroupsArgs, action: Action, out: &mut impl Write) ->
         }
         Action::Reset(reset) => {
             let groups = groups(&mut cluster, args).await?;
-            let plan = plan(&mut cluster, &groups, &reset, out).await?;
-            print_plan(&plan, reset.export, args, out)
+            let mut report = Report::new(args.form);
+            let plan = plan(&mut cluster, &groups, &reset, &mut report).await?;
+            write!(out, "{}", plan.show(args.form.output, reset.export.then_some(args.group.len() != 1), Plan::lines))?;
+            report.finish()
         }
         Action::DeleteOffsets(topics) => {
-            if args.group.len() > 1 {
-                return Err(Failure::failed("Found multiple arguments for option group, but you asked for only one"));
-            }
-            let group = args.group.first().cloned().unwrap_or_default();
-            delete_offsets(&mut cluster, &group, topics, args.form.output, out).await
+            delete_offsets(&mut cluster, flags::only_group(&args.group)?, topics, args.form.output, out).await
         }
         Action::ValidateRegex(_) => Ok(()),
     }
@@ -302,11 +303,11 @@ async fn delete(
         return deletion_results::print_json(&deletion_results::group_table(&results), out);
     }
     sort_as_java_map(&mut results, DEFAULT_CAPACITY, |(id, _)| name_hash(id));
-    Ok(deletion_results::group_lines(&results).iter().try_for_each(|line| writeln!(out, "{line}"))?)
+    Ok(deletion_results::group_lines("consumer", &results).iter().try_for_each(|line| writeln!(out, "{line}"))?)
 }
 
 /// Returns the error message for a table or for JSON.
-fn reason(error: &ClientError, output: Output) -> String {
+pub fn reason(error: &ClientError, output: Output) -> String {
     if output == Output::Json { kafka_exceptions::sentence(error) } else { kafka_exceptions::exception(error) }
 }
 
@@ -315,7 +316,7 @@ async fn plan(
     cluster: &mut Cluster,
     ids: &BTreeSet<String>,
     reset: &Reset,
-    out: &mut impl Write,
+    report: &mut Report,
 ) -> Result<Plan, Failure> {
     let mut plan = Plan::default();
     let mut work = Work::of("determining new offsets of groups", ids.len());
@@ -326,14 +327,11 @@ async fn plan(
             Err(error) => return Err(error.into()),
         };
         if !matches!(state.as_str(), "Empty" | "Dead") {
-            writeln!(
-                out,
-                "\nError: Assignments can only be reset if the group '{id}' is inactive, but the current state is {state}."
-            )?;
+            report.error(reset::active_group_message(id, &state))?;
             plan.add(id, Vec::new());
             continue;
         }
-        let offsets = new_offsets(cluster, id, reset, ids.len() == 1, out).await?;
+        let offsets = offsets_of_group(cluster, id, reset, ids.len() == 1, report).await?;
         if reset.execute {
             cluster.alter_group_offsets(id, &offsets).await?;
         }
@@ -342,167 +340,28 @@ async fn plan(
     Ok(plan)
 }
 
-async fn new_offsets(
+async fn offsets_of_group(
     cluster: &mut Cluster,
     group: &str,
     reset: &Reset,
     is_only: bool,
-    out: &mut impl Write,
+    report: &mut Report,
 ) -> Result<Vec<(TopicPartition, i64)>, Failure> {
-    let committed = cluster.group_offsets(group).await?;
-    let wanted: Vec<(TopicPartition, Scenario)> = match &reset.goal {
-        Goal::File(file) => match file.of_group(group, is_only) {
-            Some(lines) => {
-                lines.iter().map(|(partition, offset)| (partition.clone(), Scenario::ToOffset(*offset))).collect()
-            }
-            None => {
-                writeln!(out, "\nError: No reset plan for group {group} found.")?;
-                Vec::new()
-            }
-        },
-        Goal::AllPartitions(scenario) => {
-            let partitions = match &reset.topics {
-                None => committed.keys().cloned().collect(),
-                Some(topics) => {
-                    let partitions = partitions(cluster, topics).await;
-                    partitions.map_err(|error| Failure::Failed(kafka_exceptions::sentence(&error)))?
-                }
-            };
-            partitions.into_iter().map(|partition| (partition, *scenario)).collect()
+    let committed = new_offsets::committed(cluster, group).await?;
+    let partitions = match &reset.topics {
+        _ if matches!(reset.goal, Goal::File(_)) => Vec::new(),
+        None => committed.keys().cloned().collect(),
+        Some(topics) => {
+            let partitions = new_offsets::partitions(cluster, topics).await;
+            partitions.map_err(|error| Failure::Failed(kafka_exceptions::sentence(&error)))?
         }
     };
-    let known = known(cluster, &wanted, &committed).await?;
-    let mut targets = Vec::new();
-    for (partition, scenario) in wanted {
-        let target = reset::target(scenario, &partition, known.get(&partition).copied().unwrap_or_default())?;
-        targets.push((partition, target));
-    }
-    reset::sort_by_partition(&mut targets, |(partition, _)| partition);
-    for (partition, target) in &targets {
-        warn_of_adjustment(partition, target, out)?;
-    }
-    Ok(targets.into_iter().map(|(partition, target)| (partition, target.offset())).collect())
+    let wanted = new_offsets::wanted(&reset.goal, group, is_only, partitions, report)?;
+    new_offsets::determine(cluster, wanted, &committed, report).await
 }
 
-/// Prints a warning if the new offset differs from the requested one.
-fn warn_of_adjustment(
-    (topic, partition): &TopicPartition,
-    target: &Target,
-    out: &mut impl Write,
-) -> Result<(), Failure> {
-    match target {
-        Target::At(_) => {}
-        Target::NoRecordSince(_) => writeln!(
-            out,
-            "\nWarn: Partition {partition} from topic {topic} is empty. Falling back to latest known offset."
-        )?,
-        Target::Nearest(requested, nearest) => {
-            let (relation, which) = if requested > nearest { ("higher", "latest") } else { ("lower", "earliest") };
-            tracing::warn!(
-                "New offset ({requested}) is {relation} than {which} offset for topic partition {topic}-{partition}. \
-                 Value will be set to {nearest}."
-            );
-        }
-    }
-    Ok(())
-}
-
-/// Returns the offsets that a reset needs for each partition. All partitions must exist.
-async fn known(
-    cluster: &mut Cluster,
-    wanted: &[(TopicPartition, Scenario)],
-    committed: &BTreeMap<TopicPartition, CommittedOffset>,
-) -> Result<BTreeMap<TopicPartition, PartitionOffsets>, Failure> {
-    let partitions: Vec<TopicPartition> = wanted.iter().map(|(partition, _)| partition.clone()).collect();
-    let latest = all_offsets(cluster, &partitions, OffsetSpec::Latest).await?;
-    let earliest = all_offsets(cluster, &partitions, OffsetSpec::Earliest).await?;
-    let time = wanted.iter().find_map(|(_, scenario)| match scenario {
-        Scenario::ToTime(time) => Some(*time),
-        _ => None,
-    });
-    let at_time = match time {
-        Some(time) => all_offsets(cluster, &partitions, OffsetSpec::Timestamp(time)).await?,
-        None => BTreeMap::new(),
-    };
-    let known = |partition: TopicPartition| {
-        let offset = |offsets: &BTreeMap<TopicPartition, i64>| offsets.get(&partition).copied();
-        let known = PartitionOffsets {
-            earliest: offset(&earliest).unwrap_or_default(),
-            latest: offset(&latest).unwrap_or_default(),
-            committed: committed.get(&partition).map(|committed| committed.offset),
-            at_time: offset(&at_time).filter(|offset| *offset >= 0),
-        };
-        (partition, known)
-    };
-    Ok(partitions.iter().cloned().map(known).collect())
-}
-
-/// Returns the offsets of the partitions. Fails if a partition does not exist.
-async fn all_offsets(
-    cluster: &mut Cluster,
-    partitions: &[TopicPartition],
-    spec: OffsetSpec,
-) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
-    let wanted = partitions.iter().map(|partition| (partition.clone(), spec)).collect();
-    let mut offsets = BTreeMap::new();
-    let mut missing = Vec::new();
-    for (partition, found) in cluster.list_offsets(wanted, false).await? {
-        match found {
-            Ok(found) => {
-                offsets.insert(partition, found.offset);
-            }
-            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
-                missing.push(format!("{}-{}", partition.0, partition.1));
-            }
-            Err(error) => return Err(error.into()),
-        }
-    }
-    match missing.is_empty() {
-        true => Ok(offsets),
-        false => Err(Failure::Failed(format!("The partitions \"{}\" do not exist", missing.join(",")))),
-    }
-}
-
-/// Returns the partitions of topics: first the listed partitions, then all partitions of the other topics, in the order of Kafka's tool.
-async fn partitions(cluster: &mut Cluster, topics: &[TopicChoice]) -> Result<Vec<TopicPartition>, ClientError> {
-    let (chosen, mut whole): (Vec<&TopicChoice>, Vec<&TopicChoice>) =
-        topics.iter().partition(|choice| choice.partitions.is_some());
-    let mut known = BTreeSet::new();
-    whole.retain(|choice| known.insert(&choice.topic));
-    let count = whole.len();
-    sort_as_java_map(&mut whole, count, |choice| name_hash(&choice.topic));
-    let mut selected = Vec::new();
-    for TopicChoice { topic, partitions } in chosen.into_iter().chain(whole) {
-        let numbers = match partitions {
-            Some(numbers) => numbers.clone(),
-            None => all_partitions(cluster, topic).await?,
-        };
-        selected.extend(numbers.into_iter().map(|number| (topic.clone(), number)));
-    }
-    Ok(selected)
-}
-
-async fn all_partitions(cluster: &mut Cluster, topic: &str) -> Result<Vec<i32>, ClientError> {
-    let topics = cluster.describe_topics(&[topic.to_owned()]).await?;
-    let partitions = topics.into_iter().flat_map(|topic| topic.partitions);
-    Ok(partitions.map(|partition| partition.partition).collect())
-}
-
-fn print_plan(plan: &Plan, export: bool, args: &ConsumerGroupsArgs, out: &mut impl Write) -> Result<(), Failure> {
-    match (export, args.form.output) {
-        (true, _) => writeln!(out, "{}", plan.csv(args.group.len() != 1))?,
-        (_, Output::Json) => writeln!(out, "{}", plan.json())?,
-        _ => {
-            for line in plan.lines() {
-                write!(out, "\n{line}")?;
-            }
-            writeln!(out)?;
-        }
-    }
-    Ok(())
-}
-
-async fn delete_offsets(
+/// Deletes the committed offsets of a consumer group or a streams group, and prints the results.
+pub async fn delete_offsets(
     cluster: &mut Cluster,
     group: &str,
     topics: Vec<TopicChoice>,
@@ -512,7 +371,7 @@ async fn delete_offsets(
     let mut partitions = Vec::new();
     let mut results: Vec<deletion_results::OffsetResult> = Vec::new();
     for choice in topics {
-        match self::partitions(cluster, std::slice::from_ref(&choice)).await {
+        match new_offsets::partitions(cluster, std::slice::from_ref(&choice)).await {
             Ok(found) => partitions.extend(found),
             Err(error) => results.push((choice.topic, None, Some(reason(&error, output)))),
         }

@@ -21,6 +21,7 @@ mod feature_levels;
 mod features;
 mod field_type;
 mod get_offsets;
+mod group_kind;
 mod groups;
 mod install_tools;
 mod java_double;
@@ -43,8 +44,11 @@ mod security;
 mod send_rate;
 mod server;
 mod share_consumers;
+mod share_groups;
 mod stop;
 mod storage;
+mod streams_application_reset;
+mod streams_groups;
 mod suggested_values;
 mod table;
 mod topics;
@@ -65,7 +69,7 @@ pub use scripts::{command_called, is_script, unsupported};
 pub const HELP: &str = "{about}\n\nExamples:\n  {before-help}{usage-heading} {usage}\n\n{all-args}";
 
 /// The commands that replace a Kafka tool. They accept its flags, print the same text and return the same exit codes.
-pub const KAFKA_TOOLS: [&str; 29] = [
+pub const KAFKA_TOOLS: [&str; 32] = [
     "storage",
     "topics",
     "acls",
@@ -73,6 +77,9 @@ pub const KAFKA_TOOLS: [&str; 29] = [
     "console-consumer",
     "console-share-consumer",
     "consumer-groups",
+    "share-groups",
+    "streams-groups",
+    "streams-application-reset",
     "groups",
     "get-offsets",
     "delete-records",
@@ -147,6 +154,12 @@ pub enum Command {
     ConsoleShareConsumer(console_consumer::ConsoleShareConsumerArgs),
     /// List, describe, reset and delete consumer groups
     ConsumerGroups(consumer_groups::ConsumerGroupsArgs),
+    /// List, describe, reset and delete share groups
+    ShareGroups(share_groups::ShareGroupsArgs),
+    /// List, describe, reset and delete streams groups
+    StreamsGroups(streams_groups::StreamsGroupsArgs),
+    /// Reset the input offsets of a Kafka Streams application, and delete its internal topics
+    StreamsApplicationReset(streams_application_reset::ApplicationResetArgs),
     /// List groups of all types
     Groups(groups::GroupsArgs),
     /// Show the earliest, latest or timestamp-based offsets of partitions
@@ -231,6 +244,9 @@ impl Command {
             Command::ConsoleConsumer(args) => console_consumer::run(args),
             Command::ConsoleShareConsumer(args) => console_consumer::run_in_share_group(args),
             Command::ConsumerGroups(args) => consumer_groups::run(&args),
+            Command::ShareGroups(args) => share_groups::run(&args),
+            Command::StreamsGroups(args) => streams_groups::run(&args),
+            Command::StreamsApplicationReset(args) => streams_application_reset::run(&args),
             Command::Groups(args) => groups::run(&args),
             Command::GetOffsets(args) => get_offsets::run(&args),
             Command::DeleteRecords(args) => delete_records::run(&args),

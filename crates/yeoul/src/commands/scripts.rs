@@ -6,10 +6,9 @@ use super::KAFKA_TOOLS;
 const RENAMED: [(&str, &str); 2] = [("kafka-server-start", "server"), ("kafka-server-stop", "stop")];
 
 const CONNECT: &str = "run the script of Apache Kafka, which works with a Yeoul broker";
-const SHARE_GROUPS: &str = "use a consumer group, for example with kafka-console-consumer.sh";
 
 /// Scripts that Yeoul does not support yet, without `.sh`, and what to use instead.
-const UNSUPPORTED: [(&str, &str); 13] = [
+const UNSUPPORTED: [(&str, &str); 10] = [
     ("connect-distributed", CONNECT),
     ("connect-internal-topics", CONNECT),
     ("connect-mirror-maker", CONNECT),
@@ -19,9 +18,6 @@ const UNSUPPORTED: [(&str, &str); 13] = [
     ("kafka-metadata-shell", "use kafka-dump-log.sh --cluster-metadata-decoder"),
     ("kafka-replica-verification", "use kafka-topics.sh --describe, which shows the replicas in sync"),
     ("kafka-run-class", "call the script of the tool, for example kafka-topics.sh"),
-    ("kafka-share-groups", SHARE_GROUPS),
-    ("kafka-streams-application-reset", "use kafka-consumer-groups.sh --reset-offsets, and delete the internal topics"),
-    ("kafka-streams-groups", "use kafka-consumer-groups.sh: Kafka Streams works with the classic protocol"),
     ("trogdor", "run the script of Apache Kafka, which works with a Yeoul broker"),
 ];
 

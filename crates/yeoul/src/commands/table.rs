@@ -6,6 +6,8 @@ use std::io::{self, Write};
 use clap::{Args, ValueEnum};
 use serde_json::{Map, Value};
 
+use crate::failure::Failure;
+
 /// The output format of a command.
 #[derive(Args, Clone, Copy, Debug, Default)]
 pub struct Form {
@@ -21,6 +23,35 @@ impl Form {
             Output::Text => writeln!(io::stdout(), "{line}"),
             Output::Json => writeln!(io::stderr(), "{line}"),
         }
+    }
+}
+
+/// Prints the errors after which a tool for groups continues. Kafka's tools print them on standard output, and exit with 0.
+pub struct Report {
+    form: Form,
+    has_errors: bool,
+}
+
+impl Report {
+    /// Creates a report without errors.
+    pub fn new(form: Form) -> Report {
+        Report { form, has_errors: false }
+    }
+
+    /// Prints a line, like [`Form::remark`].
+    pub fn remark(&self, line: impl Display) -> io::Result<()> {
+        self.form.remark(line)
+    }
+
+    /// Prints an error after an empty line.
+    pub fn error(&mut self, message: impl Display) -> io::Result<()> {
+        self.has_errors = true;
+        self.remark(format_args!("\nError: {message}"))
+    }
+
+    /// Fails if the output is JSON and there was an error.
+    pub fn finish(self) -> Result<(), Failure> {
+        if self.has_errors && self.form.output == Output::Json { Err(Failure::Reported) } else { Ok(()) }
     }
 }
 

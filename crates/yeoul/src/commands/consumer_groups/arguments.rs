@@ -1,12 +1,10 @@
 //! The flags of `yeoul consumer-groups` and their valid combinations.
 
-use std::path::{Path, PathBuf};
-
 use clap::Args;
 
+use super::flags::{self, Distances, Reset, ResetFlags, usage};
 use super::listing::Listing;
-use super::reset::{FilePlan, Goal, Scenario, TopicChoice};
-use super::time::{parse_datetime, parse_duration};
+use super::reset::TopicChoice;
 use crate::commands::HELP;
 use crate::commands::cluster::Brokers;
 use crate::commands::suggested_values::SuggestedValues;
@@ -96,44 +94,10 @@ pub struct ConsumerGroupsArgs {
     #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "5", value_parser = clap::value_parser!(u64).range(1..), help_heading = "Options of --describe and --list")]
     pub watch: Option<u64>,
 
-    /// A specific offset
-    #[arg(long, value_name = "N", allow_negative_numbers = true, help_heading = "New offsets of --reset-offsets")]
-    pub to_offset: Option<i64>,
-    /// The earliest record
-    #[arg(long, help_heading = "New offsets of --reset-offsets")]
-    pub to_earliest: bool,
-    /// The end of the log
-    #[arg(long, help_heading = "New offsets of --reset-offsets")]
-    pub to_latest: bool,
-    /// The current offset
-    #[arg(long, help_heading = "New offsets of --reset-offsets")]
-    pub to_current: bool,
-    /// Move forward by N records, or back if N is negative
-    #[arg(long, value_name = "N", allow_negative_numbers = true, help_heading = "New offsets of --reset-offsets")]
-    pub shift_by: Option<i64>,
-    /// The first record since this time, in UTC if no time zone is given
-    #[arg(long, value_name = "YYYY-MM-DDThh:mm:ss.sss", help_heading = "New offsets of --reset-offsets")]
-    pub to_datetime: Option<String>,
-    /// The first record since this duration before now
-    #[arg(
-        long,
-        value_name = "PnDTnHnMnS",
-        allow_hyphen_values = true,
-        help_heading = "New offsets of --reset-offsets"
-    )]
-    pub by_duration: Option<String>,
-    /// Offsets from a CSV file with topic,partition,offset or group,topic,partition,offset
-    #[arg(long, value_name = "FILE", help_heading = "New offsets of --reset-offsets")]
-    pub from_file: Option<PathBuf>,
-    /// Show the new offsets without a change
-    #[arg(long, help_heading = "New offsets of --reset-offsets")]
-    pub dry_run: bool,
-    /// Reset the offsets
-    #[arg(long, help_heading = "New offsets of --reset-offsets")]
-    pub execute: bool,
-    /// Print the new offsets in the format of --from-file
-    #[arg(long, help_heading = "New offsets of --reset-offsets")]
-    pub export: bool,
+    #[command(flatten)]
+    pub reset: ResetFlags,
+    #[command(flatten)]
+    pub distances: Distances,
 }
 
 /// The requested action.
@@ -159,20 +123,6 @@ pub enum View {
     State,
 }
 
-/// The options of `--reset-offsets`.
-#[derive(Debug, PartialEq, Eq)]
-pub struct Reset {
-    pub goal: Goal,
-    /// The topics to reset. `None` means all topics with committed offsets.
-    pub topics: Option<Vec<TopicChoice>>,
-    pub execute: bool,
-    pub export: bool,
-}
-
-fn usage<T>(text: impl Into<String>) -> Result<T, Failure> {
-    Err(Failure::Usage(text.into()))
-}
-
 impl ConsumerGroupsArgs {
     /// Returns the requested action. `now_ms` is the current time in milliseconds since 1970. Rejects invalid combinations of flags with
     /// Kafka's messages.
@@ -183,9 +133,7 @@ impl ConsumerGroupsArgs {
         self.check_groups()?;
         self.check_views()?;
         self.check_reset()?;
-        if let Some((option, other)) = self.first_conflict() {
-            return usage(format!("Option \"[{option}]\" can't be used with option \"[{other}]\""));
-        }
+        self.check_conflicts()?;
         let actions = [self.list, self.describe, self.delete, self.reset_offsets, self.delete_offsets];
         let count = actions.iter().filter(|is_set| **is_set).count();
         match &self.validate_regex {
@@ -205,7 +153,7 @@ impl ConsumerGroupsArgs {
             return self.reset(now_ms).map(Action::Reset);
         }
         if self.delete_offsets {
-            return self.topics().map(Action::DeleteOffsets);
+            return flags::topics(&self.topic).map(Action::DeleteOffsets);
         }
         if let (true, Some(seconds)) = (self.describe, self.watch) {
             return Ok(Action::Describe(View::Rates(seconds)));
@@ -255,113 +203,42 @@ impl ConsumerGroupsArgs {
             ("state", self.state.is_some() && !self.describe && !self.list),
             ("type", self.r#type.is_some() && !self.list),
         ];
-        match unavailable.iter().find(|(_, is_set)| *is_set) {
-            Some((option, _)) => {
-                usage(format!("Option(s) [{option}] are unavailable given other options on the command line"))
-            }
-            None => Ok(()),
-        }
+        flags::check_available(&unavailable)
     }
 
     fn check_reset(&self) -> Result<(), Failure> {
-        if self.reset_offsets && self.dry_run && self.execute {
-            return usage("Option [reset-offsets] only accepts one of [execute] and [dry-run]");
-        }
         if self.reset_offsets {
+            self.reset.check_not_both()?;
             self.warn_of_dry_run();
         }
         Ok(())
     }
 
     fn warn_of_dry_run(&self) {
-        if !self.dry_run && !self.execute {
+        if !self.reset.dry_run && !self.reset.execute {
             say(format_args!("{NOTHING_EXECUTED}"));
         }
     }
 
-    /// Returns the first two options that cannot be combined.
-    fn first_conflict(&self) -> Option<(&'static str, &'static str)> {
-        if self.all_groups && !self.group.is_empty() {
-            return Some(("group", "all-groups"));
-        }
-        if self.list && !self.group.is_empty() {
-            return Some(("group", "list"));
-        }
-        let without_topic = [("list", self.list), ("describe", self.describe)];
-        if let Some((action, _)) = without_topic.iter().find(|(_, is_set)| *is_set && !self.topic.is_empty()) {
-            return Some(("topic", action));
-        }
-        match self.scenarios()[..] {
-            [one, other, ..] if self.reset_offsets => Some((one, other)),
-            _ => None,
-        }
-    }
-
-    fn scenarios(&self) -> Vec<&'static str> {
-        let all = [
-            ("to-offset", self.to_offset.is_some()),
-            ("to-datetime", self.to_datetime.is_some()),
-            ("by-duration", self.by_duration.is_some()),
-            ("to-earliest", self.to_earliest),
-            ("to-latest", self.to_latest),
-            ("to-current", self.to_current),
-            ("shift-by", self.shift_by.is_some()),
-            ("from-file", self.from_file.is_some()),
-        ];
-        all.into_iter().filter_map(|(name, is_set)| is_set.then_some(name)).collect()
+    fn check_conflicts(&self) -> Result<(), Failure> {
+        flags::check_apart(("group", !self.group.is_empty()), &[("all-groups", self.all_groups), ("list", self.list)])?;
+        flags::check_apart(("topic", !self.topic.is_empty()), &[("list", self.list), ("describe", self.describe)])?;
+        if self.reset_offsets { self.reset.with(&self.distances).check_single() } else { Ok(()) }
     }
 
     fn reset(&self, now_ms: i64) -> Result<Reset, Failure> {
-        if self.topic.is_empty() && !self.all_topics && self.from_file.is_none() {
+        if self.topic.is_empty() && !self.all_topics && self.reset.positions.from_file.is_none() {
             return usage("One of the reset scopes should be defined: --all-topics, --topic.");
         }
-        Ok(Reset {
-            topics: if self.all_topics { None } else { Some(self.topics()?) },
-            goal: match &self.from_file {
-                Some(file) => Goal::File(read_plan(file)?),
-                None => Goal::AllPartitions(self.scenario(now_ms)?),
-            },
-            execute: self.execute,
-            export: self.export,
-        })
+        self.reset.parse(&self.distances, (!self.all_topics).then_some(&self.topic[..]), now_ms)
     }
-
-    fn topics(&self) -> Result<Vec<TopicChoice>, Failure> {
-        self.topic.iter().map(|text| TopicChoice::parse(text).map_err(Failure::Usage)).collect()
-    }
-
-    fn scenario(&self, now_ms: i64) -> Result<Scenario, Failure> {
-        if let Some(text) = &self.to_datetime {
-            return parse_datetime(text).map(Scenario::ToTime).map_err(Failure::Failed);
-        }
-        if let Some(text) = &self.by_duration {
-            let ago = parse_duration(text).map_err(Failure::Failed)?;
-            return Ok(Scenario::ToTime(now_ms.saturating_sub(ago)));
-        }
-        match (self.to_offset, self.shift_by) {
-            (Some(offset), _) => Ok(Scenario::ToOffset(offset)),
-            (_, Some(count)) => Ok(Scenario::ShiftBy(count)),
-            _ if self.to_earliest => Ok(Scenario::ToEarliest),
-            _ if self.to_latest => Ok(Scenario::ToLatest),
-            _ if self.to_current => Ok(Scenario::ToCurrent),
-            _ => usage(
-                "Option '[reset-offsets]' requires one of the following scenarios: [[to-offset], [shift-by], \
-                 [to-datetime], [by-duration], [to-earliest], [to-latest], [to-current], [from-file]]",
-            ),
-        }
-    }
-}
-
-fn read_plan(file: &Path) -> Result<FilePlan, Failure> {
-    let text = std::fs::read_to_string(file)
-        .map_err(|error| Failure::Failed(format!("Unable to read file {}: {error}", file.display())))?;
-    FilePlan::parse(&text).map_err(Failure::Failed)
 }
 
 #[cfg(test)]
 mod tests {
     use clap::Parser;
 
+    use super::super::reset::{Goal, Scenario};
     use super::*;
 
     #[derive(Parser)]

@@ -37,19 +37,21 @@ pub fn print_json(results: &Table, out: &mut impl Write) -> Result<(), Failure> 
     }
 }
 
-/// Returns the text of Kafka's tool.
-pub fn group_lines(results: &[GroupResult]) -> Vec<String> {
+/// Returns the text of Kafka's tool for `consumer`, `share` or `streams` groups.
+pub fn group_lines(kind: &str, results: &[GroupResult]) -> Vec<String> {
     let deleted = results.iter().filter(|(_, error)| error.is_none()).map(|(id, _)| format!("'{id}'"));
     let deleted = deleted.collect::<Vec<_>>().join(", ");
     let failed = results.iter().filter_map(|(id, error)| Some((id, error.as_ref()?)));
     let mut lines: Vec<String> =
         failed.map(|(id, error)| format!("* Group '{id}' could not be deleted due to: {error}")).collect();
     if lines.is_empty() {
-        return vec![format!("Deletion of requested consumer groups ({deleted}) was successful.")];
+        let deleted = if kind == "streams" && deleted.is_empty() { "''" } else { &deleted };
+        return vec![format!("Deletion of requested {kind} groups ({deleted}) was successful.")];
     }
-    lines.insert(0, "\nError: Deletion of some consumer groups failed:".to_owned());
+    lines.insert(0, format!("\nError: Deletion of some {kind} groups failed:"));
     if !deleted.is_empty() {
-        lines.push(format!("\nThese consumer groups were deleted successfully: {deleted}"));
+        let end = if kind == "streams" { "." } else { "" };
+        lines.push(format!("\nThese {kind} groups were deleted successfully: {deleted}{end}"));
     }
     lines
 }
@@ -80,8 +82,8 @@ mod tests {
     fn groups_that_were_not_deleted_are_listed_with_the_error() {
         let deleted = [group("a", None), group("b", None)];
         let words = "Deletion of requested consumer groups ('a', 'b') was successful.";
-        assert_eq!(group_lines(&deleted), [words]);
-        let lines = group_lines(&[group("a", None), group("b", Some("No."))]);
+        assert_eq!(group_lines("consumer", &deleted), [words]);
+        let lines = group_lines("consumer", &[group("a", None), group("b", Some("No."))]);
         assert_eq!(
             lines,
             [

@@ -217,7 +217,7 @@ pub fn members_table(group: &DescribedGroup, verbose: bool) -> Vec<String> {
 }
 
 /// Formats partitions as `topic:0,1;other:2`.
-fn assignment(partitions: &[TopicPartition]) -> String {
+pub fn assignment(partitions: &[TopicPartition]) -> String {
     let mut topics: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
     for (topic, partition) in partitions {
         topics.entry(topic).or_default().insert(*partition);
@@ -231,11 +231,13 @@ fn assignment(partitions: &[TopicPartition]) -> String {
     if all.is_empty() { MISSING.to_owned() } else { all.join(";") }
 }
 
+/// Returns partitions as JSON.
+pub fn partitions_json(partitions: &[TopicPartition]) -> Value {
+    partitions.iter().map(|(topic, partition)| json!({"topic": topic, "partition": partition})).collect()
+}
+
 /// Returns the members as JSON.
 pub fn members_json(group: &DescribedGroup) -> Vec<Value> {
-    let partitions = |partitions: &[TopicPartition]| -> Value {
-        partitions.iter().map(|(topic, partition)| json!({"topic": topic, "partition": partition})).collect()
-    };
     let member = |member: &DescribedMember| {
         json!({
             "group": group.group_id,
@@ -244,9 +246,9 @@ pub fn members_json(group: &DescribedGroup) -> Vec<Value> {
             "host": member.host,
             "clientId": member.client_id,
             "currentEpoch": member.epoch,
-            "currentAssignment": partitions(&member.assigned),
+            "currentAssignment": partitions_json(&member.assigned),
             "targetEpoch": group.epochs.map(|(_, target)| target),
-            "targetAssignment": member.target.as_deref().map(partitions),
+            "targetAssignment": member.target.as_deref().map(partitions_json),
             "upgraded": member.is_upgraded,
         })
     };
@@ -296,6 +298,11 @@ pub fn rebalance_message(LastRebalance { cause, description, time_ms }: &LastReb
     format!("Last rebalance at {time} ({cause}): {description}.")
 }
 
+/// Returns the last rebalance as JSON.
+pub fn rebalance_json(rebalance: &LastRebalance) -> Value {
+    json!({"cause": rebalance.cause, "description": rebalance.description, "timestamp": rebalance.time_ms})
+}
+
 /// Returns the state as JSON.
 pub fn state_json(group: &DescribedGroup) -> Value {
     json!({
@@ -306,9 +313,7 @@ pub fn state_json(group: &DescribedGroup) -> Value {
         "groupEpoch": group.epochs.map(|(epoch, _)| epoch),
         "targetAssignmentEpoch": group.epochs.map(|(_, target)| target),
         "members": group.members.len(),
-        "lastRebalance": group.last_rebalance.as_ref().map(|rebalance| {
-            json!({"cause": rebalance.cause, "description": rebalance.description, "timestamp": rebalance.time_ms})
-        }),
+        "lastRebalance": group.last_rebalance.as_ref().map(rebalance_json),
     })
 }
 

@@ -23,9 +23,7 @@ pub struct Listing {
 impl Listing {
     /// Rejects unknown states and types with Kafka's messages.
     pub fn check(&self) -> Result<(), String> {
-        if let Some(text) = invalid(self.states.as_deref(), &STATES) {
-            return Err(format!("Invalid state list '{text}'. Valid states are: {}", STATES.join(", ")));
-        }
+        check_states(self.states.as_deref(), &STATES)?;
         match invalid(self.types.as_deref(), &TYPES) {
             Some(text) => Err(format!("Invalid types list '{text}'. Valid types are: {}", TYPES.join(", "))),
             None => Ok(()),
@@ -57,6 +55,14 @@ impl Listing {
         };
         let rows = groups.iter().map(|it| row(&it.group_id, type_name(&it.group_type), known_state(&it.group_state)));
         std::iter::once(row("GROUP", "TYPE", "STATE")).chain(rows).collect()
+    }
+}
+
+/// Rejects a list of states that contains other states than `valid`, with Kafka's message.
+pub fn check_states(list: Option<&str>, valid: &[&str]) -> Result<(), String> {
+    match invalid(list, valid) {
+        Some(text) => Err(format!("Invalid state list '{text}'. Valid states are: {}", valid.join(", "))),
+        None => Ok(()),
     }
 }
 
@@ -95,7 +101,8 @@ fn invalid<'a>(list: Option<&'a str>, words: &[&str]) -> Option<&'a str> {
     (!list.split(',').all(is_known)).then_some(list)
 }
 
-fn accepts(list: Option<&str>, name: &str) -> bool {
+/// Returns whether a list of states or types contains a name. An empty list contains all names.
+pub fn accepts(list: Option<&str>, name: &str) -> bool {
     list.is_none_or(|list| list.is_empty() || list.split(',').any(|given| matches(name, given)))
 }
 

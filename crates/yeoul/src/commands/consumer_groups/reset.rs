@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use client::TopicPartition;
 use serde_json::{Value, json};
 
-use crate::commands::columns::{DEFAULT_WIDTH, line, width};
+use crate::commands::columns::{DEFAULT_WIDTH, line, paragraph, width};
 use crate::commands::java_order::{DEFAULT_CAPACITY, name_hash, partition_hash, sort_as_java_map};
+use crate::commands::table::Output;
 use crate::failure::Failure;
 
 /// The new offsets of the groups.
@@ -89,6 +90,11 @@ pub fn target(scenario: Scenario, partition: &TopicPartition, known: PartitionOf
         },
         Scenario::ToTime(_) => known.at_time.map_or(Target::NoRecordSince(known.latest), Target::At),
     })
+}
+
+/// Returns Kafka's message about a group that has members.
+pub fn active_group_message(group: &str, state: &str) -> String {
+    format!("Assignments can only be reset if the group '{group}' is inactive, but the current state is {state}.")
 }
 
 fn within(offset: i64, known: PartitionOffsets) -> Target {
@@ -189,12 +195,26 @@ impl Plan {
         })
     }
 
+    /// Formats the plan as JSON or as the table of `lines`. For `--export`, `export` says whether each line starts with the group.
+    pub fn show(&self, output: Output, export: Option<bool>, lines: impl Fn(&Plan) -> Vec<String>) -> String {
+        match (export, output) {
+            (Some(with_groups), _) => format!("{}\n", self.csv(with_groups)),
+            (None, Output::Json) => format!("{}\n", self.json()),
+            (None, Output::Text) => paragraph(&lines(self)),
+        }
+    }
+
     /// Formats the plan as a table.
     pub fn lines(&self) -> Vec<String> {
         let group_width = width(self.groups.iter().map(|(group, _)| group.as_str()), DEFAULT_WIDTH);
         let topic_width = width(self.rows().map(|(_, partition, _)| partition.0.as_str()), DEFAULT_WIDTH);
+        self.lines_with_widths([group_width, topic_width, 0])
+    }
+
+    /// Formats the plan as a table with fixed widths for the group, the topic and the offset.
+    pub fn lines_with_widths(&self, [group_width, topic_width, offset_width]: [usize; 3]) -> Vec<String> {
         let row = |group: &str, topic: &str, partition: &str, offset: &str| {
-            line(&[(group, group_width), (topic, topic_width), (partition, 10), (offset, 0)])
+            line(&[(group, group_width), (topic, topic_width), (partition, 10), (offset, offset_width)])
         };
         let title = (!self.groups.is_empty()).then(|| row("GROUP", "TOPIC", "PARTITION", "NEW-OFFSET"));
         let rows = self

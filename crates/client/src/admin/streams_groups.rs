@@ -1,0 +1,34 @@
+//! Describes streams groups (KIP-1071). Their offsets use the requests of consumer groups.
+
+use protocol::messages::StreamsGroupDescribeRequest;
+use protocol::messages::streams_group_describe_response::DescribedGroup;
+
+use super::groups::no_response;
+use crate::cluster::{Cluster, Coordinator};
+use crate::error::{ClientError, check};
+
+impl Cluster {
+    /// Describes a streams group, and returns its coordinator. `with_description` also requests the processors of the topology.
+    ///
+    /// # Errors
+    /// [`GroupIdNotFound`](protocol::ErrorCode::GroupIdNotFound) if no streams group has this id.
+    pub async fn describe_streams_group(
+        &mut self,
+        group_id: &str,
+        with_description: bool,
+    ) -> Result<(Coordinator, DescribedGroup), ClientError> {
+        let request = StreamsGroupDescribeRequest {
+            group_ids: vec![group_id.to_owned()],
+            include_topology_description: with_description,
+            ..Default::default()
+        };
+        let (coordinator, response) = self
+            .call_group_coordinator(group_id, &request, i16::MAX, |response| {
+                response.groups.first().map_or(0, |group| group.error_code)
+            })
+            .await?;
+        let group = response.groups.into_iter().next().ok_or_else(no_response)?;
+        check(group.error_code, group.error_message.as_deref())?;
+        Ok((coordinator, group))
+    }
+}
