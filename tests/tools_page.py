@@ -29,6 +29,7 @@ SCRIPTS = {
     "GroupsCommand": "groups", "LeaderElectionCommand": "leader-election", "LogDirsCommand": "log-dirs",
     "MetadataQuorumCommand": "metadata-quorum", "ProducerPerformance": "producer-perf-test",
     "ReassignPartitionsCommand": "reassign-partitions", "StorageTool": "storage", "TopicCommand": "topics",
+    "ShareGroupCommand": "share-groups", "StreamsGroupCommand": "streams-groups", "StreamsResetter": "streams-application-reset",
     "TransactionsCommand": "transactions", "VerifiableConsumer": "verifiable-consumer", "VerifiableProducer": "verifiable-producer",
     "ConsoleShareConsumer": "console-share-consumer", "ShareConsumerPerformance": "share-consumer-perf-test",
 }

@@ -131,7 +131,7 @@ class Conventions:
                 told = done.stdout + done.stderr
                 check("ignored: no.such.setting" in done.stderr, f"{line}: {told}")
                 check("set sasl.mechanism to PLAIN" in told, f"{line}: {told}")
-                check(done.returncode == (0 if path == ("consumer-groups",) else 1), f"{line} exited with {done.returncode}")
+                check(done.returncode == (0 if path in [("consumer-groups",), ("share-groups",)] else 1), f"{line} exited with {done.returncode}")
 
     def progress(self):
         """A command that waits for more than a second must show this on a terminal, until it continues, and not in a pipe."""
@@ -217,7 +217,8 @@ EXITS = [
 OF_TRANSACTIONS = {f"transactions {command}" for command in ("list", "describe", "describe-producers", "find-hanging")}
 # `tests/run security` reads the JSON of `acls` and `delegation-tokens`, which need an authorizer or a login.
 # `tests/run quickstart` reads the JSON of `local-cluster status`, and `tests/run cluster` that of `rebalance`.
-ELSEWHERE = {"acls", "cache", "delegation-tokens", "rebalance", "local-cluster status", *OF_TRANSACTIONS}
+# `group_kinds.py` reads the JSON of `share-groups` and `streams-groups`.
+ELSEWHERE = {"share-groups", "streams-groups", "acls", "cache", "delegation-tokens", "rebalance", "local-cluster status", *OF_TRANSACTIONS}
 # Fields that the calls of this file do not print. They can be missing.
 ELSEWHERE_FIELDS = {"configs": {"entity", "quotas", "credentials", "mechanism", "iterations"}}
 # Fields whose names are settings.

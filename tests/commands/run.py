@@ -31,6 +31,7 @@ import dumps  # noqa: E402
 import events  # noqa: E402
 import fetches  # noqa: E402
 import flags  # noqa: E402
+import group_kinds  # noqa: E402
 import groups  # noqa: E402
 import internal_topics  # noqa: E402
 import kafka_internal_topics  # noqa: E402
@@ -482,6 +483,7 @@ def main(words):
             memberships.run(commands, suite, events.compare)
             perf.run(commands, suite)
             transactions.run(commands, suite)
+            group_kinds.run(lambda other: Commands(other, home, kafka), suite, Path(home))
             reassignments.run(suite, Path(home), kafka)
             reassignments.run_between_brokers(suite, Path(home), kafka)
             for name in ("static", "scram", "voter", "observer"):

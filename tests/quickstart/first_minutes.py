@@ -218,7 +218,7 @@ def scripts(home):
     place = home / "bin"
     done = yeoul("install-tools", place)
     check(done.returncode == 0 and len(list(place.glob("*.sh"))) == 44, f"it said {done.stdout}{done.stderr}")
-    for name in ("kafka-share-groups.sh", "connect-standalone.sh", "trogdor.sh"):
+    for name in ("kafka-jmx.sh", "connect-standalone.sh", "trogdor.sh"):
         done = run(place / name, "--list")
         check(done.returncode == 1 and done.stderr.startswith(f"Yeoul does not support {name} yet: "), f"{name} said {done.stderr}")
     done = run(place / "kafka-topics.sh", "--list")

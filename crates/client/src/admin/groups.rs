@@ -110,8 +110,13 @@ impl Cluster {
     pub async fn describe_group(&mut self, group_id: &str) -> Result<DescribedGroup, ClientError> {
         match self.describe_consumer_group(group_id).await {
             Err(ClientError::UnsupportedApi(_)) => self.describe_classic_group(group_id).await,
-            Err(error) if matches!(error.code(), Some(ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion)) => {
+            Err(error) if error.code() == Some(ErrorCode::UnsupportedVersion) => {
                 self.describe_classic_group(group_id).await
+            }
+            Err(first) if first.code() == Some(ErrorCode::GroupIdNotFound) => {
+                // Like Kafka's client, report that a group of another type is not a consumer group.
+                let classic = self.describe_classic_group(group_id).await;
+                classic.map_err(|error| if error.code() == first.code() { first } else { error })
             }
             described => described,
         }

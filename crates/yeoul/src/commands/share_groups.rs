@@ -155,11 +155,10 @@ async fn alter(cluster: &mut Cluster, id: &str, offsets: &[(TopicPartition, i64)
         }
     };
     let Some(error) = error else { return Ok(()) };
-    // The message of Kafka's tool does not contain the reason.
-    say_error(format_args!("{}", sentence(&error)));
     reset::sort_by_partition(&mut failed, |partition| partition);
     let names: Vec<String> = failed.iter().map(|(topic, partition)| format!("{topic}-{partition}")).collect();
-    Err(Failure::Failed(format!("Failed altering group offsets for the following partitions: [{}]", names.join(", "))))
+    let (reason, names) = (sentence(&error), names.join(", "));
+    Err(Failure::Failed(format!("{reason} Failed altering group offsets for the following partitions: [{names}]")))
 }
 
 async fn delete_offsets(cluster: &mut Cluster, id: &str, topics: &[String], output: Output) -> Result<(), Failure> {

@@ -138,9 +138,10 @@ async fn progress(
 
 /// Returns the partitions of the input topics that have a committed offset.
 async fn input_partitions(cluster: &mut Cluster, id: &str) -> Result<Vec<TopicPartition>, Failure> {
-    let (_, group) = cluster.describe_streams_group(id, false).await.map_err(failure)?;
+    let wrapped = |error| Failure::Failed(format!("java.util.concurrent.ExecutionException: {}", exception(&error)));
+    let (_, group) = cluster.describe_streams_group(id, false).await.map_err(wrapped)?;
     let inputs = topology::input_topics(&group);
-    let committed = cluster.group_offsets(id).await.map_err(failure)?;
+    let committed = cluster.group_offsets(id).await.map_err(wrapped)?;
     Ok(committed.into_keys().filter(|(topic, _)| inputs.contains(topic.as_str())).collect())
 }
 
