@@ -15,6 +15,7 @@ pages
 safety
 logins
 groups
+group_kinds
 listener
 changes
 cluster

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::{Application, Diagnosis, Forecast, Group, GroupPartition, GroupTopic, Sample};
+use crate::{Application, Diagnosis, Forecast, Group, GroupPartition, GroupTopic, GroupType, Sample};
 
 /// Kafka's states of a group whose members wait for an assignment.
 const REBALANCING: [&str; 4] = ["PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling"];
@@ -22,9 +22,15 @@ impl Sample {
         if REBALANCING.contains(&&*group.state) {
             return Some(Diagnosis::Rebalancing);
         }
+        // The members of this streams group have no tasks, because topics are missing.
+        if &*group.state == "NotReady" {
+            return None;
+        }
+        // A member or a partition does not limit a share group, because several members can read each partition.
+        let is_share = group.group_type == GroupType::Share;
         let (topic, worst) = group.partitions().max_by_key(|(_, read)| read.lag.ms())?;
         match worst.member {
-            Some(member) if worst.is_stalled() => {
+            Some(member) if worst.is_stalled() && !is_share => {
                 return group.other_application(member).or_else(|| group.stalled_member(member));
             }
             None if worst.is_stalled() || !group.members.is_empty() => {
@@ -37,7 +43,7 @@ impl Sample {
         }
         // Without its rate, the partition may still turn out to be stalled.
         worst.consumed_per_second?;
-        self.hot_partition(topic, worst).or_else(|| group.too_slow())
+        self.hot_partition(topic, worst).filter(|_| !is_share).or_else(|| group.too_slow())
     }
 
     fn hot_partition(&self, read: &GroupTopic, worst: &GroupPartition) -> Option<Diagnosis> {
@@ -69,7 +75,7 @@ impl Group {
 
     fn held_by(&self, application: &Application) -> impl Iterator<Item = (&GroupTopic, &GroupPartition)> {
         let is_held = |member: u32| application.members.binary_search(&member).is_ok();
-        self.partitions().filter(move |(_, read)| read.member.is_some_and(is_held))
+        self.partitions().filter(move |(topic, read)| topic.members_of(read).any(is_held))
     }
 
     fn other_application(&self, stalled_member: u32) -> Option<Diagnosis> {

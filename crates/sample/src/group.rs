@@ -29,11 +29,28 @@ pub struct Progress {
     pub produced_per_second: Option<f64>,
 }
 
+/// The protocol by which a group's members get their partitions.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum GroupType {
+    /// A member assigns the partitions, or the group only commits offsets.
+    #[default]
+    Classic,
+    /// The coordinator assigns the partitions (KIP-848).
+    Consumer,
+    /// Several members can read a partition, and they acknowledge single messages (KIP-932).
+    Share,
+    /// The coordinator assigns the tasks of Kafka Streams (KIP-1071).
+    Streams,
+}
+
 /// A consumer group, or another kind of group such as the workers of Kafka Connect.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Group {
     /// The group id.
     pub id: Arc<str>,
+    /// The type.
+    pub group_type: GroupType,
     /// The id of the broker that coordinates the group.
     pub coordinator: i32,
     /// Kafka's name of the state, such as `Stable` or `Empty`.
@@ -63,6 +80,8 @@ pub struct GroupTopic {
     pub progress: Progress,
     /// The partitions with a committed offset or a member, ordered by number.
     pub partitions: Vec<GroupPartition>,
+    /// The partition and the index of each member after the first, in this order. Only share groups have such members.
+    pub(crate) further_members: Vec<(i32, u32)>,
     pub(crate) topic_id: Uuid,
     /// The index of the topic in the unrestricted sample.
     pub(crate) topic_index: usize,
@@ -95,15 +114,20 @@ pub struct GroupPartition {
     pub consumed_per_second: Option<f64>,
     /// Messages a second that producers add.
     pub produced_per_second: Option<f64>,
-    /// The committed offset.
+    /// The committed offset. In a share group, the start offset plus the number of later messages whose delivery is complete.
     pub committed_offset: Option<i64>,
-    /// The time of the last commit.
+    /// The stored start offset of a share group.
+    pub start_offset: Option<i64>,
+    /// The time of the last commit. A share group has none.
     pub committed_ms: Option<i64>,
     /// Whether the next message is no longer in the leader's memory. `None` without a committed offset or a leader.
     pub reads_from_disk: Option<bool>,
-    /// The index of the assigned member in the group's members.
+    /// The index of the assigned member in the group's members. In a share group, the first of them.
     #[serde(skip)]
     pub member: Option<u32>,
+    /// Whether the share coordinator did not answer.
+    #[serde(skip)]
+    pub(crate) is_unanswered: bool,
     #[serde(skip)]
     pub(crate) pace: Option<Pace>,
     /// The committed offset, or the log start offset if that is larger. -1 if either is unknown.
@@ -223,7 +247,8 @@ impl Group {
 
     /// Returns the topics and partitions of the member with this index.
     pub fn assignment(&self, member: usize) -> impl Iterator<Item = (&Arc<str>, i32)> {
-        let held = self.partitions().filter(move |(_, read)| read.member.is_some_and(|index| index as usize == member));
+        let held =
+            self.partitions().filter(move |(topic, read)| topic.members_of(read).any(|index| index as usize == member));
         held.map(|(topic, read)| (&topic.topic, read.partition))
     }
 
@@ -251,6 +276,7 @@ impl Group {
         let topics: Vec<_> = self.topics.iter().filter(|read| is_visible(&read.topic)).cloned().collect();
         Group {
             id: self.id.clone(),
+            group_type: self.group_type,
             coordinator: self.coordinator,
             state: self.state.clone(),
             state_since_ms: self.state_since_ms,
@@ -269,6 +295,13 @@ impl GroupTopic {
         self.partitions.iter().filter_map(|read| read.reads_from_disk).max()
     }
 
+    /// Returns the indexes of all members that read a partition of this topic.
+    pub fn members_of(&self, read: &GroupPartition) -> impl Iterator<Item = u32> {
+        let start = self.further_members.partition_point(|(number, _)| *number < read.partition);
+        let further = self.further_members[start..].iter().take_while(|(number, _)| *number == read.partition);
+        read.member.into_iter().chain(further.map(|(_, index)| *index))
+    }
+
     /// Returns a partition by its number.
     pub fn partition(&self, number: i32) -> Option<&GroupPartition> {
         numbered(&self.partitions, number, |read| read.partition)
@@ -277,7 +310,9 @@ impl GroupTopic {
 
 /// Returns the sum over the partitions with a committed offset. An unknown part makes the sum unknown, because it can have any size.
 pub(crate) fn messages_behind<'a>(partitions: impl Iterator<Item = &'a GroupPartition>) -> Option<u64> {
-    let counts = partitions.filter(|read| read.committed_offset.is_some()).map(|read| read.messages_behind);
+    let counts = partitions
+        .filter(|read| read.committed_offset.is_some() || read.is_unanswered)
+        .map(|read| read.messages_behind);
     counts.reduce(|sum, count| Some(sum?.saturating_add(count?)))?
 }
 

@@ -41,6 +41,8 @@ pub enum Reason {
     NoTimestamp,
     /// The partition has no leader, or its leader did not answer.
     LeaderUnavailable,
+    /// The share coordinator of a partition did not answer.
+    ShareCoordinatorUnavailable,
     /// A later sample will have the figure: rates need two samples, and timestamps on disk take turns.
     NotMeasuredYet,
 }

@@ -22,14 +22,14 @@ mod wire;
 pub use application::application_name;
 pub use broker::{Broker, BrokerState, Disk, DiskState, GrowingTopic, Process};
 pub use cluster::{Permissions, Sample, SilentBroker, Totals};
-pub use group::{Application, Diagnosis, Group, GroupPartition, GroupTopic, Member, Progress};
+pub use group::{Application, Diagnosis, Group, GroupPartition, GroupTopic, GroupType, Member, Progress};
 pub use history::Point;
 pub use lag::{BEHIND_MS, Forecast, Lag, Reason};
 pub use merge::{Draft, Merger};
 pub use problem::{Problem, Severity, Subject};
 pub use reading::{
     Commit, DiskReading, GroupReading, LARGEST_TOPICS, Layout, LogReading, Lookup, MemberReading, PartitionLayout,
-    Position, Reading, TopicLayout, TopicReading,
+    Position, Reading, ShareOffset, TopicLayout, TopicReading,
 };
 pub use topic::{Counters, Health, HotPartition, LogExtent, Partition, Retention, Topic, Traffic};
 pub use wire::{Wire, decode, encode};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use protocol::Uuid;
 
-use crate::{Counters, DiskState, LogExtent, Member, Process, Retention};
+use crate::{Counters, DiskState, GroupType, LogExtent, Member, Process, Retention};
 
 /// The brokers and topics in the metadata.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -111,6 +111,8 @@ pub struct LogReading {
 pub struct GroupReading {
     /// The group id.
     pub id: Arc<str>,
+    /// The type.
+    pub group_type: GroupType,
     /// Kafka's name of the state.
     pub state: Arc<str>,
     /// The start of this state.
@@ -121,6 +123,8 @@ pub struct GroupReading {
     pub members: Vec<MemberReading>,
     /// The committed offsets by topic.
     pub commits: Vec<(String, Vec<Commit>)>,
+    /// The progress of a share group by topic. Partitions without a start offset are missing.
+    pub share_offsets: Vec<(String, Vec<ShareOffset>)>,
 }
 
 /// A member with its assignment.
@@ -141,6 +145,26 @@ pub struct Commit {
     pub offset: i64,
     /// The time of the commit.
     pub at_ms: i64,
+}
+
+/// The progress of a share group in a partition (KIP-932).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ShareOffset {
+    /// The number of the partition.
+    pub partition: i32,
+    /// The stored start offset. `None` if the share coordinator did not answer.
+    pub start_offset: Option<i64>,
+    /// The number of offsets from the start offset on whose delivery is complete (KIP-1226).
+    pub complete_count: i32,
+}
+
+impl ShareOffset {
+    /// Returns the offset at which a consumer group has the same number of messages left.
+    ///
+    /// The stored start offset cannot serve, because it can stay below the last acknowledged messages until the next acknowledgement.
+    pub fn position(&self) -> Option<i64> {
+        Some(self.start_offset?.saturating_add(self.complete_count.max(0).into()))
+    }
 }
 
 /// An offset whose next message a leader must look up.

@@ -8,12 +8,12 @@ use std::sync::Arc;
 use protocol::Uuid;
 
 use crate::{
-    Commit, Counters, DiskReading, DiskState, GroupReading, LogExtent, LogReading, Lookup, Member, MemberReading,
-    Position, Process, Reading, Retention, TopicReading,
+    Commit, Counters, DiskReading, DiskState, GroupReading, GroupType, LogExtent, LogReading, Lookup, Member,
+    MemberReading, Position, Process, Reading, Retention, ShareOffset, TopicReading,
 };
 
 /// Raise this with each change of the encoding. A broker with another version counts as silent.
-const VERSION: u8 = 1;
+const VERSION: u8 = 2;
 
 /// A value that brokers exchange.
 pub trait Wire: Sized {
@@ -184,6 +184,20 @@ impl Wire for DiskState {
     }
 }
 
+impl Wire for GroupType {
+    fn put(&self, out: &mut Vec<u8>) {
+        out.push(*self as u8);
+    }
+
+    fn take(input: &mut &[u8]) -> Option<Self> {
+        let (number, all) = (
+            *input.split_off_first()?,
+            [GroupType::Classic, GroupType::Consumer, GroupType::Share, GroupType::Streams],
+        );
+        all.into_iter().find(|group_type| *group_type as u8 == number)
+    }
+}
+
 impl Wire for Lookup {
     fn put(&self, out: &mut Vec<u8>) {
         match self {
@@ -229,9 +243,10 @@ structures! {
     LogReading { partition, in_sync_min, extent, memory_offset, counters }
     LogExtent { first_offset, next_offset, size_bytes, last_append_ms, in_memory_since_ms }
     Counters { messages, produced_bytes, consumed_bytes }
-    GroupReading { id, state, state_since_ms, protocol_type, members, commits }
+    GroupReading { id, group_type, state, state_since_ms, protocol_type, members, commits, share_offsets }
     MemberReading { member, assignment }
     Member { member_id, instance_id, client_id, host, software, joined_ms }
     Commit { partition, offset, at_ms }
+    ShareOffset { partition, start_offset, complete_count }
     Position { topic_id, partition, offset }
 }

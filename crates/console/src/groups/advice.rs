@@ -1,8 +1,8 @@
 //! The note at the top of a group's page: the group's condition, its cause, and the steps that help.
 
-use sample::{Diagnosis, Forecast, Lag, Problem, Reason};
+use sample::{Diagnosis, Forecast, GroupType, Lag, Problem, Reason};
 
-use super::group::GroupDetails;
+use super::group::{GroupDetails, tool};
 use super::progress;
 use crate::prelude::*;
 
@@ -50,6 +50,7 @@ fn headline(cx: &Context, view: &GroupDetails) -> Markup {
         }
         _ if matches!(view.problem, Some(Problem::SharedGroup { .. })) => t!(cx, "Two applications share this group"),
         _ if view.is_without_consumers() => t!(cx, "Not a group of consumers"),
+        _ if waits_for_topics(view) => t!(cx, "Waits for topics"),
         _ if is_rebalancing(view) => t!(cx, "Rebalancing"),
         Forecast::FallingBehind => t!(cx, "Falling behind"),
         Forecast::CatchesUp { in_ms } => t!(cx, "Catches up in {duration}", duration = cx.duration(in_ms)),
@@ -58,6 +59,10 @@ fn headline(cx: &Context, view: &GroupDetails) -> Markup {
         _ if view.progress.lag.ms().is_none() => t!(cx, "Lag unknown"),
         Forecast::KeepsUp | Forecast::Unknown { .. } => t!(cx, "Keeps up"),
     }
+}
+
+fn waits_for_topics(view: &GroupDetails) -> bool {
+    &*view.state == "NotReady"
 }
 
 fn is_rebalancing(view: &GroupDetails) -> bool {
@@ -72,6 +77,13 @@ fn undiagnosed(cx: &Context, view: &GroupDetails) -> Advice {
             "The members use the protocol {protocol} to divide their work. The group reads no topics, so it has no lag.",
             protocol = html! { code { (name(&view.protocol_type)) } }
         ),
+        _ if waits_for_topics(view) => t!(
+            cx,
+            "A topic of the application is missing, or has the wrong number of partitions. The log of the application names it."
+        ),
+        Lag::Unknown { reason: Reason::NoCommittedOffset } if view.is_share_group() => {
+            t!(cx, "The group has no start offset yet. It gets an offset when a member reads a partition.")
+        }
         _ if is_rebalancing(view) => t!(cx, "The members wait for a new assignment of the partitions."),
         Lag::Unknown { reason } => unknown_lag(cx, reason),
         _ if view.members.paging.total == 0 => without_members(cx, view),
@@ -98,6 +110,11 @@ fn unknown_lag(cx: &Context, reason: Reason) -> Markup {
                 url = urls::brokers()
             )
         }
+        Reason::ShareCoordinatorUnavailable => t!(
+            cx,
+            "The share coordinator, which stores the progress of share groups, does not answer. Check the [brokers](url).",
+            url = urls::brokers()
+        ),
         Reason::NotMeasuredYet => t!(cx, "The broker has not measured the lag yet. It appears in a few seconds."),
     }
 }
@@ -137,7 +154,10 @@ fn of_diagnosis(cx: &Context, view: &GroupDetails, diagnosis: &Diagnosis) -> Adv
         Diagnosis::HotPartition { topic, partition, share } => hot_partition(cx, topic, *partition, *share),
         Diagnosis::TooSlow { members: 0, .. } => undiagnosed(cx, view),
         Diagnosis::TooSlow { consumed_per_second, produced_per_second, members, partitions } => {
-            too_slow(cx, *consumed_per_second, *produced_per_second, *members, *partitions)
+            let advice = too_slow(cx, *consumed_per_second, *produced_per_second, *members, *partitions);
+            let more =
+                t!(cx, "Run more members, or make them faster. A share group can use more members than partitions.");
+            if view.is_share_group() { Advice { steps: vec![more], ..advice } } else { advice }
         }
     }
 }
@@ -227,8 +247,13 @@ fn restart_member(cx: &Context, view: &GroupDetails, client_id: &str) -> Vec<Mar
 }
 
 fn unassigned(cx: &Context, view: &GroupDetails, topic: &str) -> Advice {
-    let command = Command::new(cx, "consumer-groups").flag("--delete-offsets");
-    let command = command.option("--group", &view.id).option("--topic", topic);
+    let command = Command::new(cx, tool(view.group_type)).flag("--delete-offsets");
+    let flag = if view.group_type == GroupType::Streams { "--input-topic" } else { "--topic" };
+    let command = command.option("--group", &view.id).option(flag, topic);
+    let delete = match view.is_share_group() {
+        true => t!(cx, "Otherwise, stop all members and delete the offsets:"),
+        false => t!(cx, "Otherwise, delete the offsets:"),
+    };
     Advice {
         causes: vec![t!(
             cx,
@@ -237,7 +262,7 @@ fn unassigned(cx: &Context, view: &GroupDetails, topic: &str) -> Advice {
         )],
         steps: vec![
             t!(cx, "If the application needs this topic, add the topic to its subscription."),
-            html! { (t!(cx, "Otherwise, delete the offsets:")) (command.render(cx)) },
+            html! { (delete) (command.render(cx)) },
         ],
     }
 }
@@ -318,7 +343,10 @@ fn add_problem(cx: &Context, view: &GroupDetails, problem: &Problem, advice: &mu
                 "With `auto.offset.reset=latest`, the consumers also skip the remaining messages. To read them, first [reset the offsets](url) to the oldest message.",
                 url = url.with("topic", topic).with("to", "oldest")
             );
-            advice.steps.insert(0, reset);
+            // A share group continues at the oldest message by itself.
+            if !view.is_share_group() {
+                advice.steps.insert(0, reset);
+            }
             advice.steps.push(longer_retention(topic));
         }
         Problem::SharedGroup { first, second, .. }

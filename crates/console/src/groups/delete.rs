@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use data_encoding::HEXLOWER;
+use sample::GroupType;
 use sha2::{Digest, Sha256};
 
+use super::group::tool;
 use super::requests::{self, Offsets};
-use super::reset;
 use crate::prelude::*;
 
 /// The number of topics that the preview names.
@@ -34,6 +35,7 @@ pub(super) struct Confirmation {
 pub(super) struct GroupDeletion {
     /// Whether the group was deleted; false for a preview or a dry run.
     applied: bool,
+    group_type: GroupType,
     /// The number of members. Only a group without members can be deleted.
     members: usize,
     /// The topics with committed offsets.
@@ -54,19 +56,31 @@ pub(super) async fn preview(cx: Context, _: NoInput) -> Result<GroupDeletion> {
     effects(&cx).await
 }
 
+/// Returns the type, the number of members, and the committed offsets or the start offsets.
+async fn describe(cx: &Context) -> Result<(GroupType, usize, Offsets)> {
+    cx.require(Operation::Describe, ResourceType::Group, cx.name())?;
+    let (group_type, members) = requests::membership(cx).await?;
+    let offsets = match group_type {
+        GroupType::Share => requests::start_offsets(cx).await?,
+        _ => requests::committed(cx).await?,
+    };
+    Ok((group_type, members, offsets))
+}
+
 async fn effects(cx: &Context) -> Result<GroupDeletion> {
-    let (members, committed) = reset::describe(cx).await?;
+    let (group_type, members, committed) = describe(cx).await?;
     let sample = cx.sample().await?;
     let group = sample.group(cx.name());
     Ok(GroupDeletion {
         applied: false,
+        group_type,
         members,
         partitions: committed.len(),
         offsets_digest: digest(&committed),
         topics: committed.into_keys().map(|(topic, _)| topic).collect(),
         messages_behind: group.and_then(|group| group.progress.messages_behind),
         committed_ms: group.and_then(|group| group.committed_ms()),
-        command: Command::new(cx, "consumer-groups").flag("--delete").option("--group", cx.name()).to_string(),
+        command: Command::new(cx, tool(group_type)).flag("--delete").option("--group", cx.name()).to_string(),
     })
 }
 
@@ -82,7 +96,7 @@ pub(super) async fn execute(cx: Context, query: DeleteGroupQuery) -> Result<Grou
 
 pub(super) async fn confirm(cx: Context, form: Confirmation) -> Result<Response> {
     cx.require(Operation::Delete, ResourceType::Group, cx.name())?;
-    let (members, committed) = reset::describe(&cx).await?;
+    let (_, members, committed) = describe(&cx).await?;
     check(&cx, members, &digest(&committed), Some(&form.offsets_digest))?;
     requests::delete(&cx).await?;
     let text = t!(cx, "The group was deleted. [Show all groups](url)", url = urls::groups());
@@ -139,7 +153,11 @@ fn effect_items(cx: &Context, view: &GroupDeletion) -> Markup {
         @if view.topics.len() > TOPICS_MAX { ", …" }
     };
     html! {
-        li.critical { (t!(cx, "**Deletes the group with all its committed offsets.** You cannot undo this.")) }
+        @if view.group_type == GroupType::Share {
+            li.critical { (t!(cx, "**Deletes the group with its start offsets and acknowledgements.** You cannot undo this.")) }
+        } @else {
+            li.critical { (t!(cx, "**Deletes the group with all its committed offsets.** You cannot undo this.")) }
+        }
         @if view.partitions > 0 {
             li { (tn!(cx, view.partitions, "The group has an offset in {n} partition of {topics}.", "The group has offsets in {n} partitions of {topics}.", topics = topics)) }
         }
@@ -149,7 +167,14 @@ fn effect_items(cx: &Context, view: &GroupDeletion) -> Markup {
             li { (t!(cx, "The number of unread messages is unknown.")) }
         }
         @if let Some(ms) = view.committed_ms { li { (t!(cx, "Last commit: {time}.", time = cx.time(ms, Precision::Minute))) } }
-        li { (t!(cx, "The topics keep their messages. A consumer that uses this group again starts where its `auto.offset.reset` says.")) }
+        @if view.group_type == GroupType::Share {
+            li { (t!(cx, "The topics keep their messages. If the group is used again, it starts where `share.auto.offset.reset` says.")) }
+        } @else {
+            li { (t!(cx, "The topics keep their messages. A consumer that uses this group again starts where its `auto.offset.reset` says.")) }
+        }
+        @if view.group_type == GroupType::Streams {
+            li { (t!(cx, "The internal topics of the application remain. To delete them too, add `--delete-all-internal-topics` to the command.")) }
+        }
     }
 }
 

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use sample::{
-    Application, Diagnosis, Forecast, Group, GroupPartition, GroupTopic, Lag, Point, Problem, Progress, Sample,
+    Application, Diagnosis, Forecast, Group, GroupPartition, GroupTopic, GroupType, Lag, Point, Problem, Progress,
+    Sample,
 };
 
 use super::members::{GroupMembers, MembersQuery};
@@ -34,6 +35,7 @@ pub(super) struct GroupQuery {
 #[derive(Serialize, JsonSchema)]
 pub(super) struct GroupDetails {
     pub(super) id: Arc<str>,
+    pub(super) group_type: GroupType,
     /// Kafka's name of the state, such as `Stable` or `Empty`.
     pub(super) state: Arc<str>,
     /// `consumer`, `connect` or another type; empty if the group never had members.
@@ -71,6 +73,8 @@ struct GroupPartitionRow {
     client_id: Option<String>,
     /// The member id of the assigned member.
     member_id: Option<String>,
+    /// The number of assigned members. Only a share group can have several, and the ids name the first of them.
+    member_count: usize,
     #[serde(skip)]
     loss: Option<Tone>,
 }
@@ -83,6 +87,7 @@ impl GroupPartitionRow {
             read: read.clone(),
             client_id: member.map(|member| member.client_id.clone()),
             member_id: member.map(|member| member.member_id.clone()),
+            member_count: topic.members_of(read).count(),
             loss: progress::loss_tone(topic.progress.forecast, problem).filter(|_| read.lag.is_behind()),
         }
     }
@@ -96,7 +101,7 @@ pub(super) async fn find(cx: &Context) -> Result<(Arc<Sample>, Arc<Group>)> {
         let group = Arc::clone(&sample.groups[index]);
         return Ok((sample, group));
     }
-    requests::member_count(cx).await?;
+    requests::membership(cx).await?;
     Err(Error::unavailable(t!(cx, "The group is new. Its figures appear in a few seconds.")))
 }
 
@@ -110,6 +115,7 @@ pub(super) async fn gather(cx: Context, query: GroupQuery) -> Result<GroupDetail
     let sees_all_topics = !cx.inspector().permissions(cx.viewer()).is_restricted();
     Ok(GroupDetails {
         id: group.id.clone(),
+        group_type: group.group_type,
         state: group.state.clone(),
         protocol_type: group.protocol_type.clone(),
         coordinator: group.coordinator,
@@ -142,16 +148,42 @@ fn compare(sorting: &Sorting, a: (&GroupTopic, &GroupPartition), b: (&GroupTopic
 }
 
 fn idle_members(group: &Group) -> usize {
-    let busy: BTreeSet<u32> = group.partitions().filter_map(|(_, read)| read.member).collect();
-    let has_too_many =
-        &*group.state == "Stable" && !busy.is_empty() && group.members.len() > group.partitions().count();
+    let busy: BTreeSet<u32> = group.partitions().flat_map(|(topic, read)| topic.members_of(read)).collect();
+    let has_too_many = group.group_type != GroupType::Share
+        && &*group.state == "Stable"
+        && !busy.is_empty()
+        && group.members.len() > group.partitions().count();
     if has_too_many { group.members.len().saturating_sub(busy.len()) } else { 0 }
 }
 
 impl GroupDetails {
     /// Whether the members use the group only to divide other work, like the workers of Kafka Connect.
     pub(super) fn is_without_consumers(&self) -> bool {
-        !matches!(&*self.protocol_type, "consumer" | "") && self.topics.is_empty()
+        self.group_type == GroupType::Classic
+            && !matches!(&*self.protocol_type, "consumer" | "")
+            && self.topics.is_empty()
+    }
+
+    pub(super) fn is_share_group(&self) -> bool {
+        self.group_type == GroupType::Share
+    }
+}
+
+/// Returns the command that manages groups of a type.
+pub(super) fn tool(group_type: GroupType) -> &'static str {
+    match group_type {
+        GroupType::Classic | GroupType::Consumer => "consumer-groups",
+        GroupType::Share => "share-groups",
+        GroupType::Streams => "streams-groups",
+    }
+}
+
+/// Returns the label that follows the name of a share group or a streams group.
+pub(super) fn type_label(cx: &Context, group_type: GroupType) -> Markup {
+    match group_type {
+        GroupType::Classic | GroupType::Consumer => html! {},
+        GroupType::Share => html! { " " small { (t!(cx, "share group")) } },
+        GroupType::Streams => html! { " " small { (t!(cx, "streams group")) } },
     }
 }
 
@@ -160,8 +192,8 @@ pub(super) fn render(cx: &Context, view: &GroupDetails) -> Page {
     let may = |operation, link| ui::change(cx, &[(operation, ResourceType::Group, &*view.id)], link);
     let body = html! {
         div.head #actions data-live {
-            h1 { (name(&view.id)) }
-            @if !view.is_without_consumers() {
+            h1 { (name(&view.id)) (type_label(cx, view.group_type)) }
+            @if !view.is_without_consumers() && !view.is_share_group() {
                 (may(Operation::Read, html! { a.button href=(url.clone().join("reset")) { (t!(cx, "Reset offsets")) } }))
             }
             @if view.members.paging.total == 0 && !cx.is_readonly() {
@@ -243,7 +275,8 @@ fn partitions(cx: &Context, view: &GroupDetails) -> Markup {
         Column::number(t!(cx, "Messages behind")).wide_only().sort("messages", Order::Descending),
         Column::number(t!(cx, "Consumed/s")).wide_only(),
         Column::number(t!(cx, "Produced/s")).wide_only(),
-        Column::number(t!(cx, "Committed offset")).wide_only(),
+        Column::number(if view.is_share_group() { t!(cx, "Start offset") } else { t!(cx, "Committed offset") })
+            .wide_only(),
         Column::text(t!(cx, "Member")),
     ];
     let rows = html! { @for row in &view.partitions { (partition_row(cx, row, view.topics.len() > 1)) } };
@@ -268,7 +301,8 @@ fn partition_row(cx: &Context, row: &GroupPartitionRow, has_several_topics: bool
     let read = &row.read;
     let id = if has_several_topics { format!("{}-{}", row.topic, read.partition) } else { read.partition.to_string() };
     // The next message is often the reason for a stalled partition.
-    let next_message = read.committed_offset.filter(|_| read.messages_behind > Some(0));
+    let offset = read.start_offset.or(read.committed_offset);
+    let next_message = offset.filter(|_| read.messages_behind > Some(0));
     html! {
         tr id=(ui::row_id("partition", &id)) {
             th scope="row" { @if has_several_topics { (ui::topic_link(&row.topic)) " " } span { (read.partition) } }
@@ -280,9 +314,12 @@ fn partition_row(cx: &Context, row: &GroupPartitionRow, has_several_topics: bool
                 @let url = urls::topic(&row.topic).with("partition", read.partition).with("offset", offset);
                 td.n.lo { a href=(url) { (cx.count(offset)) } }
             } @else {
-                (progress::detail_cell(read.committed_offset, |offset| cx.count(offset)))
+                (progress::detail_cell(offset, |offset| cx.count(offset)))
             }
-            td.wrap { (row.client_id.as_deref().map_or_else(|| html! { (progress::DASH) }, name)) }
+            td.wrap {
+                @if row.member_count > 1 { (tn!(cx, row.member_count, "{n} member", "{n} members")) }
+                @else { (row.client_id.as_deref().map_or_else(|| html! { (progress::DASH) }, name)) }
+            }
         }
     }
 }

@@ -326,4 +326,42 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "The topics keep their messages. A consumer that uses this group again starts where its `auto.offset.reset` says.",
         "토픽의 메시지는 그대로 남습니다. 이 그룹을 다시 쓰는 컨슈머는 `auto.offset.reset`에 지정된 위치에서 시작합니다.",
     ),
+    ("share group", "공유 그룹"),
+    ("streams group", "스트림즈 그룹"),
+    ("Start offset", "시작 오프셋"),
+    ("Waits for topics", "토픽을 기다리는 중"),
+    ("the share coordinator does not answer", "공유 코디네이터가 응답하지 않음"),
+    (
+        "The console does not reset share groups. Use `yeoul share-groups --reset-offsets`.",
+        "콘솔에서는 공유 그룹의 오프셋을 재설정할 수 없습니다. `yeoul share-groups --reset-offsets` 명령을 사용하세요.",
+    ),
+    (
+        "**Deletes the group with its start offsets and acknowledgements.** You cannot undo this.",
+        "**그룹과 함께 시작 오프셋과 확인 응답 기록을 삭제합니다.** 되돌릴 수 없습니다.",
+    ),
+    (
+        "The topics keep their messages. If the group is used again, it starts where `share.auto.offset.reset` says.",
+        "토픽의 메시지는 그대로 남습니다. 이 그룹을 다시 쓰면 `share.auto.offset.reset` 설정이 정한 위치에서 시작합니다.",
+    ),
+    (
+        "The internal topics of the application remain. To delete them too, add `--delete-all-internal-topics` to the command.",
+        "애플리케이션의 내부 토픽은 그대로 남습니다. 함께 삭제하려면 명령에 `--delete-all-internal-topics` 옵션을 추가하세요.",
+    ),
+    (
+        "A topic of the application is missing, or has the wrong number of partitions. The log of the application names it.",
+        "애플리케이션에 필요한 토픽이 없거나 파티션 수가 맞지 않습니다. 어떤 토픽인지는 애플리케이션 로그에서 확인하세요.",
+    ),
+    (
+        "The group has no start offset yet. It gets an offset when a member reads a partition.",
+        "그룹에 아직 시작 오프셋이 없습니다. 멤버가 파티션을 읽으면 오프셋이 생깁니다.",
+    ),
+    (
+        "The share coordinator, which stores the progress of share groups, does not answer. Check the [brokers](url).",
+        "공유 그룹의 진행 상황을 저장하는 공유 코디네이터가 응답하지 않습니다. [브로커](url)를 확인하세요.",
+    ),
+    (
+        "Run more members, or make them faster. A share group can use more members than partitions.",
+        "멤버를 늘리거나 처리 속도를 높이세요. 공유 그룹은 파티션보다 많은 멤버를 쓸 수 있습니다.",
+    ),
+    ("Otherwise, stop all members and delete the offsets:", "필요하지 않으면 모든 멤버를 멈추고 오프셋을 삭제하세요."),
 ];

@@ -4,8 +4,9 @@ use std::cmp::Ordering;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use sample::{Group, Problem, Progress, Sample};
+use sample::{Group, GroupType, Problem, Progress, Sample};
 
+use super::group::type_label;
 use super::progress;
 use crate::prelude::*;
 
@@ -109,6 +110,7 @@ impl GroupCounts {
 #[derive(Serialize, JsonSchema)]
 pub(super) struct GroupRow {
     pub(super) id: Arc<str>,
+    group_type: GroupType,
     /// Kafka's name of the state, such as `Stable` or `Empty`.
     state: Arc<str>,
     /// The number of members.
@@ -121,14 +123,21 @@ pub(super) struct GroupRow {
 impl GroupRow {
     pub(super) fn new(group: &Group, progress: Progress, problems: &HashMap<&str, &Problem>) -> GroupRow {
         let problem = problems.get(&*group.id).copied().cloned();
-        GroupRow { id: group.id.clone(), state: group.state.clone(), members: group.members.len(), progress, problem }
+        GroupRow {
+            id: group.id.clone(),
+            group_type: group.group_type,
+            state: group.state.clone(),
+            members: group.members.len(),
+            progress,
+            problem,
+        }
     }
 
     /// Returns the row with the cells that all lists share, followed by `more`.
     pub(super) fn render(&self, cx: &Context, more: Markup) -> Markup {
         html! {
             tr id=(ui::row_id("group", &self.id)) {
-                th scope="row" { (ui::group_link(&self.id)) }
+                th scope="row" { (ui::group_link(&self.id)) (type_label(cx, self.group_type)) }
                 (progress::cells(cx, &self.progress, self.problem.as_ref()))
                 (more)
             }

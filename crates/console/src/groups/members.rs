@@ -45,7 +45,8 @@ impl GroupMembers {
         let assigned = |member: &Member| AssignedMember { member: member.clone(), assignment: BTreeMap::new() };
         let mut members: BTreeMap<_, _> = shown.map(|(member, index)| (index, assigned(member))).collect();
         for (topic, read) in group.partitions() {
-            if let Some(member) = read.member.and_then(|index| members.get_mut(&index)) {
+            for index in topic.members_of(read) {
+                let Some(member) = members.get_mut(&index) else { continue };
                 member.assignment.entry(topic.topic.clone()).or_default().push(read.partition);
             }
         }

@@ -23,6 +23,7 @@ pub(super) fn reason(cx: &Context, reason: Reason) -> Markup {
         Reason::OffsetBeyondEnd => t!(cx, "offset beyond the end"),
         Reason::NoTimestamp => t!(cx, "messages have no timestamp"),
         Reason::LeaderUnavailable => t!(cx, "the leader does not answer"),
+        Reason::ShareCoordinatorUnavailable => t!(cx, "the share coordinator does not answer"),
         Reason::NotMeasuredYet => t!(cx, "not measured yet"),
     }
 }

@@ -4,14 +4,17 @@ use std::collections::BTreeMap;
 
 use client::TopicPartition;
 use futures::future::try_join_all;
+use protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use protocol::messages::{
-    ConsumerGroupDescribeRequest, DeleteGroupsRequest, DescribeGroupsRequest, ListOffsetsRequest, OffsetCommitRequest,
-    OffsetFetchRequest,
+    ConsumerGroupDescribeRequest, DeleteGroupsRequest, DescribeGroupsRequest, DescribeShareGroupOffsetsRequest,
+    ListOffsetsRequest, OffsetCommitRequest, OffsetFetchRequest, ShareGroupDescribeRequest,
+    StreamsGroupDescribeRequest,
 };
 use protocol::{ErrorCode, Request};
+use sample::GroupType;
 use server::inspection::SendError;
 
 use super::plan::OffsetChange;
@@ -66,24 +69,62 @@ fn check(cx: &Context, code: Option<i16>) -> Result<()> {
     }
 }
 
-/// Returns the number of members. Fails if the group does not exist.
-pub(super) async fn member_count(cx: &Context) -> Result<usize> {
-    let request = DescribeGroupsRequest { groups: vec![cx.name().to_owned()], ..Default::default() };
-    let classic = ask_coordinator(cx, &request).await?.groups.pop();
-    let code = classic.as_ref().map(|group| group.error_code);
-    if code != Some(ErrorCode::GroupIdNotFound.code()) {
-        return check(cx, code).map(|()| classic.map_or(0, |group| group.members.len()));
+/// Returns the type of the group and the number of its members. Fails if the group does not exist.
+pub(super) async fn membership(cx: &Context) -> Result<(GroupType, usize)> {
+    let ids = || vec![cx.name().to_owned()];
+    let classic =
+        ask_coordinator(cx, &DescribeGroupsRequest { groups: ids(), ..Default::default() }).await?.groups.pop();
+    if let Some(count) = member_count(cx, classic.map(|group| (group.error_code, group.members.len())))? {
+        return Ok((GroupType::Classic, count));
     }
-    // DescribeGroups does not find the groups of KIP-848.
-    let request = ConsumerGroupDescribeRequest { group_ids: request.groups, ..Default::default() };
-    let group = match cx.inspector().send_to_coordinator(cx.viewer(), cx.name(), &request).await {
-        // A coordinator that does not support this request has no such groups.
-        Err(SendError::Rejected { .. }) => None,
-        response => response.map_err(|error| unanswered(cx, &error))?.groups.pop(),
-    };
-    let group = group.filter(|group| group.error_code != ErrorCode::UnsupportedVersion.code());
-    let group = group.ok_or_else(|| not_found(cx))?;
-    check(cx, Some(group.error_code)).map(|()| group.members.len())
+    // Each request finds only the groups of its own type.
+    let consumer =
+        ask_if_supported(cx, &ConsumerGroupDescribeRequest { group_ids: ids(), ..Default::default() }).await?;
+    if let Some(count) = member_count(cx, consumer.groups.first().map(|group| (group.error_code, group.members.len())))?
+    {
+        return Ok((GroupType::Consumer, count));
+    }
+    let share = ask_if_supported(cx, &ShareGroupDescribeRequest { group_ids: ids(), ..Default::default() }).await?;
+    if let Some(count) = member_count(cx, share.groups.first().map(|group| (group.error_code, group.members.len())))? {
+        return Ok((GroupType::Share, count));
+    }
+    let streams = ask_if_supported(cx, &StreamsGroupDescribeRequest { group_ids: ids(), ..Default::default() }).await?;
+    let count = member_count(cx, streams.groups.first().map(|group| (group.error_code, group.members.len())))?;
+    Ok((GroupType::Streams, count.ok_or_else(|| not_found(cx))?))
+}
+
+/// Returns an empty response if the coordinator does not support the request.
+async fn ask_if_supported<R: Request<Response: Default>>(cx: &Context, request: &R) -> Result<R::Response> {
+    match cx.inspector().send_to_coordinator(cx.viewer(), cx.name(), request).await {
+        Err(SendError::Rejected { .. }) => Ok(R::Response::default()),
+        response => response.map_err(|error| unanswered(cx, &error)),
+    }
+}
+
+/// Checks the error code of a described group. Returns `None` if the group has another type.
+fn member_count(cx: &Context, described: Option<(i16, usize)>) -> Result<Option<usize>> {
+    let absent = [ErrorCode::GroupIdNotFound, ErrorCode::UnsupportedVersion];
+    let described = described.filter(|(code, _)| !absent.contains(&ErrorCode::from(*code)));
+    described.map(|(code, count)| check(cx, Some(code)).map(|()| count)).transpose()
+}
+
+/// Returns the start offsets of a share group in the topics that the viewer may describe.
+pub(super) async fn start_offsets(cx: &Context) -> Result<Offsets> {
+    let group = DescribeShareGroupOffsetsRequestGroup { group_id: cx.name().to_owned(), topics: None };
+    let group = ask_coordinator(cx, &DescribeShareGroupOffsetsRequest { groups: vec![group] }).await?.groups.pop();
+    check(cx, group.as_ref().map(|group| group.error_code))?;
+    let mut offsets = Offsets::new();
+    for topic in group.into_iter().flat_map(|group| group.topics) {
+        for found in topic.partitions {
+            let code = ErrorCode::from(found.error_code);
+            if code.is_error() {
+                return Err(unknown_offset(cx, &topic.topic_name, found.partition_index, code));
+            }
+            let partition = (topic.topic_name.clone(), found.partition_index);
+            offsets.extend((found.start_offset >= 0).then_some((partition, found.start_offset)));
+        }
+    }
+    Ok(offsets)
 }
 
 /// Returns the committed offsets in the topics that the viewer may describe.

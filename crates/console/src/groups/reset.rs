@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use client::TopicPartition;
 use protocol::ErrorCode;
+use sample::GroupType;
 
 use super::plan::{self, OffsetChange, OffsetEffect, Position, Target};
 use super::requests::{self, EARLIEST, LATEST, Offsets};
@@ -161,9 +162,15 @@ pub(super) async fn execute(cx: Context, request: ResetRequest) -> Result<ResetR
 }
 
 /// Returns the number of members and the committed offsets, from the coordinator and not from the sample.
-pub(super) async fn describe(cx: &Context) -> Result<(usize, Offsets)> {
+async fn describe(cx: &Context) -> Result<(usize, Offsets)> {
     cx.require(Operation::Describe, ResourceType::Group, cx.name())?;
-    Ok((requests::member_count(cx).await?, requests::committed(cx).await?))
+    match requests::membership(cx).await? {
+        (GroupType::Share, _) => Err(Error::conflict(t!(
+            cx,
+            "The console does not reset share groups. Use `yeoul share-groups --reset-offsets`."
+        ))),
+        (_, members) => Ok((members, requests::committed(cx).await?)),
+    }
 }
 
 /// Sorts the changes, and rejects them all if the coordinator would reject some. OffsetCommit alone would apply the others.

@@ -9,8 +9,8 @@ use crate::application::applications;
 use crate::group::LagHistory;
 use crate::topic::distance;
 use crate::{
-    Commit, Group, GroupPartition, GroupReading, GroupTopic, Lag, Lookup, Partition, Progress, Reading, Reason, Sample,
-    Topic,
+    Commit, Group, GroupPartition, GroupReading, GroupTopic, GroupType, Lag, Lookup, Partition, Progress, Reading,
+    Reason, Sample, ShareOffset, Topic,
 };
 
 /// A message this close to the end of its log may belong to an open transaction.
@@ -24,11 +24,12 @@ pub(super) struct DraftGroup {
 }
 
 /// A partition with a commit, a member or both.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 struct Claim {
     topic_index: usize,
     partition: i32,
     commit: Option<Commit>,
+    share: Option<ShareOffset>,
     member: Option<u32>,
 }
 
@@ -49,20 +50,31 @@ pub(super) fn draft(readings: &mut BTreeMap<i32, Reading>, sample: &Sample, prev
         reading.members.sort_by(|a, b| {
             (&a.member.client_id, &a.member.member_id).cmp(&(&b.member.client_id, &b.member.member_id))
         });
-        collect_claims(&reading, &topic_indexes, &mut claims);
+        collect_claims(&reading, &topic_indexes, sample.at_ms, &mut claims);
         DraftGroup { group: draft_group(coordinator, reading, &claims, sample, before.as_deref()), before }
     };
     groups.into_iter().map(draft).collect()
 }
 
 /// Orders the claims by topic and partition. The commit of a partition precedes its members.
-fn collect_claims(reading: &GroupReading, topic_indexes: &HashMap<&str, usize>, claims: &mut Vec<Claim>) {
+fn collect_claims(reading: &GroupReading, topic_indexes: &HashMap<&str, usize>, now_ms: i64, claims: &mut Vec<Claim>) {
     claims.clear();
     for (topic, commits) in &reading.commits {
         let Some(&topic_index) = topic_indexes.get(topic.as_str()) else { continue };
-        let claim =
-            |commit: &Commit| Claim { topic_index, partition: commit.partition, commit: Some(*commit), member: None };
+        let claim = |commit: &Commit| Claim {
+            topic_index,
+            partition: commit.partition,
+            commit: Some(*commit),
+            ..Claim::default()
+        };
         claims.extend(commits.iter().filter(|commit| commit.offset >= 0).map(claim));
+    }
+    for (topic, offsets) in &reading.share_offsets {
+        let Some(&topic_index) = topic_indexes.get(topic.as_str()) else { continue };
+        claims.extend(offsets.iter().map(|share| {
+            let commit = share.position().map(|offset| Commit { partition: share.partition, offset, at_ms: now_ms });
+            Claim { topic_index, partition: share.partition, commit, share: Some(*share), member: None }
+        }));
     }
     for (member, index) in reading.members.iter().zip(0..) {
         for (topic, partitions) in &member.assignment {
@@ -70,8 +82,8 @@ fn collect_claims(reading: &GroupReading, topic_indexes: &HashMap<&str, usize>, 
             claims.extend(partitions.iter().map(|&partition| Claim {
                 topic_index,
                 partition,
-                commit: None,
                 member: Some(index),
+                ..Claim::default()
             }));
         }
     }
@@ -85,17 +97,28 @@ fn draft_group(
     sample: &Sample,
     before: Option<&Group>,
 ) -> Group {
-    let GroupReading { id, state, state_since_ms, protocol_type, members, .. } = reading;
+    let GroupReading { id, group_type, state, state_since_ms, protocol_type, members, .. } = reading;
     let at = Observation { now_ms: sample.at_ms, is_deserted: members.is_empty() && !protocol_type.is_empty() };
     let by_topic = || claims.chunk_by(|a, b| a.topic_index == b.topic_index);
     let mut topics = Vec::with_capacity(by_topic().count());
     for claims in by_topic() {
         let topic = &sample.topics[claims[0].topic_index];
-        topics.extend(draft_topic(topic, claims, earlier_read(before, topic), at));
+        let Some(mut read) = draft_topic(topic, claims, earlier_read(before, topic), at) else { continue };
+        if group_type == GroupType::Share {
+            read.further_members = further_members(claims);
+        }
+        topics.push(read);
     }
     let members: Vec<_> = members.into_iter().map(|reading| reading.member).collect();
     let (applications, progress) = (applications(&members), Progress::UNKNOWN);
-    Group { id, coordinator, state, state_since_ms, protocol_type, progress, topics, members, applications }
+    Group { id, group_type, coordinator, state, state_since_ms, protocol_type, progress, topics, members, applications }
+}
+
+fn further_members(claims: &[Claim]) -> Vec<(i32, u32)> {
+    let by_partition = claims.chunk_by(|a, b| a.partition == b.partition);
+    by_partition
+        .flat_map(|same| same.iter().filter_map(|claim| Some((claim.partition, claim.member?))).skip(1))
+        .collect()
 }
 
 /// Returns a group's figures for a topic in the previous sample, unless the topic was deleted and created again.
@@ -124,6 +147,7 @@ fn draft_topic(topic: &Topic, claims: &[Claim], before: Option<&GroupTopic>, at:
         retention_ms: topic.retention.and_then(|retention| retention.ms),
         progress: Progress::UNKNOWN,
         partitions,
+        further_members: Vec::new(),
         lost_since_ms: None,
         size_limit: None,
         history: LagHistory::default(),
@@ -147,7 +171,9 @@ fn draft_partition(
         consumed_per_second: pace.and_then(|(_, rate)| rate),
         produced_per_second: partition.traffic.map(|traffic| traffic.messages_per_second),
         committed_offset: claim.commit.map(|commit| commit.offset),
-        committed_ms: claim.commit.map(|commit| commit.at_ms),
+        start_offset: claim.share.and_then(|share| share.start_offset),
+        is_unanswered: claim.share.is_some_and(|share| share.start_offset.is_none()),
+        committed_ms: claim.commit.filter(|_| claim.share.is_none()).map(|commit| commit.at_ms),
         reads_from_disk: position.map(|position| position < partition.memory_offset),
         member: claim.member,
         pace: pace.map(|(pace, _)| pace),

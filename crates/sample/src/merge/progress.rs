@@ -92,12 +92,18 @@ fn set_lags(read: &mut GroupTopic, topic: &Topic, before: Option<&GroupTopic>, e
         // A new commit can be younger than the reading of its log.
         let is_beyond_end = unmoved.is_some() && log.is_some_and(|log| read.position > log.next_offset);
         read.lag = match (read.committed_offset, read.messages_behind, read.lookup) {
+            _ if read.is_unanswered => Lag::Unknown { reason: Reason::ShareCoordinatorUnavailable },
             (None, ..) => Lag::Unknown { reason: Reason::NoCommittedOffset },
             (_, None, _) => Lag::Unknown { reason: Reason::LeaderUnavailable },
             _ if is_beyond_end => Lag::Unknown { reason: Reason::OffsetBeyondEnd },
             (.., Lookup::NoMessage) => Lag::Exact { ms: 0 },
             (.., Lookup::Timestamp(..0)) => Lag::Unknown { reason: Reason::NoTimestamp },
-            (.., Lookup::Timestamp(timestamp)) => Lag::Exact { ms: now_ms.saturating_sub(timestamp).max(0) },
+            (.., Lookup::Timestamp(timestamp)) => {
+                let ms = now_ms.saturating_sub(timestamp).max(0);
+                // A share group can complete messages in any order, so an older message may still wait.
+                let is_exact = read.start_offset.is_none() || read.start_offset == read.committed_offset;
+                if is_exact { Lag::Exact { ms } } else { Lag::About { ms } }
+            }
             (.., Lookup::Skipped) => {
                 let estimate = log.and_then(|log| estimate_ms(read, log, before, elapsed_ms, now_ms));
                 estimate.map_or(Lag::Unknown { reason: Reason::NotMeasuredYet }, |ms| Lag::About { ms })

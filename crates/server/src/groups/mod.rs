@@ -1,6 +1,7 @@
 //! The group coordinators of this broker.
 
 pub(crate) mod share_offsets;
+pub(crate) mod share_progress;
 pub(crate) mod share_state;
 
 mod notices;

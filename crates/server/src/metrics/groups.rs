@@ -1,5 +1,7 @@
 //! Metrics of groups: their number by state, their rebalances by cause, and the lag of each in records and in seconds.
 
+use std::sync::Arc;
+
 use coordinator::{Cause, GroupType, Reply, Request};
 use futures::future::join_all;
 use host::HashMap;
@@ -11,6 +13,7 @@ use super::SERIES_MAX;
 use super::family::{Family, Labels, Value};
 use super::remote_ends::RemoteEnds;
 use crate::Broker;
+use crate::groups::share_progress;
 use crate::replica_log::ReplicaLog;
 
 /// The limit for records that a scrape looks up on disk. Further groups get no lag in seconds.
@@ -51,6 +54,19 @@ pub(crate) async fn groups_of(broker: &Broker) -> Vec<GroupOffsets> {
                 state: group.group_state,
                 committed,
             });
+        }
+    }
+    groups
+}
+
+/// Like [`groups_of`]. The positions of share groups take the place of committed offsets, so that the same metrics show their lag.
+pub(super) async fn with_share_positions(broker: &Arc<Broker>) -> Vec<GroupOffsets> {
+    let mut groups = groups_of(broker).await;
+    let mut shares: Vec<_> = groups.iter_mut().filter(|group| group.group_type == GroupType::Share.name()).collect();
+    let progress = share_progress::read(broker, shares.iter().map(|group| group.id.as_str().into()).collect()).await;
+    for (group, topics) in shares.iter_mut().zip(progress) {
+        for (topic, offsets) in topics {
+            group.committed.extend(offsets.iter().filter_map(|it| Some((topic.clone(), it.partition, it.position()?))));
         }
     }
     groups

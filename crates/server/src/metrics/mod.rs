@@ -31,8 +31,11 @@ pub(crate) async fn scrape(status: &Arc<BrokerStatus>) -> Result<String, fmt::Er
     let mut next_records = status.next_records.lock().await;
     let mut families = cluster::of_process(status);
     if let Stage::Serving(serving) = status.stage() {
-        let (groups, transactions) =
-            futures::future::join(groups_of(&serving.broker), transactions::of_coordinators(&serving.broker)).await;
+        let (groups, transactions) = futures::future::join(
+            groups::with_share_positions(&serving.broker),
+            transactions::of_coordinators(&serving.broker),
+        )
+        .await;
         families.extend(transactions);
         let ends = RemoteEnds::ask(&serving.broker, &groups).await;
         let known = std::mem::take(&mut *next_records);

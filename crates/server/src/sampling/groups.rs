@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use coordinator::{GroupCoordinatorState, GroupSummary, LiveGroups, MemberSummary, Offsets};
-use sample::{Commit, GroupReading, Member, MemberReading};
+use sample::{Commit, GroupReading, GroupType, Member, MemberReading};
 use tokio::task::yield_now;
 
 use crate::Broker;
+use crate::groups::share_progress;
 
 /// A slice ends after this many groups, offsets and members, because the coordinator's requests wait meanwhile.
 const SLICE_ENTRIES: usize = 1_000;
@@ -14,7 +15,7 @@ const SLICE_ENTRIES: usize = 1_000;
 const ID_BYTES_MAX: usize = 512;
 
 /// Returns the groups, and whether some are missing because a coordinator loads its log.
-pub(super) async fn read(broker: &Broker) -> (Vec<GroupReading>, bool) {
+pub(super) async fn read(broker: &Arc<Broker>) -> (Vec<GroupReading>, bool) {
     let (mut groups, mut is_loading) = (Vec::<GroupReading>::new(), false);
     for partition in broker.groups.partitions_led() {
         let mut after: Option<Arc<str>> = None;
@@ -27,13 +28,17 @@ pub(super) async fn read(broker: &Broker) -> (Vec<GroupReading>, bool) {
             yield_now().await;
         }
     }
+    let mut shares: Vec<_> = groups.iter_mut().filter(|group| group.group_type == GroupType::Share).collect();
+    let progress = share_progress::read(broker, shares.iter().map(|group| group.id.clone()).collect()).await;
+    shares.iter_mut().zip(progress).for_each(|(group, offsets)| group.share_offsets = offsets);
     (groups, is_loading)
 }
 
 /// Returns the size of a group, as a measure of the work for it.
 pub(super) fn entries(group: &GroupReading) -> usize {
     let members: usize = group.members.iter().map(|member| member.assignment.len().max(1)).sum();
-    1 + members + group.commits.iter().map(|(_, commits)| commits.len()).sum::<usize>()
+    let shared: usize = group.share_offsets.iter().map(|(_, offsets)| offsets.len()).sum();
+    1 + members + shared + group.commits.iter().map(|(_, commits)| commits.len()).sum::<usize>()
 }
 
 fn slice(state: &GroupCoordinatorState, live: &LiveGroups, after: Option<&str>) -> Vec<GroupReading> {
@@ -60,11 +65,18 @@ fn of_group(summary: GroupSummary, offsets: Option<&Offsets>) -> GroupReading {
     }
     GroupReading {
         id: summary.id,
+        group_type: match summary.group_type {
+            coordinator::GroupType::Classic => GroupType::Classic,
+            coordinator::GroupType::Consumer => GroupType::Consumer,
+            coordinator::GroupType::Share => GroupType::Share,
+            coordinator::GroupType::Streams => GroupType::Streams,
+        },
         state: summary.state.into(),
         state_since_ms: summary.state_since_ms,
         protocol_type: summary.protocol_type.into(),
         members: summary.members.into_iter().map(of_member).collect(),
         commits,
+        share_offsets: Vec::new(),
     }
 }
 

@@ -28,7 +28,7 @@ impl Start {
     }
 }
 
-pub(super) async fn take(broker: &Broker) -> Reading {
+pub(super) async fn take(broker: &Arc<Broker>) -> Reading {
     // The groups come first, so that no committed offset is newer than its high watermark.
     let (groups, is_loading_groups) = groups::read(broker).await;
     let uptime = broker.host.clock.monotonic().saturating_sub(broker.start.monotonic);

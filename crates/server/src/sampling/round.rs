@@ -112,7 +112,7 @@ fn decode<T: Wire>(payload: &[u8]) -> Option<T> {
 }
 
 /// Answers [`Kind::Reading`].
-pub(crate) async fn answer_reading(broker: &Broker) -> Bytes {
+pub(crate) async fn answer_reading(broker: &Arc<Broker>) -> Bytes {
     let reading = reading::take(broker).await;
     let logs: usize = reading.topics.iter().map(|topic| topic.logs.len()).sum();
     by_size(logs + reading::group_entries(&reading), move || sample::encode(&reading).into())

@@ -1,6 +1,7 @@
 //! Lag, forecasts and diagnoses of groups.
 
 use super::*;
+use crate::{Group, GroupType, ShareOffset};
 
 fn group_after_minutes(partitions: &[(&str, i64, i64)], minutes: i64) -> (Progress, Option<Diagnosis>, Vec<Problem>) {
     let mut cluster = Cluster::new().with_topic("a", &vec![20; partitions.len()]).with_group("g", "a", partitions);
@@ -353,4 +354,45 @@ fn a_viewer_sees_only_the_lag_and_the_problems_of_visible_topics() {
     let without_group = all.visible_to(Permissions { topic: &|_| true, group: &|id| id == "h", cluster: false });
     assert_eq!((without_group.readers("secret").count(), without_group.totals.connections), (0, None));
     assert!(Arc::ptr_eq(&all, &all.visible_to(Permissions { topic: &|_| true, group: &|_| true, cluster: true })));
+}
+
+/// Returns a cluster with a share group of two members, which both read the only partition.
+fn share_group(start_offset: impl Fn(i64) -> Option<i64>, complete_count: i32) -> Cluster {
+    let mut cluster = Cluster::new().with_topic("a", &[20]).with_group("g", "a", &[("app-1", 0, 0)]);
+    let group = &mut cluster.groups[0];
+    let offset = ShareOffset { partition: 0, start_offset: start_offset(group.commits[0].1[0].offset), complete_count };
+    (group.group_type, group.share_offsets) = (GroupType::Share, vec![("a".to_owned(), vec![offset])]);
+    group.commits.clear();
+    group.members.push(group.members[0].clone());
+    cluster
+}
+
+#[test]
+fn the_complete_messages_after_the_start_offset_of_a_share_group_are_no_lag() {
+    let figures = |complete_count| {
+        let progress = progress(&share_group(|end| Some(end - 100), complete_count).sample());
+        (progress.lag, progress.messages_behind)
+    };
+    assert_eq!(figures(0), (Lag::Exact { ms: 5_000 }, Some(100)));
+    assert_eq!(figures(60), (Lag::About { ms: 2_000 }, Some(40)));
+    assert_eq!(figures(100), (Lag::Exact { ms: 0 }, Some(0)));
+}
+
+#[test]
+fn the_lag_of_a_share_group_is_unknown_without_its_share_coordinator() {
+    let progress = progress(&share_group(|_| None, 0).sample());
+    assert_eq!(
+        (progress.lag, progress.messages_behind),
+        (Lag::Unknown { reason: Reason::ShareCoordinatorUnavailable }, None)
+    );
+}
+
+#[test]
+fn each_member_of_a_share_group_has_the_shared_partition_and_none_is_blamed() {
+    let sample = share_group(|end| Some(end - 20 * 3_600), 0).sample();
+    let group = &sample.groups[0];
+    assert_eq!([0, 1].map(|member| group.assignment(member).count()), [1, 1]);
+    let mut stalled = Group::clone(group);
+    stalled.topics[0].partitions[0].consumed_per_second = Some(0.0);
+    assert!(!matches!(sample.diagnosis(&stalled), Some(Diagnosis::StalledMember { .. })));
 }
