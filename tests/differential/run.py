@@ -33,6 +33,7 @@ PROPERTIES = {
     "group.consumer.assignment.interval.ms": "0",
     "group.streams.assignment.interval.ms": "0",
     "group.streams.initial.rebalance.delay.ms": "0",
+    "group.share.assignment.interval.ms": "0",
     "log.retention.ms": "-1",
     "num.partitions": "2",
 }

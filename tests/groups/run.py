@@ -16,6 +16,7 @@ converting
 share_tools
 dead_letters
 share_faults
+share_members
 """.split()
 
 

@@ -148,6 +148,16 @@ def offsets_but_no_commits_of_members(broker, trail, admin):
     trail.expect(named("group", "nobody"), {"action": "delete_group"}, "failed", error="GROUP_ID_NOT_FOUND")
 
 
+def offsets_of_share_groups(broker, trail, admin):
+    """`billing` is a classic group, so both requests fail without creating the topic of the share coordinators."""
+    request = {"group_id": "billing", "topics": [{"topic_name": "orders", "partitions": [{"start_offset": 5}]}]}
+    offset = {"type": "offset", "group": "billing", "topic": "orders", "partition": 0}
+    admin.ask("AlterShareGroupOffsets", 0, request)
+    trail.expect(offset, {"action": "set_offset", "offset": 5}, "failed", error="GROUP_ID_NOT_FOUND")
+    admin.ask("DeleteShareGroupOffsets", 0, request)
+    trail.expect({**offset, "partition": -1}, {"action": "delete_offset"}, "failed", error="GROUP_ID_NOT_FOUND")
+
+
 def replicas_features_and_nodes(broker, trail, admin):
     targets = [{"partition_index": 0, "replicas": [1]}, {"partition_index": 1, "replicas": None}]
     admin.ask("AlterPartitionReassignments", 0, {"topics": [{"name": "orders", "partitions": targets}], **WAIT})
@@ -225,7 +235,7 @@ def broken_connection_hides_no_change(cluster, trails):
 
 
 CHECKS = [topics_and_records, settings_without_secrets, acls_credentials_tokens_and_quotas, offsets_but_no_commits_of_members,
-          replicas_features_and_nodes, denied_attempts, flood_of_denials_hides_no_change, rotation_and_shutdown]
+          offsets_of_share_groups, replicas_features_and_nodes, denied_attempts, flood_of_denials_hides_no_change, rotation_and_shutdown]
 
 
 def run(suite):

@@ -9,7 +9,7 @@ import uuid
 from collections import namedtuple
 
 from batch import batch, record
-from broker import REPOSITORY, check, default_kind
+from broker import REPOSITORY, check, default_kind, wait_until
 from guarded import ALL_ACLS, ALLOW, DENY, PREFIXED, Client, acl, errors_in
 from schema import apis
 from streams_messages import joining, missing_topics_detail, subtopology
@@ -27,6 +27,7 @@ OPERATIONS_OF = {
 IMPLIED_BY = {"DESCRIBE": {"READ", "WRITE", "DELETE", "ALTER"}, "DESCRIBE_CONFIGS": {"ALTER_CONFIGS"}}
 PREFIX = "acl-"
 TOPIC, GROUP, UNKNOWN_GROUP, OPEN_TRANSACTION, TRANSACTION = (PREFIX + name for name in ("topic", "group", "nobody", "open", "idle"))
+SHARE_GROUP = PREFIX + "workers"
 PROPERTIES = {"unstable.api.versions.enable": "true", "transaction.two.phase.commit.enable": "true", "delegation.token.secret.key": "key"}
 BROKER, CONTROLLER = "broker", "controller"
 BOTH = (BROKER, CONTROLLER)
@@ -140,6 +141,30 @@ def group_probes(topic_id):
         Probe("ListGroups", "GROUP", (5,), {}, lambda response: GROUP in [group["group_id"] for group in response["groups"]]),
         Probe("DeleteGroups", "GROUP", (2,), {"groups_names": [UNKNOWN_GROUP]}),
         Probe("OffsetDelete", "GROUP TOPIC", (0,), {"group_id": GROUP, "topics": [{"name": PREFIX + "missing", "partitions": [{}]}]}),
+    ]
+
+
+def share_group(admin):
+    """Keeps a member with a partition of the topic in a share group, and returns a request that describes the group and its offsets."""
+    fields = {"group_id": SHARE_GROUP, "member_id": "m", "subscribed_topic_names": [TOPIC]}
+    wait_until(lambda: admin.succeed("ShareGroupHeartbeat", 1, fields)["assignment"]["topic_partitions"], 30, "the member has a partition")
+    return {"group_ids": [SHARE_GROUP], "groups": [{"group_id": SHARE_GROUP, "topics": None}]}
+
+
+def share_member_probes():
+    """The requests that change offsets name a missing topic in an empty group."""
+    def emptied(admin):
+        member = {"group_id": PREFIX + "idle-workers", "member_id": "m"}
+        admin.succeed("ShareGroupHeartbeat", 1, {**member, "subscribed_topic_names": [PREFIX + "missing"]})
+        admin.succeed("ShareGroupHeartbeat", 1, {**member, "member_epoch": -1})
+        return {**member, "topics": [{"topic_name": PREFIX + "missing", "partitions": [{}]}]}
+    offsets = {"groups": [{"group_id": SHARE_GROUP, "topics": [{"topic_name": TOPIC, "partitions": [0]}]}]}
+    return [
+        Probe("ShareGroupHeartbeat", "GROUP TOPIC", (1,), {"group_id": UNKNOWN_GROUP, "member_id": "m", "member_epoch": 1, "subscribed_topic_names": [TOPIC]}),
+        Probe("ShareGroupDescribe", "GROUP TOPIC", (1,), share_group),
+        Probe("DescribeShareGroupOffsets", "GROUP TOPIC", (1,), offsets),
+        Probe("DescribeShareGroupOffsets", "GROUP TOPIC", (1,), share_group, lambda response: bool(response["groups"][0]["topics"])),
+        *[Probe(f"{verb}ShareGroupOffsets", "GROUP TOPIC", (0,), emptied) for verb in ("Alter", "Delete")],
     ]
 
 
@@ -259,7 +284,7 @@ class Table:
             "v3_and_below_producer_id": producer["producer_id"], "v3_and_below_producer_epoch": producer["producer_epoch"]})
         admin.succeed("CreateDelegationToken", 2, {})
         self.probes = [*records_probes(topic_id), *topic_probes(topic_id), *group_probes(topic_id), *transaction_probes(topic_id),
-                       *config_probes(), *token_probes(), *cluster_probes()]
+                       *share_member_probes(), *config_probes(), *token_probes(), *cluster_probes()]
         sets = dict.fromkeys(grants for probe in self.probes for grants in grant_sets(lines_of(probe)))
         self.addresses = {grants: f"127.1.{number // 200}.{number % 200 + 1}" for number, grants in enumerate(sets)}
         admin.set_acls(*[acl_of(address, *grant) for grants, address in self.addresses.items() for grant in grants])

@@ -115,7 +115,7 @@ impl ShareGroup {
         let mut group = ShareGroup {
             saved: saved.clone(),
             topics: subscribers(saved),
-            attempts: Attempts::inherited(context),
+            attempts: Attempts::inherited(saved.state_partitions(), context),
             ..ShareGroup::new(id, context)
         };
         // A crash can cut a decision that needs several batches.

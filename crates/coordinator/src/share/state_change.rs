@@ -59,11 +59,7 @@ impl TopicChange {
 
 /// The changes that may still reach the share coordinators. A late change would destroy the progress of members, so their topics wait.
 #[derive(Debug, Default)]
-pub(super) struct Attempts {
-    running: BTreeMap<Token, Attempt>,
-    /// Until this uptime, the previous coordinator may still delete topics.
-    inherited_until_ms: Option<i64>,
-}
+pub(super) struct Attempts(BTreeMap<Option<Token>, Attempt>);
 
 #[derive(Debug)]
 struct Attempt {
@@ -73,33 +69,35 @@ struct Attempt {
 }
 
 impl Attempts {
-    pub fn inherited(context: &Context) -> Attempts {
-        Attempts { running: BTreeMap::new(), inherited_until_ms: Some(retry_at_ms(context)) }
+    /// The previous coordinator may still delete topics. That attempt has no token.
+    pub fn inherited(state: &StatePartitions, context: &Context) -> Attempts {
+        let topics = state.deleting.keys().copied().collect();
+        let attempt = Attempt { action: StateAction::Delete, topics, until_ms: retry_at_ms(context) };
+        Attempts((!state.deleting.is_empty()).then_some((None, attempt)).into_iter().collect())
     }
 
     fn start(&mut self, change: &StateChange, context: &Context) {
-        self.running.retain(|_, attempt| attempt.until_ms > context.now.uptime_ms);
         let topics = change.topics.keys().copied().collect();
-        self.running.insert(change.token, Attempt { action: change.action, topics, until_ms: retry_at_ms(context) });
+        self.0.insert(Some(change.token), Attempt { action: change.action, topics, until_ms: retry_at_ms(context) });
+        self.0.retain(|_, attempt| attempt.until_ms > context.now.uptime_ms && !attempt.topics.is_empty());
     }
 
     /// Returns the actions that may still change a topic.
-    fn actions(&self, topic_id: Uuid, state: &StatePartitions, now_ms: i64) -> impl Iterator<Item = StateAction> {
-        let is_inherited = state.deleting.contains_key(&topic_id) && self.inherited_until_ms > Some(now_ms);
-        let running = self.running.values();
-        let running = running.filter(move |attempt| attempt.until_ms > now_ms && attempt.topics.contains(&topic_id));
-        running.map(|attempt| attempt.action).chain(is_inherited.then_some(StateAction::Delete))
+    fn actions(&self, topic_id: Uuid, now_ms: i64) -> impl Iterator<Item = StateAction> {
+        let running =
+            self.0.values().filter(move |attempt| attempt.until_ms > now_ms && attempt.topics.contains(&topic_id));
+        running.map(|attempt| attempt.action)
     }
 
     /// Ends an attempt. Its failed topics wait a little longer. Returns `false` if this coordinator does not know the attempt.
     fn end(&mut self, change: &StateChange, failed: &Partitions, context: &Context) -> bool {
-        let Some(attempt) = self.running.get_mut(&change.token).filter(|attempt| attempt.action == change.action)
+        let Some(attempt) = self.0.get_mut(&Some(change.token)).filter(|attempt| attempt.action == change.action)
         else {
             return false;
         };
         attempt.topics = failed.iter().map(|(topic_id, _)| *topic_id).collect();
         attempt.until_ms = attempt.until_ms.min(context.now.uptime_ms + FAILURE_PAUSE_MS);
-        self.running.retain(|_, attempt| !attempt.topics.is_empty());
+        self.0.retain(|_, attempt| !attempt.topics.is_empty());
         true
     }
 }
@@ -133,7 +131,7 @@ impl ShareGroup {
             self.initialized_version = Some(context.catalog.version);
             return;
         }
-        let idle = incomplete.filter(|topic| self.attempts.actions(topic.id, state, now_ms).next().is_none());
+        let idle = incomplete.filter(|topic| self.attempts.actions(topic.id, now_ms).next().is_none());
         let topics: BTreeMap<_, _> = idle.map(|topic| (topic.id, missing_partitions(topic, state))).collect();
         if topics.is_empty() {
             return;
@@ -193,8 +191,7 @@ impl ShareGroup {
     }
 
     pub(super) fn is_deleting(&self, topic_id: Uuid, context: &Context) -> bool {
-        let mut actions = self.attempts.actions(topic_id, self.saved.state_partitions(), context.now.uptime_ms);
-        actions.any(|action| action == StateAction::Delete)
+        self.attempts.actions(topic_id, context.now.uptime_ms).any(|action| action == StateAction::Delete)
     }
 
     /// Stores the outcome of a change. After an outdated outcome, the sender must repeat its request.

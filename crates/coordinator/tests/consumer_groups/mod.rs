@@ -1,6 +1,6 @@
 //! Consumer groups (KIP-848): scenarios, and random schedules with members of both protocols.
 
 mod client;
-mod requests;
+pub mod requests;
 mod scenarios;
 mod schedules;

@@ -1,5 +1,5 @@
 //! Streams groups (KIP-1071): scenarios, and random schedules.
 
-mod requests;
+pub mod requests;
 mod scenarios;
 mod schedules;

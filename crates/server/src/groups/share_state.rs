@@ -53,6 +53,8 @@ pub(crate) fn start(
 }
 
 async fn execute(broker: Arc<Broker>, change: StateChange) -> Result<Failures, Rejection> {
+    // The group coordinator learns of new partitions before the rest of the broker.
+    broker.await_published(broker.quorum.image().offset).await.map_err(|_| ErrorCode::CoordinatorNotAvailable)?;
     let operations = change.topics.iter().flat_map(|(topic_id, topic)| {
         let offsets = topic.start_offsets.iter();
         offsets.map(|(number, start_offset)| change_partition(&broker, &change, (*topic_id, *number), *start_offset))
