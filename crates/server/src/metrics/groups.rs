@@ -28,6 +28,7 @@ const STATES: [(&str, &str); 5] = [
 ];
 
 const CONSUMER_STATES: [&str; 5] = ["Empty", "Assigning", "Reconciling", "Stable", "Dead"];
+const SHARE_STATES: [&str; 3] = ["Empty", "Stable", "Dead"];
 
 /// A group with its committed offsets.
 pub(crate) struct GroupOffsets {
@@ -142,7 +143,7 @@ pub(super) fn of_groups(
         let count = groups.iter().filter(|group| group.state == state).count();
         families.push(Family::gauge(name, "Groups in this state").with(Vec::new(), Value::whole(count)));
     }
-    families.extend([of_types(groups), of_consumer_states(groups), of_rebalances(broker)]);
+    families.extend([of_types(groups), of_consumer_states(groups), of_share_states(groups), of_rebalances(broker)]);
     families.extend(lags(broker, groups, ends, next_records, now_ms));
     families
 }
@@ -158,9 +159,19 @@ fn of_types(groups: &[GroupOffsets]) -> Family {
 
 fn of_consumer_states(groups: &[GroupOffsets]) -> Family {
     let name = "kafka_server_group_coordinator_metrics_consumer_group_count";
-    let mut family = Family::gauge(name, "Groups with the consumer protocol in this state");
-    for state in CONSUMER_STATES {
-        let is_counted = |group: &&GroupOffsets| group.group_type == GroupType::Consumer.name() && group.state == state;
+    let family = Family::gauge(name, "Groups with the consumer protocol in this state");
+    count_states(family, groups, GroupType::Consumer, &CONSUMER_STATES)
+}
+
+fn of_share_states(groups: &[GroupOffsets]) -> Family {
+    let family =
+        Family::gauge("kafka_server_group_coordinator_metrics_share_group_count", "Share groups in this state");
+    count_states(family, groups, GroupType::Share, &SHARE_STATES)
+}
+
+fn count_states(mut family: Family, groups: &[GroupOffsets], group_type: GroupType, states: &[&str]) -> Family {
+    for state in states {
+        let is_counted = |group: &&GroupOffsets| group.group_type == group_type.name() && group.state == *state;
         family.add(vec![("state", state.to_lowercase())], Value::whole(groups.iter().filter(is_counted).count()));
     }
     family
