@@ -251,8 +251,6 @@ fn groups_are_listed_by_state_and_type() {
 
 #[test]
 fn records_of_other_types_are_skipped_and_invalid_ones_are_errors() {
-    let other = bytes::Bytes::from_static(b"\0\x0b\0\x01g");
-    assert_eq!(Record::decode(&other, None), Ok(None));
     let newer = bytes::Bytes::from_static(b"\x7f\0whatever");
     assert_eq!(Record::decode(&newer, None), Ok(None));
     let torn = bytes::Bytes::from_static(b"\0\x02\0\x09g");

@@ -94,14 +94,14 @@ impl ShareGroup {
         self.follow_topics(context);
         self.initialize_partitions(token, group_epoch, context);
         self.update_target(context);
-        let has_new_partitions = self.reconcile(&id, self.saved.group_epoch() != group_epoch, context);
+        let is_full = request.subscribed_topic_names.is_some();
+        let has_new_partitions = self.reconcile(&id, is_full, context);
         self.renew_session(&id, context);
         if request.member_epoch == JOIN_EPOCH {
             self.sessions.note_arrival(&id, caller, context);
         }
 
         let assignment = self.saved.assignment(&id);
-        let is_full = request.subscribed_topic_names.is_some();
         Ok(ShareGroupHeartbeatResponse {
             member_id: Some(id.to_string()),
             member_epoch: assignment.epoch,
@@ -180,9 +180,11 @@ impl ShareGroup {
     }
 
     /// Gives a member the subscribed partitions of its target. Returns whether its partitions have changed.
-    fn reconcile(&mut self, id: &Arc<str>, has_new_topics: bool, context: &mut Context) -> bool {
+    ///
+    /// Only a request with the subscription can change them within an epoch. Otherwise the loss of the response would go unnoticed.
+    fn reconcile(&mut self, id: &Arc<str>, is_full: bool, context: &mut Context) -> bool {
         let (current, epoch) = (self.saved.assignment(id), self.saved.assignment_epoch());
-        let Some(member) = self.saved.members.get(id).filter(|_| has_new_topics || current.epoch != epoch) else {
+        let Some(member) = self.saved.members.get(id).filter(|_| is_full || current.epoch != epoch) else {
             return false;
         };
         let is_subscribed = |(topic_id, _): &&Partition| {

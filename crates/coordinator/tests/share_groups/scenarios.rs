@@ -160,8 +160,10 @@ fn a_topic_that_is_created_again_is_a_new_topic() {
     group.call(Request::TopicsDeleted { topics: vec!["t".to_owned()] });
     assert_eq!(group.initialized(GROUP), Partitions::new());
     group.grow("t", 1);
-    assert_eq!(assigned(&stay(&mut group, "a", 3)), Some(Partitions::new()));
+    let early = stay(&mut group, "a", 3);
+    assert_eq!((early.member_epoch, assigned(&early)), (3, None), "new partitions need a new epoch");
     assert_eq!(start_offsets(&only_change(&mut group)), [(0, -1)]);
+    assert_eq!(assigned(&stay(&mut group, "a", 3)), Some(Partitions::new()));
 }
 
 #[test]

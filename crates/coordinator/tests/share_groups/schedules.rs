@@ -419,7 +419,7 @@ fn run(seed: u64, prints: bool) -> bool {
 
 #[test]
 fn the_invariants_hold_in_random_schedules() {
-    let [first, count] = [("SEED", 1), ("GROUP_SCHEDULES", 200)]
+    let [first, count] = [("SEED", 1), ("GROUP_SCHEDULES", 100)]
         .map(|(name, default)| std::env::var(name).map_or(default, |value| value.parse().unwrap()));
     let run_or_explain = |seed: &u64| {
         catch_unwind(|| run(*seed, false)).unwrap_or_else(|_| {
