@@ -17,6 +17,7 @@ share_tools
 dead_letters
 share_faults
 share_members
+share_delivery
 """.split()
 
 
