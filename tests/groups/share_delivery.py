@@ -79,7 +79,7 @@ class Member:
 
     def __init__(self, queue, name):
         self.queue, self.name, self.epoch = queue, name, 0
-        self.connection = Connection(queue.broker.port, seconds=30)
+        self.connection = Connection(queue.broker.port, seconds=25)
 
     def send(self, acknowledged=(), records=100, wait_ms=20_000):
         """`acknowledged` contains (first offset, last offset, type) for partition 0."""
@@ -138,6 +138,18 @@ def locks_wake_a_fetch(broker):
     second.send()
     first.fetch((0, 99, ACCEPT), records=0)
     same(second.receive()[0]["acquired_records"], [{"first_offset": 100, "last_offset": 119, "delivery_count": 1}])
+
+
+def changes_wake_a_fetch(broker):
+    """The connection times out before the fetch does."""
+    queue = Queue(broker, "wakeups").initialize()
+    queue.produce([b"x"])
+    first, second = Member(queue, "first"), Member(queue, "second")
+    first.fetch()
+    for change, offset, count in ((first.connection.close, 0, 2), (lambda: queue.produce([b"x"]), 1, 1)):
+        second.send(wait_ms=600_000)
+        change()
+        same(second.receive()[0]["acquired_records"], [{"first_offset": offset, "last_offset": offset, "delivery_count": count}])
 
 
 def no_partition_starves(broker):
@@ -228,6 +240,7 @@ def run(suite):
         suite.step("an acknowledgement wakes a fetch that waits for locks", locks_wake_a_fetch, broker)
         suite.step("small fetches take turns with the partitions", no_partition_starves, broker)
         if is_yeoul:
+            suite.step("a closed connection and a new record wake a fetch", changes_wake_a_fetch, broker)
             suite.step("the deletion of a topic ends a waiting fetch", deletion_ends_a_fetch, broker)
             suite.step("a new member sees a reset although an old session exists", reset_with_a_lingering_session, broker)
             suite.step("a throttled response keeps its records", quota_keeps_the_records, broker)

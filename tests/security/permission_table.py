@@ -168,6 +168,16 @@ def share_member_probes():
     ]
 
 
+def share_delivery_probes(topic_id):
+    member = {"group_id": PREFIX + "delivery", "member_id": "m"}
+    fetch = {**member, "topics": [{"topic_id": topic_id, "partitions": [{}]}]}
+
+    def acknowledgement(admin):
+        admin.succeed("ShareFetch", 2, member)
+        return {**fetch, "share_session_epoch": 1}
+    return [Probe("ShareFetch", "GROUP TOPIC", (2,), fetch), Probe("ShareAcknowledge", "GROUP TOPIC", (2,), acknowledgement)]
+
+
 def transaction_probes(topic_id):
     producer = {"transactional_id": TRANSACTION, "producer_id": 999, "group_id": GROUP}
     init = {"transactional_id": PREFIX + "init", "transaction_timeout_ms": 60_000}
@@ -284,7 +294,7 @@ class Table:
             "v3_and_below_producer_id": producer["producer_id"], "v3_and_below_producer_epoch": producer["producer_epoch"]})
         admin.succeed("CreateDelegationToken", 2, {})
         self.probes = [*records_probes(topic_id), *topic_probes(topic_id), *group_probes(topic_id), *transaction_probes(topic_id),
-                       *share_member_probes(), *config_probes(), *token_probes(), *cluster_probes()]
+                       *share_member_probes(), *share_delivery_probes(topic_id), *config_probes(), *token_probes(), *cluster_probes()]
         sets = dict.fromkeys(grants for probe in self.probes for grants in grant_sets(lines_of(probe)))
         self.addresses = {grants: f"127.1.{number // 200}.{number % 200 + 1}" for number, grants in enumerate(sets)}
         admin.set_acls(*[acl_of(address, *grant) for grants, address in self.addresses.items() for grant in grants])

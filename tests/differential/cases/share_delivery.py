@@ -4,7 +4,7 @@ from cases import transactions
 from cases.deletion import delete
 from cases.logs import produce
 from cases.settings import alter
-from script import NOBODYS_ID, ONCE, Answer, Ask, Batch, Case, Hangup, Topic
+from script import NOBODYS_ID, ONCE, Ask, Batch, Case, Hangup, Topic
 
 FETCH, ACKNOWLEDGE = "ShareFetch", "ShareAcknowledge"
 BOTH = (FETCH, ACKNOWLEDGE)
@@ -25,10 +25,10 @@ def session(member, epoch, ranges, partitions, topic):
             "topics": topics({0: ranges} if partitions is None else partitions, topic)}
 
 
-def fetch(member, epoch, *ranges, records=100, partitions=None, topic="$t@.id", later=False, **more):
+def fetch(member, epoch, *ranges, records=100, partitions=None, topic="$t@.id", **more):
     """Each member has its own connection. The fetch waits long, so it must find records unless `max_wait_ms` is set."""
     limits = {"max_wait_ms": 4_000, "min_bytes": 1, "max_bytes": 1_000_000, "max_records": records, "batch_size": 100}
-    return Ask(FETCH, session(member, epoch, ranges, partitions, topic) | limits | more, on=f"of {member}", later=later)
+    return Ask(FETCH, session(member, epoch, ranges, partitions, topic) | limits | more, on=f"of {member}")
 
 
 def nothing(*words, **more):
@@ -98,7 +98,7 @@ CASES = [
          acknowledge("b", 1, (0, 0, ACCEPT)), stored()),
     case("limits of a fetch", fetch("a", 0, max_bytes=1), nothing("a", 1, records=0), nothing("a", 2, max_bytes=0),
          fetch("a", 3, min_bytes=100_000, max_wait_ms=30, batch_size=3), nothing("b", 0)),
-    case("an exact number of records", fetch("a", 0, records=3, share_acquire_mode=1), fetch("b", 0, records=3, share_acquire_mode=1),
+    case("an exact number of records", fetch("a", 0, records=3, share_acquire_mode=1), fetch("b", 0, records=1, share_acquire_mode=1),
          acknowledge("a", 1, (0, 2, RELEASE)), fetch("a", 2, records=2, share_acquire_mode=1), nothing("c", 0, share_acquire_mode=7)),
     case("renewals", fetch("a", 0), fetch("a", 1, (0, 1, RENEW), is_renew_ack=True), fetch("a", 1, (0, 1, RENEW, ACCEPT), **RENEWAL),
          acknowledge("a", 2, (2, 11, RENEW), is_renew_ack=True), *setting("share.renew.acknowledge.enable", "false"),
@@ -107,7 +107,6 @@ CASES = [
     case("the end of a session", fetch("a", 0), acknowledge("a", -1, (0, 3, ACCEPT)), fetch("b", 0), nothing("b", -1, (4, 4, ACCEPT)),
          fetch("c", 0), nothing("d", 0), Hangup("of c"), fetch("d", 1)),
     case("a new session keeps the locks", fetch("a", 0), nothing("a", 0), acknowledge("a", 1, (0, 11, ACCEPT))),
-    case("a fetch waits for records", fetch("a", 0), fetch("a", 1, later=True), FOUR, Answer("of a")),
     case("deleted records", fetch("a", 0, records=4), delete((0, 6)), fetch("b", 0), acknowledge("a", 1, (0, 3, RELEASE))),
     case("a reset fences the leader", fetch("a", 0), initialize(8, state_epoch=2), acknowledge("a", 1, (0, 3, ACCEPT)), fetch("a", 2)),
     Case(BOTH, "the earliest offset", *TWELVE, *setting("share.auto.offset.reset", "earliest"), initialize(-1), fetch("a", 0), versions=ONCE),

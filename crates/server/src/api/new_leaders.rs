@@ -13,7 +13,7 @@ use crate::Broker;
 const PRODUCE_SINCE: i16 = 10;
 const FETCH_SINCE: i16 = 16;
 
-/// Another broker that leads a partition.
+/// The broker that leads a partition.
 struct Leader {
     id: i32,
     epoch: i32,
@@ -53,7 +53,7 @@ pub(super) fn add_to_share_fetch(broker: &Broker, call: &Call, response: &mut Sh
     for topic in &mut response.responses {
         for partition in topic.partitions.iter_mut().filter(|partition| has_moved(partition.error_code)) {
             partition.current_leader = LeaderIdAndEpoch { leader_id: -1, leader_epoch: -1 };
-            let found = find(broker, call, ("", topic.topic_id), partition.partition_index);
+            let found = find_any(broker, call, ("", topic.topic_id), partition.partition_index);
             let Some(Leader { id, epoch, host, port, rack }) = found else { continue };
             partition.current_leader = LeaderIdAndEpoch { leader_id: id, leader_epoch: epoch };
             if response.node_endpoints.iter().all(|known| known.node_id != id) {
@@ -68,7 +68,7 @@ pub(super) fn add_to_share_acknowledge(broker: &Broker, call: &Call, response: &
     for topic in &mut response.responses {
         for partition in topic.partitions.iter_mut().filter(|partition| has_moved(partition.error_code)) {
             partition.current_leader = LeaderIdAndEpoch { leader_id: -1, leader_epoch: -1 };
-            let found = find(broker, call, ("", topic.topic_id), partition.partition_index);
+            let found = find_any(broker, call, ("", topic.topic_id), partition.partition_index);
             let Some(Leader { id, epoch, host, port, rack }) = found else { continue };
             partition.current_leader = LeaderIdAndEpoch { leader_id: id, leader_epoch: epoch };
             if response.node_endpoints.iter().all(|known| known.node_id != id) {
@@ -83,11 +83,16 @@ fn has_moved(error_code: i16) -> bool {
 }
 
 fn find(broker: &Broker, call: &Call, topic: (&str, Uuid), number: i32) -> Option<Leader> {
+    find_any(broker, call, topic, number).filter(|leader| leader.id != broker.node_id)
+}
+
+/// Includes this broker. It stays the leader when the share coordinator fences its state, and the member must not look for another.
+fn find_any(broker: &Broker, call: &Call, topic: (&str, Uuid), number: i32) -> Option<Leader> {
     // The publisher ends a leadership before it publishes the image with the new leader.
     let committed = broker.quorum.image();
     let partition = topic_in(&committed.image, topic)?.partition(number)?;
     let (id, epoch) = (partition.leader, partition.leader_epoch);
-    let leader = committed.image.cluster.broker(id).filter(|leader| !leader.fenced && id != broker.node_id)?;
+    let leader = committed.image.cluster.broker(id).filter(|leader| !leader.fenced)?;
     let endpoint = broker.endpoint_of(leader, call.peer.listener)?;
     Some(Leader { id, epoch, host: endpoint.host.clone(), port: endpoint.port.into(), rack: leader.rack.clone() })
 }

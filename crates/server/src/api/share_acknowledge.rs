@@ -15,6 +15,7 @@ use super::lists::Listing;
 use super::{Call, Handle, new_leaders};
 use crate::Broker;
 use crate::access::Access;
+use crate::groups::check_share_groups;
 use crate::network::Started;
 use crate::partitions::Partition;
 use crate::share::deliveries::{self, Deliveries};
@@ -110,9 +111,7 @@ pub(super) fn by_topic<T>(partitions: impl IntoIterator<Item = (TopicPartition, 
 
 /// Checks that share groups are enabled, and that the ids of a request are valid.
 pub(super) fn member(broker: &Broker, group_id: Option<&str>, member_id: Option<&str>) -> Result<Member, ErrorCode> {
-    if !deliveries::is_enabled(broker) {
-        return Err(ErrorCode::UnsupportedVersion);
-    }
+    check_share_groups(broker).map_err(|_| ErrorCode::UnsupportedVersion)?;
     let member_id = member_id.filter(|id| (1..=MEMBER_ID_CHARS_MAX).contains(&id.encode_utf16().count()));
     let (group_id, member_id) = group_id.zip(member_id).ok_or(ErrorCode::InvalidRequest)?;
     Ok(Member { group_id: group_id.into(), member_id: member_id.into() })
@@ -148,7 +147,10 @@ pub(super) struct Acknowledger<'a> {
 impl Acknowledger<'_> {
     /// The writes of all partitions begin at once.
     pub(super) fn apply(&self, requested: Requested) -> Applied {
-        Applied(requested.into_iter().map(|(id, batches)| (id, self.apply_to(id, batches))).collect())
+        // Kafka reports only the errors of a request without batches.
+        let has_batches = requested.values().any(|batches| !batches.is_empty());
+        let results = requested.into_iter().map(|(id, batches)| (id, self.apply_to(id, batches)));
+        Applied(results.filter(|(_, result)| has_batches || result.is_err()).collect())
     }
 
     fn apply_to(&self, id: TopicPartition, batches: Vec<AcknowledgementBatch>) -> Result<Accepted, Failure> {

@@ -132,11 +132,6 @@ fn id_of(partition: &Partition) -> TopicPartition {
     (partition.topic_id, partition.log.id().partition)
 }
 
-/// Whether the cluster's `share.version` permits share groups.
-pub(crate) fn is_enabled(broker: &Broker) -> bool {
-    broker.published().image.features.level("share.version") >= 1
-}
-
 /// Returns the current settings of a group: its own, or else the broker's defaults.
 pub(crate) fn settings(broker: &Broker, group_id: &str) -> Settings {
     let defaults = &broker.config().share_groups;

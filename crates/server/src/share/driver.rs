@@ -13,10 +13,11 @@ use storage::OffsetSpec;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
-use super::deliveries::{is_enabled, settings};
+use super::deliveries::settings;
 use super::delivery::{Delivery, Failure, Waiter};
 use super::{dead_letters, persister};
 use crate::Broker;
+use crate::groups::check_share_groups;
 
 /// The pause after a failure that can repeat at once.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
@@ -50,7 +51,7 @@ impl Driver {
         loop {
             let offset = published.get().offset;
             let continues = match self.broker.partition_by_id(key.topic_id, key.partition) {
-                Ok(current) => self.delivery.follow(&current) && is_enabled(&self.broker),
+                Ok(current) => self.delivery.follow(&current) && check_share_groups(&self.broker).is_ok(),
                 Err(error) => return error,
             };
             if !continues || published.wait_for(|image| image.offset != offset).await.is_err() {
