@@ -87,27 +87,46 @@ struct Slot {
     processes: Vec<usize>,
 }
 
-fn slots(workloads: &[Workload], workers: &[Worker]) -> Vec<Slot> {
-    let mut claims: BTreeMap<(&str, i32), Vec<(Claim, usize)>> = BTreeMap::new();
-    for (member, worker) in workers.iter().enumerate() {
-        let assigned = roles(worker.assigned)
-            .map(|(task, role)| (task, if role == Role::Active { Claim::Active } else { Claim::Replica }));
-        let incoming = (worker.target.iter())
-            .map(|(task, role)| (task, if *role == Role::Active { Claim::Incoming } else { Claim::IncomingReplica }));
-        let stored = (worker.offsets.iter())
-            .map(|stored| ((stored.subtopology_id.as_str(), stored.partition), Claim::Offset(Reverse(stored.offset))));
-        let known =
-            assigned.chain(incoming).map(|((subtopology, partition), claim)| ((&**subtopology, *partition), claim));
-        known.chain(stored).for_each(|(task, claim)| claims.entry(task).or_default().push((claim, member)));
+impl Worker<'_> {
+    /// Returns subtopology ids and partitions. They can refer to tasks that do not exist.
+    fn claims(&self) -> impl Iterator<Item = (&str, i32, Claim)> {
+        let assigned = roles(self.assigned).map(|(task, role)| (task, role, [Claim::Active, Claim::Replica]));
+        let incoming = self.target.iter().map(|(task, role)| (task, *role, [Claim::Incoming, Claim::IncomingReplica]));
+        let known = assigned.chain(incoming).map(|((subtopology, partition), role, [active, replica])| {
+            (&**subtopology, *partition, if role == Role::Active { active } else { replica })
+        });
+        let stored = self.offsets.iter();
+        known.chain(
+            stored.map(|stored| {
+                (stored.subtopology_id.as_str(), stored.partition, Claim::Offset(Reverse(stored.offset)))
+            }),
+        )
     }
-    let tasks =
-        workloads.iter().flat_map(|workload| (0..workload.task_count).map(move |partition| (workload, partition)));
-    let slots = tasks.map(|(Workload { subtopology, is_stateful, .. }, partition)| {
-        let mut claims = claims.remove(&(&**subtopology, partition)).unwrap_or_default();
-        claims.sort_unstable();
-        Slot { task: (subtopology.clone(), partition), is_stateful: *is_stateful, claims, processes: Vec::new() }
-    });
-    slots.collect()
+}
+
+fn slots(workloads: &[Workload], workers: &[Worker]) -> Vec<Slot> {
+    let mut slots: BTreeMap<&str, Vec<Slot>> = BTreeMap::new();
+    for Workload { subtopology, task_count, is_stateful } in workloads {
+        let slot = |partition| Slot {
+            task: (subtopology.clone(), partition),
+            is_stateful: *is_stateful,
+            claims: Vec::new(),
+            processes: Vec::new(),
+        };
+        slots.insert(subtopology, (0..*task_count).map(slot).collect());
+    }
+    for (member, worker) in workers.iter().enumerate() {
+        for (subtopology, partition, claim) in worker.claims() {
+            if let Some(slot) =
+                slots.get_mut(subtopology).and_then(|slots| slots.get_mut(usize::try_from(partition).ok()?))
+            {
+                slot.claims.push((claim, member));
+            }
+        }
+    }
+    let mut slots: Vec<Slot> = slots.into_values().flatten().collect();
+    slots.iter_mut().for_each(|slot| slot.claims.sort_unstable());
+    slots
 }
 
 /// The number of tasks up to which a member keeps its tasks. The remainder of the division goes to the first members that need it.

@@ -78,6 +78,7 @@ impl StreamsGroup {
         Ok(StreamsGroupHeartbeatResponse {
             member_id: request.member_id,
             member_epoch: request.member_epoch,
+            status: Some(Vec::new()),
             ..Default::default()
         })
     }

@@ -15,7 +15,8 @@ const SUBTOPOLOGY_ID_BYTES_MAX: usize = 255;
 
 impl From<Rejection> for StreamsGroupHeartbeatResponse {
     fn from(Rejection { error, message }: Rejection) -> Self {
-        StreamsGroupHeartbeatResponse { error_code: error.code(), error_message: message, ..Default::default() }
+        let status = Some(Vec::new());
+        StreamsGroupHeartbeatResponse { error_code: error.code(), error_message: message, status, ..Default::default() }
     }
 }
 

@@ -143,7 +143,6 @@ with_error_code! {
     LeaveGroupRequest: (checks::leave_group::GROUP, group_id),
     ListConfigResourcesRequest: (checks::list_config_resources::CLUSTER),
     OffsetDeleteRequest: (checks::offset_delete::GROUP, group_id),
-    StreamsGroupHeartbeatRequest: (checks::streams_group_heartbeat::GROUP, group_id),
     StreamsGroupTopologyDescriptionUpdateRequest: (checks::streams_group_topology_description_update::GROUP, group_id),
     SyncGroupRequest: (checks::sync_group::GROUP, group_id),
     UpdateRaftVoterRequest: (checks::update_raft_voter::CLUSTER),

@@ -9,6 +9,7 @@ use coordinator::{MissingTopics, Rejection, Reply, Request, StreamsStatus, valid
 use protocol::ErrorCode;
 use protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 
+use super::guards::Guard;
 use super::{Call, Handle, automatic_topics};
 use crate::access::Access;
 use crate::coordinators::error_code_of;
@@ -17,6 +18,13 @@ use crate::{Broker, changes, groups, internal_topics};
 
 /// A status names this many topics whose creation has failed.
 const NAMED_FAILURES_MAX: usize = 3;
+
+impl Guard for StreamsGroupHeartbeatRequest {
+    fn denial(&self, access: &Access, _: &Call) -> Option<StreamsGroupHeartbeatResponse> {
+        let error = access.check(checks::streams_group_heartbeat::GROUP, &self.group_id).err()?;
+        Some(Rejection::from(error).into())
+    }
+}
 
 impl Handle for StreamsGroupHeartbeatRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
@@ -41,7 +49,7 @@ impl Handle for StreamsGroupHeartbeatRequest {
                     }
                     response
                 }
-                other => StreamsGroupHeartbeatResponse { error_code: error_code_of(&other), ..Default::default() },
+                other => Rejection::from(ErrorCode::from(error_code_of(&other))).into(),
             }
         })
     }
