@@ -8,10 +8,10 @@ import random
 import shutil
 import struct
 from collections import Counter
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 
-from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic
 
 from broker import NIGHTLY, check, wait_until
@@ -90,7 +90,12 @@ class WordCount:
         return f"{self.expected.total():,} words, {self.end_of(COUNTS) - self.expected.total():,} markers and aborted counts"
 
     def end_of(self, topic):
-        return sum(self.consumer.get_watermark_offsets(TopicPartition(topic, index), 30)[1] for index in range(PARTITIONS))
+        """A request of librdkafka waits for the old leader after a failover, so each attempt reads the metadata first."""
+        def ends():
+            with suppress(KafkaException):
+                self.consumer.list_topics(topic, 5)
+                return [self.consumer.get_watermark_offsets(TopicPartition(topic, index), 5)[1] for index in range(PARTITIONS)]
+        return sum(wait_until(ends, PATIENCE_SECONDS, f"the end offsets of {topic} are known"))
 
     def kill_while_counting(self, process):
         before = self.end_of(CHANGELOG)

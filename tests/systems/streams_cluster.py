@@ -85,13 +85,14 @@ def streams_cluster(suite, home, _):
     with Cluster(home, properties=PROPERTIES) as cluster:
         deployment = Deployment(home, cluster)
         try:
-            if not suite.step("streams group: counts words exactly once on three brokers", deployment.job.create):
-                return
-            suite.step("streams group: a second instance gets active tasks and standby tasks", deployment.add_an_instance)
-            suite.step("streams group: keeps its members after kill -9 of the coordinator", deployment.kill_the_coordinator)
-            suite.step("streams group: continues after a pause of the coordinator", deployment.pause_the_coordinator)
-            suite.step("streams group: the standby tasks take over after kill -9 of an instance", deployment.kill_an_instance)
-            suite.step("streams group: stops cleanly", deployment.job.stop)
+            # A failed step can leave a broker stopped, so the later steps would fail too.
+            all(suite.step(f"streams group: {title}", step) for title, step in (
+                ("counts words exactly once on three brokers", deployment.job.create),
+                ("a second instance gets active tasks and standby tasks", deployment.add_an_instance),
+                ("keeps its members after kill -9 of the coordinator", deployment.kill_the_coordinator),
+                ("continues after a pause of the coordinator", deployment.pause_the_coordinator),
+                ("the standby tasks take over after kill -9 of an instance", deployment.kill_an_instance),
+                ("stops cleanly", deployment.job.stop)))
         finally:
             deployment.job.application.kill()
             deployment.second.kill()
