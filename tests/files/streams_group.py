@@ -37,4 +37,6 @@ def served(broker):
         group, deleted = (connection.ask(DESCRIBE, 1, {"group_ids": [name]})["groups"][0] for name in (GROUP, DELETED))
         check(group["group_state"] == "Reconciling" and group["group_epoch"] == 3, f"the group is {group}")
         check(not deleted["group_state"], "a deleted streams group exists again")
+        # Apache Kafka describes the size of a changelog only after the partition's next record.
+        del group["topology"]["subtopologies"][0]["state_changelog_topics"][0]["partitions"]
         return in_order(group)
