@@ -28,6 +28,7 @@ const STATES: [(&str, &str); 5] = [
 ];
 
 const CONSUMER_STATES: [&str; 5] = ["Empty", "Assigning", "Reconciling", "Stable", "Dead"];
+const STREAMS_STATES: [&str; 6] = ["Empty", "NotReady", "Assigning", "Reconciling", "Stable", "Dead"];
 const SHARE_STATES: [&str; 3] = ["Empty", "Stable", "Dead"];
 
 /// A group with its committed offsets.
@@ -143,7 +144,8 @@ pub(super) fn of_groups(
         let count = groups.iter().filter(|group| group.state == state).count();
         families.push(Family::gauge(name, "Groups in this state").with(Vec::new(), Value::whole(count)));
     }
-    families.extend([of_types(groups), of_consumer_states(groups), of_share_states(groups), of_rebalances(broker)]);
+    families.extend([of_types(groups), of_consumer_states(groups), of_share_states(groups), of_streams_states(groups)]);
+    families.push(of_rebalances(broker));
     families.extend(lags(broker, groups, ends, next_records, now_ms));
     families
 }
@@ -167,6 +169,12 @@ fn of_share_states(groups: &[GroupOffsets]) -> Family {
     let family =
         Family::gauge("kafka_server_group_coordinator_metrics_share_group_count", "Share groups in this state");
     count_states(family, groups, GroupType::Share, &SHARE_STATES)
+}
+
+fn of_streams_states(groups: &[GroupOffsets]) -> Family {
+    let family =
+        Family::gauge("kafka_server_group_coordinator_metrics_streams_group_count", "Streams groups in this state");
+    count_states(family, groups, GroupType::Streams, &STREAMS_STATES)
 }
 
 fn count_states(mut family: Family, groups: &[GroupOffsets], group_type: GroupType, states: &[&str]) -> Family {
