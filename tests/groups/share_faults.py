@@ -78,17 +78,17 @@ class Jobs:
         self.cluster.start() if is_killed else victim.resume()
         self.cluster.wait_until_in_sync()
 
-    def start_offsets(self):
+    def lags(self):
         coordinator = self.cluster[self.cluster.partition("__consumer_offsets").leader]
         (group,) = coordinator.ask("DescribeShareGroupOffsets", 1, {"groups": [{"group_id": GROUP, "topics": None}]})["groups"]
-        return sum(row["start_offset"] for topic in group["topics"] for row in topic["partitions"])
+        return [row["lag"] for topic in group["topics"] for row in topic["partitions"]]
 
     def play(self):
         self.await_progress()
         for number in range(ROUNDS):
             self.play_round(VICTIMS[number % 3], number % 2 == 0)
         check(self.producer.flush(60) == 0, "the producer has unsent records")
-        self.cluster.until(lambda: self.start_offsets() == len(self.values), "the group has finished all records")
+        self.cluster.until(lambda: self.lags() == [0] * PARTITIONS, "the group has finished all records")
         lost = set(self.values) - self.worker.delivered
         check(not lost, f"never delivered: {sorted(lost)}")
         check(not self.worker.repeated, f"delivered after their confirmed acknowledgement: {self.worker.repeated}")
