@@ -29,15 +29,16 @@ def configure_group(node, group, settings):
 
 
 def letters_in(cluster, topic, index=0):
-    """(key, value, headers) of each record in a partition. Empty while the partition has no leader."""
-    found = (cluster.running_brokers()[0].partitions(topic) or {}).get((topic, index))
-    if not found or found.leader < 0:
-        return []
-    wanted = {"topic": topic, "partitions": [{"partition": index, "partition_max_bytes": 2**30}]}
-    response = cluster[found.leader].probe("Fetch", 12, {"topics": [wanted]})
-    data = response and response["responses"][0]["partitions"][0]["records"]
-    return [(letter.key, letter.value, [(name, value.decode()) for name, value in letter.headers])
-            for letters in MemoryRecords(data or b"") for letter in letters]
+    """(key, value, headers) of each record in a partition."""
+    leader, letters = cluster[cluster.partition(topic, index).leader], []
+    while True:
+        wanted = {"topic": topic, "partitions": [{"partition": index, "fetch_offset": len(letters), "partition_max_bytes": 2**20}]}
+        (row,) = leader.ask("Fetch", 12, {"topics": [wanted]})["responses"][0]["partitions"]
+        check(row["error_code"] == 0, f"the fetch of {topic} failed with {error_of(row)}")
+        letters += [(letter.key, letter.value, [(name, value.decode()) for name, value in letter.headers])
+                    for found in MemoryRecords(row["records"] or b"") for letter in found]
+        if len(letters) == row["high_watermark"]:
+            return letters
 
 
 class Source:
