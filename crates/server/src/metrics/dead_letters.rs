@@ -10,7 +10,7 @@ pub(super) fn of_groups(broker: &Broker) -> [Family; 4] {
     let counter = |name, help, count: fn(&LetterCounts) -> u64| {
         let mut family = Family::counter(name, help);
         for (group, counts) in groups.iter().take(SERIES_MAX) {
-            family.add(vec![("group", group.to_string())], Value::whole(count(counts)));
+            family.add(vec![("group", group.to_string())], Value::Counter(count(counts)));
         }
         family
     };
