@@ -7,6 +7,7 @@ and the topics after both calls must be equal too. Only the nightly run makes al
 import json
 
 import conventions
+import kafka_internal_topics
 from broker import NIGHTLY, Broker, check, wait_until
 from cases import Case
 from raw_groups import PARTITIONS, PROPERTIES, SECONDS_MAX, RawGroups
@@ -223,3 +224,16 @@ def run(commands_for, suite, home):
                 suite.step(f"json: {tool}", kinds.json_fields, tool)
         suite.step("streams-application-reset: a running application", kinds.running_application)
         suite.step("streams-application-reset: --force", kinds.forced_reset)
+        if NIGHTLY:
+            decoded(commands, suite)
+
+
+def decoded(commands, suite):
+    """Both tools decode the records of these groups alike, from the broker and from its files."""
+    for topic, formatter in kafka_internal_topics.FORMATTERS:
+        if topic != "__transaction_state":
+            suite.step(f"console-consumer: {topic} as {formatter}", kafka_internal_topics.read, commands, commands.broker, topic, formatter)
+    suite.step("the broker of share groups and streams groups stops", commands.broker.stop)
+    for topic in ("__consumer_offsets", "__share_group_state"):
+        words = ["--files", str(commands.broker.data / f"{topic}-0" / f"{0:020}.log"), kafka_internal_topics.DECODERS[topic]]
+        suite.step(f"dump-log: {topic} with share groups and streams groups", kafka_internal_topics.compare, commands, "dump-log", words)

@@ -12,7 +12,7 @@ from web import SECONDS_MAX, Browser, add_console, console_broker
 def lag_metrics(browser, group):
     """The values of kafka_consumergroup_lag for a group and the topic orders, sorted."""
     lines = browser.request("GET", "/metrics").expect(200).body.decode().splitlines()
-    return sorted(int(line.split()[-1]) for line in lines if line.startswith(f'kafka_consumergroup_lag{{consumergroup="{group}",topic="orders"'))
+    return sorted(float(line.split()[-1]) for line in lines if line.startswith(f'kafka_consumergroup_lag{{consumergroup="{group}",topic="orders"'))
 
 
 def share_group(setup, raw):

@@ -20,7 +20,7 @@ fn a_payload_must_be_complete_and_have_this_version() {
     assert_eq!(decode(&payload), Some(reading));
     assert!((0..payload.len()).all(|len| decode::<Reading>(&payload[..len]).is_none()));
     assert_eq!(decode::<Reading>(&[&payload[..], &[0]].concat()), None);
-    assert_eq!(decode::<Reading>(&[&[2], &payload[1..]].concat()), None);
+    assert_eq!(decode::<Reading>(&[&[payload[0] + 1], &payload[1..]].concat()), None);
 }
 
 #[test]
