@@ -29,11 +29,6 @@ def at_another_moment(kafka, yeoul):
     return isinstance(kafka, str) and isinstance(yeoul, str) and bounds.sub("", kafka) == bounds.sub("", yeoul)
 
 
-def not_served(kafka, yeoul):
-    """Returns whether Yeoul does not support the feature yet."""
-    return yeoul == "absent" and kafka["name"] in ("share.version", "streams.version")
-
-
 MEANT = [
     Allowed(ANY, ANY, r"(.*\.)?error_message", "Yeoul adds an error message where Apache Kafka returns only an error code", says_more),
     Allowed(ANY, ANY, r"(.*\.)?error_message", "The general message for an error code has other words", in_our_words),
@@ -103,7 +98,4 @@ MEANT = [
 ]
 
 # Differences that a missing feature causes. Remove an entry when Yeoul supports the feature.
-MISSING = [
-    Allowed("ApiVersions", ANY, r"(supported|finalized)_features\.\*",
-            "Yeoul does not list the features for share groups and streams groups, because it does not support them yet", not_served),
-]
+MISSING = []

@@ -68,8 +68,8 @@ def case(apis, title, *steps, versions=ONCE):
 
 # Member a has given partition 1 of both subtopologies to member b, in epoch 3.
 TWO = (join("a"), join("b"), heartbeat("a", 2), describe(), heartbeat("b", 3), heartbeat("a", 2, **owning(FIRST)), heartbeat("b", 3))
-# Apache Kafka describes the sizes of the internal topics only after the second heartbeat in a group.
-SECOND = heartbeat("a", 2)
+# Apache Kafka describes the sizes of the internal topics only after a second heartbeat and another record.
+SECOND = (heartbeat("a", 2), committed("a", 2, 0))
 ENDPOINT = {"user_endpoint": {"host": "h", "port": 1}}
 STATIC = {"instance_id": "i", "process_id": "p"}
 
@@ -111,16 +111,16 @@ CASES = [
          alone("existing", subtopology("0", ["wide"], changelogs=["counts"]))),
     case(HEARTBEAT, "other topologies", join("a", topology_epoch=1), join("b", topology_epoch=2), join("b", WORD_COUNT[0], topology_epoch=1),
          join("a", *WORD_COUNT[::-1], topology_epoch=1), join("a", WORD_COUNT[0]), describe()),
-    case(HEARTBEAT, "a static member", join("a", **STATIC), SECOND, join("b", **STATIC), heartbeat("b", 2, instance_id="i"),
+    case(HEARTBEAT, "a static member", join("a", **STATIC), *SECOND, join("b", **STATIC), heartbeat("b", 2, instance_id="i"),
          heartbeat("a", -2, instance_id="i"), describe(), join("b", **STATIC), describe(), members.leave(("", "i")),
          heartbeat("b", -1, instance_id="i"), describe()),
     case(HEARTBEAT, "endpoints", join("a", **ENDPOINT), heartbeat("a", 2), join("b", user_endpoint={"host": "h", "port": 2}),
          heartbeat("a", 2, endpoint_information_epoch=1), heartbeat("a", 2, endpoint_information_epoch=2), describe()),
-    case(HEARTBEAT, "task offsets", join("a"), heartbeat("a", 2, task_offsets=[offset("1", 1), offset("1", 0)]),
+    case(HEARTBEAT, "task offsets", join("a"), *SECOND, heartbeat("a", 2, task_offsets=[offset("1", 1), offset("1", 0)]),
          heartbeat("a", 2, task_end_offsets=[offset("9", 9)]), heartbeat("a", 2, task_offsets=[offset("1", 1), offset("1", 1, 2)]), describe()),
     case(HEARTBEAT, "a shutdown", *TWO, heartbeat("a", 3, shutdown_application=True), heartbeat("b", 3), heartbeat("a", -1), heartbeat("b", -1),
          join("a")),
-    case(DESCRIBE, "a topology description", join("a"), SECOND, describe("g@", "nothing", "", include_topology_description=True)),
+    case(DESCRIBE, "a topology description", join("a"), *SECOND, describe("g@", "nothing", "", include_topology_description=True)),
     case("StreamsGroupTopologyDescriptionUpdate", "no plugin", join("a"),
          Ask("StreamsGroupTopologyDescriptionUpdate", {"group_id": "g@", "member_id": "a", "topology_description": {}})),
     case("OffsetCommit", "a streams group", *TWO, committed("a", 3, 0, 1), committed("a", 2, 0), committed("a", 2, 0, 1), committed("a", 1, 0),
@@ -130,7 +130,7 @@ CASES = [
            for member, epoch, partition in (("a", 3, 1), ("a", 2, 0), ("a", 2, 1), ("a", 4, 0), ("x", 3, 0))), *transactions.ended(True),
          versions=range(4, 99)),
     case("OffsetFetch", "a streams group", join("a"), committed("a", 2, 0), fetched("a", 2), fetched("a", 1), fetched("x", 2), fetched(None, -1)),
-    case("DeleteGroups", "a streams group", join("a"), SECOND, committed("a", 2, 0), *(steps := (
+    case("DeleteGroups", "a streams group", join("a"), *SECOND, *(steps := (
          Ask("OffsetDelete", {"group_id": "g@", "topics": [on_topic(name, partitions=[{"partition_index": 0}]) for name in ("words", "counts")]}),
          Ask("DeleteGroups", {"groups_names": ["g@"]}), describe())), heartbeat("a", -1), *steps),
     case(HEARTBEAT, "only empty groups change their type", committed("", -1, 0), join("a"), members.join(), members.describe(),
