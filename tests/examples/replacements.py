@@ -61,7 +61,7 @@ trap "kill $!" EXIT
 """
 NUMBERS = "yeoul verifiable-producer --bootstrap-server 127.0.0.1:{port} --topic checked --max-messages 1000 >/dev/null"
 EARLIEST = """
-for group in gates perf-share-consumer workers; do
+for group in gates inspectors perf-share-consumer workers; do
   yeoul configs --bootstrap-server 127.0.0.1:{port} --alter --group $group --add-config share.auto.offset.reset=earliest
 done
 """

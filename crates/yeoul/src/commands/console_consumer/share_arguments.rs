@@ -13,7 +13,7 @@ use crate::failure::Failure;
 
 const EXAMPLES: &str = "\
   yeoul console-share-consumer --bootstrap-server 127.0.0.1:9092 --topic flights --group gates
-  yeoul console-share-consumer --bootstrap-server 127.0.0.1:9092 --topic flights --group gates --release \\
+  yeoul console-share-consumer --bootstrap-server 127.0.0.1:9092 --topic flights --group inspectors --release \\
       --formatter-property print.offset=true --formatter-property print.delivery=true";
 
 /// The default of the group ID and of the client ID.
