@@ -60,6 +60,7 @@ yeoul verifiable-producer --bootstrap-server 127.0.0.1:{port} --topic flights --
 trap "kill $!" EXIT
 """
 NUMBERS = "yeoul verifiable-producer --bootstrap-server 127.0.0.1:{port} --topic checked --max-messages 1000 >/dev/null"
+SHARE_VERSION = "yeoul features --bootstrap-server 127.0.0.1:{port} upgrade --feature share.version=1"
 EARLIEST = """
 for group in gates inspectors perf-share-consumer workers; do
   yeoul configs --bootstrap-server 127.0.0.1:{port} --alter --group $group --add-config share.auto.offset.reset=earliest
@@ -98,6 +99,7 @@ GIVEN = [
     (r"^yeoul transactions .*--topic orders", ORDERS, "the topic"),
     (r"^yeoul transactions .* describe ", TRANSACTIONAL_ID, "the transactional id"),
     (r"^yeoul verifiable-(share-)?consumer .*--max-messages", NUMBERS, "as many new records"),
+    (r"^yeoul (verifiable-share-consumer|share-consumer-perf-test)", SHARE_VERSION, "the feature that an earlier example disables"),
     (r"^yeoul (console-share-consumer|share-consumer-perf-test)", EARLIEST, "a group that reads the existing records"),
     (r"^yeoul dump-log", FILES, "the files of a stopped broker"),
     (r"^yeoul producer-perf-test .*acks=all", SERVER, "a broker"),
