@@ -65,7 +65,11 @@ impl Driver {
         let mut state_epoch = -1;
         loop {
             if self.delivery.is_loading() {
-                self.load(&mut state_epoch).await?;
+                tokio::select! {
+                    biased;
+                    () = self.retired() => return Ok(()),
+                    loaded = self.load(&mut state_epoch) => loaded?,
+                }
             }
             if let Some((write, waiters)) = self.begin_write() {
                 self.write(state_epoch, write, waiters).await?;
@@ -74,6 +78,13 @@ impl Driver {
             } else if !self.delivery.is_loading() {
                 self.await_work().await;
             }
+        }
+    }
+
+    /// Ends a load that nobody needs. Otherwise a client could accumulate loads with short sessions of many groups.
+    async fn retired(&self) {
+        while !self.broker.deliveries.retire(&self.delivery) {
+            self.delivery.work.notified().await;
         }
     }
 
