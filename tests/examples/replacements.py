@@ -7,8 +7,9 @@ REPLACEMENTS = [
     (r"^cargo install .*", "true", "the program is built already"),
     (r"^cargo run --release -p yeoul --", "yeoul", "the program is built already"),
     (r"^python3 -m venv \.venv$", "ln -s {venv} .venv", "the suites have an environment with the same packages"),
-    (r"\byeoul (topics|produce|consume|acls)\b(?!.*--bootstrap-server)", r"yeoul \1 --bootstrap-server 127.0.0.1:9092", "the next row"),
+    (r"\byeoul (topics|produce|consume|acls|sql)\b(?!.*--bootstrap-server)", r"yeoul \1 --bootstrap-server 127.0.0.1:9092", "the next row"),
     (r"127\.0\.0\.1:9092,127\.0\.0\.1:9094,127\.0\.0\.1:9096", "{brokers}", "other suites run at the same time"),
+    (r"^(yeoul sql .*--topic flights)$", r"echo 'from flights;' | \1", "the suite has no terminal for the prompt"),
     (r"^yeoul local-cluster start$", "another_terminal yeoul local-cluster start --port {port}", "it serves until Ctrl-C"),
     (r":9092\b", ":{port}", "other suites run at the same time"),
     (r":9093\b", ":{controller_port}", "other suites run at the same time"),
@@ -51,6 +52,12 @@ for topic in flights airports measured; do
 done
 seq 1100 | kcat -P -b 127.0.0.1:{port} -t flights -p 0
 """
+JSON_TOPICS = """
+for topic in flights shop.orders; do
+  yeoul topics --bootstrap-server 127.0.0.1:{port} --create --if-not-exists --topic $topic
+  echo '{{"carrier": "UA", "dest": "IAH"}}' | kcat -P -b 127.0.0.1:{port} -t $topic -p 0
+done
+"""
 ORDERS = "yeoul topics --bootstrap-server 127.0.0.1:{port} --create --if-not-exists --topic orders"
 TRANSACTIONAL_ID = "yeoul transactions --bootstrap-server 127.0.0.1:{port} forceTerminateTransaction --transactionalId orders-1"
 NO_FLIGHTS = "yeoul topics --bootstrap-server 127.0.0.1:{port} --delete --if-exists --topic flights"
@@ -78,6 +85,7 @@ cd ~/.local/share/yeoul/flights-0
 GIVEN = [
     (r"^yeoul server server\.properties", FORMATTED, "formatted log directories"),
     (r"^yeoul rebalance --bootstrap-server \S+$", SERVER + TOPICS, "a broker, with an HTTP listener for `yeoul cache`"),
+    (r"^yeoul sql 'select carrier", JSON_TOPICS, "topics with JSON"),
     (r"^yeoul completion", SHELLS, "the directories of the shells"),
     (r"^kafka-topics\.sh", "PATH={home}/usr/local/bin:$PATH", "links in a directory of the PATH"),
     (r"^yeoul storage format", "rm -rf {home}/kraft-combined-logs", "new log directories"),

@@ -17,7 +17,7 @@ from help_texts import every_help  # noqa: E402
 from replacements import GIVEN, REJECTED  # noqa: E402
 from terminal import Terminal  # noqa: E402
 
-DOCUMENTS = ["README.md", "docs/start.md", "docs/cluster.md", "docs/scaling.md", "examples/README.md", "tests/examples/kafka-quickstart.md"]
+DOCUMENTS = ["README.md", "docs/start.md", "docs/cluster.md", "docs/scaling.md", "docs/sql.md", "examples/README.md", "tests/examples/kafka-quickstart.md"]
 HELP = "--help"
 
 

@@ -38,6 +38,7 @@ class Terminal:
         programs = self.home / "bin"
         programs.mkdir()
         (programs / "yeoul").symlink_to(Path(yeoul_binary()).resolve())
+        (programs / "duckdb").symlink_to(self.values["venv"] / "bin" / "duckdb")
         self.environment = {
             **os.environ, "HOME": str(home), "XDG_DATA_HOME": "", "JAVA_TOOL_OPTIONS": " ".join(TEST_JVM),
             # Go compiles a package again if its path is another one.

@@ -66,6 +66,8 @@ pub struct ConsumerOptions {
     pub reset: Start,
     /// The consumer's rack, or an empty string. Leaders can redirect the consumer to a follower in this rack (KIP-392).
     pub rack: String,
+    /// Whether the broker may create a missing topic of the assigned partitions (`allow.auto.create.topics`).
+    pub creates_topics: bool,
 }
 
 impl Default for ConsumerOptions {
@@ -78,6 +80,7 @@ impl Default for ConsumerOptions {
             poll_records_max: 500,
             reset: Start::Latest,
             rack: String::new(),
+            creates_topics: true,
         }
     }
 }
@@ -286,8 +289,8 @@ impl Consumer {
         }
     }
 
-    /// Returns the next offset of each partition with a known position.
-    fn offsets(&self) -> Vec<(TopicPartition, i64)> {
+    /// Returns the next offset of each partition with a known position. It also passes markers and aborted records.
+    pub fn offsets(&self) -> Vec<(TopicPartition, i64)> {
         let known = self.positions.iter().filter_map(|(tp, position)| match position {
             Position::At(offset) => Some((tp.clone(), *offset)),
             Position::Unresolved(_) => None,
@@ -324,6 +327,11 @@ impl Consumer {
         if let Some(position) = self.positions.get_mut(&(topic.to_owned(), partition)) {
             *position = Position::At(offset);
         }
+    }
+
+    /// Stops reading a partition that the caller assigned, and discards its fetched records.
+    pub fn unassign(&mut self, partition: &TopicPartition) {
+        self.positions.remove(partition);
     }
 
     /// Commits offsets if automatic commits are enabled, leaves the group, and closes the fetch sessions on the brokers.

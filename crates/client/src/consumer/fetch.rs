@@ -136,7 +136,7 @@ impl Fetcher {
         for (tp, position) in positions {
             let Position::At(position) = *position else { continue };
             if known.0 != tp.0 {
-                known = (&tp.0, cluster.partitions(&tp.0, true).await?);
+                known = (&tp.0, cluster.partitions(&tp.0, options.creates_topics).await?);
             }
             let partition = known.1.iter().find(|known| known.partition == tp.1);
             let partition = partition.ok_or_else(|| ClientError::refused(ErrorCode::UnknownTopicOrPartition))?;

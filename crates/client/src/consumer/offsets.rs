@@ -68,7 +68,7 @@ async fn look_up(
     spec: OffsetSpec,
 ) -> Result<i64, ClientError> {
     let (topic, partition) = tp;
-    let leader = leader_of(&cluster.partitions(topic, true).await?, *partition)?;
+    let leader = leader_of(&cluster.partitions(topic, options.creates_topics).await?, *partition)?;
     let connection = cluster.node(leader).await?;
     let answers = list_offsets(&connection, &[(tp.clone(), spec)], options.read_committed).await?;
     let (_, answer) = answers.into_iter().next().ok_or_else(|| ClientError::refused(ErrorCode::UnknownServerError))?;

@@ -43,6 +43,7 @@ pub fn consumer_options(settings: &Settings, reset: Start) -> Result<ConsumerOpt
         poll_records_max: settings.number("max.poll.records", default.poll_records_max)?.max(1),
         reset,
         rack: settings.text("client.rack").unwrap_or_default().to_owned(),
+        ..default
     })
 }
 

@@ -45,6 +45,7 @@ mod send_rate;
 mod server;
 mod share_consumers;
 mod share_groups;
+mod sql;
 mod stop;
 mod storage;
 mod streams_application_reset;
@@ -132,6 +133,8 @@ pub enum Command {
     Security(security::SecurityArgs),
     /// Spread partitions evenly over brokers and racks, or drain and remove brokers
     Rebalance(rebalance::RebalanceArgs),
+    /// Query topics with SQL, in DuckDB
+    Sql(sql::SqlArgs),
     /// Show how much of each partition is in memory, and where consumers read
     Cache(cache::CacheArgs),
     /// Create links to this program with the names of Kafka's scripts
@@ -221,6 +224,7 @@ impl Command {
                 | Command::LocalCluster(_)
                 | Command::Security(_)
                 | Command::Rebalance(_)
+                | Command::Sql(_)
                 | Command::Cache(_)
                 | Command::InstallTools(_)
                 | Command::Completion(_)
@@ -235,6 +239,7 @@ impl Command {
             Command::LocalCluster(args) => local_cluster::run(&args),
             Command::Security(args) => security::run(&args),
             Command::Rebalance(args) => rebalance::run(&args),
+            Command::Sql(args) => sql::run(&args),
             Command::Cache(args) => cache::run(&args),
             Command::InstallTools(args) => install_tools::run(&args),
             Command::Completion(args) => completion::run(&args),

@@ -1,0 +1,176 @@
+//! `yeoul sql`: topics as tables in the user's DuckDB.
+//!
+//! The command reads the topics into private files of JSON lines, and starts `duckdb` with a view for each topic.
+//! `docs/decisions/sql.md` explains why.
+
+mod columns;
+mod duckdb;
+mod json_type;
+mod names;
+mod output;
+mod query;
+mod reader;
+mod rows;
+mod scratch;
+mod tokens;
+mod view;
+mod window;
+
+use std::io::{self, IsTerminal};
+use std::path::PathBuf;
+
+use clap::Args;
+
+use super::HELP;
+use super::cluster::{Brokers, block_on};
+use super::units::{counted, parse_size, size};
+use crate::failure::{Failure, say};
+use crate::interrupt::Interrupt;
+use duckdb::DuckDb;
+use output::Format;
+use query::Query;
+use reader::{ReadError, Reader, Table};
+use scratch::Scratch;
+
+const EXAMPLES: &str = "\
+  yeoul sql 'select carrier, count(*) from flights group by all'
+  yeoul sql 'select _offset, _timestamp, _key, dest from flights order by _timestamp desc limit 10'
+  yeoul sql --bootstrap-server 127.0.0.1:9092 --output csv 'from flights join shop.orders using (carrier)'
+  yeoul sql --all --output parquet 'from flights' > flights.parquet
+  echo 'describe flights' | yeoul sql
+  yeoul sql --topic flights";
+
+/// The arguments of `sql`.
+#[derive(Args, Debug)]
+#[command(help_template = HELP, before_help = EXAMPLES)]
+pub struct SqlArgs {
+    /// Statements in DuckDB's SQL; each topic is a table [default: standard input, or a prompt on a terminal]
+    #[arg(value_name = "QUERY")]
+    query: Option<String>,
+    /// Format of the result
+    #[arg(long, value_name = "FORMAT", default_value = "table")]
+    output: Format,
+    /// Read only the newest records of each topic, up to this size as JSON
+    #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = parse_size)]
+    newest: u64,
+    /// Read all records; they need space in $TMPDIR
+    #[arg(long, conflicts_with = "newest")]
+    all: bool,
+    /// Topics for the prompt [default: all], or in addition to the topics of the query
+    #[arg(long, value_name = "TOPIC", value_delimiter = ',')]
+    topic: Vec<String>,
+    /// DuckDB's program [default: duckdb in $PATH]
+    #[arg(long, value_name = "FILE")]
+    duckdb: Option<PathBuf>,
+    #[command(flatten)]
+    brokers: Brokers,
+}
+
+impl SqlArgs {
+    /// Returns the limit in bytes of JSON lines, or `None` with `--all`.
+    fn bytes_max(&self) -> Option<u64> {
+        (!self.all).then_some(self.newest)
+    }
+
+    /// Returns the text of the query, or `None` for the prompt.
+    fn query_text(&self) -> Result<Option<String>, Failure> {
+        match &self.query {
+            None if io::stdin().is_terminal() => Ok(None),
+            None => Ok(Some(io::read_to_string(io::stdin())?)),
+            Some(text) => Ok(Some(text.clone())),
+        }
+    }
+}
+
+/// Runs the command.
+pub fn run(args: &SqlArgs) -> Result<(), Failure> {
+    let program = duckdb::find(args.duckdb.as_deref())?;
+    let text = args.query_text()?;
+    args.output.check(text.as_deref(), io::stdout().is_terminal()).map_err(Failure::Usage)?;
+    // Each topic keeps a few files open.
+    host::raise_open_files();
+    block_on(async {
+        let mut interrupt = Interrupt::listen()?;
+        let scratch = Scratch::create()?;
+        let duckdb = DuckDb::new(program, &scratch);
+        let Some(text) = text else {
+            let tables = interruptible(&mut interrupt, read_for_prompt(args, &scratch)).await?;
+            return duckdb.prompt(&views(&tables), args.output).await;
+        };
+        interruptible(&mut interrupt, answer(args, &text, &scratch, &duckdb)).await
+    })
+}
+
+async fn interruptible<T>(
+    interrupt: &mut Interrupt,
+    work: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
+    tokio::select! {
+        biased;
+        code = interrupt.exit_code() => Err(Failure::Interrupted(code)),
+        result = work => result,
+    }
+}
+
+/// Reads the topics of a query, and prints its result.
+async fn answer(args: &SqlArgs, text: &str, scratch: &Scratch, duckdb: &DuckDb<'_>) -> Result<(), Failure> {
+    let mut reader = Reader::connect(&args.brokers, scratch).await?;
+    let existing = reader.topic_names();
+    let query = Query::resolve(text, &existing);
+    let topics = names::select(args.topic.iter().chain(&query.topics), &existing).map_err(Failure::Failed)?;
+    let mut tables = Vec::new();
+    for snapshot in reader.snapshots(&topics).await? {
+        tables.push(reader.read(&snapshot?, args.bytes_max()).await?);
+    }
+    tables.iter().flat_map(Table::notices).for_each(|notice| say(format_args!("{notice}")));
+    let mut views = views(&tables);
+    if query.lists_tables {
+        views.extend(reader.user_topic_names().iter().map(|topic| view::placeholder(topic)));
+    }
+    duckdb.query(&views, &query.text, args.output, &existing).await
+}
+
+/// Reads the topics for the prompt. DuckDB cannot request a topic later, so the default is all topics.
+async fn read_for_prompt(args: &SqlArgs, scratch: &Scratch) -> Result<Vec<Table>, Failure> {
+    let mut reader = Reader::connect(&args.brokers, scratch).await?;
+    let mut tables = Vec::new();
+    if args.topic.is_empty() {
+        tables = read_user_topics(&mut reader, args.bytes_max()).await?;
+    } else {
+        let topics = names::select(args.topic.iter(), &reader.topic_names()).map_err(Failure::Failed)?;
+        for snapshot in reader.snapshots(&topics).await? {
+            tables.push(reader.read(&snapshot?, args.bytes_max()).await?);
+        }
+    }
+    tables.iter().flat_map(Table::notices).for_each(|notice| say(format_args!("{notice}")));
+    let (topics, bytes) = (counted(tables.len(), "topic"), size(tables.iter().map(|table| table.bytes).sum()));
+    say(format_args!(
+        "Read {topics} ({bytes}). `show tables;` lists them. To see newer records, start the command again."
+    ));
+    Ok(tables)
+}
+
+/// Reads all topics except the internal topics. They share the limit, and a topic that cannot be read gets no table.
+async fn read_user_topics(reader: &mut Reader<'_>, mut bytes_left: Option<u64>) -> Result<Vec<Table>, Failure> {
+    let (topics, conflicts) = names::split_by_case(reader.user_topic_names());
+    for topic in conflicts {
+        say(format_args!("Topic `{topic}` has no table, because another name differs only by case. Use --topic."));
+    }
+    let skip = |error: ReadError| say(format_args!("{error}. The topic has no table."));
+    let snapshots = reader.snapshots(&topics).await?.into_iter();
+    let mut snapshots: Vec<_> = snapshots.filter_map(|snapshot| snapshot.map_err(skip).ok()).collect();
+    // Small topics come first, so that large topics get the unused part of their shares.
+    snapshots.sort_by_key(reader::Snapshot::offsets);
+    let mut tables = Vec::new();
+    for (index, snapshot) in snapshots.iter().enumerate() {
+        let share = bytes_left.map(|bytes| bytes / (snapshots.len() - index) as u64);
+        let Ok(table) = reader.read(snapshot, share).await.map_err(skip) else { continue };
+        bytes_left = bytes_left.map(|bytes| bytes.saturating_sub(table.bytes));
+        tables.push(table);
+    }
+    Ok(tables)
+}
+
+fn views(tables: &[Table]) -> String {
+    tables.iter().map(|table| view::create(&table.topic, &table.rows, &table.paths())).collect()
+}

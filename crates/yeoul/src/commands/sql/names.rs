@@ -1,0 +1,98 @@
+//! Names of topics as names of tables (pure). Kafka distinguishes upper and lower case, and DuckDB does not.
+
+use std::collections::HashSet;
+
+/// Kafka's limit for the name of a topic.
+const NAME_BYTES_MAX: usize = 249;
+
+/// Returns the topic with exactly this name, or else the only topic whose name differs only by case.
+pub fn resolve<'a>(name: &str, existing: &'a [String]) -> Option<&'a str> {
+    let similar: Vec<&String> = existing.iter().filter(|topic| topic.eq_ignore_ascii_case(name)).collect();
+    similar.iter().find(|topic| **topic == name || similar.len() == 1).map(|topic| topic.as_str())
+}
+
+/// Returns the topics with these names, each once.
+///
+/// # Errors
+/// A topic does not exist, or two topics would have the same table.
+pub fn select<'a>(names: impl Iterator<Item = &'a String>, existing: &[String]) -> Result<Vec<String>, String> {
+    let mut topics: Vec<String> = Vec::new();
+    for name in names {
+        let topic = resolve(name, existing).ok_or_else(|| explain_missing(name, existing))?;
+        match topics.iter().find(|other| other.eq_ignore_ascii_case(topic)) {
+            None => topics.push(topic.to_owned()),
+            Some(other) if other == topic => {}
+            Some(other) => {
+                return Err(format!(
+                    "DuckDB cannot distinguish the topics `{other}` and `{topic}`, because it ignores case. Query them separately"
+                ));
+            }
+        }
+    }
+    Ok(topics)
+}
+
+/// Returns the topics that can have a table, and the topics whose name differs from an earlier name only by case.
+pub fn split_by_case(topics: Vec<String>) -> (Vec<String>, Vec<String>) {
+    let mut taken = HashSet::new();
+    topics.into_iter().partition(|topic| taken.insert(topic.to_ascii_lowercase()))
+}
+
+/// Returns the message for a table that does not exist.
+pub fn explain_missing(name: &str, existing: &[String]) -> String {
+    if let Some(topic) = resolve(name, existing) {
+        return format!(
+            "The topic `{topic}` was not read, because the query names it in an unusual way. Add --topic {topic}"
+        );
+    }
+    match nearest(name, existing) {
+        Some(topic) => format!("There is no topic `{name}`. Did you mean `{topic}`?"),
+        None => {
+            format!("There is no topic `{name}`, or you may not describe it. `yeoul topics --list` lists the topics")
+        }
+    }
+}
+
+/// Returns the most similar topic, if the difference is small enough for a typing error.
+fn nearest<'a>(name: &str, existing: &'a [String]) -> Option<&'a String> {
+    let name = Some(name).filter(|name| name.len() <= NAME_BYTES_MAX)?.to_ascii_lowercase();
+    let distances = existing.iter().map(|topic| (distance(&topic.to_ascii_lowercase(), &name), topic));
+    distances.min().filter(|(distance, _)| *distance <= 1 + name.len() / 4).map(|(_, topic)| topic)
+}
+
+/// Returns the Levenshtein distance in bytes.
+fn distance(first: &str, second: &str) -> usize {
+    let mut previous: Vec<usize> = (0..=second.len()).collect();
+    for (index, a) in first.bytes().enumerate() {
+        let mut row = vec![index + 1];
+        for (column, b) in second.bytes().enumerate() {
+            let replaced = previous[column] + usize::from(a != b);
+            row.push(replaced.min(previous[column + 1] + 1).min(row[column] + 1));
+        }
+        previous = row;
+    }
+    previous[second.len()]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn selected(names: &[&str]) -> Result<Vec<String>, String> {
+        let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
+        select(names.iter(), &["flights", "Orders", "orders"].map(str::to_owned))
+    }
+
+    #[test]
+    fn case_matters_only_between_topics_that_differ_by_case() {
+        assert_eq!(selected(&["FLIGHTS", "flights", "orders"]).unwrap(), ["flights", "orders"]);
+        assert!(selected(&["ORDERS"]).unwrap_err().contains("Did you mean `Orders`?"));
+        assert!(selected(&["orders", "Orders"]).unwrap_err().contains("ignores case"));
+    }
+
+    #[test]
+    fn only_a_similar_topic_is_suggested() {
+        assert!(selected(&["flihgts"]).unwrap_err().contains("Did you mean `flights`?"));
+        assert!(selected(&["weather"]).unwrap_err().contains("yeoul topics --list"));
+    }
+}

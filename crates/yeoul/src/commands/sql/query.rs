@@ -1,0 +1,244 @@
+//! Finds the topics that a query uses (pure).
+//!
+//! The rules know only where SQL expects a table. If they miss a topic, DuckDB fails because the table does not exist.
+
+use std::ops::Range;
+
+use super::names;
+use super::tokens::{Kind, Token, identifier, is_letter, tokens};
+
+/// Keywords that precede a table at any position.
+const BEFORE_TABLE: [&str; 4] = ["describe", "summarize", "pivot", "unpivot"];
+/// Keywords that precede a table only at the start of a statement.
+const BEFORE_TABLE_AT_START: [&str; 4] = ["copy", "desc", "show", "table"];
+/// Keywords that can replace a table.
+const INSTEAD_OF_TABLE: [&str; 6] = ["from", "lateral", "select", "table", "values", "with"];
+/// Keywords that end a list of tables.
+const AFTER_TABLES: [&str; 13] = [
+    "except",
+    "group",
+    "having",
+    "intersect",
+    "limit",
+    "order",
+    "qualify",
+    "select",
+    "union",
+    "values",
+    "where",
+    "window",
+    "with",
+];
+/// Functions with the keyword FROM between their arguments.
+const FUNCTIONS_WITH_FROM: [&str; 4] = ["extract", "overlay", "substring", "trim"];
+/// The databases that exist without ATTACH.
+const DATABASES: [&str; 3] = ["memory", "system", "temp"];
+
+/// A query and its topics.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Query {
+    /// The text, with quotes around the names of topics, so that they can contain dots and hyphens.
+    pub text: String,
+    /// The topics, in the order of their use. A topic can occur several times.
+    pub topics: Vec<String>,
+    /// Whether the query has the statement SHOW TABLES.
+    pub lists_tables: bool,
+}
+
+impl Query {
+    /// Finds the tables of a query that are among the existing topics.
+    pub fn resolve(text: &str, existing: &[String]) -> Query {
+        let tokens = tokens(text);
+        let lists_tables = tokens.windows(2).any(|pair| pair[0].is(&["show"]) && pair[1].is(&["tables"]));
+        let mut query = Query { lists_tables, ..Query::default() };
+        let attaches = tokens.iter().any(|token| token.is(&["attach"]));
+        let mut copied = 0;
+        for (range, name) in tables(text, &tokens) {
+            let topic = names::resolve(name, existing);
+            query.topics.extend(topic.map(str::to_owned));
+            // With quotes, a misspelled topic is a missing table for DuckDB, and not a syntax error.
+            let is_misspelled = range.len() == name.len() && is_only_valid_as_topic(name, attaches);
+            if let Some(name) = topic.or(is_misspelled.then_some(name)) {
+                query.text += &text[copied..range.start];
+                query.text += &identifier(name);
+                copied = range.end;
+            }
+        }
+        query.text += &text[copied..];
+        query
+    }
+}
+
+/// Returns whether a name without quotes cannot be a table of DuckDB. A name of three parts starts with a database.
+fn is_only_valid_as_topic(name: &str, attaches: bool) -> bool {
+    let parts: Vec<&str> = name.split('.').collect();
+    let may_be_database = attaches || DATABASES.iter().any(|database| database.eq_ignore_ascii_case(parts[0]));
+    name.contains('-') || (parts.len() >= 3 && !may_be_database)
+}
+
+/// Returns the position and the name of each table that the query does not define with WITH.
+fn tables<'a>(text: &'a str, tokens: &'a [Token<'a>]) -> Vec<(Range<usize>, &'a str)> {
+    let mut found = Vec::new();
+    let mut position = Position::default();
+    let mut index = 0;
+    while let Some(token) = tokens.get(index) {
+        if !position.expects_table || token.kind == Kind::Symbol || is_keyword(text, token) {
+            position.advance(&tokens[..index], token);
+            index += 1;
+            continue;
+        }
+        let (range, name) = table_name(text, token);
+        index += tokens[index..].iter().take_while(|token| token.start < range.end).count();
+        // A colon follows an alias, as in `from f: flights`.
+        position.expects_table = tokens.get(index).is_some_and(|next| next.is(&[":"]));
+        let is_function = tokens.get(index).is_some_and(|next| next.is(&["("]));
+        if !position.expects_table && !is_function && !position.defines(name) {
+            found.push((range, name));
+        }
+    }
+    found
+}
+
+/// Returns whether a word at the position of a table is a keyword. `values.raw` is a topic.
+fn is_keyword(text: &str, token: &Token) -> bool {
+    (token.is(&INSTEAD_OF_TABLE) || token.is(&BEFORE_TABLE)) && table_name(text, token).0.end == token.end()
+}
+
+/// Returns the name that starts with this token. Without quotes, it includes the following dots and hyphens.
+fn table_name<'a>(text: &'a str, token: &'a Token) -> (Range<usize>, &'a str) {
+    if token.kind == Kind::Quoted {
+        return (token.start..token.end(), token.unquoted());
+    }
+    let rest = &text[token.start..];
+    let name = rest.split(|letter| !is_letter(letter) && !".-".contains(letter)).next().unwrap_or(rest);
+    let name = name.split("--").next().unwrap_or(name);
+    (token.start..token.start + name.len(), name)
+}
+
+/// The text between a pair of brackets, or outside of all brackets.
+#[derive(Debug, Default)]
+struct Level {
+    /// Whether a comma precedes another table.
+    lists_tables: bool,
+    /// Whether the brackets contain the arguments of one of [`FUNCTIONS_WITH_FROM`].
+    ignores_from: bool,
+    /// The table that the brackets define, as in `with NAME as (…)`.
+    defined: Option<String>,
+    /// The tables that WITH has defined on this level.
+    tables: Vec<String>,
+}
+
+/// The position in the grammar.
+#[derive(Debug, Default)]
+struct Position {
+    expects_table: bool,
+    level: Level,
+    outer: Vec<Level>,
+}
+
+impl Position {
+    fn defines(&self, name: &str) -> bool {
+        self.outer.iter().chain([&self.level]).flat_map(|level| &level.tables).any(|it| it.eq_ignore_ascii_case(name))
+    }
+
+    fn advance(&mut self, before: &[Token], token: &Token) {
+        let follows = |words: &[&str]| before.last().is_some_and(|last| last.is(words));
+        let expected_table = std::mem::take(&mut self.expects_table);
+        if token.is(&[";"]) {
+            *self = Position::default();
+        } else if token.is(&["(", "[", "{"]) {
+            // The brackets after PIVOT contain expressions.
+            self.expects_table = expected_table && !follows(&["pivot", "unpivot"]);
+            let (lists_tables, ignores_from) = (self.expects_table, follows(&FUNCTIONS_WITH_FROM));
+            let inner = Level { lists_tables, ignores_from, defined: defined_table(before), tables: Vec::new() };
+            self.outer.push(std::mem::replace(&mut self.level, inner));
+        } else if token.is(&[")", "]", "}"]) {
+            let inner = std::mem::replace(&mut self.level, self.outer.pop().unwrap_or_default());
+            self.level.tables.extend(inner.defined);
+        } else if token.is(&[",", ":"]) {
+            self.expects_table = if token.is(&[":"]) { expected_table } else { self.level.lists_tables };
+        } else if !follows(&["."]) {
+            let is_first = before.is_empty() || follows(&[";", "("]) || expected_table;
+            self.on_word(token, is_first, follows(&["distinct"]));
+        }
+    }
+
+    fn on_word(&mut self, token: &Token, is_first: bool, follows_distinct: bool) {
+        if token.is(&["join"]) || (token.is(&["from"]) && !self.level.ignores_from && !follows_distinct) {
+            (self.level.lists_tables, self.expects_table) = (true, true);
+        } else if token.is(&AFTER_TABLES) {
+            self.level.lists_tables = false;
+        } else {
+            self.expects_table = token.is(&BEFORE_TABLE) || (is_first && token.is(&BEFORE_TABLE_AT_START));
+        }
+    }
+}
+
+/// Returns the name if the tokens end with `NAME as`, which precedes the brackets of a definition.
+fn defined_table(before: &[Token]) -> Option<String> {
+    let mut words = before.iter().rev().skip_while(|token| token.is(&["not", "materialized"]));
+    words.next().filter(|token| token.is(&["as"]))?;
+    words.next().map(|name| name.unquoted().to_owned())
+}
+
+/// Splits a text into its last statement, without the semicolon, and the text before it. Returns `None` if it has no statement.
+pub fn split_last_statement(text: &str) -> Option<(&str, &str)> {
+    let tokens = tokens(text);
+    let last = tokens.split(|token| token.is(&[";"])).rfind(|statement| !statement.is_empty())?;
+    let (start, end) = (last.first()?.start, last.last()?.end());
+    Some((&text[..start], &text[start..end]))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn resolve(text: &str) -> Query {
+        let existing = ["a", "b", "c", "shop.new-orders", "order", "2024.log", "values.raw", "Mixed"];
+        Query::resolve(text, &existing.map(str::to_owned))
+    }
+
+    #[test]
+    fn a_topic_is_used_only_at_the_position_of_a_table() {
+        for (text, topics) in [
+            ("select b, c from a where b = 'from c' order by b, c -- from c", "a"),
+            ("FROM a x, b AS y LEFT JOIN c USING (a, b)", "a b c"),
+            ("from a join b on a.x = b.x, c select a, b", "a b c"),
+            ("from (a join b using (c)), (select a, b from c)", "a b c"),
+            ("select (select max(b) from a), b, [b, c] from (values (1), (c)) t(b, c)", "a"),
+            ("select extract(year from b), x is distinct from c from a", "a"),
+            ("describe a; summarize table b; copy c to 'a'", "a b c"),
+            ("describe select b, c from a; summarize from b", "a b"),
+            ("pivot a on b, c using sum(b)", "a"),
+            ("from a pivot (sum(b) for c in (1))", "a"),
+            ("from b: a, c(1), 'b'", "a b"),
+            ("create table c as from a order by b desc, c", "a"),
+            ("with a as (from a), b as materialized (from c) from a, b", "a c"),
+            ("from (with a as (select 1) from a), a", "a"),
+            ("with a as (select 1) from a; from a", "a"),
+            ("from mixed, values.raw", "Mixed values.raw"),
+        ] {
+            assert_eq!(resolve(text).topics.join(" "), topics, "{text}");
+        }
+    }
+
+    #[test]
+    fn names_of_topics_need_no_quotes() {
+        let query = resolve("from shop.new-orders o, order, 2024.log--x\n, other.table where o.x-1 > 0");
+        assert_eq!(query.text, "from \"shop.new-orders\" o, \"order\", \"2024.log\"--x\n, other.table where o.x-1 > 0");
+    }
+
+    #[test]
+    fn an_unknown_name_gets_quotes_only_if_it_cannot_be_another_table() {
+        assert_eq!(resolve("from x-y, x.y.z").text, "from \"x-y\", \"x.y.z\"");
+        for text in ["from x.y, 'x-y.csv', memory.main.x", "attach 'x.db'; from x.y.z"] {
+            assert_eq!(resolve(text).text, text);
+        }
+    }
+
+    #[test]
+    fn the_last_statement_ends_before_semicolons_and_comments() {
+        assert_eq!(split_last_statement("set x = 1; select ';';; -- end"), Some(("set x = 1; ", "select ';'")));
+        assert_eq!(split_last_statement(" ; -- nothing"), None);
+    }
+}

@@ -1,0 +1,292 @@
+//! Reads the committed records of topics into temporary files. A read is complete or fails.
+
+use std::collections::BTreeMap;
+use std::fmt::{self, Display};
+use std::io::{self, BufWriter, Write};
+use std::ops::Range;
+use std::time::Duration;
+
+use client::{
+    ByPartition, ClientError, Cluster, Consumer, ConsumerOptions, ConsumerRecord, FoundOffset, OffsetSpec, Start,
+    TopicPartition,
+};
+use protocol::messages::metadata_response::MetadataResponseTopic;
+use tokio::time::{Instant, timeout_at};
+
+use super::rows::Rows;
+use super::scratch::{self, Scratch, ScratchFile};
+use super::window::{Window, length};
+use crate::commands::cluster::{Brokers, Settings, connect};
+use crate::commands::consumer_settings::consumer_options;
+use crate::commands::units::{counted, size, span};
+use crate::failure::Failure;
+use crate::progress::waiting;
+
+/// The records exist already, so a fetch that waits for new records only delays other partitions.
+const FETCH_WAIT_MAX: Duration = Duration::from_millis(200);
+/// The size of a write to a file.
+const WRITE_BYTES: usize = 1 << 20;
+
+/// The offsets to read in each partition.
+type Ranges = BTreeMap<TopicPartition, Range<i64>>;
+
+/// The offsets of a topic at the start of the command.
+#[derive(Debug)]
+pub struct Snapshot {
+    topic: String,
+    /// From the log start offset to the last stable offset.
+    ranges: Ranges,
+    /// The number of offsets between the last stable offsets and the high watermarks.
+    unstable: u64,
+}
+
+impl Snapshot {
+    /// Returns the number of offsets in all partitions.
+    pub fn offsets(&self) -> u64 {
+        self.ranges.values().map(length).fold(0, u64::saturating_add)
+    }
+}
+
+/// The records of a topic as lines of JSON.
+#[derive(Debug)]
+pub struct Table {
+    pub topic: String,
+    pub rows: Rows,
+    /// The size of the files.
+    pub bytes: u64,
+    /// The newest records are in the first file.
+    files: Vec<ScratchFile>,
+    is_complete: bool,
+    unstable: u64,
+}
+
+impl Table {
+    /// Returns the paths of the files, from the oldest records to the newest.
+    pub fn paths(&self) -> Vec<String> {
+        self.files.iter().rev().map(|file| file.path.clone()).collect()
+    }
+
+    /// Returns a message for each reason why the table lacks records.
+    pub fn notices(&self) -> Vec<String> {
+        let (topic, records, bytes) = (&self.topic, counted(self.rows.count, "record"), size(self.bytes));
+        let limited =
+            format!("Topic `{topic}`: the table has only the newest {records} ({bytes}). --all reads all records.");
+        let offsets = counted(self.unstable as usize, "offset");
+        let open = format!("Topic `{topic}`: the table ends before an open transaction, and lacks the last {offsets}.");
+        [(!self.is_complete).then_some(limited), (self.unstable > 0).then_some(open)].into_iter().flatten().collect()
+    }
+}
+
+/// The reason why a topic cannot be read.
+#[derive(Debug)]
+pub struct ReadError {
+    topic: String,
+    reason: String,
+}
+
+impl Display for ReadError {
+    fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
+        write!(formatter, "Cannot read the topic `{}`: {}", self.topic, self.reason.trim_end_matches('.'))
+    }
+}
+
+impl From<ReadError> for Failure {
+    fn from(error: ReadError) -> Failure {
+        Failure::failed(error)
+    }
+}
+
+/// A client that reads topics without a group.
+pub struct Reader<'a> {
+    cluster: Cluster,
+    options: ConsumerOptions,
+    /// The topics that the user may describe.
+    topics: BTreeMap<String, MetadataResponseTopic>,
+    scratch: &'a Scratch,
+}
+
+impl<'a> Reader<'a> {
+    /// Connects to the cluster and lists its topics.
+    pub async fn connect(brokers: &Brokers, scratch: &'a Scratch) -> Result<Reader<'a>, Failure> {
+        let settings = Settings::read(brokers.command_config.as_deref(), &[])?;
+        let options = ConsumerOptions {
+            read_committed: true,
+            creates_topics: false,
+            wait_max: FETCH_WAIT_MAX,
+            ..consumer_options(&settings, Start::Fail)?
+        };
+        let client = settings.client("yeoul-sql", "default.api.timeout.ms")?;
+        let mut cluster = connect(&brokers.bootstrap_server, client).await?;
+        let topics = cluster.topics().await?.into_iter().filter_map(|topic| Some((topic.name.clone()?, topic)));
+        Ok(Reader { topics: topics.collect(), cluster, options, scratch })
+    }
+
+    /// Returns the names of all topics.
+    pub fn topic_names(&self) -> Vec<String> {
+        self.topics.keys().cloned().collect()
+    }
+
+    /// Returns the names of the topics that are not internal.
+    pub fn user_topic_names(&self) -> Vec<String> {
+        self.topics.iter().filter(|(_, topic)| !topic.is_internal).map(|(name, _)| name.clone()).collect()
+    }
+
+    /// Looks up the offsets of all these topics together, so that their tables show nearly the same moment.
+    pub async fn snapshots(&mut self, topics: &[String]) -> Result<Vec<Result<Snapshot, ReadError>>, Failure> {
+        let partitions: Vec<TopicPartition> = topics.iter().flat_map(|topic| self.partitions(topic)).collect();
+        let all = |spec| partitions.iter().map(|partition| (partition.clone(), spec)).collect();
+        // In this order, only an open transaction puts the last stable offset below the high watermark.
+        let watermarks = self.cluster.list_offsets(all(OffsetSpec::Latest), false).await?;
+        let ends = self.cluster.list_offsets(all(OffsetSpec::Latest), true).await?;
+        let starts = self.cluster.list_offsets(all(OffsetSpec::Earliest), true).await?;
+        let snapshot = |topic: &String| {
+            let mut snapshot = Snapshot { topic: topic.clone(), ranges: Ranges::new(), unstable: 0 };
+            for partition in self.partitions(topic) {
+                let (start, end) = (offset(&starts, &partition)?, offset(&ends, &partition)?);
+                snapshot.unstable = snapshot.unstable.saturating_add(length(&(end..offset(&watermarks, &partition)?)));
+                snapshot.ranges.insert(partition, start..end);
+            }
+            if snapshot.ranges.is_empty() {
+                return Err(ReadError { topic: topic.clone(), reason: "the broker lists no partitions".to_owned() });
+            }
+            Ok(snapshot)
+        };
+        Ok(topics.iter().map(snapshot).collect())
+    }
+
+    fn partitions(&self, topic: &str) -> Vec<TopicPartition> {
+        let partitions = self.topics.get(topic).into_iter().flat_map(|topic| &topic.partitions);
+        partitions.map(|partition| (topic.to_owned(), partition.partition_index)).collect()
+    }
+
+    /// Reads the newest records up to `bytes_max`, or all records.
+    pub async fn read(&mut self, snapshot: &Snapshot, bytes_max: Option<u64>) -> Result<Table, ReadError> {
+        let topic = snapshot.topic.clone();
+        let read = waiting(format!("reading {topic}"), self.read_window(snapshot, bytes_max)).await;
+        read.map_err(|failure| ReadError { topic, reason: failure.into_reason() })
+    }
+
+    async fn read_window(&mut self, snapshot: &Snapshot, bytes_max: Option<u64>) -> Result<Table, Failure> {
+        let mut window = Window::new(snapshot.offsets(), bytes_max);
+        let (mut rows, mut files) = (Rows::default(), Vec::new());
+        while let Some(offsets) = window.next_step() {
+            let parts = snapshot.ranges.iter().map(|(partition, all)| (partition.clone(), window.part(all, offsets)));
+            let open = parts.filter(|(_, part)| !part.is_empty()).collect();
+            let mut step = Step { open, rows: rows.clone(), file: self.scratch.file()?, bytes: 0 };
+            self.read_step(&mut step, window.bytes_free()).await?;
+            if step.bytes > window.bytes_free() {
+                window.reject(offsets);
+                continue;
+            }
+            window.accept(offsets, step.bytes);
+            rows = step.rows;
+            files.push(step.file);
+        }
+        if files.is_empty() {
+            // DuckDB needs a file even for an empty table.
+            files.push(self.scratch.file()?);
+        }
+        self.check_identity(&snapshot.topic).await?;
+        let (topic, unstable) = (snapshot.topic.clone(), snapshot.unstable);
+        Ok(Table { topic, rows, bytes: window.bytes(), files, is_complete: window.is_complete(), unstable })
+    }
+
+    /// Reads until the step is complete or exceeds `bytes_max`.
+    async fn read_step(&self, step: &mut Step, bytes_max: u64) -> Result<(), Failure> {
+        let starts = step.open.iter().map(|((topic, index), part)| (topic.clone(), *index, Start::At(part.start)));
+        let mut consumer = Consumer::assign(self.cluster.share_connections(), self.options.clone(), starts.collect());
+        // The consumer would retry for ever.
+        let patience = self.cluster.options().retry_for;
+        let mut deadline = Instant::now() + patience;
+        while !step.open.is_empty() && step.bytes <= bytes_max {
+            let polled = timeout_at(deadline, consumer.poll()).await.ok().filter(|_| Instant::now() < deadline);
+            let records = polled.ok_or_else(|| step.stalled(patience))?.map_err(explain)?;
+            step.write(&records, bytes_max).map_err(scratch::explain)?;
+            if step.advance(&mut consumer) {
+                deadline = Instant::now() + patience;
+            }
+            // Fetched records are often ready at once, and the task must also notice signals.
+            tokio::task::yield_now().await;
+        }
+        Ok(consumer.close().await?)
+    }
+
+    /// Fetch requests contain only the name, so they cannot detect that a topic was deleted and created again.
+    async fn check_identity(&mut self, topic: &str) -> Result<(), Failure> {
+        let now = self.cluster.metadata(Some(&[topic.to_owned()]), false).await?.topics;
+        if now.first().map(|topic| topic.topic_id) != self.topics.get(topic).map(|topic| topic.topic_id) {
+            return Err(Failure::failed("the topic was deleted during the read"));
+        }
+        Ok(())
+    }
+}
+
+fn offset(found: &ByPartition<FoundOffset>, partition: &TopicPartition) -> Result<i64, ReadError> {
+    let reason = match found.get(partition) {
+        Some(Ok(found)) if found.offset >= 0 => return Ok(found.offset),
+        Some(Err(error)) => error.to_string(),
+        _ => "the broker returned no offset".to_owned(),
+    };
+    Err(ReadError { topic: partition.0.clone(), reason: format!("partition {}: {reason}", partition.1) })
+}
+
+fn explain(error: ClientError) -> Failure {
+    match error {
+        ClientError::OffsetOutOfRange { partition, offset, .. } => Failure::failed(format_args!(
+            "the broker deleted offset {offset} of partition {partition} during the read. Run the query again, or read less with --newest"
+        )),
+        error => error.into(),
+    }
+}
+
+/// A step of a [`Window`] that is being read.
+struct Step {
+    /// The unread offsets of the partitions that are not complete.
+    open: Ranges,
+    rows: Rows,
+    file: ScratchFile,
+    bytes: u64,
+}
+
+impl Step {
+    /// Writes the records that belong to the step. Stops early above `bytes_max`, because the step is then discarded.
+    fn write(&mut self, records: &[ConsumerRecord], bytes_max: u64) -> io::Result<()> {
+        let mut file = BufWriter::with_capacity(WRITE_BYTES, &self.file.file);
+        let mut line = Vec::new();
+        for records in records.chunk_by(|first, second| first.partition == second.partition) {
+            let Some(unread) = self.open.get(&(records[0].topic.to_string(), records[0].partition)) else { continue };
+            for record in records.iter().filter(|record| record.offset < unread.end) {
+                line.clear();
+                self.rows.write(record, &mut line)?;
+                self.bytes += line.len() as u64;
+                if self.bytes > bytes_max {
+                    return Ok(());
+                }
+                file.write_all(&line)?;
+            }
+        }
+        file.flush()
+    }
+
+    /// Takes the positions of the consumer, and unassigns the complete partitions. Returns whether a position has advanced.
+    fn advance(&mut self, consumer: &mut Consumer) -> bool {
+        let mut has_advanced = false;
+        for (partition, position) in consumer.offsets() {
+            let Some(unread) = self.open.get_mut(&partition) else { continue };
+            has_advanced |= position > unread.start;
+            unread.start = position;
+            if unread.is_empty() {
+                self.open.remove(&partition);
+                consumer.unassign(&partition);
+            }
+        }
+        has_advanced
+    }
+
+    fn stalled(&self, patience: Duration) -> Failure {
+        let (partitions, time) = (counted(self.open.len(), "partition"), span(patience.as_secs_f64()));
+        Failure::failed(format_args!(
+            "{partitions} returned no records for {time}. Check the brokers, or raise default.api.timeout.ms in --command-config"
+        ))
+    }
+}

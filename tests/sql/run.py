@@ -1,0 +1,39 @@
+"""`yeoul sql` with the real DuckDB. With NIGHTLY=1, it reads all flights, and repeats the checks on Apache Kafka."""
+
+import sys
+import tempfile
+from pathlib import Path
+
+TESTS = Path(__file__).resolve().parent.parent
+sys.path[:0] = [str(TESTS / "sql"), str(TESTS), str(TESTS / "flights"), str(TESTS / "security")]
+
+import access  # noqa: E402
+import command  # noqa: E402
+import tables  # noqa: E402
+from broker import NIGHTLY, Broker, Suite, default_kind  # noqa: E402
+from guarded import add_logins  # noqa: E402
+from secured import SecuredBroker  # noqa: E402
+from shell import Shell  # noqa: E402
+
+
+def run(suite, kind):
+    properties = {"transaction.state.log.num.partitions": 1}
+    with tempfile.TemporaryDirectory(prefix="yeoul-sql-suite-") as home, add_logins(Broker(home, kind, properties)) as broker:
+        shell = Shell(broker)
+        for action in [*tables.CHECKS, *command.CHECKS, *access.CHECKS]:
+            suite.step(f"{kind}: {action.__doc__}", action, shell)
+        suite.last_words_of(broker)
+    if NIGHTLY:
+        with tempfile.TemporaryDirectory(prefix="yeoul-sql-suite-") as home, SecuredBroker(home, kind) as broker:
+            suite.step(f"{kind}: {access.encrypted.__doc__}", access.encrypted, Shell(broker))
+
+
+def main():
+    suite = Suite("sql")
+    for kind in dict.fromkeys([default_kind(), *(["apache-kafka"] if NIGHTLY else [])]):
+        run(suite, kind)
+    return suite.end()
+
+
+if __name__ == "__main__":
+    sys.exit(main())
