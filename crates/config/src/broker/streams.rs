@@ -21,8 +21,6 @@ pub struct StreamsGroups {
     pub members_max: usize,
     /// `group.streams.num.standby.replicas`: for each stateful task.
     pub standby_replicas: i32,
-    /// `group.streams.num.warmup.replicas`: for the whole group.
-    pub warmup_replicas: i32,
     /// `group.streams.acceptable.recovery.lag`, in records.
     pub acceptable_recovery_lag: i64,
     /// `group.streams.task.offset.interval.ms`.
@@ -43,7 +41,6 @@ impl StreamsGroups {
             initial_rebalance_delay_ms: layers.int("group.streams.initial.rebalance.delay.ms"),
             members_max: layers.size("group.streams.max.size"),
             standby_replicas: layers.int("group.streams.num.standby.replicas"),
-            warmup_replicas: layers.int("group.streams.num.warmup.replicas"),
             acceptable_recovery_lag: layers.long("group.streams.acceptable.recovery.lag"),
             task_offset_interval_ms: layers.int("group.streams.task.offset.interval.ms"),
             rack_aware_tags: layers.list("group.streams.rack.aware.assignment.tags"),
