@@ -89,9 +89,12 @@ fn every_supported_setting_is_used() {
     };
     // `config::validate_group_configs` derives these names from the settings of groups.
     let limits_groups = |row: &&Setting| {
-        let limited =
-            ["group.consumer.min.", "group.consumer.max."].into_iter().find_map(|side| row.name.strip_prefix(side));
-        limited.and_then(|rest| setting(Scope::Group, &format!("consumer.{rest}"))).is_some_and(|row| row.supported)
+        let Some((kind, rest)) = row.name.strip_prefix("group.").and_then(|rest| rest.split_once('.')) else {
+            return false;
+        };
+        let Some(rest) = rest.strip_prefix("min.").or(rest.strip_prefix("max.")) else { return false };
+        let names = [format!("{kind}.{rest}"), format!("{kind}.num.{rest}")];
+        names.iter().filter_map(|name| setting(Scope::Group, name)).any(|row| row.supported)
     };
     let unused: Vec<&str> = settings(Scope::Broker)
         .iter()
