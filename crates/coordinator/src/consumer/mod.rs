@@ -101,6 +101,7 @@ impl ConsumerGroup {
         for id in saved.assignments.keys().chain(saved.targets.keys()).filter(|id| !saved.members.contains_key(*id)) {
             group.write_member_tombstones(id, context);
         }
+        group.restore_epoch(context);
         group.start_sessions(context);
         group
     }

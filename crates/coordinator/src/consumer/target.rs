@@ -28,6 +28,20 @@ impl ConsumerGroup {
         self.pace.note_epoch(context);
     }
 
+    /// Starts a rebalance if a crash has kept the records of members, but not the group epoch that followed them.
+    ///
+    /// Otherwise classic members with a higher epoch would never join again, and a new member would never get a target.
+    pub(super) fn restore_epoch(&mut self, context: &mut Context) {
+        let group_epoch = self.saved.group_epoch();
+        let highest = self.saved.assignments.values().map(|assignment| assignment.epoch).fold(group_epoch, i32::max);
+        let lacks_target = |(id, member): (&Arc<str>, &Arc<Member>)| {
+            !member.subscribed_topic_names.is_empty() && !self.saved.targets.contains_key(id)
+        };
+        if highest > group_epoch || (!self.is_assigning() && self.saved.members.iter().any(lacks_target)) {
+            self.write_group_epoch(highest.saturating_add(1), context);
+        }
+    }
+
     fn stored_hash(&self) -> i64 {
         self.saved.group_epoch.as_ref().map_or(0, |value| value.metadata_hash)
     }

@@ -321,6 +321,40 @@ fn a_group_converts_in_both_directions_while_its_members_keep_partitions() {
     assert_eq!(settle(&mut group, &mut clients), [4]);
 }
 
+/// The records of a large group need several batches, and a crash can remove the later ones.
+#[test]
+fn a_group_recovers_from_each_prefix_of_a_conversion() {
+    for is_upgrade in [true, false] {
+        for kept_records in 0.. {
+            let mut group = coordinator(ConsumerGroups { session_timeout_ms: SESSION_MS, ..without_interval() });
+            let mut clients = Vec::new();
+            for _ in 0..3 {
+                clients.push(Client::new(Protocol::Cooperative, "", &["t"]));
+                settle(&mut group, &mut clients);
+            }
+            clients.push(Client::new(Protocol::Consumer, "new", &["t"]));
+            if !is_upgrade {
+                settle(&mut group, &mut clients);
+            }
+            let end = group.log.len() + kept_records;
+            match is_upgrade {
+                true => drop(group.beat(joining("new", &["t"]))),
+                false => clients.pop().unwrap().close(&mut group),
+            }
+            if end > group.log.len() {
+                break;
+            }
+            group.log.truncate(end);
+            group.restart();
+            let mut counts = (0..4).fold(Vec::new(), |_, _| settle(&mut group, &mut clients));
+            counts.sort_unstable();
+            let owned: Partitions = clients.iter().flat_map(|client| client.owned.clone()).collect();
+            let expected = (if is_upgrade { vec![1; 4] } else { vec![1, 1, 2] }, group.partitions_of("t"));
+            assert_eq!((counts, owned), expected, "upgrade: {is_upgrade}, records: {kept_records}");
+        }
+    }
+}
+
 #[test]
 fn a_static_member_changes_its_protocol_in_a_restart() {
     let mut group = coordinator(ConsumerGroups::default());
