@@ -51,7 +51,7 @@ impl StreamsGroup {
     pub(super) fn summarize(&self, catalog: &Catalog) -> GroupSummary {
         let summary = |(id, member): (&Arc<str>, &Arc<Member>)| {
             let ((client_software, joined_ms), [active, ..]) =
-                (self.sessions.arrival(id), self.input_partitions(id, catalog));
+                (self.sessions.arrival(id), self.input_partitions(roles(&self.saved.assignment(id).assigned), catalog));
             MemberSummary {
                 id: id.to_string(),
                 instance_id: member.instance_id.clone(),

@@ -1,10 +1,12 @@
-//! The partitions behind the endpoint of each member, with which applications route interactive queries.
+//! The partitions behind each endpoint, with which applications route interactive queries.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::messages::streams_group_heartbeat_response::{Endpoint, EndpointToPartitions, TopicPartition};
 
 use super::StreamsGroup;
 use super::reconcile::roles;
-use super::task::to_lists;
+use super::task::{Role, Task, to_lists};
 use super::topology::inputs;
 use crate::catalog::Catalog;
 use crate::context::Context;
@@ -25,21 +27,32 @@ impl StreamsGroup {
         }
     }
 
-    /// Lists the members that have an endpoint. As in Kafka, the receiver is last.
+    /// Lists each endpoint with the partitions of all its members. As in Kafka, the receiver's endpoint is last.
+    ///
+    /// Kafka sends an entry for each member, but Kafka Streams 4.3.1 keeps only the last entry of an endpoint (KAFKA-20782).
     pub(super) fn endpoints(&self, receiver: &str, catalog: &Catalog) -> Vec<EndpointToPartitions> {
-        let others = self.saved.members.keys().map(|id| &**id).filter(|id| *id != receiver);
-        let endpoints = others.chain([receiver]).filter_map(|id| {
-            let endpoint = self.saved.members.get(id)?.user_endpoint.as_ref()?;
-            let [active_partitions, standby_partitions, _] = self.input_partitions(id, catalog);
-            let user_endpoint = Endpoint { host: endpoint.host.clone(), port: endpoint.port };
-            Some(EndpointToPartitions { user_endpoint, active_partitions, standby_partitions })
+        let own = self.saved.members.get(receiver).and_then(|member| member.user_endpoint.as_ref());
+        let mut endpoints = BTreeMap::<_, BTreeSet<_>>::new();
+        for (id, member) in &self.saved.members {
+            let Some(endpoint) = &member.user_endpoint else { continue };
+            let tasks = endpoints.entry((Some(endpoint) == own, &endpoint.host, endpoint.port)).or_default();
+            tasks.extend(roles(&self.saved.assignment(id).assigned));
+        }
+        let entries = endpoints.into_iter().map(|((_, host, port), tasks)| {
+            let [active_partitions, standby_partitions, _] = self.input_partitions(tasks, catalog);
+            let user_endpoint = Endpoint { host: host.clone(), port };
+            EndpointToPartitions { user_endpoint, active_partitions, standby_partitions }
         });
-        endpoints.collect()
+        entries.collect()
     }
 
-    /// Returns the input partitions of a member's tasks, for each role. A topic can have fewer partitions than its subtopology has tasks.
-    pub(super) fn input_partitions(&self, id: &str, catalog: &Catalog) -> [Vec<TopicPartition>; 3] {
-        let lists = to_lists(roles(&self.saved.assignment(id).assigned), |subtopology, tasks| {
+    /// Returns the input partitions of sorted tasks, for each role. A topic can have fewer partitions than its subtopology has tasks.
+    pub(super) fn input_partitions<'a>(
+        &self,
+        tasks: impl IntoIterator<Item = (&'a Task, Role)>,
+        catalog: &Catalog,
+    ) -> [Vec<TopicPartition>; 3] {
+        let lists = to_lists(tasks, |subtopology, tasks| {
             let subtopology = self.saved.topology.as_ref().and_then(|topology| topology.subtopology(subtopology));
             let topics = subtopology.into_iter().flat_map(inputs).filter_map(|name| {
                 let topic = catalog.image.topics.by_name(name)?;

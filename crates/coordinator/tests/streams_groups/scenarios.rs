@@ -141,6 +141,21 @@ fn members_receive_the_endpoints_after_each_change_and_from_a_new_coordinator() 
     assert_eq!([ports(&mut group), ports(&mut group)], [Some(vec![1]), None]);
 }
 
+/// KAFKA-20782: Kafka Streams 4.3.1 keeps only the last entry of each endpoint.
+#[test]
+fn the_threads_of_a_process_share_the_entry_of_their_endpoint() {
+    let mut group = coordinator();
+    let user_endpoint = Some(Endpoint { host: "h".to_owned(), port: 1 });
+    let serving = |id| StreamsGroupHeartbeatRequest { user_endpoint: user_endpoint.clone(), ..join(id) };
+    let alone = group.streams_beat(serving("a")).partitions_by_user_endpoint;
+    // A repeated join gives up the tasks that the other member must get.
+    let responses = ["b", "a", "b"].map(|id| group.streams_beat(serving(id)));
+    assert!(
+        responses[1..].iter().all(|response| response.active_tasks.as_ref().is_some_and(|tasks| !tasks.is_empty()))
+    );
+    assert_eq!(responses[2].partitions_by_user_endpoint, alone);
+}
+
 #[test]
 fn a_shutdown_request_lasts_until_the_group_is_empty() {
     let mut group = coordinator();
