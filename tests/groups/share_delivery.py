@@ -1,5 +1,6 @@
 """Delivery to share groups on one broker: Java's and librdkafka's share consumers, and raw requests for failures and limits."""
 
+import re
 import subprocess
 import tempfile
 import time
@@ -9,8 +10,8 @@ from pathlib import Path
 from confluent_kafka import AcknowledgeType, Producer, ShareConsumer
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from broker import Broker, check, default_kind, free_ports, java, wait_until
-from wire import Connection
+from broker import NIGHTLY, Broker, check, default_kind, free_ports, java, wait_until
+from wire import Closed, Connection
 
 PROPERTIES = {
     "offsets.topic.num.partitions": "1", "transaction.state.log.num.partitions": "1", "share.coordinator.state.topic.num.partitions": "1",
@@ -183,6 +184,45 @@ def reset_with_a_lingering_session(broker):
     same(Member(queue, "new").fetch(), [(5, 9, 1)])
 
 
+def reset_with_the_same_epoch(broker):
+    """A group that is deleted and created again repeats its state epochs."""
+    for start_offset in (0, 25):
+        queue = Queue(broker, f"same-epoch-{start_offset}").initialize()
+        queue.produce([b"x"] * 30)
+        former = Member(queue, "former")
+        former.fetch(records=10)
+        former.fetch((0, 9, ACCEPT), records=0)
+        queue.initialize(start_offset)
+        same(Member(queue, "new").fetch(), [(start_offset, 29, 1)])
+
+
+def many_forgotten_partitions(broker):
+    queue = Queue(broker, "forgotten")
+    forgotten = [{"topic_id": queue.id, "partitions": [0] * 600_000}]
+    try:
+        response = queue.ask("ShareFetch", 2, {"group_id": queue.name, "member_id": "member", "forgotten_topics_data": forgotten})
+    except Closed:
+        return
+    check(False, f"the broker has handled the request: {response}")
+
+
+def sparse_records(broker):
+    """Only the small records between large ones are available. After the restart, each of them needs a large read from a file."""
+    queue, offsets = Queue(broker, "sparse").initialize(), range(0, 300, 2)
+    queue.produce([b"x", b"x" * 900_000] * len(offsets), batch_records=1)
+    accepted = [{"first_offset": small + 1, "last_offset": small + 1, "delivery_state": 2, "delivery_count": 1} for small in offsets]
+    state = {"partition": 0, "state_epoch": 1, "state_batches": accepted}
+    queue.ask("WriteShareGroupState", 1, {"group_id": queue.name, "topics": [{"topic_id": queue.id, "partitions": [state]}]})
+    broker.stop()
+    broker.start()
+
+    def peak_kb():
+        return int(re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{broker.pid()}/status").read_text())[1])
+    before = peak_kb()
+    same(Member(queue, "member").fetch(records=500), [(offset, offset, 1) for offset in offsets])
+    check(peak_kb() - before < 40_000, f"the fetch has used {peak_kb() - before} kB")
+
+
 def quota_keeps_the_records(broker):
     queue = Queue(broker, "quota").initialize()
     queue.produce([b"x" * 20_000])
@@ -243,8 +283,12 @@ def run(suite):
             suite.step("a closed connection and a new record wake a fetch", changes_wake_a_fetch, broker)
             suite.step("the deletion of a topic ends a waiting fetch", deletion_ends_a_fetch, broker)
             suite.step("a new member sees a reset although an old session exists", reset_with_a_lingering_session, broker)
+            suite.step("a new member sees a reset that keeps the state epoch", reset_with_the_same_epoch, broker)
             suite.step("a throttled response keeps its records", quota_keeps_the_records, broker)
             suite.step("the metrics show locks and acknowledgements", metrics, broker, http_port)
+        if is_yeoul and NIGHTLY:
+            suite.step("the limit for the entries of a request includes forgotten partitions", many_forgotten_partitions, broker)
+            suite.step("a small response does not keep large reads in memory", sparse_records, broker)
         suite.step("acknowledgements and delivery counts survive kill -9", crash, broker)
         suite.step("the broker stops cleanly with open sessions", broker.stop)
         suite.last_words_of(broker)

@@ -53,6 +53,16 @@ struct Session {
     last_served: Option<TopicPartition>,
 }
 
+impl Session {
+    /// Returns whether the partition was due even without records.
+    fn note(&mut self, partition: TopicPartition, outcome: Outcome) -> bool {
+        if outcome == Outcome::Records {
+            self.last_served = Some(partition);
+        }
+        self.partitions.get_mut(&partition).is_some_and(|is_due| std::mem::replace(is_due, outcome == Outcome::Failed))
+    }
+}
+
 /// The share sessions of a broker.
 #[derive(Debug, Default)]
 pub struct Sessions {
@@ -125,17 +135,15 @@ impl Sessions {
         order
     }
 
-    /// Notes the result of a fetch for a partition. Returns whether the response must contain the partition.
-    pub fn report(&mut self, member: &Member, partition: TopicPartition, outcome: Outcome) -> bool {
-        let Some(session) = self.sessions.get_mut(member) else { return outcome != Outcome::Empty };
-        if outcome == Outcome::Records {
-            session.last_served = Some(partition);
+    /// Returns a function that notes the result of a fetch for a partition, and tells whether the response must contain the partition.
+    ///
+    /// It finds the session only once, because a group id can have 32 KiB.
+    pub fn reporter(&mut self, member: &Member) -> impl FnMut(TopicPartition, Outcome) -> bool + use<'_> {
+        let mut session = self.sessions.get_mut(member);
+        move |partition, outcome| {
+            let is_due = session.as_mut().is_some_and(|session| session.note(partition, outcome));
+            is_due || outcome != Outcome::Empty
         }
-        let is_due = session
-            .partitions
-            .get_mut(&partition)
-            .is_some_and(|is_due| std::mem::replace(is_due, outcome == Outcome::Failed));
-        is_due || outcome != Outcome::Empty
     }
 
     /// Ends a session.
@@ -248,7 +256,7 @@ mod tests {
         let (mut sessions, a) = opened();
         let [p0, p1, p2, p3] = [0, 1, 2, 3].map(|number| (Uuid::ZERO, number));
         assert_eq!(sessions.update(&a, &[p2, p0, p1], &[]), [(p0, true), (p1, true), (p2, true)]);
-        sessions.report(&a, p0, Outcome::Records);
+        sessions.reporter(&a)(p0, Outcome::Records);
         assert_eq!(sessions.update(&a, &[p0, p3], &[p2]), [(p1, false), (p3, true), (p0, false)]);
     }
 
@@ -257,8 +265,8 @@ mod tests {
         use Outcome::*;
         let (mut sessions, a) = opened();
         sessions.update(&a, &[(Uuid::ZERO, 0)], &[]);
-        let reported =
-            [Empty, Empty, Failed, Empty, Empty, Records].map(|outcome| sessions.report(&a, (Uuid::ZERO, 0), outcome));
+        let reported = [Empty, Empty, Failed, Empty, Empty, Records]
+            .map(|outcome| sessions.reporter(&a)((Uuid::ZERO, 0), outcome));
         assert_eq!(reported, [true, false, true, true, false, true]);
     }
 }

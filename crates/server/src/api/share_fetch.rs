@@ -44,7 +44,8 @@ impl Guard for ShareFetchRequest {
 
 impl Listing for ShareFetchRequest {
     fn entries(&self) -> usize {
-        self.topics.iter().map(|topic| topic.partitions.len()).sum()
+        let forgotten = self.forgotten_topics_data.iter().map(|topic| topic.partitions.len());
+        self.topics.iter().map(|topic| topic.partitions.len()).chain(forgotten).sum()
     }
 }
 
@@ -391,8 +392,8 @@ impl ShareFetch {
         let targets = std::mem::take(&mut self.targets).into_iter();
         let results: Vec<_> = targets.filter_map(|target| Some((target.id, target.into_data()?))).collect();
         Deliveries::with_sessions(&self.broker, |sessions| {
-            let reported =
-                results.into_iter().filter(|(id, (outcome, _))| sessions.report(&self.member, *id, *outcome));
+            let mut report = sessions.reporter(&self.member);
+            let reported = results.into_iter().filter(|(id, (outcome, _))| report(*id, *outcome));
             reported.map(|(id, (_, data))| (id, data)).collect()
         })
     }

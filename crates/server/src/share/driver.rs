@@ -4,7 +4,8 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator::share_state::{self, StateError, StateUpdate, StoredState};
+use coordinator::convert_state_batches;
+use coordinator::share_state::{self, StateError, StateUpdate};
 use futures::future::OptionFuture;
 use futures::{StreamExt, stream};
 use protocol::ErrorCode;
@@ -112,9 +113,10 @@ impl Driver {
         let read = persister::read(&self.broker, &self.delivery.key, self.delivery.partition().leader_epoch).await;
         match read.map_err(failure) {
             Ok(stored) => {
-                let continues = self.delivery.inspect(|records| records.continues(stored.start_offset));
+                let batches: Vec<_> = convert_state_batches!(stored.batches => StateBatch);
+                let continues = self.delivery.inspect(|records| records.continues(stored.start_offset, &batches));
                 if stored.state_epoch != *state_epoch || continues != Some(true) {
-                    self.replace(self.restore(&stored).await?);
+                    self.replace(self.restore(stored.start_offset, &batches).await?);
                     *state_epoch = stored.state_epoch;
                     self.broker.deliveries.meters.load_time.note_duration(begun.elapsed());
                 }
@@ -140,20 +142,12 @@ impl Driver {
         self.has_dead_records.notify_one();
     }
 
-    async fn restore(&self, stored: &StoredState) -> Result<SharePartition, ErrorCode> {
+    async fn restore(&self, start_offset: i64, batches: &[StateBatch]) -> Result<SharePartition, ErrorCode> {
         let settings = self.settings();
-        if stored.start_offset < 0 {
+        if start_offset < 0 {
             return self.reset_offset(settings.offset_reset).await.map(SharePartition::new);
         }
-        let batches = stored.batches.iter().map(
-            |&share_state::StateBatch { first_offset, last_offset, delivery_state, delivery_count }| StateBatch {
-                first_offset,
-                last_offset,
-                delivery_state,
-                delivery_count,
-            },
-        );
-        Ok(SharePartition::restore(stored.start_offset, &batches.collect::<Vec<_>>(), &settings))
+        Ok(SharePartition::restore(start_offset, batches, &settings))
     }
 
     async fn reset_offset(&self, reset: OffsetReset) -> Result<i64, ErrorCode> {

@@ -22,6 +22,9 @@ const SINGLE_USE_BYTES: usize = 256 * 1024;
 /// The time after which a partition frees an unused window.
 const UNUSED_MS: i64 = 1_000;
 
+/// A slice keeps the whole read from a file in memory. A response gets copies if the read is this many times larger than its batches.
+const SLICE_OVERHEAD_MAX: usize = 4;
+
 /// The result of one read.
 pub(super) struct Window {
     read_offset: i64,
@@ -33,6 +36,7 @@ pub(super) struct Window {
     positions: Vec<usize>,
     /// Whether the window is the end of the tail. Reading it again is cheap, and can find more batches.
     is_newest: bool,
+    is_from_file: bool,
 }
 
 impl Window {
@@ -48,6 +52,7 @@ impl Window {
         let (slice, mut aborted) =
             locate(&partition.log, ReadRequest { offset, max_bytes, min_one_batch: true, up_to }).await?;
         let is_newest = matches!(slice.data, SliceData::Memory(_)) && slice.end_offset() >= Some(slice.readable_end);
+        let is_from_file = matches!(slice.data, SliceData::File { .. });
         let pieces = load(broker, &partition.log, slice.data).await?;
         // A truncation by the next leader can overtake the read.
         partition.check_readable()?;
@@ -59,6 +64,7 @@ impl Window {
             contents: Vec::new(),
             positions: vec![0],
             is_newest,
+            is_from_file,
         };
         for piece in &pieces {
             for batch in Batches::new(piece) {
@@ -109,6 +115,9 @@ impl Window {
             let first = next.max(self.index_of(offsets.start));
             next = self.batches.partition_point(|batch| batch.offsets.start < offsets.end).max(first);
             contents.extend_from_slice(&self.contents[first..next]);
+        }
+        if self.is_from_file && contents.iter().map(Bytes::len).sum::<usize>() < self.bytes() / SLICE_OVERHEAD_MAX {
+            contents.iter_mut().for_each(|content| *content = Bytes::copy_from_slice(content));
         }
         (contents, self.batches[..next].last().map_or(0, |last| last.offsets.end))
     }

@@ -62,14 +62,25 @@ pub struct SharePartition {
     is_writing: bool,
     /// The start offset that the share coordinator has confirmed.
     stored_start_offset: Option<i64>,
+    /// The highest start offset that the share coordinator can have. A failed write can take effect too.
+    sent_start_offset: Option<i64>,
+    /// The offset after the last batch that the share coordinator has confirmed.
+    stored_end_offset: Option<i64>,
     expired_locks: u64,
 }
 
 impl SharePartition {
     /// Starts a group that has no stored start offset.
     pub fn new(start_offset: i64) -> SharePartition {
-        let runs = Runs::new(start_offset);
-        SharePartition { runs, must_write: false, is_writing: false, stored_start_offset: None, expired_locks: 0 }
+        SharePartition {
+            runs: Runs::new(start_offset),
+            must_write: false,
+            is_writing: false,
+            stored_start_offset: None,
+            sent_start_offset: None,
+            stored_end_offset: None,
+            expired_locks: 0,
+        }
     }
 
     /// Returns the offset below which the group has completed all records.

@@ -215,10 +215,23 @@ fn the_next_leader_delivers_the_offsets_between_the_stored_batches() {
 #[test]
 fn the_first_delivery_stores_the_start_offset() {
     let mut leader = Leader { partition: SharePartition::new(995), ..Leader::new() };
-    assert_eq!((leader.partition.begin_write(), leader.partition.continues(-1)), (None, true));
+    assert_eq!((leader.partition.begin_write(), leader.partition.continues(-1, &[])), (None, true));
     assert_eq!(leader.fetch("a", 10), [(995..1000, 1)]);
     assert_eq!(leader.write(true).start_offset, 995);
-    assert!(leader.partition.continues(995) && !leader.partition.continues(-1));
+    assert!(leader.partition.continues(995, &[]) && !leader.partition.continues(-1, &[]));
+}
+
+#[test]
+fn the_leader_tells_its_own_writes_from_a_reset() {
+    let mut leader = Leader::new();
+    leader.fetch("a", 20);
+    let confirmed = leader.settle(0..10, Accept);
+    assert!(leader.partition.continues(0, &confirmed.batches));
+    assert!([-1, 0, 10, 25].iter().all(|reset| !leader.partition.continues(*reset, &[])));
+
+    assert_eq!(leader.acknowledge("a", &[(10..20, Accept)]), Ok(()));
+    let failed = leader.write(false);
+    assert!(leader.partition.continues(0, &confirmed.batches) && leader.partition.continues(10, &failed.batches));
 }
 
 #[test]

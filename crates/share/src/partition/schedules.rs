@@ -5,6 +5,7 @@
 //! - `one_lock`: no member receives a record that another member holds, or whose acceptance was confirmed.
 //! - `counted`: delivery counts stay within the limit, and grow by one under one leader.
 //! - `in_order`: no start offset passes an unfinished record.
+//! - `no_false_reset`: the leader never takes the result of its own writes for a reset.
 //! - `nothing_lost`: after the faults stop, each record is finished, and each dead record has its letter.
 
 use std::collections::BTreeMap;
@@ -112,6 +113,7 @@ impl World {
             _ => self.delete_records(),
         }
         self.check_in_order(self.partition.start_offset().max(self.stored_start));
+        assert!(self.partition.continues(self.stored_start, &self.stored_batches()), "no_false_reset");
     }
 
     fn fetch(&mut self, member: &'static str) {
@@ -238,13 +240,17 @@ impl World {
     fn change_leader(&mut self) {
         let takes_effect = self.dice.below(2) == 0;
         self.end_write(takes_effect, false);
-        let batches = self.stored.range(self.stored_start..).map(|(&offset, &(delivery_count, delivery_state))| {
-            StateBatch { first_offset: offset, last_offset: offset, delivery_state, delivery_count }
-        });
-        self.partition = SharePartition::restore(self.stored_start, &batches.collect::<Vec<_>>(), &self.settings);
+        self.partition = SharePartition::restore(self.stored_start, &self.stored_batches(), &self.settings);
         self.partition.set_log_start(self.log_start);
         self.queued.clear();
         self.offsets.iter_mut().for_each(|model| (model.lock, model.deliveries) = (None, None));
+    }
+
+    fn stored_batches(&self) -> Vec<StateBatch> {
+        let batches = self.stored.range(self.stored_start..).map(|(&offset, &(delivery_count, delivery_state))| {
+            StateBatch { first_offset: offset, last_offset: offset, delivery_state, delivery_count }
+        });
+        batches.collect()
     }
 
     fn compact(&mut self) {

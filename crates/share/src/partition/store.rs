@@ -42,12 +42,17 @@ impl SharePartition {
             partition.runs.extend_to(end, restored(batch, settings), batch.delivery_count.max(0));
         }
         partition.runs.advance();
-        SharePartition { stored_start_offset: Some(start_offset), ..partition }
+        let (start, stored_end_offset) = (Some(start_offset), end_offset(batches));
+        SharePartition { stored_start_offset: start, sent_start_offset: start, stored_end_offset, ..partition }
     }
 
-    /// Whether the share coordinator can have this start offset, or -1 for none, without a reset or a deletion of the group.
-    pub fn continues(&self, stored_start_offset: i64) -> bool {
-        self.stored_start_offset.is_none_or(|confirmed| stored_start_offset >= confirmed)
+    /// Whether the writes of this leader can have led to the stored state. A negative start offset means none.
+    ///
+    /// The state epoch does not reveal every reset: a group that is deleted and created again repeats its epochs.
+    pub fn continues(&self, start_offset: i64, batches: &[StateBatch]) -> bool {
+        let start_offset = Some(start_offset).filter(|offset| *offset >= 0);
+        (self.stored_start_offset..=self.sent_start_offset).contains(&start_offset)
+            && start_offset.max(end_offset(batches)) >= self.stored_end_offset
     }
 
     /// Returns the changes since the last write. Returns `None` if there are none, or if a write is in progress.
@@ -56,6 +61,7 @@ impl SharePartition {
             return None;
         }
         (self.is_writing, self.must_write) = (true, false);
+        self.sent_start_offset = Some(self.start_offset());
         let mut batches = Vec::new();
         for run in self.runs.all_mut() {
             let Some(unstored) = &mut run.unstored else { continue };
@@ -72,6 +78,7 @@ impl SharePartition {
         self.is_writing = false;
         if is_stored {
             self.stored_start_offset = Some(write.start_offset);
+            self.stored_end_offset = self.stored_end_offset.max(end_offset(&write.batches));
         }
         for run in self.runs.all_mut() {
             let rollback = run.unstored.take_if(|unstored| unstored.is_sent).and_then(|sent| sent.rollback);
@@ -82,6 +89,10 @@ impl SharePartition {
         self.runs.advance();
         self.runs.merge();
     }
+}
+
+fn end_offset(batches: &[StateBatch]) -> Option<i64> {
+    batches.last().map(|batch| batch.last_offset.saturating_add(1))
 }
 
 /// The stored state lacks the cause of a dead letter. Like Kafka, the leader infers it from the delivery count.
