@@ -119,8 +119,9 @@ fn of_login(key: &str) -> Option<&'static Setting> {
 
 /// Returns a notice for each prefix that applies to no listener. A misspelled prefix of `ssl.client.auth` would leave a listener open.
 pub(super) fn unused_prefixes(layers: &Layers) -> Vec<Notice> {
-    let lists = ["listener.security.protocol.map", "controller.listener.names"].map(|name| layers.list(name));
-    let names = lists.iter().flatten().filter_map(|entry| entry.split(':').next());
+    let mapped = layers.text("listener.security.protocol.map").unwrap_or_default().split(',');
+    let controllers = layers.list("controller.listener.names");
+    let names = mapped.filter_map(|entry| entry.split(':').next()).chain(controllers.iter().map(String::as_str));
     let known: BTreeSet<String> = names.map(|name| name.trim().to_lowercase()).collect();
     let keys = layers.file.iter().map(|(key, _)| key).filter(|key| of_listener(key).or(of_login(key)).is_some());
     let used: BTreeSet<&str> = keys.filter_map(|key| key.split('.').nth(2)).collect();

@@ -321,6 +321,8 @@ fn a_prefix_that_applies_to_no_listener_is_a_notice() {
         assert!(notice.message.contains(&prefix), "{notice:?}");
     }
     assert!(notices("controller").is_empty());
+    let map = "listener.security.protocol.map=PLAINTEXT:PLAINTEXT, INSIDE:SSL,CONTROLLER:PLAINTEXT";
+    assert!(read(&[map, "listener.name.inside.ssl.client.auth=required"]).1.is_empty());
 }
 
 #[test]
