@@ -19,6 +19,8 @@ pub(crate) enum Phase {
     Followers,
     /// Waiting for the active controller on another node.
     Controller,
+    /// Waiting for the coordinators of a group. They can be on other nodes, or unavailable.
+    Coordinators,
     /// Waiting for earlier responses of the connection.
     ResponseQueue,
     /// Sending the response. This includes file reads and waiting for the client.
@@ -34,6 +36,7 @@ impl Phase {
             Phase::Disk => "waiting for the disk",
             Phase::Followers => "waiting for the followers",
             Phase::Controller => "waiting for the active controller, which needs a majority of the controllers",
+            Phase::Coordinators => "waiting for the group coordinator or the share coordinators",
             Phase::ResponseQueue => "waiting for earlier responses of the connection",
             Phase::Send => "being sent",
         }
@@ -58,13 +61,15 @@ pub(crate) fn slowness(key: ApiKey, finish: &Finish) -> Slowness {
     let remote = timing.remote();
     let awaited = if waits_for_members(key) { remote } else { finish.notes.awaited.min(remote) };
     let controller = if finish.notes.is_forwarded { remote } else { Duration::ZERO };
-    let disk = remote.saturating_sub(awaited + finish.notes.followers + controller);
+    let coordinators = if can_need_share_coordinators(key) { remote } else { Duration::ZERO };
+    let disk = remote.saturating_sub(awaited + finish.notes.followers + controller + coordinators);
     let durations = [
         (timing.request_queue(), Phase::RequestQueue),
         (timing.local(), Phase::Local),
         (disk, Phase::Disk),
         (finish.notes.followers, Phase::Followers),
         (controller, Phase::Controller),
+        (coordinators, Phase::Coordinators),
         (timing.response_queue(), Phase::ResponseQueue),
         (timing.response_send(), Phase::Send),
     ];
@@ -74,6 +79,16 @@ pub(crate) fn slowness(key: ApiKey, finish: &Finish) -> Slowness {
 
 fn waits_for_members(key: ApiKey) -> bool {
     matches!(key, ApiKey::JOIN_GROUP | ApiKey::SYNC_GROUP)
+}
+
+fn can_need_share_coordinators(key: ApiKey) -> bool {
+    matches!(
+        key,
+        ApiKey::DELETE_GROUPS
+            | ApiKey::DESCRIBE_SHARE_GROUP_OFFSETS
+            | ApiKey::ALTER_SHARE_GROUP_OFFSETS
+            | ApiKey::DELETE_SHARE_GROUP_OFFSETS
+    )
 }
 
 #[cfg(test)]
@@ -113,6 +128,7 @@ mod tests {
         assert_eq!((found.disk.as_millis(), found.mostly), (10, Phase::Followers));
         replicated.notes = Notes { is_forwarded: true, ..Notes::default() };
         assert_eq!(slowness(ApiKey::CREATE_TOPICS, &replicated).mostly, Phase::Controller);
+        assert_eq!(analyze(ApiKey::ALTER_SHARE_GROUP_OFFSETS, [0, 0, 3000, 0, 0], 0), (3000, Phase::Coordinators));
     }
 
     #[test]
