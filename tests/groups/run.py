@@ -18,6 +18,7 @@ dead_letters
 share_faults
 share_members
 share_delivery
+remedies
 """.split()
 
 

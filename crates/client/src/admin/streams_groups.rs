@@ -1,5 +1,6 @@
 //! Describes streams groups (KIP-1071). Their offsets use the requests of consumer groups.
 
+use protocol::ErrorCode;
 use protocol::messages::StreamsGroupDescribeRequest;
 use protocol::messages::streams_group_describe_response::DescribedGroup;
 
@@ -7,11 +8,15 @@ use super::groups::no_response;
 use crate::cluster::{Cluster, Coordinator};
 use crate::error::{ClientError, check};
 
+/// Brokers send no message with this error.
+const DISABLED: &str = "streams groups are disabled: run `yeoul features upgrade --feature streams.version=1`, \
+                        and check that group.coordinator.rebalance.protocols of the brokers contains streams";
+
 impl Cluster {
     /// Describes a streams group, and returns its coordinator. `with_description` also requests the processors of the topology.
     ///
     /// # Errors
-    /// [`GroupIdNotFound`](protocol::ErrorCode::GroupIdNotFound) if no streams group has this id.
+    /// [`GroupIdNotFound`](ErrorCode::GroupIdNotFound) if no streams group has this id.
     pub async fn describe_streams_group(
         &mut self,
         group_id: &str,
@@ -28,7 +33,8 @@ impl Cluster {
             })
             .await?;
         let group = response.groups.into_iter().next().ok_or_else(no_response)?;
-        check(group.error_code, group.error_message.as_deref())?;
+        let disabled = (group.error_code == ErrorCode::UnsupportedVersion.code()).then_some(DISABLED);
+        check(group.error_code, disabled.or(group.error_message.as_deref()))?;
         Ok((coordinator, group))
     }
 }

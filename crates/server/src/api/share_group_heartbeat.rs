@@ -25,7 +25,7 @@ impl Guard for ShareGroupHeartbeatRequest {
 
 impl Handle for ShareGroupHeartbeatRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        if let Err(rejection) = groups::check_share_groups(broker).and_then(|()| validate_share_heartbeat(&self)) {
+        if let Err(rejection) = check(&self, broker, &call) {
             return call.done(&refused(rejection));
         }
         let newcomer =
@@ -44,6 +44,18 @@ impl Handle for ShareGroupHeartbeatRequest {
             }
         })
     }
+}
+
+fn check(request: &ShareGroupHeartbeatRequest, broker: &Broker, call: &Call) -> Result<(), Rejection> {
+    // Clients replace the message of this error with their own text, so only the log can name the remedy.
+    groups::check_share_groups(broker).inspect_err(|rejection| {
+        if broker.meters.rejected_protocols.admit(broker.host.clock.monotonic()).is_some() {
+            let (client, group) = (call.peer.address, &request.group_id);
+            let reason = rejection.message.as_deref().unwrap_or_default();
+            tracing::warn!(%client, group, "the broker rejected a share consumer, because {reason}");
+        }
+    })?;
+    validate_share_heartbeat(request)
 }
 
 fn refused(rejection: impl Into<Rejection>) -> ShareGroupHeartbeatResponse {

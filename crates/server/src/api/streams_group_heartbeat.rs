@@ -103,7 +103,7 @@ fn create(broker: &Arc<Broker>, call: &Call, missing: &MissingTopics) -> Option<
     let access = call.access(broker);
     let names = missing.topics.iter().map(|topic| topic.name.as_str());
     let denied: Vec<&str> =
-        names.filter(|name| !access.allows(checks::streams_group_heartbeat::CREATE, name)).collect();
+        names.filter(|name| access.check(checks::streams_group_heartbeat::CREATE, name).is_err()).collect();
     if !denied.is_empty() {
         return Some(format!("Unauthorized to CREATE on topics {}.", denied.join(", ")));
     }

@@ -79,7 +79,20 @@ pub(crate) async fn summarize(broker: &Arc<Broker>, key: &SharePartitionKey) -> 
 
 async fn execute<R: StateRequest>(broker: &Arc<Broker>, key: &SharePartitionKey, operation: Operation) -> StateResult {
     let retried = timeout(RETRY_TIME, retry::<R>(broker, key, operation)).await;
-    retried.ok().flatten().unwrap_or_else(|| Err(ErrorCode::CoordinatorNotAvailable.into()))
+    retried.ok().flatten().unwrap_or_else(|| Err(unavailable(broker)))
+}
+
+/// Returns the error after the last attempt.
+fn unavailable(broker: &Broker) -> StateError {
+    let code = ErrorCode::CoordinatorNotAvailable;
+    if broker.published().image.topics.by_name(SHARE_GROUP_STATE).is_some() {
+        return code.into();
+    }
+    let settings = internal_topics::single_node_settings(SHARE_GROUP_STATE);
+    let message = format!(
+        "The broker cannot create the topic {SHARE_GROUP_STATE}. Start more brokers. A single node needs {settings}."
+    );
+    StateError { code, message }
 }
 
 /// Returns `None` if this broker stops.

@@ -211,6 +211,11 @@ impl ClassicMember {
             Some(ErrorCode::RebalanceInProgress) => self.must_rejoin = true,
             Some(ErrorCode::IllegalGeneration) => self.lose(),
             Some(ErrorCode::UnknownMemberId) => self.leave_group(),
+            Some(code @ ErrorCode::InconsistentGroupProtocol) => {
+                let message = "The group has another type, or its members use other assignors. `yeoul groups --list` shows its type. \
+                               Read a share group with `yeoul console-share-consumer`.";
+                return Err(ClientError::Refused { code, message: Some(message.to_owned()) });
+            }
             _ => return Err(error),
         }
         Ok(())

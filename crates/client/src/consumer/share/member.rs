@@ -15,6 +15,8 @@ const JOINS: i32 = 0;
 const LEAVES: i32 = -1;
 /// The shortest pause between two heartbeats.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
+/// After this time without partitions, a member warns once. The protocol has no error for a share state that the broker cannot store.
+const UNASSIGNED_WARNING: Duration = Duration::from_secs(5);
 
 /// The state of a member.
 #[derive(Debug)]
@@ -29,6 +31,8 @@ pub(super) struct ShareMember {
     /// The pause after the next heartbeat without partitions. It doubles up to the heartbeat interval, because the coordinator assigns
     /// new partitions only after it has initialized their state.
     unassigned_pause: Duration,
+    /// The sum of the pauses since the member last had partitions. `None` after the warning.
+    unassigned_for: Option<Duration>,
     pub(super) assignment: BTreeSet<IdPartition>,
 }
 
@@ -49,6 +53,7 @@ impl ShareMember {
             is_subscribed: false,
             is_known: false,
             unassigned_pause: PAUSE_MIN,
+            unassigned_for: Some(Duration::ZERO),
             assignment,
         }
     }
@@ -92,11 +97,24 @@ impl ShareMember {
         }
         let interval = Duration::from_millis(u64::try_from(response.heartbeat_interval_ms).unwrap_or(0)).max(PAUSE_MIN);
         if !self.assignment.is_empty() {
+            self.unassigned_for = Some(Duration::ZERO);
             return interval;
         }
         let pause = self.unassigned_pause.min(interval);
         self.unassigned_pause = pause * 2;
+        self.wait_unassigned(pause);
         pause
+    }
+
+    fn wait_unassigned(&mut self, pause: Duration) {
+        if self.unassigned_for.take_if(|waited| *waited >= UNASSIGNED_WARNING).is_some() {
+            tracing::warn!(
+                "The share group `{}` has assigned no partitions yet. Check that the topic exists, and search the brokers' logs for \
+                 `__share_group_state`",
+                self.group_id()
+            );
+        }
+        self.unassigned_for = self.unassigned_for.map(|waited| waited + pause);
     }
 
     fn on_error(&mut self, error: ClientError) -> Result<Duration, ClientError> {
