@@ -2,18 +2,7 @@
 
 use std::collections::BinaryHeap;
 
-/// Consecutive offsets with the same delivery state.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct StateBatch {
-    /// The first offset.
-    pub first_offset: i64,
-    /// The last offset, inclusive.
-    pub last_offset: i64,
-    /// Kafka's id: 0 is Available, 2 Acknowledged, 3 Archiving, and 4 Archived.
-    pub delivery_state: i8,
-    /// The number of deliveries so far.
-    pub delivery_count: i16,
-}
+pub use ::share::StateBatch;
 
 /// Converts batches from or to the generated type with the same fields. Each message has its own type.
 #[macro_export]

@@ -4,12 +4,11 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator::convert_state_batches;
-use coordinator::share_state::{self, StateError, StateUpdate};
+use coordinator::share_state::{StateError, StateUpdate};
 use futures::future::OptionFuture;
 use futures::{StreamExt, stream};
 use protocol::ErrorCode;
-use share::{Cause, DeadRecords, OffsetReset, Settings, SharePartition, StateBatch, StateWrite};
+use share::{DeadRecords, OffsetReset, Settings, SharePartition, StateBatch, StateWrite};
 use storage::OffsetSpec;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
@@ -113,10 +112,10 @@ impl Driver {
         let read = persister::read(&self.broker, &self.delivery.key, self.delivery.partition().leader_epoch).await;
         match read.map_err(failure) {
             Ok(stored) => {
-                let batches: Vec<_> = convert_state_batches!(stored.batches => StateBatch);
-                let continues = self.delivery.inspect(|records| records.continues(stored.start_offset, &batches));
+                let continues =
+                    self.delivery.inspect(|records| records.continues(stored.start_offset, &stored.batches));
                 if stored.state_epoch != *state_epoch || continues != Some(true) {
-                    self.replace(self.restore(stored.start_offset, &batches).await?);
+                    self.replace(self.restore(stored.start_offset, &stored.batches).await?);
                     *state_epoch = stored.state_epoch;
                     self.broker.deliveries.meters.load_time.note_duration(begun.elapsed());
                 }
@@ -218,14 +217,8 @@ impl Driver {
     }
 
     async fn write_dead_letters(&self, dead: DeadRecords) {
-        let DeadRecords { first_offset, last_offset, delivery_count, cause } = dead;
-        let cause = match cause {
-            Cause::Rejected => dead_letters::Cause::Rejected,
-            Cause::DeliveryCountExceeded => dead_letters::Cause::DeliveryCountExceeded,
-        };
-        let letters = dead_letters::DeadRecords { first_offset, last_offset, delivery_count, cause };
         // The next leader continues. If this broker stays the leader, it tries again.
-        if dead_letters::write(&self.broker, &self.delivery.key, letters).await == Err(ErrorCode::NotLeaderOrFollower) {
+        if dead_letters::write(&self.broker, &self.delivery.key, dead).await == Err(ErrorCode::NotLeaderOrFollower) {
             sleep(RETRY_DELAY).await;
             return self.has_dead_records.notify_one();
         }
@@ -237,12 +230,8 @@ impl Driver {
 }
 
 fn update(write: &StateWrite, state_epoch: i32, leader_epoch: i32) -> StateUpdate {
-    let batches =
-        write.batches.iter().map(|&StateBatch { first_offset, last_offset, delivery_state, delivery_count }| {
-            share_state::StateBatch { first_offset, last_offset, delivery_state, delivery_count }
-        });
     let StateWrite { start_offset, delivery_complete_count, .. } = *write;
-    StateUpdate { state_epoch, leader_epoch, start_offset, delivery_complete_count, batches: batches.collect() }
+    StateUpdate { state_epoch, leader_epoch, start_offset, delivery_complete_count, batches: write.batches.clone() }
 }
 
 /// Translates an error of the share coordinator for a member, as Kafka does.

@@ -4,28 +4,10 @@ use bytes::Bytes;
 use coordinator::share_state::SharePartitionKey;
 use protocol::compression::Compression;
 use protocol::records::{BatchBuilder, HEADER_BYTES, Header};
+use share::{Cause, DeadRecords};
 
 /// The limit for a batch with several letters, so that a large `max.message.bytes` costs no memory.
 const BATCH_BYTES_TARGET: usize = 1 << 20;
-
-/// The reason why a share group gives up a record.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Cause {
-    /// A member has rejected it.
-    Rejected,
-    /// It has reached `share.delivery.count.limit`.
-    DeliveryCountExceeded,
-}
-
-/// Consecutive records that need a dead letter each.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct DeadRecords {
-    pub(crate) first_offset: i64,
-    /// Inclusive.
-    pub(crate) last_offset: i64,
-    pub(crate) delivery_count: i16,
-    pub(crate) cause: Cause,
-}
 
 /// A batch under construction. It takes the letters in order, until it is full.
 pub(super) struct LetterBatch {

@@ -14,12 +14,12 @@ use coordinator::share_state::SharePartitionKey;
 use host::threads::Mutex;
 use protocol::ErrorCode;
 use quorum::CommittedImage;
+use share::DeadRecords;
 use storage::Log;
 use thiserror::Error;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-pub(crate) use letters::{Cause, DeadRecords};
 use letters::{LetterBatch, Letters};
 use topic::{Destination, LetterPartition, TopicError};
 
