@@ -78,7 +78,7 @@ impl Cleaner {
         Ok(())
     }
 
-    /// Cancels running cleanings, and stops the threads.
+    /// Cancels running cleanings, and stops the threads. Dropping the cleaner cannot do this, because each thread keeps it alive.
     pub fn stop(&self) {
         self.stopping.store(true, Ordering::Release);
         let threads = std::mem::take(&mut self.state.lock().threads);
@@ -240,11 +240,5 @@ impl Cleaner {
         if !self.is_stopping() {
             self.changed.wait_for(&mut state, time);
         }
-    }
-}
-
-impl Drop for Cleaner {
-    fn drop(&mut self) {
-        self.stop();
     }
 }
