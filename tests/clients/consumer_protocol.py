@@ -165,7 +165,7 @@ class Group:
         check("(member_left)" in done.stderr and cause in done.stderr and "rebalance" not in done.stdout, f"the tool printed {done}")
         check(cause in self.broker.log.read_text(), f"the broker logged {self.broker.last_words()}")
         with urllib.request.urlopen(f"http://127.0.0.1:{self.broker.metrics_port}/metrics", timeout=SECONDS_MAX) as response:
-            lines = [line for line in response.read().decode().splitlines() if "member_left" in line]
+            lines = [line for line in response.read().decode().splitlines() if "member_left" in line and not line.endswith(" 0")]
         wanted = [f'yeoul_group_rebalances_total{{protocol="{name}",cause="member_left"}} 1' for name in ("classic", "consumer")]
         check(lines == wanted, f"the metrics are {lines}")
 

@@ -95,7 +95,7 @@ CASES = [
         configured(segment_bytes="99999999999"), configured(retention_ms=" 5"))))),
     only_checked("null for a value", {"name": "null", **configured(retention_ms=None)},
         {"name": "nulls", **configured(no_such_thing=None)}),
-    only_checked("a setting twice", {"name": "double", "configs": [{"name": "retention.ms", "value": "1"},
+    only_checked("a setting twice", {"name": "twofold", "configs": [{"name": "retention.ms", "value": "1"},
         {"name": "retention.ms", "value": "2"}]}),
     only_checked("contradicting settings", {"name": "local", **configured(local_retention_ms="10", retention_ms="5")},
                  {"name": "remote", **configured(remote_storage_enable="true")}),
