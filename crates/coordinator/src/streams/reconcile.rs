@@ -76,8 +76,13 @@ pub(crate) struct Step<'a> {
 }
 
 impl Step<'_> {
-    fn owns_any(&self, grants: &Grants) -> bool {
-        roles(grants).any(|(task, role)| self.owned.is_none_or(|owned| owned.contains(task, role)))
+    /// A member that has missed a change of a role reports the old role. Each role therefore counts, unless the member keeps the task.
+    fn owns_any(&self, revoked: &Grants, kept: &Grants) -> bool {
+        let reports = |task, role| self.owned.is_none_or(|owned| owned.contains(task, role));
+        roles(revoked).any(|(task, role)| match kept.contains_key(task) {
+            true => reports(task, role),
+            false => Role::ALL.into_iter().any(|role| reports(task, role)),
+        })
     }
 }
 
@@ -113,11 +118,11 @@ impl Assignment {
 
     /// Returns `None` while a revocation is not confirmed.
     pub(crate) fn next(&self, step: &Step) -> Option<Assignment> {
-        if step.owns_any(&self.revoking) {
+        if step.owns_any(&self.revoking, &self.assigned) {
             return None;
         }
         let (kept, revoked) = self.split(step);
-        if !step.owns_any(&revoked) {
+        if !step.owns_any(&revoked, &kept) {
             return Some(self.with_free_tasks(kept, step));
         }
         // A confirmation ends an epoch, also if another revocation follows.

@@ -284,3 +284,8 @@ fn the_invariants_hold_in_random_schedules() {
         run(seed, true);
     }
 }
+
+#[test]
+fn a_member_that_has_missed_a_promotion_must_release_its_standby_task() {
+    run(15_670, false);
+}
