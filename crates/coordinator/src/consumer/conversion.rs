@@ -18,7 +18,7 @@ use crate::context::Context;
 use crate::group::{self, Group, Phase};
 use crate::kind::AnyGroup;
 use crate::subscription::decode_embedded;
-use crate::{LiveGroups, Record};
+use crate::{Cause, LiveGroups, Record};
 
 /// With this assignor, librdkafka copies the user data of a subscription into the assignment, and never reads it there.
 const COOPERATIVE_STICKY: &str = "cooperative-sticky";
@@ -153,6 +153,15 @@ fn checked_sizes(
 }
 
 impl ConsumerGroup {
+    /// The record of a downgrade keeps the leaving member, so that its timeout repeats an interrupted rebalance. If that member returns
+    /// and upgrades the group, the rebalance must start now.
+    pub(super) fn resume_rebalance(&mut self, joining_id: &str, context: &mut Context) {
+        if self.saved.members.contains_key(joining_id) {
+            let rebalance = self.caused_by(Cause::MemberJoined, joining_id);
+            self.next_epoch(rebalance, context);
+        }
+    }
+
     /// Stores the members of a classic group. Its generation becomes their epoch.
     fn adopt(&mut self, members: Vec<Upgraded>, epoch: i32, context: &mut Context) {
         for Upgraded { id, member, assigned: target, .. } in members {

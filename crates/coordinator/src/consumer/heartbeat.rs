@@ -66,6 +66,7 @@ impl LiveGroups {
                 (request.group_id.as_str().into(), updated(&new_member(), caller, request).into_owned());
             check_size(&group_id, &request.member_id.as_str().into(), &Arc::new(member), context)?;
             self.create_consumer_group(group_id, request.instance_id.as_deref(), context)?;
+            self.consumer_group(&request.group_id, "Consumer group")?.resume_rebalance(&request.member_id, context);
         }
         self.consumer_group(&request.group_id, "Consumer group")?.heartbeat(caller, request, context)
     }

@@ -293,3 +293,8 @@ fn the_invariants_hold_in_random_schedules() {
     println!("{conversions} conversions in {count} schedules");
     assert!(count < 100 || conversions as u64 > count / 4, "the groups convert too rarely");
 }
+
+#[test]
+fn a_member_that_returns_after_an_interrupted_downgrade_starts_the_rebalance_again() {
+    run(20_341, false);
+}
