@@ -30,6 +30,8 @@ REPLACEMENTS = [
     (r"^((yeoul |bin/kafka-)(consume|(console|verifiable)(-share)?-consumer)\b(?!.*--max-messages).*)", r"until_ctrl_c \1", "it reads until Ctrl-C"),
     (r"^(yeoul verifiable-producer (?!.*--max-messages).*)", r"until_ctrl_c \1", "it writes until Ctrl-C"),
     (r"^(yeoul consumer-groups .*--watch.*)", r"until_ctrl_c \1", "it prints until Ctrl-C"),
+    (r"^(yeoul lake\b.*)", r"""until_ctrl_c bash -c 'exec "$@" 2>&1' - \1 --listen 127.0.0.1:0 --bootstrap-server 127.0.0.1:{port}""",
+     "it serves until Ctrl-C"),
 ]
 
 # These run before the matching examples of `--help`.

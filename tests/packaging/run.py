@@ -66,7 +66,7 @@ class Packages:
             archive.extractall(self.home)
         (program,) = self.home.glob("yeoul-*/yeoul")
         there = sorted(file.name for file in program.parent.iterdir())
-        expected = ["LICENSE", "README.md", "docs", "examples", "yeoul", "yeoul.service"]
+        expected = ["LICENSE", "README.md", "docs", "examples", "yeoul", "yeoul-lake", "yeoul.service"]
         check(there == expected, f"the archive contains {there}")
         for page in program.parent.rglob("*.md"):
             for target in re.findall(r"\]\(([^)#:\s]+)[^):\s]*\)", page.read_text()):

@@ -230,7 +230,7 @@ mod tests {
             }
         }
         assert_eq!(settings(Scope::Broker).len(), 397);
-        assert_eq!(settings(Scope::Topic).len(), 39);
+        assert_eq!(settings(Scope::Topic).len(), 43);
     }
 
     #[test]

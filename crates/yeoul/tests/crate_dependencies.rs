@@ -119,8 +119,8 @@ fn logs(folder: &Path) -> bool {
 
 #[test]
 fn every_crate_of_the_server_that_logs_has_a_logger() {
-    // The client and `sim` are not part of the server. In `host`, only the simulated disk logs.
-    let crates = manifests().into_keys().filter(|name| !["client", "host", "sim"].contains(&name.as_str()));
+    // The client, the lake and `sim` are not part of the server. In `host`, only the simulated disk logs.
+    let crates = manifests().into_keys().filter(|name| !["client", "host", "lake", "sim"].contains(&name.as_str()));
     let logging: Vec<String> = crates.filter(|name| logs(&root().join("crates").join(name).join("src"))).collect();
     assert_eq!(logging, config::LOGGERS);
 }

@@ -30,7 +30,7 @@ fn text(paths: &[PathBuf]) -> String {
 /// Returns the code that uses settings, without tests.
 fn users() -> String {
     let mut found = Vec::new();
-    for name in ["tls", "storage", "controller", "coordinator", "quorum", "server", "yeoul"] {
+    for name in ["tls", "storage", "controller", "coordinator", "quorum", "server", "yeoul", "lake"] {
         sources(&crates().join(name).join("src"), &mut found);
     }
     found.retain(|path| !path.ends_with("tests.rs"));

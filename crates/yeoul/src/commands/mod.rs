@@ -29,6 +29,7 @@ mod java_order;
 mod java_text;
 mod json_fields;
 mod kafka_exceptions;
+mod lake;
 mod leader_election;
 #[cfg(test)]
 mod line;
@@ -137,6 +138,8 @@ pub enum Command {
     Sql(sql::SqlArgs),
     /// Show how much of each partition is in memory, and where consumers read
     Cache(cache::CacheArgs),
+    /// Write topics to Apache Iceberg tables, and serve them through a REST catalog
+    Lake(lake::LakeArgs),
     /// Create links to this program with the names of Kafka's scripts
     InstallTools(install_tools::InstallToolsArgs),
     /// Print the completion script for a shell
@@ -227,6 +230,7 @@ impl Command {
                 | Command::Sql(_)
                 | Command::Cache(_)
                 | Command::InstallTools(_)
+                | Command::Lake(_)
                 | Command::Completion(_)
         )
     }
@@ -242,6 +246,7 @@ impl Command {
             Command::Sql(args) => sql::run(&args),
             Command::Cache(args) => cache::run(&args),
             Command::InstallTools(args) => install_tools::run(&args),
+            Command::Lake(_) => lake::run(),
             Command::Completion(args) => completion::run(&args),
             Command::Storage(args) => storage::run(args),
             Command::Topics(args) => topics::run(args),

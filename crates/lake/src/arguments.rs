@@ -1,0 +1,93 @@
+//! Interprets the command line.
+
+use std::io::IsTerminal;
+use std::time::Duration;
+
+use clap::Parser;
+use client::{ClientOptions, LoginKeys, Security};
+use config::{Pattern, Properties, SecurityProtocol};
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::prelude::*;
+
+use crate::flags::{EXAMPLES, Flags};
+use crate::settings::Settings;
+use crate::topics::Selection;
+
+const HELP: &str = "{about}\n\nExamples:\n  {before-help}{usage-heading} {usage}\n\n{all-args}";
+
+/// Write topics to Apache Iceberg tables, and serve them through a REST catalog
+#[derive(Debug, Parser)]
+#[command(name = "yeoul-lake", version, help_template = HELP, before_help = EXAMPLES)]
+pub struct Arguments {
+    #[command(flatten)]
+    pub flags: Flags,
+    /// Log level: error, warn, info, debug, trace, or a list such as `info,client=debug`
+    #[arg(long, env = "YEOUL_LOG", value_name = "LEVEL", default_value = "info")]
+    log_level: Targets,
+    /// Log format
+    #[arg(long, value_name = "FORMAT", default_value = "text", value_parser = ["text", "json"])]
+    log_format: String,
+}
+
+impl Arguments {
+    pub fn start_logging(&self) {
+        let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr).with_target(false);
+        let lines = match &*self.log_format {
+            "json" => lines.json().flatten_event(true).boxed(),
+            _ => lines.with_ansi(std::io::stderr().is_terminal()).boxed(),
+        };
+        tracing_subscriber::registry().with(lines).with(self.log_level.clone()).init();
+    }
+}
+
+impl Flags {
+    pub fn commit_interval(&self) -> Duration {
+        Duration::from_millis(self.commit_interval_ms.into())
+    }
+
+    pub fn location(&self) -> Result<String, &'static str> {
+        let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
+        let share = variable("XDG_DATA_HOME").or_else(|| Some(variable("HOME")? + "/.local/share"));
+        self.location.clone().or(share.map(|share| share + "/yeoul-lake")).ok_or("HOME is not set. Set --location")
+    }
+
+    pub fn selection(&self) -> Result<Selection, String> {
+        let pattern =
+            |text| Pattern::new(text).ok_or_else(|| format!("--topics `{text}` is not a valid regular expression"));
+        let mut defaults = Settings::default();
+        for pair in &self.topic_config {
+            let (key, value) =
+                pair.split_once('=').ok_or_else(|| format!("--topic-config `{pair}` is not KEY=VALUE"))?;
+            defaults.set(key, value)?;
+        }
+        Ok(Selection { pattern: self.topics.as_deref().map(pattern).transpose()?, defaults })
+    }
+
+    pub fn client_options(&self) -> Result<ClientOptions, String> {
+        let properties = self.client_properties()?;
+        let name = properties.get("security.protocol").unwrap_or("PLAINTEXT");
+        let protocol = SecurityProtocol::from_name(name).ok_or_else(|| {
+            format!("security.protocol is `{name}`, but must be PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL")
+        })?;
+        let keys = LoginKeys { mechanism: "sasl.mechanism", jaas: "sasl.jaas.config" };
+        let modules = || Ok(client::jaas_file()?.section("KafkaClient").unwrap_or_default().to_vec());
+        Ok(ClientOptions {
+            client_id: properties.get("client.id").unwrap_or("yeoul-lake").to_owned(),
+            // The lake repeats failed requests itself, and reports their errors in the properties of the table.
+            retry_for: Duration::from_secs(1),
+            security: Security::new(protocol, keys, &|key| properties.get(key), modules)
+                .map_err(|why| properties.located(&why))?,
+            explains_disconnects: true,
+            ..ClientOptions::default()
+        })
+    }
+
+    fn client_properties(&self) -> Result<Properties, String> {
+        let Some(file) = &self.command_config else { return Ok(Properties::new()) };
+        let fail = |why: &dyn std::fmt::Display| format!("{}: {why}", file.display());
+        let content = std::fs::read(file).map_err(|error| fail(&error))?;
+        let properties = Properties::read(file.display().to_string(), &content).map_err(|error| fail(&error))?;
+        let sources = config::Sources { file: &|path| std::fs::read(path), variable: &|name| std::env::var(name).ok() };
+        config::resolve_references(&properties, &sources).map_err(|error| fail(&error))
+    }
+}

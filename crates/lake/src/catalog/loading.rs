@@ -1,0 +1,131 @@
+//! Finds tables by name, and waits until they have the newest records.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tokio::time::timeout_at;
+
+use crate::error::Result;
+use crate::iceberg::schema::id;
+use crate::rows::inference::PARTITION_ALIAS;
+use crate::table::names;
+use crate::topics::{Workers, is_topic_name};
+use crate::worker::tables::Kind;
+use crate::worker::{COMPLETE_AS_OF, MISSING_OFFSETS, Problem, Status};
+use crate::writer::{Version, newest_version};
+
+const ERRORS_SUFFIX: &str = ".errors";
+/// `true` if the table has all records that were acknowledged before the request.
+const COMPLETE: &str = "yeoul.complete";
+const INCOMPLETE_REASON: &str = "yeoul.incomplete-reason";
+
+/// Returns the names of all tables, including the tables of deleted topics.
+pub async fn list(workers: &Workers) -> Result<BTreeSet<String>> {
+    workers.discover().await;
+    let store = &workers.shared.store;
+    let mut names = BTreeSet::from_iter(workers.all().into_iter().map(|handle| handle.topic.name));
+    names.extend(store.folders(&Kind::Records.folder(store)).await?);
+    names.extend(store.folders(&Kind::Errors.folder(store)).await?.into_iter().map(|topic| topic + ERRORS_SUFFIX));
+    Ok(names)
+}
+
+/// Returns a table with properties that say whether it is complete. The table of a topic hides an error table of the same name.
+pub async fn load(name: &str, workers: &Workers) -> Result<Option<Version>> {
+    let asked = Instant::now();
+    if workers.get(name).is_none() {
+        workers.discover().await;
+    }
+    match (load_kind(name, Kind::Records, asked, workers).await?, name.strip_suffix(ERRORS_SUFFIX)) {
+        (None, Some(topic)) => load_kind(topic, Kind::Errors, asked, workers).await,
+        (table, _) => Ok(table),
+    }
+}
+
+async fn load_kind(topic: &str, kind: Kind, asked: Instant, workers: &Workers) -> Result<Option<Version>> {
+    if !is_topic_name(topic) {
+        return Ok(None);
+    }
+    let (status, store) = (wait_for_commit(topic, asked, workers).await, &workers.shared.store);
+    // After a problem, another process may have committed newer versions.
+    let current =
+        status.as_ref().filter(|status| status.records.is_some() && (status.covers(asked) || status.problem.is_none()));
+    let table = match current {
+        Some(status) => if kind == Kind::Records { &status.records } else { &status.errors }.as_deref().cloned(),
+        None => newest_version(store, &kind.location(store, topic)).await?,
+    };
+    match (table, &status) {
+        (None, Some(status)) if kind == Kind::Records => Err(io::Error::other(reason(Some(status))).into()),
+        (table, _) => Ok(table.map(|table| table.with_status(status.as_ref(), asked))),
+    }
+}
+
+/// Asks the topic's worker for a commit, and returns its status afterwards. `None` if the topic has no worker.
+async fn wait_for_commit(topic: &str, asked: Instant, workers: &Workers) -> Option<Status> {
+    let wait_max = workers.shared.wait_max();
+    let deadline = (Instant::now() + wait_max).into();
+    loop {
+        let mut handle = workers.get(topic)?;
+        handle.control.send_modify(|control| control.wanted = control.wanted.max(Some(asked)));
+        let waited = timeout_at(deadline, handle.status.wait_for(|status| ends_wait(status, asked, wait_max))).await;
+        let has_ended = matches!(waited.map(|status| status.is_ok()), Ok(false));
+        if !has_ended || Instant::now() >= deadline.into_std() {
+            return Some(handle.status.borrow().clone());
+        }
+        // The topic was deleted, and may have a new worker.
+        workers.discover().await;
+    }
+}
+
+fn ends_wait(status: &Status, asked: Instant, wait_max: Duration) -> bool {
+    // A failure after the request shows that a long problem persists.
+    let is_stuck = |problem: &Problem| problem.last >= asked && problem.last - problem.first >= wait_max;
+    status.covers(asked) || status.is_backfilling || status.problem.as_ref().is_some_and(is_stuck)
+}
+
+fn reason(status: Option<&Status>) -> &str {
+    match status {
+        None => "this process does not fill the table: the topic is deleted, not selected, or no broker is reachable",
+        Some(Status { problem: Some(problem), .. }) => &problem.text,
+        Some(Status { is_backfilling: true, .. }) => "the lake is filling the table with older records",
+        Some(_) => "the commit took longer than the catalog waits",
+    }
+}
+
+impl Version {
+    /// Returns the path of the metadata file.
+    pub fn path(&self) -> String {
+        names::metadata_file(&self.metadata.location, self.number)
+    }
+
+    fn with_status(mut self, status: Option<&Status>, asked: Instant) -> Version {
+        let is_complete = status.is_some_and(|status| status.covers(asked));
+        let properties = [
+            (COMPLETE, Some(is_complete.to_string())),
+            (INCOMPLETE_REASON, (!is_complete).then(|| reason(status).to_owned())),
+            (COMPLETE_AS_OF, status.and_then(|status| status.complete_as_of).map(|moment| moment.text())),
+            (MISSING_OFFSETS, status.map(|status| status.missing_offsets.to_string())),
+        ];
+        self.metadata
+            .properties
+            .extend(properties.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))));
+        self
+    }
+
+    /// Moves all later timestamps before this time, and keeps their order.
+    pub fn backdate(&mut self, mut limit_ms: i64) {
+        self.metadata.last_updated_ms = self.metadata.last_updated_ms.min(limit_ms);
+        for snapshot in self.metadata.snapshots.iter_mut().rev() {
+            if snapshot.timestamp_ms > limit_ms {
+                Arc::make_mut(snapshot).timestamp_ms = limit_ms;
+            }
+            limit_ms = snapshot.timestamp_ms - 1;
+        }
+    }
+
+    pub fn rename_partition_column(&mut self) {
+        let fields = self.metadata.schemas.iter_mut().flat_map(|schema| &mut Arc::make_mut(schema).fields);
+        fields.filter(|field| field.id == id::PARTITION).for_each(|field| field.name = PARTITION_ALIAS.to_owned());
+    }
+}

@@ -1,0 +1,39 @@
+//! Why the lake cannot write or read a table.
+
+use client::ClientError;
+use parquet::errors::ParquetError;
+use protocol::records::BatchError;
+use thiserror::Error;
+
+/// No message contains the content of a record.
+#[derive(Debug, Error)]
+pub enum LakeError {
+    #[error("another lake process has taken over the table")]
+    Conflict,
+    #[error("the storage failed: {0}")]
+    Storage(#[from] object_store::Error),
+    #[error("cannot read the topic: {0}")]
+    Client(#[from] ClientError),
+    #[error(
+        "partition {partition} has an invalid batch at offset {offset}: {why}. Skip it with `yeoul delete-records`"
+    )]
+    Batch { partition: i32, offset: i64, why: BatchError },
+    #[error("the broker has truncated partition {0}")]
+    Truncated(i32),
+    #[error("the topic was deleted and created again")]
+    Recreated,
+    #[error("cannot encode or decode Parquet: {0}")]
+    Parquet(#[from] ParquetError),
+    #[error(
+        "`{0}` is damaged, or another program wrote it. Delete the table's folder to fill the table again from the topic"
+    )]
+    Unreadable(String),
+    #[error(
+        "the table was written at `{0}`, and Iceberg stores absolute paths. Move it back, or delete it to fill it again"
+    )]
+    Moved(String),
+    #[error("{0}")]
+    Io(#[from] std::io::Error),
+}
+
+pub type Result<T> = std::result::Result<T, LakeError>;

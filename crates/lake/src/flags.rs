@@ -1,0 +1,47 @@
+//! The flags of the lake. The crate `yeoul` includes this file for the help and the completion of `yeoul lake`.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use clap::{Args, value_parser};
+
+pub const EXAMPLES: &str = "\
+  yeoul lake
+  yeoul lake --location ./lake --topics 'flights|orders'";
+
+#[derive(Debug, Args)]
+pub struct Flags {
+    /// Directory, or s3://, gs://, az:// or abfss:// URL, for the tables [default: ~/.local/share/yeoul-lake]
+    #[arg(long, value_name = "DIR|URL")]
+    pub location: Option<String>,
+    /// Loopback address of the catalog
+    #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:8181", value_parser = loopback_address)]
+    pub listen: SocketAddr,
+    /// Write the topics that match this regular expression, instead of those with yeoul.table.enable=true
+    #[arg(long, value_name = "PATTERN")]
+    pub topics: Option<String>,
+    /// A setting yeoul.table.* for topics that do not set it; repeatable
+    #[arg(long, value_name = "KEY=VALUE")]
+    pub topic_config: Vec<String>,
+    /// Time between commits when no query asks for the table
+    #[arg(long, value_name = "MS", default_value_t = 60_000, value_parser = value_parser!(u32).range(100..))]
+    pub commit_interval_ms: u32,
+    /// Group whose offsets show the lag of the tables
+    #[arg(long, value_name = "ID", default_value = "yeoul-lake")]
+    pub group: String,
+    /// Brokers to connect to first
+    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9092")]
+    pub bootstrap_server: String,
+    /// Properties file with the client settings security.protocol, ssl.*, sasl.* and client.id
+    #[arg(long, value_name = "FILE")]
+    pub command_config: Option<PathBuf>,
+}
+
+fn loopback_address(text: &str) -> Result<SocketAddr, String> {
+    let address: SocketAddr = text.replace("localhost", "127.0.0.1").parse().map_err(|_| "expected IP:PORT")?;
+    let refusal = || {
+        "the catalog has no authentication, so it listens only on loopback. Use an SSH tunnel for other machines"
+            .to_owned()
+    };
+    address.ip().is_loopback().then_some(address).ok_or_else(refusal)
+}

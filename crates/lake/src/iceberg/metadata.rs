@@ -1,0 +1,136 @@
+//! The metadata file of a table, with the lake's progress in the summary of each snapshot.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::schema::Schema;
+
+/// The variable part of a metadata file.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct Metadata {
+    pub table_uuid: String,
+    pub location: String,
+    pub last_updated_ms: i64,
+    /// The last schema is the current schema. The list is never empty.
+    pub schemas: Vec<Arc<Schema>>,
+    /// From old to new, with increasing timestamps. The last snapshot is the current snapshot.
+    pub snapshots: Vec<Arc<Snapshot>>,
+    pub properties: BTreeMap<String, String>,
+}
+
+impl Metadata {
+    /// Parses a metadata file.
+    pub fn decode(file: &[u8]) -> Option<Metadata> {
+        serde_json::from_slice(file).ok().filter(|metadata: &Metadata| !metadata.schemas.is_empty())
+    }
+
+    pub fn schema(&self) -> &Arc<Schema> {
+        self.schemas.last().expect("a table has a schema")
+    }
+
+    pub fn snapshot(&self) -> Option<&Snapshot> {
+        self.snapshots.last().map(|snapshot| &**snapshot)
+    }
+
+    /// Returns the content of the metadata file.
+    pub fn to_json(&self) -> Value {
+        let current = self.snapshot();
+        let entry = |s: &Arc<Snapshot>| json!({"snapshot-id": s.snapshot_id, "timestamp-ms": s.timestamp_ms});
+        let main = |current: &Snapshot| json!({"main": {"snapshot-id": current.snapshot_id, "type": "branch"}});
+        let derived = [
+            ("format-version", json!(2)),
+            ("last-sequence-number", json!(current.map_or(0, |current| current.sequence_number))),
+            ("last-column-id", json!(self.schema().id_max())),
+            ("current-schema-id", json!(self.schema().id)),
+            ("current-snapshot-id", json!(current.map_or(-1, |current| current.snapshot_id))),
+            ("refs", current.map_or(json!({}), main)),
+            ("snapshot-log", self.snapshots.iter().map(entry).collect()),
+            ("metadata-log", json!([])),
+            ("partition-specs", json!([{"spec-id": 0, "fields": []}])),
+            ("default-spec-id", json!(0)),
+            // Iceberg gives partition fields the ids from 1000.
+            ("last-partition-id", json!(999)),
+            ("sort-orders", json!([{"order-id": 0, "fields": []}])),
+            ("default-sort-order-id", json!(0)),
+        ];
+        let mut file = json!(self);
+        derived.into_iter().for_each(|(key, value)| file[key] = value);
+        file
+    }
+}
+
+/// A state of the table.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct Snapshot {
+    pub snapshot_id: i64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parent_snapshot_id: Option<i64>,
+    pub sequence_number: i64,
+    pub timestamp_ms: i64,
+    pub manifest_list: String,
+    pub schema_id: i32,
+    pub summary: Summary,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Operation {
+    Append,
+    /// A merge: the files change, the rows do not.
+    Replace,
+    Delete,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct Summary {
+    pub operation: Operation,
+    #[serde(with = "in_string")]
+    pub total_records: i64,
+    #[serde(with = "in_string")]
+    pub total_data_files: usize,
+    #[serde(with = "in_string")]
+    pub total_files_size: i64,
+    #[serde(rename = "yeoul.progress", with = "in_string")]
+    pub progress: Progress,
+}
+
+/// The part of a topic that a snapshot covers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct Progress {
+    pub topic_id: String,
+    pub partitions: BTreeMap<i32, Position>,
+    /// The number of offsets that the broker deleted before the lake read them.
+    pub skipped_offsets: i64,
+    /// The number of offsets that the broker truncated after the lake had read them.
+    pub truncated_offsets: i64,
+}
+
+/// The next offset to read, and the leader epoch of the record before it. Positions increase even if the broker truncates the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Position {
+    /// -1 if it is unknown.
+    pub epoch: i32,
+    pub offset: i64,
+}
+
+/// Iceberg allows only strings in a summary, so these values are JSON in a string.
+mod in_string {
+    use serde::de::{DeserializeOwned, Error as _};
+    use serde::ser::Error as _;
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    pub fn serialize<S: Serializer>(value: &impl Serialize, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&serde_json::to_string(value).map_err(S::Error::custom)?)
+    }
+
+    pub fn deserialize<'a, D: Deserializer<'a>, T: DeserializeOwned>(deserializer: D) -> Result<T, D::Error> {
+        serde_json::from_str(&String::deserialize(deserializer)?).map_err(D::Error::custom)
+    }
+}

@@ -1,0 +1,170 @@
+//! The columns of a table, in the JSON form of Iceberg's metadata.
+
+use serde::{Deserialize, Serialize};
+
+/// The field ids of the columns that do not come from the value's fields. They are the same in all tables.
+pub mod id {
+    pub const PARTITION: i32 = 1;
+    pub const OFFSET: i32 = 2;
+    pub const TIMESTAMP: i32 = 3;
+    pub const KEY: i32 = 4;
+    pub const HEADERS: i32 = 5;
+    pub const HEADER: i32 = 6;
+    pub const HEADER_KEY: i32 = 7;
+    pub const HEADER_VALUE: i32 = 8;
+    pub const REST: i32 = 9;
+    pub const VALUE: i32 = 10;
+    pub const ERROR: i32 = 11;
+    /// The value's fields have higher ids.
+    pub const RESERVED_MAX: i32 = 20;
+}
+
+/// The maximum number of columns for the value's fields. Each nested field counts.
+pub const COLUMNS_MAX: usize = 500;
+
+/// A type without nested fields.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Primitive {
+    Boolean,
+    Int,
+    Long,
+    Double,
+    Date,
+    /// Microseconds, without a time zone.
+    Timestamp,
+    /// Microseconds since 1970 in UTC.
+    Timestamptz,
+    String,
+    Binary,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum Type {
+    Primitive(Primitive),
+    Nested(Nested),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "type", rename_all = "lowercase", rename_all_fields = "kebab-case")]
+pub enum Nested {
+    Struct { fields: Vec<Field> },
+    List { element_id: i32, element: Box<Type>, element_required: bool },
+}
+
+impl Type {
+    pub fn structure(fields: Vec<Field>) -> Type {
+        Type::Nested(Nested::Struct { fields })
+    }
+
+    pub fn list(element_id: i32, element: Type) -> Type {
+        Type::Nested(Nested::List { element_id, element: Box::new(element), element_required: false })
+    }
+
+    /// Returns the number of Parquet columns.
+    pub fn columns(&self) -> usize {
+        match self {
+            Type::Primitive(_) => 1,
+            Type::Nested(Nested::Struct { fields }) => fields.iter().map(|field| field.kind.columns()).sum(),
+            Type::Nested(Nested::List { element, .. }) => element.columns(),
+        }
+    }
+
+    fn id_max(&self) -> i32 {
+        match self {
+            Type::Primitive(_) => 0,
+            Type::Nested(Nested::Struct { fields }) => id_max(fields),
+            Type::Nested(Nested::List { element_id, element, .. }) => element.id_max().max(*element_id),
+        }
+    }
+}
+
+fn id_max(fields: &[Field]) -> i32 {
+    fields.iter().map(|field| field.kind.id_max().max(field.id)).max().unwrap_or(0)
+}
+
+/// A named field. The lake writes only optional fields.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Field {
+    pub id: i32,
+    pub name: String,
+    required: bool,
+    #[serde(rename = "type")]
+    pub kind: Type,
+}
+
+impl Field {
+    pub fn new(id: i32, name: &str, kind: Type) -> Field {
+        Field { id, name: name.to_owned(), required: false, kind }
+    }
+
+    pub fn primitive(id: i32, name: &str, kind: Primitive) -> Field {
+        Field::new(id, name, Type::Primitive(kind))
+    }
+
+    /// Returns the column for the unchanged value.
+    pub fn raw_value() -> Field {
+        Field::primitive(id::VALUE, "_value", Primitive::Binary)
+    }
+
+    /// Whether the column holds a field of the value.
+    pub fn is_from_value(&self) -> bool {
+        self.id > id::RESERVED_MAX
+    }
+}
+
+/// The columns of a table: the value's fields first. A schema only grows.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "type", rename = "struct")]
+pub struct Schema {
+    #[serde(rename = "schema-id")]
+    pub id: i32,
+    pub fields: Vec<Field>,
+}
+
+impl Schema {
+    /// Returns the first schema of a topic's table.
+    pub fn of_records() -> Schema {
+        Schema::with([Field::primitive(id::REST, "_rest", Primitive::String)])
+    }
+
+    /// Returns the schema of an error table.
+    pub fn of_errors() -> Schema {
+        Schema::with([Field::raw_value(), Field::primitive(id::ERROR, "_error", Primitive::String)])
+    }
+
+    fn with(first: impl IntoIterator<Item = Field>) -> Schema {
+        let header = vec![
+            Field::primitive(id::HEADER_KEY, "key", Primitive::String),
+            Field::primitive(id::HEADER_VALUE, "value", Primitive::String),
+        ];
+        let fields = [
+            Field::primitive(id::PARTITION, "_partition", Primitive::Int),
+            Field::primitive(id::OFFSET, "_offset", Primitive::Long),
+            Field::primitive(id::TIMESTAMP, "_timestamp", Primitive::Timestamptz),
+            Field::primitive(id::KEY, "_key", Primitive::String),
+            Field::new(id::HEADERS, "_headers", Type::list(id::HEADER, Type::structure(header))),
+        ];
+        Schema { id: 0, fields: first.into_iter().chain(fields).collect() }
+    }
+
+    /// Whether the table has the top-level column with this id.
+    pub fn has(&self, id: i32) -> bool {
+        self.fields.iter().any(|field| field.id == id)
+    }
+
+    /// Returns the highest field id that is used or reserved.
+    pub fn id_max(&self) -> i32 {
+        id_max(&self.fields).max(id::RESERVED_MAX)
+    }
+
+    /// Returns the number of columns for the value's fields.
+    pub fn value_columns(&self) -> usize {
+        self.fields.iter().filter(|field| field.is_from_value()).map(|field| field.kind.columns()).sum()
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.value_columns() >= COLUMNS_MAX
+    }
+}

@@ -1,0 +1,74 @@
+//! `yeoul-lake`: writes Kafka topics to Apache Iceberg tables, and serves the tables through a REST catalog.
+
+mod arguments;
+mod catalog;
+mod error;
+mod flags;
+mod iceberg;
+mod reader;
+mod rows;
+mod settings;
+mod store;
+mod table;
+mod topics;
+mod worker;
+mod writer;
+
+use std::error::Error;
+use std::process::ExitCode;
+
+use clap::Parser;
+use client::Cluster;
+use tokio::net::TcpListener;
+use tokio::signal::unix::{SignalKind, signal};
+use tracing::info;
+
+use arguments::Arguments;
+use flags::Flags;
+use store::Store;
+use topics::Supervisor;
+use worker::Shared;
+
+/// The lake yields the CPU to a broker on the same machine.
+const NICENESS: i32 = 5;
+
+fn main() -> ExitCode {
+    let arguments = Arguments::parse();
+    arguments.start_logging();
+    // Threads inherit the priority. The lake also works if the system refuses the change.
+    let _ = rustix::process::nice(NICENESS);
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
+    // The runtime is never dropped, because merges may still use it when the process ends.
+    match runtime.map_err(Box::from).and_then(|runtime| Box::leak(Box::new(runtime)).block_on(run(arguments.flags))) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("error: {error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+async fn run(flags: Flags) -> Result<(), Box<dyn Error>> {
+    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let mut stop_signal = async || tokio::select! { _ = terminate.recv() => (), _ = interrupt.recv() => () };
+    let (selection, location) = (flags.selection()?, flags.location()?);
+    let cluster = Cluster::of(&flags.bootstrap_server, flags.client_options()?).await?;
+    let listener = TcpListener::bind(flags.listen).await;
+    let listener = listener
+        .map_err(|error| format!("cannot listen on {}: {error}. Set another port with --listen", flags.listen))?;
+    let store = Store::open(&location).map_err(|error| format!("cannot use --location {location}: {error}"))?;
+    info!("tables are in {}; the catalog listens on http://{}", store.location(), listener.local_addr()?);
+    let group_cluster = cluster.share_connections();
+    let (supervisor, workers) = Supervisor::new(cluster, selection, Shared::new(store, flags.commit_interval()));
+    tokio::select! {
+        () = supervisor.run() => {}
+        () = catalog::serve(listener, workers.clone()) => {}
+        () = topics::report_offsets(group_cluster, &flags.group, &workers) => {}
+        () = stop_signal() => info!("committing the last records. A second signal stops at once, and loses nothing"),
+    }
+    tokio::select! {
+        () = workers.stop() => {}
+        () = stop_signal() => {}
+    }
+    Ok(())
+}

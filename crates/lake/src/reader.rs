@@ -1,0 +1,133 @@
+//! Reads the committed records of a topic.
+//!
+//! The client's consumer hides leader epochs and its position after transaction markers. The lake needs both, so it sends its own fetches.
+
+mod cursor;
+
+use std::collections::BTreeMap;
+
+use client::{ClientError, Cluster, OffsetSpec, Partition};
+use protocol::messages::FetchRequest;
+use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use protocol::messages::fetch_response::PartitionData;
+use protocol::{ErrorCode, Uuid};
+
+use crate::error::{LakeError, Result};
+pub use cursor::{Cursor, Offsets};
+
+const FETCH_BYTES_MAX: i32 = 8 << 20;
+/// The first version of Fetch that names topics by id, and the version before it.
+const FETCH_BY_ID: i16 = 13;
+const FETCH_BY_NAME: i16 = 12;
+
+/// A topic. A topic that is created again with the same name has another id.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Topic {
+    pub name: String,
+    pub id: Uuid,
+}
+
+pub struct Reader {
+    cluster: Cluster,
+    topic: Topic,
+    /// Empty if the leaders must be requested again.
+    partitions: Vec<Partition>,
+}
+
+impl Reader {
+    pub fn new(cluster: Cluster, topic: Topic) -> Reader {
+        Reader { cluster, topic, partitions: Vec::new() }
+    }
+
+    async fn refresh(&mut self) -> Result<()> {
+        let response = self.cluster.metadata(Some(std::slice::from_ref(&self.topic.name)), false).await?;
+        let found = response.topics.first().ok_or(ClientError::refused(ErrorCode::UnknownTopicOrPartition))?;
+        check(found.error_code)?;
+        if found.topic_id != self.topic.id {
+            return Err(LakeError::Recreated);
+        }
+        self.partitions = self.cluster.partitions(&self.topic.name, false).await?;
+        Ok(())
+    }
+
+    /// Returns the last stable offset of each partition.
+    pub async fn ends(&mut self) -> Result<Offsets> {
+        self.refresh().await?;
+        self.list_offsets(self.partitions.iter().map(|it| it.partition).collect(), OffsetSpec::Latest).await
+    }
+
+    async fn list_offsets(&mut self, partitions: Vec<i32>, spec: OffsetSpec) -> Result<Offsets> {
+        let wanted = partitions.into_iter().map(|partition| ((self.topic.name.clone(), partition), spec));
+        let found = self.cluster.list_offsets(wanted.collect(), true).await?;
+        found.into_iter().map(|((_, partition), found)| Ok((partition, found?.offset))).collect()
+    }
+
+    /// Fetches once from each leader, without waiting for new records. A failed partition does not stop the others.
+    pub async fn fetch(&mut self, cursor: &mut Cursor) -> Result<()> {
+        if self.partitions.is_empty() {
+            self.refresh().await?;
+        }
+        let mut by_leader = BTreeMap::<i32, Vec<Partition>>::new();
+        self.partitions.iter().for_each(|partition| by_leader.entry(partition.leader).or_default().push(*partition));
+        let mut by_leader = Vec::from_iter(by_leader);
+        // The partitions that waited longest come first, because a response and the cursor have limited room.
+        by_leader.iter_mut().for_each(|(_, partitions)| partitions.sort_by_key(|it| cursor.turn(it.partition)));
+        by_leader.sort_by_key(|(_, partitions)| cursor.turn(partitions[0].partition));
+        let mut result = Ok(());
+        for (leader, partitions) in by_leader {
+            if !cursor.is_full() {
+                result = result.and(self.fetch_from(leader, &partitions, cursor).await);
+            }
+        }
+        result.inspect_err(|_| self.partitions.clear())
+    }
+
+    async fn fetch_from(&mut self, leader: i32, partitions: &[Partition], cursor: &mut Cursor) -> Result<()> {
+        let version = if self.topic.id.is_zero() { FETCH_BY_NAME } else { FETCH_BY_ID };
+        let response = self.cluster.node(leader).await?.call_up_to(&self.request(partitions, cursor), version).await?;
+        check(response.error_code)?;
+        let mut result = Ok(());
+        for data in response.responses.into_iter().flat_map(|topic| topic.partitions) {
+            result = result.and(self.on_partition(data, cursor).await);
+        }
+        if let Ok(throttle_ms @ 1..) = u64::try_from(response.throttle_time_ms) {
+            tokio::time::sleep(std::time::Duration::from_millis(throttle_ms)).await;
+        }
+        result
+    }
+
+    fn request(&self, partitions: &[Partition], cursor: &Cursor) -> FetchRequest {
+        let wanted = |partition: &Partition| FetchPartition {
+            partition: partition.partition,
+            current_leader_epoch: partition.leader_epoch,
+            fetch_offset: cursor.position(partition.partition).offset,
+            last_fetched_epoch: cursor.position(partition.partition).epoch,
+            partition_max_bytes: (FETCH_BYTES_MAX / partitions.len() as i32).max(1 << 20),
+            ..FetchPartition::default()
+        };
+        let partitions = partitions.iter().map(wanted).collect();
+        FetchRequest {
+            max_bytes: FETCH_BYTES_MAX,
+            isolation_level: 1,
+            topics: vec![FetchTopic { topic: self.topic.name.clone(), topic_id: self.topic.id, partitions }],
+            ..FetchRequest::default()
+        }
+    }
+
+    async fn on_partition(&mut self, data: PartitionData, cursor: &mut Cursor) -> Result<()> {
+        let partition = data.partition_index;
+        if data.error_code != ErrorCode::OffsetOutOfRange.code() {
+            check(data.error_code)?;
+            return cursor.add(data);
+        }
+        let start = self.list_offsets(vec![partition], OffsetSpec::Earliest).await?;
+        let end = self.list_offsets(vec![partition], OffsetSpec::Latest).await?;
+        let range = start.get(&partition).zip(end.get(&partition));
+        let (start, end) = range.ok_or(ClientError::refused(ErrorCode::UnknownTopicOrPartition))?;
+        cursor.reset(partition, *start, *end)
+    }
+}
+
+fn check(code: i16) -> Result<()> {
+    if code == 0 { Ok(()) } else { Err(ClientError::refused(code.into()).into()) }
+}

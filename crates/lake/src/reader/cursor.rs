@@ -1,0 +1,223 @@
+//! The lake's position in a topic, and the records that it has read but not committed.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use client::Aborted;
+use protocol::Records;
+use protocol::messages::fetch_response::PartitionData;
+use protocol::records::{BatchError, Batches, Header, Record, records, verify};
+use tracing::warn;
+
+use crate::error::{LakeError, Result};
+use crate::iceberg::metadata::{Position, Progress};
+use crate::rows::Row;
+
+/// The maximum size of a decompressed batch.
+const INFLATED_BYTES_MAX: usize = 256 << 20;
+
+/// An offset for each partition.
+pub type Offsets = BTreeMap<i32, i64>;
+
+pub struct Cursor {
+    /// The positions after `rows`.
+    pub progress: Progress,
+    /// The cursor is full when its rows need this much memory.
+    pub bytes_max: usize,
+    rows: Vec<Row>,
+    bytes: usize,
+    /// The last stable offsets of the last responses.
+    ends: Offsets,
+    /// When each partition last delivered a batch, counted in batches.
+    turns: BTreeMap<i32, u64>,
+    batches: u64,
+}
+
+impl Cursor {
+    /// Continues after a table's last snapshot, or from the start if the table was filled from another topic.
+    pub fn new(mut progress: Progress, topic_id: String, bytes_max: usize) -> Cursor {
+        if progress.topic_id != topic_id && !progress.partitions.is_empty() {
+            warn!(
+                "the topic was deleted and created again. The table keeps its rows, so `_partition` and `_offset` can repeat"
+            );
+            progress.partitions.clear();
+        }
+        progress.topic_id = topic_id;
+        Cursor {
+            progress,
+            bytes_max,
+            rows: Vec::new(),
+            bytes: 0,
+            ends: Offsets::new(),
+            turns: BTreeMap::new(),
+            batches: 0,
+        }
+    }
+
+    pub fn position(&self, partition: i32) -> Position {
+        self.progress.partitions.get(&partition).copied().unwrap_or(Position { epoch: -1, offset: 0 })
+    }
+
+    /// Returns a number that is lower for partitions that have waited longer.
+    pub fn turn(&self, partition: i32) -> u64 {
+        self.turns.get(&partition).copied().unwrap_or(0)
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.bytes >= self.bytes_max
+    }
+
+    pub fn has_reached(&self, ends: &Offsets) -> bool {
+        ends.iter().all(|(partition, end)| self.position(*partition).offset >= *end)
+    }
+
+    /// Returns the number of offsets that the brokers had and the cursor has not read.
+    pub fn lag(&self) -> i64 {
+        self.ends.iter().map(|(partition, end)| end.saturating_sub(self.position(*partition).offset).max(0)).sum()
+    }
+
+    pub fn take_rows(&mut self) -> Vec<Row> {
+        self.bytes = 0;
+        std::mem::take(&mut self.rows)
+    }
+
+    /// Adds the response for a partition, as far as there is room.
+    pub fn add(&mut self, data: PartitionData) -> Result<()> {
+        let partition = data.partition_index;
+        let diverging = &data.diverging_epoch;
+        if diverging.end_offset >= 0 {
+            let offset = diverging.end_offset.min(self.position(partition).offset);
+            return self.rewind(partition, Position { epoch: diverging.epoch, offset });
+        }
+        self.ends.insert(partition, data.last_stable_offset);
+        let Records::Bytes(bytes) = data.records else { return Ok(()) };
+        let added = self.add_batches(partition, &bytes, Aborted::new(true, data.aborted_transactions));
+        added.map_err(|why| LakeError::Batch { partition, offset: self.position(partition).offset, why })
+    }
+
+    fn add_batches(
+        &mut self,
+        partition: i32,
+        bytes: &Bytes,
+        mut aborted: Aborted,
+    ) -> std::result::Result<(), BatchError> {
+        for batch in Batches::new(bytes) {
+            let (header, batch) = match batch {
+                // The last batch of a response may be incomplete.
+                Err(BatchError::Short { .. }) => break,
+                _ if self.is_full() => break,
+                batch => batch?,
+            };
+            verify(batch)?;
+            let (epoch, from) = (header.partition_leader_epoch, self.position(partition).offset);
+            let mut next = header.next_offset();
+            if !aborted.hides(&header, batch)? {
+                next = self.add_records(partition, epoch, from, &bytes.slice_ref(batch))?.unwrap_or(next);
+            }
+            if next > from {
+                self.progress.partitions.insert(partition, Position { epoch, offset: next });
+                self.batches += 1;
+                self.turns.insert(partition, self.batches);
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the records from an offset. Returns the next offset if a very large batch did not fit. An error adds nothing.
+    fn add_records(
+        &mut self,
+        partition: i32,
+        epoch: i32,
+        from: i64,
+        batch: &Bytes,
+    ) -> std::result::Result<Option<i64>, BatchError> {
+        let before = (self.rows.len(), self.bytes);
+        for record in records(batch, INFLATED_BYTES_MAX)? {
+            let record = record.inspect_err(|_| {
+                self.rows.truncate(before.0);
+                self.bytes = before.1;
+            })?;
+            if self.bytes >= 2 * self.bytes_max {
+                return Ok(Some(record.offset));
+            }
+            if record.offset >= from {
+                self.bytes += size_in_memory(&record);
+                self.rows.push(Row { partition, epoch, record, error: None });
+            }
+        }
+        Ok(None)
+    }
+
+    /// Moves the position into the log, after the broker rejected it.
+    pub fn reset(&mut self, partition: i32, start: i64, end: i64) -> Result<()> {
+        let offset = self.position(partition).offset;
+        if offset > end {
+            return self.rewind(partition, Position { epoch: -1, offset: end });
+        }
+        if offset < start && self.progress.partitions.contains_key(&partition) {
+            warn!(
+                "the table lacks offsets {offset} to {} of partition {partition}, which the broker has deleted. Raise retention.ms",
+                start - 1
+            );
+            self.progress.skipped_offsets += start - offset;
+        }
+        self.ends.insert(partition, end);
+        self.progress.partitions.insert(partition, Position { epoch: -1, offset: offset.max(start) });
+        Ok(())
+    }
+
+    fn rewind(&mut self, partition: i32, to: Position) -> Result<()> {
+        let lost = self.position(partition).offset - to.offset;
+        self.progress.partitions.insert(partition, to);
+        if lost == 0 {
+            return Ok(());
+        }
+        warn!(
+            "the broker truncated partition {partition} to offset {}. The table keeps the rows of the {lost} lost offsets",
+            to.offset
+        );
+        self.progress.truncated_offsets += lost;
+        Err(LakeError::Truncated(partition))
+    }
+}
+
+fn size_in_memory(record: &Record) -> usize {
+    let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
+    let headers = record.headers.iter().map(|header| size_of::<Header>() + header.key.len() + length(&header.value));
+    size_of::<Row>() + length(&record.key) + length(&record.value) + headers.sum::<usize>()
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::messages::fetch_response::EpochEndOffset;
+
+    use super::*;
+
+    fn at(offset: i64) -> Cursor {
+        let partitions = [(0, Position { epoch: 3, offset })].into();
+        Cursor::new(Progress { topic_id: "a".into(), partitions, ..Progress::default() }, "a".into(), 100)
+    }
+
+    #[test]
+    fn a_truncated_log_is_read_again_from_the_point_of_divergence() {
+        let mut cursor = at(100);
+        let data =
+            PartitionData { diverging_epoch: EpochEndOffset { epoch: 2, end_offset: 90 }, ..PartitionData::default() };
+        assert!(matches!(cursor.add(data), Err(LakeError::Truncated(0))));
+        assert_eq!((cursor.position(0), cursor.progress.truncated_offsets), (Position { epoch: 2, offset: 90 }, 10));
+    }
+
+    #[test]
+    fn deleted_offsets_count_as_skipped_only_after_the_first_read_of_a_partition() {
+        let mut cursor = at(100);
+        cursor.reset(0, 130, 200).unwrap();
+        cursor.reset(1, 500, 600).unwrap();
+        assert_eq!((cursor.position(0).offset, cursor.position(1).offset), (130, 500));
+        assert_eq!((cursor.progress.skipped_offsets, cursor.lag()), (30, 170));
+    }
+
+    #[test]
+    fn a_topic_with_another_id_is_read_from_its_start() {
+        assert_eq!(Cursor::new(at(100).progress, "b".into(), 100).position(0).offset, 0);
+    }
+}

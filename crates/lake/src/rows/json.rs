@@ -1,0 +1,273 @@
+//! A JSON parser (RFC 8259) that turns a value into a flat list of tokens, without copying its text.
+
+/// Deeper values are rejected, which limits the recursion.
+const DEPTH_MAX: usize = 128;
+
+const INVALID: &str = "the value is not valid JSON";
+
+/// The kind of a JSON value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    Null,
+    False,
+    True,
+    /// A number without a fraction and an exponent.
+    Integer,
+    Decimal,
+    /// A string without a backslash.
+    Text,
+    EscapedText,
+    Array,
+    Object,
+}
+
+/// A value. The tokens of its elements follow it. A member of an object has a token for its name and a token for its value.
+#[derive(Clone, Copy, Debug)]
+pub struct Token {
+    pub kind: Kind,
+    /// The range of the value's text, including quotes.
+    pub start: usize,
+    pub end: usize,
+    /// The index of the first token after the value and its elements.
+    pub next: usize,
+}
+
+/// A parsed JSON object. Its token has the index 0.
+#[derive(Clone, Copy)]
+pub struct Document<'a> {
+    text: &'a str,
+    tokens: &'a [Token],
+}
+
+impl<'a> Document<'a> {
+    /// Parses an object. `tokens` is a buffer for reuse. The error is a reason for the error table.
+    pub fn parse(bytes: &'a [u8], tokens: &'a mut Vec<Token>) -> Result<Document<'a>, &'static str> {
+        let text = std::str::from_utf8(bytes).map_err(|_| "the value is not UTF-8")?;
+        tokens.clear();
+        let mut parser = Parser { bytes, at: 0, tokens };
+        parser.value(0)?;
+        if parser.skip_space().is_some() {
+            return Err(INVALID);
+        }
+        match tokens[0].kind {
+            Kind::Object => Ok(Document { text, tokens }),
+            _ => Err("the value is not a JSON object"),
+        }
+    }
+
+    pub fn token(&self, index: usize) -> Token {
+        self.tokens[index]
+    }
+
+    /// Returns the JSON text of a value.
+    pub fn source(&self, index: usize) -> &'a str {
+        let token = &self.tokens[index];
+        &self.text[token.start..token.end]
+    }
+
+    /// Returns the content of a string. `None` for other values, and for a string with half of a surrogate pair.
+    pub fn string(&self, index: usize) -> Option<std::borrow::Cow<'a, str>> {
+        let token = &self.tokens[index];
+        match token.kind {
+            Kind::Text => Some(self.text[token.start + 1..token.end - 1].into()),
+            Kind::EscapedText => serde_json::from_str::<String>(self.source(index)).ok().map(Into::into),
+            _ => None,
+        }
+    }
+
+    /// Returns the indexes of an array's elements.
+    pub fn elements(&self, index: usize) -> Children<'a> {
+        Children { tokens: self.tokens, at: index + 1, end: self.tokens[index].next, names: 0 }
+    }
+
+    /// Returns the indexes of an object's values. The name of each is at the index before it.
+    pub fn members(&self, index: usize) -> Children<'a> {
+        Children { names: 1, ..self.elements(index) }
+    }
+}
+
+/// The values in an array or an object.
+pub struct Children<'a> {
+    tokens: &'a [Token],
+    at: usize,
+    end: usize,
+    /// The number of tokens before each value.
+    names: usize,
+}
+
+impl Iterator for Children<'_> {
+    type Item = usize;
+
+    fn next(&mut self) -> Option<usize> {
+        if self.at >= self.end {
+            return None;
+        }
+        let index = self.at + self.names;
+        self.at = self.tokens[index].next;
+        Some(index)
+    }
+}
+
+struct Parser<'a> {
+    bytes: &'a [u8],
+    at: usize,
+    tokens: &'a mut Vec<Token>,
+}
+
+type Parsed<T> = Result<T, &'static str>;
+
+impl Parser<'_> {
+    fn peek(&self) -> Option<u8> {
+        if self.at < self.bytes.len() { Some(self.bytes[self.at]) } else { None }
+    }
+
+    /// Returns the next byte that is not white space, without consuming it.
+    fn skip_space(&mut self) -> Option<u8> {
+        loop {
+            match self.peek() {
+                Some(b' ' | b'\t' | b'\n' | b'\r') => self.at += 1,
+                other => return other,
+            }
+        }
+    }
+
+    fn take(&mut self, byte: u8) -> bool {
+        let is_next = matches!(self.peek(), Some(next) if next == byte);
+        self.at += is_next as usize;
+        is_next
+    }
+
+    fn value(&mut self, depth: usize) -> Parsed<()> {
+        let first = self.skip_space();
+        let start = self.at;
+        let kind = match first {
+            Some(b'"') => self.string()?,
+            Some(b'-' | b'0'..=b'9') => self.number()?,
+            Some(b'{') => return self.container(Kind::Object, b'}', depth + 1),
+            Some(b'[') => return self.container(Kind::Array, b']', depth + 1),
+            Some(b'n') => self.word(b"null", Kind::Null)?,
+            Some(b't') => self.word(b"true", Kind::True)?,
+            Some(b'f') => self.word(b"false", Kind::False)?,
+            _ => return Err(INVALID),
+        };
+        self.tokens.push(Token { kind, start, end: self.at, next: self.tokens.len() + 1 });
+        Ok(())
+    }
+
+    fn word(&mut self, word: &[u8], kind: Kind) -> Parsed<Kind> {
+        let is_next = self.bytes[self.at..].starts_with(word);
+        self.at += word.len();
+        if is_next { Ok(kind) } else { Err(INVALID) }
+    }
+
+    fn container(&mut self, kind: Kind, close: u8, depth: usize) -> Parsed<()> {
+        if depth > DEPTH_MAX {
+            return Err("the value has more than 128 levels of nesting");
+        }
+        let (index, start) = (self.tokens.len(), self.at);
+        self.tokens.push(Token { kind, start, end: start, next: index });
+        self.at += 1;
+        let mut has_more = self.skip_space() != Some(close);
+        while has_more {
+            if matches!(kind, Kind::Object) {
+                self.name(depth)?;
+            }
+            self.value(depth)?;
+            self.skip_space();
+            has_more = self.take(b',');
+        }
+        if !self.take(close) {
+            return Err(INVALID);
+        }
+        self.tokens[index] = Token { kind, start, end: self.at, next: self.tokens.len() };
+        Ok(())
+    }
+
+    fn name(&mut self, depth: usize) -> Parsed<()> {
+        let Some(b'"') = self.skip_space() else { return Err(INVALID) };
+        self.value(depth)?;
+        self.skip_space();
+        if self.take(b':') { Ok(()) } else { Err(INVALID) }
+    }
+
+    fn string(&mut self) -> Parsed<Kind> {
+        let mut kind = Kind::Text;
+        let mut rest = &self.bytes[self.at + 1..];
+        loop {
+            rest = match rest {
+                [b'"', rest @ ..] => {
+                    self.at = self.bytes.len() - rest.len();
+                    return Ok(kind);
+                }
+                [b'\\', escape @ ..] => {
+                    kind = Kind::EscapedText;
+                    after_escape(escape)?
+                }
+                [0x20..=0xff, rest @ ..] => rest,
+                _ => return Err(INVALID),
+            };
+        }
+    }
+
+    fn number(&mut self) -> Parsed<Kind> {
+        let mut kind = Kind::Integer;
+        self.take(b'-');
+        if !self.take(b'0') {
+            self.digits()?;
+        }
+        if self.take(b'.') {
+            kind = Kind::Decimal;
+            self.digits()?;
+        }
+        if let Some(b'e' | b'E') = self.peek() {
+            kind = Kind::Decimal;
+            self.at += 1;
+            self.at += matches!(self.peek(), Some(b'+' | b'-')) as usize;
+            self.digits()?;
+        }
+        Ok(kind)
+    }
+
+    fn digits(&mut self) -> Parsed<()> {
+        let start = self.at;
+        while let Some(b'0'..=b'9') = self.peek() {
+            self.at += 1;
+        }
+        if self.at > start { Ok(()) } else { Err(INVALID) }
+    }
+}
+
+/// Skips the bytes of an escape sequence after its backslash.
+fn after_escape(escape: &[u8]) -> Parsed<&[u8]> {
+    match escape {
+        [b'"' | b'\\' | b'/' | b'b' | b'f' | b'n' | b'r' | b't', rest @ ..] => Ok(rest),
+        [b'u', a, b, c, d, rest @ ..] if [a, b, c, d].iter().all(|digit| digit.is_ascii_hexdigit()) => Ok(rest),
+        _ => Err(INVALID),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_parser_agrees_with_serde_json_on_every_mutation_of_a_document() {
+        let original = r#" {"a":[1,-0.5e+3,true,{}],"b\n":"\u00e9é","c":{"d":null,"e":false},"f":[]} "#.as_bytes();
+        let mut tokens = Vec::new();
+        for at in 0..original.len() {
+            let replaced =
+                b"\"\\{}[],:0-.e x\x01\xff".map(|byte| [&original[..at], &[byte], &original[at + 1..]].concat());
+            let shortened = [original[..at].to_vec(), [&original[..at], &original[at + 1..]].concat()];
+            for text in replaced.iter().chain(&shortened) {
+                let expected = serde_json::from_slice::<serde_json::Value>(text).is_ok_and(|value| value.is_object());
+                assert_eq!(Document::parse(text, &mut tokens).is_ok(), expected, "{}", text.escape_ascii());
+            }
+        }
+    }
+
+    #[test]
+    fn deep_nesting_is_an_error_and_does_not_overflow_the_stack() {
+        let text = format!("{{\"a\":{}", "[".repeat(1 << 20));
+        assert!(Document::parse(text.as_bytes(), &mut Vec::new()).is_err_and(|why| why.contains("nesting")));
+    }
+}

@@ -1,0 +1,69 @@
+//! The topic settings `yeoul.table.*` (pure).
+
+use crate::iceberg::schema::Primitive;
+
+pub const ENABLE: &str = "yeoul.table.enable";
+const FORMAT: &str = "yeoul.table.format";
+const COLUMNS: &str = "yeoul.table.columns";
+const RETENTION: &str = "yeoul.table.retention.ms";
+
+/// All settings of a table.
+pub const KEYS: [&str; 4] = [ENABLE, FORMAT, COLUMNS, RETENTION];
+
+/// How the lake reads values.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Format {
+    /// The first records decide whether values that are not JSON objects are errors.
+    #[default]
+    Auto,
+    Json,
+    Raw,
+}
+
+/// The settings of a topic's table.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Settings {
+    pub is_enabled: bool,
+    pub format: Format,
+    /// Top-level fields with a declared type.
+    pub columns: Vec<(String, Primitive)>,
+    /// `None` keeps all rows.
+    pub retention_ms: Option<i64>,
+}
+
+impl Settings {
+    /// Changes a setting. The error names the valid values.
+    pub fn set(&mut self, key: &str, value: &str) -> Result<(), String> {
+        config::validate_topic_config(key, value)?;
+        let value = value.trim();
+        match key {
+            ENABLE => self.is_enabled = value.eq_ignore_ascii_case("true"),
+            FORMAT if value == "json" => self.format = Format::Json,
+            FORMAT if value == "raw" => self.format = Format::Raw,
+            FORMAT => self.format = Format::Auto,
+            COLUMNS => self.columns = value.split(',').filter_map(column).collect(),
+            RETENTION => self.retention_ms = value.parse().ok().filter(|millis| *millis >= 0),
+            _ => return Err(format!("`{key}` is not a setting of a table. The settings are {}", KEYS.join(", "))),
+        }
+        Ok(())
+    }
+}
+
+/// Parses `NAME:TYPE`.
+fn column(entry: &str) -> Option<(String, Primitive)> {
+    let (name, kind) = entry.rsplit_once(':')?;
+    Some((name.trim().to_owned(), serde_json::from_value(kind.trim().into()).ok()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn declared_columns_need_a_known_type() {
+        let mut settings = Settings::default();
+        settings.set(COLUMNS, "a:b:long, c : date").unwrap();
+        assert_eq!(settings.columns, [("a:b".into(), Primitive::Long), ("c".into(), Primitive::Date)]);
+        assert!(settings.set(COLUMNS, "a:long,b:float").is_err_and(|why| why.contains("b:float")));
+    }
+}

@@ -1,0 +1,199 @@
+//! The state of a table, and the plan of each commit (pure).
+
+pub mod expiry;
+pub mod merging;
+pub mod names;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{HashSet, VecDeque};
+use std::sync::Arc;
+
+use crate::iceberg::manifest::{DataFile, Manifest};
+use crate::iceberg::metadata::{Metadata, Operation, Progress, Snapshot, Summary};
+use crate::iceberg::schema::Schema;
+use names::Names;
+
+/// This many files of the final size get a manifest that later commits do not rewrite.
+const SEALED_FILES: usize = 100;
+
+/// A table as its writer sees it. After a failed commit, the writer must discard this state and read the table again.
+pub struct Table {
+    pub metadata: Metadata,
+    pub names: Names,
+    /// The manifests of the current snapshot. Only the last manifest changes with an append.
+    pub manifests: Vec<Manifest>,
+    /// Files that the current snapshot does not use, with the time since which no new snapshot has used them.
+    garbage: VecDeque<(i64, String)>,
+}
+
+impl Table {
+    /// Returns a table without a snapshot.
+    pub fn new(schema: Schema, names: Names, table_uuid: String) -> Table {
+        let metadata = Metadata {
+            table_uuid,
+            location: names.location().to_owned(),
+            last_updated_ms: 0,
+            schemas: vec![Arc::new(schema)],
+            snapshots: Vec::new(),
+            properties: Default::default(),
+        };
+        Table::resume(metadata, names, Vec::new())
+    }
+
+    /// Continues a stored table.
+    pub fn resume(metadata: Metadata, names: Names, manifests: Vec<Manifest>) -> Table {
+        Table { metadata, names, manifests, garbage: VecDeque::new() }
+    }
+
+    /// Returns the data files of the current snapshot.
+    pub fn files(&self) -> impl Iterator<Item = &Arc<DataFile>> {
+        self.manifests.iter().flat_map(|manifest| &manifest.files)
+    }
+
+    pub fn progress(&self) -> Progress {
+        self.metadata.snapshot().map(|snapshot| snapshot.summary.progress.clone()).unwrap_or_default()
+    }
+
+    /// Makes a schema the current schema if its columns differ.
+    pub fn set_schema(&mut self, schema: Schema) {
+        let current = self.metadata.schema();
+        if schema.fields != current.fields {
+            self.metadata.schemas.push(Arc::new(Schema { id: current.id + 1, ..schema }));
+        }
+    }
+
+    /// Adds a snapshot with new rows. `files` is empty if the records gave no rows.
+    pub fn append(&mut self, files: Vec<DataFile>, progress: Progress, now_ms: i64) {
+        self.add_snapshot(Operation::Append, files, &[], progress, now_ms);
+    }
+
+    /// Adds a snapshot in which a merged file replaces its inputs. Returns false if retention has deleted an input.
+    pub fn replace(&mut self, inputs: &[Arc<DataFile>], merged: DataFile, now_ms: i64) -> bool {
+        let is_current = inputs.iter().all(|input| self.files().any(|file| Arc::ptr_eq(file, input)));
+        match is_current {
+            true => self.add_snapshot(Operation::Replace, vec![merged], inputs, self.progress(), now_ms),
+            false => self.garbage.push_back((now_ms, merged.path)),
+        }
+        is_current
+    }
+
+    /// Returns the files whose newest record is older than the retention.
+    pub fn outdated_files(&self, retention_ms: Option<i64>, now_ms: i64) -> Vec<Arc<DataFile>> {
+        let Some(oldest_ms) = retention_ms.map(|retention_ms| now_ms.saturating_sub(retention_ms)) else {
+            return Vec::new();
+        };
+        self.files().filter(|file| file.timestamp_max_ms().is_some_and(|newest| newest < oldest_ms)).cloned().collect()
+    }
+
+    /// Adds a snapshot without these files.
+    pub fn delete(&mut self, files: &[Arc<DataFile>], now_ms: i64) {
+        self.add_snapshot(Operation::Delete, Vec::new(), files, self.progress(), now_ms);
+    }
+
+    fn add_snapshot(
+        &mut self,
+        operation: Operation,
+        added: Vec<DataFile>,
+        removed: &[Arc<DataFile>],
+        progress: Progress,
+        now_ms: i64,
+    ) {
+        let parent = self.metadata.snapshots.last().cloned();
+        let sequence_number = parent.as_ref().map_or(1, |parent| parent.sequence_number + 1);
+        let timestamp_ms = parent.as_ref().map_or(now_ms, |parent| now_ms.max(parent.timestamp_ms + 1));
+        let snapshot_id = self.names.snapshot_id(sequence_number);
+        let added = added.into_iter().map(|file| Arc::new(DataFile { snapshot_id, sequence_number, ..file }));
+        let mut files = self.dissolve_manifests(removed, timestamp_ms);
+        files.extend(added);
+        self.add_manifests(files, removed, snapshot_id, sequence_number);
+        let unused = removed.iter().map(|file| &file.path).chain(parent.iter().map(|parent| &parent.manifest_list));
+        self.garbage.extend(unused.map(|path| (timestamp_ms, path.clone())));
+        let summary = Summary {
+            operation,
+            total_records: self.files().map(|file| file.rows).sum(),
+            total_data_files: self.manifests.iter().map(|manifest| manifest.files.len()).sum(),
+            total_files_size: self.files().map(|file| file.bytes).sum(),
+            progress,
+        };
+        self.metadata.snapshots.push(Arc::new(Snapshot {
+            snapshot_id,
+            parent_snapshot_id: parent.map(|parent| parent.snapshot_id),
+            sequence_number,
+            timestamp_ms,
+            manifest_list: self.names.manifest_list(),
+            schema_id: self.metadata.schema().id,
+            summary,
+        }));
+    }
+
+    /// Removes the manifests that the next snapshot must rewrite, and returns their remaining files.
+    fn dissolve_manifests(&mut self, removed: &[Arc<DataFile>], now_ms: i64) -> Vec<Arc<DataFile>> {
+        let removed: HashSet<*const DataFile> = removed.iter().map(Arc::as_ptr).collect();
+        let stays = |file: &Arc<DataFile>| removed.is_empty() || !removed.contains(&Arc::as_ptr(file));
+        let mut files = Vec::new();
+        for manifest in
+            self.manifests.extract_if(.., |manifest| !is_sealed(manifest) || !manifest.files.iter().all(stays))
+        {
+            self.garbage.push_back((now_ms, manifest.path));
+            files.extend(manifest.files.into_iter().filter(stays));
+        }
+        files
+    }
+
+    fn add_manifests(
+        &mut self,
+        mut files: Vec<Arc<DataFile>>,
+        removed: &[Arc<DataFile>],
+        snapshot_id: i64,
+        sequence_number: i64,
+    ) {
+        let has_enough =
+            files.len() >= SEALED_FILES && files.iter().filter(|file| merging::is_final(file)).count() >= SEALED_FILES;
+        let sealed =
+            if has_enough { files.extract_if(.., |file| merging::is_final(file)).collect() } else { Vec::new() };
+        for (files, deleted) in [(sealed, Vec::new()), (files, removed.to_vec())] {
+            if !files.is_empty() || !deleted.is_empty() {
+                let path = self.names.manifest();
+                self.manifests.push(Manifest { path, bytes: 0, snapshot_id, sequence_number, files, deleted });
+            }
+        }
+    }
+
+    /// Ends the plan of a commit: expires snapshots, and returns the version of the new metadata file.
+    pub fn finish_commit(&mut self, now_ms: i64) -> u64 {
+        let metadata = &mut self.metadata;
+        expiry::expire(&mut metadata.snapshots, now_ms);
+        let oldest_schema = metadata.snapshots.first().map_or(metadata.schema().id, |oldest| oldest.schema_id);
+        metadata.schemas.retain(|schema| schema.id >= oldest_schema);
+        let newest_ms = metadata.snapshot().map_or(now_ms, |snapshot| snapshot.timestamp_ms);
+        metadata.last_updated_ms = metadata.last_updated_ms.max(newest_ms).max(now_ms);
+        self.names.next_version()
+    }
+
+    /// Schedules the deletion of the stored files that earlier writers left unused. Call it after this writer's first commit, which
+    /// prevents all later commits of these writers.
+    pub fn adopt_garbage(&mut self, stored: Vec<String>) {
+        let current = self.metadata.snapshot();
+        let manifests = self.manifests.iter().map(|manifest| &manifest.path);
+        let used =
+            self.files().map(|file| &file.path).chain(manifests).chain(current.map(|current| &current.manifest_list));
+        let used: HashSet<&String> = used.collect();
+        let since_ms = current.map_or(0, |current| current.timestamp_ms);
+        let unused = stored.into_iter().filter(|path| self.names.is_older(path) && !used.contains(path));
+        self.garbage = unused.map(|path| (since_ms, path)).collect();
+    }
+
+    /// Removes and returns at most `count_max` files that no snapshot and no running query needs.
+    pub fn take_garbage(&mut self, now_ms: i64, count_max: usize) -> Vec<String> {
+        let horizon_ms = expiry::garbage_horizon_ms(&self.metadata.snapshots, now_ms);
+        let count = self.garbage.iter().take(count_max).take_while(|(since_ms, _)| *since_ms <= horizon_ms).count();
+        self.garbage.drain(..count).map(|(_, path)| path).collect()
+    }
+}
+
+fn is_sealed(manifest: &Manifest) -> bool {
+    manifest.files.len() >= SEALED_FILES
+        && manifest.deleted.is_empty()
+        && manifest.files.iter().all(|file| merging::is_final(file))
+}

@@ -1,0 +1,78 @@
+//! The names of a table's files. Each name contains the version of the commit for which it was written.
+
+pub const DATA: &str = "data";
+pub const METADATA: &str = "metadata";
+/// A separate folder keeps the listing of metadata files short.
+pub const MANIFESTS: &str = "metadata/manifests";
+
+/// Creates the names for one writer of a table.
+pub struct Names {
+    location: String,
+    /// A random number that distinguishes this writer from all others.
+    writer: u64,
+    /// The version of the last metadata file; 0 for a new table.
+    version: u64,
+    files: u64,
+}
+
+impl Names {
+    pub fn new(location: String, writer: u64, version: u64) -> Names {
+        Names { location, writer, version, files: 0 }
+    }
+
+    pub fn location(&self) -> &str {
+        &self.location
+    }
+
+    pub fn next_version(&mut self) -> u64 {
+        self.version += 1;
+        self.version
+    }
+
+    /// Returns an id that a double can hold, because some JSON parsers have no other numbers.
+    pub fn snapshot_id(&self, sequence_number: i64) -> i64 {
+        (self.writer >> 12).cast_signed() + sequence_number
+    }
+
+    pub fn data_file(&mut self) -> String {
+        self.next(DATA, "parquet")
+    }
+
+    pub fn manifest(&mut self) -> String {
+        self.next(MANIFESTS, "manifest.avro")
+    }
+
+    pub fn manifest_list(&mut self) -> String {
+        self.next(MANIFESTS, "list.avro")
+    }
+
+    fn next(&mut self, folder: &str, extension: &str) -> String {
+        self.files += 1;
+        format!("{}/{folder}/{:010}-{:016x}-{}.{extension}", self.location, self.version + 1, self.writer, self.files)
+    }
+
+    /// Whether a file was written for the last commit or an earlier commit. False for names that the lake does not create.
+    pub fn is_older(&self, path: &str) -> bool {
+        let name = path.rsplit('/').next().unwrap_or(path);
+        let numbered = name
+            .split_once('-')
+            .filter(|(version, _)| version.len() >= 10)
+            .and_then(|(version, _)| version.parse().ok());
+        let staged = || version_of(name.split_once('#')?.0);
+        numbered.or_else(staged).is_some_and(|version| version <= self.version)
+    }
+}
+
+pub fn metadata_file(location: &str, version: u64) -> String {
+    format!("{location}/{METADATA}/v{version}.metadata.json")
+}
+
+/// Returns the file with which engines find the newest version without a catalog.
+pub fn version_hint(location: &str) -> String {
+    format!("{location}/{METADATA}/version-hint.text")
+}
+
+/// Returns the version of a metadata file.
+pub fn version_of(path: &str) -> Option<u64> {
+    path.rsplit('/').next()?.strip_prefix('v')?.strip_suffix(".metadata.json")?.parse().ok()
+}

@@ -1,0 +1,210 @@
+//! Finds the topics that need a table, and keeps a worker running for each.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use client::{ClientError, Cluster, ConfigResourceType, TopicPartition};
+use config::Pattern;
+use parking_lot::Mutex;
+use protocol::ErrorCode;
+use protocol::messages::DescribeConfigsRequest;
+use protocol::messages::describe_configs_request::DescribeConfigsResource;
+use protocol::messages::describe_configs_response::DescribeConfigsResult;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{sleep, timeout};
+use tracing::{debug, warn};
+
+use crate::reader::Topic;
+use crate::settings::{self, Settings};
+use crate::worker::{self, Control, Handle, Shared};
+
+const DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);
+/// How long a request of the catalog waits for a discovery.
+const DISCOVERY_WAIT_MAX: Duration = Duration::from_secs(5);
+/// The memory for the uncommitted records of all topics, and the limits for each topic.
+const BYTES_MAX: usize = 1 << 30;
+const TOPIC_BYTES: (usize, usize) = (1 << 20, 96 << 20);
+/// The source of a setting that is set on the topic itself.
+const DYNAMIC_TOPIC_CONFIG: i8 = 1;
+
+/// The running workers, by topic.
+pub struct Workers {
+    pub shared: Arc<Shared>,
+    handles: Mutex<BTreeMap<String, Handle>>,
+    discoveries: mpsc::Sender<oneshot::Sender<()>>,
+}
+
+impl Workers {
+    pub fn get(&self, topic: &str) -> Option<Handle> {
+        self.handles.lock().get(topic).cloned()
+    }
+
+    pub fn all(&self) -> Vec<Handle> {
+        self.handles.lock().values().cloned().collect()
+    }
+
+    /// Looks for new topics now, so that a query finds a table that was enabled just before it.
+    pub async fn discover(&self) {
+        let (done, finished) = oneshot::channel();
+        let _ = timeout(DISCOVERY_WAIT_MAX, async { (self.discoveries.send(done).await, finished.await) }).await;
+    }
+
+    /// Lets all workers commit their records, and waits until they have ended.
+    pub async fn stop(&self) {
+        let handles = self.all();
+        handles.iter().for_each(|handle| handle.control.send_modify(|control| control.is_stopping = true));
+        for mut handle in handles {
+            while handle.status.changed().await.is_ok() {}
+        }
+    }
+}
+
+/// Which topics get a table.
+pub struct Selection {
+    /// Replaces the setting `yeoul.table.enable`.
+    pub pattern: Option<Pattern>,
+    /// The settings of topics that do not have their own.
+    pub defaults: Settings,
+}
+
+/// Starts and stops workers.
+pub struct Supervisor {
+    cluster: Cluster,
+    selection: Selection,
+    workers: Arc<Workers>,
+    requests: mpsc::Receiver<oneshot::Sender<()>>,
+    /// The problems of the last discovery, which are not logged again.
+    warned: Vec<String>,
+}
+
+impl Supervisor {
+    pub fn new(cluster: Cluster, selection: Selection, shared: Shared) -> (Supervisor, Arc<Workers>) {
+        let (discoveries, requests) = mpsc::channel(64);
+        let workers = Arc::new(Workers { shared: Arc::new(shared), handles: Mutex::default(), discoveries });
+        (Supervisor { cluster, selection, workers: workers.clone(), requests, warned: Vec::new() }, workers)
+    }
+
+    /// Never returns.
+    pub async fn run(mut self) {
+        let mut waiting = Vec::new();
+        loop {
+            let mut problems = Vec::new();
+            match self.find(&mut problems).await {
+                Ok(topics) => self.apply(topics, &mut problems).await,
+                Err(error) => problems.push(format!("cannot list the topics: {error}")),
+            }
+            problems.iter().filter(|problem| !self.warned.contains(problem)).for_each(|problem| warn!("{problem}"));
+            self.warned = problems;
+            // Dropping a sender ends the wait of its request.
+            waiting.clear();
+            let _ = timeout(DISCOVERY_INTERVAL, self.requests.recv_many(&mut waiting, 64)).await;
+        }
+    }
+
+    async fn find(&mut self, problems: &mut Vec<String>) -> Result<Vec<(Topic, Settings)>, ClientError> {
+        let pattern = self.selection.pattern.as_ref();
+        let listed = self.cluster.topics().await?.into_iter().filter(|topic| !topic.is_internal);
+        let mut ids: BTreeMap<_, _> = listed.filter_map(|topic| Some((topic.name?, topic.topic_id))).collect();
+        ids.retain(|name, _| is_topic_name(name) && pattern.is_none_or(|pattern| pattern.is_match(name)));
+        let mut found = Vec::new();
+        for result in self.cluster.call_any(&settings_request(ids.keys())).await?.results {
+            let Some(id) = ids.remove(&result.resource_name) else { continue };
+            let running =
+                || self.workers.get(&result.resource_name).map(|handle| handle.control.borrow().settings.clone());
+            let settings =
+                self.settings(&result).map_err(|why| problems.push(format!("topic {}: {why}", result.resource_name)));
+            // A table continues with its last valid settings.
+            let settings = settings.ok().or_else(running).filter(|settings| settings.is_enabled);
+            found.extend(settings.map(|settings| (Topic { name: result.resource_name, id }, settings)));
+        }
+        Ok(found)
+    }
+
+    fn settings(&self, result: &DescribeConfigsResult) -> Result<Settings, String> {
+        if result.error_code != 0 {
+            let error = ClientError::refused(ErrorCode::from(result.error_code));
+            return Err(format!("cannot read the settings, which requires the permission DescribeConfigs: {error}"));
+        }
+        let mut settings = self.selection.defaults.clone();
+        let own = result
+            .configs
+            .iter()
+            .filter(|it| it.config_source == DYNAMIC_TOPIC_CONFIG && settings::KEYS.contains(&&*it.name));
+        for config in own {
+            settings.set(&config.name, config.value.as_deref().unwrap_or_default())?;
+        }
+        settings.is_enabled |= self.selection.pattern.is_some();
+        Ok(settings)
+    }
+
+    async fn apply(&mut self, topics: Vec<(Topic, Settings)>, problems: &mut Vec<String>) {
+        for handle in self.workers.all() {
+            if handle.control.borrow().is_stopping || !topics.iter().any(|(topic, _)| *topic == handle.topic) {
+                self.retire(handle).await;
+            }
+        }
+        let bytes_max = (BYTES_MAX / topics.len().max(1)).clamp(TOPIC_BYTES.0, TOPIC_BYTES.1);
+        for (topic, settings) in topics {
+            let name = topic.name.clone();
+            if let Some(handle) = self.workers.get(&name) {
+                handle.control.send_if_modified(|control| {
+                    control.bytes_max = bytes_max;
+                    std::mem::replace(&mut control.settings, settings) != control.settings
+                });
+                continue;
+            }
+            let control = Control { settings, bytes_max, wanted: None, is_stopping: false };
+            match worker::spawn(self.workers.shared.clone(), self.cluster.share_connections(), topic, control) {
+                Ok(handle) => drop(self.workers.handles.lock().insert(name, handle)),
+                Err(error) => problems.push(format!("cannot start a thread for topic {name}: {error}")),
+            }
+        }
+    }
+
+    /// Stops a worker. If it needs longer, the next discovery removes it.
+    async fn retire(&self, mut handle: Handle) {
+        handle.control.send_modify(|control| control.is_stopping = true);
+        if timeout(Duration::from_secs(1), async { while handle.status.changed().await.is_ok() {} }).await.is_ok() {
+            self.workers.handles.lock().remove(&handle.topic.name);
+        }
+    }
+}
+
+fn settings_request<'a>(topics: impl Iterator<Item = &'a String>) -> DescribeConfigsRequest {
+    let resource = |name: &String| DescribeConfigsResource {
+        resource_type: ConfigResourceType::Topic.code(),
+        resource_name: name.clone(),
+        configuration_keys: Some(settings::KEYS.map(str::to_owned).into()),
+    };
+    DescribeConfigsRequest { resources: topics.map(resource).collect(), ..DescribeConfigsRequest::default() }
+}
+
+/// Whether Kafka allows this name. Such a name is safe as the name of a folder.
+pub fn is_topic_name(name: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    !matches!(name, "" | "." | "..") && name.len() <= 249 && name.bytes().all(is_allowed)
+}
+
+/// Copies the tables' offsets to a group, so that the usual tools show their lag. The lake never reads these offsets. Never returns.
+pub async fn report_offsets(mut cluster: Cluster, group: &str, workers: &Workers) {
+    let mut reported = Vec::new();
+    loop {
+        sleep(DISCOVERY_INTERVAL).await;
+        let offsets: Vec<(TopicPartition, i64)> = workers.all().iter().flat_map(committed_offsets).collect();
+        if offsets != reported {
+            match cluster.alter_group_offsets(group, &offsets).await {
+                Ok(()) => reported = offsets,
+                Err(error) => debug!("cannot commit offsets for group {group}: {error}"),
+            }
+        }
+    }
+}
+
+fn committed_offsets(handle: &Handle) -> Vec<(TopicPartition, i64)> {
+    let status = handle.status.borrow();
+    let snapshot = status.records.as_ref().filter(|_| status.problem.is_none()).and_then(|it| it.metadata.snapshot());
+    let progress = snapshot.map(|it| &it.summary.progress).filter(|it| it.topic_id == handle.topic.id.to_string());
+    let positions = progress.into_iter().flat_map(|progress| &progress.partitions);
+    positions.map(|(partition, position)| ((handle.topic.name.clone(), *partition), position.offset)).collect()
+}

@@ -1,0 +1,333 @@
+//! The thread that fills the tables of one topic. It commits at an interval, when a query asks, and when its memory is full.
+
+mod merges;
+pub mod tables;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use chrono::{DateTime, SecondsFormat, Utc};
+use tokio::sync::{Semaphore, watch};
+use tokio::time::{sleep, timeout};
+use tracing::{Instrument, debug, info, info_span, warn};
+
+use crate::error::{LakeError, Result};
+use crate::reader::{Cursor, Offsets, Reader, Topic};
+use crate::settings::Settings;
+use crate::store::Store;
+use crate::writer::{Version, newest_version};
+use tables::{Kind, Tables};
+
+/// The table has all records that were acknowledged before this time (RFC 3339).
+pub const COMPLETE_AS_OF: &str = "yeoul.complete-as-of";
+/// The number of offsets that the topic had and the table lacked.
+pub const MISSING_OFFSETS: &str = "yeoul.missing-offsets";
+
+/// The pause between fetches when the lake has read all records.
+const IDLE_PAUSE: Duration = Duration::from_secs(1);
+/// The pause after an error, and while a merge runs.
+const SHORT_PAUSE: Duration = Duration::from_millis(200);
+/// The pause before a table is opened again after an error of the store.
+const REOPEN_PAUSE: Duration = Duration::from_secs(5);
+
+/// The parts of the lake that all workers use.
+pub struct Shared {
+    pub store: Store,
+    pub commit_interval: Duration,
+    /// These limit the memory and the cores that all tables use together.
+    conversions: Semaphore,
+    small_merges: Semaphore,
+    large_merges: Semaphore,
+}
+
+impl Shared {
+    pub fn new(store: Store, commit_interval: Duration) -> Shared {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let [conversions, small_merges, large_merges] = [cores, cores, 1].map(Semaphore::new);
+        Shared { store, commit_interval, conversions, small_merges, large_merges }
+    }
+
+    /// Returns how long the catalog waits for a commit.
+    pub fn wait_max(&self) -> Duration {
+        Duration::from_secs(if self.store.is_bucket() { 2 } else { 10 })
+    }
+
+    /// Returns the time after the start of a commit in which queries cause no other commit.
+    fn query_spacing(&self) -> Duration {
+        Duration::from_secs(self.store.is_bucket().into())
+    }
+
+    /// Returns how long finished merges and retention wait for a commit with new rows.
+    fn upkeep_spacing(&self) -> Duration {
+        if self.store.is_bucket() { Duration::from_secs(10) } else { SHORT_PAUSE }
+    }
+}
+
+/// The requests to a worker.
+#[derive(Clone)]
+pub struct Control {
+    pub settings: Settings,
+    /// The memory for uncommitted records.
+    pub bytes_max: usize,
+    /// A query needs all records from before this time.
+    pub wanted: Option<Instant>,
+    pub is_stopping: bool,
+}
+
+/// A time on both clocks.
+#[derive(Clone, Copy)]
+pub struct Moment {
+    pub instant: Instant,
+    time: DateTime<Utc>,
+}
+
+impl Moment {
+    fn now() -> Moment {
+        Moment { time: Utc::now(), instant: Instant::now() }
+    }
+
+    pub fn text(self) -> String {
+        self.time.to_rfc3339_opts(SecondsFormat::Millis, true)
+    }
+}
+
+/// The committed state of a topic's tables.
+#[derive(Clone, Default)]
+pub struct Status {
+    pub records: Option<Arc<Version>>,
+    pub errors: Option<Arc<Version>>,
+    /// The tables have all records that were acknowledged before this time.
+    pub complete_as_of: Option<Moment>,
+    pub missing_offsets: i64,
+    /// Whether the missing records take longer than a query waits.
+    pub is_backfilling: bool,
+    pub problem: Option<Problem>,
+}
+
+/// A series of failures.
+#[derive(Clone)]
+pub struct Problem {
+    pub first: Instant,
+    pub last: Instant,
+    /// The last error.
+    pub text: String,
+}
+
+impl Status {
+    pub fn covers(&self, time: Instant) -> bool {
+        self.complete_as_of.is_some_and(|complete| complete.instant >= time)
+    }
+}
+
+/// The connection to a worker. The sender of `status` is dropped when the worker has ended.
+#[derive(Clone)]
+pub struct Handle {
+    pub topic: Topic,
+    pub control: watch::Sender<Control>,
+    pub status: watch::Receiver<Status>,
+}
+
+/// Starts a worker. It has its own thread because the conversion of records blocks for up to a second.
+pub fn spawn(shared: Arc<Shared>, cluster: client::Cluster, topic: Topic, control: Control) -> std::io::Result<Handle> {
+    let (control, requests) = watch::channel(control);
+    let (published, status) = watch::channel(Status::default());
+    let (reader, runtime) = (Reader::new(cluster, topic.clone()), tokio::runtime::Handle::current());
+    let worker = Worker { shared, topic: topic.clone(), reader, control: requests, status: published };
+    let span = info_span!("table", topic = topic.name);
+    std::thread::Builder::new().name("table".into()).spawn(move || runtime.block_on(worker.run().instrument(span)))?;
+    Ok(Handle { topic, control, status })
+}
+
+struct Worker {
+    shared: Arc<Shared>,
+    topic: Topic,
+    reader: Reader,
+    control: watch::Receiver<Control>,
+    status: watch::Sender<Status>,
+}
+
+/// The state of a worker while it owns the tables.
+struct Session {
+    tables: Tables,
+    cursor: Cursor,
+    /// The offsets that the next complete commit must reach, and the time before the broker reported them.
+    target: Option<(Moment, Offsets)>,
+    /// When the next commit is due without a query.
+    due: Instant,
+    /// When the last commit began.
+    committed: Option<Instant>,
+    /// The end of the last commit or idle time. It gives the speed of a backfill.
+    collecting: Instant,
+}
+
+impl Session {
+    fn since_commit(&self) -> Duration {
+        self.committed.map_or(Duration::MAX, |committed| committed.elapsed())
+    }
+}
+
+impl Worker {
+    async fn run(mut self) {
+        while let Err(error) = self.write().await {
+            self.report(&error);
+            match error {
+                LakeError::Conflict => self.stand_by().await,
+                _ => self.pause(REOPEN_PAUSE).await,
+            }
+            if self.control.borrow().is_stopping {
+                break;
+            }
+        }
+    }
+
+    /// Waits for this time or for a request, but long enough that repeated queries cause no flood of retries.
+    async fn pause(&mut self, duration: Duration) {
+        sleep(SHORT_PAUSE).await;
+        self.wait(duration.saturating_sub(SHORT_PAUSE)).await;
+    }
+
+    async fn wait(&mut self, duration: Duration) {
+        let _ = timeout(duration, self.control.changed()).await;
+    }
+
+    fn report(&self, error: &LakeError) {
+        let (text, last) = (error.to_string(), Instant::now());
+        let first = self.status.borrow().problem.as_ref().map(|problem| problem.first);
+        if first.is_none() {
+            warn!("{text}");
+        }
+        self.status.send_modify(|status| status.problem = Some(Problem { first: first.unwrap_or(last), last, text }));
+    }
+
+    fn is_wanted(&self, control: &Control) -> bool {
+        control.wanted.is_some_and(|wanted| !self.status.borrow().covers(wanted))
+    }
+
+    /// Leaves the tables to another process, until this process gets a query or the other process stops committing.
+    async fn stand_by(&mut self) {
+        let location = Kind::Records.location(&self.shared.store, &self.topic.name);
+        let mut behind_at = None;
+        loop {
+            let control = self.control.borrow_and_update().clone();
+            if control.is_stopping || self.is_wanted(&control) {
+                // The other process gets the time to finish its commit.
+                return sleep(SHORT_PAUSE).await;
+            }
+            let lagging = match (newest_version(&self.shared.store, &location).await, self.reader.ends().await) {
+                (Ok(None), _) => return,
+                (Ok(Some(version)), Ok(ends)) => is_behind(&version, &ends).then_some(version.number),
+                _ => None,
+            };
+            if lagging.is_some() && lagging == behind_at {
+                return;
+            }
+            behind_at = lagging;
+            self.wait(2 * self.shared.commit_interval).await;
+        }
+    }
+
+    /// Takes over the tables and fills them until the worker stops.
+    async fn write(&mut self) -> Result<()> {
+        let tables = Tables::open(self.shared.clone(), &self.topic.name).await?;
+        info!("writing {}", Kind::Records.location(&self.shared.store, &self.topic.name));
+        let cursor = Cursor::new(tables.progress(), self.topic.id.to_string(), 0);
+        let now = Instant::now();
+        let mut session = Session { tables, cursor, target: None, due: now, committed: None, collecting: now };
+        self.status.send_modify(|status| *status = Status::default());
+        self.publish(&session, |_| {});
+        loop {
+            let control = self.control.borrow_and_update().clone();
+            if control.is_stopping {
+                return self.commit_if_needed(&mut session, &control.settings, None).await;
+            }
+            session.cursor.bytes_max = control.bytes_max;
+            self.step(&mut session, &control).await?;
+        }
+    }
+
+    async fn step(&mut self, session: &mut Session, control: &Control) -> Result<()> {
+        let is_due = Instant::now() >= session.due || self.is_wanted(control);
+        let (settings, before) = (&control.settings, session.cursor.progress.clone());
+        let read = self.read(session, is_due).await;
+        match &read {
+            Ok(()) => drop(self.status.send_if_modified(|status| status.problem.take().is_some())),
+            Err(error) => self.report(error),
+        }
+        let reached = session.target.take_if(|(_, ends)| read.is_err() || session.cursor.has_reached(ends));
+        let complete = reached.filter(|_| read.is_ok()).map(|(moment, _)| moment);
+        let has_upkeep =
+            || session.since_commit() >= self.shared.upkeep_spacing() && session.tables.needs_upkeep(settings);
+        // The partitions that are available reach the table even if others fail.
+        if complete.is_some() || session.cursor.is_full() || (is_due && read.is_err()) || has_upkeep() {
+            self.commit_if_needed(session, settings, complete).await?;
+        }
+        session.tables.maintain().await?;
+        let has_advanced = session.cursor.progress != before;
+        if read.is_err() || (session.target.is_some() && !has_advanced) {
+            sleep(SHORT_PAUSE).await;
+        } else if session.target.is_none() && (session.cursor.lag() == 0 || !has_advanced) && !self.is_wanted(control) {
+            let pause = if has_advanced || session.tables.is_merging() { SHORT_PAUSE } else { IDLE_PAUSE };
+            self.wait(pause.min(session.due.saturating_duration_since(Instant::now()))).await;
+            session.collecting = Instant::now();
+        }
+        Ok(())
+    }
+
+    /// Fetches records. If a commit is due, it first asks the brokers how far that commit must reach.
+    async fn read(&mut self, session: &mut Session, is_due: bool) -> Result<()> {
+        let mut asked = Ok(());
+        if is_due && session.target.is_none() {
+            sleep(self.shared.query_spacing().saturating_sub(session.since_commit())).await;
+            let moment = Moment::now();
+            asked = self.reader.ends().await.map(|ends| session.target = Some((moment, ends)));
+        }
+        asked.and(self.reader.fetch(&mut session.cursor).await)
+    }
+
+    /// Commits the cursor's rows. `complete` is the time of the target that the cursor has reached.
+    async fn commit_if_needed(
+        &self,
+        session: &mut Session,
+        settings: &Settings,
+        complete: Option<Moment>,
+    ) -> Result<()> {
+        let (was_full, lag, rows) = (session.cursor.is_full(), session.cursor.lag(), session.cursor.take_rows());
+        let count = rows.len();
+        if count > 0 || session.tables.lacks(&session.cursor.progress) || session.tables.needs_upkeep(settings) {
+            if let Some(complete) = complete {
+                session.tables.set_property(COMPLETE_AS_OF, complete.text());
+            }
+            session.tables.set_property(MISSING_OFFSETS, lag.to_string());
+            let began = *session.committed.insert(Instant::now());
+            debug!("committing {count} records");
+            session.tables.commit(rows, &session.cursor.progress, settings).await?;
+            debug!("the commit took {:?}", began.elapsed());
+        }
+        let took = std::mem::replace(&mut session.collecting, Instant::now()).elapsed();
+        if complete.is_some() {
+            session.due = Instant::now() + self.shared.commit_interval;
+        }
+        let needs_long = took.as_secs_f64() * lag as f64 > self.shared.wait_max().as_secs_f64() * count as f64;
+        self.publish(session, |status| {
+            status.complete_as_of = complete.or(status.complete_as_of);
+            status.is_backfilling = complete.is_none() && if was_full { needs_long } else { status.is_backfilling };
+        });
+        Ok(())
+    }
+
+    fn publish(&self, session: &Session, change: impl FnOnce(&mut Status)) {
+        self.status.send_modify(|status| {
+            status.records = session.tables.version(Kind::Records);
+            status.errors = session.tables.version(Kind::Errors);
+            status.missing_offsets = session.cursor.lag();
+            change(status);
+        });
+    }
+}
+
+fn is_behind(version: &Version, ends: &Offsets) -> bool {
+    let positions = version.metadata.snapshot().map(|snapshot| &snapshot.summary.progress.partitions);
+    let offset =
+        |partition| positions.and_then(|positions| positions.get(partition)).map_or(0, |position| position.offset);
+    ends.iter().any(|(partition, end)| offset(partition) < *end)
+}

@@ -1,0 +1,73 @@
+//! Runs merges on their own threads, so that they never delay a commit.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+
+use tokio::runtime::Handle;
+use tracing::warn;
+
+use super::Shared;
+use crate::error::Result;
+use crate::iceberg::manifest::DataFile;
+use crate::table::Table;
+use crate::table::merging::{self, Merge};
+use crate::writer;
+
+const RETRY_AFTER: Duration = Duration::from_secs(60);
+
+/// The inputs of a merge and the file that replaces them.
+pub type Merged = (Vec<Arc<DataFile>>, DataFile);
+
+/// The merges of a table, by size class.
+#[derive(Default)]
+pub struct Merges {
+    running: BTreeMap<usize, JoinHandle<Result<Merged>>>,
+    failed: BTreeMap<usize, Instant>,
+}
+
+impl Merges {
+    /// Starts the merges that are due.
+    pub fn start(&mut self, table: &mut Table, shared: &Arc<Shared>) -> Result<()> {
+        self.failed.retain(|_, since| since.elapsed() < RETRY_AFTER);
+        for merge in merging::plan(table.files()) {
+            if !self.running.contains_key(&merge.class) && !self.failed.contains_key(&merge.class) {
+                self.running.insert(merge.class, spawn(merge, table, shared.clone())?);
+            }
+        }
+        Ok(())
+    }
+
+    pub fn is_running(&self) -> bool {
+        !self.running.is_empty()
+    }
+
+    pub fn has_finished(&self) -> bool {
+        self.running.values().any(JoinHandle::is_finished)
+    }
+
+    pub fn take_finished(&mut self) -> Vec<Merged> {
+        let mut finished = Vec::new();
+        for (class, thread) in self.running.extract_if(.., |_, thread| thread.is_finished()) {
+            match thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)) {
+                Ok(merged) => finished.push(merged),
+                Err(error) => {
+                    warn!("cannot merge small files, and will try again in a minute: {error}");
+                    self.failed.insert(class, Instant::now());
+                }
+            }
+        }
+        finished
+    }
+}
+
+fn spawn(merge: Merge, table: &mut Table, shared: Arc<Shared>) -> Result<JoinHandle<Result<Merged>>> {
+    let (schema, path, runtime) = (table.metadata.schema().clone(), table.names.data_file(), Handle::current());
+    let run = async move {
+        let _permit = if merge.is_large() { &shared.large_merges } else { &shared.small_merges }.acquire().await;
+        let merged = writer::merge(&shared.store, &schema, &merge.inputs, path).await?;
+        Ok((merge.inputs, merged))
+    };
+    Ok(thread::Builder::new().name("merge".into()).spawn(move || runtime.block_on(run))?)
+}

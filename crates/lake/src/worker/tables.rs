@@ -1,0 +1,196 @@
+//! The table of a topic together with its error table.
+
+use std::sync::Arc;
+
+use tracing::warn;
+
+use super::Shared;
+use super::merges::Merges;
+use crate::error::Result;
+use crate::iceberg::manifest::DataFile;
+use crate::iceberg::metadata::{Position, Progress};
+use crate::iceberg::schema::Schema;
+use crate::rows::file::FileWriter;
+use crate::rows::{self, Row};
+use crate::settings::{Format, Settings};
+use crate::store::Store;
+use crate::table::expiry;
+use crate::writer::{Version, Writer, stored_versions};
+
+/// The two tables of a topic.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    Records,
+    Errors,
+}
+
+impl Kind {
+    /// Returns the folder with all tables of this kind.
+    pub fn folder(self, store: &Store) -> String {
+        format!("{}/{}", store.location(), if self == Kind::Records { "topics" } else { "errors" })
+    }
+
+    pub fn location(self, store: &Store, topic: &str) -> String {
+        format!("{}/{topic}", self.folder(store))
+    }
+}
+
+fn now_ms() -> i64 {
+    chrono::Utc::now().timestamp_millis()
+}
+
+/// A table with its upkeep.
+struct Maintained {
+    writer: Writer,
+    merges: Merges,
+}
+
+impl Maintained {
+    async fn open(store: &Store, kind: Kind, topic: &str) -> Result<Maintained> {
+        let schema = if kind == Kind::Records { Schema::of_records() } else { Schema::of_errors() };
+        let writer = Writer::open(store, kind.location(store, topic), schema, now_ms()).await?;
+        Ok(Maintained { writer, merges: Merges::default() })
+    }
+
+    /// Converts rows to data files, and adds their new columns to the schema.
+    fn write(&mut self, mut rows: &mut [Row], settings: &Settings, has_errors: bool) -> Result<Vec<DataFile>> {
+        let mut files = Vec::new();
+        while !rows.is_empty() {
+            let converted = rows::convert(self.writer.table.metadata.schema(), settings, has_errors, rows);
+            if converted.group.rows > 0 {
+                let mut file = FileWriter::new(&converted.schema)?;
+                file.write(&converted.group)?;
+                files.push(self.writer.add_file(file)?);
+            }
+            self.writer.table.set_schema(converted.schema);
+            rows = &mut rows[converted.consumed..];
+        }
+        Ok(files)
+    }
+
+    fn needs_upkeep(&self, settings: &Settings) -> bool {
+        let (table, now_ms) = (&self.writer.table, now_ms());
+        self.merges.has_finished()
+            || expiry::is_due(&table.metadata.snapshots, now_ms)
+            || !table.outdated_files(settings.retention_ms, now_ms).is_empty()
+    }
+
+    /// Commits finished merges, retention and new files together.
+    async fn commit(&mut self, files: Vec<DataFile>, progress: Progress, settings: &Settings) -> Result<()> {
+        let now_ms = now_ms();
+        for (inputs, merged) in self.merges.take_finished() {
+            self.writer.change(|table| table.replace(&inputs, merged, now_ms));
+        }
+        let outdated = self.writer.table.outdated_files(settings.retention_ms, now_ms);
+        if !outdated.is_empty() {
+            self.writer.change(|table| table.delete(&outdated, now_ms));
+        }
+        if !files.is_empty() || has_advanced(&self.writer.table.progress(), &progress) {
+            self.writer.change(|table| table.append(files, progress, now_ms));
+        }
+        self.writer.commit(now_ms).await
+    }
+}
+
+fn has_advanced(committed: &Progress, read: &Progress) -> bool {
+    !read.partitions.is_empty() && committed != read
+}
+
+pub struct Tables {
+    shared: Arc<Shared>,
+    topic: String,
+    records: Maintained,
+    /// The first unreadable record creates this table.
+    errors: Option<Maintained>,
+}
+
+impl Tables {
+    /// Takes over the tables of a topic.
+    pub async fn open(shared: Arc<Shared>, topic: &str) -> Result<Tables> {
+        let store = &shared.store;
+        let records = Maintained::open(store, Kind::Records, topic).await?;
+        let errors = match stored_versions(store, &Kind::Errors.location(store, topic)).await?.is_empty() {
+            true => None,
+            false => Some(Maintained::open(store, Kind::Errors, topic).await?),
+        };
+        Ok(Tables { shared, topic: topic.to_owned(), records, errors })
+    }
+
+    pub fn progress(&self) -> Progress {
+        self.records.writer.table.progress()
+    }
+
+    /// Whether a commit of this progress would change the table.
+    pub fn lacks(&self, progress: &Progress) -> bool {
+        has_advanced(&self.progress(), progress)
+    }
+
+    pub fn version(&self, kind: Kind) -> Option<Arc<Version>> {
+        let table = if kind == Kind::Records { Some(&self.records) } else { self.errors.as_ref() };
+        table.map(|table| table.writer.version())
+    }
+
+    /// Sets a property of the topic's table with the next commit.
+    pub fn set_property(&mut self, key: &str, value: String) {
+        self.records.writer.table.metadata.properties.insert(key.to_owned(), value);
+    }
+
+    fn each(&self) -> impl Iterator<Item = &Maintained> {
+        std::iter::once(&self.records).chain(&self.errors)
+    }
+
+    pub fn needs_upkeep(&self, settings: &Settings) -> bool {
+        self.each().any(|table| table.needs_upkeep(settings))
+    }
+
+    pub fn is_merging(&self) -> bool {
+        self.each().any(|table| table.merges.is_running())
+    }
+
+    /// Commits rows and the progress after them. The error table commits first, so that a crash in between loses no error.
+    pub async fn commit(&mut self, mut rows: Vec<Row>, progress: &Progress, settings: &Settings) -> Result<()> {
+        let permit = self.shared.conversions.acquire().await;
+        let files = self.records.write(&mut rows, settings, self.errors.is_some())?;
+        drop(permit);
+        rows.retain(|row| row.error.is_some());
+        self.commit_errors(rows, &progress.topic_id, settings).await?;
+        self.records.commit(files, progress.clone(), settings).await
+    }
+
+    async fn commit_errors(&mut self, mut rows: Vec<Row>, topic_id: &str, settings: &Settings) -> Result<()> {
+        if self.errors.is_none() && !rows.is_empty() {
+            warn!("some values are not JSON objects. The table `{}.errors` has these records", self.topic);
+            self.errors = Some(Maintained::open(&self.shared.store, Kind::Errors, &self.topic).await?);
+        }
+        let Some(errors) = &mut self.errors else { return Ok(()) };
+        let mut progress = errors.writer.table.progress();
+        rows.retain(|row| advance(&mut progress, topic_id, row));
+        if rows.is_empty() && !errors.needs_upkeep(settings) {
+            return Ok(());
+        }
+        let files = errors.write(&mut rows, &Settings { format: Format::Raw, ..Settings::default() }, true)?;
+        errors.commit(files, progress, settings).await
+    }
+
+    /// Starts merges and deletes old files.
+    pub async fn maintain(&mut self) -> Result<()> {
+        for table in std::iter::once(&mut self.records).chain(&mut self.errors) {
+            table.merges.start(&mut table.writer.table, &self.shared)?;
+            table.writer.collect_garbage(now_ms()).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Moves the error table's progress past a row. Returns false if the table has the row from before a crash.
+fn advance(progress: &mut Progress, topic_id: &str, row: &Row) -> bool {
+    if progress.topic_id != topic_id {
+        *progress = Progress { topic_id: topic_id.to_owned(), ..Progress::default() };
+    }
+    let after = Position { epoch: row.epoch, offset: row.record.offset.saturating_add(1) };
+    let is_new = progress.partitions.get(&row.partition).is_none_or(|known| after > *known);
+    if is_new {
+        progress.partitions.insert(row.partition, after);
+    }
+    is_new
+}

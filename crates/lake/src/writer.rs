@@ -1,0 +1,209 @@
+//! Reads a table from the store and commits to it.
+//!
+//! A commit creates the next metadata file, and fails if that file exists. A writer starts with an empty commit, so that the next commit
+//! of each earlier writer fails.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::VecDeque;
+use std::io;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::future::try_join_all;
+use tokio::io::AsyncWriteExt;
+
+use crate::error::{LakeError, Result};
+use crate::iceberg::manifest::{DataFile, Manifest, decode_list, encode_list};
+use crate::iceberg::metadata::Metadata;
+use crate::iceberg::schema::Schema;
+use crate::rows::file::FileWriter;
+use crate::store::Store;
+use crate::table::Table;
+use crate::table::names::{self, Names};
+
+/// The number of metadata files that a table keeps, for engines that have just read the version hint.
+const VERSIONS_KEPT: usize = 100;
+/// The number of files that are deleted between two commits, at most.
+const DELETIONS_MAX: usize = 500;
+
+/// A committed version of a table.
+#[derive(Clone)]
+pub struct Version {
+    pub number: u64,
+    pub metadata: Metadata,
+}
+
+/// Returns the newest version of the table at a location, or `None` if there is no table.
+pub async fn newest_version(store: &Store, location: &str) -> Result<Option<Version>> {
+    match stored_versions(store, location).await?.last() {
+        Some(number) => read_version(store, location, *number).await.map(Some),
+        None => Ok(None),
+    }
+}
+
+/// Returns the numbers of the metadata files in ascending order.
+pub async fn stored_versions(store: &Store, location: &str) -> Result<Vec<u64>> {
+    let files = store.files(&format!("{location}/{}", names::METADATA)).await?;
+    let mut versions: Vec<u64> = files.iter().filter_map(|path| names::version_of(path)).collect();
+    versions.sort_unstable();
+    Ok(versions)
+}
+
+async fn read_version(store: &Store, location: &str, number: u64) -> Result<Version> {
+    let metadata = read(store, &names::metadata_file(location, number), Metadata::decode).await?;
+    if metadata.location == location {
+        Ok(Version { number, metadata })
+    } else {
+        Err(LakeError::Moved(metadata.location))
+    }
+}
+
+async fn read<T>(store: &Store, path: &str, decode: impl FnOnce(&[u8]) -> Option<T>) -> Result<T> {
+    decode(&store.get(path).await?).ok_or_else(|| LakeError::Unreadable(path.to_owned()))
+}
+
+async fn read_manifests(store: &Store, metadata: &Metadata) -> Result<Vec<Manifest>> {
+    let Some(snapshot) = metadata.snapshot() else { return Ok(Vec::new()) };
+    let mut manifests = read(store, &snapshot.manifest_list, decode_list).await?;
+    for manifest in &mut manifests {
+        read(store, &manifest.path.clone(), |file| manifest.decode_entries(file)).await?;
+    }
+    Ok(manifests)
+}
+
+/// The only writer of a table. After an error, drop it and open the table again.
+pub struct Writer {
+    store: Store,
+    pub table: Table,
+    /// The stored metadata files, in ascending order.
+    versions: VecDeque<u64>,
+    /// The files that the next commit writes before the metadata file.
+    unwritten: Vec<(String, Bytes)>,
+}
+
+impl Writer {
+    /// Takes over the table at a location, or creates it with this schema.
+    pub async fn open(store: &Store, location: String, schema: Schema, now_ms: i64) -> Result<Writer> {
+        let versions = stored_versions(store, &location).await?;
+        let names = Names::new(location, random()?, versions.last().copied().unwrap_or(0));
+        let table = match versions.last() {
+            None => Table::new(schema, names, random_uuid()?),
+            Some(number) => {
+                let metadata = read_version(store, names.location(), *number).await?.metadata;
+                let manifests = read_manifests(store, &metadata).await?;
+                Table::resume(metadata, names, manifests)
+            }
+        };
+        let mut writer = Writer { store: store.clone(), table, versions: versions.into(), unwritten: Vec::new() };
+        writer.commit(now_ms).await?;
+        writer.find_garbage().await?;
+        Ok(writer)
+    }
+
+    async fn find_garbage(&mut self) -> Result<()> {
+        let mut stored = Vec::new();
+        for folder in [names::DATA, names::MANIFESTS, names::METADATA] {
+            let folder = format!("{}/{folder}", self.table.names.location());
+            self.store.delete_unfinished(&folder, |name| self.table.names.is_older(name));
+            stored.extend(self.store.files(&folder).await?);
+        }
+        self.table.adopt_garbage(stored);
+        Ok(())
+    }
+
+    /// Returns the table as the last commit left it. Call it only between commits.
+    pub fn version(&self) -> Arc<Version> {
+        Arc::new(Version { number: self.versions.back().copied().unwrap_or(0), metadata: self.table.metadata.clone() })
+    }
+
+    /// Completes a data file, which the next commit writes.
+    pub fn add_file(&mut self, file: FileWriter) -> Result<DataFile> {
+        let (content, file) = file.finish(self.table.names.data_file())?;
+        self.unwritten.push((file.path.clone(), content));
+        Ok(file)
+    }
+
+    /// Runs a change that adds at most one snapshot, and encodes the snapshot's files for the next commit.
+    pub fn change<T>(&mut self, change: impl FnOnce(&mut Table) -> T) -> T {
+        let snapshots = self.table.metadata.snapshots.len();
+        let result = change(&mut self.table);
+        let Table { metadata, manifests, .. } = &mut self.table;
+        for manifest in manifests.iter_mut().filter(|manifest| manifest.bytes == 0) {
+            let content = manifest.encode(metadata.schema());
+            manifest.bytes = content.len() as i64;
+            self.unwritten.push((manifest.path.clone(), content.into()));
+        }
+        if let Some(new) = metadata.snapshots.get(snapshots) {
+            self.unwritten.push((new.manifest_list.clone(), encode_list(new, manifests).into()));
+        }
+        result
+    }
+
+    /// Makes all changes since the last commit visible, atomically.
+    pub async fn commit(&mut self, now_ms: i64) -> Result<()> {
+        let (store, unwritten) = (&self.store, std::mem::take(&mut self.unwritten));
+        try_join_all(unwritten.iter().map(|(path, content)| store.put(path, content.clone()))).await?;
+        let version = self.table.finish_commit(now_ms);
+        let location = self.table.names.location();
+        let path = names::metadata_file(location, version);
+        store.create(&path, self.table.metadata.to_json().to_string().into()).await?;
+        // A writer that was suspended for long can create a version that its successor has already deleted.
+        if version > 1 && !store.exists(&names::metadata_file(location, version - 1)).await? {
+            store.delete(&[path]).await?;
+            return Err(LakeError::Conflict);
+        }
+        self.versions.push_back(version);
+        store.put(&names::version_hint(location), version.to_string().into()).await
+    }
+
+    /// Deletes some of the files that are no longer needed. Call it only between commits.
+    pub async fn collect_garbage(&mut self, now_ms: i64) -> Result<()> {
+        // The check in `commit` requires that versions are deleted in ascending order.
+        while self.versions.len() > VERSIONS_KEPT {
+            let oldest =
+                self.versions.pop_front().map(|oldest| names::metadata_file(self.table.names.location(), oldest));
+            self.store.delete(oldest.as_slice()).await?;
+        }
+        let garbage = self.table.take_garbage(now_ms, DELETIONS_MAX);
+        if garbage.is_empty() { Ok(()) } else { self.store.delete(&garbage).await }
+    }
+}
+
+/// Writes the rows of several data files to a new file. It holds one input in memory at a time.
+pub async fn merge(store: &Store, schema: &Schema, inputs: &[Arc<DataFile>], path: String) -> Result<DataFile> {
+    let mut upload = store.upload(&path)?;
+    let written = async {
+        let mut file = FileWriter::new(schema)?;
+        for input in inputs {
+            file.merge(&store.get(&input.path).await?)?;
+            upload.put(file.take_bytes()).await?;
+        }
+        let (end, merged) = file.finish(path)?;
+        upload.put(end).await?;
+        let is_whole = merged.rows == inputs.iter().map(|input| input.rows).sum::<i64>();
+        if is_whole {
+            Ok(merged)
+        } else {
+            Err(io::Error::other("the files do not have the rows that their manifest lists").into())
+        }
+    };
+    let written: Result<DataFile> = written.await;
+    match written {
+        Ok(_) => upload.shutdown().await?,
+        // The first error is the useful error.
+        Err(_) => drop(upload.abort().await),
+    }
+    written
+}
+
+fn random() -> io::Result<u64> {
+    getrandom::u64().map_err(|error| io::Error::other(error.to_string()))
+}
+
+/// Returns a UUID of version 4 in its usual text form.
+fn random_uuid() -> io::Result<String> {
+    let hex = format!("{:016x}{:016x}", random()?, random()?);
+    Ok(format!("{}-{}-4{}-8{}-{}", &hex[..8], &hex[8..12], &hex[13..16], &hex[17..20], &hex[20..]))
+}

@@ -1,0 +1,62 @@
+use super::*;
+use crate::iceberg::manifest::ColumnStatistics;
+use crate::iceberg::metadata::Progress;
+
+struct Directory {
+    folder: tempfile::TempDir,
+    store: Store,
+}
+
+impl Directory {
+    fn new() -> Directory {
+        let folder = tempfile::tempdir().unwrap();
+        Directory { store: Store::open(folder.path().to_str().unwrap()).unwrap(), folder }
+    }
+
+    async fn open(&self, name: &str) -> Result<Writer> {
+        Writer::open(&self.store, format!("{}/{name}", self.store.location()), Schema::of_records(), 0).await
+    }
+}
+
+async fn append(writer: &mut Writer, rows: i64) -> Result<()> {
+    let columns = vec![ColumnStatistics { id: 2, nulls: Some(0), lower: Some(vec![1]), upper: None }];
+    let file = DataFile { path: writer.table.names.data_file(), rows, columns, ..DataFile::default() };
+    writer.change(|table| table.append(vec![file], Progress { skipped_offsets: rows, ..Progress::default() }, 0));
+    writer.commit(0).await
+}
+
+#[tokio::test]
+async fn a_new_writer_continues_the_table_and_the_old_writer_cannot_commit() {
+    let directory = Directory::new();
+    let mut old = directory.open("t").await.unwrap();
+    append(&mut old, 1).await.unwrap();
+    append(&mut old, 2).await.unwrap();
+    let new = directory.open("t").await.unwrap();
+    assert!(new.table.files().eq(old.table.files()) && new.table.progress() == old.table.progress());
+    assert!(matches!(append(&mut old, 3).await, Err(LakeError::Conflict)));
+}
+
+#[tokio::test]
+async fn a_writer_cannot_commit_a_version_that_its_successor_has_deleted() {
+    let directory = Directory::new();
+    let mut old = directory.open("t").await.unwrap();
+    let mut new = directory.open("t").await.unwrap();
+    append(&mut new, 1).await.unwrap();
+    let location = new.table.names.location();
+    directory.store.delete(&[1, 2].map(|version| names::metadata_file(location, version))).await.unwrap();
+    assert!(matches!(append(&mut old, 2).await, Err(LakeError::Conflict)));
+    assert_eq!(stored_versions(&directory.store, location).await.unwrap(), [3]);
+}
+
+#[tokio::test]
+async fn a_moved_table_and_a_damaged_manifest_are_refused() {
+    let directory = Directory::new();
+    let mut writer = directory.open("t").await.unwrap();
+    append(&mut writer, 1).await.unwrap();
+    let path = &writer.table.manifests[0].path;
+    let manifest = std::fs::read(path).unwrap();
+    std::fs::write(path, &manifest[..manifest.len() - 1]).unwrap();
+    assert!(matches!(directory.open("t").await, Err(LakeError::Unreadable(_))));
+    std::fs::rename(directory.folder.path().join("t"), directory.folder.path().join("u")).unwrap();
+    assert!(matches!(directory.open("u").await, Err(LakeError::Moved(_))));
+}

@@ -1,0 +1,72 @@
+"""`yeoul lake` turns topics into Iceberg tables that DuckDB, PyIceberg and Spark read.
+
+    tests/lake/run.py [--only=crashes,tables,spark,bucket]
+
+NIGHTLY=1 adds Spark and S3, and sends all flights with 20 kills.
+"""
+
+import sys
+import tempfile
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent
+sys.path[:0] = [str(HERE), str(HERE.parent / "flights"), str(HERE.parent)]
+
+import bucket  # noqa: E402
+import spark  # noqa: E402
+from broker import NIGHTLY, Broker, Suite  # noqa: E402
+from crashes import Crashes  # noqa: E402
+from lakes import Lake  # noqa: E402
+from tables import Tables  # noqa: E402
+
+PROPERTIES = {"log.retention.ms": "-1", "auto.create.topics.enable": "false", "transaction.state.log.num.partitions": "1"}
+
+
+def check_crashes(suite, broker):
+    with Lake(broker, "--commit-interval-ms", "100", "--log-level", "info,yeoul_lake=debug") as lake:
+        crashes = Crashes(broker, lake)
+        if suite.step("the lake and the broker are killed while flights arrive", crashes.produce):
+            suite.step("DuckDB reads each flight and each error once", crashes.read_with_duckdb)
+            suite.step("DuckDB reads each flight once without the catalog", crashes.read_directory)
+            suite.step("PyIceberg reads each field of each flight", crashes.read_with_pyiceberg)
+    return crashes
+
+
+def check_tables(suite, broker):
+    with Lake(broker) as lake:
+        tables = Tables(broker, lake)
+        suite.step("each query sees the last record, and a merge disturbs no running query", tables.fresh_and_merged)
+        suite.step("new fields become columns, and misfits go to _rest and to the error table", tables.columns)
+        suite.step("values that are not JSON stay unchanged", tables.raw_values)
+        if broker.kind == "yeoul":
+            suite.step("the topic's settings declare columns and a retention", tables.settings)
+        suite.step("a table has only committed transactions", tables.transactions)
+        suite.step("a table follows new partitions, and outlives its topic", tables.changes_of_the_topic)
+        suite.step("a deleted table is filled again from the start of the log", tables.refill)
+        suite.step("two processes on one table write no record twice", tables.two_processes)
+        suite.step("a group shows the offsets of the tables", tables.lag)
+        suite.step("the catalog refuses writes, foreign hosts and unknown tables", tables.refusals)
+        suite.step("without a broker, the properties say that the table is incomplete", tables.without_broker)
+
+
+def main(words):
+    only = [area for word in words for area in word.removeprefix("--only=").split(",")]
+    areas = only or ["crashes", "tables", *(["spark", "bucket"] if NIGHTLY else [])]
+    suite = Suite("lake")
+    with tempfile.TemporaryDirectory(prefix="yeoul-lake-") as home, Broker(home, properties=PROPERTIES) as broker:
+        if {"crashes", "spark"} & set(areas):
+            crashes = check_crashes(suite, broker)
+        if {"tables", "spark"} & set(areas):
+            check_tables(suite, broker)
+        if "spark" in areas:
+            with Lake(broker) as crashes.lake:
+                suite.step("Spark reads each flight once, and nested columns", spark.read, crashes)
+        if "bucket" in areas:
+            bucket.run(suite, broker)
+        if suite.failed:
+            print(f"-- last lines of the lake's log:\n{Path(home, 'lake.log').read_text(errors='replace')[-4000:]}", flush=True)
+    return suite.end()
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))
