@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use tokio::time::timeout_at;
+use tokio::time::timeout;
 
 use crate::error::Result;
 use crate::iceberg::schema::id;
@@ -64,24 +64,25 @@ async fn load_kind(topic: &str, kind: Kind, asked: Instant, workers: &Workers) -
 /// Asks the topic's worker for a commit, and returns its status afterwards. `None` if the topic has no worker.
 async fn wait_for_commit(topic: &str, asked: Instant, workers: &Workers) -> Option<Status> {
     let wait_max = workers.shared.wait_max();
-    let deadline = (Instant::now() + wait_max).into();
-    loop {
-        let mut handle = workers.get(topic)?;
-        handle.control.send_modify(|control| control.wanted = control.wanted.max(Some(asked)));
-        let waited = timeout_at(deadline, handle.status.wait_for(|status| ends_wait(status, asked, wait_max))).await;
-        let has_ended = matches!(waited.map(|status| status.is_ok()), Ok(false));
-        if !has_ended || Instant::now() >= deadline.into_std() {
-            return Some(handle.status.borrow().clone());
+    let is_settled = |status: &Status| status.covers(asked) || status.is_backfilling;
+    let wait = async {
+        loop {
+            let mut handle = workers.get(topic)?;
+            handle.control.send_modify(|control| control.wanted = control.wanted.max(Some(asked)));
+            let since = Instant::now();
+            let has_failed = |status: &Status| status.problem.as_ref().is_some_and(|problem| problem.last >= since);
+            let status = handle.status.wait_for(|it| is_settled(it) || has_failed(it)).await.ok().map(|it| it.clone());
+            let is_stuck = |problem: &Problem| problem.last - problem.first >= wait_max;
+            match status {
+                Some(status) if is_settled(&status) || status.problem.as_ref().is_some_and(is_stuck) => {
+                    return Some(status);
+                }
+                // The topic may have been deleted, or created again.
+                _ => workers.discover().await,
+            }
         }
-        // The topic was deleted, and may have a new worker.
-        workers.discover().await;
-    }
-}
-
-fn ends_wait(status: &Status, asked: Instant, wait_max: Duration) -> bool {
-    // A failure after the request shows that a long problem persists.
-    let is_stuck = |problem: &Problem| problem.last >= asked && problem.last - problem.first >= wait_max;
-    status.covers(asked) || status.is_backfilling || status.problem.as_ref().is_some_and(is_stuck)
+    };
+    timeout(wait_max, wait).await.unwrap_or_else(|_| workers.get(topic).map(|handle| handle.status.borrow().clone()))
 }
 
 fn reason(status: Option<&Status>) -> &str {

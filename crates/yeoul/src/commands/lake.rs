@@ -1,6 +1,5 @@
 //! `yeoul lake`: starts the program `yeoul-lake`. It is separate so that the broker builds without Parquet and object storage.
 
-#[expect(dead_code, reason = "only `yeoul-lake` reads the values")]
 #[path = "../../../lake/src/flags.rs"]
 mod flags;
 
