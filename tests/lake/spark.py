@@ -27,7 +27,8 @@ def read(crashes):
     os.environ.update(SPARK_LOCAL_IP="127.0.0.1", PYSPARK_PYTHON=sys.executable)
     settings = {
         "spark.driver.extraClassPath": str(runtime_jar()), "spark.driver.extraJavaOptions": "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC",
-        "spark.ui.enabled": "false", "spark.sql.shuffle.partitions": "1", "spark.sql.warehouse.dir": str(crashes.broker.home / "spark"),
+        "spark.ui.enabled": "false", "spark.ui.showConsoleProgress": "false", "spark.sql.shuffle.partitions": "1",
+        "spark.sql.warehouse.dir": str(crashes.broker.home / "spark"),
         "spark.sql.catalog.lake": "org.apache.iceberg.spark.SparkCatalog", "spark.sql.catalog.lake.type": "rest",
         "spark.sql.catalog.lake.uri": crashes.lake.url, "spark.sql.catalog.lake.cache-enabled": "false"}
     with SparkSession.builder.master("local[1]").config(map=settings).getOrCreate() as spark:
