@@ -1,15 +1,13 @@
 """The console and its JSON API, on real brokers. `--only=AREA,AREA` selects areas."""
 
-import importlib
 import sys
 from pathlib import Path
 
 TESTS = Path(__file__).resolve().parent.parent
 sys.path[1:1] = [str(TESTS), str(TESTS / "security")]
 
-from broker import Suite  # noqa: E402
+from areas import run_areas  # noqa: E402
 
-# Each area is a module with a function `run(suite)`.
 AREAS = """
 pages
 safety
@@ -27,17 +25,5 @@ browsers
 # These run only if `--only` names them.
 BY_NAME = ["screenshots"]
 
-
-def main(words):
-    only = [area for word in words if word.startswith("--only=") for area in word.removeprefix("--only=").split(",")]
-    unknown = set(only) - {*AREAS, *BY_NAME}
-    if unknown:
-        return f"no area {', '.join(sorted(unknown))}: there are {', '.join(AREAS)}"
-    suite = Suite("console")
-    for area in only or AREAS:
-        importlib.import_module(area).run(suite)
-    return suite.end()
-
-
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))
+    sys.exit(run_areas("console", AREAS, sys.argv[1:], BY_NAME))
