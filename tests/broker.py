@@ -1,6 +1,7 @@
 """Starts a broker in its own directory: Yeoul or Apache Kafka, with the same properties.
 
 Every suite starts its brokers here. `BROKER=apache-kafka` runs a suite against Apache Kafka, which must pass the same checks.
+A kind such as `apache-kafka-4.3.1` runs another release. The `kind` of a broker may change between a stop and a start.
 `YEOUL` is the path of the binary (default: the debug build in the cargo target directory).
 """
 
@@ -136,6 +137,10 @@ class Broker:
         self.format_flags = []
         self.process = None
 
+    def is_apache_kafka(self):
+        """Whether the kind is any release of Apache Kafka."""
+        return self.kind.startswith("apache-kafka")
+
     def properties(self):
         """Both brokers' settings, in Kafka's keys."""
         return {
@@ -174,8 +179,9 @@ class Broker:
 
     def commands(self):
         """The command lines for formatting and starting, without the properties file."""
-        if self.kind == "apache-kafka":
-            return java(["kafka.tools.StorageTool"]), java(["kafka.Kafka"], self.jvm)
+        if self.is_apache_kafka():
+            jars = self.kind.removeprefix("apache-")
+            return java(["kafka.tools.StorageTool"], jars=jars), java(["kafka.Kafka"], self.jvm, jars=jars)
         return [yeoul_binary(), "storage"], [yeoul_binary(), "server"]
 
     def format(self):
@@ -224,7 +230,7 @@ class Broker:
     def check_clean_exit(self):
         """Waits for the process after SIGTERM. The exit code must be 0, or 143 from a JVM."""
         code = self.ended("SIGTERM")
-        clean = (0, 143, -signal.SIGTERM) if self.kind == "apache-kafka" else (0,)
+        clean = (0, 143, -signal.SIGTERM) if self.is_apache_kafka() else (0,)
         check(code in clean, f"{self.kind} exited with {code} after SIGTERM: {self.last_words()}")
 
     def ended(self, cause):

@@ -45,7 +45,7 @@ def error_of(fields):
 
 
 class Node(Broker):
-    """A node of a cluster. Changes of `extra`, `program` and `wrapper` apply at its next start."""
+    """A node of a cluster. Changes of `kind`, `extra`, `program` and `wrapper` apply at its next start."""
 
     def __init__(self, cluster, node_id, roles, kind):
         super().__init__(f"{cluster.home}/{node_id}", kind, jvm=cluster.jvm)
@@ -192,6 +192,14 @@ class Cluster:
         self.until(lambda: self.brokers_are_listed() and all(node.answers() for node in nodes), "the nodes have started", START_SECONDS_MAX)
         return self
 
+    def replace(self, node_id, kind):
+        """Stops a node cleanly if it runs, and starts another kind on its directory. Waits until the brokers list each other."""
+        node = self[node_id]
+        if node.process:
+            node.stop()
+        node.kind = kind
+        return self.start(node_id)
+
     def add(self, roles=BROKER, kind=None, extra=None):
         """Adds a node with the next id and the settings `extra`, and returns it. The node is down until `start(node.id)`."""
         node = self.node_class(self, len(self.nodes) + 1, roles, kind or self.nodes[-1].kind)
@@ -212,7 +220,7 @@ class Cluster:
             if node.process and node.roles == BROKER:
                 node.stop()
         # Apache Kafka keeps waiting for its controlled shutdown if the Yeoul voters have already stopped.
-        kafka_nodes = [node for node in self.nodes if node.process and node.kind == "apache-kafka"]
+        kafka_nodes = [node for node in self.nodes if node.process and node.is_apache_kafka()]
         if len(kafka_nodes) == 1:
             kafka_nodes[0].stop()
         for node in self.signal_all(signal.SIGTERM):

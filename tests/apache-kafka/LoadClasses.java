@@ -1,12 +1,15 @@
 import java.io.ByteArrayInputStream;
+import java.lang.reflect.InvocationTargetException;
+import java.lang.reflect.Proxy;
 import java.net.ServerSocket;
 import java.nio.file.Files;
 import java.nio.file.Path;
-import org.apache.kafka.common.utils.internals.Exit;
+import java.util.Optional;
 
 /**
  * Runs a broker and some tools of Apache Kafka once, so that the JVM can archive the classes that they load. With the archive, each
- * later JVM of the tests needs about a third less processor time to start.
+ * later JVM of the tests needs about a third less processor time to start. Classes are loaded by name, because their packages differ
+ * between releases.
  *
  * <p>Argument: an empty folder for the broker's files.
  */
@@ -18,32 +21,27 @@ public final class LoadClasses {
         }
     }
 
-    private interface Main {
-        void run(String... arguments) throws Exception;
-    }
-
     public static void main(String[] arguments) throws Exception {
-        Exit.setExitProcedure((code, message) -> {
-            throw new Ended();
-        });
+        replaceExit("org.apache.kafka.common.utils.internals.Exit");
+        replaceExit("org.apache.kafka.common.utils.Exit");
         Path home = Path.of(arguments[0]);
         int[] ports = freePorts();
         String address = "127.0.0.1:" + ports[0];
         String properties = writeProperties(home, ports).toString();
-        call(kafka.tools.StorageTool::main, "format", "--cluster-id", "WW91bC10ZXN0LWNsdXN0ZQ", "--config", properties);
-        Thread broker = new Thread(() -> call(kafka.Kafka::main, properties));
+        call("kafka.tools.StorageTool", "format", "--cluster-id", "WW91bC10ZXN0LWNsdXN0ZQ", "--config", properties);
+        Thread broker = new Thread(() -> call("kafka.Kafka", properties));
         broker.setDaemon(true);
         broker.start();
-        call(org.apache.kafka.tools.TopicCommand::main, "--bootstrap-server", address, "--create", "--topic", "classes");
-        call(org.apache.kafka.tools.TopicCommand::main, "--bootstrap-server", address, "--describe");
+        call("org.apache.kafka.tools.TopicCommand", "--bootstrap-server", address, "--create", "--topic", "classes");
+        call("org.apache.kafka.tools.TopicCommand", "--bootstrap-server", address, "--describe");
         System.setIn(new ByteArrayInputStream("record\n".getBytes()));
-        call(org.apache.kafka.tools.ConsoleProducer::main, "--bootstrap-server", address, "--topic", "classes");
-        call(org.apache.kafka.tools.consumer.ConsoleConsumer::main,
+        call("org.apache.kafka.tools.ConsoleProducer", "--bootstrap-server", address, "--topic", "classes");
+        call("org.apache.kafka.tools.consumer.ConsoleConsumer",
             "--bootstrap-server", address, "--topic", "classes", "--from-beginning", "--group", "classes", "--max-messages", "1");
-        call(org.apache.kafka.tools.consumer.group.ConsumerGroupCommand::main, "--bootstrap-server", address, "--all-groups", "--describe");
-        call(org.apache.kafka.tools.ConfigCommand::main, "--bootstrap-server", address, "--entity-type", "topics", "--describe");
+        call("org.apache.kafka.tools.consumer.group.ConsumerGroupCommand", "--bootstrap-server", address, "--all-groups", "--describe");
+        call("org.apache.kafka.tools.ConfigCommand", "--bootstrap-server", address, "--entity-type", "topics", "--describe");
         String log = home.resolve("data/classes-0/00000000000000000000.log").toString();
-        call(org.apache.kafka.tools.DumpLogSegments::main, "--print-data-log", "--files", log);
+        call("org.apache.kafka.tools.DumpLogSegments", "--print-data-log", "--files", log);
         System.exit(0);
     }
 
@@ -66,13 +64,35 @@ public final class LoadClasses {
             "log.dirs=" + home.resolve("data")));
     }
 
-    private static void call(Main main, String... arguments) {
+    private static Optional<Class<?>> find(String name) {
         try {
-            main.run(arguments);
-        } catch (Ended ended) {
+            return Optional.of(Class.forName(name));
+        } catch (ClassNotFoundException absent) {
+            return Optional.empty();
+        }
+    }
+
+    private static void replaceExit(String name) throws Exception {
+        if (find(name).isPresent()) {
+            Class<?> procedure = Class.forName(name + "$Procedure");
+            Object ending = Proxy.newProxyInstance(procedure.getClassLoader(), new Class<?>[] {procedure}, (proxy, method, values) -> {
+                throw new Ended();
+            });
+            Class.forName(name).getMethod("setExitProcedure", procedure).invoke(null, ending);
+        }
+    }
+
+    /** Runs a tool. Older releases have it in the package kafka.tools or kafka.admin. */
+    private static void call(String name, String... arguments) {
+        String tool = name.substring(name.lastIndexOf('.'));
+        Class<?> found = find(name).or(() -> find("kafka.tools" + tool)).or(() -> find("kafka.admin" + tool)).orElseThrow();
+        try {
+            found.getMethod("main", String[].class).invoke(null, (Object) arguments);
+        } catch (ReflectiveOperationException error) {
             // A tool exits when it is done.
-        } catch (Exception error) {
-            throw new RuntimeException(error);
+            if (!(error instanceof InvocationTargetException && error.getCause() instanceof Ended)) {
+                throw new RuntimeException(error);
+            }
         }
     }
 }
