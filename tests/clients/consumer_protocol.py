@@ -24,11 +24,19 @@ class Librdkafka:
     def __init__(self, broker, name, topic, settings):
         self.consumer = Consumer({"bootstrap.servers": broker.bootstrap, "group.id": GROUP, "client.id": name, **RETRIES,
                                   "auto.offset.reset": "earliest", "fetch.wait.max.ms": 50, **settings})
-        self.values, self.losses = [], []
-        self.consumer.subscribe([topic], on_lost=lambda _, partitions: self.losses.append(partitions))
+        self.topic, self.values, self.losses = topic, [], []
+        self.subscribe()
+
+    def subscribe(self):
+        self.consumer.subscribe([self.topic], on_lost=lambda _, partitions: self.losses.append(partitions))
 
     def poll(self):
-        self.values += [message.value().decode() for message in self.consumer.consume(1_000, 0.01) if not message.error()]
+        messages = self.consumer.consume(1_000, 0.01)
+        self.values += [message.value().decode() for message in messages if not message.error()]
+        # librdkafka does not repeat a failed OffsetFetch, and never reads that partition (its issue 5586).
+        if any("Failed to fetch committed offsets" in message.error().str() for message in messages if message.error()):
+            self.consumer.unsubscribe()
+            self.subscribe()
         return {(partition.topic, partition.partition) for partition in self.consumer.assignment()}
 
     def close(self):
