@@ -397,7 +397,7 @@ def scanner(broker, _):
 
 
 def start_errors(home, files):
-    files.keytool("-importcert", "old.jks", "ca", "-file", "ca.crt", "-storetype", "JKS")
+    files.keytool("-importcert", "old.jks", "ca", "-file", "ca.crt", "-storetype", "JCEKS")
     old = {**pem(files("node.pem")), "ssl.client.auth": "required", **pkcs12(files("old.jks"), "truststore")}
 
     def error(settings):

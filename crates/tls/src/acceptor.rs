@@ -20,7 +20,7 @@ use crate::handshakes::Handshakes;
 use crate::identity::{Identity, Summary};
 use crate::mapping::Mapping;
 use crate::name;
-use crate::settings::{CLIENT_AUTH, KEY_STORE, MAPPING_RULES, Settings, unusable};
+use crate::settings::{CLIENT_AUTH, KEY, KEY_STORE, MAPPING_RULES, Settings, unusable};
 use crate::stream::TlsStream;
 use crate::trust::{ClientVerifier, Trust};
 
@@ -55,11 +55,7 @@ pub struct Accepted {
 impl Acceptor {
     /// Decodes the stores. Fails without a key store.
     pub fn load(settings: &Settings) -> Result<Acceptor, ConfigError> {
-        let identity = Identity::load(settings)?.ok_or_else(|| {
-            ConfigError::new(format!("TLS needs a key and a certificate, but `{KEY_STORE}` is not set")).with_hint(
-                "set it to a PEM or PKCS#12 file, or create certificates and settings with `yeoul security init`",
-            )
-        })?;
+        let identity = Identity::load(settings)?.ok_or_else(missing_key_store)?;
         let algorithms = settings.algorithms()?;
         let builder = ServerConfig::builder_with_provider(Arc::clone(&algorithms.provider));
         let builder = builder.with_protocol_versions(&algorithms.versions).map_err(unusable)?;
@@ -85,10 +81,18 @@ impl Acceptor {
         }
         Ok(Acceptor {
             config: Arc::new(config),
-            mapping: Mapping::parse(settings.get(MAPPING_RULES).unwrap_or("DEFAULT"))?,
+            mapping: mapping(settings)?,
             certificate: identity.summary,
             verifies_clients: is_required.is_some(),
         })
+    }
+
+    /// Makes the checks of [`Acceptor::load`] that need neither files nor passwords.
+    pub fn check(settings: &Settings) -> Result<(), ConfigError> {
+        settings.get(KEY_STORE).or_else(|| settings.get(KEY)).ok_or_else(missing_key_store)?;
+        settings.algorithms()?;
+        client_auth(settings)?;
+        mapping(settings).map(drop)
     }
 
     /// Returns the certificate that the listener presents.
@@ -150,6 +154,16 @@ impl fmt::Debug for Acceptor {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.debug_struct("Acceptor").field("certificate", &self.certificate).finish()
     }
+}
+
+fn missing_key_store() -> ConfigError {
+    ConfigError::new(format!("TLS needs a key and a certificate, but `{KEY_STORE}` is not set")).with_hint(
+        "set it to a PEM, PKCS#12 or JKS file, or create certificates and settings with `yeoul security init`",
+    )
+}
+
+fn mapping(settings: &Settings) -> Result<Mapping, ConfigError> {
+    Mapping::parse(settings.get(MAPPING_RULES).unwrap_or("DEFAULT"))
 }
 
 /// Returns whether a client certificate is required. None if the listener does not ask for one.

@@ -10,6 +10,7 @@ mod connector;
 mod failure;
 mod handshakes;
 mod identity;
+mod jks;
 mod mapping;
 mod name;
 mod settings;

@@ -45,6 +45,8 @@ const NAMES: [&str; 15] = [
     CIPHER_SUITES,
 ];
 
+static VERSIONS: [(&str, &SupportedProtocolVersion); 2] = [("TLSv1.3", &version::TLS13), ("TLSv1.2", &version::TLS12)];
+
 /// The size limit of a store. The trusted certificates of an operating system need 250 KiB.
 const FILE_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
@@ -59,8 +61,7 @@ impl Settings {
     /// Reads the settings and their files. `lookup` gets a name without prefix, such as `ssl.keystore.location`, and returns None if the
     /// setting is not set. Fails if a file is unreadable.
     pub fn read(lookup: impl Fn(&str) -> Option<String>) -> Result<Settings, ConfigError> {
-        let values = NAMES.into_iter().filter_map(|name| Some((name, Secret::from(lookup(name)?)))).collect();
-        let mut settings = Settings { values, files: BTreeMap::new() };
+        let mut settings = Settings::without_files(lookup);
         for name in [KEY_STORE, TRUST_STORE] {
             let Some(path) = settings.get(name) else { continue };
             let content = read_file(path).map_err(|error| {
@@ -70,6 +71,20 @@ impl Settings {
             settings.files.insert(name, content);
         }
         Ok(settings)
+    }
+
+    /// Like [`Settings::read`], but reads no file. Only [`Acceptor::check`](crate::Acceptor::check) can use the result.
+    pub fn without_files(lookup: impl Fn(&str) -> Option<String>) -> Settings {
+        let values = NAMES.into_iter().filter_map(|name| Some((name, Secret::from(lookup(name)?)))).collect();
+        Settings { values, files: BTreeMap::new() }
+    }
+
+    /// Returns the entries of `ssl.enabled.protocols` and `ssl.cipher.suites` that Yeoul does not offer.
+    pub fn omitted_algorithms(&self) -> Vec<&str> {
+        let suites: Vec<String> = provider::DEFAULT_CIPHER_SUITES.iter().map(java_name).collect();
+        let is_offered =
+            |name: &str| VERSIONS.iter().any(|(known, _)| *known == name) || suites.iter().any(|known| known == name);
+        self.list(PROTOCOLS).into_iter().chain(self.list(CIPHER_SUITES)).filter(|name| !is_offered(name)).collect()
     }
 
     /// Returns a hash that changes with each setting and with the content of each file.
@@ -128,8 +143,7 @@ impl Settings {
 
     fn versions(&self) -> Result<Vec<&'static SupportedProtocolVersion>, ConfigError> {
         let wanted = self.list(PROTOCOLS);
-        let known = [("TLSv1.3", &version::TLS13), ("TLSv1.2", &version::TLS12)];
-        let enabled = known.into_iter().filter(|(name, _)| wanted.is_empty() || wanted.contains(name));
+        let enabled = VERSIONS.into_iter().filter(|(name, _)| wanted.is_empty() || wanted.contains(name));
         let enabled: Vec<_> = enabled.map(|(_, version)| version).collect();
         if enabled.is_empty() {
             let message = format!("`{PROTOCOLS}` contains no supported version: {}", wanted.join(","));

@@ -8,10 +8,11 @@ use pkcs8::EncryptedPrivateKeyInfoRef;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use crate::certificate::{OID, SEQUENCE};
+use crate::jks;
 use crate::settings::{KEY_PASSWORD, KEY_STORE, KEY_STORE_PASSWORD, Settings, TRUST_STORE_PASSWORD};
 
-/// The first bytes of Java's formats JKS and JCEKS.
-const JAVA_MAGICS: [[u8; 4]; 2] = [[0xfe, 0xed, 0xfe, 0xed], [0xce; 4]];
+/// The first bytes of Java's format JCEKS.
+const JCEKS_MAGIC: [u8; 4] = [0xce; 4];
 const BEGIN: &str = "-----BEGIN ";
 const CONVERT_KEY: &str = "convert the key with `openssl pkcs8 -topk8 -v2 aes256 -in OLD.key -out NEW.key`";
 
@@ -45,23 +46,49 @@ impl StoreReader<'_> {
     }
 
     fn file(&self, content: &[u8]) -> Result<Store, ConfigError> {
-        if JAVA_MAGICS.iter().any(|magic| content.starts_with(magic)) {
+        if content.starts_with(&JCEKS_MAGIC) {
             let path = self.settings.get(self.name).unwrap_or_default();
             let command =
                 format!("keytool -importkeystore -srckeystore {path} -destkeystore {path}.p12 -deststoretype PKCS12");
-            return Err(
-                self.error("has Java's old JKS format", format!("convert it with `{command}`, and use the new file"))
-            );
+            return Err(self.error(
+                "has the unsupported format JCEKS",
+                format!("convert it with `{command}`, and use the new file"),
+            ));
         }
         match content {
+            _ if content.starts_with(&jks::MAGIC) => self.jks(content),
             // In a text, no byte above 127 follows the digit 0.
             [SEQUENCE, 0x80..=0x84, ..] => self.pkcs12(content),
             _ => self.pem(&String::from_utf8_lossy(content)),
         }
     }
 
+    fn password_name(&self) -> &'static str {
+        if self.name == KEY_STORE { KEY_STORE_PASSWORD } else { TRUST_STORE_PASSWORD }
+    }
+
+    /// As in Java, a store without a configured password is read without verification.
+    fn jks(&self, content: &[u8]) -> Result<Store, ConfigError> {
+        let name = self.password_name();
+        let entries = jks::parse(content).ok_or_else(|| self.error("is a damaged JKS file", "copy it again"))?;
+        if self.settings.get(name).is_some_and(|password| !jks::verify(content, password)) {
+            return Err(self.error("has another password, or is damaged", format!("set its password in `{name}`")));
+        }
+        let password = self.settings.get(KEY_PASSWORD).or_else(|| self.settings.get(name)).unwrap_or_default();
+        let key = |entry: &&[u8]| {
+            let hint = format!("set the password of the key in `{KEY_PASSWORD}`");
+            let key =
+                jks::decrypt(entry, password).ok_or_else(|| self.error("has a key with another password", hint))?;
+            Ok(PrivateKeyDer::Pkcs8(key.into()))
+        };
+        Ok(Store {
+            keys: entries.keys.iter().filter(|_| self.wants_keys).map(key).collect::<Result<_, ConfigError>>()?,
+            certificates: entries.certificates.iter().map(|der| der.to_vec().into()).collect(),
+        })
+    }
+
     fn pkcs12(&self, content: &[u8]) -> Result<Store, ConfigError> {
-        let name = if self.name == KEY_STORE { KEY_STORE_PASSWORD } else { TRUST_STORE_PASSWORD };
+        let name = self.password_name();
         let password = self.settings.get(name).or_else(|| self.settings.get(KEY_PASSWORD).filter(|_| self.wants_keys));
         let archive = Pkcs12Archive::from_pkcs12(content, password.unwrap_or_default()).map_err(|error| match error {
             Pkcs12Error::MacError(_) => self.error("has another password", format!("set its password in `{name}`")),
@@ -83,7 +110,9 @@ impl StoreReader<'_> {
     /// Accepts any white space, because a value in a properties file usually loses its line breaks.
     fn pem(&self, text: &str) -> Result<Store, ConfigError> {
         if !text.contains(BEGIN) {
-            return Err(self.error("is neither PEM nor PKCS#12", "PEM contains lines that start with `-----BEGIN`"));
+            return Err(
+                self.error("is neither PEM nor PKCS#12 nor JKS", "PEM contains lines that start with `-----BEGIN`")
+            );
         }
         let mut store = Store::default();
         for section in text.split(BEGIN).skip(1) {
