@@ -10,7 +10,7 @@ use tls::{Acceptor, Connector, Handshakes, Settings};
 use tracing::{info, warn};
 
 use crate::network::ListenerTls;
-use crate::{Broker, StartError};
+use crate::{Broker, Secrets, StartError};
 
 /// The interval at which the node compares the content of its key stores and trust stores.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
@@ -216,17 +216,31 @@ impl Endpoint<'_> {
     }
 }
 
-/// On SASL_SSL, the login gives the principal. As in Kafka, only its own `ssl.client.auth` makes such a listener ask for certificates.
+/// Makes the checks of [`Certificates::load`] for a listener.
+pub(crate) fn check(layers: &Layers, listener: &Listener, secrets: Secrets) -> Result<(), ConfigError> {
+    let lookup = lookup(layers, &listener.name, Some(listener));
+    let checked = match secrets {
+        Secrets::Readable => Settings::read(lookup).and_then(|settings| Acceptor::load(&settings)).map(drop),
+        Secrets::Hidden => Acceptor::check(&Settings::without_files(lookup)),
+    };
+    checked.map_err(|error| of_listener(&listener.name, error))
+}
+
 fn settings(layers: &Layers, name: &str, listener: Option<&Listener>) -> Result<Settings, ConfigError> {
+    Settings::read(lookup(layers, name, listener))
+}
+
+/// On SASL_SSL, the login gives the principal. As in Kafka, only its own `ssl.client.auth` makes such a listener ask for certificates.
+fn lookup(layers: &Layers, name: &str, listener: Option<&Listener>) -> impl Fn(&str) -> Option<String> {
     let uses_sasl = listener.is_some_and(|listener| listener.protocol == SecurityProtocol::SaslSsl);
-    Settings::read(|key| {
+    move |key| {
         let text = match key {
             "ssl.principal.mapping.rules" if uses_sasl => None,
             CLIENT_AUTH if uses_sasl => layers.own_text_of_listener(name, key),
             _ => layers.own_text_of_listener(name, key).or_else(|| layers.text(key)),
         };
         text.map(str::to_owned)
-    })
+    }
 }
 
 fn of_listener(name: &str, error: ConfigError) -> ConfigError {

@@ -58,6 +58,7 @@ mod metrics;
 mod moves;
 mod outgoing;
 mod partitions;
+mod preflight;
 mod producer_expiry;
 mod producer_ids;
 mod publisher;
@@ -78,7 +79,9 @@ mod transactions;
 mod verification;
 
 pub use broker::{Broker, ChangeError};
+pub use controller::is_sasl_setting;
 pub use listeners::BindError;
 pub use loggers::Loggers;
+pub use preflight::{Secrets, security_errors};
 pub use replacement::Replacement;
 pub use server::{Server, ServerOptions, StartError};

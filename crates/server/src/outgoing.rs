@@ -6,6 +6,7 @@
 use client::{LoginKeys, Security};
 use config::{BrokerConfig, Layers, SecurityProtocol};
 use protocol::scram::ScramMechanism;
+use sasl::server::Mechanism;
 use tls::Connector;
 
 /// The kind of listener to which a connection leads.
@@ -29,13 +30,22 @@ impl Outgoing {
     pub(crate) fn new(config: &BrokerConfig) -> Result<Outgoing, String> {
         let (to_controllers, to_brokers) =
             (Target::of(config, Route::Controller), Target::of(config, Route::InterBroker));
-        to_controllers.check_no_scram()?;
+        to_controllers.check_no_scram(config)?;
         let controller = to_controllers.security(config)?;
         let inter_broker = if config.node.roles.broker { to_brokers.security(config)? } else { Security::default() };
         let named = [(to_controllers.name, &controller), (to_brokers.name, &inter_broker)];
         let connectors =
             named.iter().filter_map(|(name, security)| Some((name.to_string(), security.tls()?.clone()))).collect();
         Ok(Outgoing { controller, inter_broker, connectors })
+    }
+
+    /// Makes the checks of [`Outgoing::new`] that need neither files nor passwords.
+    pub(crate) fn check_mechanisms(config: &BrokerConfig) -> Result<(), String> {
+        let to_controllers = Target::of(config, Route::Controller);
+        to_controllers.check_no_scram(config)?;
+        let to_brokers = config.node.roles.broker.then(|| Target::of(config, Route::InterBroker));
+        let mut targets = [to_controllers].into_iter().chain(to_brokers).filter(|_| !is_alone(config));
+        targets.try_for_each(|target| target.check_mechanism())
     }
 
     /// Returns the certificates with which this node connects to a listener of other nodes. A replacement reaches all new connections.
@@ -79,13 +89,27 @@ impl<'a> Target<'a> {
         self.layers.text(self.mechanism_key).unwrap_or_default()
     }
 
-    fn check_no_scram(&self) -> Result<(), String> {
-        let uses_sasl = matches!(self.protocol, SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl);
-        match ScramMechanism::from_name(self.mechanism()).filter(|_| uses_sasl) {
+    fn uses_sasl(&self) -> bool {
+        matches!(self.protocol, SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl)
+    }
+
+    fn check_mechanism(&self) -> Result<(), String> {
+        let (key, mechanism) = (self.mechanism_key, self.mechanism());
+        if !self.uses_sasl() || Mechanism::from_name(mechanism).is_some() {
+            return Ok(());
+        }
+        let supported = Mechanism::ALL.map(Mechanism::name).join(", ");
+        Err(format!("{key} is {mechanism}, which Yeoul does not support. Use one of {supported}"))
+    }
+
+    /// Brokers can use SCRAM, and so can the only controller, because it needs no login to read the metadata log.
+    fn check_no_scram(&self, config: &BrokerConfig) -> Result<(), String> {
+        let elects = config.node.roles.controller && !is_alone(config);
+        match ScramMechanism::from_name(self.mechanism()).filter(|_| self.uses_sasl() && elects) {
             None => Ok(()),
             Some(scram) => Err(format!(
-                "{} is {}, but nodes cannot log in at controllers with SCRAM: the credentials are in the metadata log, which the \
-                 controllers can read only after they have logged in. Use PLAIN, or SSL with client certificates",
+                "{} is {}, but controllers cannot log in at each other with SCRAM: the credentials are in the metadata log, which \
+                 they can read only after they have logged in. Use PLAIN, or SSL with client certificates",
                 self.mechanism_key,
                 scram.name()
             )),
@@ -149,11 +173,11 @@ mod tests {
     }
 
     #[test]
-    fn scram_for_controllers_is_an_error_with_the_reason() {
+    fn scram_between_controllers_is_an_error_with_the_reason() {
         let map = ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_PLAINTEXT");
         let scram = ("sasl.mechanism.controller.protocol", "SCRAM-SHA-512");
-        assert!(outgoing(&[map, scram]).unwrap_err().contains("the credentials are in the metadata log"));
-        assert!(outgoing(&[scram]).is_ok());
+        assert!(outgoing(&[map, scram, PEERS]).unwrap_err().contains("the credentials are in the metadata log"));
+        assert!(outgoing(&[scram, PEERS]).is_ok() && outgoing(&[map, scram]).is_ok());
     }
 
     #[test]

@@ -27,7 +27,8 @@ pub use log::{
     ReadLimit, ReadRequest, SliceData, TailBytes, TimestampOffset, Watch,
 };
 pub use log_dir::{
-    ColdReads, DestageMode, LOCK_FILE, LogDir, LogDirOptions, LogDirUsage, RecoveryReport, lock, recover,
+    ColdReads, DestageMode, LOCK_FILE, LogDir, LogDirOptions, LogDirUsage, RecoveryReport, lock, overhead_bytes,
+    recover,
 };
 pub use lost_records::{LostOffsets, LostRecords};
 pub use producers::Origin;

@@ -18,6 +18,7 @@ use sasl::server::{Credentials, KeySet, Login, Rules, ScramKeys, derived_salt};
 
 use crate::meters::LogLimiter;
 use crate::{Broker, delegation_tokens, long_work};
+pub(crate) use settings::errors;
 use signing_keys::SigningKeys;
 
 /// The result of an attempt, as the metrics count it.

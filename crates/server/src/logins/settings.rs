@@ -10,6 +10,7 @@ use sasl::LoginModule;
 use sasl::server::{JwtRules, Mechanism, Rules};
 
 use super::signing_keys::{Location, Provider};
+use crate::Secrets;
 
 const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 const BEARER_MODULE: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule";
@@ -48,6 +49,27 @@ pub(super) fn read(values: &Layers, listener: &str) -> Result<(Rules, Option<Pro
         }
     }
     Ok((rules, provider))
+}
+
+/// Returns the errors of [`read`] for all mechanisms of a listener at once.
+pub(crate) fn errors(values: &Layers, listener: &str, secrets: Secrets) -> Vec<ConfigError> {
+    let common = Settings::new(values, listener, None);
+    let mut errors: Vec<ConfigError> = common.mechanisms().err().into_iter().collect();
+    for mechanism in common.values.list("sasl.enabled.mechanisms").iter().filter_map(|name| Mechanism::from_name(name))
+    {
+        let settings = Settings::new(values, listener, Some(mechanism));
+        errors.extend(settings.check_classes().err());
+        match (mechanism, secrets) {
+            (Mechanism::Plain, Secrets::Readable) => errors.extend(settings.passwords().err()),
+            (Mechanism::OAuthBearer, Secrets::Readable) => errors.extend(settings.location().err()),
+            (Mechanism::OAuthBearer, Secrets::Hidden) => errors.extend(settings.jwks_url().err()),
+            _ => {}
+        }
+        if mechanism == Mechanism::OAuthBearer {
+            errors.extend(settings.jwt_rules().err());
+        }
+    }
+    errors
 }
 
 fn is_loopback(url: &str) -> bool {
@@ -175,18 +197,27 @@ impl<'a> Settings<'a> {
         Ok(Provider { location: self.location()?, refresh, backoff, backoff_max: backoff_max.max(backoff) })
     }
 
-    fn location(&self) -> Result<Location, ConfigError> {
+    /// Returns the URL of the provider's keys. None for a file.
+    fn jwks_url(&self) -> Result<Option<Url>, ConfigError> {
         let hint = "set it to the provider's public keys: `https://HOST/PATH` or `file:/PATH`";
         let missing = format!("OAUTHBEARER requires `{JWKS_URL}`, because Yeoul accepts no unsigned tokens");
         let text = self.text(JWKS_URL).ok_or_else(|| self.error(missing, hint))?;
-        if let Some(path) = text.strip_prefix("file:") {
-            return Ok(Location::File(path.strip_prefix("//").unwrap_or(path).into()));
+        if text.starts_with("file:") {
+            return Ok(None);
         }
         let url = Url::parse(text).ok_or_else(|| self.error(format!("`{JWKS_URL}` is not a valid URL"), hint))?;
         if !url.is_https() && !is_loopback(text) {
             let problem = format!("`{JWKS_URL}` uses HTTP to another machine, so an attacker could replace the keys");
             return Err(self.error(problem, hint));
         }
+        Ok(Some(url))
+    }
+
+    fn location(&self) -> Result<Location, ConfigError> {
+        let Some(url) = self.jwks_url()? else {
+            let path = self.text(JWKS_URL).and_then(|text| text.strip_prefix("file:")).unwrap_or_default();
+            return Ok(Location::File(path.strip_prefix("//").unwrap_or(path).into()));
+        };
         // Kafka takes the trust store for the provider from the options of the login module.
         let module = self.modules(BEARER_MODULE)?.into_iter().next();
         let option = |key: &str| Some(module.as_ref()?.text(key)?.to_owned());

@@ -52,6 +52,7 @@ pub use options::{DestageMode, LogDirOptions};
 pub(crate) use pace::Pace;
 pub use report::RecoveryReport;
 pub(crate) use space_limits::SpaceLimits;
+pub use space_limits::overhead_bytes;
 pub use usage::LogDirUsage;
 
 use crate::files::{names, partition_metadata};

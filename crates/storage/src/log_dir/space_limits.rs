@@ -24,6 +24,12 @@ impl SpaceLimits {
     }
 }
 
+/// Returns the bytes that a log directory can need for its journal and its reserve, on a file system of `total_bytes`.
+pub fn overhead_bytes(total_bytes: u64, journal_bytes_max: u64) -> u64 {
+    let limits = SpaceLimits::of(total_bytes);
+    journal_bytes_max.min(limits.journal_bytes_max) + limits.reserve_bytes
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
