@@ -9,6 +9,8 @@ sys.path[1:1] = [str(TESTS)]
 from areas import run_areas  # noqa: E402
 
 AREAS = """
+hindrances
+unchanged_files
 """.split()
 # These run only if `--only` names them.
 BY_NAME = []

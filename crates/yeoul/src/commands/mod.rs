@@ -36,6 +36,7 @@ mod line;
 mod local_cluster;
 mod log_dirs;
 mod metadata_quorum;
+mod migrate;
 mod perf;
 mod reassign_partitions;
 mod rebalance;
@@ -134,6 +135,8 @@ pub enum Command {
     Security(security::SecurityArgs),
     /// Spread partitions evenly over brokers and racks, or drain and remove brokers
     Rebalance(rebalance::RebalanceArgs),
+    /// Move a cluster from Apache Kafka to Yeoul, or back
+    Migrate(migrate::MigrateArgs),
     /// Query topics with SQL, in DuckDB
     Sql(sql::SqlArgs),
     /// Show how much of each partition is in memory, and where consumers read
@@ -227,6 +230,7 @@ impl Command {
                 | Command::LocalCluster(_)
                 | Command::Security(_)
                 | Command::Rebalance(_)
+                | Command::Migrate(_)
                 | Command::Sql(_)
                 | Command::Cache(_)
                 | Command::InstallTools(_)
@@ -243,6 +247,7 @@ impl Command {
             Command::LocalCluster(args) => local_cluster::run(&args),
             Command::Security(args) => security::run(&args),
             Command::Rebalance(args) => rebalance::run(&args),
+            Command::Migrate(args) => migrate::run(&args),
             Command::Sql(args) => sql::run(&args),
             Command::Cache(args) => cache::run(&args),
             Command::InstallTools(args) => install_tools::run(&args),

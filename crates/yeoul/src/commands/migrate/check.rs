@@ -1,0 +1,126 @@
+//! `yeoul migrate check`: says whether a cluster can move, and names each hindrance with its remedy.
+//!
+//! `survey` and `sampling` collect the `facts` with requests that change nothing. The other modules are pure rules. Wherever the server has
+//! its own check, they call it, so that the verdict follows the server.
+
+mod described;
+mod facts;
+mod features;
+mod findings;
+mod health;
+mod ignored;
+mod logs;
+mod node_settings;
+mod report;
+mod resource_settings;
+mod sampling;
+mod startup;
+mod survey;
+#[cfg(test)]
+mod tests;
+mod way_back;
+
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::Args;
+use client::ClientOptions;
+use server::Secrets;
+
+use crate::commands::HELP;
+use crate::commands::cluster::{Brokers, CLUSTER, Settings, connect, read_properties, resolve_references};
+use crate::commands::table::{Form, Output};
+use crate::failure::Failure;
+use crate::progress::waiting;
+use facts::{Facts, NodeFile, Program};
+use findings::Findings;
+use startup::Startup;
+use survey::ControllerAccess;
+
+pub const EXAMPLES: &str = "\
+  yeoul migrate check --bootstrap-server localhost:9092
+  yeoul migrate check --bootstrap-server localhost:9092 --config server.properties
+  yeoul migrate check --bootstrap-server localhost:9092 --to apache-kafka --output json";
+
+const TIMEOUT_KEY: &str = "default.api.timeout.ms";
+/// The default time for the retries of a request. A cluster without a quorum must not delay the report for minutes.
+const RETRY_FOR: Duration = Duration::from_secs(20);
+
+/// Checks whether a cluster can move to Yeoul or back.
+#[derive(Args, Debug)]
+#[command(help_template = HELP, before_help = EXAMPLES)]
+pub struct Check {
+    /// The program that the nodes will run
+    #[arg(long, value_enum, value_name = "PROGRAM", default_value_t = Program::Yeoul)]
+    to: Program,
+    /// Check the properties file of a node on this machine, with its key stores and secrets; can be repeated
+    #[arg(long, value_name = "FILE")]
+    config: Vec<PathBuf>,
+    #[command(flatten)]
+    form: Form,
+    /// Addresses of the controllers that are not brokers [default: the addresses of the voters]
+    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', help_heading = CLUSTER)]
+    bootstrap_controller: Vec<String>,
+    /// Properties file with client settings for the controllers [default: the file of --command-config]
+    #[arg(long, value_name = "FILE", help_heading = CLUSTER)]
+    controller_config: Option<PathBuf>,
+}
+
+/// Prints the report. Fails if it contains a blocker.
+pub async fn run(args: &Check, brokers: &Brokers) -> Result<(), Failure> {
+    if brokers.bootstrap_server.is_empty() {
+        return Err(Failure::Usage("--bootstrap-server is required, because only brokers describe topics".to_owned()));
+    }
+    let files = args.config.iter().map(|path| read_file(path)).collect::<Result<_, _>>()?;
+    let options = args.controller_config.as_deref().map(|file| client_options(Some(file))).transpose()?;
+    let controllers = ControllerAccess { addresses: args.bootstrap_controller.clone(), options };
+    let cluster = connect(&brokers.bootstrap_server, client_options(brokers.command_config.as_deref())?).await?;
+    let facts = waiting("checking the cluster", survey::take(cluster, &controllers, args.to)).await?;
+    let facts = Facts { files, connection_flags: connection_flags(brokers), ..facts };
+    let findings = judge(&facts, args.to);
+    let printed = match args.form.output {
+        Output::Text => writeln!(io::stdout(), "{}", report::text(&facts, &findings, args.to)),
+        Output::Json => writeln!(io::stdout(), "{}", report::json(&facts, &findings, args.to)),
+    };
+    // A closed pipe must not turn a blocker into the exit code 0.
+    if findings.blockers() > 0 { Err(Failure::Reported) } else { Ok(printed?) }
+}
+
+/// Applies all rules.
+fn judge(facts: &Facts, target: Program) -> Findings {
+    let mut findings = Findings::default();
+    health::judge(facts, &mut findings);
+    match target {
+        Program::Yeoul => {
+            features::judge(facts, &mut findings);
+            node_settings::judge(facts, &mut findings);
+            resource_settings::judge(facts, &mut findings);
+            logs::judge(facts, &mut findings);
+        }
+        Program::ApacheKafka => way_back::judge(facts, &mut findings),
+    }
+    findings
+}
+
+fn client_options(file: Option<&Path>) -> Result<ClientOptions, Failure> {
+    let settings = Settings::read(file, &[])?;
+    let options = settings.client("yeoul-admin", TIMEOUT_KEY)?;
+    Ok(ClientOptions { retry_for: settings.millis(TIMEOUT_KEY, RETRY_FOR)?, ..options })
+}
+
+fn read_file(path: &Path) -> Result<NodeFile, Failure> {
+    let written = read_properties(path)?;
+    let (properties, reference_error) = match resolve_references(&written) {
+        Ok(resolved) => (resolved, None),
+        Err(error) => (written, Some(error)),
+    };
+    let secrets = if reference_error.is_none() { Secrets::Readable } else { Secrets::Hidden };
+    let startup = Startup::of(&properties, secrets);
+    Ok(NodeFile { path: path.display().to_string(), properties, reference_error, startup })
+}
+
+fn connection_flags(brokers: &Brokers) -> String {
+    let file = brokers.command_config.as_ref().map(|file| format!(" --command-config {}", file.display()));
+    format!("--bootstrap-server {}{}", brokers.bootstrap_server.join(","), file.unwrap_or_default())
+}

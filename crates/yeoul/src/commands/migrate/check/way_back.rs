@@ -1,0 +1,138 @@
+//! Rules for the return to Apache Kafka: state that only Yeoul knows, and settings that Apache Kafka reads differently.
+
+use config::{Layers, Listener, Properties, SecurityProtocol};
+use metadata::METADATA_VERSION;
+
+use super::facts::{Facts, Program, shell_word};
+use super::features::release;
+use super::findings::{Area, Findings};
+use super::startup::usable_config;
+
+const OWN_PREFIX: &str = "yeoul.";
+const VALIDATOR: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler";
+const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
+
+pub fn judge(facts: &Facts, findings: &mut Findings) {
+    if let Some(release) = facts.features.get(METADATA_VERSION).and_then(|level| release(*level)) {
+        let problem = format!("`{METADATA_VERSION}` needs Apache Kafka {release} or newer");
+        findings.note(Area::Features, "the cluster", &problem, "do not start an older release");
+    }
+    for resource in &facts.resources {
+        judge_dynamic(facts, &resource.subject(), &resource.entity(), resource.overrides.keys(), findings);
+    }
+    facts.files.iter().for_each(|file| judge_file(&file.path, &file.properties, findings));
+    for (id, node) in &facts.nodes {
+        let (subject, layers) = (format!("node {id}"), facts.layers_of(*id));
+        for (subject, entity, overrides) in Facts::dynamic_settings(*id, &layers) {
+            judge_dynamic(facts, &subject, &entity, overrides.keys(), findings);
+        }
+        if node.program() == Some(Program::Yeoul) {
+            let problem = "Apache Kafka starts only on log directories that Yeoul has closed";
+            let remedy = "stop Yeoul with SIGTERM. After a crash, run `yeoul storage recover -c server.properties`";
+            findings.note(Area::LogFormats, &subject, problem, remedy);
+            if facts.file_of(*id).is_none() {
+                judge_file(&subject, &layers.file, findings);
+            }
+        }
+    }
+}
+
+fn judge_dynamic<'a>(
+    facts: &Facts,
+    subject: &str,
+    entity: &str,
+    keys: impl Iterator<Item = &'a String>,
+    findings: &mut Findings,
+) {
+    for key in keys.filter(|key| key.starts_with(OWN_PREFIX)) {
+        let command = facts.alter_command(entity, &format!("--delete-config {}", shell_word(key)));
+        let problem = format!("the metadata contains `{key}`, which Apache Kafka does not know");
+        findings.block(Area::Settings, subject, &problem, &format!("run {command}"));
+    }
+}
+
+fn judge_file(subject: &str, file: &Properties, findings: &mut Findings) {
+    let own: Vec<&str> = file.iter().map(|(key, _)| key).filter(|key| key.starts_with(OWN_PREFIX)).collect();
+    if !own.is_empty() {
+        findings.note(Area::Settings, subject, &format!("Apache Kafka ignores {}", own.join(", ")), "none");
+    }
+    if file.get("yeoul.audit.file").is_some_and(|path| !path.is_empty()) {
+        let remedy = "set the logger `kafka.authorizer.logger` to DEBUG";
+        findings.warn(
+            Area::Settings,
+            subject,
+            "Apache Kafka does not write the audit trail of `yeoul.audit.file`",
+            remedy,
+        );
+    }
+    let Some(config) = usable_config(file) else { return };
+    for listener in config.network.listeners.iter().chain(&config.network.controller_listeners) {
+        let settings = ListenerSettings { layers: config.values(), listener };
+        if matches!(listener.protocol, SecurityProtocol::Ssl | SecurityProtocol::SaslSsl) {
+            judge_stores(subject, &settings, findings);
+        }
+        if matches!(listener.protocol, SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl) {
+            judge_logins(subject, &settings, findings);
+        }
+    }
+}
+
+struct ListenerSettings<'a> {
+    layers: &'a Layers,
+    listener: &'a Listener,
+}
+
+impl ListenerSettings<'_> {
+    fn key(&self, name: &str) -> String {
+        format!("listener.name.{}.{name}", self.listener.name.to_lowercase())
+    }
+
+    fn own_text(&self, name: &str) -> Option<&str> {
+        self.layers.file.get(&self.key(name))
+    }
+
+    fn text(&self, name: &str) -> &str {
+        self.own_text(name).or_else(|| self.layers.text(name)).unwrap_or_default()
+    }
+}
+
+/// Yeoul recognizes a store by its content. Apache Kafka needs its type.
+fn judge_stores(subject: &str, settings: &ListenerSettings<'_>, findings: &mut Findings) {
+    for (store, inline) in [("ssl.keystore", "ssl.keystore.key"), ("ssl.truststore", "ssl.truststore.certificates")] {
+        let (location, type_name) = (settings.text(&format!("{store}.location")), format!("{store}.type"));
+        let is_pem = !settings.text(inline).is_empty() || [".pem", ".crt"].iter().any(|end| location.ends_with(end));
+        if is_pem && settings.text(&type_name) != "PEM" {
+            let problem = format!(
+                "Apache Kafka would not start: listener {} has a PEM store, but `{type_name}` is not PEM",
+                settings.listener.name
+            );
+            findings.block(Area::Listeners, subject, &problem, &format!("set `{}=PEM`", settings.key(&type_name)));
+        }
+    }
+}
+
+fn judge_logins(subject: &str, settings: &ListenerSettings<'_>, findings: &mut Findings) {
+    let name = &settings.listener.name;
+    for mechanism in settings.text("sasl.enabled.mechanisms").split(',').map(|name| name.trim().to_lowercase()) {
+        let (handler, jaas) =
+            (format!("{mechanism}.sasl.server.callback.handler.class"), format!("{mechanism}.sasl.jaas.config"));
+        if mechanism == "oauthbearer" && settings.own_text(&handler).is_none() {
+            let problem = format!("Apache Kafka would accept unsigned OAuth tokens on listener {name}");
+            findings.block(
+                Area::Listeners,
+                subject,
+                &problem,
+                &format!("set `{}={VALIDATOR}`", settings.key(&handler)),
+            );
+        }
+        if mechanism.starts_with("scram") && settings.own_text(&jaas).is_none() {
+            let problem =
+                format!("Apache Kafka needs a login module for SCRAM on listener {name}, and the properties have none");
+            let remedy = format!(
+                "unless the JAAS file in KAFKA_OPTS has it, set `{}={SCRAM_MODULE} required;`",
+                settings.key(&jaas)
+            );
+            findings.warn(Area::Listeners, subject, &problem, &remedy);
+        }
+    }
+}
