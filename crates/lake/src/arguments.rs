@@ -14,6 +14,8 @@ use crate::settings::Settings;
 use crate::topics::Selection;
 
 const HELP: &str = "{about}\n\nExamples:\n  {before-help}{usage-heading} {usage}\n\n{all-args}";
+/// The starts of the keys that the lake reads from `--command-config`.
+const CLIENT_SETTINGS: [&str; 5] = ["security.protocol", "ssl.", "sasl.", "client.id", "config.providers"];
 
 /// Write topics to Apache Iceberg tables, and serve them through a REST catalog
 #[derive(Debug, Parser)]
@@ -65,6 +67,8 @@ impl Flags {
 
     pub fn client_options(&self) -> Result<ClientOptions, String> {
         let properties = self.client_properties()?;
+        let unused = properties.iter().filter(|(key, _)| !CLIENT_SETTINGS.iter().any(|start| key.starts_with(start)));
+        unused.for_each(|(key, _)| tracing::warn!("not supported, ignored: {key}"));
         let name = properties.get("security.protocol").unwrap_or("PLAINTEXT");
         let protocol = SecurityProtocol::from_name(name).ok_or_else(|| {
             format!("security.protocol is `{name}`, but must be PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL")
@@ -73,8 +77,9 @@ impl Flags {
         let modules = || Ok(client::jaas_file()?.section("KafkaClient").unwrap_or_default().to_vec());
         Ok(ClientOptions {
             client_id: properties.get("client.id").unwrap_or("yeoul-lake").to_owned(),
-            // The lake repeats failed requests itself, and reports their errors in the properties of the table.
-            retry_for: Duration::from_secs(1),
+            // The lake repeats failed requests itself, and reports their errors in the properties of the table. This time also
+            // limits the wait for a response with offsets or leaders.
+            retry_for: Duration::from_secs(3),
             security: Security::new(protocol, keys, &|key| properties.get(key), modules)
                 .map_err(|why| properties.located(&why))?,
             explains_disconnects: true,
