@@ -24,7 +24,7 @@ MATRIX = ["--all"] if NIGHTLY else []
 PATHS = [
     "/groups/invoice-export", "/groups/order-mails/reset?to=offset&offset=450", "/groups/order-mails/delete", "/groups/checkout/members",
     "/topics/orders/settings/retention.ms?value=8&unit=hours", "/search?q=order", "/topics/absent", "/connect", f"/topics/{LONG_TOPIC}",
-    f"/groups/{quote(ODD_GROUP, safe='')}"]
+    f"/groups/{quote(ODD_GROUP, safe='')}", "/sql?q=from+orders+limit+5"]
 NIGHTLY_PATHS = [
     "/topics/orders/settings/cleanup.policy", "/topics/orders/settings/unclean.leader.election.enable",
     "/topics/orders", "/topics/orders?q=teapot", "/topics/orders?partition=99", "/topics/returns", "/topics/__consumer_offsets", "/groups/shipping",

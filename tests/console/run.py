@@ -1,10 +1,13 @@
 """The console and its JSON API, on real brokers. `--only=AREA,AREA` selects areas."""
 
+import os
 import sys
 from pathlib import Path
 
 TESTS = Path(__file__).resolve().parent.parent
 sys.path[1:1] = [str(TESTS), str(TESTS / "security")]
+# The brokers find DuckDB among the programs of the Python packages.
+os.environ["PATH"] += f":{Path(sys.executable).parent}"
 
 from areas import run_areas  # noqa: E402
 
@@ -18,6 +21,7 @@ listener
 changes
 cluster
 topics
+queries
 figures
 dashboards
 browsers

@@ -33,6 +33,8 @@ pub(crate) struct Console {
     pub(crate) sessions: Mutex<Sessions<Credential>>,
     pub(crate) failures: Mutex<Failures>,
     pub(crate) searchers: Mutex<Searchers>,
+    /// The users whose SQL query runs or waits.
+    pub(crate) queriers: Mutex<Searchers>,
     /// The token of all forms if the console has no login.
     pub(crate) anonymous_token: String,
 }
@@ -46,6 +48,7 @@ impl Console {
             sessions: Mutex::default(),
             failures: Mutex::default(),
             searchers: Mutex::default(),
+            queriers: Mutex::default(),
             anonymous_token,
         }
     }

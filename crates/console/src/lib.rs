@@ -21,6 +21,7 @@ mod page;
 mod preferences;
 mod prelude;
 mod problems;
+mod queries;
 mod responses;
 mod routes;
 mod safety;
@@ -58,6 +59,7 @@ fn routes() -> Routes {
         groups::routes,
         brokers::routes,
         changes::routes,
+        queries::routes,
         search::routes,
         preferences::routes,
         login::routes,

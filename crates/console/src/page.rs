@@ -25,6 +25,7 @@ pub(crate) enum Section {
     Groups,
     Brokers,
     Changes,
+    Sql,
     /// The navigation has no link to the page.
     Other,
     /// The page has no navigation.
@@ -142,6 +143,7 @@ fn navigation(cx: &Context, current: Section) -> Markup {
         (Section::Groups, urls::groups(), t!(cx, "Groups"), Some(Subject::Groups)),
         (Section::Brokers, urls::brokers(), t!(cx, "Brokers"), Some(Subject::Brokers)),
         (Section::Changes, urls::changes(), t!(cx, "Changes"), None),
+        (Section::Sql, urls::sql(), html! { "SQL" }, None),
     ];
     html! {
         nav #navigation aria-label=(t!(cx, "Main")) data-live {

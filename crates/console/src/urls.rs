@@ -151,6 +151,10 @@ pub(crate) fn brokers() -> Url {
     Url::new("/brokers")
 }
 
+pub(crate) fn sql() -> Url {
+    Url::new("/sql")
+}
+
 pub(crate) fn changes() -> Url {
     Url::new("/changes")
 }

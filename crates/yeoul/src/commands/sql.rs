@@ -3,23 +3,17 @@
 //! The command reads the topics into private files of JSON lines, and starts `duckdb` with a view for each topic.
 //! `docs/decisions/sql.md` explains why.
 
-mod columns;
 mod duckdb;
-mod json_type;
-mod names;
 mod output;
-mod query;
 mod reader;
-mod rows;
-mod scratch;
-mod tokens;
-mod view;
-mod window;
 
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 
 use clap::Args;
+use sql::query::Query;
+use sql::scratch::Scratch;
+use sql::{names, view};
 
 use super::HELP;
 use super::cluster::{Brokers, block_on};
@@ -28,9 +22,7 @@ use crate::failure::{Failure, say};
 use crate::interrupt::Interrupt;
 use duckdb::DuckDb;
 use output::Format;
-use query::Query;
 use reader::{ReadError, Reader, Table};
-use scratch::Scratch;
 
 const EXAMPLES: &str = "\
   yeoul sql 'select carrier, count(*) from flights group by all'
@@ -91,7 +83,7 @@ pub fn run(args: &SqlArgs) -> Result<(), Failure> {
     host::raise_open_files();
     block_on(async {
         let mut interrupt = Interrupt::listen()?;
-        let scratch = Scratch::create()?;
+        let scratch = Scratch::create("yeoul-sql-")?;
         let duckdb = DuckDb::new(program, &scratch);
         let Some(text) = text else {
             let tables = interruptible(&mut interrupt, read_for_prompt(args, &scratch)).await?;

@@ -25,9 +25,9 @@ use crate::topics::leaders::{
 
 const DURATION_MAX: Duration = Duration::from_secs(10);
 /// The user's quota can delay a response by 5 s.
-const FETCH_TIMEOUT: Duration = Duration::from_secs(7);
+pub(super) const FETCH_TIMEOUT: Duration = Duration::from_secs(7);
 /// The limit on the records in all responses of a round. Each response can exceed its share by one batch.
-const RESPONSE_BYTES_MAX: usize = 8 << 20;
+pub(super) const RESPONSE_BYTES_MAX: usize = 8 << 20;
 /// A browser that replaces its search has cancelled the old search only a moment ago.
 const SEARCH_PATIENCE: Duration = Duration::from_millis(300);
 /// Each search can use a whole core. A further search is rejected.
@@ -276,7 +276,7 @@ async fn boundaries(cx: &Context, topic: &Topic, position: &Position, extents: &
     }
 }
 
-fn request(topic: &str, reads: &[Read], is_stable: bool, bytes_max: usize) -> FetchRequest {
+pub(super) fn request(topic: &str, reads: &[Read], is_stable: bool, bytes_max: usize) -> FetchRequest {
     let partition = |read: &Read| FetchPartition {
         partition: read.partition,
         fetch_offset: read.offset,
@@ -296,7 +296,12 @@ fn request(topic: &str, reads: &[Read], is_stable: bool, bytes_max: usize) -> Fe
 }
 
 /// Divides a response into answers and failures. A throttled response has neither.
-fn sort_out(leader: i32, reads: &[Read], response: Option<FetchResponse>, failures: &mut Failures) -> Vec<Answer> {
+pub(super) fn sort_out(
+    leader: i32,
+    reads: &[Read],
+    response: Option<FetchResponse>,
+    failures: &mut Failures,
+) -> Vec<Answer> {
     let mut reads: BTreeMap<i32, Read> = reads.iter().map(|read| (read.partition, *read)).collect();
     let (broker, response) = (Some(leader), response.unwrap_or_default());
     let (mut answers, mut is_first) = (Vec::new(), true);

@@ -11,7 +11,7 @@ pub(crate) struct Searchers(BTreeMap<String, Weak<Semaphore>>);
 
 impl Searchers {
     /// Returns the semaphore of a user, which has a single permit. Forgets the users without a search.
-    pub(super) fn turn_of(&mut self, principal: &str) -> Arc<Semaphore> {
+    pub(crate) fn turn_of(&mut self, principal: &str) -> Arc<Semaphore> {
         self.0.retain(|_, turn| turn.strong_count() > 0);
         self.0.get(principal).and_then(Weak::upgrade).unwrap_or_else(|| {
             let turn = Arc::new(Semaphore::new(1));

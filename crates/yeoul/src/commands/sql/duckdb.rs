@@ -2,28 +2,18 @@
 
 use std::fs;
 use std::io::{self, BufReader, BufWriter, IsTerminal, Read, Write};
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 
+use sql::names::explain_missing;
+use sql::program::{self, INSTALL, is_executable, missing_table};
+use sql::scratch::{self, Scratch, ScratchFile};
+use sql::tokens::literal;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::spawn_blocking;
 
-use super::names::explain_missing;
 use super::output::Format;
-use super::scratch::{self, Scratch, ScratchFile};
-use super::tokens::literal;
 use crate::failure::{Failure, say};
-
-const MISSING: &str = "\
-`yeoul sql` needs the program `duckdb`, which is not in $PATH. Install it with:
-
-  curl https://install.duckdb.org | sh
-
-The PyPI package duckdb-cli also contains the program. To use a program in another directory, set --duckdb.";
-
-/// Where DuckDB's installer puts the program, below the home directory.
-const INSTALLED: &str = ".duckdb/cli/latest";
 
 /// Without a terminal, a table has all its rows and columns, and no colors.
 const PLAIN_TABLE: &str = ".maxrows -1\n.maxwidth 1000000\n.highlight off\n";
@@ -33,17 +23,15 @@ const SIGNALLED: i32 = 128;
 
 /// Returns the path of the program.
 pub fn find(chosen: Option<&Path>) -> Result<PathBuf, Failure> {
-    let is_program =
-        |path: &Path| fs::metadata(path).is_ok_and(|it| it.is_file() && it.permissions().mode() & 0o111 != 0);
     match chosen {
-        Some(path) if is_program(path) => Ok(std::path::absolute(path)?),
+        Some(path) if is_executable(path) => Ok(std::path::absolute(path)?),
         Some(path) => Err(Failure::Usage(format!("--duckdb {}: this is not an executable file", path.display()))),
-        None => {
-            let path = std::env::var_os("PATH").unwrap_or_default();
-            let directories = std::env::split_paths(&path).chain(std::env::home_dir().map(|home| home.join(INSTALLED)));
-            let mut candidates = directories.map(|directory| directory.join("duckdb"));
-            candidates.find(|path| is_program(path)).ok_or_else(|| Failure::failed(MISSING))
-        }
+        None => program::find().ok_or_else(|| {
+            Failure::Failed(format!(
+                "`yeoul sql` needs the program `duckdb`, which is not in $PATH. Install it with:\n\n  {INSTALL}\n\n\
+                 The PyPI package duckdb-cli also contains the program. To use a program in another directory, set --duckdb."
+            ))
+        }),
     }
 }
 
@@ -136,11 +124,6 @@ fn report(status: ExitStatus, messages: &str, topics: &[String]) -> Result<(), F
         None if messages.is_empty() => format!("DuckDB failed without a message ({status})"),
         None => messages.to_owned(),
     }))
-}
-
-fn missing_table(messages: &str) -> Option<&str> {
-    let (_, rest) = messages.split_once("Catalog Error: Table with name ")?;
-    Some(rest.split_once(" does not exist")?.0.trim_matches('"'))
 }
 
 /// A running DuckDB. Dropping it ends the process.

@@ -3,9 +3,8 @@
 use std::io::{self, BufRead, Write};
 
 use clap::ValueEnum;
-
-use super::query::split_last_statement;
-use super::tokens::{literal, tokens};
+use sql::query::split_last_statement;
+use sql::tokens::{literal, tokens};
 
 /// The first tokens of the statements that COPY can write to a file.
 const QUERIES: [&str; 12] =

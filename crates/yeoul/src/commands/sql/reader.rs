@@ -11,11 +11,11 @@ use client::{
     TopicPartition,
 };
 use protocol::messages::metadata_response::MetadataResponseTopic;
+use sql::rows::{Record, Rows};
+use sql::scratch::{self, Scratch, ScratchFile};
+use sql::window::{Window, length};
 use tokio::time::{Instant, timeout_at};
 
-use super::rows::Rows;
-use super::scratch::{self, Scratch, ScratchFile};
-use super::window::{Window, length};
 use crate::commands::cluster::{Brokers, Settings, connect};
 use crate::commands::consumer_settings::consumer_options;
 use crate::commands::units::{counted, size, span};
@@ -257,7 +257,10 @@ impl Step {
             let Some(unread) = self.open.get(&(records[0].topic.to_string(), records[0].partition)) else { continue };
             for record in records.iter().filter(|record| record.offset < unread.end) {
                 line.clear();
-                self.rows.write(record, &mut line)?;
+                let ConsumerRecord { partition, offset, timestamp, .. } = *record;
+                let (key, value) = (record.key.as_deref(), record.value.as_deref());
+                let headers = record.headers.iter().map(|header| (&*header.key, header.value.as_deref()));
+                self.rows.write(Record { partition, offset, timestamp, key, value, headers }, &mut line)?;
                 self.bytes += line.len() as u64;
                 if self.bytes > bytes_max {
                     return Ok(());

@@ -3,9 +3,7 @@
 use std::collections::HashMap;
 use std::io::{self, Write};
 
-use client::ConsumerRecord;
 use data_encoding::BASE64;
-use protocol::records::Header;
 
 use super::columns::Columns;
 use super::json_type::{is_object, members};
@@ -15,7 +13,7 @@ const TIMESTAMP_MS_MAX: i64 = 9_000_000_000_000_000;
 
 /// The content of a column of bytes, from the narrowest to the widest.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Content {
+pub(crate) enum Content {
     #[default]
     Null,
     /// All values are UTF-8.
@@ -24,33 +22,58 @@ pub enum Content {
     Binary,
 }
 
+/// A key and a value.
+pub type Header<'a> = (&'a [u8], Option<&'a [u8]>);
+
+/// A record of a topic.
+#[derive(Clone, Copy)]
+pub struct Record<'a, H> {
+    /// Its partition.
+    pub partition: i32,
+    /// Its offset.
+    pub offset: i64,
+    /// Its timestamp in milliseconds since 1970, or -1.
+    pub timestamp: i64,
+    /// Its key.
+    pub key: Option<&'a [u8]>,
+    /// Its value.
+    pub value: Option<&'a [u8]>,
+    /// An iterator over each [`Header`].
+    pub headers: H,
+}
+
 /// A description of all lines of a topic.
 #[derive(Clone, Debug, Default)]
 pub struct Rows {
-    pub columns: Columns,
-    pub keys: Content,
-    pub header_values: Content,
+    pub(crate) columns: Columns,
+    pub(crate) keys: Content,
+    pub(crate) header_values: Content,
     /// The values that are not JSON objects.
-    pub other_values: Content,
+    pub(crate) other_values: Content,
     /// Whether a field got no column.
-    pub has_rest: bool,
+    pub(crate) has_rest: bool,
+    /// The number of lines.
     pub count: usize,
-    pub line_bytes_max: usize,
+    pub(crate) line_bytes_max: usize,
 }
 
 impl Rows {
     /// Appends the line of a record.
-    pub fn write(&mut self, record: &ConsumerRecord, lines: &mut Vec<u8>) -> io::Result<()> {
+    pub fn write<'a>(
+        &mut self,
+        record: Record<'a, impl Iterator<Item = Header<'a>>>,
+        lines: &mut Vec<u8>,
+    ) -> io::Result<()> {
         let start = lines.len();
         write!(lines, "{{\"_partition\":{},\"_offset\":{}", record.partition, record.offset)?;
         if (0..=TIMESTAMP_MS_MAX).contains(&record.timestamp) {
             write!(lines, ",\"_timestamp\":{}", record.timestamp)?;
         }
-        if let Some(key) = &record.key {
+        if let Some(key) = record.key {
             self.keys = self.keys.max(write_bytes("_key", key, lines)?);
         }
-        self.write_headers(&record.headers, lines)?;
-        if let Some(value) = &record.value {
+        self.write_headers(record.headers, lines)?;
+        if let Some(value) = record.value {
             self.write_value(value, lines)?;
         }
         lines.extend_from_slice(b"}\n");
@@ -59,15 +82,16 @@ impl Rows {
         Ok(())
     }
 
-    fn write_headers(&mut self, headers: &[Header], lines: &mut Vec<u8>) -> io::Result<()> {
-        for (index, header) in headers.iter().enumerate() {
+    fn write_headers<'a>(&mut self, headers: impl Iterator<Item = Header<'a>>, lines: &mut Vec<u8>) -> io::Result<()> {
+        let start = lines.len();
+        for (index, (key, value)) in headers.enumerate() {
             lines.extend_from_slice(if index == 0 { b",\"_headers\":[{\"key\":" } else { b"},{\"key\":" });
-            serde_json::to_writer(&mut *lines, &String::from_utf8_lossy(&header.key))?;
-            if let Some(value) = &header.value {
+            serde_json::to_writer(&mut *lines, &String::from_utf8_lossy(key))?;
+            if let Some(value) = value {
                 self.header_values = self.header_values.max(write_bytes("value", value, lines)?);
             }
         }
-        if !headers.is_empty() {
+        if lines.len() > start {
             lines.extend_from_slice(b"}]");
         }
         Ok(())
@@ -141,19 +165,16 @@ mod tests {
             (b"{}\n{}", r#","_value":"{}\n{}""#),
             (b"\xff", r#","_value:base64":"/w==""#),
         ] {
-            let record = ConsumerRecord {
-                topic: "t".into(),
+            let record = Record {
                 partition: 1,
                 offset: 2,
                 timestamp: -1,
-                timestamp_type: Default::default(),
                 key: None,
-                value: Some(value.into()),
-                headers: Vec::new(),
-                delivery_count: None,
+                value: Some(value),
+                headers: std::iter::empty(),
             };
             let (mut rows, mut lines) = (Rows::default(), Vec::new());
-            (0..2).for_each(|_| rows.write(&record, &mut lines).unwrap());
+            (0..2).for_each(|_| rows.write(record.clone(), &mut lines).unwrap());
             assert_eq!(
                 String::from_utf8(lines).unwrap(),
                 format!("{{\"_partition\":1,\"_offset\":2{fields}}}\n").repeat(2)

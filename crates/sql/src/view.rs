@@ -42,9 +42,24 @@ pub fn placeholder(topic: &str) -> String {
     format!("CREATE VIEW IF NOT EXISTS {} AS SELECT NULL AS _value WHERE error({error});\n", identifier(topic))
 }
 
+/// Returns the names of the columns in the view of a topic.
+pub fn columns(rows: &Rows) -> Vec<String> {
+    let fields = rows.columns.list().iter().map(|(name, _)| name.as_str());
+    let optional = [has_value(rows).then_some("_value"), rows.has_rest.then_some("_rest")].into_iter().flatten();
+    fields
+        .chain(optional)
+        .chain(["_partition", "_offset", "_timestamp", "_key", "_headers"])
+        .map(str::to_owned)
+        .collect()
+}
+
+fn has_value(rows: &Rows) -> bool {
+    rows.other_values != Content::Null || rows.columns.list().is_empty()
+}
+
 fn selection(rows: &Rows) -> Vec<String> {
     let mut columns: Vec<String> = rows.columns.list().iter().map(|(name, _)| identifier(name)).collect();
-    if rows.other_values != Content::Null || columns.is_empty() {
+    if has_value(rows) {
         columns.push(format!("{} AS _value", bytes("_value", "\"_value:base64\"", rows.other_values)));
     }
     columns.extend(rows.has_rest.then(|| "_rest".to_owned()));

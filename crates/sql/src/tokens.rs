@@ -14,6 +14,7 @@ pub enum Kind {
 /// A token of a query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Token<'a> {
+    /// The kind.
     pub kind: Kind,
     /// The text, including quotes.
     pub text: &'a str,

@@ -5,6 +5,7 @@ use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use host::{OsRandom, Random};
 
@@ -19,16 +20,17 @@ pub struct Scratch {
 /// A file without a name. Linux frees it when this process ends, even after `kill -9`.
 #[derive(Debug)]
 pub struct ScratchFile {
+    /// The open file.
     pub file: File,
     /// The path for DuckDB. Only processes of the same user can open it.
     pub path: String,
 }
 
 impl Scratch {
-    /// Creates the directory.
-    pub fn create() -> io::Result<Scratch> {
+    /// Creates the directory. Its name starts with the prefix.
+    pub fn create(prefix: &str) -> io::Result<Scratch> {
         let descriptors = format!("/proc/{}/fd", fs::read_link("/proc/self")?.display());
-        let directory = std::env::temp_dir().join(format!("yeoul-sql-{:016x}", OsRandom.next_u64()));
+        let directory = std::env::temp_dir().join(format!("{prefix}{:016x}", OsRandom.next_u64()));
         DirBuilder::new().mode(0o700).create(&directory).map_err(explain)?;
         Ok(Scratch { directory, descriptors })
     }
@@ -50,6 +52,17 @@ impl Scratch {
 impl Drop for Scratch {
     fn drop(&mut self) {
         let _ = fs::remove_dir_all(&self.directory);
+    }
+}
+
+/// Removes the directories with this prefix that have not changed for this time.
+pub fn remove_abandoned(prefix: &str, age_min: Duration) {
+    let age = |entry: &fs::DirEntry| entry.metadata().ok()?.modified().ok()?.elapsed().ok();
+    for entry in fs::read_dir(std::env::temp_dir()).into_iter().flatten().flatten() {
+        if entry.file_name().to_string_lossy().starts_with(prefix) && age(&entry).is_some_and(|age| age >= age_min) {
+            // The directory can belong to another user.
+            let _ = fs::remove_dir_all(entry.path());
+        }
     }
 }
 

@@ -1,0 +1,215 @@
+//! SQL on topics. The broker reads the topics as the viewer, and a locked DuckDB in a child process runs the query.
+
+pub(crate) mod korean;
+mod page;
+mod run;
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Instant;
+
+use metadata::Topic;
+use sql::query::Query;
+use sql::sandbox::{self, Export, Failure, Job};
+use sql::{names, program, view};
+
+pub(crate) use self::run::Run;
+use crate::prelude::*;
+use crate::topics::read_lines;
+
+const QUERY_BYTES_MAX: usize = 10_000;
+const TOPICS_MAX: usize = 8;
+/// The topics of a query share this size as JSON.
+const LINES_BYTES_MAX: u64 = 256_000_000;
+/// SHOW TABLES lists at most this many topics that the query does not read.
+const LISTED_MAX: usize = 1000;
+
+pub(crate) fn routes(routes: &mut Routes) {
+    routes.page("/sql", page::show);
+    let doc = Doc("query", "Runs a SELECT statement on the newest messages of topics, for at most 30 seconds.");
+    routes.json(Method::GET, "/sql", doc, preview);
+    let doc = Doc("downloadQuery", "Returns the whole result of a SELECT statement as a file of at most 16 MiB.");
+    routes.download("/sql/download", doc, "application/octet-stream", download);
+}
+
+#[derive(Default, Deserialize, JsonSchema)]
+struct Input {
+    /// A statement in DuckDB's SQL. Each topic is a table.
+    #[serde(default)]
+    q: String,
+}
+
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "QueryResult")]
+struct Answer {
+    columns: Vec<ResultColumn>,
+    /// At most 1,000 rows. Each value is null, or DuckDB's text with at most 1,000 characters and an ellipsis.
+    rows: Vec<Vec<Option<String>>>,
+    /// Whether the result has more rows.
+    truncated: bool,
+    tables: Vec<Table>,
+    duration_ms: u64,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct ResultColumn {
+    name: String,
+    /// DuckDB's type, such as `BIGINT`.
+    r#type: String,
+}
+
+/// A topic that the query has read.
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "QueryTable")]
+struct Table {
+    topic: String,
+    messages: usize,
+    /// False if the table has only the newest messages of the topic.
+    complete: bool,
+    columns: Vec<String>,
+}
+
+async fn preview(cx: Context, input: Input) -> Result<Answer> {
+    let began = Instant::now();
+    let (preview, tables) = execute(&cx, input.q, |job| job.preview()).await?;
+    Ok(Answer {
+        columns: preview.columns.into_iter().map(|(name, r#type)| ResultColumn { name, r#type }).collect(),
+        rows: preview.rows,
+        truncated: preview.is_truncated,
+        tables,
+        duration_ms: began.elapsed().as_millis() as u64,
+    })
+}
+
+#[derive(Clone, Copy, Default, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[schemars(rename = "ResultFormat")]
+enum Format {
+    #[default]
+    Csv,
+    Parquet,
+}
+
+#[derive(Deserialize, JsonSchema)]
+struct Download {
+    /// A statement in DuckDB's SQL. Each topic is a table.
+    #[serde(default)]
+    q: String,
+    /// The default is `csv`.
+    #[serde(rename = "as")]
+    format: Option<Format>,
+}
+
+async fn download(cx: Context, input: Download) -> Result<Response> {
+    let (format, extension) = match input.format.unwrap_or_default() {
+        Format::Csv => (Export::Csv, "csv"),
+        Format::Parquet => (Export::Parquet, "parquet"),
+    };
+    let (content, tables) = execute(&cx, input.q, move |job| job.export(format)).await?;
+    // Only the name of the file can say that older messages are missing.
+    let stem = if tables.iter().all(|table| table.complete) { "result" } else { "result-of-newest-messages" };
+    Ok(attachment(&format!("{stem}.{extension}"), "application/octet-stream", content))
+}
+
+/// Returns DuckDB's program, or an error with the command that installs it.
+fn duckdb(cx: &Context) -> Result<PathBuf> {
+    program::find().ok_or_else(|| {
+        let text =
+            t!(cx, "Queries need the program `duckdb` in the broker's `PATH`. Run this command as the broker's user:");
+        Error { command: Some(program::INSTALL.to_owned()), ..Error::new(StatusCode::NOT_IMPLEMENTED, text) }
+    })
+}
+
+/// Reads the topics of a query, and passes the job to `finish` on a thread for blocking work.
+async fn execute<T: Send + 'static>(
+    cx: &Context,
+    text: String,
+    finish: impl FnOnce(&Job) -> Result<T, Failure> + Send + 'static,
+) -> Result<(T, Vec<Table>)> {
+    let program = duckdb(cx)?;
+    if text.trim().is_empty() || text.len() > QUERY_BYTES_MAX {
+        let size = cx.bytes(QUERY_BYTES_MAX);
+        return Err(Error::invalid(t!(cx, "Enter a query of at most {size}.", size = size)).field("q"));
+    }
+    let work = |run: Arc<Run>| async move {
+        let (planning, running) = (cx.clone(), cx.clone());
+        let plan = run.block(cx, move |_| Plan::new(&planning, &text)).await?;
+        let (mut views, mut inputs, mut tables) = (String::new(), Vec::new(), Vec::new());
+        for topic in &plan.topics {
+            let lines = read_lines(cx, &run, topic, LINES_BYTES_MAX / plan.topics.len() as u64).await?;
+            views += &view::create(&topic.name, &lines.rows, &lines.paths);
+            let (messages, complete, columns) = (lines.rows.count, lines.is_complete, view::columns(&lines.rows));
+            tables.push(Table { topic: topic.name.to_string(), messages, complete, columns });
+            inputs.extend(lines.paths);
+        }
+        views += &plan.placeholders;
+        let query = move |run: &Run| {
+            let (directory, must_stop) = (run.directory(), &|| run.must_stop());
+            let job =
+                Job { program: &program, directory, views: &views, inputs: &inputs, query: &plan.text, must_stop };
+            finish(&job).map_err(|failure| explain(&running, failure))
+        };
+        Ok((run.block(cx, query).await?, tables))
+    };
+    Run::limited(cx, work).await
+}
+
+/// A query with the topics that it reads.
+struct Plan {
+    text: String,
+    topics: Vec<Arc<Topic>>,
+    /// The views for SHOW TABLES.
+    placeholders: String,
+}
+
+impl Plan {
+    /// A topic that the viewer may not describe does not exist for the query.
+    fn new(cx: &Context, text: &str) -> Result<Plan> {
+        let image = cx.inspector().image();
+        let all = image.topics.iter().map(|topic| topic.name.to_string());
+        let visible: Vec<String> =
+            all.filter(|name| cx.allows(Operation::Describe, ResourceType::Topic, name)).collect();
+        let query = Query::resolve(text, &visible);
+        let used = BTreeSet::from_iter(query.topics);
+        if used.len() > TOPICS_MAX {
+            return Err(Error::invalid(t!(cx, "A query can read at most {n} topics.", n = TOPICS_MAX)).field("q"));
+        }
+        let used = names::select(used.iter(), &visible).map_err(|why| rejected(&why))?;
+        used.iter().try_for_each(|topic| cx.require(Operation::Read, ResourceType::Topic, topic))?;
+        let listed = visible.iter().take(if query.lists_tables { LISTED_MAX } else { 0 });
+        Ok(Plan {
+            text: query.text,
+            topics: used.iter().filter_map(|topic| image.topics.by_name(topic).cloned()).collect(),
+            placeholders: listed.map(|topic| view::placeholder(topic)).collect(),
+        })
+    }
+}
+
+fn rejected(message: &str) -> Error {
+    Error::invalid(html! { span lang="en" { (visible(message)) } }).field("q")
+}
+
+fn explain(cx: &Context, failure: Failure) -> Error {
+    match failure {
+        Failure::Rejected(message) => match program::missing_table(&message) {
+            Some(topic) => {
+                let (topic, all) = (name(topic), urls::topics());
+                Error::invalid(t!(
+                    cx,
+                    "There is no topic named “{topic}”. [Show all topics](all).",
+                    topic = topic,
+                    all = all
+                ))
+                .field("q")
+            }
+            None => rejected(&message),
+        },
+        Failure::TooLarge => {
+            let size = cx.bytes(sandbox::RESULT_BYTES_MAX);
+            Error::invalid(t!(cx, "The result is larger than {size}. Use the command `yeoul sql`.", size = size))
+        }
+        Failure::Stopped => Run::timed_out(cx),
+        Failure::Io(error) => Run::failed(cx, &error),
+    }
+}

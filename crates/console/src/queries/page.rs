@@ -1,0 +1,109 @@
+//! The page with the form for a query, and its result.
+
+use super::{Answer, Input, ResultColumn, Table, duckdb, preview};
+use crate::prelude::*;
+
+const EXAMPLE: &str = "SELECT _key, count(*) FROM orders GROUP BY ALL";
+const NUMBER_TYPES: [&str; 5] = ["INT", "INTEGER", "FLOAT", "DOUBLE", "DECIMAL"];
+
+pub(super) async fn show(cx: Context, input: Input) -> Result<Response> {
+    let page = |body| Page::new(Section::Sql, "SQL", html! { h1 { "SQL" } (body) });
+    if let Err(error) = duckdb(&cx) {
+        return Ok(page(html! { div { (ui::error_text(&cx, &error)) } }).respond(&cx));
+    }
+    let text = input.q.clone();
+    let outcome = if text.is_empty() { None } else { Some(preview(cx.clone(), input).await) };
+    let error = outcome.as_ref().and_then(|outcome| outcome.as_ref().err());
+    let body = html! {
+        (form(&cx, &text, error))
+        @match &outcome {
+            Some(Ok(answer)) => {
+                (result(&cx, &text, answer))
+                @for table in &answer.tables { (columns(&cx, table)) }
+            }
+            Some(Err(_)) => {}
+            None => p { (t!(cx, "Each topic is a table in DuckDB's SQL. `SHOW TABLES` lists the topics, and `DESCRIBE orders` lists the columns of a topic.")) }
+        }
+    };
+    Ok(page(body).status(error.map_or(StatusCode::OK, |error| error.status)).respond(&cx))
+}
+
+fn form(cx: &Context, text: &str, error: Option<&Error>) -> Markup {
+    let is_invalid = error.is_some_and(|error| error.field.is_some()).then_some("true");
+    // A parser of HTML drops the first line break of a `<textarea>`.
+    html! {
+        form.fields.tall action=(urls::sql()) {
+            label.wide {
+                (t!(cx, "Query")) " "
+                textarea name="q" rows="6" spellcheck="false" placeholder=(EXAMPLE) aria-invalid=[is_invalid] { "\n" (text) }
+            }
+            (ui::form_error(error))
+            button.main { (t!(cx, "Run query")) }
+        }
+    }
+}
+
+fn result(cx: &Context, text: &str, answer: &Answer) -> Markup {
+    let download = |format| urls::sql().join("download").api().with("q", text).with("as", format);
+    let messages =
+        tn!(cx, answer.tables.iter().map(|table| table.messages).sum::<usize>(), "{n} message", "{n} messages");
+    let rows = tn!(cx, answer.rows.len(), "{n} row", "{n} rows");
+    let seconds = format!("{:.1}", answer.duration_ms as f64 / 1000.0);
+    html! {
+        section {
+            h2 #result { (t!(cx, "Result")) }
+            @for table in answer.tables.iter().filter(|table| !table.complete) { (incomplete(cx, text, table)) }
+            p.row {
+                span {
+                    (t!(cx, "{rows} from {messages} in {seconds} s.", rows = rows, messages = messages, seconds = seconds))
+                    @if answer.truncated { " " b { (t!(cx, "The result has more rows. The downloads contain them.")) } }
+                }
+                " " a href=(download("csv")) { (t!(cx, "Download as CSV")) }
+                " " a href=(download("parquet")) { (t!(cx, "Download as Parquet")) }
+            }
+            div.result tabindex="0" role="group" aria-labelledby="result" { (table(answer)) }
+        }
+    }
+}
+
+fn incomplete(cx: &Context, text: &str, table: &Table) -> Markup {
+    let (topic, count) = (name(&table.topic), cx.count(table.messages));
+    html! {
+        div.note.warning {
+            p { (t!(cx, "The query read only the newest {count} messages of topic {topic}. This command reads all messages:", count = count, topic = topic)) }
+            (Command::new(cx, "sql").flag("--all").flag("--").flag(&text.replace("\r\n", "\n")).render(cx))
+        }
+    }
+}
+
+fn table(answer: &Answer) -> Markup {
+    let classes: Vec<_> = answer.columns.iter().map(|column| is_number(column).then_some("n")).collect();
+    html! {
+        table {
+            thead { tr {
+                @for (column, class) in answer.columns.iter().zip(&classes) { th scope="col" class=[class] { (name(&column.name)) } }
+            } }
+            tbody {
+                @for row in &answer.rows { tr {
+                    @for (cell, class) in row.iter().zip(&classes) {
+                        td class=[class] { @if let Some(text) = cell { (visible(text)) } @else { small { "NULL" } } }
+                    }
+                } }
+            }
+        }
+    }
+}
+
+fn is_number(column: &ResultColumn) -> bool {
+    let base = column.r#type.split('(').next().unwrap_or_default();
+    !column.r#type.ends_with(']') && NUMBER_TYPES.iter().any(|number| base.ends_with(number))
+}
+
+fn columns(cx: &Context, table: &Table) -> Markup {
+    html! {
+        section {
+            h2 { (t!(cx, "Columns of {topic}", topic = ui::topic_link(&table.topic))) }
+            p { @for (index, column) in table.columns.iter().enumerate() { @if index > 0 { ", " } code { (name(column)) } } }
+        }
+    }
+}

@@ -1,0 +1,189 @@
+//! Writes the newest committed messages of a topic to files, as lines of JSON for DuckDB.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{BufWriter, Write};
+use std::ops::Range;
+use std::sync::Arc;
+
+use client::Aborted;
+use metadata::Topic;
+use protocol::records::{BatchError, BatchHeader, Batches, RecordRef, RecordRefs, open_batch, verify};
+use sql::rows::{Record, Rows};
+use sql::window::{Window, length};
+
+use super::found::offset_of;
+use super::reading::{FETCH_TIMEOUT, RESPONSE_BYTES_MAX, request, sort_out};
+use super::scan::{Answer, INFLATED_BYTES_MAX, Read};
+use crate::prelude::*;
+use crate::queries::Run;
+use crate::topics::leaders::{
+    Extents, Failures, LATEST, READ_COMMITTED, by_leader, list_offsets, reasons, selected, unavailable,
+};
+
+const PARTITION_BYTES_MAX: usize = 1 << 20;
+/// The conversion of a message can need ten times its size.
+const MESSAGE_BYTES_MAX: usize = 4 << 20;
+
+/// The offsets of each partition.
+type Ranges = BTreeMap<i32, Range<i64>>;
+
+/// The files of a topic.
+pub(crate) struct Lines {
+    pub rows: Rows,
+    /// From the oldest messages to the newest.
+    pub paths: Vec<String>,
+    /// Whether the files start with the oldest message of the topic.
+    pub is_complete: bool,
+}
+
+/// Reads as the viewer, up to `bytes_max` of JSON. It fails if a partition is unavailable, because the query's result would be wrong.
+pub(crate) async fn read_lines(cx: &Context, run: &Arc<Run>, topic: &Topic, bytes_max: u64) -> Result<Lines> {
+    let ranges = committed_ranges(cx, topic).await?;
+    let mut window = Window::new(ranges.values().map(length).fold(0, u64::saturating_add), Some(bytes_max));
+    // DuckDB needs a file even for an empty table.
+    let (mut rows, mut paths) = (Rows::default(), vec![run.create_file(cx)?.0]);
+    while let Some(offsets) = window.next_step() {
+        let parts = ranges.iter().map(|(partition, all)| (*partition, window.part(all, offsets)));
+        let (unread, (path, file)) = (parts.filter(|(_, part)| !part.is_empty()).collect(), run.create_file(cx)?);
+        let (cx, run, file) = (cx.clone(), Arc::clone(run), BufWriter::with_capacity(64 << 10, file));
+        let step = Step { cx, run, unread, rows: rows.clone(), file, bytes: 0, bytes_max: window.bytes_free() };
+        let step = step.read(topic).await?;
+        if step.is_too_large() {
+            window.reject(offsets);
+            fs::remove_file(path).map_err(|error| Run::file_error(&step.cx, error))?;
+        } else {
+            window.accept(offsets, step.bytes);
+            rows = step.rows;
+            paths.insert(0, path);
+        }
+    }
+    Ok(Lines { rows, paths, is_complete: window.is_complete() })
+}
+
+/// Returns the offsets from the log start offset to the last stable offset.
+async fn committed_ranges(cx: &Context, topic: &Topic) -> Result<Ranges> {
+    let stable = list_offsets(cx, topic, selected(topic, None, LATEST), READ_COMMITTED);
+    let (extents, stable) = futures::join!(Extents::list(cx, topic, None), stable);
+    check(cx, topic, &stable.failures.into_iter().chain(extents.failures).collect())?;
+    let range = |(partition, all): (i32, Range<i64>)| {
+        Some((partition, all.start..(*stable.offsets.get(&partition)?)?.max(all.start)))
+    };
+    Ok(extents.offsets.into_iter().filter_map(range).collect())
+}
+
+fn check(cx: &Context, topic: &Topic, failures: &Failures) -> Result<()> {
+    if failures.is_empty() {
+        return Ok(());
+    }
+    let outcome = t!(cx, "The query did not run, because topic {topic} is incomplete.", topic = name(&topic.name));
+    Err(Error::unavailable(html! { (outcome) (reasons(cx, &unavailable(failures))) }))
+}
+
+/// A step of a [`Window`] that is being read.
+struct Step {
+    cx: Context,
+    run: Arc<Run>,
+    /// The partitions that are not complete.
+    unread: Ranges,
+    rows: Rows,
+    file: BufWriter<File>,
+    bytes: u64,
+    bytes_max: u64,
+}
+
+impl Step {
+    fn is_too_large(&self) -> bool {
+        self.bytes > self.bytes_max
+    }
+
+    /// Reads until the step is complete or too large. A thread for blocking work converts the messages.
+    async fn read(mut self, topic: &Topic) -> Result<Step> {
+        while !self.unread.is_empty() && !self.is_too_large() {
+            let (answers, cx, run) = (self.fetch(topic).await?, self.cx.clone(), Arc::clone(&self.run));
+            let accept = move |_: &Run| {
+                answers.into_iter().try_for_each(|answer| self.accept(answer))?;
+                self.file.flush().map_err(|error| Run::file_error(&self.cx, error))?;
+                Ok(self)
+            };
+            self = run.block(&cx, accept).await?;
+        }
+        Ok(self)
+    }
+
+    /// Fetches from a single leader, which limits the memory.
+    async fn fetch(&self, topic: &Topic) -> Result<Vec<Answer>> {
+        let (cx, mut failures) = (&self.cx, Failures::new());
+        let offsets = self.unread.iter().map(|(partition, unread)| (*partition, unread.start));
+        let mut answers = Vec::new();
+        if let Some((leader, offsets)) = by_leader(cx, topic, offsets, &mut failures).pop_first() {
+            let read =
+                |(partition, offset)| Read { partition, offset, bytes_max: PARTITION_BYTES_MAX, is_stable: true };
+            let reads: Vec<Read> = offsets.into_iter().map(read).collect();
+            let request = request(&topic.name, &reads, true, RESPONSE_BYTES_MAX);
+            let response = cx.inspector().send_within(cx.viewer(), leader, &request, FETCH_TIMEOUT).await;
+            answers = sort_out(leader, &reads, response.ok(), &mut failures);
+        }
+        check(cx, topic, &failures).map(|()| answers)
+    }
+
+    fn accept(&mut self, Answer { read, records, aborted, is_first }: Answer) -> Result<()> {
+        let Some(mut unread) = self.unread.remove(&read.partition) else { return Ok(()) };
+        let mut aborted = Aborted::new(true, aborted);
+        for (header, batch) in Batches::new(&records).map_while(Result::ok) {
+            if unread.is_empty() || self.is_too_large() {
+                break;
+            }
+            if !aborted.hides(&header, batch).map_err(|error| self.unreadable(read.partition, &header, &error))? {
+                self.accept_batch(read.partition, &header, batch, &unread)?;
+            }
+            unread.start = unread.start.max(header.next_offset());
+        }
+        // Compaction has removed all messages from here on.
+        let is_removed = is_first && records.is_empty();
+        if !unread.is_empty() && !is_removed {
+            self.unread.insert(read.partition, unread);
+        }
+        Ok(())
+    }
+
+    fn accept_batch(&mut self, partition: i32, header: &BatchHeader, batch: &[u8], wanted: &Range<i64>) -> Result<()> {
+        let opened = verify(batch).and_then(|_| open_batch(header, batch, INFLATED_BYTES_MAX));
+        let (header, payload) = opened.map_err(|error| self.unreadable(partition, header, &error))?;
+        let mut line = Vec::new();
+        for record in RecordRefs::new(header.records_count, &payload) {
+            let record = record.map_err(|error| self.unreadable(partition, &header, &error))?;
+            let (offset, timestamp) = (offset_of(&header, &record), header.timestamp_of(&record));
+            if wanted.contains(&offset) && !self.is_too_large() {
+                self.run.check(&self.cx)?;
+                self.check_size(&record)?;
+                let (key, value, headers) = (record.key, record.value, record.headers().flatten());
+                line.clear();
+                let written = self.rows.write(Record { partition, offset, timestamp, key, value, headers }, &mut line);
+                written.and_then(|()| self.file.write_all(&line)).map_err(|error| Run::file_error(&self.cx, error))?;
+                self.bytes += line.len() as u64;
+            }
+        }
+        Ok(())
+    }
+
+    fn check_size(&self, record: &RecordRef<'_>) -> Result<()> {
+        let size = |bytes: Option<&[u8]>| 1 + bytes.map_or(0, <[u8]>::len);
+        let headers = record.headers().flatten().map(|(key, value)| size(Some(key)) + size(value));
+        if size(record.key) + size(record.value) + headers.sum::<usize>() <= MESSAGE_BYTES_MAX {
+            return Ok(());
+        }
+        let (cx, size) = (&self.cx, self.cx.bytes(MESSAGE_BYTES_MAX));
+        Err(Error::conflict(t!(cx, "A message is larger than {size}. Use the command `yeoul sql`.", size = size)))
+    }
+
+    fn unreadable(&self, partition: i32, header: &BatchHeader, error: &BatchError) -> Error {
+        Error::conflict(t!(
+            self.cx,
+            "The query did not run, because the batch at offset {offset} of partition {partition} is unreadable: {reason}.",
+            offset = header.base_offset,
+            partition = partition,
+            reason = error.to_string()
+        ))
+    }
+}

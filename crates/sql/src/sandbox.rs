@@ -1,0 +1,239 @@
+//! Runs an untrusted query in a DuckDB that can read only the files of its topics, and write only its result.
+
+use std::fs::{self, File};
+use std::io::{self, BufRead, BufReader, Read};
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::time::Duration;
+
+use data_encoding::HEXLOWER;
+use rustix::process::{Pid, Signal, kill_process_group};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+
+use crate::tokens::literal;
+
+/// The limit for the memory that DuckDB manages. The process can use twice as much.
+pub const MEMORY_BYTES_MAX: u64 = 512 << 20;
+/// The limit for each file that DuckDB writes.
+pub const RESULT_BYTES_MAX: u64 = 16 << 20;
+/// The limit for the rows of a [`Preview`].
+pub const ROWS_MAX: usize = 1000;
+/// A [`Preview`] shortens longer values.
+const CELL_CHARACTERS_MAX: usize = 1000;
+/// The limit for the rows of a [`Preview`] as JSON, and the same limit for its columns.
+const PREVIEW_BYTES_MAX: u64 = 1 << 20;
+const MESSAGE_BYTES_MAX: u64 = 2000;
+/// DuckDB starts a thread for each core before it reads its settings.
+const THREAD_BYTES: u64 = 16 << 20;
+/// This limit ends a query whose caller was killed.
+const CPU_SECONDS_MAX: u32 = 60;
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// The permitted table functions. Others, such as `enable_logging` and `enable_profiling`, change settings even if those are locked.
+const TABLE_FUNCTIONS: &str = "'generate_series', 'json_each', 'json_tree', 'range', 'unnest'";
+
+// The files in the directory of a job.
+const SCRIPT: &str = "script";
+const MESSAGES: &str = "messages";
+const COLUMNS: &str = "columns";
+const RESULT: &str = "result";
+
+/// A query with its tables.
+pub struct Job<'a> {
+    /// DuckDB's program.
+    pub program: &'a Path,
+    /// A private directory for the files of this job.
+    pub directory: &'a Path,
+    /// The statements that create the views.
+    pub views: &'a str,
+    /// The files that the views read.
+    pub inputs: &'a [String],
+    /// The untrusted text.
+    pub query: &'a str,
+    /// DuckDB is killed when this function returns true.
+    pub must_stop: &'a dyn Fn() -> bool,
+}
+
+/// The format of a complete result.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Export {
+    /// A header and the rows.
+    Csv,
+    /// Parquet with zstd compression.
+    Parquet,
+}
+
+/// The first rows of a result.
+#[derive(Debug)]
+pub struct Preview {
+    /// The name and the SQL type of each column.
+    pub columns: Vec<(String, String)>,
+    /// The values as text. `None` is NULL.
+    pub rows: Vec<Vec<Option<String>>>,
+    /// Whether the result has more rows.
+    pub is_truncated: bool,
+}
+
+/// The reason why a query has no result.
+#[derive(Debug)]
+pub enum Failure {
+    /// DuckDB's message. It can contain values of records.
+    Rejected(String),
+    /// The result exceeds [`RESULT_BYTES_MAX`].
+    TooLarge,
+    /// [`Job::must_stop`] returned true.
+    Stopped,
+    /// DuckDB did not start, or ended without a message.
+    Io(io::Error),
+}
+
+impl From<io::Error> for Failure {
+    fn from(error: io::Error) -> Failure {
+        Failure::Io(error)
+    }
+}
+
+#[derive(Deserialize)]
+struct Line<T> {
+    cells: T,
+}
+
+impl Job<'_> {
+    /// Runs the query, and returns its first rows. Blocks until DuckDB has ended.
+    pub fn preview(&self) -> Result<Preview, Failure> {
+        let columns = "SELECT [column_name, column_type] AS cells FROM (DESCRIBE FROM query(getvariable('query')))";
+        let rows = format!(
+            "SELECT [UNPACK(shortened(COLUMNS(*)::VARCHAR))] AS cells FROM query(getvariable('query')) LIMIT {}",
+            ROWS_MAX + 1
+        );
+        let outcome = self.run(&(self.copy(columns, COLUMNS, "json") + &self.copy(&rows, RESULT, "json")));
+        // The first rows of a result that exceeds the limit are in the file.
+        outcome.or_else(|failure| if matches!(failure, Failure::TooLarge) { Ok(()) } else { Err(failure) })?;
+        let (columns, has_more_columns) = self.lines(COLUMNS, usize::MAX)?;
+        let (rows, is_truncated) = self.lines(RESULT, ROWS_MAX)?;
+        if has_more_columns { Err(Failure::TooLarge) } else { Ok(Preview { columns, rows, is_truncated }) }
+    }
+
+    /// Runs the query, and returns its whole result. Blocks until DuckDB has ended.
+    pub fn export(&self, format: Export) -> Result<Vec<u8>, Failure> {
+        let format = match format {
+            Export::Csv => "csv, HEADER",
+            Export::Parquet => "parquet, COMPRESSION zstd",
+        };
+        self.run(&self.copy("FROM query(getvariable('query'))", RESULT, format))?;
+        Ok(fs::read(self.directory.join(RESULT))?)
+    }
+
+    fn path(&self, name: &str) -> String {
+        literal(&self.directory.join(name).to_string_lossy())
+    }
+
+    fn copy(&self, rows: &str, file: &str, format: &str) -> String {
+        format!("COPY ({rows}) TO {} (FORMAT {format}, USE_TMP_FILE false);\n", self.path(file))
+    }
+
+    /// Returns the statements that lock DuckDB, and that fail if the query calls a forbidden table function.
+    ///
+    /// The query is in hexadecimal digits, so DuckDB's shell never sees its text. The function `query` accepts only a single SELECT.
+    /// `.safe_mode` disables the shell's commands and locks the settings. The check of `probe` fails if a version changes the syntax tree.
+    fn preamble(&self) -> String {
+        let paths = self.inputs.iter().map(|path| literal(path)).chain([COLUMNS, RESULT].map(|name| self.path(name)));
+        let (paths, query) = (paths.collect::<Vec<_>>().join(", "), HEXLOWER.encode(self.query.as_bytes()));
+        format!(
+            "SET autoinstall_known_extensions = false; SET autoload_known_extensions = false;
+            SET threads = 1; SET memory_limit = '{MEMORY_BYTES_MAX}B'; SET temp_directory = ''; SET TimeZone = 'UTC';
+            SET allowed_paths = [{paths}]; SET enable_external_access = false;\n.safe_mode
+            SET VARIABLE query = decode(from_hex('{query}'));
+            CREATE MACRO shortened(text) AS
+                if(length(text) > {CELL_CHARACTERS_MAX}, left(text, {CELL_CHARACTERS_MAX}) || '…', text);
+            CREATE MACRO table_functions(text) AS TABLE
+                SELECT coalesce(value->>'function_name', '') AS name FROM json_tree(json_serialize_sql(text::VARCHAR)) WHERE key = 'function';
+            SELECT error('This version of DuckDB is not supported') WHERE 'probe' NOT IN (FROM table_functions('FROM probe()'));
+            SELECT error(tree->>'error_message') FROM (SELECT json_serialize_sql(getvariable('query')::VARCHAR) AS tree)
+                WHERE (tree->>'error') IS DISTINCT FROM 'false';
+            SELECT error('The table function ' || name || ' is not permitted here. Use the command yeoul sql')
+                FROM table_functions(getvariable('query')::VARCHAR) WHERE name NOT IN ({TABLE_FUNCTIONS});\n"
+        )
+    }
+
+    fn run(&self, statements: &str) -> Result<(), Failure> {
+        fs::write(self.directory.join(SCRIPT), [&self.preamble(), self.views, statements].concat())?;
+        let status = Group(self.command()?.spawn()?).wait(self.must_stop)?;
+        if status.success() {
+            return Ok(());
+        }
+        if fs::metadata(self.directory.join(RESULT)).is_ok_and(|file| file.len() >= RESULT_BYTES_MAX) {
+            return Err(Failure::TooLarge);
+        }
+        let mut messages = Vec::new();
+        File::open(self.directory.join(MESSAGES))?.take(MESSAGE_BYTES_MAX).read_to_end(&mut messages)?;
+        Err(match first_error(&String::from_utf8_lossy(&messages)) {
+            Some(message) => Failure::Rejected(message.to_owned()),
+            None => io::Error::other(format!("DuckDB failed without a message ({status})")).into(),
+        })
+    }
+
+    /// The process gets no secrets from the environment, yields the CPU, and is the first victim if the machine lacks memory.
+    fn command(&self) -> io::Result<Command> {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from) as u64;
+        let (kibibytes, blocks) = ((2 * MEMORY_BYTES_MAX + cores * THREAD_BYTES) >> 10, RESULT_BYTES_MAX / 512);
+        let limited = format!(
+            r#"echo 1000 2>/dev/null >/proc/self/oom_score_adj
+            ulimit -c 0 && ulimit -d {kibibytes} && ulimit -f {blocks} && ulimit -t {CPU_SECONDS_MAX} && exec nice -n 10 "$0" "$@""#
+        );
+        let mut path = std::env::var_os("PATH").unwrap_or_default();
+        path.push(":/usr/bin:/bin");
+        let mut command = Command::new("/bin/sh");
+        command.args(["-c", &limited]).arg(self.program).args(["-batch", "-bail", "-init", "/dev/null", "-f"]);
+        command.arg(self.directory.join(SCRIPT)).env_clear().env("PATH", path).process_group(0);
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(File::create(self.directory.join(MESSAGES))?);
+        Ok(command)
+    }
+
+    /// Returns the first lines of a file of JSON, and whether it has more lines.
+    fn lines<T: DeserializeOwned>(&self, name: &str, count_max: usize) -> io::Result<(Vec<T>, bool)> {
+        let file = File::open(self.directory.join(name))?;
+        let (mut unread, mut lines, mut line) = (file.metadata()?.len(), Vec::new(), Vec::new());
+        let mut file = BufReader::new(file.take(PREVIEW_BYTES_MAX));
+        while lines.len() < count_max && file.read_until(b'\n', &mut line)? > 0 && line.ends_with(b"\n") {
+            lines.push(serde_json::from_slice::<Line<T>>(&line)?.cells);
+            unread = unread.saturating_sub(line.len() as u64);
+            line.clear();
+        }
+        Ok((lines, unread > 0))
+    }
+}
+
+/// Returns the first paragraph of DuckDB's messages. The others quote the script, or suggest settings that are locked.
+fn first_error(messages: &str) -> Option<&str> {
+    let start = messages.split_once("-- Loading resources from /dev/null").map_or(messages, |(_, rest)| rest).trim();
+    let paragraph = start.split("\n\n").next()?.trim_start_matches("Invalid Input Error: ");
+    Some(paragraph).filter(|paragraph| !paragraph.is_empty())
+}
+
+/// The leader of a process group. The program can be a script that runs DuckDB as its child, so dropping it kills the whole group.
+struct Group(Child);
+
+impl Group {
+    fn wait(mut self, must_stop: &dyn Fn() -> bool) -> Result<ExitStatus, Failure> {
+        while !must_stop() {
+            match self.0.try_wait()? {
+                Some(status) => return Ok(status),
+                None => std::thread::sleep(POLL_INTERVAL),
+            }
+        }
+        Err(Failure::Stopped)
+    }
+}
+
+impl Drop for Group {
+    fn drop(&mut self) {
+        // After the leader has ended, its id can belong to another process.
+        if let Ok(None) = self.0.try_wait() {
+            let _ = kill_process_group(Pid::from_child(&self.0), Signal::KILL);
+            let _ = self.0.wait();
+        }
+    }
+}
