@@ -16,9 +16,10 @@ mod writer;
 
 use std::error::Error;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::Parser;
-use client::Cluster;
+use client::{ClientOptions, Cluster};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing::info;
@@ -31,6 +32,8 @@ use worker::Shared;
 
 /// The lake yields the CPU to a broker on the same machine.
 const NICENESS: i32 = 5;
+/// A cluster with many topics needs seconds to list them with their settings.
+const LISTING_TIMEOUT: Duration = Duration::from_secs(15);
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
@@ -52,14 +55,18 @@ async fn run(flags: Flags) -> Result<(), Box<dyn Error>> {
     let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
     let mut stop_signal = async || tokio::select! { _ = terminate.recv() => (), _ = interrupt.recv() => () };
     let (selection, location) = (flags.selection()?, flags.location()?);
-    let cluster = Cluster::of(&flags.bootstrap_server, flags.client_options()?).await?;
+    let options = flags.client_options()?;
+    let lister =
+        Cluster::of(&flags.bootstrap_server, ClientOptions { retry_for: LISTING_TIMEOUT, ..options.clone() }).await?;
+    let cluster = Cluster::of(&flags.bootstrap_server, options).await?;
     let listener = TcpListener::bind(flags.listen).await;
     let listener = listener
         .map_err(|error| format!("cannot listen on {}: {error}. Set another port with --listen", flags.listen))?;
     let store = Store::open(&location).map_err(|error| format!("cannot use --location {location}: {error}"))?;
     info!("tables are in {}; the catalog listens on http://{}", store.location(), listener.local_addr()?);
-    let group_cluster = cluster.share_connections();
-    let (supervisor, workers) = Supervisor::new(cluster, selection, Shared::new(store, flags.commit_interval()));
+    let group_cluster = lister.share_connections();
+    let (supervisor, workers) =
+        Supervisor::new(lister, cluster, selection, Shared::new(store, flags.commit_interval()));
     tokio::select! {
         () = supervisor.run() => {}
         () = catalog::serve(listener, workers.clone()) => {}

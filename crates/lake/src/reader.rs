@@ -15,7 +15,8 @@ use protocol::{ErrorCode, Uuid};
 use crate::error::{LakeError, Result};
 pub use cursor::{Cursor, Offsets};
 
-const FETCH_BYTES_MAX: i32 = 8 << 20;
+/// A larger response would occupy a thread of the broker for milliseconds, and delay its producers.
+const FETCH_BYTES_MAX: i32 = 2 << 20;
 /// The first version of Fetch that names topics by id, and the version before it.
 const FETCH_BY_ID: i16 = 13;
 const FETCH_BY_NAME: i16 = 12;

@@ -70,7 +70,10 @@ pub struct Selection {
 
 /// Starts and stops workers.
 pub struct Supervisor {
+    /// Lists the topics and their settings.
     cluster: Cluster,
+    /// The workers copy this client, so their fetches do not delay a listing.
+    for_workers: Cluster,
     selection: Selection,
     workers: Arc<Workers>,
     requests: mpsc::Receiver<oneshot::Sender<()>>,
@@ -79,10 +82,18 @@ pub struct Supervisor {
 }
 
 impl Supervisor {
-    pub fn new(cluster: Cluster, selection: Selection, shared: Shared) -> (Supervisor, Arc<Workers>) {
+    pub fn new(
+        cluster: Cluster,
+        for_workers: Cluster,
+        selection: Selection,
+        shared: Shared,
+    ) -> (Supervisor, Arc<Workers>) {
         let (discoveries, requests) = mpsc::channel(64);
         let workers = Arc::new(Workers { shared: Arc::new(shared), handles: Mutex::default(), discoveries });
-        (Supervisor { cluster, selection, workers: workers.clone(), requests, warned: Vec::new() }, workers)
+        (
+            Supervisor { cluster, for_workers, selection, workers: workers.clone(), requests, warned: Vec::new() },
+            workers,
+        )
     }
 
     /// Never returns.
@@ -155,7 +166,7 @@ impl Supervisor {
                 continue;
             }
             let control = Control { settings, bytes_max, wanted: None, is_stopping: false };
-            match worker::spawn(self.workers.shared.clone(), self.cluster.share_connections(), topic, control) {
+            match worker::spawn(self.workers.shared.clone(), self.for_workers.share_connections(), topic, control) {
                 Ok(handle) => drop(self.workers.handles.lock().insert(name, handle)),
                 Err(error) => problems.push(format!("cannot start a thread for topic {name}: {error}")),
             }

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::try_join_all;
 use tokio::io::AsyncWriteExt;
+use tracing::warn;
 
 use crate::error::{LakeError, Result};
 use crate::iceberg::manifest::{DataFile, Manifest, decode_list, encode_list};
@@ -98,8 +99,21 @@ impl Writer {
         };
         let mut writer = Writer { store: store.clone(), table, versions: versions.into(), unwritten: Vec::new() };
         writer.commit(now_ms).await?;
+        writer.check_exclusion().await?;
         writer.find_garbage().await?;
         Ok(writer)
+    }
+
+    /// Some servers ignore the condition of a PUT. They then receive the same content a second time.
+    async fn check_exclusion(&self) -> Result<()> {
+        let Version { number, metadata } = &*self.version();
+        let path = names::metadata_file(&metadata.location, *number);
+        match self.store.create(&path, metadata.to_json().to_string().into()).await {
+            Err(LakeError::Conflict) => Ok(()),
+            created => created.map(|()| {
+                warn!("the storage ignores conditional writes, so two lake processes would damage the table. Run only a single process");
+            }),
+        }
     }
 
     async fn find_garbage(&mut self) -> Result<()> {

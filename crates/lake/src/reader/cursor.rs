@@ -111,7 +111,10 @@ impl Cursor {
             verify(batch)?;
             let (epoch, from) = (header.partition_leader_epoch, self.position(partition).offset);
             let mut next = header.next_offset();
-            if !aborted.hides(&header, batch)? {
+            if aborted.hides(&header, batch)? {
+                // A single row keeps its whole response in memory.
+                self.bytes += batch.len();
+            } else {
                 next = self.add_records(partition, epoch, from, &bytes.slice_ref(batch))?.unwrap_or(next);
             }
             if next > from {
@@ -189,7 +192,9 @@ fn size_in_memory(record: &Record) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use protocol::messages::fetch_response::EpochEndOffset;
+    use protocol::compression::Compression;
+    use protocol::messages::fetch_response::{AbortedTransaction, EpochEndOffset};
+    use protocol::records::BatchBuilder;
 
     use super::*;
 
@@ -214,6 +219,16 @@ mod tests {
         cursor.reset(1, 500, 600).unwrap();
         assert_eq!((cursor.position(0).offset, cursor.position(1).offset), (130, 500));
         assert_eq!((cursor.progress.skipped_offsets, cursor.lag()), (30, 170));
+    }
+
+    #[test]
+    fn aborted_batches_count_as_memory() {
+        let mut builder = BatchBuilder::new(100, Compression::None).producer(7, 0, 0).transactional();
+        builder.push(0, None, Some(&[0; 100]), &[]);
+        let aborted_transactions = Some(vec![AbortedTransaction { producer_id: 7, first_offset: 100 }]);
+        let (mut cursor, records) = (at(100), Records::Bytes(builder.build()));
+        cursor.add(PartitionData { records, aborted_transactions, ..PartitionData::default() }).unwrap();
+        assert!(cursor.is_full() && cursor.take_rows().is_empty());
     }
 
     #[test]

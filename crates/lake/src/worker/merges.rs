@@ -16,6 +16,8 @@ use crate::table::merging::{self, Merge};
 use crate::writer;
 
 const RETRY_AFTER: Duration = Duration::from_secs(60);
+/// A large merge adds this to the niceness of the process.
+const LARGE_MERGE_NICENESS: i32 = 5;
 
 /// The inputs of a merge and the file that replaces them.
 pub type Merged = (Vec<Arc<DataFile>>, DataFile);
@@ -65,6 +67,10 @@ impl Merges {
 fn spawn(merge: Merge, table: &mut Table, shared: Arc<Shared>) -> Result<JoinHandle<Result<Merged>>> {
     let (schema, path, runtime) = (table.metadata.schema().clone(), table.names.data_file(), Handle::current());
     let run = async move {
+        if merge.is_large() {
+            // On Linux, the priority belongs to the thread. No query waits for a merge.
+            let _ = rustix::process::nice(LARGE_MERGE_NICENESS);
+        }
         let _permit = if merge.is_large() { &shared.large_merges } else { &shared.small_merges }.acquire().await;
         let merged = writer::merge(&shared.store, &schema, &merge.inputs, path).await?;
         Ok((merge.inputs, merged))
