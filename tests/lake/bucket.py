@@ -40,15 +40,15 @@ class SeaweedFs(Runner):
             return False
 
 
-def merge_large_files(broker, lake, secret):
+def merge_large_files(broker, lake, secret, topic="bucket-large"):
     """The merged file needs an upload in several parts."""
-    create_topic(broker, "bucket-large")
+    create_topic(broker, topic)
     producer = producer_for(broker)
     for _ in range(8):
-        send(producer, "bucket-large", *(random.randbytes(500_000) for _ in range(4)))
-        lake.complete("bucket-large")
-    wait_until(lambda: summary(lake.metadata("bucket-large"))["total-data-files"] == "1", PATIENCE_SECONDS, "the files are merged", 0.5)
-    found = lake.duckdb().execute(secret).sql('select count(distinct _value), sum(octet_length(_value)) from lake.topics."bucket-large"')
+        send(producer, topic, *(random.randbytes(500_000) for _ in range(4)))
+        lake.complete(topic)
+    wait_until(lambda: summary(lake.metadata(topic))["total-data-files"] == "1", PATIENCE_SECONDS, "the files are merged", 0.5)
+    found = lake.duckdb().execute(secret).sql(f'select count(distinct _value), sum(octet_length(_value)) from lake.topics."{topic}"')
     same(found.fetchone(), (32, 16_000_000))
 
 

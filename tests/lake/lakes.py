@@ -19,12 +19,12 @@ PATIENCE_SECONDS = 120
 class Lake(Runner):
     """A lake process. Its tables are in `home/lake` unless a location is given."""
 
-    def __init__(self, broker, *flags, location=None, environment=None):
+    def __init__(self, broker, *flags, location=None, environment=None, bootstrap=None):
         self.location = location or str(broker.home.resolve() / "lake")
         # A broker that is killed must find its ports free again.
         port = next(port for port in free_ports(3) if port not in (broker.port, broker.controller_port))
         self.url, self.log = f"http://127.0.0.1:{port}", broker.home / "lake.log"
-        self.command = [yeoul_binary(), "lake", "--bootstrap-server", broker.bootstrap, "--location", self.location,
+        self.command = [yeoul_binary(), "lake", "--bootstrap-server", bootstrap or broker.bootstrap, "--location", self.location,
                         "--listen", f"127.0.0.1:{port}", *flags]
         if default_kind() != "yeoul" and "--topics" not in flags:
             self.command += ["--topics", "(?:t-|flights).*"]
@@ -85,9 +85,14 @@ def duckdb_with_iceberg():
     """Loads the extensions from their Python packages, because the tests have no access to DuckDB's repository."""
     connection = duckdb.connect(config={"autoinstall_known_extensions": False, "threads": 1})
     for name in ("httpfs", "avro", "iceberg"):
-        (package,) = importlib.util.find_spec(f"duckdb_extension_{name}").submodule_search_locations
-        connection.execute(f"load '{next(Path(package).rglob('*.duckdb_extension'))}'")
+        connection.execute(load_extension(name))
     return connection
+
+
+def load_extension(name):
+    """The statement that loads an extension of DuckDB from its Python package."""
+    (package,) = importlib.util.find_spec(f"duckdb_extension_{name}").submodule_search_locations
+    return f"load '{next(Path(package).rglob('*.duckdb_extension'))}'"
 
 
 def create_topic(broker, name, partitions=1, **settings):

@@ -1,8 +1,8 @@
 """`yeoul lake` turns topics into Iceberg tables that DuckDB, PyIceberg and Spark read.
 
-    tests/lake/run.py [--only=crashes,tables,spark,bucket]
+    tests/lake/run.py [--only=crashes,tables,access,failover,page,spark,bucket,azure]
 
-NIGHTLY=1 adds Spark and S3, and sends all flights with 20 kills.
+NIGHTLY=1 adds all areas after `access`, and sends all flights with 20 kills.
 """
 
 import sys
@@ -10,9 +10,13 @@ import tempfile
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
-sys.path[:0] = [str(HERE), str(HERE.parent / "flights"), str(HERE.parent)]
+sys.path[:0] = [str(HERE), str(HERE.parent / "flights"), str(HERE.parent), str(HERE.parent / "security")]
 
+import access  # noqa: E402
+import azurite  # noqa: E402
 import bucket  # noqa: E402
+import failover  # noqa: E402
+import page  # noqa: E402
 import spark  # noqa: E402
 from broker import NIGHTLY, Broker, Suite  # noqa: E402
 from crashes import Crashes  # noqa: E402
@@ -51,7 +55,7 @@ def check_tables(suite, broker):
 
 def main(words):
     only = [area for word in words for area in word.removeprefix("--only=").split(",")]
-    areas = only or ["crashes", "tables", *(["spark", "bucket"] if NIGHTLY else [])]
+    areas = only or ["crashes", "tables", "access", *(["failover", "page", "spark", "bucket", "azure"] if NIGHTLY else [])]
     suite = Suite("lake")
     with tempfile.TemporaryDirectory(prefix="yeoul-lake-") as home, Broker(home, properties=PROPERTIES) as broker:
         if {"crashes", "spark"} & set(areas):
@@ -63,8 +67,17 @@ def main(words):
                 suite.step("Spark reads each flight once, and nested columns", spark.read, crashes)
         if "bucket" in areas:
             bucket.run(suite, broker)
+        if "azure" in areas:
+            azurite.run(suite, broker)
         if suite.failed:
             print(f"-- last lines of the lake's log:\n{Path(home, 'lake.log').read_text(errors='replace')[-4000:]}", flush=True)
+    if "access" in areas:
+        access.run(suite)
+    if "failover" in areas:
+        failover.run(suite)
+    if "page" in areas:
+        with tempfile.TemporaryDirectory(prefix="yeoul-lake-") as home, Broker(home, "yeoul") as broker:
+            suite.step("the page leads from a topic to a chart", page.notebook, broker)
     return suite.end()
 
 
