@@ -1,20 +1,21 @@
 #!/usr/bin/env python3
-"""The lake against DuckDB: conversion of JSON, a query on the table, and the time until a query sees a record.
+"""The lake against DuckDB: conversion of JSON, queries, the time until a query sees a record, and producers during a backfill.
 
-    cargo build --release -p yeoul -p yeoul-lake
+    cargo build --release -p yeoul && cargo build --release -p yeoul-lake
     YEOUL=target/release/yeoul python bench/lake.py [--megabytes 1000] [--queries 300]
 
+`--megabytes 10000` is the check of a 10 GB backfill. $TMPDIR needs a disk with 2.3 times that space. The exit code is 1 if a goal is missed.
 It needs the packages of tests/requirements.txt and tests/lake/requirements.txt. DuckDB uses one thread, as the lake does for one topic.
 """
 
 import argparse
 import itertools
 import json
+import multiprocessing
 import os
 import statistics
 import sys
 import tempfile
-import threading
 import time
 from pathlib import Path
 
@@ -24,21 +25,24 @@ sys.path[:0] = [str(TESTS / "lake"), str(TESTS / "flights"), str(TESTS)]
 from broker import Broker, wait_until  # noqa: E402
 from crashes import flight_objects  # noqa: E402
 from flights import FLIGHTS, PARTITIONS  # noqa: E402
-from lakes import Lake, create_topic, duckdb_with_iceberg, producer_for, same, send, summary  # noqa: E402
+from lakes import Lake, duckdb_with_iceberg, producer_for, same, send, summary  # noqa: E402
 
 QUERY = "select carrier, origin, count(*), avg(dep_delay), max(distance) from {} group by all"
 BACKFILL_SECONDS_MAX = 3600
+QUIET_SECONDS = 10
+PROCESSES = multiprocessing.get_context("spawn")
 
 
 def write_flights(broker, path, megabytes):
     """Writes the same JSON to a topic and to a file. Returns the number of records."""
-    create_topic(broker, "flights", PARTITIONS)
-    producer = producer_for(broker)
-    with open(path, "w") as file:
-        for number, flight in enumerate(itertools.cycle(flight_objects(min(FLIGHTS, megabytes * 4000)))):
-            line = json.dumps({**flight, "id": number}, separators=(",", ":"))
-            file.write(line + "\n")
-            producer.produce("flights", line, flight["carrier"])
+    producer = producer_for(broker, **{"linger.ms": 50})
+    flights = [(flight["carrier"], json.dumps({**flight, "id": 0}, separators=(",", ":")).encode().removeprefix(b'{"id":0'))
+               for flight in flight_objects(min(FLIGHTS, megabytes * 4000))]
+    with open(path, "wb") as file:
+        for number, (carrier, rest) in enumerate(itertools.cycle(flights)):
+            line = b'{"id":%d%b' % (number, rest)
+            file.write(line + b"\n")
+            producer.produce("flights", line, carrier)
             if number % 20_000 == 19_999:
                 producer.flush()
                 if file.tell() >= megabytes * 1e6:
@@ -60,49 +64,75 @@ def p99(seconds):
     return sorted(seconds)[int(0.99 * len(seconds))]
 
 
-class Probe(threading.Thread):
-    """Measures the time until the broker acknowledges a record, 200 times a second."""
-
-    def __init__(self, broker):
-        super().__init__()
-        self.producer, self.seconds, self.done = producer_for(broker, **{"linger.ms": 0}), [], threading.Event()
-        send(self.producer, "probe", b"")
-
-    def run(self):
-        while not self.done.wait(0.005):
-            self.seconds.append(timed(lambda: send(self.producer, "probe", bytes(100))))
-
-    def during(self, action):
-        """Returns the result of the action, and the p99 while it ran."""
-        self.start()
-        try:
-            result = action()
-        finally:
-            self.done.set()
-            self.join()
-        return result, p99(self.seconds)
+def probe(bootstrap, pipe):
+    """Measures the time until the broker acknowledges a record, 200 times a second, until the pipe has a message."""
+    producer, seconds = producer_for(argparse.Namespace(bootstrap=bootstrap), **{"linger.ms": 0}), []
+    send(producer, "probe", b"")
+    pipe.send("ready")
+    while not pipe.poll(0.005):
+        seconds.append(timed(lambda: send(producer, "probe", bytes(100), partition=0)))
+    pipe.send(seconds)
 
 
-def backfill(broker, records):
-    """Returns a lake whose table has all records."""
-    lake = Lake(broker, "--topics", "flights|fresh")
-    metadata = wait_until(lambda: (found := lake.metadata("flights"))["properties"]["yeoul.complete"] == "true" and found,
-                          BACKFILL_SECONDS_MAX, "the table is complete", pause=0.2)
-    same(summary(metadata)["total-records"], str(records))
-    return lake
+def probed(broker, action):
+    """Returns the result of the action, and a producer's p99 meanwhile. The producer is a process, so Python's lock cannot delay it."""
+    ours, theirs = PROCESSES.Pipe()
+    PROCESSES.Process(target=probe, args=(broker.bootstrap, theirs), daemon=True).start()
+    ours.recv()
+    result = action()
+    ours.send("stop")
+    return result, p99(ours.recv())
 
 
-def query_seconds(connection, table):
-    return statistics.median(timed(lambda: connection.execute(QUERY.format(table)).fetchall()) for _ in range(9))
+def backfill(lake, records):
+    def complete():
+        metadata = lake.metadata("flights")
+        return metadata["properties"]["yeoul.complete"] == "true" and metadata
+    lake.start()
+    same(summary(wait_until(complete, BACKFILL_SECONDS_MAX, "the table is complete", pause=1))["total-records"], str(records))
+
+
+def query_seconds(connection, *tables):
+    """The median time for each table. The tables take turns, so that other load affects them equally."""
+    rounds = [[timed(lambda: connection.execute(QUERY.format(table)).fetchall()) for table in tables] for _ in range(9)]
+    return map(statistics.median, zip(*rounds))
 
 
 def delays(broker, connection, count):
     """The times from an acknowledgement to the end of a query that sees the record."""
-    create_topic(broker, "fresh")
     producer = producer_for(broker, **{"linger.ms": 0})
     for number in range(count):
         send(producer, "fresh", {"n": number})
         yield timed(lambda: wait_until(lambda: connection.execute("select max(n) from lake.topics.fresh").fetchone() == (number,), 60, "a row"))
+
+
+def report(figures, value, limit, is_minimum=False):
+    """Prints a result, and returns whether it meets its goal."""
+    is_met = value >= limit if is_minimum else value <= limit
+    print(f"{figures}: {value:.2f} (goal: {limit} or {'more' if is_minimum else 'less'}){'' if is_met else ' MISSED'}", flush=True)
+    return is_met
+
+
+def measure(broker, flags):
+    source, copy = broker.home / "flights.json", broker.home / "flights.parquet"
+    with Lake(broker, "--topics", "flights|fresh") as lake:
+        lake.stop()
+        records = write_flights(broker, source, flags.megabytes)
+        megabytes, duckdb = source.stat().st_size / 1e6, duckdb_with_iceberg()
+        theirs = timed(lambda: duckdb.execute(f"copy (from read_json('{source}')) to '{copy}' (compression zstd)"), time.process_time)
+        on_json = timed(lambda: duckdb.execute(QUERY.format(f"'{source}'")).fetchall())
+        source.unlink()
+        os.sync()
+        _, quiet = probed(broker, lambda: time.sleep(QUIET_SECONDS))
+        seconds, busy = probed(broker, lambda: timed(lambda: backfill(lake, records)))
+        ours, connection = cpu_seconds(lake.process.pid), lake.duckdb()
+        print(f"{megabytes:.0f} MB of JSON, backfill in {seconds:.0f} s")
+        yield report(f"producer's p99 during the backfill {busy * 1e3:.2f} ms, quiet {quiet * 1e3:.2f} ms", busy / quiet, 1.5)
+        yield report(f"JSON to table {megabytes / ours:.0f} MB a CPU second, DuckDB {megabytes / theirs:.0f}", theirs / ours, 0.5, is_minimum=True)
+        table, own = query_seconds(connection, "lake.topics.flights", f"'{copy}'")
+        yield report(f"query {table * 1e3:.0f} ms, on DuckDB's Parquet {own * 1e3:.0f} ms", table / own, 1.3)
+        yield report(f"the same, on the JSON {on_json * 1e3:.0f} ms", table / on_json, 0.1)
+        yield report("seconds from acknowledgement to query, p99", p99(list(delays(broker, connection, flags.queries))), 1)
 
 
 def main():
@@ -110,21 +140,9 @@ def main():
     parser.add_argument("--megabytes", type=int, default=1000)
     parser.add_argument("--queries", type=int, default=300)
     flags = parser.parse_args()
-    with tempfile.TemporaryDirectory(prefix="yeoul-bench-") as home, Broker(home) as broker:
-        source, copy = Path(home, "flights.json"), Path(home, "flights.parquet")
-        records = write_flights(broker, source, flags.megabytes)
-        megabytes, duckdb = source.stat().st_size / 1e6, duckdb_with_iceberg()
-        theirs = timed(lambda: duckdb.execute(f"copy (from read_json('{source}')) to '{copy}' (compression zstd)"), time.process_time)
-        _, quiet = Probe(broker).during(lambda: time.sleep(5))
-        lake, busy = Probe(broker).during(lambda: backfill(broker, records))
-        with lake:
-            ours, connection = cpu_seconds(lake.process.pid), lake.duckdb()
-            print(f"JSON to table: {megabytes / ours:.0f} MB a CPU second, DuckDB {megabytes / theirs:.0f}: {theirs / ours:.2f}x (goal: 0.5x or more)")
-            table, own = query_seconds(connection, "lake.topics.flights"), query_seconds(connection, f"'{copy}'")
-            print(f"query: {table * 1e3:.0f} ms, on DuckDB's Parquet {own * 1e3:.0f} ms: {table / own:.2f}x (goal: 1.3x or less)")
-            print(f"acknowledgement to query: p99 {p99(list(delays(broker, connection, flags.queries))) * 1e3:.0f} ms (goal: 1000 or less)")
-            print(f"producer's p99 during the backfill: {busy * 1e3:.1f} ms, quiet {quiet * 1e3:.1f} ms: {busy / quiet:.2f}x (goal: 1.5x or less)")
+    with tempfile.TemporaryDirectory(prefix="yeoul-bench-") as home, Broker(home, properties={"num.partitions": PARTITIONS}) as broker:
+        return 0 if all(list(measure(broker, flags))) else 1
 
 
 if __name__ == "__main__":
-    main()
+    sys.exit(main())
