@@ -33,13 +33,16 @@ pub fn controller_registration(
     Decision { records: unless_known(image, record), reply }
 }
 
-/// Registers the controller of a single node. Returns no record if the registration is unchanged.
+/// Registers the controller of a single node. Returns no record if the registration is unchanged, or if `metadata.version` has none.
 pub fn register_controller(
     image: &Image,
     controller_id: i32,
     incarnation_id: Uuid,
     end_points: Vec<ControllerEndpoint>,
 ) -> Decision<()> {
+    if !image.features.metadata_version().has_controller_registrations() {
+        return Decision::unchanged(());
+    }
     let features = metadata::readable_features().map(feature).collect();
     let record = RegisterControllerRecord { controller_id, incarnation_id, end_points, features, ..Default::default() };
     Decision { records: unless_known(image, record), reply: () }

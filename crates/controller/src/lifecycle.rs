@@ -1,6 +1,7 @@
 //! The broker's side of registration, heartbeats and controlled shutdown (KIP-631).
 
 use config::BrokerConfig;
+use metadata::Image;
 use protocol::messages::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest, BrokerRegistrationResponse,
 };
@@ -42,6 +43,8 @@ pub struct Lifecycle {
     registration: BrokerRegistrationRequest,
     broker_epoch: Option<i64>,
     is_recovered: bool,
+    lacks_directories: bool,
+    follows_heartbeat: bool,
     offline_log_dirs: Vec<Uuid>,
     cordoned_log_dirs: Option<Vec<Uuid>>,
     is_in_flight: bool,
@@ -62,6 +65,8 @@ impl Lifecycle {
             registration,
             broker_epoch: None,
             is_recovered: false,
+            lacks_directories: false,
+            follows_heartbeat: false,
             offline_log_dirs: Vec::new(),
             cordoned_log_dirs: None,
             is_in_flight: false,
@@ -95,7 +100,11 @@ impl Lifecycle {
     pub fn next_request(&mut self, metadata_offset: i64, now_ms: i64) -> Option<LifecycleRequest> {
         self.next_request_ms().filter(|due_ms| *due_ms <= now_ms)?;
         (self.is_in_flight, self.has_news) = (true, false);
-        let Some(broker_epoch) = self.broker_epoch else {
+        // A heartbeat follows each repeated registration, so that the session survives if the controller rejects them.
+        let repeats = self.lacks_directories && self.follows_heartbeat && self.state == BrokerState::Running;
+        let broker_epoch = self.broker_epoch.filter(|_| !repeats);
+        self.follows_heartbeat = broker_epoch.is_some();
+        let Some(broker_epoch) = broker_epoch else {
             return Some(LifecycleRequest::Registration(self.registration.clone()));
         };
         Some(LifecycleRequest::Heartbeat(BrokerHeartbeatRequest {
@@ -152,6 +161,14 @@ impl Lifecycle {
     /// In these cases the controller waits for a heartbeat of this broker.
     pub fn brokers_changed(&mut self) {
         self.has_news = true;
+    }
+
+    /// Reads this broker's registration. Below `metadata.version` 3.7-IV2, the controller stores no log directories in it. After an
+    /// upgrade, the broker therefore registers again, and keeps its epoch (KIP-858).
+    pub fn read_registration(&mut self, image: &Image) {
+        let known = image.cluster.broker(self.registration.broker_id);
+        self.lacks_directories = image.features.metadata_version().has_directories()
+            && known.is_some_and(|known| Some(known.broker_epoch) == self.broker_epoch && known.log_dirs.is_empty());
     }
 
     /// A log directory is offline. All further heartbeats report it.

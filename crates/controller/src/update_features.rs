@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use metadata::{
-    ConfigResource, ELIGIBLE_LEADER_REPLICAS, Image, KRAFT_VERSION, METADATA_VERSION, MetadataVersion,
-    readable_features,
+    ConfigResource, ELIGIBLE_LEADER_REPLICAS, KRAFT_VERSION, METADATA_VERSION, MetadataVersion, readable_features,
 };
 use protocol::ErrorCode;
 use protocol::messages::update_features_response::UpdatableFeatureResult;
@@ -75,8 +74,10 @@ pub fn update_features(
             (feature, Update { feature, level, upgrade_type })
         })
         .collect();
+    let current = context.image.features.metadata_version();
+    let proposed = updates.get(METADATA_VERSION).map_or(current, |update| MetadataVersion(update.level));
     let records: Result<Vec<_>, Refusal> =
-        updates.values().map(|update| decide(context, update, kraft_version)).collect();
+        updates.values().map(|update| decide(context, update, kraft_version, proposed)).collect();
     match records {
         Ok(_) if request.validate_only => Decision::unchanged(done(request, version)),
         Ok(records) => {
@@ -106,8 +107,13 @@ fn failed(refusal: &Refusal) -> UpdateFeaturesResponse {
     UpdateFeaturesResponse { error_code: refusal.error.code(), error_message: Some(message), ..Default::default() }
 }
 
-/// Returns the record for one feature, if one is needed.
-fn decide(context: &Context<'_>, update: &Update<'_>, kraft_version: i16) -> Result<Option<MetadataRecord>, Refusal> {
+/// Returns the record for one feature, if one is needed. `proposed` is the `metadata.version` after the whole request.
+fn decide(
+    context: &Context<'_>,
+    update: &Update<'_>,
+    kraft_version: i16,
+    proposed: MetadataVersion,
+) -> Result<Option<MetadataRecord>, Refusal> {
     let Some(upgrade_type) = UpgradeType::from_code(update.upgrade_type) else {
         return Err(update.refused("The controller does not support the given upgrade type."));
     };
@@ -137,7 +143,7 @@ fn decide(context: &Context<'_>, update: &Update<'_>, kraft_version: i16) -> Res
             check_metadata_downgrade(MetadataVersion(current), MetadataVersion(update.level), upgrade_type)?;
         }
         KRAFT_VERSION => return check_kraft_version(update, current).map(|()| None),
-        _ => check_dependencies(context.image, update)?,
+        _ => check_dependencies(proposed, update)?,
     }
     Ok(Some(update.to_record()))
 }
@@ -211,12 +217,12 @@ pub fn raises_kraft_version(request: &UpdateFeaturesRequest, current: i16) -> bo
     !request.validate_only && updates.any(|update| update.max_version_level > current)
 }
 
-fn check_dependencies(image: &Image, update: &Update<'_>) -> Result<(), Refusal> {
+fn check_dependencies(version: MetadataVersion, update: &Update<'_>) -> Result<(), Refusal> {
     if !readable_features().any(|(name, ..)| name == update.feature) {
         return Err(update.refused(&format!("Feature {} not found.", update.feature)));
     }
     let on = update.feature == ELIGIBLE_LEADER_REPLICAS && update.level > 0;
-    if on && !image.features.metadata_version().has_elr() {
+    if on && !version.has_elr() {
         let message = format!(
             "{ELIGIBLE_LEADER_REPLICAS} could not be set to {} because it depends on metadata.version level 23",
             update.level

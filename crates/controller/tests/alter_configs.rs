@@ -5,7 +5,7 @@ mod support;
 use controller::{alter_configs, create_topics, incremental_alter_configs};
 use metadata::{ConfigResource, ResourceType};
 use protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
-use protocol::messages::{AlterConfigsRequest, IncrementalAlterConfigsRequest, MetadataRecord};
+use protocol::messages::{AlterConfigsRequest, ConfigRecord, IncrementalAlterConfigsRequest, MetadataRecord};
 use protocol::messages::{alter_configs_request as legacy, incremental_alter_configs_request as incremental};
 use protocol::{ErrorCode, Listener};
 use support::TestCluster;
@@ -369,4 +369,15 @@ fn a_request_with_too_many_records_changes_nothing() {
     let result = alter(&mut cluster, Listener::Broker, resources);
     assert!(result.iter().all(|(code, _)| *code == ErrorCode::PolicyViolation.code()));
     assert_eq!(cluster.image().configs.resources().count(), 0);
+}
+
+#[test]
+fn a_stored_setting_that_no_longer_exists_does_not_prevent_other_changes() {
+    const REMOVED: &str = "message.format.version";
+    let mut cluster = kafka();
+    let (resource_name, name, stored) = ("t1".to_owned(), REMOVED.to_owned(), Some("2.8".to_owned()));
+    cluster.apply(&[ConfigRecord { resource_type: TOPIC, resource_name, name, value: stored }.into()]);
+    assert_eq!(alter_one(&mut cluster, (TOPIC, "t1"), &[("retention.ms", SET, Some("5"))]).0, 0);
+    let (error, _) = alter_one(&mut cluster, (TOPIC, "t1"), &[(REMOVED, SET, Some("3.0"))]);
+    assert_eq!(error, ErrorCode::InvalidConfig.code());
 }

@@ -204,3 +204,12 @@ fn an_unchanged_controller_is_registered_once() {
     };
     assert_eq!([register(1), register(1), register(2)], [1, 0, 1]);
 }
+
+#[test]
+fn old_metadata_versions_get_no_transaction_and_no_controller_registration() {
+    let mut cluster = TestCluster::new(0, &[]);
+    let formatted = metadata::bootstrap_features(metadata::MetadataVersion(12));
+    assert_eq!(bootstrap(formatted.clone(), &cluster.config), formatted);
+    cluster.apply(&formatted);
+    assert_eq!(register_controller(cluster.image(), 1, Uuid([1; 16]), Vec::new()).records, []);
+}

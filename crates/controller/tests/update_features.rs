@@ -164,3 +164,15 @@ fn an_update_waits_for_the_registrations_of_all_voters() {
     let response = ask(&mut cluster, false, vec![update(ELIGIBLE_LEADER_REPLICAS, 1, UPGRADE)]);
     assert!(response.error_message.unwrap().contains("Controller 2 has not registered"));
 }
+
+#[test]
+fn a_feature_may_depend_on_the_metadata_version_in_the_same_request() {
+    let level = |name: &str, feature_level| FeatureLevelRecord { name: name.to_owned(), feature_level }.into();
+    let mut cluster = kafka();
+    cluster.apply(&[level(ELIGIBLE_LEADER_REPLICAS, 0), level("metadata.version", 21)]);
+    let both =
+        |version| vec![update(ELIGIBLE_LEADER_REPLICAS, 1, UPGRADE), update("metadata.version", version, UPGRADE)];
+    assert_eq!(ask(&mut cluster, false, both(22)).error_code, 95);
+    assert_eq!(ask(&mut cluster, false, both(23)).error_code, 0);
+    assert!(cluster.image().features.elr_enabled());
+}

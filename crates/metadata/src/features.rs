@@ -3,6 +3,8 @@
 use protocol::messages::{FeatureLevelRecord, MetadataRecord};
 use rpds::RedBlackTreeMapSync;
 
+use crate::KRAFT_VERSION;
+
 /// The feature that determines which metadata records may be written.
 pub const METADATA_VERSION: &str = "metadata.version";
 /// The feature that enables eligible leader replicas (KIP-966).
@@ -21,6 +23,7 @@ impl MetadataVersion {
     const V3_4_IV0: MetadataVersion = MetadataVersion(8);
     const V3_5_IV2: MetadataVersion = MetadataVersion(11);
     const V3_6_IV0: MetadataVersion = MetadataVersion(12);
+    const V3_6_IV1: MetadataVersion = MetadataVersion(13);
     const V3_6_IV2: MetadataVersion = MetadataVersion(14);
     const V3_7_IV0: MetadataVersion = MetadataVersion(15);
     const V3_7_IV2: MetadataVersion = MetadataVersion(17);
@@ -50,6 +53,11 @@ impl MetadataVersion {
     /// Whether the metadata may contain SCRAM credentials (KIP-900).
     pub fn has_scram(self) -> bool {
         self >= MetadataVersion::V3_5_IV2
+    }
+
+    /// Whether the metadata log may contain transactions (KIP-868).
+    pub fn has_transactions(self) -> bool {
+        self >= MetadataVersion::V3_6_IV1
     }
 
     /// Whether the metadata may contain delegation tokens.
@@ -155,8 +163,9 @@ impl Features {
         self.levels.iter().map(|(name, level)| (name.as_str(), *level))
     }
 
+    /// Older releases of Apache Kafka wrote a record for `kraft.version`, although only the quorum knows that level (KAFKA-18979).
     pub(crate) fn apply(&mut self, record: &FeatureLevelRecord) {
-        if record.feature_level == 0 && record.name != METADATA_VERSION {
+        if record.name == KRAFT_VERSION || (record.feature_level == 0 && record.name != METADATA_VERSION) {
             self.levels.remove_mut(&record.name);
         } else {
             self.levels.insert_mut(record.name.clone(), record.feature_level);
@@ -177,6 +186,13 @@ impl Features {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_record_for_the_kraft_version_is_ignored() {
+        let mut features = Features::default();
+        features.apply(&FeatureLevelRecord { name: KRAFT_VERSION.to_owned(), feature_level: 1 });
+        assert_eq!(features, Features::default());
+    }
 
     #[test]
     fn levels_have_kafkas_names() {

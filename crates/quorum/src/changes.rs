@@ -20,8 +20,6 @@ use crate::QuorumError;
 const BATCH_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Maximum number of records in a batch.
 const BATCH_RECORDS_MAX: usize = 10_000;
-/// 3.6-IV1, the first `metadata.version` with transactions (KIP-868).
-const TRANSACTIONS_SINCE: i16 = 13;
 
 /// Number of records that move the voters to the log: `kraft.version` and the voters.
 const VOTERS_RECORDS: i64 = 2;
@@ -326,7 +324,7 @@ impl Encoded {
         if encoded.fits(&BatchBuilder::new(0, Compression::None)) {
             return Ok(encoded);
         }
-        if version.0 < TRANSACTIONS_SINCE {
+        if !version.has_transactions() {
             return Err(QuorumError::TooLarge { records: records.len(), bytes: encoded.bytes_max });
         }
         let begin = metadata_record::encode(&BeginTransactionRecord { name: None }.into(), 0)?;

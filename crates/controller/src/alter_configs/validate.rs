@@ -1,6 +1,6 @@
 //! The checks of the controller: the settings of a resource as they would be after the change.
 
-use config::{Overrides, validate_client_metrics, validate_group_configs, validate_topic_configs};
+use config::{Overrides, Scope, setting, validate_client_metrics, validate_group_configs, validate_topic_configs};
 use metadata::{ConfigResource, ResourceType};
 use protocol::ErrorCode;
 use protocol::messages::ConfigRecord;
@@ -15,8 +15,8 @@ const VALUE_LENGTH_MAX: usize = i16::MAX as usize;
 /// Checks the settings that a resource would have after these records.
 pub(super) fn check(context: &Context<'_>, resource: &ConfigResource, records: &[ConfigRecord]) -> Result<(), Refusal> {
     records.iter().try_for_each(|record| check_record(context, resource, record))?;
-    let mut settings: Overrides =
-        context.image.configs.of(resource).map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+    let stored = context.image.configs.of(resource).filter(|(name, _)| !is_obsolete(resource, name));
+    let mut settings: Overrides = stored.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     for record in records {
         match &record.value {
             Some(value) => drop(settings.insert(record.name.clone(), value.clone())),
@@ -25,6 +25,17 @@ pub(super) fn check(context: &Context<'_>, resource: &ConfigResource, records: &
     }
     check_settings(context, resource, &settings)?;
     check_existence(context, resource)
+}
+
+/// Whether a stored setting no longer exists, such as `message.format.version` of Apache Kafka 3.9. It must not prevent other changes.
+fn is_obsolete(resource: &ConfigResource, name: &str) -> bool {
+    let scope = match resource.resource_type {
+        ResourceType::TOPIC => Scope::Topic,
+        ResourceType::GROUP => Scope::Group,
+        ResourceType::CLIENT_METRICS => Scope::ClientMetrics,
+        _ => return false,
+    };
+    setting(scope, name).is_none()
 }
 
 fn check_record(context: &Context<'_>, resource: &ConfigResource, record: &ConfigRecord) -> Result<(), Refusal> {

@@ -2,6 +2,7 @@
 
 use controller::{BrokerState, Lifecycle, LifecycleRequest};
 use protocol::ErrorCode;
+use protocol::messages::FeatureLevelRecord;
 
 use crate::shell::{Shell, directory, registration};
 
@@ -88,4 +89,23 @@ fn a_duplicate_broker_fails_after_the_registration_timeout() {
     assert_eq!(settle(&mut shell, &mut duplicate), BrokerState::Starting);
     shell.now_ms = 5000;
     assert_eq!(settle(&mut shell, &mut duplicate), BrokerState::Failed(ErrorCode::DuplicateBrokerRegistration));
+}
+
+#[test]
+fn a_broker_registers_its_directories_after_an_upgrade_and_keeps_its_epoch() {
+    let level = |feature_level| FeatureLevelRecord { name: "metadata.version".to_owned(), feature_level }.into();
+    let mut shell = Shell::new(&[]);
+    shell.cluster.apply(&[level(16)]);
+    let mut broker = running(&mut shell, 1);
+    let epoch = broker.broker_epoch();
+    for (version, has_directories) in [(16, false), (17, true)] {
+        shell.cluster.apply(&[level(version)]);
+        shell.now_ms += 2000;
+        broker.read_registration(shell.image());
+        assert!(exchange(&mut shell, &mut broker, 0));
+        assert_eq!(!shell.image().cluster.broker(1).unwrap().log_dirs.is_empty(), has_directories);
+    }
+    broker.read_registration(shell.image());
+    assert_eq!((settle(&mut shell, &mut broker), broker.broker_epoch()), (BrokerState::Running, epoch));
+    assert!(shell.image().cluster.is_active(1));
 }

@@ -129,6 +129,7 @@ impl LifecycleShell {
         if self.is_registered(after) && !self.is_registered(before) {
             self.lifecycle.recovered();
         }
+        self.lifecycle.read_registration(after);
         if !broker_states(before).eq(broker_states(after)) {
             self.lifecycle.brokers_changed();
         }
@@ -177,7 +178,7 @@ impl LifecycleShell {
     fn registration_answered(&mut self, response: &BrokerRegistrationResponse) {
         self.lifecycle.registration_answered(response, self.now_ms());
         self.note_result(response.error_code.into());
-        if let Some(epoch) = self.lifecycle.broker_epoch() {
+        if let Some(epoch) = self.lifecycle.broker_epoch().filter(|_| response.error_code == ErrorCode::None.code()) {
             self.broker.epoch.store(epoch, Ordering::Release);
             self.epoch.send_replace(Some(epoch));
             tracing::info!(broker = self.broker.node_id, epoch, cluster = %self.broker.cluster_id, "registered");
