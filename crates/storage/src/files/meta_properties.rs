@@ -11,7 +11,7 @@ use super::{FileError, Malformed, whole};
 /// Name of the file.
 pub const NAME: &str = "meta.properties";
 
-/// The contents of the file, in version 1.
+/// The contents of the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetaProperties {
     /// Cluster id. Can be any text, but is usually a UUID.
@@ -34,26 +34,29 @@ pub fn encode(properties: &MetaProperties, now_ms: i64) -> String {
     text
 }
 
-/// Decodes the file.
+/// Decodes the file. A broker that has migrated from ZooKeeper keeps version 0, in which the node id has the key `broker.id`.
 pub fn decode(text: &str) -> Result<MetaProperties, Malformed> {
-    let (mut version, mut cluster_id, mut node_id, mut directory_id) = (None, None, None, None);
+    let [mut version, mut cluster_id, mut node_id, mut broker_id, mut directory_id] = [const { None }; 5];
     for (key, value) in text.lines().filter_map(property) {
         match key.as_str() {
             "version" => version = Some(value),
             "cluster.id" => cluster_id = Some(value),
             "node.id" => node_id = Some(value),
+            "broker.id" => broker_id = Some(value),
             "directory.id" => directory_id = Some(value),
             _ => {}
         }
     }
-    if version.as_deref() != Some("1") {
-        return Err(Malformed::because("the version of meta.properties is not 1"));
-    }
+    let (node_id, missing) = match version.as_deref() {
+        Some("0") => (broker_id, "meta.properties lacks broker.id"),
+        Some("1") => (node_id, "meta.properties lacks node.id"),
+        _ => return Err(Malformed::because("the version of meta.properties is neither 0 nor 1")),
+    };
     let node_id = node_id.and_then(|id| id.parse().ok());
     let directory_id = directory_id.map(|id| id.parse()).transpose();
     Ok(MetaProperties {
         cluster_id: cluster_id.ok_or(Malformed::because("meta.properties lacks cluster.id"))?,
-        node_id: node_id.ok_or(Malformed::because("meta.properties lacks node.id"))?,
+        node_id: node_id.ok_or(Malformed::because(missing))?,
         directory_id: directory_id.map_err(|_| Malformed::because("directory.id in meta.properties is invalid"))?,
     })
 }
@@ -156,6 +159,13 @@ mod tests {
         let properties = decode(text).unwrap();
         assert_eq!((&*properties.cluster_id, properties.node_id), ("MkU3OEVBNTcwNTJENDM2Qk", 1));
         assert_eq!(encode(&properties, 1_795_520_934_000), text);
+    }
+
+    #[test]
+    fn version_0_of_a_broker_from_zookeeper_is_supported() {
+        let expected = MetaProperties { cluster_id: "x".into(), node_id: 3, directory_id: None };
+        assert_eq!(decode("version=0\nbroker.id=3\ncluster.id=x"), Ok(expected));
+        assert!(decode("version=2\nbroker.id=3\nnode.id=3\ncluster.id=x").is_err());
     }
 
     #[test]
