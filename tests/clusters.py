@@ -293,7 +293,8 @@ class Cluster:
     def reassign(self, topic, targets, **fields):
         """Starts reassignments. `targets` is {index: node ids}, with None to cancel. Returns {index: name of the error}."""
         partitions = [{"partition_index": index, "replicas": ids} for index, ids in targets.items()]
-        response = self.running_brokers()[0].ask("AlterPartitionReassignments", 1, {"topics": [{"name": topic, "partitions": partitions}], **fields})
+        version = 0 if any(node.kind.startswith("apache-kafka-3") for node in self.nodes) else 1
+        response = self.running_brokers()[0].ask("AlterPartitionReassignments", version, {"topics": [{"name": topic, "partitions": partitions}], **fields})
         check(response["error_code"] == 0, f"AlterPartitionReassignments of {topic} failed with {error_of(response)}")
         return {row["partition_index"]: error_of(row) for row in response["responses"][0]["partitions"]}
 

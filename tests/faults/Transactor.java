@@ -7,6 +7,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Random;
 import java.util.concurrent.locks.LockSupport;
+import java.util.concurrent.locks.LockSupport;
 import java.util.stream.Collectors;
 import java.util.stream.IntStream;
 import org.apache.kafka.clients.consumer.ConsumerRecords;
@@ -32,8 +33,9 @@ public class Transactor {
             failure.printStackTrace();
             Runtime.getRuntime().halt(1);
         });
-        List<Thread> threads = Arrays.stream(words).skip(4)
-            .map(name -> new Thread(words[0].equals("mix") ? new Mix(words[2], Path.of(words[3]), name) : new Relay(words[2], words[3], name)))
+        boolean mixes = words[0].equals("mix");
+        List<Thread> threads = Arrays.stream(words).skip(mixes ? 5 : 4)
+            .map(name -> new Thread(mixes ? new Mix(words[2], Path.of(words[3]), Long.parseLong(words[4]), name) : new Relay(words[2], words[3], name)))
             .toList();
         Runtime.getRuntime().addShutdownHook(new Thread(() -> end(threads)));
         threads.forEach(Thread::start);
@@ -72,12 +74,14 @@ public class Transactor {
     static class Mix implements Runnable {
         final List<TopicPartition> partitions;
         final Path stopFile;
+        final Duration pause;
         final String name;
         final KafkaConsumer<String, String> consumer;
         KafkaProducer<String, String> producer;
         int number;
 
-        Mix(String topics, Path stopFile, String name) {
+        Mix(String topics, Path stopFile, long pauseMs, String name) {
+            pause = Duration.ofMillis(pauseMs);
             this.stopFile = stopFile;
             this.name = name;
             partitions = Arrays.stream(topics.split(","))
@@ -106,6 +110,7 @@ public class Transactor {
             long commitTime = 0;
             try {
                 beginAndFill();
+                LockSupport.parkNanos(pause.toNanos());
                 double choice = DICE.nextDouble();
                 if (choice < 0.75) {
                     outcome = "unknown";

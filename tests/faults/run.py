@@ -1,6 +1,6 @@
 """Java, librdkafka and kafka-python produce and consume during restarts, faults and reassignments. history.py checks their history.
 
-    tests/run faults --only=PART    restart, upgrade, random, moves, transactions or chain. By default, upgrade does not run
+    tests/run faults --only=PART    restart, upgrade, random, moves, transactions, chain or mixed. By default, upgrade and mixed do not run
     FAULT_SECONDS                   minimum duration of the random faults (0). Each fault occurs at least once
     ROUNDS                          restarts of each node in a rolling restart (1)
     SEED                            seed of the random faults (7)
@@ -15,11 +15,13 @@ import sys
 import tempfile
 from pathlib import Path
 
-sys.path.insert(1, str(Path(__file__).resolve().parent.parent))
+TESTS = Path(__file__).resolve().parent.parent
+sys.path[1:1] = [str(TESTS), *(str(TESTS / suite) for suite in ("cluster", "clients", "groups"))]
 
 import moving
 import nemesis
 import rolling
+import swapping
 import transactional
 from broker import NIGHTLY, Failure, Suite
 from chain import Chain
@@ -113,7 +115,14 @@ def chain(suite, home):
         groups.cluster.kill()
 
 
-PARTS = {"restart": restart, "upgrade": upgrade, "random": random_faults, "moves": moves, "transactions": transactions, "chain": chain}
+def mixed(suite, home):
+    workload = swapping.MixedWorkload(swapping.cluster_in(home))
+    faults = swapping.SwappingNemesis(workload, None, None, SEED)
+    run_workload(suite, "mixed", workload, f"the cluster recovers from each fault of SEED={SEED}", lambda: faults.run(SECONDS))
+
+
+PARTS = {
+    "restart": restart, "upgrade": upgrade, "random": random_faults, "moves": moves, "transactions": transactions, "chain": chain, "mixed": mixed}
 
 
 def main():
@@ -122,7 +131,7 @@ def main():
     only = parser.parse_known_args()[0].only
     suite = Suite("faults")
     suite.step("the checks find exactly the anomalies of the sample histories", check_samples)
-    for part in [only] if only else [name for name in PARTS if name != "upgrade"]:
+    for part in [only] if only else [name for name in PARTS if name not in ("upgrade", "mixed")]:
         with tempfile.TemporaryDirectory(prefix="yeoul-faults-") as home:
             PARTS[part](suite, home)
     return suite.end()

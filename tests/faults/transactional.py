@@ -10,7 +10,7 @@ from broker import NIGHTLY, check, java
 from history import ABORTED, COMMITTED, Assigned, Hanging, Polled, Transaction, events
 from isolation import hanging_transactions, read_committed
 from soak.actor import Actor
-from soak.load import PARTITIONS, TOPICS
+from soak.load import PARTITIONS
 from workload import Workload
 
 HERE = Path(__file__).resolve().parent
@@ -57,14 +57,16 @@ class Worker:
 
 
 class TransactionalWorkload(Workload):
+    names, pause_ms = WORKERS, 0
+
     def __init__(self, cluster):
-        self.workers = {name: Worker(self, name) for names in WORKERS.values() for name in names}
+        self.workers = {name: Worker(self, name) for names in self.names.values() for name in names}
         super().__init__(cluster, [(name, worker.group) for name, worker in self.workers.items()], {})
         self.stop_file = Path(cluster.home) / "stop"
 
     def start_clients(self):
-        for client, names in WORKERS.items():
-            self.producers.append(transactor(self.cluster, client, client, "mix", ",".join(TOPICS), self.stop_file, *names))
+        for client, names in self.names.items():
+            self.producers.append(transactor(self.cluster, client, client, "mix", ",".join(self.topics), self.stop_file, str(self.pause_ms), *names))
 
     def producer_names(self):
         return list(self.workers)
@@ -80,7 +82,7 @@ class TransactionalWorkload(Workload):
         self.stop_file.touch()
         self.wait_until_none(lambda: [name for name, worker in self.workers.items() if not worker.has_stopped], "the producers stop")
         self.history += [*map(Hanging, hanging_transactions(self.cluster)), Assigned("last", "last")]
-        for topic in TOPICS:
+        for topic in self.topics:
             for message in read_committed(self.cluster.bootstrap, topic, PARTITIONS):
                 producer, number = message.value().decode().split()
                 self.add("last", Polled("last", "last", f"{topic}-{message.partition()}", message.offset(), (producer, int(number))))

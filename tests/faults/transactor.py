@@ -1,8 +1,9 @@
 """Transactions of librdkafka, which uses transaction version 1. Transactor.java has the same roles with version 2.
 
-    mix BOOTSTRAP TOPICS STOP_FILE NAME
+    mix BOOTSTRAP TOPICS STOP_FILE PAUSE_MS NAME
 
 Polls and sends at random in each transaction, and then commits it, aborts it, or replaces the producer. The consumer reads all partitions.
+Each transaction stays open for PAUSE_MS, which limits the load.
 Only the consumer continues once the file exists. A value is "NAME NUMBER". Times are nanoseconds of the machine's monotonic clock. Output:
 
     NAME sent PARTITION OFFSET NUMBER                        NAME polled PARTITION OFFSET PRODUCER NUMBER TIME
@@ -59,11 +60,11 @@ def send_offsets(producer, offsets, membership):
 
 
 class Mix:
-    def __init__(self, bootstrap, topics, stop_file, name):
+    def __init__(self, bootstrap, topics, stop_file, pause_ms, name):
         self.bootstrap, self.topics, self.stop_file, self.name = bootstrap, topics.split(","), Path(stop_file), name
         self.consumer = new_consumer(bootstrap, name)
         self.consumer.assign([TopicPartition(topic, index, OFFSET_BEGINNING) for topic in self.topics for index in range(PARTITIONS)])
-        self.producer, self.number = None, 0
+        self.producer, self.number, self.pause = None, 0, int(pause_ms) / 1_000
 
     def say(self, *words):
         print(self.name, *words, flush=True)
@@ -79,6 +80,7 @@ class Mix:
         first, outcome, commit_time = self.number, "aborted", 0
         try:
             self.begin_and_fill()
+            time.sleep(self.pause)
             choice = random.random()
             if choice < 0.75:
                 outcome, commit_time = "unknown", time.monotonic_ns()

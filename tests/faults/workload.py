@@ -8,10 +8,6 @@ from replica_logs import batches_in, check_equal_logs, records_in
 from soak.actor import CLIENTS, Actor
 from soak.load import ASSIGNED, ERROR, PARTITIONS, TOPICS, name_of
 
-RECORDS_PER_SECOND = 30
-ALL_PARTITIONS = [f"{topic}-{index}" for topic in TOPICS for index in range(PARTITIONS)]
-# In the second topic, truncations also remove whole segments.
-TOPIC_CONFIGS = [{}, {"segment.ms": 4_000}]
 PROGRESS_SECONDS_MAX = 180
 
 
@@ -21,7 +17,12 @@ class Workload:
     `settings` maps a role ("write" or "read") and a client to words of the form KEY=VALUE.
     """
 
+    topics, writers, records_per_second = TOPICS, CLIENTS, 30
+    # In the second topic, truncations also remove whole segments.
+    topic_configs = [{}, {"segment.ms": 4_000}]
+
     def __init__(self, cluster, members, settings):
+        self.partitions = [f"{topic}-{index}" for topic in self.topics for index in range(PARTITIONS)]
         self.cluster, self.members, self.settings = cluster, members, settings
         self.groups = {group for _, group in members}
         self.producers, self.consumers = [], {}
@@ -31,14 +32,14 @@ class Workload:
 
     def start(self):
         self.cluster.start()
-        for topic, configs in zip(TOPICS, TOPIC_CONFIGS):
+        for topic, configs in zip(self.topics, self.topic_configs):
             self.cluster.create_topic(topic, configs=configs, partitions=PARTITIONS)
         self.start_clients()
         self.wait_for_all_clients()
 
     def start_clients(self):
-        for client in CLIENTS:
-            self.producers.append(self.spawn(client, f"producer-{client}", "write", f"producer-{client}", str(RECORDS_PER_SECOND)))
+        for client in self.writers:
+            self.producers.append(self.spawn(client, f"producer-{client}", "write", f"producer-{client}", str(self.records_per_second)))
         for client, group in self.members:
             self.consumers[self.spawn(client, f"consumer-{client}-of-{group}", "read", f"group.id={group}")] = group
 
@@ -83,7 +84,7 @@ class Workload:
     def acknowledged_ends(self):
         """The offset after the last acknowledged record of each partition."""
         self.follow()
-        return {partition: max(self.ends[name, partition] for name in self.producer_names()) for partition in ALL_PARTITIONS}
+        return {partition: max(self.ends[name, partition] for name in self.producer_names()) for partition in self.partitions}
 
     def wait_until_none(self, lagging, sentence):
         """Waits until lagging() is empty."""
@@ -131,7 +132,7 @@ class Workload:
         """The records enter the history as the polls of one more group."""
         self.history.append(Assigned("disk", "disk"))  # Otherwise empty logs would have no unseen records.
         leaders = {f"{topic}-{index}": self.cluster[found.leader] for (topic, index), found in partitions.items()}
-        for partition in ALL_PARTITIONS:
+        for partition in self.partitions:
             records = records_in(b"".join(batches_in(leaders[partition].data / partition).values()))
             self.history += [Polled("disk", "disk", partition, record.offset, name_of(record.value)) for record in records]
 

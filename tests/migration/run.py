@@ -4,13 +4,17 @@ import sys
 from pathlib import Path
 
 TESTS = Path(__file__).resolve().parent.parent
-sys.path[1:1] = [str(TESTS)]
+sys.path[1:1] = [str(TESTS), str(TESTS / "cluster"), str(TESTS / "clients")]
 
 from areas import run_areas  # noqa: E402
 
 AREAS = """
 hindrances
 unchanged_files
+guest_brokers
+mixed_quorums
+upgraded_clusters
+zookeeper_clusters
 """.split()
 # These run only if `--only` names them.
 BY_NAME = []

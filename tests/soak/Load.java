@@ -97,6 +97,9 @@ public class Load {
         Properties settings = settings("bootstrap.servers", bootstrap, "group.id", "soak", "auto.offset.reset", "earliest",
             "enable.auto.commit", false, "session.timeout.ms", 6_000, "heartbeat.interval.ms", 1_000,
             "key.deserializer", ByteArrayDeserializer.class, "value.deserializer", ByteArrayDeserializer.class);
+        if ("consumer".equals(settings.get("group.protocol"))) { // the coordinator sets these times
+            settings.keySet().removeAll(List.of("session.timeout.ms", "heartbeat.interval.ms"));
+        }
         try (KafkaConsumer<byte[], byte[]> consumer = new KafkaConsumer<>(settings)) {
             consumer.subscribe(List.of(TOPICS), new Rebalances());
             while (running) {
