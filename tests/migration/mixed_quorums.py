@@ -13,8 +13,11 @@ def has_snapshot(node):
     return any(int(path.name[:20]) for path in node.data.glob("__cluster_metadata-0/*.checkpoint"))
 
 
-def log_start(node):
-    return min(int(path.stem) for path in node.data.glob("__cluster_metadata-0/0*.log"))
+def has_fetched_snapshot(node):
+    """Apache Kafka logs only warnings here, but its new log does not start at offset 0."""
+    if node.is_apache_kafka():
+        return not (node.data / "__cluster_metadata-0" / f"{0:020}.log").exists()
+    return "by a snapshot of the leader" in node.log.read_text()
 
 
 def restore_from_snapshot(cluster, leader, follower):
@@ -27,7 +30,7 @@ def restore_from_snapshot(cluster, leader, follower):
     follower.replace_disk()
     cluster.start()
     wait_for_voters(cluster, 1, 2, 3)
-    check(log_start(follower) > 0, f"node {follower.id} has fetched no snapshot")
+    check(has_fetched_snapshot(follower), f"node {follower.id} has fetched no snapshot")
     make_active(cluster, follower)
     Topic(cluster, f"{name}-and-{follower.id}", [cluster.brokers[0].id]).delete()
     response = cluster.brokers[0].ask("CreatePartitions", 3, {"topics": [{"name": name, "count": 2, "assignments": None}], "timeout_ms": 60_000})
