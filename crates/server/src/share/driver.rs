@@ -81,7 +81,7 @@ impl Driver {
         }
     }
 
-    /// Ends a load that nobody needs. Otherwise a client could accumulate loads with short sessions of many groups.
+    /// Completes when no session uses the partition. Loads must end then, or short sessions of many groups could accumulate them.
     async fn retired(&self) {
         while !self.broker.deliveries.retire(&self.delivery) {
             self.delivery.work.notified().await;
