@@ -116,5 +116,7 @@ async fn committed(broker: &Broker, (partition, appended): (Arc<Partition>, Appe
     if partition.acknowledgements.wait(vec![appended.position]).await != Ok(true) {
         return Err(ErrorCode::KafkaStorageError);
     }
-    broker.partitions.committed(&partition, appended.last_offset + 1, Instant::now() + REPLICATION_TIMEOUT).await
+    broker.partitions.committed(&partition, appended.last_offset + 1, Instant::now() + REPLICATION_TIMEOUT).await?;
+    partition.log.refresh_last_stable_offset();
+    Ok(())
 }

@@ -134,4 +134,11 @@ impl Log {
         let first_unstable = self.first_unstable.load(Ordering::Acquire).max(self.log_start_offset());
         high_watermark.min(first_unstable)
     }
+
+    /// Releases the transactions whose markers are below the high watermark.
+    ///
+    /// The thread that raises the high watermark also does this, but a moment later. Call it before acknowledging a marker.
+    pub fn refresh_last_stable_offset(&self) {
+        self.update_last_stable_offset(&mut self.writer.lock());
+    }
 }

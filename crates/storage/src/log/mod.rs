@@ -236,7 +236,7 @@ impl Log {
         }
         if self.first_unstable.load(Ordering::Acquire) != NO_TRANSACTION {
             // An append may have read the old high watermark while it held this lock.
-            self.update_last_stable_offset(&mut self.writer.lock());
+            self.refresh_last_stable_offset();
         }
         self.mark_dirty();
         self.queue_watchers();
