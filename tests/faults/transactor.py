@@ -86,7 +86,9 @@ class Mix:
                 outcome, commit_time = "unknown", time.monotonic_ns()
                 self.producer.commit_transaction(SECONDS_MAX)
                 outcome = "committed"
-            elif choice < 0.98:
+            # An abort discards the batches that wait for a retry, and librdkafka reuses their sequence numbers. If such a batch is already
+            # in the log, the leader takes the next batch for its duplicate. The flush prevents this loss.
+            elif choice < 0.98 and self.producer.flush(SECONDS_MAX) == 0:
                 self.producer.abort_transaction(SECONDS_MAX)
             else:
                 self.producer = None

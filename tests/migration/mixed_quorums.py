@@ -2,9 +2,9 @@
 
 from broker import NIGHTLY, check
 from clusters import BROKER, CONTROLLER
-from mixing import KAFKA, KAFKA_4_3, RELEASES, YEOUL, check_no_faults, cluster_of, make_active, upgrade_features
+from mixing import KAFKA, KAFKA_4_3, RELEASES, YEOUL, check_no_faults, cluster_of, make_active
 from topics import Topic
-from voters import add, controller_address, producing, remove, through, wait_for_voters, yeoul_quorum
+from voters import add, controller_address, producing, remove, through, wait_for_voters, yeoul, yeoul_quorum
 
 PROPERTIES = {"metadata.log.max.record.bytes.between.snapshots": 1_000, "metadata.max.retention.bytes": 1}
 
@@ -37,6 +37,11 @@ def restore_from_snapshot(cluster, leader, follower):
     check(response["results"][0]["error_code"] == 0, f"node {follower.id} does not know {name}: {response}")
 
 
+def raise_kraft_version(cluster):
+    """A new leader refuses until each voter has reported its supported versions."""
+    return yeoul("features", "--bootstrap-server", cluster.bootstrap, "upgrade", "--feature", "kraft.version=1")[0] == 0
+
+
 def remove_and_add(cluster, leader, voter):
     make_active(cluster, leader)
     bootstrap = through(cluster.brokers[0], BROKER)
@@ -49,16 +54,16 @@ def remove_and_add(cluster, leader, voter):
 
 def vote_together(kind, upgrader_id):
     with cluster_of([CONTROLLER] * 3 + [BROKER], [kind, YEOUL, YEOUL, YEOUL], RELEASES[kind], PROPERTIES) as cluster:
-        kafka, yeoul = cluster.start().nodes[:2]
+        of_kafka, of_yeoul = cluster.start().nodes[:2]
         with producing(Topic(cluster, "written", [4])):
-            restore_from_snapshot(cluster, yeoul, kafka)
-            restore_from_snapshot(cluster, kafka, yeoul)
+            restore_from_snapshot(cluster, of_yeoul, of_kafka)
+            restore_from_snapshot(cluster, of_kafka, of_yeoul)
             make_active(cluster, cluster[upgrader_id])
-            upgrade_features(cluster, "--feature", "kraft.version=1")
+            cluster.until(lambda: raise_kraft_version(cluster), "the leader accepts kraft.version 1")
             for node in cluster.nodes:
                 node.extra = {"controller.quorum.voters": "", "controller.quorum.bootstrap.servers": ",".join(map(controller_address, cluster.controllers))}
-            remove_and_add(cluster, kafka, yeoul)
-            remove_and_add(cluster, yeoul, kafka)
+            remove_and_add(cluster, of_kafka, of_yeoul)
+            remove_and_add(cluster, of_yeoul, of_kafka)
         cluster.stop()
         check_no_faults(cluster)
 
