@@ -235,7 +235,8 @@ fn broker_states(image: &Image) -> impl Iterator<Item = (i64, bool, bool)> {
 fn explain(error: ErrorCode) -> String {
     let advice = match error {
         ErrorCode::DuplicateBrokerRegistration => {
-            "another running broker has this node.id; give each node its own node.id"
+            "after a restart, a controller of Apache Kafka waits for broker.session.timeout.ms; if this lasts longer, \
+             another running broker has this node.id: give each node its own node.id"
         }
         ErrorCode::UnsupportedVersion => "the cluster uses a feature level that this version does not support",
         ErrorCode::NetworkException | ErrorCode::NotController => "check that a majority of the controllers runs",
