@@ -5,6 +5,7 @@ from pathlib import Path
 
 TESTS = Path(__file__).resolve().parent.parent
 sys.path[1:1] = [str(TESTS), str(TESTS / "cluster"), str(TESTS / "clients")]
+sys.path[1:1] = [str(TESTS), str(TESTS / "security")]
 
 from areas import run_areas  # noqa: E402
 
@@ -15,6 +16,7 @@ guest_brokers
 mixed_quorums
 upgraded_clusters
 zookeeper_clusters
+procedure
 """.split()
 # These run only if `--only` names them.
 BY_NAME = []
