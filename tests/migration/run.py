@@ -4,8 +4,7 @@ import sys
 from pathlib import Path
 
 TESTS = Path(__file__).resolve().parent.parent
-sys.path[1:1] = [str(TESTS), str(TESTS / "cluster"), str(TESTS / "clients")]
-sys.path[1:1] = [str(TESTS), str(TESTS / "security")]
+sys.path[1:1] = [str(TESTS), str(TESTS / "cluster"), str(TESTS / "clients"), str(TESTS / "security")]
 
 from areas import run_areas  # noqa: E402
 
