@@ -3,13 +3,14 @@
 import contextlib
 import socket
 import struct
+import subprocess
 import tempfile
 import threading
 import time
 import zlib
 from pathlib import Path
 
-from broker import NIGHTLY, Broker, check, java
+from broker import NIGHTLY, START_SECONDS_MAX, Broker, check, java, wait_until
 from clusters import BROKER, CONTROLLER, Cluster, assign_ports
 from mounts import small_tmpfs
 from verdicts import SECONDS_MAX, Verdict, call, yeoul
@@ -136,8 +137,8 @@ def way_back(node):
     flags = ("--to", "apache-kafka")
     node.tool("configs", "--alter", "--topic", "old", "--add-config", "yeoul.table.enable=true")
     node.tool("configs", "--alter", "--broker-defaults", "--add-config", "yeoul.slow.request.ms=5")
-    verdict = settled(node.bootstrap, *flags, blockers=2)
-    verdict.has_only("blocker", r"yeoul.table.enable.*\[topic old\]", r"yeoul.slow.request.ms.*\[all nodes\]").run_remedies("")
+    settled(node.bootstrap, *flags, blockers=1).has_only("blocker", r"yeoul.table.enable.*\[topic old\]").run_remedies("")
+    Verdict(node.bootstrap, *flags).has("warning", r"yeoul.slow.request.ms.*\[all nodes\]")
     settled(node.bootstrap, *flags, blockers=0).has_only("blocker").has("note", "Apache Kafka 4.4 or newer")
 
 
@@ -187,19 +188,48 @@ def old_release(home):
         Verdict(broker.bootstrap).has_only("blocker", "Apache Kafka 3.9.*upgrade all nodes")
 
 
+def zookeeper(home):
+    broker = Broker(home, "apache-kafka-3.9.1")
+    port = broker.controller_port
+    broker.properties = lambda: {"zookeeper.connect": f"127.0.0.1:{port}", "listeners": f"PLAINTEXT://{broker.bootstrap}", "log.dirs": broker.data}
+    program = ["-Dzookeeper.admin.enableServer=false", "org.apache.zookeeper.server.ZooKeeperServerMain", f"{home}/zookeeper.cfg"]
+    broker.write_properties()
+    Path(program[-1]).write_text(f"dataDir={home}/zookeeper\nclientPortAddress=127.0.0.1\nclientPort={port}\n")
+    server = subprocess.Popen(java(program, jars="kafka-3.9.1"), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    try:
+        broker.spawn()
+        wait_until(broker.answers, START_SECONDS_MAX, "Apache Kafka starts with ZooKeeper")
+        Verdict(broker.bootstrap).has_only("blocker", "uses ZooKeeper.*migrate the cluster to KRaft")
+    finally:
+        broker.kill()
+        server.kill()
+        server.wait()
+
+
+def mixed_cluster(home):
+    with Cluster(home, [CONTROLLER, BROKER, BROKER], ["yeoul", "apache-kafka", "yeoul"]) as cluster:
+        cluster.create_topic("table", partitions=2, configs={"yeoul.table.enable": "true", "min.insync.replicas": 1})
+        programs = settled(cluster.bootstrap, blockers=0).has_only("blocker").has_only("warning", "fewer than 3 voters").programs
+        check(programs == {1: "Yeoul", 2: "Apache Kafka", 3: "Yeoul"}, f"{programs}")
+        Verdict(cluster[2].bootstrap, "--to", "apache-kafka").has_only("blocker", "yeoul.table.enable")
+
+
 def run(suite):
     with tempfile.TemporaryDirectory(prefix="hindrances-") as home:
         node = PluginNode(f"{home}/plugins")
         try:
             if suite.step("Apache Kafka starts with plugins, Kerberos and tiered storage", start_with_hindrances, node):
                 suite.step("the check names all hindrances at once", all_are_named, node)
-                suite.step("Yeoul refuses each file with the reason of the check", yeoul_refuses_the_same_files, node)
+                if NIGHTLY:
+                    suite.step("Yeoul refuses each file with the reason of the check", yeoul_refuses_the_same_files, node)
                 if suite.step("after the remedies, the check passes and Yeoul starts", remedies_suffice, node):
-                    suite.step("Yeoul's own dynamic settings block the way back", way_back, node)
+                    suite.step("Yeoul's own topic settings block the way back", way_back, node)
         finally:
             node.kill()
-        suite.step("a stopped node blocks the move", health, f"{home}/health")
         suite.step("a server with another protocol gets no verdict", wrong_servers)
         if NIGHTLY:
+            suite.step("a stopped node blocks the move", health, f"{home}/health")
             suite.step("the check reads separate controllers and free disk space", separate_controller_and_full_disk, f"{home}/separate")
             suite.step("Apache Kafka 3.9 needs an upgrade", old_release, f"{home}/old")
+            suite.step("a cluster with ZooKeeper needs a migration", zookeeper, f"{home}/zookeeper")
+            suite.step("a mixed cluster shows its programs, and the settings that Apache Kafka hides", mixed_cluster, f"{home}/mixed")

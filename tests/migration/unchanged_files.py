@@ -105,7 +105,7 @@ def moves(home, name):
         node.tool("produce", "--topic", "orders", stdin="first")
         node.verdict().has_only("blocker")
         verdict = node.verdict("--config", node.file).has_only("blocker")
-        check("not checked" not in verdict.text and "-secret" not in verdict.text, verdict.text)
+        check(not re.search("not checked|running node|-secret", verdict.text), verdict.text)
         if name == "chart":
             missing_permissions(node)
             wrong = node.home / "wrong.properties"

@@ -9,6 +9,7 @@ mod features;
 mod findings;
 mod health;
 mod ignored;
+mod listeners;
 mod logs;
 mod node_settings;
 mod report;

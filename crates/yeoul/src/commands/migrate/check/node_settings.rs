@@ -9,9 +9,10 @@ use config::{
 use server::{Secrets, is_sasl_setting, security_errors};
 
 use super::described::{NodeSettings, base_setting};
-use super::facts::{Facts, Program, shell_word};
+use super::facts::{Facts, NodeFile, Program, shell_word};
 use super::findings::{Area, Findings};
 use super::ignored::{Effect, effect};
+use super::listeners::ListenerSettings;
 use super::startup::{Startup, named_key, usable_config};
 
 /// Apache Kafka can change these settings at runtime. Yeoul reads them only from the file.
@@ -26,6 +27,7 @@ pub fn judge(facts: &Facts, findings: &mut Findings) {
             findings.block(Area::Plugins, &file.path, &format!("Yeoul would not start: {error}"), remedy);
         }
         judge_file(&file.path, &file.properties, &file.startup, findings);
+        compare_with_node(facts, file, findings);
     }
     for (id, node) in &facts.nodes {
         let Some(settings) = &node.settings else { continue };
@@ -35,6 +37,39 @@ pub fn judge(facts: &Facts, findings: &mut Findings) {
             judge_hidden(&subject, settings, startup.config.as_ref(), findings);
         }
         judge_dynamic(facts, *id, &settings.hidden, findings);
+    }
+}
+
+/// A node can get further settings from `--override`, or from a script that rewrites its file. Yeoul would start without them.
+fn compare_with_node(facts: &Facts, file: &NodeFile, findings: &mut Findings) {
+    let Some(node) = file.node_id().and_then(|id| facts.nodes.get(&id)) else {
+        let problem = "the cluster has no node with the `node.id` of the file";
+        return findings.warn(
+            Area::Settings,
+            &file.path,
+            problem,
+            "unless the node is new, check the path and the cluster's address",
+        );
+    };
+    let Some(running) =
+        node.settings.as_ref().filter(|it| it.program == Program::ApacheKafka && file.reference_error.is_none())
+    else {
+        return;
+    };
+    let differs = |(key, value): &(&str, &str)| match file.properties.get(key) {
+        // Apache Kafka fills these settings from each other.
+        None => !matches!(*key, "broker.id" | "node.id"),
+        Some(own) => own != value.trim() && !running.hidden.contains(*key),
+    };
+    let keys: Vec<&str> = running.layers.file.iter().filter(differs).map(|(key, _)| key).collect();
+    if !keys.is_empty() {
+        let problem = format!("the file lacks or changes settings of the running node: {}", keys.join(", "));
+        findings.warn(
+            Area::Settings,
+            &file.path,
+            &problem,
+            "if Apache Kafka gets them from `--override`, add them to the file",
+        );
     }
 }
 
@@ -50,8 +85,14 @@ fn judge_file(subject: &str, file: &Properties, startup: &Startup, findings: &mu
     for error in &startup.security_errors {
         findings.block(Area::Listeners, subject, &would_not_start(error), &setting_remedy(None, error));
     }
-    if startup.config.as_ref().is_some_and(|config| matches!(config.replication.selector, ReplicaSelector::Unknown(_)))
-    {
+    startup.config.iter().for_each(|config| judge_config(subject, config, findings));
+    let others = file.iter().filter(|(key, _)| !base_setting(key).is_some_and(|row| rejected.contains(row.name)));
+    judge_ignored(subject, others, &|key| format!("remove `{key}` from the properties file"), findings);
+}
+
+/// Finds the differences in a configuration with which Yeoul starts.
+fn judge_config(subject: &str, config: &BrokerConfig, findings: &mut Findings) {
+    if matches!(config.replication.selector, ReplicaSelector::Unknown(_)) {
         let problem =
             "`replica.selector.class` is a Java class that Yeoul cannot run, so consumers will read from the leaders";
         findings.warn(
@@ -61,8 +102,22 @@ fn judge_file(subject: &str, file: &Properties, startup: &Startup, findings: &mu
             "set it to org.apache.kafka.common.replica.RackAwareReplicaSelector",
         );
     }
-    let others = file.iter().filter(|(key, _)| !base_setting(key).is_some_and(|row| rejected.contains(row.name)));
-    judge_ignored(subject, others, &|key| format!("remove `{key}` from the properties file"), findings);
+    for settings in ListenerSettings::all(config).filter(ListenerSettings::verifies_clients) {
+        if settings.text("ssl.truststore.location").is_empty()
+            && settings.text("ssl.truststore.certificates").is_empty()
+        {
+            let problem = format!(
+                "listener {} has no trust store, so Yeoul would accept clients of the operating system's authorities instead of Java's",
+                settings.listener.name
+            );
+            findings.block(
+                Area::Listeners,
+                subject,
+                &problem,
+                &format!("set `{}`", settings.key("ssl.truststore.location")),
+            );
+        }
+    }
 }
 
 fn would_not_start(error: &ConfigError) -> String {
@@ -140,9 +195,7 @@ fn judge_hidden(subject: &str, settings: &NodeSettings, config: Option<&BrokerCo
 }
 
 fn protocols(config: &BrokerConfig) -> impl Iterator<Item = SecurityProtocol> {
-    let network = &config.network;
-    let listeners = network.listeners.iter().chain(&network.controller_listeners);
-    listeners.map(|listener| listener.protocol).chain([network.controller_protocol])
+    ListenerSettings::all(config).map(|it| it.listener.protocol).chain([config.network.controller_protocol])
 }
 
 fn judge_dynamic(facts: &Facts, id: i32, hidden: &BTreeSet<String>, findings: &mut Findings) {

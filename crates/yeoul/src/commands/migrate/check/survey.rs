@@ -42,7 +42,7 @@ pub async fn take(cluster: Cluster, controllers: &ControllerAccess, target: Prog
         survey.read_health().await;
         survey.read_brokers().await;
         survey.read_controllers(controllers).await;
-        survey.read_resources().await;
+        survey.read_resources(target).await;
         if target == Program::Yeoul {
             sampling::sample(&mut survey.cluster, &mut survey.facts).await;
         }
@@ -154,7 +154,8 @@ impl Survey {
         }
     }
 
-    async fn read_resources(&mut self) {
+    async fn read_resources(&mut self, target: Program) {
+        self.prefer_source_broker(target).await;
         let topics: Vec<String> = self.facts.topics.iter().filter_map(|topic| topic.name.clone()).collect();
         self.describe(Scope::Topic, ConfigResourceType::Topic, &topics).await;
         // Version 1 came with Apache Kafka 4.1. An older release is a blocker anyway.
@@ -170,6 +171,17 @@ impl Survey {
         {
             let names = self.names(kind).await;
             self.describe(scope, kind, &names).await;
+        }
+    }
+
+    /// Each program hides the settings that it cannot use. So a broker of the other program must describe the resources.
+    async fn prefer_source_broker(&mut self, target: Program) {
+        let is_source =
+            |(_, node): &(&i32, &Node)| node.is_broker && node.program().is_some_and(|program| program != target);
+        let Some((&id, source)) = self.facts.nodes.iter().find(is_source) else { return };
+        let connected = Cluster::connect(&source.address, self.cluster.options().clone()).await;
+        if let Some(cluster) = self.or_gap(Part::Broker, &format!("node {id}"), connected) {
+            self.cluster = cluster;
         }
     }
 

@@ -147,6 +147,12 @@ fn tls_is_checked_without_its_files() {
 }
 
 #[test]
+fn client_certificates_need_a_trust_store_because_the_default_authorities_differ() {
+    assert_blocks(&cluster(&format!("{TLS}ssl.client.auth=required"), ""), &["no trust store"]);
+    assert_blocks(&cluster(&format!("{TLS}ssl.client.auth=required\nssl.truststore.certificates=?"), ""), &[]);
+}
+
+#[test]
 fn a_file_replaces_the_static_settings_of_its_node() {
     let mut facts = cluster("authorizer.class.name=a.B", "");
     assert_blocks(&facts, &["StandardAuthorizer"]);
@@ -158,6 +164,7 @@ fn a_file_replaces_the_static_settings_of_its_node() {
         reference_error: None,
     });
     assert_blocks(&facts, &["cannot read the file /absent.pem"]);
+    assert_finds(&facts, Program::Yeoul, Severity::Warning, &["running node: authorizer.class.name"]);
 }
 
 #[test]
@@ -267,7 +274,7 @@ fn the_way_back_names_own_settings_and_listeners_that_apache_kafka_reads_differe
     let blocks = |facts, expected: &[&str]| assert_finds(&facts, Program::ApacheKafka, Severity::Blocker, expected);
     let yeoul = |file: &str, dynamic| cluster(&format!("yeoul.journal.bytes.max=4194304\n{file}"), dynamic);
     blocks(yeoul(&format!("{TLS}ssl.keystore.type=PEM"), "log.retention.ms=5"), &[]);
-    blocks(yeoul(TLS, "yeoul.acks.flush=false"), &["--delete-config yeoul.acks.flush", "ssl.keystore.type=PEM"]);
+    blocks(yeoul(TLS, "yeoul.acks.flush=false"), &["ssl.keystore.type=PEM"]);
     blocks(yeoul(&format!("{SASL}{OAUTH}"), ""), &["unsigned OAuth tokens"]);
     blocks(
         Facts { resources: vec![resource(Scope::Topic, "yeoul.table.enable", "true")], ..yeoul("", "") },

@@ -1,11 +1,12 @@
 //! Rules for the return to Apache Kafka: state that only Yeoul knows, and settings that Apache Kafka reads differently.
 
-use config::{Layers, Listener, Properties, SecurityProtocol};
+use config::{Overrides, Properties};
 use metadata::METADATA_VERSION;
 
 use super::facts::{Facts, Program, shell_word};
 use super::features::release;
 use super::findings::{Area, Findings};
+use super::listeners::ListenerSettings;
 use super::startup::usable_config;
 
 const OWN_PREFIX: &str = "yeoul.";
@@ -18,13 +19,23 @@ pub fn judge(facts: &Facts, findings: &mut Findings) {
         findings.note(Area::Features, "the cluster", &problem, "do not start an older release");
     }
     for resource in &facts.resources {
-        judge_dynamic(facts, &resource.subject(), &resource.entity(), resource.overrides.keys(), findings);
+        for (key, remedy) in own_settings(facts, &resource.entity(), &resource.overrides) {
+            let problem = format!("Apache Kafka silently drops `{key}` from its metadata, so the nodes would disagree");
+            findings.block(Area::Settings, &resource.subject(), &problem, &remedy);
+        }
     }
     facts.files.iter().for_each(|file| judge_file(&file.path, &file.properties, findings));
     for (id, node) in &facts.nodes {
         let (subject, layers) = (format!("node {id}"), facts.layers_of(*id));
         for (subject, entity, overrides) in Facts::dynamic_settings(*id, &layers) {
-            judge_dynamic(facts, &subject, &entity, overrides.keys(), findings);
+            for (key, remedy) in own_settings(facts, &entity, overrides) {
+                findings.warn(
+                    Area::Settings,
+                    &subject,
+                    &format!("Apache Kafka ignores the dynamic setting `{key}`"),
+                    &remedy,
+                );
+            }
         }
         if node.program() == Some(Program::Yeoul) {
             let problem = "Apache Kafka starts only on log directories that Yeoul has closed";
@@ -37,18 +48,10 @@ pub fn judge(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-fn judge_dynamic<'a>(
-    facts: &Facts,
-    subject: &str,
-    entity: &str,
-    keys: impl Iterator<Item = &'a String>,
-    findings: &mut Findings,
-) {
-    for key in keys.filter(|key| key.starts_with(OWN_PREFIX)) {
-        let command = facts.alter_command(entity, &format!("--delete-config {}", shell_word(key)));
-        let problem = format!("the metadata contains `{key}`, which Apache Kafka does not know");
-        findings.block(Area::Settings, subject, &problem, &format!("run {command}"));
-    }
+/// Returns each setting of Yeoul with the remedy that deletes it.
+fn own_settings<'a>(facts: &Facts, entity: &str, overrides: &'a Overrides) -> Vec<(&'a String, String)> {
+    let remedy = |key| format!("run {}", facts.alter_command(entity, &format!("--delete-config {}", shell_word(key))));
+    overrides.keys().filter(|key| key.starts_with(OWN_PREFIX)).map(|key| (key, remedy(key))).collect()
 }
 
 fn judge_file(subject: &str, file: &Properties, findings: &mut Findings) {
@@ -66,34 +69,12 @@ fn judge_file(subject: &str, file: &Properties, findings: &mut Findings) {
         );
     }
     let Some(config) = usable_config(file) else { return };
-    for listener in config.network.listeners.iter().chain(&config.network.controller_listeners) {
-        let settings = ListenerSettings { layers: config.values(), listener };
-        if matches!(listener.protocol, SecurityProtocol::Ssl | SecurityProtocol::SaslSsl) {
-            judge_stores(subject, &settings, findings);
-        }
-        if matches!(listener.protocol, SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl) {
-            judge_logins(subject, &settings, findings);
-        }
-    }
-}
-
-struct ListenerSettings<'a> {
-    layers: &'a Layers,
-    listener: &'a Listener,
-}
-
-impl ListenerSettings<'_> {
-    fn key(&self, name: &str) -> String {
-        format!("listener.name.{}.{name}", self.listener.name.to_lowercase())
-    }
-
-    fn own_text(&self, name: &str) -> Option<&str> {
-        self.layers.file.get(&self.key(name))
-    }
-
-    fn text(&self, name: &str) -> &str {
-        self.own_text(name).or_else(|| self.layers.text(name)).unwrap_or_default()
-    }
+    ListenerSettings::all(&config)
+        .filter(ListenerSettings::uses_tls)
+        .for_each(|it| judge_stores(subject, &it, findings));
+    ListenerSettings::all(&config)
+        .filter(ListenerSettings::uses_sasl)
+        .for_each(|it| judge_logins(subject, &it, findings));
 }
 
 /// Yeoul recognizes a store by its content. Apache Kafka needs its type.

@@ -1,0 +1,48 @@
+//! The static settings of single listeners.
+
+use config::{BrokerConfig, Layers, Listener, SecurityProtocol};
+
+/// A listener with the settings of its node.
+pub struct ListenerSettings<'a> {
+    layers: &'a Layers,
+    pub listener: &'a Listener,
+}
+
+impl ListenerSettings<'_> {
+    /// Returns the listeners for clients, brokers and controllers.
+    pub fn all(config: &BrokerConfig) -> impl Iterator<Item = ListenerSettings<'_>> {
+        let listeners = config.network.listeners.iter().chain(&config.network.controller_listeners);
+        listeners.map(|listener| ListenerSettings { layers: config.values(), listener })
+    }
+
+    pub fn uses_tls(&self) -> bool {
+        matches!(self.listener.protocol, SecurityProtocol::Ssl | SecurityProtocol::SaslSsl)
+    }
+
+    pub fn uses_sasl(&self) -> bool {
+        matches!(self.listener.protocol, SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl)
+    }
+
+    /// Whether the listener asks for client certificates. With SASL, only its own setting counts.
+    pub fn verifies_clients(&self) -> bool {
+        let is_general = self.own_text("ssl.client.auth").is_none();
+        self.uses_tls()
+            && !(self.uses_sasl() && is_general)
+            && !self.text("ssl.client.auth").eq_ignore_ascii_case("none")
+    }
+
+    /// Adds the prefix of the listener.
+    pub fn key(&self, name: &str) -> String {
+        format!("listener.name.{}.{name}", self.listener.name.to_lowercase())
+    }
+
+    /// Returns the value with the prefix of the listener.
+    pub fn own_text(&self, name: &str) -> Option<&str> {
+        self.layers.file.get(&self.key(name))
+    }
+
+    /// Returns the effective value, or the empty text.
+    pub fn text(&self, name: &str) -> &str {
+        self.own_text(name).or_else(|| self.layers.text(name)).unwrap_or_default()
+    }
+}
