@@ -83,7 +83,8 @@ class Shared:
 
     def check_history(self):
         check(not self.errors, f"the producer of the share group failed: {self.errors[:3]}")
-        check(not self.worker.repeated, f"delivered after their confirmed acknowledgement: {self.worker.repeated[:10]}")
+        repeated = self.worker.repeated if self.worker else []
+        check(not repeated, f"delivered after their confirmed acknowledgement: {repeated[:10]}")
         return f"{len(self.acknowledged):,} records shared"
 
     def kill(self):
