@@ -1,6 +1,7 @@
 //! The Korean texts of the SQL page.
 
 pub(crate) const TEXTS: &[(&str, &str)] = &[
+    ("SQL", "SQL 쿼리"),
     ("Query", "쿼리"),
     ("Run query", "쿼리 실행"),
     ("Result", "결과"),

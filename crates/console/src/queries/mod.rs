@@ -33,10 +33,9 @@ pub(crate) fn routes(routes: &mut Routes) {
     routes.download("/sql/download", doc, "application/octet-stream", download);
 }
 
-#[derive(Default, Deserialize, JsonSchema)]
+#[derive(Deserialize, JsonSchema)]
 struct Input {
     /// A statement in DuckDB's SQL. Each topic is a table.
-    #[serde(default)]
     q: String,
 }
 
@@ -94,7 +93,6 @@ enum Format {
 #[derive(Deserialize, JsonSchema)]
 struct Download {
     /// A statement in DuckDB's SQL. Each topic is a table.
-    #[serde(default)]
     q: String,
     /// The default is `csv`.
     #[serde(rename = "as")]

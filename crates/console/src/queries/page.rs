@@ -6,13 +6,18 @@ use crate::prelude::*;
 const EXAMPLE: &str = "SELECT _key, count(*) FROM orders GROUP BY ALL";
 const NUMBER_TYPES: [&str; 5] = ["INT", "INTEGER", "FLOAT", "DOUBLE", "DECIMAL"];
 
-pub(super) async fn show(cx: Context, input: Input) -> Result<Response> {
-    let page = |body| Page::new(Section::Sql, "SQL", html! { h1 { "SQL" } (body) });
+#[derive(Deserialize)]
+pub(super) struct Form {
+    #[serde(default)]
+    q: String,
+}
+
+pub(super) async fn show(cx: Context, Form { q: text }: Form) -> Result<Response> {
+    let page = |body| Page::new(Section::Sql, t!(cx, "SQL"), html! { h1 { (t!(cx, "SQL")) } (body) });
     if let Err(error) = duckdb(&cx) {
         return Ok(page(html! { div { (ui::error_text(&cx, &error)) } }).respond(&cx));
     }
-    let text = input.q.clone();
-    let outcome = if text.is_empty() { None } else { Some(preview(cx.clone(), input).await) };
+    let outcome = if text.is_empty() { None } else { Some(preview(cx.clone(), Input { q: text.clone() }).await) };
     let error = outcome.as_ref().and_then(|outcome| outcome.as_ref().err());
     let body = html! {
         (form(&cx, &text, error))
