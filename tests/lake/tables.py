@@ -2,14 +2,17 @@
 
 import json
 import shutil
+import socket
+import tempfile
 import urllib.error
-from contextlib import closing
+from contextlib import ExitStack, closing
 from pathlib import Path
+from unittest.mock import patch
 
 from confluent_kafka import ConsumerGroupTopicPartitions, TopicPartition
 from confluent_kafka.admin import AdminClient, NewPartitions, NewTopic
 
-from broker import Failure, check, wait_until
+from broker import Broker, Failure, check, wait_until
 from lakes import PATIENCE_SECONDS, Lake, create_topic, duckdb_with_iceberg, producer_for, same, send, summary
 from wire import Connection
 
@@ -51,6 +54,9 @@ class Tables:
         # PyIceberg turns a null list of structs into an empty list.
         same([tuple(row.values()) for row in found.to_pylist()][:2], expected[:2])
         same(self.rows("t-columns.errors", "_offset, _value, _error"), [(3, b"{broken", "the value is not valid JSON")])
+        same(self.lake.metadata("T-Columns")["properties"]["yeoul.misfits"], '{"n":1}')
+        same(self.lake.log.read_text().count("some values do not fit the column `n`"), 1)
+        same(self.lake.pyiceberg("t-columns").inspect.entries().num_rows > 0, True)
 
     def raw_values(self):
         create_topic(self.broker, "t-raw")
@@ -110,6 +116,38 @@ class Tables:
             other.stop()
         same(self.rows("t-two", "n"), [(0,), (1,), (2,), (3,)])
 
+    def other_cluster(self):
+        before = self.lake.complete("t-raw")
+        with (patch("broker.CLUSTER_ID", "YW5vdGhlci1jbHVzdGVyIQ"), tempfile.TemporaryDirectory(prefix="yeoul-lake-") as home,
+              Broker(home, "yeoul") as broker):
+            create_topic(broker, "t-raw")
+            send(producer_for(broker), "t-raw", b"foreign")
+            with Lake(broker, location=self.lake.location) as other:
+                try:
+                    other.metadata("t-raw")
+                    raise Failure("the catalog served the table of another cluster")
+                except urllib.error.HTTPError as error:
+                    check("Set another --location" in json.load(error)["error"]["message"], other.last_words())
+        same(self.lake.complete("t-raw")["snapshots"], before["snapshots"])
+
+    def damaged_file(self):
+        create_topic(self.broker, "t-damaged")
+        for number in range(9):
+            send(self.producer, "t-damaged", {"n": number})
+            self.lake.complete("t-damaged")
+            if number == 0:
+                (file,) = Path(self.lake.location, "topics", "t-damaged", "data").iterdir()
+                file.write_bytes(file.read_bytes().replace(b"PAR1", b"PAR2", 1))
+        wait_until(lambda: summary(self.lake.metadata("t-damaged"))["total-data-files"] == "2", PATIENCE_SECONDS, "the other files are merged")
+        check(file.name in self.lake.log.read_text(), self.lake.last_words())
+
+    def silent_connections(self):
+        with ExitStack() as stack:
+            address = ("127.0.0.1", int(self.lake.url.rpartition(":")[2]))
+            silent = [stack.enter_context(socket.create_connection(address, 30)) for _ in range(520)]
+            self.lake.get("config")
+            same(silent[0].recv(1), b"")
+
     def lag(self):
         def committed():
             request = [ConsumerGroupTopicPartitions("yeoul-lake", [TopicPartition("t-fresh", 0)])]
@@ -120,7 +158,9 @@ class Tables:
         self.admin.create_topics([NewTopic("plain", 1, 1)])["plain"].result(30)
         tables = "namespaces/topics/tables"
         for status, path, options in [(404, f"{tables}/plain", {}), (404, f"{tables}/..", {}), (404, "namespaces/other", {}),
-                                      (403, f"{tables}/t-raw", {"method": "DELETE"}), (403, tables, {"headers": {"Host": "evil.test"}})]:
+                                      (403, f"{tables}/t-raw", {"method": "DELETE"}), (403, tables, {"headers": {"Host": "evil.test"}}),
+                                      (403, tables, {"headers": {"Origin": "http://evil.test"}}),
+                                      (403, tables, {"headers": {"Sec-Fetch-Site": "cross-site"}})]:
             try:
                 self.lake.get(path, **options)
                 raise Failure(f"the catalog accepted {path} with {options}")

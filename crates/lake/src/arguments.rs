@@ -50,12 +50,21 @@ impl Flags {
     pub fn location(&self) -> Result<String, &'static str> {
         let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
         let share = variable("XDG_DATA_HOME").or_else(|| Some(variable("HOME")? + "/.local/share"));
-        self.location.clone().or(share.map(|share| share + "/yeoul-lake")).ok_or("HOME is not set. Set --location")
+        // A shell does not expand the tilde in `--location=~/lake`.
+        let in_home = || Some(variable("HOME")? + "/" + self.location.as_ref()?.strip_prefix("~/")?);
+        in_home()
+            .or(self.location.clone())
+            .or(share.map(|share| share + "/yeoul-lake"))
+            .ok_or("HOME is not set. Set --location")
     }
 
     pub fn selection(&self) -> Result<Selection, String> {
         let pattern =
             |text| Pattern::new(text).ok_or_else(|| format!("--topics `{text}` is not a valid regular expression"));
+        // No topic has a comma in its name. In a pattern, only a repetition such as `{1,3}` needs it.
+        if let Some(list) = self.topics.as_ref().filter(|text| text.contains(',') && !text.contains(['{', '['])) {
+            return Err(format!("--topics takes a regular expression. Write --topics '{}'", list.replace(',', "|")));
+        }
         let mut defaults = Settings::default();
         for pair in &self.topic_config {
             let (key, value) =
@@ -94,5 +103,17 @@ impl Flags {
         let properties = Properties::read(file.display().to_string(), &content).map_err(|error| fail(&error))?;
         let sources = config::Sources { file: &|path| std::fs::read(path), variable: &|name| std::env::var(name).ok() };
         config::resolve_references(&properties, &sources).map_err(|error| fail(&error))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_list_of_topics_with_commas_is_refused() {
+        let refusal = |topics| Arguments::parse_from(["yeoul-lake", "--topics", topics]).flags.selection().err();
+        assert!(refusal("a,b").is_some_and(|why| why.contains("'a|b'")));
+        assert_eq!(refusal("a{1,3}"), None);
     }
 }

@@ -4,7 +4,7 @@ mod loading;
 
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http_body_util::Full;
@@ -15,9 +15,10 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
+use tokio::task::AbortHandle;
 
 use crate::error::LakeError;
 use crate::topics::Workers;
@@ -49,24 +50,46 @@ impl From<LakeError> for Refusal {
     }
 }
 
+/// Since when a connection has had no request. `None` during a request.
+type IdleSince = Arc<Mutex<Option<Instant>>>;
+
 /// Accepts connections. Never returns.
 pub async fn serve(listener: TcpListener, workers: Arc<Workers>) {
-    let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let mut connections = Vec::new();
     loop {
-        let (permit, workers) = (room.clone().acquire_owned().await, workers.clone());
-        match listener.accept().await {
-            Ok((stream, _)) => drop(tokio::spawn(async move { (serve_connection(stream, &workers).await, permit) })),
+        let Ok((stream, _)) = listener.accept().await else {
             // The process has no free file descriptor.
-            Err(_) => tokio::time::sleep(Duration::from_millis(100)).await,
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            continue;
+        };
+        if make_room(&mut connections) {
+            let idle_since = Arc::new(Mutex::new(Some(Instant::now())));
+            let task = tokio::spawn(serve_connection(stream, idle_since.clone(), workers.clone()));
+            connections.push((idle_since, task.abort_handle()));
         }
     }
 }
 
-async fn serve_connection(stream: TcpStream, workers: &Workers) -> hyper::Result<()> {
+/// At the limit, closes the connection that has been idle longest. Returns false if all connections have a request.
+fn make_room(connections: &mut Vec<(IdleSince, AbortHandle)>) -> bool {
+    connections.retain(|(_, task)| !task.is_finished());
+    if connections.len() >= CONNECTIONS_MAX {
+        let idle = connections.iter().enumerate().filter_map(|(index, (since, _))| Some(((*since.lock())?, index)));
+        let Some((_, oldest)) = idle.min() else { return false };
+        connections.swap_remove(oldest).1.abort();
+    }
+    true
+}
+
+async fn serve_connection(stream: TcpStream, idle_since: IdleSince, workers: Arc<Workers>) -> hyper::Result<()> {
     let _ = stream.set_nodelay(true);
+    let (idle_since, workers) = (&*idle_since, &*workers);
     let service = service_fn(|request: Request<_>| async move {
         let (request, _) = request.into_parts();
-        Ok::<_, Infallible>(response(&request, route(&request, workers).await))
+        *idle_since.lock() = None;
+        let answer = route(&request, workers).await;
+        *idle_since.lock() = Some(Instant::now());
+        Ok::<_, Infallible>(response(&request, answer))
     });
     let mut builder = http1::Builder::new();
     builder.timer(TokioTimer::new()).header_read_timeout(IDLE_MAX).max_buf_size(64 << 10);
@@ -102,6 +125,14 @@ fn check_host(request: &Parts) -> Result<(), Refusal> {
     }
 }
 
+/// A web page cannot read the response, but its request would cause a commit.
+fn check_origin(request: &Parts) -> Result<(), Refusal> {
+    match request.headers.contains_key("origin") || !matches!(header(request, "sec-fetch-site"), "" | "none") {
+        true => Err(forbidden("The catalog has no authentication, so it refuses requests from web pages")),
+        false => Ok(()),
+    }
+}
+
 fn forbidden(message: &str) -> Refusal {
     Refusal(StatusCode::FORBIDDEN, "ForbiddenException", message.to_owned())
 }
@@ -112,6 +143,7 @@ fn not_found(kind: &'static str, message: String) -> Refusal {
 
 async fn route(request: &Parts, workers: &Workers) -> Result<Value, Refusal> {
     check_host(request)?;
+    check_origin(request)?;
     let path: Vec<&str> = request.uri.path().split('/').filter(|part| !part.is_empty()).collect();
     let has_parent =
         request.uri.query().unwrap_or_default().split('&').any(|pair| pair.starts_with("parent=") && pair != "parent=");
@@ -137,7 +169,10 @@ async fn route(request: &Parts, workers: &Workers) -> Result<Value, Refusal> {
 }
 
 fn only_namespace() -> String {
-    format!("All tables are in the namespace `{NAMESPACE}`")
+    format!(
+        "All tables are in the namespace `{NAMESPACE}`. Quote a table name with dots: {NAMESPACE}.\"a.b\" in SQL, \
+         or (\"{NAMESPACE}\", \"a.b\") in PyIceberg"
+    )
 }
 
 async fn load(request: &Parts, name: &str, workers: &Workers) -> Result<Value, Refusal> {

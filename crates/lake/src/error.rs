@@ -22,6 +22,16 @@ pub enum LakeError {
     Truncated(i32),
     #[error("the topic was deleted and created again")]
     Recreated,
+    #[error(
+        "the table contains the topic of cluster {stored}, but the brokers belong to cluster {connected}. \
+         Set another --location, or delete the table's folder to fill it from this cluster"
+    )]
+    OtherCluster { stored: String, connected: String },
+    #[error(
+        "the data file `{0}` is missing or has a wrong checksum, so queries can fail or return wrong values. \
+         Restore the file, or delete the table's folder to fill the table again from the topic"
+    )]
+    Damaged(String),
     #[error("cannot encode or decode Parquet: {0}")]
     Parquet(#[from] ParquetError),
     #[error(

@@ -19,16 +19,18 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
+use clap::error::ErrorKind;
 use client::{ClientOptions, Cluster};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
-use tracing::info;
+use tracing::{info, warn};
 
 use arguments::Arguments;
 use flags::Flags;
 use store::Store;
-use topics::Supervisor;
+use topics::{Selection, Supervisor};
 use worker::Shared;
+use worker::tables::Kind;
 
 /// The lake yields the CPU to a broker on the same machine.
 const NICENESS: i32 = 5;
@@ -37,12 +39,17 @@ const LISTING_TIMEOUT: Duration = Duration::from_secs(15);
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
+    let refuse = |why| clap::Error::raw(ErrorKind::ValueValidation, format!("{why}\n")).exit();
+    let selection = arguments.flags.selection().unwrap_or_else(refuse);
     arguments.start_logging();
     // Threads inherit the priority. The lake also works if the system refuses the change.
     let _ = rustix::process::nice(NICENESS);
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     // The runtime is never dropped, because merges may still use it when the process ends.
-    match runtime.map_err(Box::from).and_then(|runtime| Box::leak(Box::new(runtime)).block_on(run(arguments.flags))) {
+    match runtime
+        .map_err(Box::from)
+        .and_then(|runtime| Box::leak(Box::new(runtime)).block_on(run(arguments.flags, selection)))
+    {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("error: {error}");
@@ -51,10 +58,10 @@ fn main() -> ExitCode {
     }
 }
 
-async fn run(flags: Flags) -> Result<(), Box<dyn Error>> {
+async fn run(flags: Flags, selection: Selection) -> Result<(), Box<dyn Error>> {
     let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
     let mut stop_signal = async || tokio::select! { _ = terminate.recv() => (), _ = interrupt.recv() => () };
-    let (selection, location) = (flags.selection()?, flags.location()?);
+    let location = flags.location()?;
     let options = flags.client_options()?;
     let lister =
         Cluster::of(&flags.bootstrap_server, ClientOptions { retry_for: LISTING_TIMEOUT, ..options.clone() }).await?;
@@ -63,7 +70,12 @@ async fn run(flags: Flags) -> Result<(), Box<dyn Error>> {
     let listener = listener
         .map_err(|error| format!("cannot listen on {}: {error}. Set another port with --listen", flags.listen))?;
     let store = Store::open(&location).map_err(|error| format!("cannot use --location {location}: {error}"))?;
-    info!("tables are in {}; the catalog listens on http://{}", store.location(), listener.local_addr()?);
+    let url = format!("http://{}", listener.local_addr()?);
+    info!("tables are in {}; the catalog listens on {url}", store.location());
+    info!("in DuckDB, run: attach 'yeoul' as lake (type iceberg, endpoint '{url}', authorization_type 'none')");
+    if store.is_bucket() {
+        tokio::spawn(check_access(store.clone()));
+    }
     let group_cluster = lister.share_connections();
     let (supervisor, workers) =
         Supervisor::new(lister, cluster, selection, Shared::new(store, flags.commit_interval()));
@@ -78,4 +90,15 @@ async fn run(flags: Flags) -> Result<(), Box<dyn Error>> {
         () = stop_signal() => {}
     }
     Ok(())
+}
+
+/// Warns of missing credentials. The lake continues, because the failure of a bucket can be temporary.
+async fn check_access(store: Store) {
+    if let Err(error) = store.folders(&Kind::Records.folder(&store)).await {
+        warn!(
+            "cannot list {}. Check AWS_REGION, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, GOOGLE_APPLICATION_CREDENTIALS, \
+             or AZURE_STORAGE_ACCOUNT_KEY. The lake does not read ~/.aws. The error: {error}",
+            store.location()
+        );
+    }
 }

@@ -26,6 +26,7 @@ const FETCH_BY_NAME: i16 = 12;
 pub struct Topic {
     pub name: String,
     pub id: Uuid,
+    pub cluster_id: String,
 }
 
 pub struct Reader {

@@ -8,11 +8,13 @@ mod shredder;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use protocol::records::Record;
 
 use crate::iceberg::schema::Schema;
-use crate::settings::{Format, Settings};
+use crate::settings::Settings;
 use column::RowGroup;
 use shredder::{Shredder, Unknown};
 
@@ -32,11 +34,15 @@ impl Row {
     }
 }
 
+/// The number of values that did not fit, by the path of their column.
+pub type Misfits = BTreeMap<String, u64>;
+
 /// The result of [`convert`].
 pub struct Converted {
     /// The table's schema with the new columns.
     pub schema: Schema,
     pub group: RowGroup,
+    pub misfits: Misfits,
     /// How many rows were handled, including the rejected rows.
     pub consumed: usize,
 }
@@ -45,14 +51,13 @@ pub struct Converted {
 /// `has_errors` says whether that table exists.
 pub fn convert(schema: &Schema, settings: &Settings, has_errors: bool, rows: &mut [Row]) -> Converted {
     let mut schema = inference::prepare(schema, settings, has_errors, rows);
-    let reads_json = settings.format != Format::Raw;
     // Most batches have no new field, and need a single pass.
-    let mut shredder = Shredder::new(&schema, reads_json);
+    let mut shredder = Shredder::new(&schema, settings.format);
     let mut consumed = shredder.add(rows, if schema.is_full() { Unknown::Keep } else { Unknown::Stop });
     if shredder.has_stopped() {
-        schema = inference::evolve(&schema, &rows[consumed..]);
-        shredder = Shredder::new(&schema, reads_json);
+        schema = inference::evolve(&schema, settings, &rows[consumed..]);
+        shredder = Shredder::new(&schema, settings.format);
         consumed = shredder.add(rows, Unknown::Keep);
     }
-    Converted { group: shredder.finish(), schema, consumed }
+    Converted { misfits: shredder.misfits(), group: shredder.finish(), schema, consumed }
 }

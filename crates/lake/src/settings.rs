@@ -25,7 +25,7 @@ pub enum Format {
 pub struct Settings {
     pub is_enabled: bool,
     pub format: Format,
-    /// Top-level fields with a declared type.
+    /// Fields with a declared type. The path of a nested field has dots.
     pub columns: Vec<(String, Primitive)>,
     /// `None` keeps all rows.
     pub retention_ms: Option<i64>,
@@ -34,7 +34,9 @@ pub struct Settings {
 impl Settings {
     /// Changes a setting. The error names the valid values.
     pub fn set(&mut self, key: &str, value: &str) -> Result<(), String> {
-        config::validate_topic_config(key, value)?;
+        if KEYS.contains(&key) {
+            config::validate_topic_config(key, value)?;
+        }
         let value = value.trim();
         match key {
             ENABLE => self.is_enabled = value.eq_ignore_ascii_case("true"),
@@ -65,5 +67,6 @@ mod tests {
         settings.set(COLUMNS, "a:b:long, c : date").unwrap();
         assert_eq!(settings.columns, [("a:b".into(), Primitive::Long), ("c".into(), Primitive::Date)]);
         assert!(settings.set(COLUMNS, "a:long,b:float").is_err_and(|why| why.contains("b:float")));
+        assert!(settings.set("format", "json").is_err_and(|why| why.contains(FORMAT)));
     }
 }

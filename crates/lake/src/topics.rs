@@ -68,6 +68,19 @@ pub struct Selection {
     pub defaults: Settings,
 }
 
+impl Selection {
+    /// Returns the warning for a cluster in which no topic is selected.
+    fn advice(&self) -> &'static str {
+        match self.pattern {
+            Some(_) => "no topic matches --topics yet. The pattern must match a whole name. Separate names with |",
+            None => {
+                "no topic has a table yet. Run `yeoul configs --alter --topic NAME --add-config yeoul.table.enable=true`, \
+                 or select topics with --topics"
+            }
+        }
+    }
+}
+
 /// Starts and stops workers.
 pub struct Supervisor {
     /// Lists the topics and their settings.
@@ -115,7 +128,10 @@ impl Supervisor {
 
     async fn find(&mut self, problems: &mut Vec<String>) -> Result<Vec<(Topic, Settings)>, ClientError> {
         let pattern = self.selection.pattern.as_ref();
-        let listed = self.cluster.topics().await?.into_iter().filter(|topic| !topic.is_internal);
+        let metadata = self.cluster.metadata(None, false).await?;
+        let cluster_id = metadata.cluster_id.unwrap_or_default();
+        let exists = |code: i16| code != ErrorCode::UnknownTopicOrPartition.code();
+        let listed = metadata.topics.into_iter().filter(|topic| !topic.is_internal && exists(topic.error_code));
         let mut ids: BTreeMap<_, _> = listed.filter_map(|topic| Some((topic.name?, topic.topic_id))).collect();
         ids.retain(|name, _| is_topic_name(name) && pattern.is_none_or(|pattern| pattern.is_match(name)));
         let mut found = Vec::new();
@@ -127,7 +143,11 @@ impl Supervisor {
                 self.settings(&result).map_err(|why| problems.push(format!("topic {}: {why}", result.resource_name)));
             // A table continues with its last valid settings.
             let settings = settings.ok().or_else(running).filter(|settings| settings.is_enabled);
-            found.extend(settings.map(|settings| (Topic { name: result.resource_name, id }, settings)));
+            let topic = Topic { name: result.resource_name, id, cluster_id: cluster_id.clone() };
+            found.extend(settings.map(|settings| (topic, settings)));
+        }
+        if found.is_empty() && problems.is_empty() {
+            problems.push(self.selection.advice().to_owned());
         }
         Ok(found)
     }

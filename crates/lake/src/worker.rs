@@ -111,6 +111,8 @@ pub struct Problem {
     pub last: Instant,
     /// The last error.
     pub text: String,
+    /// Whether the stored table belongs to another cluster, so that its rows would mislead a query.
+    pub is_foreign: bool,
 }
 
 impl Status {
@@ -196,7 +198,9 @@ impl Worker {
         if first.is_none() {
             warn!("{text}");
         }
-        self.status.send_modify(|status| status.problem = Some(Problem { first: first.unwrap_or(last), last, text }));
+        let is_foreign = matches!(error, LakeError::OtherCluster { .. });
+        let problem = Problem { first: first.unwrap_or(last), last, text, is_foreign };
+        self.status.send_modify(|status| status.problem = Some(problem));
     }
 
     fn is_wanted(&self, control: &Control) -> bool {
@@ -228,7 +232,7 @@ impl Worker {
 
     /// Takes over the tables and fills them until the worker stops.
     async fn write(&mut self) -> Result<()> {
-        let tables = Tables::open(self.shared.clone(), &self.topic.name).await?;
+        let tables = Tables::open(self.shared.clone(), &self.topic).await?;
         info!("writing {}", Kind::Records.location(&self.shared.store, &self.topic.name));
         let cursor = Cursor::new(tables.progress(), self.topic.id.to_string(), 0);
         let now = Instant::now();
@@ -293,6 +297,7 @@ impl Worker {
     ) -> Result<()> {
         let (was_full, lag, rows) = (session.cursor.is_full(), session.cursor.lag(), session.cursor.take_rows());
         let count = rows.len();
+        session.tables.check_declarations(settings);
         if count > 0 || session.tables.lacks(&session.cursor.progress) || session.tables.needs_upkeep(settings) {
             if let Some(complete) = complete {
                 session.tables.set_property(COMPLETE_AS_OF, complete.text());

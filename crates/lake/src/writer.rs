@@ -19,7 +19,7 @@ use crate::error::{LakeError, Result};
 use crate::iceberg::manifest::{DataFile, Manifest, decode_list, encode_list};
 use crate::iceberg::metadata::Metadata;
 use crate::iceberg::schema::Schema;
-use crate::rows::file::FileWriter;
+use crate::rows::file::{FileWriter, is_intact};
 use crate::store::Store;
 use crate::table::Table;
 use crate::table::names::{self, Names};
@@ -191,7 +191,7 @@ pub async fn merge(store: &Store, schema: &Schema, inputs: &[Arc<DataFile>], pat
     let written = async {
         let mut file = FileWriter::new(schema)?;
         for input in inputs {
-            file.merge(&store.get(&input.path).await?)?;
+            file.merge(&read_data_file(store, &input.path).await?)?;
             upload.put(file.take_bytes()).await?;
         }
         let (end, merged) = file.finish(path)?;
@@ -210,6 +210,17 @@ pub async fn merge(store: &Store, schema: &Schema, inputs: &[Arc<DataFile>], pat
         Err(_) => drop(upload.abort().await),
     }
     written
+}
+
+/// A merge must not turn a damaged file into a valid file with wrong values.
+async fn read_data_file(store: &Store, path: &str) -> Result<Bytes> {
+    match store.get(path).await {
+        Ok(file) if is_intact(&file) => Ok(file),
+        Ok(_) | Err(LakeError::Storage(object_store::Error::NotFound { .. })) => {
+            Err(LakeError::Damaged(path.to_owned()))
+        }
+        failed => failed,
+    }
 }
 
 fn random() -> io::Result<u64> {

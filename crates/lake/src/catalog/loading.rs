@@ -24,6 +24,10 @@ const INCOMPLETE_REASON: &str = "yeoul.incomplete-reason";
 /// Returns the names of all tables, including the tables of deleted topics.
 pub async fn list(workers: &Workers) -> Result<BTreeSet<String>> {
     workers.discover().await;
+    known_names(workers).await
+}
+
+async fn known_names(workers: &Workers) -> Result<BTreeSet<String>> {
     let store = &workers.shared.store;
     let mut names = BTreeSet::from_iter(workers.all().into_iter().map(|handle| handle.topic.name));
     names.extend(store.folders(&Kind::Records.folder(store)).await?);
@@ -37,6 +41,18 @@ pub async fn load(name: &str, workers: &Workers) -> Result<Option<Version>> {
     if workers.get(name).is_none() {
         workers.discover().await;
     }
+    if let Some(table) = load_exactly(name, asked, workers).await? {
+        return Ok(Some(table));
+    }
+    // SQL ignores the case of names, and Trino sends them in lower case.
+    let similar = Vec::from_iter(known_names(workers).await?.into_iter().filter(|it| it.eq_ignore_ascii_case(name)));
+    match &similar[..] {
+        [only] if only != name => load_exactly(only, asked, workers).await,
+        _ => Ok(None),
+    }
+}
+
+async fn load_exactly(name: &str, asked: Instant, workers: &Workers) -> Result<Option<Version>> {
     match (load_kind(name, Kind::Records, asked, workers).await?, name.strip_suffix(ERRORS_SUFFIX)) {
         (None, Some(topic)) => load_kind(topic, Kind::Errors, asked, workers).await,
         (table, _) => Ok(table),
@@ -48,6 +64,9 @@ async fn load_kind(topic: &str, kind: Kind, asked: Instant, workers: &Workers) -
         return Ok(None);
     }
     let (status, store) = (wait_for_commit(topic, asked, workers).await, &workers.shared.store);
+    if let Some(problem) = status.as_ref().and_then(|status| status.problem.as_ref()).filter(|it| it.is_foreign) {
+        return Err(io::Error::other(problem.text.clone()).into());
+    }
     // After a problem, another process may have committed newer versions.
     let current =
         status.as_ref().filter(|status| status.records.is_some() && (status.covers(asked) || status.problem.is_none()));
@@ -72,7 +91,7 @@ async fn wait_for_commit(topic: &str, asked: Instant, workers: &Workers) -> Opti
             let since = Instant::now();
             let has_failed = |status: &Status| status.problem.as_ref().is_some_and(|problem| problem.last >= since);
             let status = handle.status.wait_for(|it| is_settled(it) || has_failed(it)).await.ok().map(|it| it.clone());
-            let is_stuck = |problem: &Problem| problem.last - problem.first >= wait_max;
+            let is_stuck = |problem: &Problem| problem.is_foreign || problem.last - problem.first >= wait_max;
             match status {
                 Some(status) if is_settled(&status) || status.problem.as_ref().is_some_and(is_stuck) => {
                     return Some(status);

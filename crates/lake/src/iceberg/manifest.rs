@@ -30,6 +30,8 @@ pub struct DataFile {
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct ColumnStatistics {
     pub id: i32,
+    /// The compressed size of the column.
+    pub bytes: i64,
     pub nulls: Option<i64>,
     pub lower: Option<Vec<u8>>,
     pub upper: Option<Vec<u8>>,
@@ -100,7 +102,8 @@ fn encode_file(out: &mut Encoder, file: &DataFile) {
     out.long(file.rows);
     out.long(file.bytes);
     let columns = file.columns.iter();
-    let counts: [fn(&ColumnStatistics, i64) -> Option<i64>; 2] = [|_, rows| Some(rows), |column, _| column.nulls];
+    let counts: [fn(&ColumnStatistics, i64) -> Option<i64>; 3] =
+        [|column, _| Some(column.bytes), |_, rows| Some(rows), |column, _| column.nulls];
     for count in counts {
         let pairs = columns.clone().filter_map(|column| Some((column.id, count(column, file.rows)?)));
         out.present().array(pairs, |out, (id, count)| {
@@ -122,15 +125,15 @@ fn decode_entry(input: &mut Decoder) -> Option<(i64, DataFile)> {
     let (snapshot_id, sequence_number) = (input.present()?.long()?, input.present()?.long()?);
     let (_file_sequence_number, _content) = (input.present()?.long()?, input.long()?);
     let (path, _format, rows, bytes) = (input.string()?, input.bytes()?, input.long()?, input.long()?);
-    let ids = input.present()?.array(|input| Some((input.long()?, input.long()?)))?;
-    let nulls = BTreeMap::from_iter(input.present()?.array(|input| Some((input.long()?, input.long()?)))?);
+    let mut counts = || input.present()?.array(|input| Some((input.long()?, input.long()?)));
+    let (sizes, _values, nulls) = (counts()?, counts()?, BTreeMap::from_iter(counts()?));
     let mut bounds = || input.present()?.array(|input| Some((input.long()?, input.bytes()?.to_vec())));
     let (mut lower, mut upper) = (BTreeMap::from_iter(bounds()?), BTreeMap::from_iter(bounds()?));
-    let column = |(id, _): (i64, i64)| {
+    let column = |(id, bytes): (i64, i64)| {
         let (nulls, lower, upper) = (nulls.get(&id).copied(), lower.remove(&id), upper.remove(&id));
-        Some(ColumnStatistics { id: id.try_into().ok()?, nulls, lower, upper })
+        Some(ColumnStatistics { id: id.try_into().ok()?, bytes, nulls, lower, upper })
     };
-    let columns = ids.into_iter().map(column).collect::<Option<_>>()?;
+    let columns = sizes.into_iter().map(column).collect::<Option<_>>()?;
     Some((status, DataFile { path, rows, bytes, columns, snapshot_id, sequence_number }))
 }
 
@@ -201,6 +204,7 @@ fn entry_schema() -> Value {
         required(102, "partition", record("r102", &[])),
         required(103, "record_count", "long"),
         required(104, "file_size_in_bytes", "long"),
+        optional(108, "column_sizes", by_field(117, "long")),
         optional(109, "value_counts", by_field(119, "long")),
         optional(110, "null_value_counts", by_field(121, "long")),
         optional(125, "lower_bounds", by_field(126, "bytes")),

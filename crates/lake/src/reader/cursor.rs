@@ -1,12 +1,13 @@
 //! The lake's position in a topic, and the records that it has read but not committed.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use client::Aborted;
 use protocol::Records;
 use protocol::messages::fetch_response::PartitionData;
-use protocol::records::{BatchError, Batches, Header, Record, records, verify};
+use protocol::records::{BatchError, BatchHeader, Batches, Header, Record, RecordRef, RecordRefs, open_batch, verify};
 use tracing::warn;
 
 use crate::error::{LakeError, Result};
@@ -15,6 +16,9 @@ use crate::rows::Row;
 
 /// The maximum size of a decompressed batch.
 const INFLATED_BYTES_MAX: usize = 256 << 20;
+/// A header needs 2 bytes in a batch, but 64 bytes in memory.
+const HEADERS_MAX: usize = 100_000;
+const TOO_MANY_HEADERS: &str = "the record has more than 100,000 headers, and `_headers` lacks the others";
 
 /// An offset for each partition.
 pub type Offsets = BTreeMap<i32, i64>;
@@ -90,6 +94,8 @@ impl Cursor {
             return self.rewind(partition, Position { epoch: diverging.epoch, offset });
         }
         self.ends.insert(partition, data.last_stable_offset);
+        // From now on, deleted offsets count as skipped, even if the partition is still empty.
+        self.progress.partitions.insert(partition, self.position(partition));
         let Records::Bytes(bytes) = data.records else { return Ok(()) };
         let added = self.add_batches(partition, &bytes, Aborted::new(true, data.aborted_transactions));
         added.map_err(|why| LakeError::Batch { partition, offset: self.position(partition).offset, why })
@@ -115,7 +121,7 @@ impl Cursor {
                 // A single row keeps its whole response in memory.
                 self.bytes += batch.len();
             } else {
-                next = self.add_records(partition, epoch, from, &bytes.slice_ref(batch))?.unwrap_or(next);
+                next = self.add_records(partition, &header, from, &bytes.slice_ref(batch))?.unwrap_or(next);
             }
             if next > from {
                 self.progress.partitions.insert(partition, Position { epoch, offset: next });
@@ -130,22 +136,30 @@ impl Cursor {
     fn add_records(
         &mut self,
         partition: i32,
-        epoch: i32,
+        header: &BatchHeader,
         from: i64,
         batch: &Bytes,
     ) -> std::result::Result<Option<i64>, BatchError> {
         let before = (self.rows.len(), self.bytes);
-        for record in records(batch, INFLATED_BYTES_MAX)? {
-            let record = record.inspect_err(|_| {
+        let epoch = header.partition_leader_epoch;
+        let (header, payload) = match open_batch(header, batch, INFLATED_BYTES_MAX)? {
+            (header, Cow::Borrowed(payload)) => (header, batch.slice_ref(payload)),
+            (header, Cow::Owned(payload)) => (header, payload.into()),
+        };
+        for raw in RecordRefs::new(header.records_count, &payload) {
+            let raw = raw.inspect_err(|_| {
                 self.rows.truncate(before.0);
                 self.bytes = before.1;
             })?;
+            let mut record = to_record(&raw, &header, &payload);
             if self.bytes >= 2 * self.bytes_max {
                 return Ok(Some(record.offset));
             }
             if record.offset >= from {
+                let error = (record.headers.len() > HEADERS_MAX).then_some(TOO_MANY_HEADERS);
+                record.headers.truncate(HEADERS_MAX);
                 self.bytes += size_in_memory(&record);
-                self.rows.push(Row { partition, epoch, record, error: None });
+                self.rows.push(Row { partition, epoch, record, error });
             }
         }
         Ok(None)
@@ -181,6 +195,19 @@ impl Cursor {
         );
         self.progress.truncated_offsets += lost;
         Err(LakeError::Truncated(partition))
+    }
+}
+
+/// Stops after the first header beyond the limit.
+fn to_record(raw: &RecordRef, batch: &BatchHeader, payload: &Bytes) -> Record {
+    let owned = |slice: &[u8]| payload.slice_ref(slice);
+    let headers = raw.headers().flatten().take(HEADERS_MAX + 1);
+    Record {
+        offset: batch.base_offset.wrapping_add(raw.offset_delta.into()),
+        timestamp: batch.timestamp_of(raw),
+        key: raw.key.map(owned),
+        value: raw.value.map(owned),
+        headers: headers.map(|(key, value)| Header { key: owned(key), value: value.map(owned) }).collect(),
     }
 }
 
@@ -234,5 +261,23 @@ mod tests {
     #[test]
     fn a_topic_with_another_id_is_read_from_its_start() {
         assert_eq!(Cursor::new(at(100).progress, "b".into(), 100).position(0).offset, 0);
+    }
+
+    #[test]
+    fn deleted_offsets_count_as_skipped_in_a_partition_that_was_empty() {
+        let mut cursor = at(100);
+        cursor.add(PartitionData { partition_index: 1, ..PartitionData::default() }).unwrap();
+        cursor.reset(1, 8, 10).unwrap();
+        assert_eq!(cursor.progress.skipped_offsets, 8);
+    }
+
+    #[test]
+    fn a_record_with_too_many_headers_is_an_error() {
+        let mut builder = BatchBuilder::new(100, Compression::None);
+        builder.push(0, None, None, &vec![Header { key: Bytes::new(), value: None }; 2 * HEADERS_MAX]);
+        let mut cursor = at(100);
+        cursor.add(PartitionData { records: Records::Bytes(builder.build()), ..PartitionData::default() }).unwrap();
+        let row = cursor.take_rows().remove(0);
+        assert_eq!((row.record.headers.len(), row.error), (HEADERS_MAX, Some(TOO_MANY_HEADERS)));
     }
 }

@@ -2,13 +2,15 @@
 
 use std::cmp::Ordering;
 use std::collections::HashMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use flate2::Crc;
 use parquet::basic::{Compression, LogicalType, Repetition, TimeUnit, Type as Physical, ZstdLevel};
 use parquet::column::writer::ColumnCloseResult;
 use parquet::errors::{ParquetError, Result};
-use parquet::file::metadata::{ColumnChunkMetaData, RowGroupMetaData};
+use parquet::file::metadata::{ColumnChunkMetaData, KeyValue, RowGroupMetaData};
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::file::reader::{FileReader, RowGroupReader, SerializedFileReader};
 use parquet::file::statistics::Statistics;
@@ -24,6 +26,9 @@ const GROUP_ROWS: usize = 128 << 10;
 const GROUP_BYTES: i64 = 32 << 20;
 /// Bounds of strings are truncated to this length.
 const BOUND_BYTES_MAX: usize = 32;
+/// The footer has this text, followed by 8 hexadecimal digits: the CRC-32 of all other bytes of the file.
+const CHECKSUM_PREFIX: &str = "crc32=";
+const CHECKSUM_DIGITS: usize = 8;
 
 /// Encodes a data file.
 pub struct FileWriter {
@@ -32,6 +37,8 @@ pub struct FileWriter {
     /// The rows of small row groups from [`FileWriter::merge`], and their size before compression.
     collected: RowGroup,
     collected_bytes: i64,
+    /// The checksum of the bytes that [`FileWriter::take_bytes`] has returned.
+    checksum: Crc,
 }
 
 impl FileWriter {
@@ -47,7 +54,7 @@ impl FileWriter {
         let root = ParquetType::group_type_builder("table").with_fields(parquet_fields(&schema.fields)?).build()?;
         let writer = SerializedFileWriter::new(Vec::new(), Arc::new(root), Arc::new(properties))?;
         let leaves = leaves(schema);
-        Ok(FileWriter { writer, collected: RowGroup::new(&leaves), leaves, collected_bytes: 0 })
+        Ok(FileWriter { writer, collected: RowGroup::new(&leaves), leaves, collected_bytes: 0, checksum: Crc::new() })
     }
 
     /// Adds a row group with the writer's schema.
@@ -106,12 +113,25 @@ impl FileWriter {
 
     /// Removes the bytes that are encoded so far, so that the caller can upload a large file in parts.
     pub fn take_bytes(&mut self) -> Bytes {
-        std::mem::take(self.writer.inner_mut()).into()
+        let bytes = std::mem::take(self.writer.inner_mut());
+        self.checksum.update(&bytes);
+        bytes.into()
+    }
+
+    /// Removes the last bytes of a finished file, and fills in the checksum.
+    fn take_end(&mut self) -> Result<Bytes> {
+        let mut end = std::mem::take(self.writer.inner_mut());
+        let found = checksum(std::mem::take(&mut self.checksum), &end);
+        let (place, digits) = found.ok_or_else(|| ParquetError::General("the footer lacks the checksum".into()))?;
+        end[place].copy_from_slice(digits.as_bytes());
+        Ok(end.into())
     }
 
     /// Returns the remaining bytes, and the description of the file for a manifest.
     pub fn finish(mut self, path: String) -> Result<(Bytes, DataFile)> {
         self.write_collected()?;
+        let placeholder = CHECKSUM_PREFIX.to_owned() + &"0".repeat(CHECKSUM_DIGITS);
+        self.writer.append_key_value_metadata(KeyValue::new("yeoul.checksum".to_owned(), placeholder));
         let metadata = self.writer.finish()?;
         let groups = metadata.row_groups();
         // Engines do not use the statistics of fields in lists.
@@ -123,8 +143,23 @@ impl FileWriter {
             columns: columns.map(|(at, leaf)| statistics(leaf, groups.iter().map(|group| group.column(at)))).collect(),
             ..DataFile::default()
         };
-        Ok((self.take_bytes(), file))
+        Ok((self.take_end()?, file))
     }
+}
+
+/// Whether a data file has the checksum that its footer states.
+pub fn is_intact(file: &[u8]) -> bool {
+    checksum(Crc::new(), file).is_some_and(|(place, digits)| file[place] == *digits.as_bytes())
+}
+
+/// Returns the place of the checksum in the end of a file, and its correct digits. `crc` covers the bytes before `end`.
+fn checksum(mut crc: Crc, end: &[u8]) -> Option<(Range<usize>, String)> {
+    // No name and no value of a record follows the checksum.
+    let mut windows = end.windows(CHECKSUM_PREFIX.len() + CHECKSUM_DIGITS);
+    let start = windows.rposition(|window| window.starts_with(CHECKSUM_PREFIX.as_bytes()))? + CHECKSUM_PREFIX.len();
+    crc.update(&end[..start]);
+    crc.update(&end[start + CHECKSUM_DIGITS..]);
+    Some((start..start + CHECKSUM_DIGITS, format!("{:08x}", crc.sum())))
 }
 
 /// Reads a row group. Fields that the file lacks are null.
@@ -162,6 +197,7 @@ fn statistics<'a>(leaf: &Leaf, chunks: impl Iterator<Item = &'a ColumnChunkMetaD
     };
     ColumnStatistics {
         id: leaf.id,
+        bytes: chunks.clone().map(ColumnChunkMetaData::compressed_size).sum(),
         nulls: chunks.clone().map(nulls).sum(),
         lower: bound(Statistics::min_bytes_opt, Ordering::Less),
         upper: bound(Statistics::max_bytes_opt, Ordering::Greater),

@@ -1,6 +1,6 @@
 //! Schema evolution: which fields of the records become columns, and with which types.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use indexmap::IndexMap;
 
@@ -18,15 +18,28 @@ const NAME_BYTES_MAX: usize = 255;
 /// The name of `_partition` for engines that reserve that name.
 pub const PARTITION_ALIAS: &str = "_kafka_partition";
 
-/// Names of columns that the lake may add later, and of the metadata columns of Iceberg's Java library.
-const RESERVED_NAMES: [&str; 8] =
-    ["_value", PARTITION_ALIAS, "_file", "_pos", "_deleted", "_spec_id", "_row_id", "_last_updated_sequence_number"];
+/// Names of columns that the lake may add later, and of the metadata columns of Iceberg's Java library and of PyArrow.
+const RESERVED_NAMES: [&str; 12] = [
+    "_value",
+    PARTITION_ALIAS,
+    "_file",
+    "_pos",
+    "_deleted",
+    "_spec_id",
+    "_row_id",
+    "_last_updated_sequence_number",
+    "__filename",
+    "__batch_index",
+    "__fragment_index",
+    "__last_in_fragment",
+];
 
-/// Adds the declared columns, and `_value` if the topic does not contain JSON.
+/// Adds the declared top-level columns, and `_value` if the topic does not contain JSON.
 pub(super) fn prepare(schema: &Schema, settings: &Settings, has_errors: bool, rows: &[Row]) -> Schema {
-    let mut growth = Growth::of(schema);
+    let mut growth = Growth::of(schema, settings);
     let mut fields = schema.fields.clone();
-    for (name, kind) in &settings.columns {
+    // A name with dots can be a path or a top-level name. The first record with the field decides.
+    for (name, kind) in settings.columns.iter().filter(|(name, _)| !name.contains('.')) {
         growth.add(&mut fields, "", name, |growth, _| growth.column(*kind));
     }
     let is_undecided = !has_errors && !fields.iter().any(Field::is_from_value);
@@ -40,6 +53,11 @@ pub(super) fn prepare(schema: &Schema, settings: &Settings, has_errors: bool, ro
     Schema { fields, ..*schema }
 }
 
+/// Returns the declared columns that exist with another type.
+pub fn conflicts(schema: &Schema, settings: &Settings) -> Vec<String> {
+    if settings.columns.is_empty() { Vec::new() } else { Growth::of(schema, settings).conflicts }
+}
+
 /// Whether the rows have values, but none is a JSON object.
 fn lacks_json(rows: &[Row]) -> bool {
     let mut tokens = Vec::new();
@@ -48,7 +66,7 @@ fn lacks_json(rows: &[Row]) -> bool {
 }
 
 /// Adds a column for each new field of the rows.
-pub(super) fn evolve(schema: &Schema, rows: &[Row]) -> Schema {
+pub(super) fn evolve(schema: &Schema, settings: &Settings, rows: &[Row]) -> Schema {
     let (mut sample, mut room, mut tokens) = (Sample::default(), SAMPLES_MAX, Vec::new());
     for value in rows.iter().filter_map(Row::value) {
         if let Ok(document) = Document::parse(value, &mut tokens) {
@@ -56,7 +74,7 @@ pub(super) fn evolve(schema: &Schema, rows: &[Row]) -> Schema {
         }
     }
     let mut fields = schema.fields.clone();
-    Growth::of(schema).extend_fields(&mut fields, "", &sample);
+    Growth::of(schema, settings).extend_fields(&mut fields, "", &sample);
     Schema { fields, ..*schema }
 }
 
@@ -109,19 +127,38 @@ impl Sample {
 struct Growth {
     /// Full names in lower case. Engines ignore the case, and confuse the field `a.b` with the field `b` of `a`.
     names: HashSet<String>,
+    /// The types of `yeoul.table.columns`, by full name.
+    declared: HashMap<String, Primitive>,
+    /// The existing columns whose types differ from their declarations.
+    conflicts: Vec<String>,
     last_id: i32,
     columns: usize,
 }
 
 impl Growth {
-    fn of(schema: &Schema) -> Growth {
+    fn of(schema: &Schema, settings: &Settings) -> Growth {
         let names = RESERVED_NAMES.map(str::to_owned).into();
-        let mut growth = Growth { names, last_id: schema.id_max(), columns: schema.value_columns() };
+        let declared = settings.columns.iter().map(|(name, kind)| (full_name("", name), *kind)).collect();
+        let mut growth = Growth {
+            names,
+            declared,
+            conflicts: Vec::new(),
+            last_id: schema.id_max(),
+            columns: schema.value_columns(),
+        };
         schema.fields.iter().for_each(|field| growth.reserve(full_name("", &field.name), &field.kind));
         growth
     }
 
+    /// A declaration may omit `element` before the field of a struct in a list.
+    fn declared(&self, name: &str) -> Option<Primitive> {
+        self.declared.get(name).or_else(|| self.declared.get(&name.replace(".element.", "."))).copied()
+    }
+
     fn reserve(&mut self, name: String, kind: &Type) {
+        if self.declared(&name).is_some_and(|declared| *kind != Type::Primitive(declared)) {
+            self.conflicts.push(name.clone());
+        }
         match kind {
             Type::Primitive(_) => {}
             Type::Nested(Nested::Struct { fields }) => {
@@ -184,11 +221,13 @@ impl Growth {
         }
     }
 
-    /// Returns the type of the most frequent kind of value. Nulls, empty arrays and empty objects have no type.
+    /// Returns the declared type, or the type of the most frequent kind of value. Nulls, empty arrays and empty objects have no type.
     fn infer(&mut self, name: &str, sample: &Sample) -> Option<Type> {
         let numbers = sample.integers + sample.decimals;
         let most = sample.strings.max(numbers).max(sample.booleans).max(sample.objects).max(sample.arrays);
-        if most == 0 {
+        if let Some(kind) = self.declared(name) {
+            self.column(kind)
+        } else if most == 0 {
             None
         } else if most == sample.strings {
             self.column(Primitive::String)

@@ -2,6 +2,8 @@
 
 /// Deeper values are rejected, which limits the recursion.
 const DEPTH_MAX: usize = 128;
+/// A token needs 32 bytes, and its text can be as short as 2 bytes.
+const TOKENS_MAX: usize = 2_000_000;
 
 const INVALID: &str = "the value is not valid JSON";
 
@@ -169,6 +171,9 @@ impl Parser<'_> {
         self.at += 1;
         let mut has_more = self.skip_space() != Some(close);
         while has_more {
+            if self.tokens.len() >= TOKENS_MAX {
+                return Err("the value has more than 2 million names and values");
+            }
             if matches!(kind, Kind::Object) {
                 self.name(depth)?;
             }
@@ -269,5 +274,12 @@ mod tests {
     fn deep_nesting_is_an_error_and_does_not_overflow_the_stack() {
         let text = format!("{{\"a\":{}", "[".repeat(1 << 20));
         assert!(Document::parse(text.as_bytes(), &mut Vec::new()).is_err_and(|why| why.contains("nesting")));
+    }
+
+    #[test]
+    fn a_value_with_too_many_tokens_is_an_error() {
+        let (text, mut tokens) = (format!("{{\"a\":[{}0]}}", "0,".repeat(2 * TOKENS_MAX)), Vec::new());
+        assert!(Document::parse(text.as_bytes(), &mut tokens).is_err_and(|why| why.contains("2 million")));
+        assert_eq!(tokens.len(), TOKENS_MAX);
     }
 }

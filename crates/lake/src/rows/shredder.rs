@@ -8,10 +8,11 @@ use bytes::Bytes;
 use chrono::{DateTime, NaiveDate, NaiveDateTime};
 use protocol::records::Header;
 
-use super::Row;
 use super::column::{CELLS_MAX, Column, Levels, RowGroup, Value, leaves};
 use super::json::{Document, Kind, Token};
+use super::{Misfits, Row};
 use crate::iceberg::schema::{Field, Nested, Primitive, Schema, Type, id};
+use crate::settings::Format;
 
 /// The lists of one record may fill this many cells. A list of empty objects needs far more memory in columns than as text.
 const LIST_CELLS_MAX: usize = 4 << 20;
@@ -36,7 +37,9 @@ pub struct Shredder {
     /// The id and the first column of each other field.
     others: Vec<(i32, usize)>,
     reads_json: bool,
+    /// Whether values that are not JSON objects go to `_value`, and not to the error table.
     has_raw_value: bool,
+    is_error_table: bool,
     output: Output,
     tokens: Vec<Token>,
 }
@@ -51,7 +54,7 @@ struct Output {
 }
 
 impl Shredder {
-    pub fn new(schema: &Schema, reads_json: bool) -> Shredder {
+    pub fn new(schema: &Schema, format: Format) -> Shredder {
         let (from_value, others) = schema.fields.split_at(schema.fields.partition_point(Field::is_from_value));
         let mut next = 0;
         let root = Members::new(from_value, Levels::default(), &mut next);
@@ -60,8 +63,9 @@ impl Shredder {
         Shredder {
             root,
             others: others.iter().map(place).collect(),
-            reads_json,
-            has_raw_value: schema.has(id::VALUE),
+            reads_json: format != Format::Raw,
+            has_raw_value: schema.has(id::VALUE) && format != Format::Json,
+            is_error_table: schema.has(id::ERROR),
             output: Output { group, objects: 0, list_cells: 0, has_unknown_field: false },
             tokens: Vec::new(),
         }
@@ -89,26 +93,35 @@ impl Shredder {
         self.output.has_unknown_field
     }
 
+    pub fn misfits(&self) -> Misfits {
+        let mut misfits = Misfits::new();
+        self.root.collect_misfits("", &mut misfits);
+        misfits
+    }
+
     pub fn finish(self) -> RowGroup {
         self.output.group
     }
 
     fn add_row(&mut self, row: &mut Row) {
+        if row.error.is_some() && !self.is_error_table {
+            return;
+        }
         self.output.list_cells = 2 * row.record.headers.len();
         let value = row.record.value.as_ref().filter(|_| self.reads_json);
-        let rest = match value.map(|bytes| (bytes, Document::parse(bytes, &mut self.tokens))) {
-            Some((bytes, Ok(document))) => self.root.add_root(&Input { document, bytes }, &mut self.output),
+        let (rest, raw_value) = match value.map(|bytes| (bytes, Document::parse(bytes, &mut self.tokens))) {
+            Some((bytes, Ok(document))) => (self.root.add_root(&Input { document, bytes }, &mut self.output), None),
             Some((_, Err(why))) if !self.has_raw_value => return row.error = Some(why),
             _ => {
                 self.root.nodes.iter().for_each(|node| node.add_null(0, &mut self.output));
-                None
+                (None, row.value())
             }
         };
-        self.add_others(row, rest);
+        self.add_others(row, rest, raw_value);
         self.output.group.rows += 1;
     }
 
-    fn add_others(&mut self, row: &Row, mut rest: Option<String>) {
+    fn add_others(&mut self, row: &Row, mut rest: Option<String>, raw_value: Option<&Bytes>) {
         let record = &row.record;
         for &(id, first) in &self.others {
             let columns = &mut self.output.group.columns[first..];
@@ -118,7 +131,7 @@ impl Shredder {
                 id::TIMESTAMP if record.timestamp != -1 => micros(record.timestamp).map(Value::Long),
                 id::KEY => record.key.as_ref().map(text),
                 id::REST => rest.take().map(|rest| Value::Bytes(rest.into())),
-                id::VALUE => record.value.clone().map(Value::Bytes),
+                id::VALUE => raw_value.cloned().map(Value::Bytes),
                 id::ERROR => row.error.map(|why| Value::Bytes(why.into())),
                 id::HEADERS => {
                     add_headers(&record.headers, columns);
@@ -199,8 +212,8 @@ impl Input<'_> {
             }
             (Primitive::Boolean, Kind::True | Kind::False) => Some(Value::Boolean(token.kind == Kind::True)),
             (Primitive::Timestamp | Primitive::Timestamptz, Kind::Integer) => micros(integer()?).map(Value::Long),
-            (Primitive::Timestamptz, _) => instant(DateTime::parse_from_rfc3339(&string()?).ok()?.naive_utc()),
-            (Primitive::Timestamp, _) => instant(string()?.replacen(' ', "T", 1).parse().ok()?),
+            (Primitive::Timestamptz, _) => instant(time_with_zone(&string()?)?),
+            (Primitive::Timestamp, _) => instant(time_without_zone(&string()?)?),
             (Primitive::Date, _) => {
                 let millis = string()?.parse::<NaiveDate>().ok()?.and_hms_opt(0, 0, 0)?.and_utc().timestamp_millis();
                 micros(millis).and(i32::try_from(millis / 86_400_000).ok()).map(Value::Int)
@@ -208,6 +221,20 @@ impl Input<'_> {
             _ => None,
         }
     }
+}
+
+/// Parses RFC 3339 to UTC. The seconds are optional, and the zone can also be `+0900` or `+09`.
+fn time_with_zone(text: &str) -> Option<NaiveDateTime> {
+    let parse = |format| DateTime::parse_from_str(&text.replacen(' ', "T", 1), format);
+    let time = DateTime::parse_from_rfc3339(text).or_else(|_| parse("%FT%T%.f%#z")).or_else(|_| parse("%FT%R%#z"));
+    Some(time.ok()?.naive_utc())
+}
+
+/// Parses a date with an optional time, whose seconds are also optional.
+fn time_without_zone(text: &str) -> Option<NaiveDateTime> {
+    let text = text.replacen(' ', "T", 1);
+    let time = text.parse().or_else(|_| NaiveDateTime::parse_from_str(&text, "%FT%R"));
+    time.or_else(|_| text.parse::<NaiveDate>().map(NaiveDateTime::from)).ok()
 }
 
 fn instant(time: NaiveDateTime) -> Option<Value> {
@@ -222,6 +249,8 @@ struct Node {
     columns: Range<usize>,
     /// The last object that had this field.
     object: u64,
+    /// The number of values that this field could not hold.
+    misfits: u64,
 }
 
 enum Shape {
@@ -244,7 +273,18 @@ impl Node {
                 Shape::List(Box::new(Node::new(element, levels.element(), next)))
             }
         };
-        Node { shape, levels, columns: first..*next, object: 0 }
+        Node { shape, levels, columns: first..*next, object: 0, misfits: 0 }
+    }
+
+    fn collect_misfits(&self, path: String, found: &mut Misfits) {
+        match &self.shape {
+            Shape::Primitive(_) => {}
+            Shape::Struct(members) => members.collect_misfits(&format!("{path}."), found),
+            Shape::List(element) => element.collect_misfits(format!("{path}.element"), found),
+        }
+        if self.misfits > 0 {
+            found.insert(path, self.misfits);
+        }
     }
 
     fn add_levels(&self, definition: i16, repetition: i16, output: &mut Output) {
@@ -287,6 +327,7 @@ impl Node {
             _ => {}
         }
         self.add_null(repetition, output);
+        self.misfits += u64::from(kind != Kind::Null);
         kind == Kind::Null
     }
 
@@ -314,6 +355,12 @@ impl Members {
             nodes: fields.iter().map(|field| Node::new(&field.kind, parent.field(), next)).collect(),
             by_name: names.iter().cloned().zip(0..).collect(),
             names,
+        }
+    }
+
+    fn collect_misfits(&self, prefix: &str, found: &mut Misfits) {
+        for (node, name) in self.nodes.iter().zip(&self.names) {
+            node.collect_misfits(format!("{prefix}{name}"), found);
         }
     }
 

@@ -1,6 +1,6 @@
 use parquet::file::reader::{FileReader, SerializedFileReader};
 
-use super::file::FileWriter;
+use super::file::{FileWriter, is_intact};
 use super::*;
 use crate::iceberg::manifest::DataFile;
 use crate::iceberg::schema::{COLUMNS_MAX, id};
@@ -11,12 +11,19 @@ struct Files {
     settings: Settings,
     files: Vec<Bytes>,
     errors: Vec<&'static str>,
+    /// The misfits of the last batch.
+    misfits: Misfits,
 }
 
 impl Files {
     fn new(settings: &[(&str, &str)]) -> Files {
-        let mut table =
-            Files { schema: Schema::of_records(), settings: Settings::default(), files: vec![], errors: vec![] };
+        let mut table = Files {
+            schema: Schema::of_records(),
+            settings: Settings::default(),
+            files: vec![],
+            errors: vec![],
+            misfits: Misfits::new(),
+        };
         settings.iter().for_each(|(key, value)| table.settings.set(key, value).unwrap());
         table
     }
@@ -34,7 +41,7 @@ impl Files {
         file.write(&converted.group).unwrap();
         self.files.push(file.finish(String::new()).unwrap().0);
         self.errors.extend(rows.iter().filter_map(|row| row.error));
-        Files { schema: converted.schema, ..self }
+        Files { schema: converted.schema, misfits: converted.misfits, ..self }
     }
 
     fn merged(&self) -> (Bytes, DataFile) {
@@ -107,7 +114,10 @@ fn values_that_are_not_json_are_errors_only_in_a_topic_with_json() {
     let json = Files::new(&[]).add(&[""]).add(&["x", r#"{"a":1}"#]).add(&["[1]"]);
     assert_eq!(json.rows(), ["", "a=1"]);
     assert_eq!(json.errors, ["the value is not valid JSON", "the value is not a JSON object"]);
-    assert_eq!(Files::new(&[]).add(&["x"]).add(&[r#"{"a":1}"#]).rows()[0], "_value=[120]");
+    let mut mixed = Files::new(&[]).add(&["x"]).add(&[r#"{"a":1}"#]);
+    assert_eq!(mixed.rows(), ["_value=[120]", "a=1"]);
+    mixed.settings.set("yeoul.table.format", "json").unwrap();
+    assert_eq!(mixed.add(&["y", "{}"]).errors.len(), 1);
     assert_eq!(Files::new(&[("yeoul.table.format", "raw")]).add(&["{}"]).rows(), ["_value=[123, 125]"]);
     assert_eq!(Files::new(&[("yeoul.table.format", "json")]).add(&["x", ""]).errors.len(), 1);
 }
@@ -132,4 +142,57 @@ fn a_merge_copies_large_row_groups() {
     assert_eq!(Vec::from_iter(reader.metadata().row_groups().iter().map(|group| group.num_rows())), [64 << 10, 2]);
     assert!(reader.get_row_iter(None).unwrap().next().unwrap().is_ok());
     assert_eq!((file.bytes, file.columns[0].nulls), (bytes.len() as i64, Some(64 << 10)));
+}
+
+#[test]
+fn the_metadata_columns_of_pyarrow_are_reserved() {
+    assert_eq!(Files::new(&[]).add(&[r#"{"__filename":1}"#]).rows(), [r#"_rest="{"__filename":1}""#]);
+}
+
+#[test]
+fn misfits_are_counted_for_each_column() {
+    let table = Files::new(&[]).add(&[r#"{"n":1,"l":[{"p":1}],"s":{"a":1}}"#]);
+    let table = table.add(&[r#"{"n":1.5,"l":[{"p":1.5},{"p":"x"},{"p":null}]}"#, r#"{"n":2.0,"s":1,"new":1}"#]);
+    assert_eq!(serde_json::json!(table.misfits), serde_json::json!({"n": 1, "l.element.p": 2, "s": 1}));
+}
+
+#[test]
+fn declarations_with_dots_apply_to_nested_fields_and_to_names_with_dots() {
+    let mut table = Files::new(&[("yeoul.table.columns", "s.Age:double,l.p:double,m.element:double,x.y:double")])
+        .add(&[r#"{"s":{"Age":1,"n":2},"l":[{"p":3}],"m":[4],"x.y":5}"#]);
+    assert_eq!(table.rows(), ["s={Age: 1.0, n: 2} l=[{p: 3.0}] m=[4.0] x.y=5.0"]);
+    table.settings.set("yeoul.table.columns", "s.n:double,l.p:double,later:long").unwrap();
+    assert_eq!(inference::conflicts(&table.schema, &table.settings), ["s.n"]);
+}
+
+#[test]
+fn timestamps_have_the_usual_forms_of_iso_8601() {
+    let micros = |kind: &str, text: &str| {
+        let table =
+            Files::new(&[("yeoul.table.columns", &format!("t:{kind}"))]).add(&[&format!(r#"{{"t":"{text}"}}"#)]);
+        table.merged().1.columns[0].lower.clone().map(|bound| i64::from_le_bytes(bound.try_into().unwrap()))
+    };
+    for text in
+        ["1970-01-02T09:00:00+0900", "1970-01-02T00:00Z", "1970-01-02 09:00:00.000+09", "1970-01-02T09:00+09:00"]
+    {
+        assert_eq!((micros("timestamptz", text), micros("timestamp", text)), (Some(86_400_000_000), None), "{text}");
+    }
+    for text in ["1970-01-02 00:00:00", "1970-01-02T00:00", "1970-01-02"] {
+        assert_eq!((micros("timestamp", text), micros("timestamptz", text)), (Some(86_400_000_000), None), "{text}");
+    }
+}
+
+#[test]
+fn the_checksum_covers_each_byte_of_a_file_that_is_written_in_parts() {
+    let table = Files::new(&[]).add(&[r#"{"crc32=00000000":"crc32=00000000"}"#]).add(&vec![""; 64 << 10]);
+    let mut writer = FileWriter::new(&table.schema).unwrap();
+    table.files.iter().for_each(|file| writer.merge(file).unwrap());
+    let start = writer.take_bytes();
+    let mut file = [start, writer.finish(String::new()).unwrap().0].concat();
+    assert!(is_intact(&file) && table.files.iter().all(|file| is_intact(file)));
+    for at in 0..file.len() {
+        file[at] ^= 1;
+        assert!(!is_intact(&file), "byte {at}");
+        file[at] ^= 1;
+    }
 }

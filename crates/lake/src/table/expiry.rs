@@ -4,21 +4,18 @@ use std::sync::Arc;
 
 use crate::iceberg::metadata::Snapshot;
 
-const MINUTE_MS: i64 = 60_000;
 /// A query may run this long before the lake deletes files that it reads.
-pub const GRACE_MS: i64 = 60 * MINUTE_MS;
+pub const GRACE_MS: i64 = 60 * 60_000;
+/// Each commit writes all snapshots again, and each query reads them.
+const SNAPSHOTS_MAX: usize = 120;
 
-/// Keeps the current snapshot, all snapshots of the last minute, and the first snapshot of each minute of the last hour.
+/// Keeps the current snapshot, and the newest snapshots of the last hour.
+///
+/// Only the oldest snapshots expire. With a gap, time travel would return a wrong state, and incremental reads would miss rows.
 pub fn expire(snapshots: &mut Vec<Arc<Snapshot>>, now_ms: i64) {
-    let Some(current) = snapshots.pop() else { return };
-    let mut previous_minute = i64::MIN;
-    snapshots.retain(|snapshot| {
-        let (age_ms, minute) = (now_ms - snapshot.timestamp_ms, snapshot.timestamp_ms / MINUTE_MS);
-        let is_first = minute != previous_minute;
-        previous_minute = minute;
-        age_ms <= MINUTE_MS || (age_ms < GRACE_MS && is_first)
-    });
-    snapshots.push(current);
+    let old = snapshots.partition_point(|snapshot| now_ms - snapshot.timestamp_ms >= GRACE_MS);
+    let count = snapshots.len();
+    snapshots.drain(..old.max(count.saturating_sub(SNAPSHOTS_MAX)).min(count.saturating_sub(1)));
 }
 
 /// Whether an idle table needs a commit to release its old files. The delay lets one commit expire all snapshots.

@@ -127,3 +127,15 @@ fn a_new_writer_deletes_only_unused_files_of_earlier_writers() {
     assert!(table.table.take_garbage(table.now_ms, usize::MAX).is_empty());
     assert_eq!(table.table.take_garbage(table.now_ms + GRACE_MS, usize::MAX), [orphan]);
 }
+
+#[test]
+fn the_snapshots_form_an_unbroken_chain() {
+    let mut table = Simulation::new();
+    for pause_ms in (0..600).map(|commit| if commit % 50 == 0 { GRACE_MS / 3 } else { 0 }) {
+        table.now_ms += pause_ms;
+        table.commit(5_000);
+        let snapshots = &table.table.metadata.snapshots;
+        assert!(snapshots.windows(2).all(|pair| pair[1].parent_snapshot_id == Some(pair[0].snapshot_id)));
+    }
+    assert!(table.table.metadata.snapshots.len() > 100);
+}

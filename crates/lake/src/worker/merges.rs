@@ -1,6 +1,6 @@
 //! Runs merges on their own threads, so that they never delay a commit.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
@@ -9,7 +9,7 @@ use tokio::runtime::Handle;
 use tracing::warn;
 
 use super::Shared;
-use crate::error::Result;
+use crate::error::{LakeError, Result};
 use crate::iceberg::manifest::DataFile;
 use crate::table::Table;
 use crate::table::merging::{self, Merge};
@@ -27,13 +27,15 @@ pub type Merged = (Vec<Arc<DataFile>>, DataFile);
 pub struct Merges {
     running: BTreeMap<usize, JoinHandle<Result<Merged>>>,
     failed: BTreeMap<usize, Instant>,
+    /// The paths of files that no merge can read.
+    damaged: HashSet<String>,
 }
 
 impl Merges {
     /// Starts the merges that are due.
     pub fn start(&mut self, table: &mut Table, shared: &Arc<Shared>) -> Result<()> {
         self.failed.retain(|_, since| since.elapsed() < RETRY_AFTER);
-        for merge in merging::plan(table.files()) {
+        for merge in merging::plan(table.files().filter(|file| !self.damaged.contains(&file.path))) {
             if !self.running.contains_key(&merge.class) && !self.failed.contains_key(&merge.class) {
                 self.running.insert(merge.class, spawn(merge, table, shared.clone())?);
             }
@@ -54,6 +56,10 @@ impl Merges {
         for (class, thread) in self.running.extract_if(.., |_, thread| thread.is_finished()) {
             match thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)) {
                 Ok(merged) => finished.push(merged),
+                Err(ref error @ LakeError::Damaged(ref path)) => {
+                    warn!("{error}");
+                    self.damaged.insert(path.clone());
+                }
                 Err(error) => {
                     warn!("cannot merge small files, and will try again in a minute: {error}");
                     self.failed.insert(class, Instant::now());

@@ -1,21 +1,30 @@
 //! The table of a topic together with its error table.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tracing::warn;
 
 use super::Shared;
 use super::merges::Merges;
-use crate::error::Result;
+use crate::error::{LakeError, Result};
 use crate::iceberg::manifest::DataFile;
-use crate::iceberg::metadata::{Position, Progress};
+use crate::iceberg::metadata::{Metadata, Position, Progress};
 use crate::iceberg::schema::Schema;
+use crate::reader::Topic;
 use crate::rows::file::FileWriter;
-use crate::rows::{self, Row};
+use crate::rows::{self, Misfits, Row, inference};
 use crate::settings::{Format, Settings};
 use crate::store::Store;
 use crate::table::expiry;
-use crate::writer::{Version, Writer, stored_versions};
+use crate::writer::{Version, Writer, newest_version, stored_versions};
+
+/// The cluster whose topic the table contains.
+const CLUSTER_ID: &str = "yeoul.cluster-id";
+/// A JSON object with the number of values that did not fit each column.
+const MISFITS: &str = "yeoul.misfits";
+const REFILL: &str =
+    "Then stop the lake and delete the table's folder, to fill it again from the records that the topic still has";
 
 /// The two tables of a topic.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -63,6 +72,7 @@ impl Maintained {
                 files.push(self.writer.add_file(file)?);
             }
             self.writer.table.set_schema(converted.schema);
+            count_misfits(&mut self.writer.table.metadata.properties, converted.misfits);
             rows = &mut rows[converted.consumed..];
         }
         Ok(files)
@@ -92,6 +102,36 @@ impl Maintained {
     }
 }
 
+/// Adds to the counts in the table's properties, and warns of the first misfit of each column.
+fn count_misfits(properties: &mut BTreeMap<String, String>, new: Misfits) {
+    if new.is_empty() {
+        return;
+    }
+    let property = properties.entry(MISFITS.to_owned()).or_default();
+    let mut counts: Misfits = serde_json::from_str(property).unwrap_or_default();
+    for (column, count) in new {
+        if !counts.contains_key(&column) {
+            warn!(
+                "some values do not fit the column `{column}`. It is null in these rows, so sums and filters miss them. \
+                 `_rest` has the values. Declare a type in yeoul.table.columns, such as `{column}:double`. {REFILL}"
+            );
+        }
+        let total = counts.entry(column).or_default();
+        *total = total.saturating_add(count);
+    }
+    *property = serde_json::json!(counts).to_string();
+}
+
+/// A topic of another cluster would look like a topic that was created again, and each switch would repeat all rows.
+fn check_cluster(metadata: &Metadata, topic: &Topic) -> Result<()> {
+    match metadata.properties.get(CLUSTER_ID) {
+        Some(stored) if *stored != topic.cluster_id => {
+            Err(LakeError::OtherCluster { stored: stored.clone(), connected: topic.cluster_id.clone() })
+        }
+        _ => Ok(()),
+    }
+}
+
 fn has_advanced(committed: &Progress, read: &Progress) -> bool {
     !read.partitions.is_empty() && committed != read
 }
@@ -102,18 +142,26 @@ pub struct Tables {
     records: Maintained,
     /// The first unreadable record creates this table.
     errors: Option<Maintained>,
+    /// The declared columns that have another type in the table, and are not logged again.
+    conflicts: Vec<String>,
 }
 
 impl Tables {
     /// Takes over the tables of a topic.
-    pub async fn open(shared: Arc<Shared>, topic: &str) -> Result<Tables> {
-        let store = &shared.store;
-        let records = Maintained::open(store, Kind::Records, topic).await?;
+    pub async fn open(shared: Arc<Shared>, source: &Topic) -> Result<Tables> {
+        let (store, topic) = (&shared.store, &source.name);
+        // The first check leaves the other cluster's writer undisturbed. The second check sees a commit in between.
+        if let Some(stored) = newest_version(store, &Kind::Records.location(store, topic)).await? {
+            check_cluster(&stored.metadata, source)?;
+        }
+        let mut records = Maintained::open(store, Kind::Records, topic).await?;
+        check_cluster(&records.writer.table.metadata, source)?;
+        records.writer.table.metadata.properties.insert(CLUSTER_ID.to_owned(), source.cluster_id.clone());
         let errors = match stored_versions(store, &Kind::Errors.location(store, topic)).await?.is_empty() {
             true => None,
             false => Some(Maintained::open(store, Kind::Errors, topic).await?),
         };
-        Ok(Tables { shared, topic: topic.to_owned(), records, errors })
+        Ok(Tables { shared, topic: topic.to_owned(), records, errors, conflicts: Vec::new() })
     }
 
     pub fn progress(&self) -> Progress {
@@ -170,6 +218,17 @@ impl Tables {
         }
         let files = errors.write(&mut rows, &Settings { format: Format::Raw, ..Settings::default() }, true)?;
         errors.commit(files, progress, settings).await
+    }
+
+    /// Warns of declared types that come too late for their columns.
+    pub fn check_declarations(&mut self, settings: &Settings) {
+        let conflicts = inference::conflicts(self.records.writer.table.metadata.schema(), settings);
+        for column in conflicts.iter().filter(|column| !self.conflicts.contains(column)) {
+            warn!(
+                "the column `{column}` exists with another type than in yeoul.table.columns, and cannot change. Check the setting. {REFILL}"
+            );
+        }
+        self.conflicts = conflicts;
     }
 
     /// Starts merges and deletes old files.

@@ -19,7 +19,7 @@ impl Directory {
 }
 
 async fn append(writer: &mut Writer, rows: i64) -> Result<()> {
-    let columns = vec![ColumnStatistics { id: 2, nulls: Some(0), lower: Some(vec![1]), upper: None }];
+    let columns = vec![ColumnStatistics { id: 2, bytes: 9, nulls: Some(0), lower: Some(vec![1]), upper: None }];
     let file = DataFile { path: writer.table.names.data_file(), rows, columns, ..DataFile::default() };
     writer.change(|table| table.append(vec![file], Progress { skipped_offsets: rows, ..Progress::default() }, 0));
     writer.commit(0).await
