@@ -1,11 +1,16 @@
 """The SQL page with the real DuckDB: results, permissions, the sandbox and the limits."""
 
 import contextlib
+import ctypes
+import errno
 import json
 import os
 import socket
+import struct
+import subprocess
 import sys
 import tempfile
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from unittest.mock import patch
 from urllib.parse import urlencode
@@ -53,7 +58,7 @@ def results(broker, admin):
     answer = admin.api(path("select _key, _headers[1].value from shop.new-orders order by total"))
     same((len(answer["rows"]), answer["truncated"], answer["rows"][7]), (1000, True, ["k7", "v"]))
     browser.get(path("select nothing from shop.new-orders"), 400).says('Referenced column "nothing" not found')
-    browser.get(path("selec 1"), 400).says('syntax error at or near "selec"')
+    browser.get(path("selec 1"), 400).says('syntax error at or near "selec" (character 1)')
 
 
 def transactions(broker, admin):
@@ -90,9 +95,13 @@ def sandbox(broker, admin):
         "select getenv('SECRET')": "disabled",
         f"select (from (describe from system.main.Enable_Profiling(save_location = '{target}')) select 1)": "not permitted",
         "from query('from enable_logging()')": "query is not permitted",
-        f"copy (select 1) to '{target}'": "Only SELECT",
-        f"select 1; attach '{target}'": "Only SELECT",
-        "install httpfs": "Only SELECT",
+        "select json_serialize_plan('select 1')": "json_serialize_plan is not permitted",
+        """select [system.main."JSON_Serialize_Plan"(q) for q in ['select 1']]""": "json_serialize_plan is not permitted",
+        "select ('select 1').json_serialize_sql()": "json_serialize_sql is not permitted",
+        "select json_deserialize_sql('{}')": "json_deserialize_sql is not permitted",
+        f"copy (select 1) to '{target}'": "single SELECT",
+        f"select 1; attach '{target}'": "single SELECT",
+        "install httpfs": "single SELECT",
         f"select 1;\n.shell touch {target}\n": "syntax error",
         f"select 1)) to '{target}'; --": "syntax error",
     }.items():
@@ -100,6 +109,26 @@ def sandbox(broker, admin):
         check(reason in message and SECRET not in message and not target.exists(), f"{query}: {message}")
     settings = "select current_setting('lock_configuration'), current_setting('enable_external_access')"
     same(admin.api(path(settings))["rows"], [["true", "false"]])
+
+
+def foreign_sites(broker, admin):
+    browser, query = Browser(broker).sign_in("admin"), "select 6 * 7000007"
+    link, plain = {"Sec-Fetch-Site": "cross-site", "Sec-Fetch-Dest": "document"}, {"User-Agent": "Mozilla/5.0"}
+    for headers in (link, plain, {**plain, "Referer": "http://example.com/"}):
+        page = browser.request("GET", path(query), headers=headers).expect(200).says("comes from a link")
+        check(not page.page.all("table"), f"the query ran with {headers}")
+        for route in ("/api/v1/sql", "/api/v1/sql/download"):
+            admin.request("GET", path(query, route), headers=headers).expect(403)
+    browser.submit(page, "Run query", q=query).says("42000042")
+    for headers in ({**plain, "Sec-Fetch-Site": "none"}, {**plain, "Referer": f"http://127.0.0.1:{broker.http_port}/sql"}):
+        browser.request("GET", path(query), headers=headers).says("42000042")
+    browser.get("/login?" + urlencode({"next": path(query)})).says("comes from a link")
+
+
+def large_message(broker, admin):
+    fill(broker, "uneven", [{"a": "x" * (5 << 20)}, {"a": "y"}], **{"compression.type": "zstd", "message.max.bytes": 10 << 20})
+    same(admin.api(path("select _offset, a from uneven order by 1"))["rows"], [["0", None], ["1", "y"]])
+    Browser(broker).sign_in("admin").get(path("from uneven")).says("in topic uneven: 1.")
 
 
 def sizes(broker, admin):
@@ -115,7 +144,8 @@ def processes(temporary):
     """The folders in /proc of the processes that run a query."""
     def runs_query(folder):
         with contextlib.suppress(OSError):
-            return f"{temporary}/yeoul-console-sql-".encode() in (folder / "cmdline").read_bytes()
+            line = (folder / "cmdline").read_bytes()
+            return f"{temporary}/yeoul-console-sql-".encode() in line and b"-batch" in line
     return list(filter(runs_query, Path("/proc").glob("[0-9]*")))
 
 
@@ -127,8 +157,7 @@ def start_endless(broker, user):
 
 def concurrency(broker, admin, temporary):
     with start_endless(broker, "alice"), start_endless(broker, "bob"):
-        # The program of the Python package is a script that starts DuckDB.
-        wait_until(lambda: len(processes(temporary)) == 4, SECONDS_MAX, "both queries run")
+        wait_until(lambda: len(processes(temporary)) == 2, SECONDS_MAX, "both queries run")
         check("You already" in fails(Browser(broker, basic("alice")), "select 1", 429), "a user runs two queries")
         check("2 queries" in fails(admin, "select 1", 429), "the broker runs three queries")
         for folder in processes(temporary):
@@ -164,6 +193,44 @@ def without_duckdb(home):
         same(browser.api(path("select 1"))["rows"], [["1"]])
 
 
+def intruder(home):
+    """A program that stands for native code in DuckDB. The unconfined run shows that each of its attempts can succeed."""
+    folder = Path(home, "intruder")
+    folder.mkdir()
+    (folder / "secret").write_text(SECRET)
+    subprocess.run(["cc", f'-DSECRET="{folder}/secret"', "-o", folder / "duckdb", Path(__file__).with_name("intruder.c")], check=True)
+    with patch.dict(os.environ, PATH=f"{folder}:{os.environ['PATH']}"):
+        with console_broker() as broker:
+            same(fails(Browser(broker), "select 1"), "permitted: script result")
+            same((folder / "secret").read_text(), SECRET)
+            (folder / "duckdb").rename(folder / "native")
+            (folder / "duckdb").write_text(f'#!/bin/sh\nexec {folder}/native "$@"\n')
+            (folder / "duckdb").chmod(0o755)
+            check("not a native program" in fails(Browser(broker), "select 1", 503), "the broker runs a script")
+        with patch.dict(os.environ, YEOUL_SQL_UNCONFINED="true"), console_broker() as broker:
+            same(fails(Browser(broker), "select 1").split()[1:],
+                 "script result read list environment write truncate chmod create link tcp udp unix signal owner limits fork shared".split())
+
+
+def hide_landlock():
+    """Makes the system call landlock_create_ruleset fail for this thread and its children, as on an old kernel."""
+    load_number, jump_if_equal, answer = 0x20, 0x15, 0x06
+    steps = [(load_number, 0, 0, 0), (jump_if_equal, 0, 1, 444), (answer, 0, 0, 0x50000 | errno.ENOSYS), (answer, 0, 0, 0x7FFF0000)]
+    code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in steps))
+    prctl, set_no_new_privs, set_seccomp = ctypes.CDLL(None).prctl, 38, 22
+    same(prctl(set_no_new_privs, *map(ctypes.c_ulong, (1, 0, 0, 0))), 0)
+    same(prctl(set_seccomp, ctypes.c_ulong(2), struct.pack("HP", len(steps), ctypes.addressof(code))), 0)
+
+
+def without_landlock():
+    def refuses():
+        with console_broker() as broker:
+            message = fails(Browser(broker), "select 1", 503)
+            check("Landlock" in message and "YEOUL_SQL_UNCONFINED=true" in message, message)
+    with ThreadPoolExecutor(1, initializer=hide_landlock) as thread:
+        thread.submit(refuses).result()
+
+
 def run(suite):
     with tempfile.TemporaryDirectory(prefix="yeoul-queries-") as home, contextlib.ExitStack() as stack:
         temporary = Path(home, "temporary")
@@ -176,9 +243,13 @@ def run(suite):
         suite.step("a query sees only committed transactions", transactions, broker, admin)
         suite.step("a query has the permissions of its viewer", permissions, broker, admin)
         suite.step("a query reaches no file, no network and no shell", sandbox, broker, admin)
+        suite.step("another site cannot run a query", foreign_sites, broker, admin)
+        suite.step("a large message has a row without its value, and the page says so", large_message, broker, admin)
         suite.step("memory, results and the text of a query have limits", sizes, broker, admin)
         suite.step("the broker runs two queries, and ends those whose viewer has left", concurrency, broker, admin, temporary)
         if NIGHTLY:
             suite.step("a query ends after 30 seconds", time_limit, broker, admin, temporary)
             suite.step("a large topic contributes its newest messages, and the page says so", newest_messages, broker, admin)
+        suite.step("native code in DuckDB reaches no other file, no network and no other process", intruder, home)
+        suite.step("without Landlock, the broker runs no query", without_landlock)
         suite.step("the page names the command that installs DuckDB, and works in a read-only console", without_duckdb, home)

@@ -89,6 +89,8 @@ def errors(shell):
     """errors have a reason and an exit code, and no partial result"""
     shell.fails("select absent from parts", says='"absent" not found')
     shell.fails("select if(range < 300000, 1, error('late')) from range(300001)", "--output=csv", says="late")
+    same(shell.values("-- a comment\nselect 1"), [[1]])
+    shell.fails("insert into parts values (1)", says="yeoul produce")
     shell.fails(code=2, says="The query is empty")
     shell.fails("create table t (a int)", "--output=csv", code=2, says="last statement")
     shell.fails("from parts", PATH="/nowhere", says="curl https://install.duckdb.org | sh")

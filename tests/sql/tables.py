@@ -141,6 +141,8 @@ def names_of_topics(shell):
          [["shop.new-orders", "shop.new-orders", "Users"]])
     same(shell.values("select name from query_table('users')", "--topic=users"), [["users"]])
     check(["shop.new-orders"] in shell.values("show tables"), "SHOW TABLES lists the topics")
+    check(["users"] in shell.values("select lower(name) from (show all tables)"), "SHOW ALL TABLES lists the topics")
+    check(["users"] in shell.values("select lower(table_name) from information_schema.tables"), "the schema lists the topics")
     shell.fails("from users, Users", says="ignores case")
     shell.fails("from flihgts", says="There is no topic `flihgts`. Did you mean `flights`?")
     shell.fails("from shop.new-order", says="Did you mean `shop.new-orders`?")

@@ -49,15 +49,26 @@ fn is_foreign_site(headers: &HeaderMap) -> bool {
     header_text(headers, "sec-fetch-site").is_some_and(|site| !["same-origin", "none"].contains(&site))
 }
 
-/// Whether a browser sent the request for a page of another origin. Programs such as curl send neither header.
-pub(crate) fn is_cross_origin(headers: &HeaderMap) -> bool {
+fn is_own_host(headers: &HeaderMap, host: &str) -> bool {
     // A foreign page cannot add `X-Forwarded-Host`: that needs a preflight request, which the console never permits.
     let hosts = ["host", "x-forwarded-host"].into_iter().filter_map(|name| header_text(headers, name));
-    let mut hosts = hosts.flat_map(|hosts| hosts.split(',')).map(str::trim);
-    let is_foreign_origin = header_text(headers, "origin").is_some_and(|origin| {
-        origin.split_once("://").is_none_or(|(_, origin)| !hosts.any(|host| host.eq_ignore_ascii_case(origin)))
-    });
+    hosts.flat_map(|hosts| hosts.split(',')).any(|own| own.trim().eq_ignore_ascii_case(host))
+}
+
+/// Whether a browser sent the request for a page of another origin. Programs such as curl send neither header.
+pub(crate) fn is_cross_origin(headers: &HeaderMap) -> bool {
+    let is_foreign_origin = header_text(headers, "origin")
+        .is_some_and(|origin| origin.split_once("://").is_none_or(|(_, host)| !is_own_host(headers, host)));
     is_foreign_site(headers) || is_foreign_origin
+}
+
+/// Whether a page of another origin can have caused the request, also by a link or a redirect.
+pub(crate) fn may_be_foreign(headers: &HeaderMap) -> bool {
+    // Over plain HTTP, browsers send `Sec-Fetch-Site` only to localhost. A foreign page can omit `Referer`, but cannot forge it.
+    let is_browser = header_text(headers, "user-agent").is_some_and(|agent| agent.starts_with("Mozilla/"));
+    let referrer = header_text(headers, "referer").and_then(|address| address.split('/').nth(2));
+    let is_known = headers.contains_key("sec-fetch-site") || referrer.is_some_and(|host| is_own_host(headers, host));
+    is_cross_origin(headers) || (is_browser && !is_known)
 }
 
 /// Whether the body has this media type.
@@ -70,11 +81,20 @@ pub(crate) fn has_media_type(headers: &HeaderMap, expected: &str) -> bool {
 pub(crate) fn local_target(next: &str) -> Url {
     let (path, query) = next.split_once('?').unwrap_or((next, ""));
     let is_plain = path.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\');
-    if is_plain && path.starts_with('/') && !path.contains("//") {
+    // The request after a login has this origin, although a foreign page can have chosen its query.
+    if path == "/sql" && !query.is_empty() {
+        Url::of_request(path, query).with("run", false)
+    } else if is_plain && path.starts_with('/') && !path.contains("//") && (query.is_empty() || !may_run_query(path)) {
         Url::of_request(path, query)
     } else {
         urls::overview()
     }
+}
+
+/// A browser removes the segments `.` and `..` from a path, also if they are encoded.
+fn may_run_query(path: &str) -> bool {
+    let is_dots = |segment: &str| matches!(segment.to_ascii_lowercase().replace("%2e", ".").as_str(), "." | "..");
+    path.split('/').any(is_dots) || path.strip_prefix(urls::API).unwrap_or(path).starts_with("/sql")
 }
 
 #[cfg(test)]
@@ -112,6 +132,14 @@ mod tests {
             assert_eq!(local_target(next).to_string(), "/", "{next}");
         }
         assert_eq!(local_target("/groups/a%2Fb?q=x").to_string(), "/groups/a%2Fb?q=x");
+    }
+
+    #[test]
+    fn a_login_leads_to_no_running_query() {
+        assert_eq!(local_target("/sql?q=x&run=true").to_string(), "/sql?q=x&run=false");
+        for next in ["/api/v1/sql?q=x", "/api/v1/sql/download?q=x", "/a/%2E./sql?q=x"] {
+            assert_eq!(local_target(next).to_string(), "/", "{next}");
+        }
     }
 
     #[test]

@@ -2,15 +2,13 @@
 
 use std::collections::{HashMap, HashSet};
 
-use super::json_type::{FIELDS_MAX, Fields, JsonType};
+use super::json_type::{FIELDS_MAX, Fields, JsonType, NAME_BYTES_MAX};
 
 /// The names of the record's own parts, in the files and in the view.
 const RESERVED: [&str; 9] =
     ["_partition", "_offset", "_timestamp", "_key", "_key:base64", "_headers", "_value", "_value:base64", "_rest"];
 /// The maximum number of fields and lists inside all columns. A column that exceeds it gets the type JSON.
 const NESTED_MAX: usize = 1000;
-/// A field with a longer name gets no column.
-const NAME_BYTES_MAX: usize = 255;
 
 /// The columns of the values, in the order of their first appearance.
 #[derive(Clone, Debug, Default)]

@@ -9,6 +9,8 @@ use super::tokens::identifier;
 
 /// The maximum number of fields in a row or a struct.
 pub const FIELDS_MAX: usize = 500;
+/// A field with a longer name gets no column. Inside an object, it gives the object the type JSON.
+pub const NAME_BYTES_MAX: usize = 255;
 /// Objects and arrays below this depth have the type JSON.
 const DEPTH_MAX: usize = 8;
 
@@ -75,7 +77,8 @@ impl Fields {
 
     fn has_room_for(&self, name: &str) -> bool {
         let is_taken = self.list.iter().any(|(other, _)| other.eq_ignore_ascii_case(name));
-        self.list.len() < FIELDS_MAX && !is_taken && !name.is_empty() && !name.contains(char::is_control)
+        let is_valid = (1..=NAME_BYTES_MAX).contains(&name.len()) && !name.contains(char::is_control);
+        self.list.len() < FIELDS_MAX && !is_taken && is_valid
     }
 }
 
@@ -342,6 +345,12 @@ mod tests {
         ] {
             assert_eq!(widened(values).sql(), sql, "{values:?}");
         }
+    }
+
+    #[test]
+    fn a_struct_keeps_no_long_name() {
+        let is_json = |bytes| widened(&[&format!(r#"{{"{}":1}}"#, "x".repeat(bytes))]) == JsonType::Json;
+        assert_eq!([NAME_BYTES_MAX, NAME_BYTES_MAX + 1].map(is_json), [false, true]);
     }
 
     #[test]

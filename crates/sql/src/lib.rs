@@ -4,6 +4,7 @@
 //! explains why.
 
 mod columns;
+pub mod confinement;
 mod json_type;
 pub mod names;
 pub mod program;
@@ -11,6 +12,7 @@ pub mod query;
 pub mod rows;
 pub mod sandbox;
 pub mod scratch;
+mod system_calls;
 pub mod tokens;
 pub mod view;
 pub mod window;

@@ -42,7 +42,8 @@ pub fn split_by_case(topics: Vec<String>) -> (Vec<String>, Vec<String>) {
 pub fn explain_missing(name: &str, existing: &[String]) -> String {
     if let Some(topic) = resolve(name, existing) {
         return format!(
-            "The topic `{topic}` was not read, because the query names it in an unusual way. Add --topic {topic}"
+            "The topic `{topic}` was not read. Add --topic {topic} if the query names it in an unusual way. \
+             A query cannot change a topic: use `yeoul produce`"
         );
     }
     match nearest(name, existing) {

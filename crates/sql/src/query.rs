@@ -41,7 +41,7 @@ pub struct Query {
     pub text: String,
     /// The topics, in the order of their use. A topic can occur several times.
     pub topics: Vec<String>,
-    /// Whether the query has the statement SHOW TABLES.
+    /// Whether the query has SHOW TABLES or SHOW ALL TABLES, or uses `information_schema`.
     pub lists_tables: bool,
 }
 
@@ -49,7 +49,8 @@ impl Query {
     /// Finds the tables of a query that are among the existing topics.
     pub fn resolve(text: &str, existing: &[String]) -> Query {
         let tokens = tokens(text);
-        let lists_tables = tokens.windows(2).any(|pair| pair[0].is(&["show"]) && pair[1].is(&["tables"]));
+        let lists_tables = tokens.windows(2).any(|pair| pair[0].is(&["show", "all"]) && pair[1].is(&["tables"]))
+            || tokens.iter().any(|token| token.is(&["information_schema"]));
         let mut query = Query { lists_tables, ..Query::default() };
         let attaches = tokens.iter().any(|token| token.is(&["attach"]));
         let mut copied = 0;

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Read};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Child, ExitStatus, Stdio};
 use std::time::Duration;
 
 use data_encoding::HEXLOWER;
@@ -12,6 +12,7 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
+use crate::confinement;
 use crate::tokens::literal;
 
 /// The limit for the memory that DuckDB manages. The process can use twice as much.
@@ -25,20 +26,18 @@ const CELL_CHARACTERS_MAX: usize = 1000;
 /// The limit for the rows of a [`Preview`] as JSON, and the same limit for its columns.
 const PREVIEW_BYTES_MAX: u64 = 1 << 20;
 const MESSAGE_BYTES_MAX: u64 = 2000;
-/// DuckDB starts a thread for each core before it reads its settings.
-const THREAD_BYTES: u64 = 16 << 20;
-/// This limit ends a query whose caller was killed.
-const CPU_SECONDS_MAX: u32 = 60;
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The permitted table functions. Others, such as `enable_logging` and `enable_profiling`, change settings even if those are locked.
 const TABLE_FUNCTIONS: &str = "'generate_series', 'json_each', 'json_tree', 'range', 'unnest'";
+/// The scalar functions that parse or bind SQL in a string, where the check of the table functions cannot see it.
+const SQL_FUNCTIONS: &str = "'json_deserialize_sql', 'json_serialize_plan', 'json_serialize_sql'";
 
 // The files in the directory of a job.
-const SCRIPT: &str = "script";
+pub(crate) const SCRIPT: &str = "script";
 const MESSAGES: &str = "messages";
-const COLUMNS: &str = "columns";
-const RESULT: &str = "result";
+pub(crate) const COLUMNS: &str = "columns";
+pub(crate) const RESULT: &str = "result";
 
 /// A query with its tables.
 pub struct Job<'a> {
@@ -134,7 +133,7 @@ impl Job<'_> {
         format!("COPY ({rows}) TO {} (FORMAT {format}, USE_TMP_FILE false);\n", self.path(file))
     }
 
-    /// Returns the statements that lock DuckDB, and that fail if the query calls a forbidden table function.
+    /// Returns the statements that lock DuckDB, and that fail if the query calls a forbidden function.
     ///
     /// The query is in hexadecimal digits, so DuckDB's shell never sees its text. The function `query` accepts only a single SELECT.
     /// `.safe_mode` disables the shell's commands and locks the settings. The check of `probe` fails if a version changes the syntax tree.
@@ -150,9 +149,16 @@ impl Job<'_> {
                 if(length(text) > {CELL_CHARACTERS_MAX}, left(text, {CELL_CHARACTERS_MAX}) || '…', text);
             CREATE MACRO table_functions(text) AS TABLE
                 SELECT coalesce(value->>'function_name', '') AS name FROM json_tree(json_serialize_sql(text::VARCHAR)) WHERE key = 'function';
-            SELECT error('This version of DuckDB is not supported') WHERE 'probe' NOT IN (FROM table_functions('FROM probe()'));
-            SELECT error(tree->>'error_message') FROM (SELECT json_serialize_sql(getvariable('query')::VARCHAR) AS tree)
-                WHERE (tree->>'error') IS DISTINCT FROM 'false';
+            CREATE MACRO functions(text) AS TABLE
+                SELECT lower(value->>'$') AS name FROM json_tree(json_serialize_sql(text::VARCHAR)) WHERE key = 'function_name';
+            SELECT error('This version of DuckDB is not supported')
+                WHERE 'probe' NOT IN (FROM table_functions('FROM probe()')) OR 'probe' NOT IN (FROM functions('SELECT Probe()'));
+            SELECT error(if((tree->>'error_message') LIKE 'Only SELECT%',
+                    'A query must be a single SELECT, DESCRIBE, SUMMARIZE or SHOW TABLES. PIVOT needs a list of values with IN',
+                    concat(tree->>'error_message', ' (character ' || (try_cast(tree->>'position' AS INTEGER) + 1) || ')')))
+                FROM (SELECT json_serialize_sql(getvariable('query')::VARCHAR) AS tree) WHERE (tree->>'error') IS DISTINCT FROM 'false';
+            SELECT error('The function ' || name || ' is not permitted here. Use the command yeoul sql')
+                FROM functions(getvariable('query')::VARCHAR) WHERE name IN ({SQL_FUNCTIONS});
             SELECT error('The table function ' || name || ' is not permitted here. Use the command yeoul sql')
                 FROM table_functions(getvariable('query')::VARCHAR) WHERE name NOT IN ({TABLE_FUNCTIONS});\n"
         )
@@ -160,7 +166,7 @@ impl Job<'_> {
 
     fn run(&self, statements: &str) -> Result<(), Failure> {
         fs::write(self.directory.join(SCRIPT), [&self.preamble(), self.views, statements].concat())?;
-        let status = Group(self.command()?.spawn()?).wait(self.must_stop)?;
+        let status = Group(self.spawn()?).wait(self.must_stop)?;
         if status.success() {
             return Ok(());
         }
@@ -170,26 +176,21 @@ impl Job<'_> {
         let mut messages = Vec::new();
         File::open(self.directory.join(MESSAGES))?.take(MESSAGE_BYTES_MAX).read_to_end(&mut messages)?;
         Err(match first_error(&String::from_utf8_lossy(&messages)) {
+            Some(reason) if status.code() == Some(confinement::REFUSED.into()) => io::Error::other(reason).into(),
+            Some(message) if message.starts_with("Permission Error") => {
+                Failure::Rejected(format!("{message}. For files, use the command yeoul sql"))
+            }
             Some(message) => Failure::Rejected(message.to_owned()),
             None => io::Error::other(format!("DuckDB failed without a message ({status})")).into(),
         })
     }
 
-    /// The process gets no secrets from the environment, yields the CPU, and is the first victim if the machine lacks memory.
-    fn command(&self) -> io::Result<Command> {
-        let cores = std::thread::available_parallelism().map_or(1, usize::from) as u64;
-        let (kibibytes, blocks) = ((2 * MEMORY_BYTES_MAX + cores * THREAD_BYTES) >> 10, RESULT_BYTES_MAX / 512);
-        let limited = format!(
-            r#"echo 1000 2>/dev/null >/proc/self/oom_score_adj
-            ulimit -c 0 && ulimit -d {kibibytes} && ulimit -f {blocks} && ulimit -t {CPU_SECONDS_MAX} && exec nice -n 10 "$0" "$@""#
-        );
-        let mut path = std::env::var_os("PATH").unwrap_or_default();
-        path.push(":/usr/bin:/bin");
-        let mut command = Command::new("/bin/sh");
-        command.args(["-c", &limited]).arg(self.program).args(["-batch", "-bail", "-init", "/dev/null", "-f"]);
-        command.arg(self.directory.join(SCRIPT)).env_clear().env("PATH", path).process_group(0);
-        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(File::create(self.directory.join(MESSAGES))?);
-        Ok(command)
+    fn spawn(&self) -> io::Result<Child> {
+        // A confined DuckDB cannot create files.
+        let create = |name| File::create(self.directory.join(name));
+        create(COLUMNS).and(create(RESULT))?;
+        let mut command = confinement::command(self.program, self.directory);
+        command.process_group(0).stdin(Stdio::null()).stdout(Stdio::null()).stderr(create(MESSAGES)?).spawn()
     }
 
     /// Returns the first lines of a file of JSON, and whether it has more lines.
@@ -213,7 +214,7 @@ fn first_error(messages: &str) -> Option<&str> {
     Some(paragraph).filter(|paragraph| !paragraph.is_empty())
 }
 
-/// The leader of a process group. The program can be a script that runs DuckDB as its child, so dropping it kills the whole group.
+/// The leader of a process group. Dropping it kills the whole group, because an unconfined program can have children.
 struct Group(Child);
 
 impl Group {

@@ -43,7 +43,7 @@ pub fn normalized(arguments: Vec<OsString>) -> Vec<OsString> {
             let name = ["yeoul", command].map(OsString::from);
             with_two_hyphens(name.into_iter().chain(arguments.into_iter().skip(1)).collect())
         }
-        None => with_default_broker(with_two_hyphens(with_full_name(with_flags(arguments)))),
+        None => with_default_broker(with_plain_query(with_two_hyphens(with_full_name(with_flags(arguments))))),
     }
 }
 
@@ -63,6 +63,18 @@ fn with_flags(mut line: Vec<OsString>) -> Vec<OsString> {
 fn with_two_hyphens(mut line: Vec<OsString>) -> Vec<OsString> {
     if let Some(at) = command_at(&line).filter(|at| line[*at] == "server") {
         line[at..].iter_mut().filter(|word| *word == "-daemon").for_each(|word| *word = "--daemon".into());
+    }
+    line
+}
+
+/// Adds a space before a query that starts with a comment, because clap would read it as a flag.
+fn with_plain_query(mut line: Vec<OsString>) -> Vec<OsString> {
+    if let Some(at) = command_at(&line).filter(|at| line[*at] == "sql") {
+        for word in &mut line[at..] {
+            if let Some(query) = word.to_str().filter(|word| word.starts_with("--") && word.contains('\n')) {
+                *word = format!(" {query}").into();
+            }
+        }
     }
     line
 }

@@ -60,6 +60,9 @@ const EXAMPLES: &str = "\
 
 fn main() -> ExitCode {
     let arguments: Vec<OsString> = std::env::args_os().collect();
+    if arguments.first().is_some_and(|name| name == sql::confinement::LAUNCHER) {
+        return sql::confinement::launch(&arguments[1..]);
+    }
     if let Some(reason) = command_line::named_script(&arguments).and_then(commands::unsupported) {
         return Failure::Failed(reason).report(true);
     }

@@ -32,8 +32,16 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "결과가 {size}보다 큽니다. `yeoul sql` 명령을 사용하세요.",
     ),
     (
-        "A message is larger than {size}. Use the command `yeoul sql`.",
-        "{size}보다 큰 메시지가 있습니다. `yeoul sql` 명령을 사용하세요.",
+        "Messages above {size} in topic {topic}: {count}. Their rows have no key, value or headers. Use the command `yeoul sql`.",
+        "{topic} 토픽에 {size}보다 큰 메시지가 {count}개 있습니다. 그 행에는 키, 값, 헤더가 없습니다. `yeoul sql` 명령을 사용하세요.",
+    ),
+    (
+        "This query comes from a link. Read it, and then select Run query.",
+        "링크로 전달된 쿼리입니다. 내용을 확인한 뒤 쿼리 실행을 누르세요.",
+    ),
+    (
+        "The query did not run, because another site can have sent it. Run it on the SQL page.",
+        "다른 사이트가 보낸 요청일 수 있어 쿼리를 실행하지 않았습니다. SQL 페이지에서 실행하세요.",
     ),
     (
         "The query exceeded the limit of 30 seconds. Use the command `yeoul sql`.",

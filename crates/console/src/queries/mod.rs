@@ -16,7 +16,8 @@ use sql::{names, program, view};
 
 pub(crate) use self::run::Run;
 use crate::prelude::*;
-use crate::topics::read_lines;
+use crate::safety::may_be_foreign;
+use crate::topics::{is_internal, read_lines};
 
 const QUERY_BYTES_MAX: usize = 10_000;
 const TOPICS_MAX: usize = 8;
@@ -66,6 +67,8 @@ struct Table {
     messages: usize,
     /// False if the table has only the newest messages of the topic.
     complete: bool,
+    /// The number of messages above 4 MiB. Their rows have no key, no value and no headers.
+    oversized: usize,
     columns: Vec<String>,
 }
 
@@ -105,9 +108,10 @@ async fn download(cx: Context, input: Download) -> Result<Response> {
         Format::Parquet => (Export::Parquet, "parquet"),
     };
     let (content, tables) = execute(&cx, input.q, move |job| job.export(format)).await?;
-    // Only the name of the file can say that older messages are missing.
-    let stem = if tables.iter().all(|table| table.complete) { "result" } else { "result-of-newest-messages" };
-    Ok(attachment(&format!("{stem}.{extension}"), "application/octet-stream", content))
+    // Only the name of the file can say that messages are missing.
+    let newest = if tables.iter().all(|table| table.complete) { "" } else { "-of-newest-messages" };
+    let small = if tables.iter().all(|table| table.oversized == 0) { "" } else { "-without-large-messages" };
+    Ok(attachment(&format!("result{newest}{small}.{extension}"), "application/octet-stream", content))
 }
 
 /// Returns DuckDB's program, or an error with the command that installs it.
@@ -125,6 +129,10 @@ async fn execute<T: Send + 'static>(
     text: String,
     finish: impl FnOnce(&Job) -> Result<T, Failure> + Send + 'static,
 ) -> Result<(T, Vec<Table>)> {
+    if may_be_foreign(&cx.head().headers) {
+        let text = t!(cx, "The query did not run, because another site can have sent it. Run it on the SQL page.");
+        return Err(Error::new(StatusCode::FORBIDDEN, text));
+    }
     let program = duckdb(cx)?;
     if text.trim().is_empty() || text.len() > QUERY_BYTES_MAX {
         let size = cx.bytes(QUERY_BYTES_MAX);
@@ -138,7 +146,13 @@ async fn execute<T: Send + 'static>(
             let lines = read_lines(cx, &run, topic, LINES_BYTES_MAX / plan.topics.len() as u64).await?;
             views += &view::create(&topic.name, &lines.rows, &lines.paths);
             let (messages, complete, columns) = (lines.rows.count, lines.is_complete, view::columns(&lines.rows));
-            tables.push(Table { topic: topic.name.to_string(), messages, complete, columns });
+            tables.push(Table {
+                topic: topic.name.to_string(),
+                messages,
+                complete,
+                oversized: lines.oversized,
+                columns,
+            });
             inputs.extend(lines.paths);
         }
         views += &plan.placeholders;
@@ -175,7 +189,8 @@ impl Plan {
         }
         let used = names::select(used.iter(), &visible).map_err(|why| rejected(&why))?;
         used.iter().try_for_each(|topic| cx.require(Operation::Read, ResourceType::Topic, topic))?;
-        let listed = visible.iter().take(if query.lists_tables { LISTED_MAX } else { 0 });
+        let listed = visible.iter().filter(|topic| !is_internal(topic));
+        let listed = listed.take(if query.lists_tables { LISTED_MAX } else { 0 });
         Ok(Plan {
             text: query.text,
             topics: used.iter().filter_map(|topic| image.topics.by_name(topic).cloned()).collect(),

@@ -2,6 +2,8 @@
 
 use super::{Answer, Input, ResultColumn, Table, duckdb, preview};
 use crate::prelude::*;
+use crate::safety::may_be_foreign;
+use crate::topics::MESSAGE_BYTES_MAX;
 
 const EXAMPLE: &str = "SELECT _key, count(*) FROM orders GROUP BY ALL";
 const NUMBER_TYPES: [&str; 5] = ["INT", "INTEGER", "FLOAT", "DOUBLE", "DECIMAL"];
@@ -10,14 +12,17 @@ const NUMBER_TYPES: [&str; 5] = ["INT", "INTEGER", "FLOAT", "DOUBLE", "DECIMAL"]
 pub(super) struct Form {
     #[serde(default)]
     q: String,
+    /// If it is false, the page only fills the form.
+    run: Option<bool>,
 }
 
-pub(super) async fn show(cx: Context, Form { q: text }: Form) -> Result<Response> {
+pub(super) async fn show(cx: Context, Form { q: text, run }: Form) -> Result<Response> {
     let page = |body| Page::new(Section::Sql, t!(cx, "SQL"), html! { h1 { (t!(cx, "SQL")) } (body) });
     if let Err(error) = duckdb(&cx) {
         return Ok(page(html! { div { (ui::error_text(&cx, &error)) } }).respond(&cx));
     }
-    let outcome = if text.is_empty() { None } else { Some(preview(cx.clone(), Input { q: text.clone() }).await) };
+    let must_run = !text.is_empty() && run != Some(false) && !may_be_foreign(&cx.head().headers);
+    let outcome = if must_run { Some(preview(cx.clone(), Input { q: text.clone() }).await) } else { None };
     let error = outcome.as_ref().and_then(|outcome| outcome.as_ref().err());
     let body = html! {
         (form(&cx, &text, error))
@@ -27,6 +32,7 @@ pub(super) async fn show(cx: Context, Form { q: text }: Form) -> Result<Response
                 @for table in &answer.tables { (columns(&cx, table)) }
             }
             Some(Err(_)) => {}
+            None if !text.is_empty() => p { (t!(cx, "This query comes from a link. Read it, and then select Run query.")) }
             None => p { (t!(cx, "Each topic is a table in DuckDB's SQL. `SHOW TABLES` lists the topics, and `DESCRIBE orders` lists the columns of a topic.")) }
         }
     };
@@ -58,6 +64,7 @@ fn result(cx: &Context, text: &str, answer: &Answer) -> Markup {
         section {
             h2 #result { (t!(cx, "Result")) }
             @for table in answer.tables.iter().filter(|table| !table.complete) { (incomplete(cx, text, table)) }
+            @for table in answer.tables.iter().filter(|table| table.oversized > 0) { (oversized(cx, table)) }
             p.row {
                 span {
                     (t!(cx, "{rows} from {messages} in {seconds} s.", rows = rows, messages = messages, seconds = seconds))
@@ -77,6 +84,15 @@ fn incomplete(cx: &Context, text: &str, table: &Table) -> Markup {
         div.note.warning {
             p { (t!(cx, "The query read only the newest {count} messages of topic {topic}. This command reads all messages:", count = count, topic = topic)) }
             (Command::new(cx, "sql").flag("--all").flag("--").flag(&text.replace("\r\n", "\n")).render(cx))
+        }
+    }
+}
+
+fn oversized(cx: &Context, table: &Table) -> Markup {
+    let (topic, count, size) = (name(&table.topic), cx.count(table.oversized), cx.bytes(MESSAGE_BYTES_MAX));
+    html! {
+        div.note.warning {
+            p { (t!(cx, "Messages above {size} in topic {topic}: {count}. Their rows have no key, value or headers. Use the command `yeoul sql`.", size = size, topic = topic, count = count)) }
         }
     }
 }

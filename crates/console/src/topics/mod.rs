@@ -16,7 +16,7 @@ mod settings;
 
 pub(crate) use create::create_with_defaults;
 pub(crate) use header::{Header, TopicTab, header, page};
-pub(crate) use messages::{Searchers, read_lines};
+pub(crate) use messages::{MESSAGE_BYTES_MAX, Searchers, is_internal, read_lines};
 pub(crate) use produce::produce_text;
 
 use crate::prelude::*;

@@ -36,11 +36,12 @@ const EXAMPLES: &str = "\
 #[derive(Args, Debug)]
 #[command(help_template = HELP, before_help = EXAMPLES)]
 pub struct SqlArgs {
-    /// Statements in DuckDB's SQL; each topic is a table [default: standard input, or a prompt on a terminal]
+    /// Statements in DuckDB's SQL; each topic is a table with its JSON fields, _partition, _offset, _timestamp, _key and _headers
+    /// [default: standard input, as in `yeoul sql < query.sql`, or a prompt on a terminal]
     #[arg(value_name = "QUERY")]
     query: Option<String>,
     /// Format of the result
-    #[arg(long, value_name = "FORMAT", default_value = "table")]
+    #[arg(long, alias = "format", value_name = "FORMAT", default_value = "table")]
     output: Format,
     /// Read only the newest records of each topic, up to this size as JSON
     #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = parse_size)]
@@ -51,7 +52,7 @@ pub struct SqlArgs {
     /// Topics for the prompt [default: all], or in addition to the topics of the query
     #[arg(long, value_name = "TOPIC", value_delimiter = ',')]
     topic: Vec<String>,
-    /// DuckDB's program [default: duckdb in $PATH]
+    /// DuckDB's program [default: duckdb in $PATH or in ~/.duckdb/cli/latest]
     #[arg(long, value_name = "FILE")]
     duckdb: Option<PathBuf>,
     #[command(flatten)]

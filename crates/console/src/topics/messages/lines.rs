@@ -23,7 +23,7 @@ use crate::topics::leaders::{
 
 const PARTITION_BYTES_MAX: usize = 1 << 20;
 /// The conversion of a message can need ten times its size.
-const MESSAGE_BYTES_MAX: usize = 4 << 20;
+pub(crate) const MESSAGE_BYTES_MAX: usize = 4 << 20;
 
 /// The offsets of each partition.
 type Ranges = BTreeMap<i32, Range<i64>>;
@@ -35,6 +35,8 @@ pub(crate) struct Lines {
     pub paths: Vec<String>,
     /// Whether the files start with the oldest message of the topic.
     pub is_complete: bool,
+    /// The number of messages above [`MESSAGE_BYTES_MAX`]. Their lines have no key, no value and no headers.
+    pub oversized: usize,
 }
 
 /// Reads as the viewer, up to `bytes_max` of JSON. It fails if a partition is unavailable, because the query's result would be wrong.
@@ -42,12 +44,13 @@ pub(crate) async fn read_lines(cx: &Context, run: &Arc<Run>, topic: &Topic, byte
     let ranges = committed_ranges(cx, topic).await?;
     let mut window = Window::new(ranges.values().map(length).fold(0, u64::saturating_add), Some(bytes_max));
     // DuckDB needs a file even for an empty table.
-    let (mut rows, mut paths) = (Rows::default(), vec![run.create_file(cx)?.0]);
+    let (mut rows, mut paths, mut oversized) = (Rows::default(), vec![run.create_file(cx)?.0], 0);
     while let Some(offsets) = window.next_step() {
         let parts = ranges.iter().map(|(partition, all)| (*partition, window.part(all, offsets)));
         let (unread, (path, file)) = (parts.filter(|(_, part)| !part.is_empty()).collect(), run.create_file(cx)?);
         let (cx, run, file) = (cx.clone(), Arc::clone(run), BufWriter::with_capacity(64 << 10, file));
-        let step = Step { cx, run, unread, rows: rows.clone(), file, bytes: 0, bytes_max: window.bytes_free() };
+        let step =
+            Step { cx, run, unread, rows: rows.clone(), file, oversized: 0, bytes: 0, bytes_max: window.bytes_free() };
         let step = step.read(topic).await?;
         if step.is_too_large() {
             window.reject(offsets);
@@ -55,10 +58,11 @@ pub(crate) async fn read_lines(cx: &Context, run: &Arc<Run>, topic: &Topic, byte
         } else {
             window.accept(offsets, step.bytes);
             rows = step.rows;
+            oversized += step.oversized;
             paths.insert(0, path);
         }
     }
-    Ok(Lines { rows, paths, is_complete: window.is_complete() })
+    Ok(Lines { rows, paths, is_complete: window.is_complete(), oversized })
 }
 
 /// Returns the offsets from the log start offset to the last stable offset.
@@ -80,6 +84,12 @@ fn check(cx: &Context, topic: &Topic, failures: &Failures) -> Result<()> {
     Err(Error::unavailable(html! { (outcome) (reasons(cx, &unavailable(failures))) }))
 }
 
+fn size(record: &RecordRef<'_>) -> usize {
+    let size = |bytes: Option<&[u8]>| 1 + bytes.map_or(0, <[u8]>::len);
+    let headers = record.headers().flatten().map(|(key, value)| size(Some(key)) + size(value));
+    size(record.key) + size(record.value) + headers.sum::<usize>()
+}
+
 /// A step of a [`Window`] that is being read.
 struct Step {
     cx: Context,
@@ -88,6 +98,7 @@ struct Step {
     unread: Ranges,
     rows: Rows,
     file: BufWriter<File>,
+    oversized: usize,
     bytes: u64,
     bytes_max: u64,
 }
@@ -156,8 +167,10 @@ impl Step {
             let (offset, timestamp) = (offset_of(&header, &record), header.timestamp_of(&record));
             if wanted.contains(&offset) && !self.is_too_large() {
                 self.run.check(&self.cx)?;
-                self.check_size(&record)?;
-                let (key, value, headers) = (record.key, record.value, record.headers().flatten());
+                let fits = size(&record) <= MESSAGE_BYTES_MAX;
+                self.oversized += usize::from(!fits);
+                let (key, value) = if fits { (record.key, record.value) } else { (None, None) };
+                let headers = record.headers().flatten().take_while(|_| fits);
                 line.clear();
                 let written = self.rows.write(Record { partition, offset, timestamp, key, value, headers }, &mut line);
                 written.and_then(|()| self.file.write_all(&line)).map_err(|error| Run::file_error(&self.cx, error))?;
@@ -165,16 +178,6 @@ impl Step {
             }
         }
         Ok(())
-    }
-
-    fn check_size(&self, record: &RecordRef<'_>) -> Result<()> {
-        let size = |bytes: Option<&[u8]>| 1 + bytes.map_or(0, <[u8]>::len);
-        let headers = record.headers().flatten().map(|(key, value)| size(Some(key)) + size(value));
-        if size(record.key) + size(record.value) + headers.sum::<usize>() <= MESSAGE_BYTES_MAX {
-            return Ok(());
-        }
-        let (cx, size) = (&self.cx, self.cx.bytes(MESSAGE_BYTES_MAX));
-        Err(Error::conflict(t!(cx, "A message is larger than {size}. Use the command `yeoul sql`.", size = size)))
     }
 
     fn unreadable(&self, partition: i32, header: &BatchHeader, error: &BatchError) -> Error {

@@ -20,7 +20,7 @@ use self::cursor::Cursor;
 use self::filter::Filter;
 pub(super) use self::found::{Excerpt, Found};
 use self::found::{Extraction, Transaction, coordinator_of};
-pub(crate) use self::lines::read_lines;
+pub(crate) use self::lines::{MESSAGE_BYTES_MAX, read_lines};
 use self::reading::{Position, Selection, Summary};
 use self::scan::Direction;
 pub(crate) use self::searchers::Searchers;
@@ -43,7 +43,7 @@ pub(super) fn routes(routes: &mut Routes) {
 }
 
 /// Whether Kafka itself uses a topic.
-pub(super) fn is_internal(topic: &str) -> bool {
+pub(crate) fn is_internal(topic: &str) -> bool {
     coordinator_of(topic).is_some()
 }
 
