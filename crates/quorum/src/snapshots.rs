@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kraft::{OffsetAndEpoch, VoterSet};
+use metadata::Features;
 use protocol::messages::VotersRecord;
 use protocol::records::{BatchHeader, HEADER_BYTES};
 use protocol::{ErrorCode, metadata_record};
@@ -39,6 +40,13 @@ impl SnapshotRules {
     /// Counts an applied batch.
     pub(crate) fn applied(&mut self, bytes: u64) {
         self.bytes += bytes;
+    }
+
+    /// Makes a snapshot due if a feature has a lower level than before. An older release cannot replay the record with the higher level.
+    pub(crate) fn compare_features(&mut self, before: &Features, after: &Features) {
+        if before.iter().any(|(name, level)| after.level(name) < level) {
+            self.bytes = self.bytes.max(self.bytes_max);
+        }
     }
 
     /// Reports that a snapshot is being written.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use host::sim::{ManualClock, SeededRandom, SimDisk};
 use host::{Host, OpenMode};
 use metadata::Image;
-use protocol::messages::MetadataRecord;
+use protocol::messages::{FeatureLevelRecord, MetadataRecord};
 use quorum::{QuorumError, QuorumSettings};
 use storage::files::{names, snapshot, store_whole};
 use support::{DIR, Node, batches, fresh, has_topic, host, start, start_with};
@@ -102,6 +102,24 @@ async fn a_snapshot_is_also_written_after_enough_time() {
     assert_eq!(snapshots(&host), []);
     clock.advance(Duration::from_secs(60 * 60));
     until_snapshot(&host, &node, "late").await;
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_downgrade_of_a_feature_causes_a_snapshot() {
+    let host = host(&SimDisk::new(), 1);
+    let node = fresh(&host).await;
+    for feature_level in [2, 1] {
+        assert_eq!(snapshots(&host), []);
+        let record = FeatureLevelRecord { name: "share.version".to_owned(), feature_level };
+        node.quorum.change(|_, _| (vec![record.into()], ())).await.expect("a working disk");
+    }
+    let written = async {
+        while snapshots(&host).is_empty() {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(30), written).await.expect("a snapshot");
     node.stop().await;
 }
 

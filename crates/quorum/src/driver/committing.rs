@@ -23,7 +23,9 @@ impl Driver {
             return Ok(());
         }
         self.snapshot_rules.applied(size);
+        let previous = self.shared.image.load_full();
         let image = self.store_image();
+        self.snapshot_rules.compare_features(&previous.image.features, &image.image.features);
         self.publisher.publish(&image, self.applied.loader.take_delta());
         // A caller must find its change in the listener.
         self.finish_catching_up();
