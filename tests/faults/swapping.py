@@ -24,9 +24,10 @@ PROPERTIES = transactional.PROPERTIES | applications.PROPERTIES | {
     "broker.session.timeout.ms": 6_000, "replica.lag.time.max.ms": 6_000, "leader.imbalance.check.interval.seconds": 10,
     "group.consumer.session.timeout.ms": 45_000, "group.share.session.timeout.ms": 45_000,
     "group.share.record.lock.duration.ms": 15_000, "group.share.delivery.count.limit": 10}
-# librdkafka keeps its long timeouts. After short ones, a slow JVM handles the requests of old and new connections together, and answers
-# OUT_OF_ORDER_SEQUENCE_NUMBER. librdkafka then raises its epoch and repeats batches that are already in the log.
-SETTINGS = nemesis.SETTINGS | {("write", "confluent"): ["topic.metadata.refresh.interval.ms=1000"], ("read", "java"): ["group.protocol=consumer"]}
+# With several batches in flight, Apache Kafka can answer OUT_OF_ORDER_SEQUENCE_NUMBER after a change of the leader. librdkafka then raises
+# its epoch and repeats batches that are already in the log (librdkafka#4953).
+WRITER = ["max.in.flight=1", "topic.metadata.refresh.interval.ms=1000"]
+SETTINGS = nemesis.SETTINGS | {("write", "confluent"): WRITER, ("read", "java"): ["group.protocol=consumer"]}
 # Between two faults. It keeps the average load low, because each start of a JVM is expensive.
 REST_SECONDS = (5, 30)
 JOB_SECONDS = 0.5
