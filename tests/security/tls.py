@@ -419,6 +419,18 @@ def start_errors(home, files):
         broker.connect("TLS", files.context("node"))
 
 
+def key_store_as_trust_store(home, files):
+    """The authority in the chain of a key can be a public authority, whose other customers must stay outside."""
+    files.issue("sibling", "/CN=sibling", LOCAL, "middle")
+    files.export("both.p12", "chained", "-certfile", "middle.crt", "-name", "node")
+    files.keytool("-importkeystore", "both.jks", "node", "-srckeystore", "both.p12", "-srcstorepass", PASSWORD, "-deststoretype", "JKS")
+    listeners = {name.upper(): {**pem(files("node.pem")), "ssl.client.auth": "required", **pkcs12(files(f"both.{name}"), "truststore")}
+                 for name in ("p12", "jks")}
+    with TlsBroker(home / "both", listeners) as broker:
+        served = {(listener, client) for listener in listeners for client in ("chained", "sibling") if broker.accepts(listener, files.context(client))}
+    check(served == {("P12", "chained"), ("JKS", "chained")}, f"the broker serves {served}")
+
+
 def free_range(count):
     """The first of `count` consecutive free ports."""
     ports = free_ports(4 * count)
@@ -488,6 +500,7 @@ def run(suite):
             if NIGHTLY:
                 suite.step("testssl.sh finds no weakness", scanner, broker, files)
             suite.last_words_of(broker)
+        suite.step("a trust store does not trust the issuers of its key", key_store_as_trust_store, home, files)
         suite.step("an unusable store stops the start with a remedy", start_errors, home, files)
         suite.step("each authority of security init has its own name", authority_names, home)
         suite.step("security init gives a working broker", initialized, home, tools, 1)

@@ -19,6 +19,8 @@ pub(crate) struct Entries<'a> {
     pub(crate) keys: Vec<&'a [u8]>,
     /// The chains of the keys and the trusted certificates, in DER.
     pub(crate) certificates: Vec<&'a [u8]>,
+    /// The first certificate of each entry. Java does not trust the other certificates in the chain of a key.
+    pub(crate) trusted: Vec<&'a [u8]>,
 }
 
 /// Returns None if the store is damaged.
@@ -36,11 +38,13 @@ pub(crate) fn parse(store: &[u8]) -> Option<Entries<'_>> {
             CERTIFICATE_ENTRY => 1,
             _ => return None,
         };
-        for _ in 0..certificates {
+        for position in 0..certificates {
             if version == 2 {
                 let _type = reader.sized(2)?;
             }
-            entries.certificates.push(reader.sized(4)?);
+            let certificate = reader.sized(4)?;
+            entries.certificates.push(certificate);
+            entries.trusted.extend((position == 0).then_some(certificate));
         }
     }
     Some(entries)

@@ -81,9 +81,10 @@ impl StoreReader<'_> {
                 jks::decrypt(entry, password).ok_or_else(|| self.error("has a key with another password", hint))?;
             Ok(PrivateKeyDer::Pkcs8(key.into()))
         };
+        let certificates = if self.wants_keys { &entries.certificates } else { &entries.trusted };
         Ok(Store {
             keys: entries.keys.iter().filter(|_| self.wants_keys).map(key).collect::<Result<_, ConfigError>>()?,
-            certificates: entries.certificates.iter().map(|der| der.to_vec().into()).collect(),
+            certificates: certificates.iter().map(|der| der.to_vec().into()).collect(),
         })
     }
 
@@ -101,9 +102,12 @@ impl StoreReader<'_> {
                 "write it again with `keytool -importkeystore`. Convert a single certificate with `openssl x509 -inform DER`",
             ),
         })?;
+        // As in Java, a trust store does not trust the issuers in the chain of a key.
+        let has_chains = !self.wants_keys && !archive.keys.is_empty();
+        let certificates = archive.certs.iter().filter(|bag| !has_chains || bag.trusted || bag.local_key_id.is_some());
         Ok(Store {
             keys: archive.keys.iter().map(|bag| PrivateKeyDer::Pkcs8(bag.key.as_der().to_vec().into())).collect(),
-            certificates: archive.certs.iter().map(|bag| bag.cert.as_der().to_vec().into()).collect(),
+            certificates: certificates.map(|bag| bag.cert.as_der().to_vec().into()).collect(),
         })
     }
 
