@@ -1,7 +1,7 @@
 //! `yeoul migrate wait`: waits until an operator can stop a node.
 //!
-//! The metadata lists a dead node as healthy until its session expires. Therefore each broker must respond, and each voter must catch
-//! up again between two surveys.
+//! The metadata lists a dead node as healthy until its session expires. Therefore each broker must respond in two consecutive
+//! surveys, and each voter must catch up again between them.
 
 use std::io::{self, Write};
 use std::time::{Duration, Instant};
@@ -71,7 +71,7 @@ async fn wait(cluster: &mut Cluster, timeout: Duration) -> Result<Survey, Failur
     let mut earlier = None;
     loop {
         let obstacles = match survey(cluster).await {
-            Ok(survey) => match earlier.replace(survey.quorum.clone()).map(|earlier| survey.obstacles(&earlier)) {
+            Ok(survey) => match earlier.replace(survey.clone()).map(|earlier| survey.obstacles(&earlier)) {
                 Some(obstacles) if obstacles.is_empty() => return Ok(survey),
                 obstacles => obstacles.map(|obstacles| obstacles.join("; ")),
             },
@@ -116,25 +116,30 @@ async fn probe(cluster: &mut Cluster, broker: i32) -> BrokerState {
 }
 
 impl Survey {
-    /// Returns the reasons not to stop a node. `earlier` is the quorum of the previous survey. Pure.
-    fn obstacles(&self, earlier: &Quorum) -> Vec<String> {
+    /// Returns the reasons not to stop a node. `earlier` is the previous survey. Pure.
+    fn obstacles(&self, earlier: &Survey) -> Vec<String> {
         let brokers = self.brokers.iter().filter_map(|(id, state)| match state {
+            // A probe can wait until a broker has restarted. Only later metadata shows that the broker has left the ISR.
+            BrokerState::Serving if !earlier.brokers.contains(&(*id, BrokerState::Serving)) => {
+                Some(format!("broker {id} has just started"))
+            }
             BrokerState::Serving => None,
             BrokerState::Fenced => Some(format!("broker {id} is fenced")),
             BrokerState::Silent(reason) => Some(format!("broker {id} does not respond ({reason})")),
         });
-        let voters = self.quorum.current_voters.iter().filter(|voter| !self.has_caught_up(voter, earlier));
+        let voters = self.quorum.current_voters.iter().filter(|voter| !self.has_caught_up(voter, &earlier.quorum));
         let voters = voters.map(|voter| format!("controller {} has not caught up", voter.replica_id));
         brokers.chain(voters).chain(self.partitions_out_of_sync()).collect()
     }
 
     /// Compares only times of the same leader, because the clocks of the hosts differ.
+    ///
+    /// The reported time of a dead voter can vary by a millisecond. So the voter's time must exceed the latest time of the earlier survey,
+    /// which is the leader's clock.
     fn has_caught_up(&self, voter: &ReplicaState, earlier: &Quorum) -> bool {
-        let has_advanced = |before: &ReplicaState| {
-            before.replica_id == voter.replica_id && before.last_caught_up_timestamp < voter.last_caught_up_timestamp
-        };
+        let is_older = |before: &ReplicaState| before.last_caught_up_timestamp < voter.last_caught_up_timestamp;
         voter.replica_id == self.quorum.leader_id
-            || (earlier.leader_epoch == self.quorum.leader_epoch && earlier.current_voters.iter().any(has_advanced))
+            || (earlier.leader_epoch == self.quorum.leader_epoch && earlier.current_voters.iter().all(is_older))
     }
 
     fn partitions_out_of_sync(&self) -> Option<String> {
@@ -185,21 +190,38 @@ mod tests {
         Survey { brokers, topics: vec![topic], quorum: quorum(7, [20, 20, 20]) }
     }
 
+    fn earlier(leader_epoch: i32, times: [i64; 3]) -> Survey {
+        Survey { quorum: quorum(leader_epoch, times), ..healthy() }
+    }
+
+    #[test]
+    fn a_rounding_error_in_the_time_of_a_dead_voter_is_no_progress() {
+        let survey = Survey { quorum: quorum(7, [9000, 8800, 501]), ..healthy() };
+        assert_eq!(survey.obstacles(&earlier(7, [8000, 7800, 500])), ["controller 3 has not caught up"]);
+    }
+
+    #[test]
+    fn the_metadata_from_before_the_first_response_of_a_broker_proves_nothing() {
+        let brokers = vec![(1, BrokerState::Serving), (2, BrokerState::Silent("refused".to_owned()))];
+        assert_eq!(healthy().obstacles(&Survey { brokers, ..earlier(7, [10; 3]) }), ["broker 2 has just started"]);
+    }
+
     #[test]
     fn each_follower_must_catch_up_again_between_two_surveys() {
-        assert_eq!(healthy().obstacles(&quorum(7, [20, 10, -1])), [""; 0]);
-        assert_eq!(healthy().obstacles(&quorum(7, [10, 10, 20])), ["controller 3 has not caught up"]);
+        assert_eq!(healthy().obstacles(&earlier(7, [15, 10, -1])), [""; 0]);
+        let survey = Survey { quorum: quorum(7, [20, 20, 10]), ..healthy() };
+        assert_eq!(survey.obstacles(&earlier(7, [10; 3])), ["controller 3 has not caught up"]);
     }
 
     #[test]
     fn the_times_of_an_earlier_leader_prove_nothing() {
-        assert_eq!(healthy().obstacles(&quorum(6, [10, 10, 10])).len(), 2);
+        assert_eq!(healthy().obstacles(&earlier(6, [10, 10, 10])).len(), 2);
     }
 
     #[test]
     fn a_broker_that_is_fenced_or_silent_is_an_obstacle_even_if_all_partitions_seem_in_sync() {
         let brokers = vec![(1, BrokerState::Fenced), (2, BrokerState::Silent("refused".to_owned()))];
-        let obstacles = Survey { brokers, ..healthy() }.obstacles(&quorum(7, [10; 3]));
+        let obstacles = Survey { brokers, ..healthy() }.obstacles(&earlier(7, [10; 3]));
         assert_eq!(obstacles, ["broker 1 is fenced", "broker 2 does not respond (refused)"]);
     }
 
