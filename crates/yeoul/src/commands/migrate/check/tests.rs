@@ -275,6 +275,13 @@ fn the_way_back_names_own_settings_and_listeners_that_apache_kafka_reads_differe
     let yeoul = |file: &str, dynamic| cluster(&format!("yeoul.journal.bytes.max=4194304\n{file}"), dynamic);
     blocks(yeoul(&format!("{TLS}ssl.keystore.type=PEM"), "log.retention.ms=5"), &[]);
     blocks(yeoul(TLS, "yeoul.acks.flush=false"), &["ssl.keystore.type=PEM"]);
+    blocks(yeoul(&format!("{TLS}ssl.keystore.type=PEM\nssl.keystore.password=?"), ""), &["`ssl.keystore.password`"]);
+    assert_finds(
+        &yeoul("process.roles=neither", ""),
+        Program::ApacheKafka,
+        Severity::Warning,
+        &["invalid or incomplete"],
+    );
     blocks(yeoul(&format!("{SASL}{OAUTH}"), ""), &["unsigned OAuth tokens"]);
     blocks(
         Facts { resources: vec![resource(Scope::Topic, "yeoul.table.enable", "true")], ..yeoul("", "") },

@@ -68,7 +68,10 @@ fn judge_file(subject: &str, file: &Properties, findings: &mut Findings) {
             remedy,
         );
     }
-    let Some(config) = usable_config(file) else { return };
+    let Some(config) = usable_config(file) else {
+        let problem = "not checked: the listeners, because the settings are invalid or incomplete";
+        return findings.warn(Area::Access, subject, problem, "correct them. `--to yeoul` names the errors");
+    };
     ListenerSettings::all(&config)
         .filter(ListenerSettings::uses_tls)
         .for_each(|it| judge_stores(subject, &it, findings));
@@ -88,6 +91,13 @@ fn judge_stores(subject: &str, settings: &ListenerSettings<'_>, findings: &mut F
                 settings.listener.name
             );
             findings.block(Area::Listeners, subject, &problem, &format!("set `{}=PEM`", settings.key(&type_name)));
+        }
+        let password = format!("{store}.password");
+        if (is_pem || settings.text(&type_name) == "PEM") && !settings.text(&password).is_empty() {
+            let name = &settings.listener.name;
+            let problem = format!("Apache Kafka would not start: listener {name} has a PEM store and `{password}`");
+            let remedy = "remove the password, or give it the prefixes of the listeners that need it";
+            findings.block(Area::Listeners, subject, &problem, remedy);
         }
     }
 }
