@@ -33,14 +33,14 @@ class Packages:
         check(done.returncode == 0 and not done.stderr, f"systemd-analyze verify printed {done.stderr}")
         run("systemd-analyze", "security", "--offline=yes", f"--threshold={EXPOSURE_MAX}", "--no-pager", unit)
 
-    def notify(self):
-        """The broker reports to systemd when it serves clients, and when it stops."""
+    def notify(self, address):
+        """The broker reports to systemd when it serves clients, and when it stops. An address with `@` is abstract."""
         port, _ = free_ports(2)
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
-            systemd.bind(str(self.home / "systemd"))
+            systemd.bind(re.sub("^@", "\0", address))
             systemd.settimeout(START_SECONDS_MAX)
-            command = [yeoul_binary(), "server", "--port", str(port), "--data", self.home / "data"]
-            environment = {**os.environ, "NOTIFY_SOCKET": str(self.home / "systemd"), "WATCHDOG_USEC": "200000"}
+            command = [yeoul_binary(), "server", "--port", str(port), "--data", self.home / f"data-{port}"]
+            environment = {**os.environ, "NOTIFY_SOCKET": address, "WATCHDOG_USEC": "200000"}
             with subprocess.Popen(command, env=environment, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as broker:
                 try:
                     check(systemd.recv(100).split() == [b"READY=1"], "the first message is not READY=1")
@@ -101,7 +101,8 @@ def main():
     with tempfile.TemporaryDirectory(prefix="yeoul-packaging-") as home:
         packages = Packages(home)
         suite.step("the systemd unit", packages.unit)
-        suite.step("messages to systemd", packages.notify)
+        suite.step("messages to systemd", packages.notify, f"{home}/systemd")
+        suite.step("messages to an abstract socket", packages.notify, f"@{home}")
         suite.step("the release archive", packages.release)
         suite.step("the image", packages.image)
     return suite.end()

@@ -5,6 +5,7 @@ mod background;
 mod environment;
 mod exposure;
 mod java;
+mod systemd;
 mod watchdog;
 
 use std::path::{Path, PathBuf};
@@ -169,7 +170,7 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
             }
         };
         // With `--daemon`, the receiver has ended after the start.
-        let _ = sd_notify::notify(&[NotifyState::Stopping]);
+        let _ = systemd::notify(&[NotifyState::Stopping]);
         tokio::spawn(signals.explain());
         let stopped = stop_within(STOP_MAX, server.stop()).await;
         let stopped = stopped.map_err(|error| format!("the broker did not shut down cleanly: {error}"));
@@ -270,9 +271,9 @@ static HAS_WAITED: AtomicBool = AtomicBool::new(false);
 /// Tells systemd or `--daemon` that the node serves clients, and clears the status of a wait.
 fn report_ready() -> std::io::Result<()> {
     if !HAS_WAITED.load(Ordering::Relaxed) {
-        return sd_notify::notify(&[NotifyState::Ready]);
+        return systemd::notify(&[NotifyState::Ready]);
     }
-    match sd_notify::notify(&[NotifyState::Ready, NotifyState::Status("")]) {
+    match systemd::notify(&[NotifyState::Ready, NotifyState::Status("")]) {
         // `--daemon` has returned and removed its socket.
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
         result => result,
@@ -282,7 +283,7 @@ fn report_ready() -> std::io::Result<()> {
 /// Tells systemd or `--daemon` that the node waits for other nodes. systemd would otherwise end the start after 90 s.
 fn report_wait(status: &str) {
     HAS_WAITED.store(true, Ordering::Relaxed);
-    let _ = sd_notify::notify(&[NotifyState::Status(status), NotifyState::ExtendTimeoutUsec(60_000_000)]);
+    let _ = systemd::notify(&[NotifyState::Status(status), NotifyState::ExtendTimeoutUsec(60_000_000)]);
 }
 
 /// Explains which log directory the broker cannot write to. Empty if there is none.

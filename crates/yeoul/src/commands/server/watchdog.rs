@@ -15,7 +15,7 @@ pub fn start() {
             loop {
                 ticks.tick().await;
                 // If the message is lost, the next one follows soon.
-                let _ = sd_notify::notify(&[NotifyState::Watchdog]);
+                let _ = super::systemd::notify(&[NotifyState::Watchdog]);
             }
         });
     }
