@@ -10,7 +10,7 @@ import time
 import zlib
 from pathlib import Path
 
-from broker import NIGHTLY, START_SECONDS_MAX, Broker, check, java, wait_until
+from broker import NIGHTLY, START_SECONDS_MAX, Broker, check, java, wait_until, yeoul_binary
 from clusters import BROKER, CONTROLLER, Cluster, assign_ports
 from mounts import small_tmpfs
 from verdicts import SECONDS_MAX, Verdict, call, yeoul
@@ -170,6 +170,28 @@ def wrong_servers():
             check(done.returncode == 1 and not done.stdout and done.stderr, f"{done}")
 
 
+def usual_mistakes(home):
+    node = Broker(f"{home}/node")
+    Path(home).mkdir()
+    Path(home, "client.properties").write_text("security.protocol=PLAINTEXT\n")
+    Path(home, "impatient.properties").write_text("default.api.timeout.ms=100\n")
+    flags = ["--bootstrap-server", node.bootstrap, "--command-config", f"{home}/impatient.properties"]
+    done = call("migrate", "check", *flags, "--config", f"{home}/client.properties")
+    check(done.returncode == 2 and "use --command-config" in done.stderr, f"client settings in --config: {done}")
+    for command in (["check"], ["wait", "--timeout-seconds=0"]):
+        done = call("migrate", *command, *flags)
+        check(done.returncode == 1 and "--bootstrap-server" in done.stderr and "yeoul server" not in done.stderr, f"no broker: {done}")
+    with subprocess.Popen([yeoul_binary(), "migrate", "wait", *flags], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as waiting:
+        try:
+            check((line := waiting.stderr.readline()).startswith("Waiting: cannot connect"), f"before the start of the only broker: {line}")
+            node.start()
+            check(waiting.wait(SECONDS_MAX) == 0, "the wait fails after the start of the only broker")
+            check((report := yeoul("migrate", "check", *flags[:2])).splitlines()[-1].startswith("All nodes run Yeoul."), report)
+        finally:
+            waiting.kill()
+            node.kill()
+
+
 def separate_controller_and_full_disk(home):
     cluster = Cluster(home, [CONTROLLER, BROKER], ["apache-kafka-4.3.1"] * 2)
     cluster[1].extra = {"ssl.provider": "Vendor"}
@@ -227,6 +249,7 @@ def run(suite):
         finally:
             node.kill()
         suite.step("a server with another protocol gets no verdict", wrong_servers)
+        suite.step("a wrong flag and a stopped broker get the right advice", usual_mistakes, f"{home}/mistakes")
         if NIGHTLY:
             suite.step("a stopped node blocks the move", health, f"{home}/health")
             suite.step("the check reads separate controllers and free disk space", separate_controller_and_full_disk, f"{home}/separate")

@@ -165,9 +165,13 @@ impl Brokers {
 
     /// Connects with a time limit for all requests that overrides the client settings.
     pub async fn connect_within(&self, timeout: Duration) -> Result<Cluster, Failure> {
+        connect(&self.bootstrap_server, self.options_within(timeout)?).await
+    }
+
+    /// Reads the client settings, and overrides their time limit for all requests.
+    pub fn options_within(&self, timeout: Duration) -> Result<ClientOptions, Failure> {
         let options = admin_options(self.command_config.as_deref())?;
-        let connect_for = options.connect_for.min(timeout);
-        connect(&self.bootstrap_server, ClientOptions { retry_for: timeout, connect_for, ..options }).await
+        Ok(ClientOptions { retry_for: timeout, connect_for: options.connect_for.min(timeout), ..options })
     }
 }
 

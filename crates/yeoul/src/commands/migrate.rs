@@ -4,14 +4,20 @@ mod check;
 mod wait;
 
 use clap::{Args, Subcommand};
+use client::{ClientError, ClientOptions, Cluster};
 
 use super::HELP;
 use super::cluster::{Brokers, block_on};
 use crate::failure::Failure;
+use crate::progress::waiting;
+
+const EXAMPLES: &str = "\
+  yeoul migrate check --bootstrap-server localhost:9092
+  yeoul migrate wait --bootstrap-server localhost:9092";
 
 /// Supports a rolling move between Apache Kafka and Yeoul.
 #[derive(Args, Debug)]
-#[command(help_template = HELP, before_help = check::EXAMPLES)]
+#[command(help_template = HELP, before_help = EXAMPLES)]
 pub struct MigrateArgs {
     #[command(flatten)]
     brokers: Brokers,
@@ -33,4 +39,19 @@ pub fn run(args: &MigrateArgs) -> Result<(), Failure> {
         Action::Wait(wait) => block_on(wait::run(wait, &args.brokers)),
         Action::Check(check) => block_on(check::run(check, &args.brokers)),
     }
+}
+
+async fn connect(brokers: &Brokers, options: ClientOptions) -> Result<Cluster, ClientError> {
+    let servers = brokers.bootstrap_server.join(",");
+    waiting(format!("connecting to {servers}"), Cluster::connect(&servers, options)).await
+}
+
+fn is_unreachable(error: &ClientError) -> bool {
+    matches!(error, ClientError::Connect { .. } | ClientError::NoBroker(_) | ClientError::TimedOut { .. })
+}
+
+/// Other commands suggest `yeoul server`. During a move, that would start an empty cluster at the address of the clients.
+fn connection_failure(error: ClientError) -> Failure {
+    let advice = "Check that the brokers run, and that --bootstrap-server has the addresses that your clients use";
+    if is_unreachable(&error) { Failure::failed(format_args!("{error}. {advice}")) } else { error.into() }
 }

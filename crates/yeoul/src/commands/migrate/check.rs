@@ -27,10 +27,12 @@ use std::time::Duration;
 
 use clap::Args;
 use client::ClientOptions;
+use config::Properties;
 use server::Secrets;
 
+use super::{connect, connection_failure};
 use crate::commands::HELP;
-use crate::commands::cluster::{Brokers, CLUSTER, Settings, connect, read_properties, resolve_references};
+use crate::commands::cluster::{Brokers, CLUSTER, Settings, read_properties, resolve_references};
 use crate::commands::table::{Form, Output};
 use crate::failure::Failure;
 use crate::progress::waiting;
@@ -39,7 +41,7 @@ use findings::Findings;
 use startup::Startup;
 use survey::ControllerAccess;
 
-pub const EXAMPLES: &str = "\
+const EXAMPLES: &str = "\
   yeoul migrate check --bootstrap-server localhost:9092
   yeoul migrate check --bootstrap-server localhost:9092 --config server.properties
   yeoul migrate check --bootstrap-server localhost:9092 --to apache-kafka --output json";
@@ -55,7 +57,7 @@ pub struct Check {
     /// The program that the nodes will run
     #[arg(long, value_enum, value_name = "PROGRAM", default_value_t = Program::Yeoul)]
     to: Program,
-    /// Check the properties file of a node on this machine, with its key stores and secrets; can be repeated
+    /// Also check this server.properties of a node on this machine, with its key stores and secrets; can be repeated
     #[arg(long, value_name = "FILE")]
     config: Vec<PathBuf>,
     #[command(flatten)]
@@ -71,12 +73,15 @@ pub struct Check {
 /// Prints the report. Fails if it contains a blocker.
 pub async fn run(args: &Check, brokers: &Brokers) -> Result<(), Failure> {
     if brokers.bootstrap_server.is_empty() {
-        return Err(Failure::Usage("--bootstrap-server is required, because only brokers describe topics".to_owned()));
+        let reason =
+            "add --bootstrap-server with the addresses of the brokers, because controllers do not describe topics";
+        return Err(Failure::Usage(reason.to_owned()));
     }
     let files = args.config.iter().map(|path| read_file(path)).collect::<Result<_, _>>()?;
     let options = args.controller_config.as_deref().map(|file| client_options(Some(file))).transpose()?;
     let controllers = ControllerAccess { addresses: args.bootstrap_controller.clone(), options };
-    let cluster = connect(&brokers.bootstrap_server, client_options(brokers.command_config.as_deref())?).await?;
+    let cluster =
+        connect(brokers, client_options(brokers.command_config.as_deref())?).await.map_err(connection_failure)?;
     let facts = waiting("checking the cluster", survey::take(cluster, &controllers, args.to)).await?;
     let facts = Facts { files, connection_flags: connection_flags(brokers), ..facts };
     let findings = judge(&facts, args.to);
@@ -112,6 +117,10 @@ fn client_options(file: Option<&Path>) -> Result<ClientOptions, Failure> {
 
 fn read_file(path: &Path) -> Result<NodeFile, Failure> {
     let written = read_properties(path)?;
+    if has_only_client_settings(&written) {
+        let advice = "--config needs the server.properties of a node. For client settings, use --command-config";
+        return Err(Failure::Usage(format!("{} contains client settings, but {advice}", path.display())));
+    }
     let (properties, reference_error) = match resolve_references(&written) {
         Ok(resolved) => (resolved, None),
         Err(error) => (written, Some(error)),
@@ -119,6 +128,13 @@ fn read_file(path: &Path) -> Result<NodeFile, Failure> {
     let secrets = if reference_error.is_none() { Secrets::Readable } else { Secrets::Hidden };
     let startup = Startup::of(&properties, secrets);
     Ok(NodeFile { path: path.display().to_string(), properties, reference_error, startup })
+}
+
+/// Some of Kafka's tools read their client settings from `--config`, so operators confuse the flags.
+fn has_only_client_settings(file: &Properties) -> bool {
+    let has_any = |keys: &[&str]| keys.iter().any(|key| file.get(key).is_some());
+    has_any(&["security.protocol", "bootstrap.servers"])
+        && !has_any(&["process.roles", "node.id", "broker.id", "listeners"])
 }
 
 fn connection_flags(brokers: &Brokers) -> String {

@@ -13,9 +13,10 @@ use protocol::messages::describe_quorum_response::{PartitionData as Quorum, Repl
 use protocol::messages::metadata_response::MetadataResponseTopic;
 use tokio::time::sleep;
 
+use super::{connect, connection_failure, is_unreachable};
 use crate::commands::HELP;
 use crate::commands::cluster::Brokers;
-use crate::failure::Failure;
+use crate::failure::{Failure, say};
 
 const EXAMPLES: &str = "\
   yeoul migrate wait --bootstrap-server 127.0.0.1:9092
@@ -26,11 +27,11 @@ const SURVEY_EVERY: Duration = Duration::from_secs(1);
 const REPORT_EVERY: Duration = Duration::from_secs(5);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The arguments of `migrate wait`.
+/// Waits until an operator can stop a node.
 #[derive(Args, Debug)]
 #[command(help_template = HELP, before_help = EXAMPLES)]
 pub struct Wait {
-    /// Fail if the cluster is not healthy after this time
+    /// Exit with 1 if the cluster is not healthy after this time
     #[arg(long, value_name = "SECONDS", default_value_t = 1800)]
     timeout_seconds: u64,
 }
@@ -56,17 +57,29 @@ enum BrokerState {
 /// # Errors
 /// Fails after the timeout, and at once if the cluster rejects the client.
 pub async fn run(args: &Wait, brokers: &Brokers) -> Result<(), Failure> {
-    let mut cluster = brokers.connect_within(REQUEST_TIMEOUT).await?;
-    let survey = wait(&mut cluster, Duration::from_secs(args.timeout_seconds)).await?;
+    let (begin, timeout) = (Instant::now(), Duration::from_secs(args.timeout_seconds));
+    let mut cluster = reach(brokers, begin, timeout).await?;
+    let survey = wait(&mut cluster, begin, timeout).await?;
     let partitions: usize = survey.topics.iter().map(|topic| topic.partitions.len()).sum();
     let (brokers, voters) = (survey.brokers.len(), survey.quorum.current_voters.len());
     let counts = format!("Brokers: {brokers}, controllers: {voters}, partitions: {partitions}");
     Ok(writeln!(io::stdout(), "All nodes run, and all replicas are in sync. {counts}.")?)
 }
 
+/// Connects to the first broker that responds. The only bootstrap server can be the node that is starting.
+async fn reach(brokers: &Brokers, begin: Instant, timeout: Duration) -> Result<Cluster, Failure> {
+    let options = brokers.options_within(REQUEST_TIMEOUT)?;
+    loop {
+        match connect(brokers, options.clone()).await {
+            Err(error) if is_unreachable(&error) && begin.elapsed() < timeout => say(format_args!("Waiting: {error}")),
+            connected => return connected.map_err(connection_failure),
+        }
+        sleep(SURVEY_EVERY).await;
+    }
+}
+
 /// Returns the first healthy survey. Prints the obstacles meanwhile.
-async fn wait(cluster: &mut Cluster, timeout: Duration) -> Result<Survey, Failure> {
-    let begin = Instant::now();
+async fn wait(cluster: &mut Cluster, begin: Instant, timeout: Duration) -> Result<Survey, Failure> {
     let mut reported = begin;
     let mut earlier = None;
     loop {
@@ -88,8 +101,7 @@ async fn wait(cluster: &mut Cluster, timeout: Duration) -> Result<Survey, Failur
             }
             if reported.elapsed() >= REPORT_EVERY {
                 reported = Instant::now();
-                // A closed terminal is no reason to stop waiting.
-                let _ = writeln!(io::stderr(), "Waiting: {obstacles}");
+                say(format_args!("Waiting: {obstacles}"));
             }
         }
         sleep(SURVEY_EVERY).await;

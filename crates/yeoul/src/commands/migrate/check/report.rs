@@ -29,7 +29,7 @@ pub fn text(facts: &Facts, findings: &Findings, target: Program) -> String {
     parts.extend(findings.iter().take(FINDINGS_MAX).map(|(problem, finding)| paragraph(problem, finding)));
     let omitted = findings.iter().len().saturating_sub(FINDINGS_MAX);
     parts.extend((omitted > 0).then(|| format!("`--output json` shows {omitted} more.\n")));
-    parts.push(verdict(findings, target));
+    parts.push(verdict(facts, findings, target));
     parts.join("\n")
 }
 
@@ -74,10 +74,14 @@ fn remedy(finding: &Finding) -> String {
     format!("{}{}", finding.remedy, if finding.has_other_remedies { ". Do the same for the others" } else { "" })
 }
 
-fn verdict(findings: &Findings, target: Program) -> String {
+fn verdict(facts: &Facts, findings: &Findings, target: Program) -> String {
+    let has_moved = !facts.nodes.is_empty() && facts.nodes.values().all(|node| node.program() == Some(target));
+    let state =
+        if has_moved { format!("All nodes run {target}.") } else { format!("The cluster can move to {target}.") };
     match (findings.blockers(), findings.count(Severity::Warning)) {
-        (0, 0) => format!("The cluster can move to {target}."),
-        (0, warnings) => format!("The cluster can move to {target}. Read the {} first.", counted(warnings, "warning")),
+        (0, 0) => state,
+        (0, 1) => format!("{state} Read the warning above."),
+        (0, warnings) => format!("{state} Read the {warnings} warnings above."),
         (blockers, _) => format!("The cluster cannot move to {target} yet: {}.", counted(blockers, "blocker")),
     }
 }
