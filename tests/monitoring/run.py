@@ -104,7 +104,8 @@ def metrics_count(broker):
     check(value(after, "kafka_log_log_logendoffset", topic=TOPIC, partition="0") == RECORDS, "the log end offset is wrong")
     check(value(after, "kafka_network_requestmetrics_errors_total", request="Produce", error="NONE") >= 1, "no success")
     for (name, labels), count in before.items():
-        if name.endswith(("_total", "_count", "_bucket")):
+        is_histogram_count = name.endswith("_count") and (name.removesuffix("count") + "sum", labels) in before
+        if name.endswith(("_total", "_bucket")) or is_histogram_count:
             check(after[name, labels] >= count, f"the counter {name}{labels} decreased")
     return f"{len(after)} samples"
 
