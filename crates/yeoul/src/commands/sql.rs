@@ -37,7 +37,7 @@ const EXAMPLES: &str = "\
 #[command(help_template = HELP, before_help = EXAMPLES)]
 pub struct SqlArgs {
     /// Statements in DuckDB's SQL; each topic is a table with its JSON fields, _partition, _offset, _timestamp, _key and _headers
-    /// [default: standard input, as in `yeoul sql < query.sql`, or a prompt on a terminal]
+    /// [default: standard input, or a prompt on a terminal]
     #[arg(value_name = "QUERY")]
     query: Option<String>,
     /// Format of the result
