@@ -287,7 +287,7 @@ fn an_unusable_setting_is_named_with_its_remedy() {
     assert!(with(KEY_STORE, "/dev/zero").contains("not a regular file"));
     assert!(error(Vec::new()).contains("yeoul security init"));
     let file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&file, b"\xfe\xed\xfe\xed\0\0\0\x02").unwrap();
+    std::fs::write(&file, b"\xce\xce\xce\xce\0\0\0\x02").unwrap(); // JCEKS
     assert!(
         error(vec![(KEY_STORE, file.path().display().to_string())]).contains("keytool -importkeystore -srckeystore /")
     );
