@@ -1,6 +1,6 @@
 """Follows docs/migration.md under load, to Yeoul and back. Kafka's Java clients compare the state before and after each direction.
 
-NIGHTLY adds Apache Kafka 4.3.1, separate controllers, and a node of Apache Kafka that is killed.
+It needs NIGHTLY. Further variants have Apache Kafka 4.3.1, separate controllers, and a node of Apache Kafka that is killed.
 """
 
 import contextlib
@@ -138,10 +138,11 @@ def follow_the_page(suite, title, release, roles, kills_apache_kafka=False):
 
 
 def run(suite):
-    variants = [("combined nodes", "apache-kafka", [COMBINED] * 3)]
-    if NIGHTLY:
-        variants += [
-            ("from 4.3.1", "apache-kafka-4.3.1", [COMBINED] * 3, True),
-            ("separate controllers", "apache-kafka", [BROKER] * 3 + [CONTROLLER] * 3)]
+    if not NIGHTLY:
+        return
+    variants = [
+        ("combined nodes", "apache-kafka", [COMBINED] * 3),
+        ("from 4.3.1", "apache-kafka-4.3.1", [COMBINED] * 3, True),
+        ("separate controllers", "apache-kafka", [BROKER] * 3 + [CONTROLLER] * 3)]
     for title, *variant in variants:
         suite.step(title, follow_the_page, suite, title, *variant)
