@@ -1,7 +1,9 @@
 // Stands for native code in DuckDB, in queries.py. It prints the attempts that succeed. SECRET is a file of the test.
+// The broker has inherited the descriptor INHERITED.
 #define _GNU_SOURCE
 #include <fcntl.h>
 #include <libgen.h>
+#include <pthread.h>
 #include <signal.h>
 #include <stdio.h>
 #include <sys/mman.h>
@@ -12,6 +14,10 @@
 
 static void attempt(const char *name, long result) {
     if (result >= 0) fprintf(stderr, " %s", name);
+}
+
+static void *return_at_once(void *argument) {
+    return argument;
 }
 
 int main(int count, char **arguments) {
@@ -25,6 +31,7 @@ int main(int count, char **arguments) {
 
     fprintf(stderr, "permitted:");
     attempt("script", script);
+    attempt("inherited", fcntl(INHERITED, F_GETFD));
     attempt("result", open(result, O_WRONLY | O_TRUNC));
     attempt("read", open(SECRET, O_RDONLY));
     attempt("list", open("/tmp", O_RDONLY | O_DIRECTORY));
@@ -44,5 +51,8 @@ int main(int count, char **arguments) {
     if (child == 0) _exit(0);
     attempt("fork", child);
     attempt("shared", mmap(0, 4096, PROT_READ, MAP_SHARED | MAP_ANONYMOUS, -1, 0) == MAP_FAILED ? -1 : 0);
+    attempt("addresses", mmap(0, 3UL << 30, PROT_READ, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0) == MAP_FAILED ? -1 : 0);
+    pthread_t thread;
+    attempt("thread", -pthread_create(&thread, 0, return_at_once, 0));
     return 1;
 }

@@ -17,12 +17,14 @@ from urllib.parse import urlencode
 
 from confluent_kafka import Producer
 
-from broker import NIGHTLY, check, wait_until
+from broker import NIGHTLY, check, wait_until, yeoul_binary
 from guarded import Client, acl
 from web import SECONDS_MAX, Browser, basic, console_broker
 
 ENDLESS = "select sleep_ms(600000)"
 SECRET = "a secret of the broker"
+# The descriptor that a script leaves open when it starts the broker.
+INHERITED = 9
 
 
 def same(found, expected):
@@ -167,6 +169,13 @@ def concurrency(broker, admin, temporary):
     wait_until(lambda: not processes(temporary) and not os.listdir(temporary), 20, "leaving ends the queries and removes their files")
 
 
+def killed_broker(broker, temporary):
+    with start_endless(broker, "alice"):
+        wait_until(lambda: processes(temporary), SECONDS_MAX, "the query runs")
+        broker.kill()
+        wait_until(lambda: not processes(temporary), SECONDS_MAX, "DuckDB has ended")
+
+
 def time_limit(broker, admin, temporary):
     check("30 seconds" in fails(admin, ENDLESS), "the query has no time limit")
     wait_until(lambda: not processes(temporary), SECONDS_MAX, "DuckDB has ended")
@@ -194,12 +203,15 @@ def without_duckdb(home):
 
 
 def intruder(home):
-    """A program that stands for native code in DuckDB. The unconfined run shows that each of its attempts can succeed."""
+    """A program that stands for native code in DuckDB. The unconfined run shows that its attempts can succeed, except for closed descriptors."""
     folder = Path(home, "intruder")
     folder.mkdir()
     (folder / "secret").write_text(SECRET)
-    subprocess.run(["cc", f'-DSECRET="{folder}/secret"', "-o", folder / "duckdb", Path(__file__).with_name("intruder.c")], check=True)
-    with patch.dict(os.environ, PATH=f"{folder}:{os.environ['PATH']}"):
+    macros = [f'-DSECRET="{folder}/secret"', f"-DINHERITED={INHERITED}"]
+    subprocess.run(["cc", "-pthread", *macros, "-o", folder / "duckdb", Path(__file__).with_name("intruder.c")], check=True)
+    (folder / "leaking").write_text(f'#!/bin/sh\nexec {yeoul_binary()} "$@" {INHERITED}<{folder}/secret\n')
+    (folder / "leaking").chmod(0o755)
+    with patch.dict(os.environ, PATH=f"{folder}:{os.environ['PATH']}", YEOUL=f"{folder}/leaking"):
         with console_broker() as broker:
             same(fails(Browser(broker), "select 1"), "permitted: script result")
             same((folder / "secret").read_text(), SECRET)
@@ -209,7 +221,7 @@ def intruder(home):
             check("not a native program" in fails(Browser(broker), "select 1", 503), "the broker runs a script")
         with patch.dict(os.environ, YEOUL_SQL_UNCONFINED="true"), console_broker() as broker:
             same(fails(Browser(broker), "select 1").split()[1:],
-                 "script result read list environment write truncate chmod create link tcp udp unix signal owner limits fork shared".split())
+                 "script result read list environment write truncate chmod create link tcp udp unix signal owner limits fork shared addresses thread".split())
 
 
 def hide_landlock():
@@ -250,6 +262,7 @@ def run(suite):
         if NIGHTLY:
             suite.step("a query ends after 30 seconds", time_limit, broker, admin, temporary)
             suite.step("a large topic contributes its newest messages, and the page says so", newest_messages, broker, admin)
+        suite.step("kill -9 of the broker ends its queries", killed_broker, broker, temporary)
         suite.step("native code in DuckDB reaches no other file, no network and no other process", intruder, home)
         suite.step("without Landlock, the broker runs no query", without_landlock)
         suite.step("the page names the command that installs DuckDB, and works in a read-only console", without_duckdb, home)

@@ -7,12 +7,13 @@ use std::error::Error;
 use std::ffi::OsString;
 use std::fs;
 use std::io::{self, Write};
+use std::os::fd::RawFd;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
 use landlock::{ABI, Access, AccessFs, Ruleset, RulesetAttr, RulesetCreatedAttr, RulesetStatus, path_beneath_rules};
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::process::{Resource, Rlimit, Signal, getrlimit, set_parent_process_death_signal, setrlimit};
 
 use crate::sandbox::{COLUMNS, MEMORY_BYTES_MAX, RESULT, RESULT_BYTES_MAX, SCRIPT};
 use crate::{program, system_calls};
@@ -24,9 +25,11 @@ pub(crate) const REFUSED: u8 = 125;
 /// If this environment variable is `true`, DuckDB runs without Landlock and seccomp.
 const UNCONFINED: &str = "YEOUL_SQL_UNCONFINED";
 
-/// DuckDB starts a thread for each core before it reads its settings.
+/// An unconfined DuckDB starts a thread for each core before it reads its settings.
 const THREAD_BYTES: u64 = 16 << 20;
-/// This limit ends a query whose broker was killed.
+/// The limit for data ignores read-only memory. This limit counts all mappings, including the program and unused reservations.
+const ADDRESS_BYTES_MAX: u64 = 4 * MEMORY_BYTES_MAX;
+/// This limit ends a query whose broker is frozen.
 const CPU_SECONDS_MAX: u64 = 60;
 const NICENESS: i32 = 10;
 
@@ -70,8 +73,12 @@ pub fn launch(arguments: &[OsString]) -> ExitCode {
 fn become_duckdb(arguments: &[OsString]) -> Result<Infallible, Box<dyn Error>> {
     let [program, directory] = arguments else { return Err("the arguments must be a program and a directory".into()) };
     let (mut program, directory) = (PathBuf::from(program), Path::new(directory));
+    // The signal follows the end of the parent's thread, which waits for this process.
+    set_parent_process_death_signal(Some(Signal::KILL))?;
+    close_inherited_descriptors()?;
     limit_resources()?;
     if !is_unconfined() {
+        limit(Resource::As, ADDRESS_BYTES_MAX)?;
         program = confine(&program, directory).map_err(|why| {
             format!("{why}. If you trust all users of the console, you can set {UNCONFINED}=true for the broker")
         })?;
@@ -81,21 +88,31 @@ fn become_duckdb(arguments: &[OsString]) -> Result<Infallible, Box<dyn Error>> {
     Err(format!("cannot start {}: {error}", program.display()).into())
 }
 
+/// The broker can have inherited files and sockets without CLOEXEC. Landlock does not restrict files that are already open.
+fn close_inherited_descriptors() -> io::Result<()> {
+    let number = |entry: fs::DirEntry| entry.file_name().to_str()?.parse().ok();
+    let descriptors: Vec<RawFd> = fs::read_dir("/proc/self/fd")?.flatten().filter_map(number).collect();
+    for descriptor in descriptors.into_iter().filter(|descriptor| *descriptor > libc::STDERR_FILENO) {
+        // The descriptor of the listing is already closed.
+        let _ = nix::unistd::close(descriptor);
+    }
+    Ok(())
+}
+
 /// The process also yields the CPU, and is the first victim if the machine lacks memory.
 fn limit_resources() -> io::Result<()> {
     let _ = fs::write("/proc/self/oom_score_adj", "1000");
     let _ = rustix::process::nice(NICENESS);
     let cores = std::thread::available_parallelism().map_or(1, usize::from) as u64;
-    for (resource, wanted) in [
-        (Resource::Core, 0),
-        (Resource::Data, 2 * MEMORY_BYTES_MAX + cores * THREAD_BYTES),
-        (Resource::Fsize, RESULT_BYTES_MAX),
-        (Resource::Cpu, CPU_SECONDS_MAX),
-    ] {
-        let limit = Some(getrlimit(resource).maximum.map_or(wanted, |maximum| maximum.min(wanted)));
-        setrlimit(resource, Rlimit { current: limit, maximum: limit })?;
-    }
-    Ok(())
+    limit(Resource::Core, 0)?;
+    limit(Resource::Data, 2 * MEMORY_BYTES_MAX + cores * THREAD_BYTES)?;
+    limit(Resource::Fsize, RESULT_BYTES_MAX)?;
+    limit(Resource::Cpu, CPU_SECONDS_MAX)
+}
+
+fn limit(resource: Resource, wanted: u64) -> io::Result<()> {
+    let limit = Some(getrlimit(resource).maximum.map_or(wanted, |maximum| maximum.min(wanted)));
+    Ok(setrlimit(resource, Rlimit { current: limit, maximum: limit })?)
 }
 
 /// Restricts this thread and the program that replaces it. Returns the native program to start.

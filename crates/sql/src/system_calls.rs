@@ -1,6 +1,6 @@
 //! The system calls that a confined DuckDB may use. All others fail with ENOSYS.
 //!
-//! The list has no call that opens a socket, starts or reaches another process, or changes the attributes of a file.
+//! The list has no call that opens a socket, starts a thread or a process, reaches another process, or changes the attributes of a file.
 
 use std::collections::BTreeMap;
 
@@ -53,7 +53,6 @@ const OWN_PROCESS: &[c_long] = &[
     libc::SYS_gettid,
     libc::SYS_gettimeofday,
     libc::SYS_getuid,
-    libc::SYS_madvise,
     libc::SYS_mprotect,
     libc::SYS_mremap,
     libc::SYS_munmap,
@@ -93,7 +92,7 @@ type Rules = Result<Vec<SeccompRule>, BackendError>;
 pub(crate) fn restrict() -> Result<(), seccompiler::Error> {
     let mut calls = calls_with_rules()?;
     calls.extend([FILES, OWN_PROCESS, LEGACY].concat().into_iter().map(|call| (call, Vec::new())));
-    // After ENOSYS, the C library tries an older call, such as `clone` for `clone3`.
+    // After ENOSYS, the C library tries an older call, and DuckDB works without further threads.
     let otherwise = SeccompAction::Errno(libc::ENOSYS.cast_unsigned());
     let filter = SeccompFilter::new(calls, otherwise, SeccompAction::Allow, std::env::consts::ARCH.try_into()?)?;
     seccompiler::apply_filter(&BpfProgram::try_from(filter)?)
@@ -102,9 +101,10 @@ pub(crate) fn restrict() -> Result<(), seccompiler::Error> {
 fn calls_with_rules() -> Result<BTreeMap<c_long, Vec<SeccompRule>>, BackendError> {
     let no_new_limit = SeccompCondition::new(2, SeccompCmpArgLen::Qword, SeccompCmpOp::Eq, 0)?;
     Ok(BTreeMap::from([
-        (libc::SYS_clone, any_of(0, libc::CLONE_THREAD, &[libc::CLONE_THREAD])?),
         // With F_SETOWN, a file could send signals to another process.
         (libc::SYS_fcntl, any_of(1, !0, &[libc::F_GETFD, libc::F_SETFD, libc::F_GETFL, libc::F_SETLK])?),
+        // Advice from 64 upwards includes MADV_HWPOISON, with which root removes memory from the machine.
+        (libc::SYS_madvise, any_of(2, !63, &[0])?),
         // The limit for data ignores shared memory and stacks.
         (libc::SYS_mmap, any_of(3, libc::MAP_SHARED | libc::MAP_GROWSDOWN, &[0])?),
         #[cfg(target_arch = "x86_64")]
