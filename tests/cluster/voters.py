@@ -80,10 +80,10 @@ def make_dynamic(cluster):
         node.extra = node.properties()
 
 
-def start_observer(cluster, roles, kind=None, joins=False):
-    """Starts a node that knows only the address of node 1."""
+def start_observer(cluster, roles, kind=None, joins=False, known_id=1):
+    """Starts a node that knows only the address of a single controller."""
     node = cluster.add(roles, kind, {
-        "controller.quorum.voters": "", "controller.quorum.bootstrap.servers": controller_address(cluster[1]),
+        "controller.quorum.voters": "", "controller.quorum.bootstrap.servers": controller_address(cluster[known_id]),
         "controller.quorum.auto.join.enable": str(joins).lower()})
     node.format_flags = ["--no-initial-controllers"]
     cluster.start(node.id)

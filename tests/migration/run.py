@@ -13,6 +13,7 @@ hindrances
 unchanged_files
 guest_brokers
 mixed_quorums
+new_machines
 upgraded_clusters
 zookeeper_clusters
 procedure
