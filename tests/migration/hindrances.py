@@ -1,6 +1,7 @@
 """`yeoul migrate check` names the hindrances of real clusters. Yeoul really fails with them, and starts after their remedies."""
 
 import contextlib
+import signal
 import socket
 import struct
 import subprocess
@@ -187,6 +188,9 @@ def usual_mistakes(home):
             node.start()
             check(waiting.wait(SECONDS_MAX) == 0, "the wait fails after the start of the only broker")
             check((report := yeoul("migrate", "check", *flags[:2])).splitlines()[-1].startswith("All nodes run Yeoul."), report)
+            node.process.send_signal(signal.SIGSTOP)
+            done = call("migrate", "wait", *flags[:2], "--timeout-seconds=1")
+            check(done.returncode == 1 and "within 1000 ms" in done.stderr, f"a frozen broker gets more time than the command: {done}")
         finally:
             waiting.kill()
             node.kill()

@@ -97,6 +97,7 @@ pub async fn run(args: &Check, brokers: &Brokers) -> Result<(), Failure> {
 fn judge(facts: &Facts, target: Program) -> Findings {
     let mut findings = Findings::default();
     health::judge(facts, &mut findings);
+    facts.files.iter().for_each(|file| node_settings::compare_with_node(facts, file, &mut findings));
     match target {
         Program::Yeoul => {
             features::judge(facts, &mut findings);

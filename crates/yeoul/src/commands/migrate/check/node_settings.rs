@@ -27,7 +27,6 @@ pub fn judge(facts: &Facts, findings: &mut Findings) {
             findings.block(Area::Plugins, &file.path, &format!("Yeoul would not start: {error}"), remedy);
         }
         judge_file(&file.path, &file.properties, &file.startup, findings);
-        compare_with_node(facts, file, findings);
     }
     for (id, node) in &facts.nodes {
         let Some(settings) = &node.settings else { continue };
@@ -40,8 +39,8 @@ pub fn judge(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-/// A node can get further settings from `--override`, or from a script that rewrites its file. Yeoul would start without them.
-fn compare_with_node(facts: &Facts, file: &NodeFile, findings: &mut Findings) {
+/// A node can get further settings from `--override`, or from a script that rewrites its file. The next program would start without them.
+pub fn compare_with_node(facts: &Facts, file: &NodeFile, findings: &mut Findings) {
     let Some(node) = file.node_id().and_then(|id| facts.nodes.get(&id)) else {
         let problem = "the cluster has no node with the `node.id` of the file";
         return findings.warn(
@@ -51,14 +50,14 @@ fn compare_with_node(facts: &Facts, file: &NodeFile, findings: &mut Findings) {
             "unless the node is new, check the path and the cluster's address",
         );
     };
-    let Some(running) =
-        node.settings.as_ref().filter(|it| it.program == Program::ApacheKafka && file.reference_error.is_none())
-    else {
+    let Some(running) = node.settings.as_ref().filter(|_| file.reference_error.is_none()) else {
         return;
     };
     let differs = |(key, value): &(&str, &str)| match file.properties.get(key) {
         // Apache Kafka fills these settings from each other.
-        None => !matches!(*key, "broker.id" | "node.id"),
+        None if matches!(*key, "broker.id" | "node.id") => false,
+        // docs/migration.md keeps Yeoul's own settings out of the file.
+        None => !key.starts_with("yeoul."),
         Some(own) => own != value.trim() && !running.hidden.contains(*key),
     };
     let keys: Vec<&str> = running.layers.file.iter().filter(differs).map(|(key, _)| key).collect();
@@ -68,7 +67,7 @@ fn compare_with_node(facts: &Facts, file: &NodeFile, findings: &mut Findings) {
             Area::Settings,
             &file.path,
             &problem,
-            "if Apache Kafka gets them from `--override`, add them to the file",
+            "if the node gets them from `--override`, add them to the file",
         );
     }
 }

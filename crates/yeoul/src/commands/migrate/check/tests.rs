@@ -168,6 +168,16 @@ fn a_file_replaces_the_static_settings_of_its_node() {
 }
 
 #[test]
+fn the_way_back_names_a_file_with_other_log_directories_than_its_yeoul_node() {
+    let mut facts = cluster("log.dirs=/elsewhere\nyeoul.journal.bytes.max=1000000", "");
+    let (properties, path) = (properties(""), "server.properties".to_owned());
+    let startup = Startup::of(&properties, Secrets::Readable);
+    facts.files.push(NodeFile { path, startup, properties, reference_error: None });
+    assert_eq!(node(&mut facts).program(), Some(Program::Yeoul));
+    assert_finds(&facts, Program::ApacheKafka, Severity::Warning, &["running node: log.dirs if"]);
+}
+
+#[test]
 fn dynamic_settings_block_only_if_yeoul_would_lose_them() {
     let file = format!("{SASL}sasl.enabled.mechanisms=PLAIN\nlistener.name.plaintext.plain.sasl.jaas.config=?");
     assert_blocks(&cluster(&file, "log.retention.ms=5\nsasl.enabled.mechanisms=PLAIN"), &[]);
