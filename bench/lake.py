@@ -4,7 +4,7 @@
     cargo build --release -p yeoul && cargo build --release -p yeoul-lake
     YEOUL=target/release/yeoul python bench/lake.py [--megabytes 1000] [--queries 300]
 
-`--megabytes 10000` is the check of a 10 GB backfill. $TMPDIR needs a disk with 2.3 times that space. The exit code is 1 if a goal is missed.
+`--megabytes 10000` is the check of a 10 GB backfill. $TMPDIR needs a disk with 2.5 times that space. The exit code is 1 if a goal is missed.
 It needs the packages of tests/requirements.txt and tests/lake/requirements.txt. DuckDB uses one thread, as the lake does for one topic.
 """
 
@@ -29,7 +29,9 @@ from lakes import Lake, duckdb_with_iceberg, producer_for, same, send, summary  
 
 QUERY = "select carrier, origin, count(*), avg(dep_delay), max(distance) from {} group by all"
 BACKFILL_SECONDS_MAX = 3600
-QUIET_SECONDS = 10
+QUIET_SECONDS = 15
+# The probe sends no record while it waits, so its percentiles understate long waits. The report also shows their share of the time.
+LONG_WAIT_SECONDS = 0.005
 PROCESSES = multiprocessing.get_context("spawn")
 
 
@@ -75,13 +77,18 @@ def probe(bootstrap, pipe):
 
 
 def probed(broker, action):
-    """Returns the result of the action, and a producer's p99 meanwhile. The producer is a process, so Python's lock cannot delay it."""
+    """Returns the result of the action, and a producer's waits meanwhile. The producer is a process, so Python's lock cannot delay it."""
     ours, theirs = PROCESSES.Pipe()
     PROCESSES.Process(target=probe, args=(broker.bootstrap, theirs), daemon=True).start()
     ours.recv()
     result = action()
     ours.send("stop")
-    return result, p99(ours.recv())
+    return result, ours.recv()
+
+
+def long_waits(waits, seconds):
+    share = sum(wait for wait in waits if wait > LONG_WAIT_SECONDS) / seconds
+    return f"longest {max(waits) * 1e3:.0f} ms, {share:.1%} of the time in waits above {LONG_WAIT_SECONDS * 1e3:.0f} ms"
 
 
 def backfill(lake, records):
@@ -113,6 +120,16 @@ def report(figures, value, limit, is_minimum=False):
     return is_met
 
 
+def disturbance(broker, lake, records):
+    """Compares a producer's waits during a backfill with its waits before and after it."""
+    _, before = probed(broker, lambda: time.sleep(QUIET_SECONDS))
+    seconds, busy = probed(broker, lambda: timed(lambda: backfill(lake, records)))
+    _, after = probed(broker, lambda: time.sleep(QUIET_SECONDS))
+    quiet = before + after
+    print(f"backfill in {seconds:.0f} s. Producer: {long_waits(busy, seconds)}. Quiet: {long_waits(quiet, 2 * QUIET_SECONDS)}")
+    return report(f"producer's p99 during the backfill {p99(busy) * 1e3:.2f} ms, quiet {p99(quiet) * 1e3:.2f} ms", p99(busy) / p99(quiet), 1.5)
+
+
 def measure(broker, flags):
     source, copy = broker.home / "flights.json", broker.home / "flights.parquet"
     with Lake(broker, "--topics", "flights|fresh") as lake:
@@ -121,13 +138,10 @@ def measure(broker, flags):
         megabytes, duckdb = source.stat().st_size / 1e6, duckdb_with_iceberg()
         theirs = timed(lambda: duckdb.execute(f"copy (from read_json('{source}')) to '{copy}' (compression zstd)"), time.process_time)
         on_json = timed(lambda: duckdb.execute(QUERY.format(f"'{source}'")).fetchall())
-        source.unlink()
+        # The source stays, because a disk that discards its blocks would delay the producer.
         os.sync()
-        _, quiet = probed(broker, lambda: time.sleep(QUIET_SECONDS))
-        seconds, busy = probed(broker, lambda: timed(lambda: backfill(lake, records)))
+        yield disturbance(broker, lake, records)
         ours, connection = cpu_seconds(lake.process.pid), lake.duckdb()
-        print(f"{megabytes:.0f} MB of JSON, backfill in {seconds:.0f} s")
-        yield report(f"producer's p99 during the backfill {busy * 1e3:.2f} ms, quiet {quiet * 1e3:.2f} ms", busy / quiet, 1.5)
         yield report(f"JSON to table {megabytes / ours:.0f} MB a CPU second, DuckDB {megabytes / theirs:.0f}", theirs / ours, 0.5, is_minimum=True)
         table, own = query_seconds(connection, "lake.topics.flights", f"'{copy}'")
         yield report(f"query {table * 1e3:.0f} ms, on DuckDB's Parquet {own * 1e3:.0f} ms", table / own, 1.3)

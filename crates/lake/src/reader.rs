@@ -5,6 +5,7 @@
 mod cursor;
 
 use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 use client::{ClientError, Cluster, OffsetSpec, Partition};
 use protocol::messages::FetchRequest;
@@ -15,8 +16,12 @@ use protocol::{ErrorCode, Uuid};
 use crate::error::{LakeError, Result};
 pub use cursor::{Cursor, Offsets};
 
-/// A larger response would occupy a thread of the broker for milliseconds, and delay its producers.
-const FETCH_BYTES_MAX: i32 = 2 << 20;
+/// A broker's thread needs about a millisecond to send 2 MiB, which delays its producers. So a near broker gets small fetches.
+const FETCH_BYTES: (u128, u128) = (256 << 10, 2 << 20);
+/// A fetch is large enough to reach this rate over the round trip to the broker: 256 MB/s.
+const BYTES_PER_MICROSECOND: u128 = 256;
+/// Each fetch lists all partitions. This size keeps the lists small compared to the records.
+const BYTES_PER_PARTITION: u128 = 4 << 10;
 /// The first version of Fetch that names topics by id, and the version before it.
 const FETCH_BY_ID: i16 = 13;
 const FETCH_BY_NAME: i16 = 12;
@@ -34,11 +39,13 @@ pub struct Reader {
     topic: Topic,
     /// Empty if the leaders must be requested again.
     partitions: Vec<Partition>,
+    /// The shortest duration of a fetch so far.
+    round_trip: Duration,
 }
 
 impl Reader {
     pub fn new(cluster: Cluster, topic: Topic) -> Reader {
-        Reader { cluster, topic, partitions: Vec::new() }
+        Reader { cluster, topic, partitions: Vec::new(), round_trip: Duration::MAX }
     }
 
     async fn refresh(&mut self) -> Result<()> {
@@ -86,30 +93,33 @@ impl Reader {
 
     async fn fetch_from(&mut self, leader: i32, partitions: &[Partition], cursor: &mut Cursor) -> Result<()> {
         let version = if self.topic.id.is_zero() { FETCH_BY_NAME } else { FETCH_BY_ID };
-        let response = self.cluster.node(leader).await?.call_up_to(&self.request(partitions, cursor), version).await?;
+        let (connection, sent) = (self.cluster.node(leader).await?, Instant::now());
+        let response = connection.call_up_to(&self.request(partitions, cursor), version).await?;
+        self.round_trip = self.round_trip.min(sent.elapsed());
         check(response.error_code)?;
         let mut result = Ok(());
         for data in response.responses.into_iter().flat_map(|topic| topic.partitions) {
             result = result.and(self.on_partition(data, cursor).await);
         }
         if let Ok(throttle_ms @ 1..) = u64::try_from(response.throttle_time_ms) {
-            tokio::time::sleep(std::time::Duration::from_millis(throttle_ms)).await;
+            tokio::time::sleep(Duration::from_millis(throttle_ms)).await;
         }
         result
     }
 
     fn request(&self, partitions: &[Partition], cursor: &Cursor) -> FetchRequest {
+        let max_bytes = fetch_bytes(self.round_trip, partitions.len());
         let wanted = |partition: &Partition| FetchPartition {
             partition: partition.partition,
             current_leader_epoch: partition.leader_epoch,
             fetch_offset: cursor.position(partition.partition).offset,
             last_fetched_epoch: cursor.position(partition.partition).epoch,
-            partition_max_bytes: (FETCH_BYTES_MAX / partitions.len() as i32).max(1 << 20),
+            partition_max_bytes: max_bytes,
             ..FetchPartition::default()
         };
         let partitions = partitions.iter().map(wanted).collect();
         FetchRequest {
-            max_bytes: FETCH_BYTES_MAX,
+            max_bytes,
             isolation_level: 1,
             topics: vec![FetchTopic { topic: self.topic.name.clone(), topic_id: self.topic.id, partitions }],
             ..FetchRequest::default()
@@ -130,6 +140,24 @@ impl Reader {
     }
 }
 
+/// Returns the maximum size of a response. A broker still sends a larger first batch.
+fn fetch_bytes(round_trip: Duration, partitions: usize) -> i32 {
+    let wanted = (round_trip.as_micros() * BYTES_PER_MICROSECOND).max(partitions as u128 * BYTES_PER_PARTITION);
+    wanted.clamp(FETCH_BYTES.0, FETCH_BYTES.1) as i32
+}
+
 fn check(code: i16) -> Result<()> {
     if code == 0 { Ok(()) } else { Err(ClientError::refused(code.into()).into()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fetch_grows_with_the_round_trip_and_with_the_partitions() {
+        let bytes = |micros, partitions| fetch_bytes(Duration::from_micros(micros), partitions);
+        assert_eq!([bytes(200, 6), bytes(4000, 6), bytes(200, 256)], [256 << 10, 1_024_000, 1 << 20]);
+        assert_eq!(fetch_bytes(Duration::MAX, 1), 2 << 20);
+    }
 }

@@ -1,4 +1,4 @@
-//! The thread that fills the tables of one topic. It commits at an interval, when a query asks, and when its memory is full.
+//! The thread that fills the tables of one topic. It commits at an interval, when a query asks, and when a backfill has collected enough.
 
 mod merges;
 pub mod tables;
@@ -29,6 +29,8 @@ const IDLE_PAUSE: Duration = Duration::from_secs(1);
 const SHORT_PAUSE: Duration = Duration::from_millis(200);
 /// The pause before a table is opened again after an error of the store.
 const REOPEN_PAUSE: Duration = Duration::from_secs(5);
+/// A backfill commits at this interval. Each commit flushes five files, which delays the flushes of a broker on the same disk.
+const BACKFILL_SPACING: Duration = Duration::from_secs(5);
 
 /// The parts of the lake that all workers use.
 pub struct Shared {
@@ -158,13 +160,28 @@ struct Session {
     due: Instant,
     /// When the last commit began.
     committed: Option<Instant>,
-    /// The end of the last commit or idle time. It gives the speed of a backfill.
+    /// The end of the last conversion or idle time. It gives the speed of a backfill.
     collecting: Instant,
 }
 
 impl Session {
     fn since_commit(&self) -> Duration {
         self.committed.map_or(Duration::MAX, |committed| committed.elapsed())
+    }
+
+    /// Converts the cursor's rows for the next commit, and returns their number.
+    async fn stage(&mut self, settings: &Settings) -> Result<usize> {
+        let rows = self.cursor.take_rows();
+        let count = rows.len();
+        self.tables.check_declarations(settings);
+        self.tables.stage(rows, &self.cursor.progress.topic_id, settings).await?;
+        self.collecting = Instant::now();
+        Ok(count)
+    }
+
+    /// Whether the converted rows of a backfill can wait for more rows.
+    fn can_defer_commit(&self) -> bool {
+        self.since_commit() < BACKFILL_SPACING && self.tables.staged_bytes() < self.cursor.bytes_max / 3
     }
 }
 
@@ -242,7 +259,8 @@ impl Worker {
         loop {
             let control = self.control.borrow_and_update().clone();
             if control.is_stopping {
-                return self.commit_if_needed(&mut session, &control.settings, None).await;
+                session.stage(&control.settings).await?;
+                return self.commit(&mut session, &control.settings, None).await;
             }
             session.cursor.bytes_max = control.bytes_max;
             self.step(&mut session, &control).await?;
@@ -259,11 +277,12 @@ impl Worker {
         }
         let reached = session.target.take_if(|(_, ends)| read.is_err() || session.cursor.has_reached(ends));
         let complete = reached.filter(|_| read.is_ok()).map(|(moment, _)| moment);
-        let has_upkeep =
-            || session.since_commit() >= self.shared.upkeep_spacing() && session.tables.needs_upkeep(settings);
         // The partitions that are available reach the table even if others fail.
-        if complete.is_some() || session.cursor.is_full() || (is_due && read.is_err()) || has_upkeep() {
-            self.commit_if_needed(session, settings, complete).await?;
+        if complete.is_some() || (is_due && read.is_err()) || self.has_upkeep(session, settings) {
+            session.stage(settings).await?;
+            self.commit(session, settings, complete).await?;
+        } else if session.cursor.is_full() {
+            self.backfill(session, settings).await?;
         }
         session.tables.maintain().await?;
         let has_advanced = session.cursor.progress != before;
@@ -288,34 +307,44 @@ impl Worker {
         asked.and(self.reader.fetch(&mut session.cursor).await)
     }
 
-    /// Commits the cursor's rows. `complete` is the time of the target that the cursor has reached.
-    async fn commit_if_needed(
-        &self,
-        session: &mut Session,
-        settings: &Settings,
-        complete: Option<Moment>,
-    ) -> Result<()> {
-        let (was_full, lag, rows) = (session.cursor.is_full(), session.cursor.lag(), session.cursor.take_rows());
-        let count = rows.len();
-        session.tables.check_declarations(settings);
-        if count > 0 || session.tables.lacks(&session.cursor.progress) || session.tables.needs_upkeep(settings) {
+    /// During a backfill, upkeep joins the commits of the rows.
+    fn has_upkeep(&self, session: &Session, settings: &Settings) -> bool {
+        let is_backfilling = self.status.borrow().is_backfilling;
+        let spacing = self.shared.upkeep_spacing().max(if is_backfilling { BACKFILL_SPACING } else { Duration::ZERO });
+        session.since_commit() >= spacing && session.tables.needs_upkeep(settings)
+    }
+
+    /// Empties a full cursor, and estimates whether the remaining records take longer than a query waits.
+    async fn backfill(&self, session: &mut Session, settings: &Settings) -> Result<()> {
+        let (began, count) = (session.collecting, session.stage(settings).await?);
+        if !session.can_defer_commit() {
+            self.commit(session, settings, None).await?;
+        }
+        let lag = session.cursor.lag() as f64;
+        let needs_long = began.elapsed().as_secs_f64() * lag > self.shared.wait_max().as_secs_f64() * count as f64;
+        self.status.send_modify(|status| status.is_backfilling = needs_long);
+        Ok(())
+    }
+
+    /// Commits the staged rows, if necessary. `complete` is the time of the target that the cursor has reached.
+    async fn commit(&self, session: &mut Session, settings: &Settings, complete: Option<Moment>) -> Result<()> {
+        let Session { tables, cursor, .. } = session;
+        if tables.staged_bytes() > 0 || tables.lacks(&cursor.progress) || tables.needs_upkeep(settings) {
             if let Some(complete) = complete {
-                session.tables.set_property(COMPLETE_AS_OF, complete.text());
+                tables.set_property(COMPLETE_AS_OF, complete.text());
             }
-            session.tables.set_property(MISSING_OFFSETS, lag.to_string());
+            tables.set_property(MISSING_OFFSETS, cursor.lag().to_string());
             let began = *session.committed.insert(Instant::now());
-            debug!("committing {count} records");
-            session.tables.commit(rows, &session.cursor.progress, settings).await?;
+            debug!("committing {} bytes of new rows", tables.staged_bytes());
+            tables.commit(&cursor.progress, settings).await?;
             debug!("the commit took {:?}", began.elapsed());
         }
-        let took = std::mem::replace(&mut session.collecting, Instant::now()).elapsed();
         if complete.is_some() {
             session.due = Instant::now() + self.shared.commit_interval;
         }
-        let needs_long = took.as_secs_f64() * lag as f64 > self.shared.wait_max().as_secs_f64() * count as f64;
         self.publish(session, |status| {
             status.complete_as_of = complete.or(status.complete_as_of);
-            status.is_backfilling = complete.is_none() && if was_full { needs_long } else { status.is_backfilling };
+            status.is_backfilling &= complete.is_none();
         });
         Ok(())
     }

@@ -68,6 +68,11 @@ impl FileWriter {
         writer.close().map(drop)
     }
 
+    /// Returns the size of the row groups that are encoded so far.
+    pub fn bytes(&self) -> usize {
+        self.writer.bytes_written()
+    }
+
     /// Adds all rows of a file with the writer's schema or an older schema.
     pub fn merge(&mut self, file: &Bytes) -> Result<()> {
         let reader = SerializedFileReader::new(file.clone())?;

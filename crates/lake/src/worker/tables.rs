@@ -52,30 +52,39 @@ fn now_ms() -> i64 {
 struct Maintained {
     writer: Writer,
     merges: Merges,
+    /// The converted rows of the next commit: complete files, and a file with the current schema that can take more rows.
+    staged: Vec<DataFile>,
+    open: Option<FileWriter>,
 }
 
 impl Maintained {
     async fn open(store: &Store, kind: Kind, topic: &str) -> Result<Maintained> {
         let schema = if kind == Kind::Records { Schema::of_records() } else { Schema::of_errors() };
         let writer = Writer::open(store, kind.location(store, topic), schema, now_ms()).await?;
-        Ok(Maintained { writer, merges: Merges::default() })
+        Ok(Maintained { writer, merges: Merges::default(), staged: Vec::new(), open: None })
     }
 
-    /// Converts rows to data files, and adds their new columns to the schema.
-    fn write(&mut self, mut rows: &mut [Row], settings: &Settings, has_errors: bool) -> Result<Vec<DataFile>> {
-        let mut files = Vec::new();
+    /// Converts rows for the next commit, and adds their new columns to the schema.
+    fn stage(&mut self, mut rows: &mut [Row], settings: &Settings, has_errors: bool) -> Result<()> {
         while !rows.is_empty() {
             let converted = rows::convert(self.writer.table.metadata.schema(), settings, has_errors, rows);
+            if converted.schema.fields != self.writer.table.metadata.schema().fields {
+                self.close_file()?;
+            }
             if converted.group.rows > 0 {
-                let mut file = FileWriter::new(&converted.schema)?;
-                file.write(&converted.group)?;
-                files.push(self.writer.add_file(file)?);
+                let file = self.open.take().map_or_else(|| FileWriter::new(&converted.schema), Ok)?;
+                self.open.insert(file).write(&converted.group)?;
             }
             self.writer.table.set_schema(converted.schema);
             count_misfits(&mut self.writer.table.metadata.properties, converted.misfits);
             rows = &mut rows[converted.consumed..];
         }
-        Ok(files)
+        Ok(())
+    }
+
+    fn close_file(&mut self) -> Result<()> {
+        self.staged.extend(self.open.take().map(|file| self.writer.add_file(file)).transpose()?);
+        Ok(())
     }
 
     fn needs_upkeep(&self, settings: &Settings) -> bool {
@@ -86,8 +95,9 @@ impl Maintained {
     }
 
     /// Commits finished merges, retention and new files together.
-    async fn commit(&mut self, files: Vec<DataFile>, progress: Progress, settings: &Settings) -> Result<()> {
-        let now_ms = now_ms();
+    async fn commit(&mut self, progress: Progress, settings: &Settings) -> Result<()> {
+        self.close_file()?;
+        let (files, now_ms) = (std::mem::take(&mut self.staged), now_ms());
         for (inputs, merged) in self.merges.take_finished() {
             self.writer.change(|table| table.replace(&inputs, merged, now_ms));
         }
@@ -195,14 +205,24 @@ impl Tables {
         self.each().any(|table| table.merges.is_running())
     }
 
-    /// Commits rows and the progress after them. The error table commits first, so that a crash in between loses no error.
-    pub async fn commit(&mut self, mut rows: Vec<Row>, progress: &Progress, settings: &Settings) -> Result<()> {
+    /// Converts rows for the next commit. The error table commits at once, so that a crash before that commit loses no error.
+    pub async fn stage(&mut self, mut rows: Vec<Row>, topic_id: &str, settings: &Settings) -> Result<()> {
         let permit = self.shared.conversions.acquire().await;
-        let files = self.records.write(&mut rows, settings, self.errors.is_some())?;
+        self.records.stage(&mut rows, settings, self.errors.is_some())?;
         drop(permit);
         rows.retain(|row| row.error.is_some());
-        self.commit_errors(rows, &progress.topic_id, settings).await?;
-        self.records.commit(files, progress.clone(), settings).await
+        self.commit_errors(rows, topic_id, settings).await
+    }
+
+    /// Returns the size of the Parquet that waits for a commit.
+    pub fn staged_bytes(&self) -> usize {
+        let Maintained { staged, open, .. } = &self.records;
+        staged.iter().map(|file| file.bytes as usize).chain(open.as_ref().map(FileWriter::bytes)).sum()
+    }
+
+    /// Commits the staged rows and the progress after them.
+    pub async fn commit(&mut self, progress: &Progress, settings: &Settings) -> Result<()> {
+        self.records.commit(progress.clone(), settings).await
     }
 
     async fn commit_errors(&mut self, mut rows: Vec<Row>, topic_id: &str, settings: &Settings) -> Result<()> {
@@ -216,8 +236,8 @@ impl Tables {
         if rows.is_empty() && !errors.needs_upkeep(settings) {
             return Ok(());
         }
-        let files = errors.write(&mut rows, &Settings { format: Format::Raw, ..Settings::default() }, true)?;
-        errors.commit(files, progress, settings).await
+        errors.stage(&mut rows, &Settings { format: Format::Raw, ..Settings::default() }, true)?;
+        errors.commit(progress, settings).await
     }
 
     /// Warns of declared types that come too late for their columns.
@@ -252,4 +272,41 @@ fn advance(progress: &mut Progress, topic_id: &str, row: &Row) -> bool {
         progress.partitions.insert(row.partition, after);
     }
     is_new
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use protocol::Uuid;
+    use protocol::records::Record;
+
+    use super::*;
+
+    fn row(offset: i64, value: &'static str) -> Row {
+        let record = Record { offset, timestamp: -1, key: None, value: Some(value.into()), headers: Vec::new() };
+        Row { partition: 0, epoch: 0, record, error: None }
+    }
+
+    #[tokio::test]
+    async fn staged_rows_share_a_file_until_the_schema_grows_and_only_a_commit_stores_them() {
+        let folder = tempfile::tempdir().unwrap();
+        let store = Store::open(folder.path().to_str().unwrap()).unwrap();
+        let (shared, settings) = (Arc::new(Shared::new(store, Duration::MAX)), Settings::default());
+        let topic = Topic { name: "t".into(), id: Uuid::default(), cluster_id: "c".into() };
+        let rows_of = |table: &Maintained| Vec::from_iter(table.writer.table.files().map(|file| file.rows));
+        // The first round ends like a crash, so the second round receives the same records.
+        for commits in [false, true] {
+            let mut tables = Tables::open(shared.clone(), &topic).await.unwrap();
+            assert_eq!(rows_of(&tables.records), [0; 0]);
+            for (offset, value) in (0..).zip([r#"{"a":1}"#, "broken", r#"{"a":2}"#, r#"{"b":3}"#]) {
+                tables.stage(vec![row(offset, value)], "id", &settings).await.unwrap();
+            }
+            if commits {
+                tables.commit(&Progress::default(), &settings).await.unwrap();
+            }
+        }
+        let tables = Tables::open(shared, &topic).await.unwrap();
+        assert_eq!(Vec::from_iter(tables.each().map(rows_of)), [vec![2, 1], vec![1]]);
+    }
 }
