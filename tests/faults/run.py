@@ -1,6 +1,7 @@
 """Java, librdkafka and kafka-python produce and consume during restarts, faults and reassignments. history.py checks their history.
 
-    tests/run faults --only=PART    restart, upgrade, random, moves, transactions, chain or mixed. By default, upgrade and mixed do not run
+    tests/run faults --only=PART    restart, upgrade, random, moves, transactions, chain, mixed or early-coordinator.
+                                    By default, upgrade and the last two do not run
     FAULT_SECONDS                   minimum duration of the random faults (0). Each fault occurs at least once
     ROUNDS                          restarts of each node in a rolling restart (1)
     SEED                            seed of the random faults (7)
@@ -18,6 +19,7 @@ from pathlib import Path
 TESTS = Path(__file__).resolve().parent.parent
 sys.path[1:1] = [str(TESTS), *(str(TESTS / suite) for suite in ("cluster", "clients", "groups"))]
 
+import early_coordinators
 import moving
 import nemesis
 import rolling
@@ -121,8 +123,13 @@ def mixed(suite, home):
     run_workload(suite, "mixed", workload, f"the cluster recovers from each fault of SEED={SEED}", lambda: faults.run(SECONDS))
 
 
+def early_coordinator(suite, home):
+    suite.step("Apache Kafka alone serves a group before it has loaded it", early_coordinators.reproduce, home)
+
+
 PARTS = {
-    "restart": restart, "upgrade": upgrade, "random": random_faults, "moves": moves, "transactions": transactions, "chain": chain, "mixed": mixed}
+    "restart": restart, "upgrade": upgrade, "random": random_faults, "moves": moves, "transactions": transactions, "chain": chain,
+    "mixed": mixed, "early-coordinator": early_coordinator}
 
 
 def main():
@@ -131,7 +138,7 @@ def main():
     only = parser.parse_known_args()[0].only
     suite = Suite("faults")
     suite.step("the checks find exactly the anomalies of the sample histories", check_samples)
-    for part in [only] if only else [name for name in PARTS if name not in ("upgrade", "mixed")]:
+    for part in [only] if only else [name for name in PARTS if name not in ("upgrade", "mixed", "early-coordinator")]:
         with tempfile.TemporaryDirectory(prefix="yeoul-faults-") as home:
             PARTS[part](suite, home)
     return suite.end()

@@ -10,6 +10,7 @@ import transactional
 from broker import check, yeoul_binary
 from clusters import COMBINED, SECONDS_MAX, Cluster
 from dead_letters import configure_group
+from early_coordinators import VERBOSE_JVM, check_cause, has_lost_its_group
 from kafka_tools import KafkaTools
 from migration import applications
 from replica_dumps import check_equal_dumps, verify_replicas
@@ -34,7 +35,7 @@ JOB_SECONDS = 0.5
 
 
 def cluster_in(home):
-    cluster = Cluster(home, [COMBINED] * len(KINDS), KINDS, PROPERTIES)
+    cluster = Cluster(home, [COMBINED] * len(KINDS), KINDS, PROPERTIES, VERBOSE_JVM)
     for node in cluster.nodes:
         node.format_flags = ["--release-version", "4.3"]
     return cluster
@@ -47,6 +48,20 @@ class Idempotent(Workload):
 
     def __init__(self, cluster):
         super().__init__(cluster, [("confluent", "classic"), ("java", "consumer")], SETTINGS)
+        self.restarts = 0
+
+    def follow(self):
+        for consumer in [it for it in self.consumers if has_lost_its_group(it.process, it.complaints)]:
+            self.restart(consumer)
+        super().follow()
+
+    def restart(self, consumer):
+        self.restarts += 1
+        check_cause(self.cluster, consumer.name, self.restarts)
+        group = self.consumers.pop(consumer)
+        for words in consumer.new_lines():
+            self.add_consumer_line(group, consumer.name, words)
+        self.consumers[self.spawn(consumer.client, f"{consumer.name}-again", "read", f"group.id={group}")] = group
 
 
 class Transactional(transactional.TransactionalWorkload):
@@ -60,6 +75,7 @@ class Shared:
     def __init__(self, cluster):
         self.cluster, self.acknowledged, self.errors, self.due = cluster, set(), [], 0
         self.producer = self.worker = None
+        self.restarts = 0
 
     def start(self):
         configure_group(self.cluster[1], GROUP, {"share.auto.offset.reset": "earliest"})
@@ -76,7 +92,15 @@ class Shared:
             for index in range(PARTITIONS):
                 self.producer.produce(TOPIC, "ACCEPT", partition=index, on_delivery=self.note)
         self.producer.poll(0)
+        self.keep_worker_running()
         self.check_history()
+
+    def keep_worker_running(self):
+        if has_lost_its_group(self.worker.process, self.worker.log):
+            self.restarts += 1
+            check_cause(self.cluster, "the share consumer", self.restarts)
+            self.worker.start()
+        check(self.worker.process.poll() is None, f"the share consumer has exited; see {self.worker.log.name}")
 
     def finish(self):
         check(self.producer.flush(SECONDS_MAX) == 0, "the producer of the share group has unsent records")

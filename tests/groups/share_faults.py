@@ -29,9 +29,13 @@ class Worker(Runner):
 
     def __init__(self, cluster):
         self.delivered, self.finished, self.repeated = set(), set(), []
-        command = java([str(Path(__file__).with_name("ShareWorker.java")), cluster.bootstrap, GROUP, TOPIC])
-        with open(f"{cluster.home}/worker.log", "wb") as log:
-            self.process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=log, text=True)
+        self.command = java([str(Path(__file__).with_name("ShareWorker.java")), cluster.bootstrap, GROUP, TOPIC])
+        self.log = Path(cluster.home, "worker.log")
+        self.start()
+
+    def start(self):
+        with open(self.log, "wb") as log:
+            self.process = subprocess.Popen(self.command, stdout=subprocess.PIPE, stderr=log, text=True)
         threading.Thread(target=self.follow, daemon=True).start()
 
     def follow(self):
