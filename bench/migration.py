@@ -108,9 +108,11 @@ def main():
     parser.add_argument("--idle-seconds", type=float, default=15, help="the duration of the warm-up and of the rows without a restart")
     parser.add_argument("--no-reference", action="store_true", help="omit the rolling restart of Apache Kafka")
     parser.add_argument("--quick-jvm", action="store_true", help="run Apache Kafka without the optimizing compiler, which competes for few cores")
+    parser.add_argument("--setting", action="append", default=[], metavar="KEY=VALUE", help="a further setting of all nodes; can be repeated")
     options = parser.parse_args()
+    jvm, settings = TEST_JVM if options.quick_jvm else JVM, dict(pair.split("=", 1) for pair in options.setting)
     with tempfile.TemporaryDirectory(prefix="yeoul-bench-", dir=os.environ.get("BENCH_DIR")) as home:
-        with Hosts(home, "apache-kafka", TEST_JVM if options.quick_jvm else JVM) as cluster, Shop(cluster, TEST_JVM) as shop:
+        with Hosts(home, "apache-kafka", jvm, properties=settings) as cluster, Shop(cluster, TEST_JVM) as shop:
             measure(cluster, shop, options)
 
 

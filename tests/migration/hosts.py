@@ -42,6 +42,7 @@ class Host(SecuredNode):
         self.settings.write_text(Path(self.write_properties()).read_text())
         self.settings.chmod(0o444)
         (self.settings.parent / "admin.properties").symlink_to(self.cluster.admin_settings())
+        (self.settings.parent / "controller-admin.properties").symlink_to(self.cluster.admin_settings("PLAIN"))
         self.unit.write_text(f"[Service]\nType=simple\nExecStart={shlex.join([*self.commands()[1], str(self.settings)])}\n")
         self.reload_unit()
 
@@ -132,11 +133,11 @@ class Hosts(SecuredCluster):
             node.jvm = jvm
             node.install_apache_kafka()
 
-    def admin_settings(self):
+    def admin_settings(self, mechanism="SCRAM-SHA-512"):
         """The path of a file with the client settings of a super user."""
-        return write_settings(f"{self.home}/admin.properties", {
+        return write_settings(f"{self.home}/admin-{mechanism}.properties", {
             "bootstrap.servers": self.bootstrap, "security.protocol": "SASL_SSL", **key_store(self.identity), **trust_store(self.trusted),
-            "sasl.mechanism": "SCRAM-SHA-512", "sasl.jaas.config": jaas("SCRAM-SHA-512", username="node", password=NODE_PASSWORD)})
+            "sasl.mechanism": mechanism, "sasl.jaas.config": jaas(mechanism, username="node", password=NODE_PASSWORD)})
 
     def administer(self, line):
         return self.tool(line, "node", NODE_PASSWORD)

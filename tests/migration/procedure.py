@@ -112,7 +112,7 @@ class Move:
         self.shop.call(f"pace {QUIET_PAUSE_MS}")
 
     def check_programs(self, program):
-        output = self.cluster[1].follow("Check the result")
+        output = self.cluster[1].follow("Check the result" if self.cluster[1].roles == COMBINED else "Separate controllers")
         for node in self.cluster.nodes:
             check(node.is_apache_kafka() == (program != "Yeoul"), f"node {node.id} runs {node.kind}")
             check(re.search(rf"^{node.id} .* {program} ", output, re.MULTILINE), f"the check does not show {program} for node {node.id}: {output}")
