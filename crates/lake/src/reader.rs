@@ -16,7 +16,7 @@ use protocol::{ErrorCode, Uuid};
 use crate::error::{LakeError, Result};
 pub use cursor::{Cursor, Offsets};
 
-/// A broker's thread needs about a millisecond to send 2 MiB, which delays its producers. So a near broker gets small fetches.
+/// A broker's thread needs milliseconds to send 2 MiB, which delays its producers. So a near broker gets small fetches.
 const FETCH_BYTES: (u128, u128) = (256 << 10, 2 << 20);
 /// A fetch is large enough to reach this rate over the round trip to the broker: 256 MB/s.
 const BYTES_PER_MICROSECOND: u128 = 256;
