@@ -25,7 +25,7 @@ def has_lost_its_group(process, log):
 
 
 def check_cause(cluster, consumer, exits):
-    """Fails unless Apache Kafka has logged the race at least as often as a consumer has exited. So Yeoul must never lose a group."""
+    """Fails unless Apache Kafka has logged the race at least as often as a consumer has exited. An earlier race can excuse a later exit."""
     cluster.until(lambda: traces(cluster) >= exits, f"Apache Kafka logs the race that explains why {consumer} has lost its group")
     print(f"      {consumer} starts again, because a coordinator of Apache Kafka was active too early", flush=True)
 

@@ -207,9 +207,11 @@ impl Tables {
 
     /// Converts rows for the next commit. The error table commits at once, so that a crash before that commit loses no error.
     pub async fn stage(&mut self, mut rows: Vec<Row>, topic_id: &str, settings: &Settings) -> Result<()> {
-        let permit = self.shared.conversions.acquire().await;
-        self.records.stage(&mut rows, settings, self.errors.is_some())?;
-        drop(permit);
+        // A query of an idle topic must not wait for the conversions of other topics.
+        if !rows.is_empty() {
+            let _permit = self.shared.conversions.acquire().await;
+            self.records.stage(&mut rows, settings, self.errors.is_some())?;
+        }
         rows.retain(|row| row.error.is_some());
         self.commit_errors(rows, topic_id, settings).await
     }
