@@ -1,5 +1,6 @@
 //! Parquet columns in memory: values with their definition and repetition levels.
 
+use bytes::{Bytes, BytesMut};
 use parquet::column::reader::ColumnReader;
 use parquet::column::writer::ColumnWriter;
 use parquet::data_type::ByteArray;
@@ -9,6 +10,9 @@ use crate::iceberg::schema::{Nested, Primitive, Schema, Type};
 
 /// A row group ends after this many values and nulls. The limit bounds the memory for wide tables.
 pub const CELLS_MAX: usize = 16 << 20;
+/// A column copies strings of up to a cache line into blocks.
+const SHORT_BYTES_MAX: usize = 64;
+const BLOCK_BYTES: usize = 4 << 10;
 
 /// The levels of a field in Parquet's encoding of nested data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -65,7 +69,7 @@ pub enum Value {
     Int(i32),
     Long(i64),
     Double(f64),
-    Bytes(bytes::Bytes),
+    Bytes(Bytes),
 }
 
 /// The values and nulls of a leaf. Only the list for its physical type has values.
@@ -80,6 +84,8 @@ pub struct Column {
     longs: Vec<i64>,
     doubles: Vec<f64>,
     bytes: Vec<ByteArray>,
+    /// The free space for copies of short strings.
+    block: BytesMut,
 }
 
 impl Column {
@@ -102,8 +108,18 @@ impl Column {
             Value::Int(value) => self.ints.push(value),
             Value::Long(value) => self.longs.push(value),
             Value::Double(value) => self.doubles.push(value),
+            Value::Bytes(value) if value.len() <= SHORT_BYTES_MAX => self.push_copy(&value),
             Value::Bytes(value) => self.bytes.push(value.into()),
         }
+    }
+
+    /// The encoder reads a column at a time. Strings that stay in their records would each cause a cache miss.
+    fn push_copy(&mut self, value: &[u8]) {
+        if self.block.capacity() < value.len() {
+            self.block = BytesMut::with_capacity(BLOCK_BYTES);
+        }
+        self.block.extend_from_slice(value);
+        self.bytes.push(self.block.split().freeze().into());
     }
 
     /// Adds a null for each occurrence of a struct. `sibling` is another column of that struct.
@@ -181,5 +197,19 @@ impl RowGroup {
     pub fn append(&mut self, other: RowGroup) {
         self.rows += other.rows;
         self.columns.iter_mut().zip(other.columns).for_each(|(column, other)| column.append(other));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn copied_and_shared_strings_keep_their_content_and_order_across_blocks() {
+        let sizes = [0, 1, SHORT_BYTES_MAX, SHORT_BYTES_MAX + 1].into_iter().cycle();
+        let strings = Vec::from_iter((0..=u8::MAX).zip(sizes).map(|(byte, size)| Bytes::from(vec![byte; size])));
+        let mut column = Column::default();
+        strings.iter().for_each(|string| column.push(Value::Bytes(string.clone()), 1, 0));
+        assert!(column.bytes.iter().map(ByteArray::data).eq(strings.iter().map(|string| &string[..])));
     }
 }
