@@ -12,6 +12,10 @@ pub enum LakeError {
     Conflict,
     #[error("the storage failed: {0}")]
     Storage(#[from] object_store::Error),
+    #[error("the storage failed: cannot write `{path}`: {why}")]
+    Write { path: String, why: std::io::Error },
+    #[error("the storage failed: cannot read `{path}`: {why}")]
+    Read { path: String, why: std::io::Error },
     #[error("cannot read the topic: {0}")]
     Client(#[from] ClientError),
     #[error(
@@ -44,6 +48,13 @@ pub enum LakeError {
     Moved(String),
     #[error("{0}")]
     Io(#[from] std::io::Error),
+}
+
+impl LakeError {
+    /// Returns a function that adds the path of a local file to its error.
+    pub fn writing(path: &str) -> impl FnOnce(std::io::Error) -> LakeError {
+        |why| LakeError::Write { path: path.to_owned(), why }
+    }
 }
 
 pub type Result<T> = std::result::Result<T, LakeError>;

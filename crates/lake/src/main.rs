@@ -5,6 +5,7 @@ mod catalog;
 mod error;
 mod flags;
 mod iceberg;
+mod priority;
 mod reader;
 mod rows;
 mod settings;
@@ -32,8 +33,6 @@ use topics::{Selection, Supervisor};
 use worker::Shared;
 use worker::tables::Kind;
 
-/// The lake yields the CPU to a broker on the same machine.
-const NICENESS: i32 = 5;
 /// A cluster with many topics needs seconds to list them with their settings.
 const LISTING_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -42,13 +41,14 @@ fn main() -> ExitCode {
     let refuse = |why| clap::Error::raw(ErrorKind::ValueValidation, format!("{why}\n")).exit();
     let selection = arguments.flags.selection().unwrap_or_else(refuse);
     arguments.start_logging();
-    // Threads inherit the priority. The lake also works if the system refuses the change.
-    let _ = rustix::process::nice(NICENESS);
+    // The count includes the broker's core, so that a backfill on a small machine does not take the only conversion permit.
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    priority::yield_to_broker(&arguments.flags.bootstrap_server);
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     // The runtime is never dropped, because merges may still use it when the process ends.
     match runtime
         .map_err(Box::from)
-        .and_then(|runtime| Box::leak(Box::new(runtime)).block_on(run(arguments.flags, selection)))
+        .and_then(|runtime| Box::leak(Box::new(runtime)).block_on(run(arguments.flags, selection, cores)))
     {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -58,7 +58,7 @@ fn main() -> ExitCode {
     }
 }
 
-async fn run(flags: Flags, selection: Selection) -> Result<(), Box<dyn Error>> {
+async fn run(flags: Flags, selection: Selection, cores: usize) -> Result<(), Box<dyn Error>> {
     let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
     let mut stop_signal = async || tokio::select! { _ = terminate.recv() => (), _ = interrupt.recv() => () };
     let location = flags.location()?;
@@ -78,7 +78,7 @@ async fn run(flags: Flags, selection: Selection) -> Result<(), Box<dyn Error>> {
     }
     let group_cluster = lister.share_connections();
     let (supervisor, workers) =
-        Supervisor::new(lister, cluster, selection, Shared::new(store, flags.commit_interval()));
+        Supervisor::new(lister, cluster, selection, Shared::new(store, flags.commit_interval(), cores));
     tokio::select! {
         () = supervisor.run() => {}
         () = catalog::serve(listener, workers.clone()) => {}

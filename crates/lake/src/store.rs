@@ -1,8 +1,11 @@
 //! The directory or bucket of the lake. Files are addressed by the absolute paths or URLs that Iceberg's metadata contains.
 
 mod http;
+mod paced;
+mod upload;
 
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -16,6 +19,8 @@ use object_store::path::Path;
 use object_store::{Error, ObjectStore, ObjectStoreExt, PutMode};
 
 use crate::error::{LakeError, Result};
+use paced::PacedFile;
+use upload::Upload;
 
 /// A directory, or a prefix in a bucket.
 #[derive(Clone)]
@@ -66,8 +71,28 @@ impl Store {
         key.ok_or_else(|| LakeError::Unreadable(path.to_owned()))
     }
 
+    /// Returns the place of a file in the directory. A manifest cannot name a file outside of it.
+    fn local_path(&self, path: &str) -> Result<PathBuf> {
+        Ok(PathBuf::from(&*self.base).join(self.key(path)?.as_ref()))
+    }
+
     pub async fn get(&self, path: &str) -> Result<Bytes> {
         Ok(self.objects.get(&self.key(path)?).await?.bytes().await?)
+    }
+
+    /// Returns a data file, or `None` if it is missing. In a directory, it blocks the thread and leaves the disk time for a broker.
+    pub async fn get_paced(&self, path: &str) -> Result<Option<Bytes>> {
+        if self.is_bucket() {
+            return match self.get(path).await {
+                Err(LakeError::Storage(Error::NotFound { .. })) => Ok(None),
+                content => content.map(Some),
+            };
+        }
+        match paced::read(&self.local_path(path)?) {
+            Ok(content) => Ok(Some(content.into())),
+            Err(why) if why.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(why) => Err(LakeError::Read { path: path.to_owned(), why }),
+        }
     }
 
     pub async fn exists(&self, path: &str) -> Result<bool> {
@@ -82,6 +107,13 @@ impl Store {
         Ok(self.objects.put(&self.key(path)?, content.into()).await.map(drop)?)
     }
 
+    /// Like [`Store::put`] for a new name, but at the pace of [`Store::upload`].
+    pub async fn put_paced(&self, path: &str, content: Bytes) -> Result<()> {
+        let mut upload = self.upload(path)?;
+        upload.put(content).await?;
+        upload.finish().await
+    }
+
     /// Like [`Store::put`], but fails with [`LakeError::Conflict`] if the file exists.
     pub async fn create(&self, path: &str, content: Bytes) -> Result<()> {
         match self.objects.put_opts(&self.key(path)?, content.into(), PutMode::Create.into()).await {
@@ -90,9 +122,14 @@ impl Store {
         }
     }
 
-    /// Starts a file that is written in parts if it is large.
-    pub fn upload(&self, path: &str) -> Result<BufWriter> {
-        Ok(BufWriter::new(self.objects.clone(), self.key(path)?).with_max_concurrency(4))
+    /// Starts a file with a new name. In a directory, the upload blocks the thread and leaves the disk time for a broker.
+    pub fn upload(&self, path: &str) -> Result<Upload> {
+        if self.is_bucket() {
+            let writer = BufWriter::new(self.objects.clone(), self.key(path)?).with_max_concurrency(4);
+            return Ok(Upload::Bucket(writer.into()));
+        }
+        let file = PacedFile::create(&self.local_path(path)?).map_err(LakeError::writing(path))?;
+        Ok(Upload::Directory(file, path.to_owned()))
     }
 
     /// Deletes the files that exist.
@@ -124,5 +161,45 @@ impl Store {
                 let _ = std::fs::remove_file(entry.path());
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn directory() -> (tempfile::TempDir, Store) {
+        let folder = tempfile::tempdir().unwrap();
+        let store = Store::open(folder.path().join("a %41 #1 여울").to_str().unwrap()).unwrap();
+        (folder, store)
+    }
+
+    #[tokio::test]
+    async fn a_paced_file_has_the_same_name_for_all_readers() {
+        let (_folder, store) = directory();
+        for size in [0, 1 << 20] {
+            let (path, content) = (format!("{}/t/data/{size}", store.location()), Bytes::from(vec![7; size]));
+            assert_eq!(store.get_paced(&path).await.unwrap(), None);
+            store.put_paced(&path, content.clone()).await.unwrap();
+            assert!(
+                store.get(&path).await.unwrap() == content && store.get_paced(&path).await.unwrap() == Some(content)
+            );
+        }
+        let outside = store.get_paced(&format!("{}/../file", store.location())).await;
+        assert!(matches!(outside, Err(LakeError::Unreadable(_))));
+    }
+
+    #[tokio::test]
+    async fn an_unfinished_upload_is_hidden_and_is_deleted_after_an_error_or_a_crash() {
+        let (_folder, store) = directory();
+        let folder = format!("{}/t/data", store.location());
+        let stored = || std::fs::read_dir(&folder).unwrap().count();
+        let [failed, crashed] = ["failed", "crashed"].map(|name| store.upload(&format!("{folder}/{name}")).unwrap());
+        assert_eq!((store.files(&folder).await.unwrap().len(), stored()), (0, 2));
+        failed.abort().await;
+        assert_eq!(stored(), 1);
+        store.delete_unfinished(&folder, |name| name.starts_with("crashed"));
+        assert_eq!(stored(), 0);
+        assert!(matches!(crashed.finish().await, Err(LakeError::Write { .. })));
     }
 }

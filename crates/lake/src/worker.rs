@@ -43,8 +43,7 @@ pub struct Shared {
 }
 
 impl Shared {
-    pub fn new(store: Store, commit_interval: Duration) -> Shared {
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    pub fn new(store: Store, commit_interval: Duration, cores: usize) -> Shared {
         let [conversions, small_merges, large_merges] = [cores, cores, 1].map(Semaphore::new);
         Shared { store, commit_interval, conversions, small_merges, large_merges }
     }
@@ -224,6 +223,12 @@ impl Worker {
         control.wanted.is_some_and(|wanted| !self.status.borrow().covers(wanted))
     }
 
+    /// Whether a stop or a query waits for a commit. Queries do not wait for the commits in the middle of a long backfill.
+    fn is_awaited(&self, is_complete: bool) -> bool {
+        let control = self.control.borrow();
+        control.is_stopping || (self.is_wanted(&control) && (is_complete || !self.status.borrow().is_backfilling))
+    }
+
     /// Leaves the tables to another process, until this process gets a query or the other process stops committing.
     async fn stand_by(&mut self) {
         let location = Kind::Records.location(&self.shared.store, &self.topic.name);
@@ -336,6 +341,9 @@ impl Worker {
             tables.set_property(MISSING_OFFSETS, cursor.lag().to_string());
             let began = *session.committed.insert(Instant::now());
             debug!("committing {} bytes of new rows", tables.staged_bytes());
+            if !self.shared.store.is_bucket() && !self.is_awaited(complete.is_some()) {
+                tables.write_paced().await?;
+            }
             tables.commit(&cursor.progress, settings).await?;
             debug!("the commit took {:?}", began.elapsed());
         }

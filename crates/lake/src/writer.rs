@@ -11,8 +11,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::future::try_join_all;
-use tokio::io::AsyncWriteExt;
+use futures::future::{TryFutureExt, try_join_all};
 use tracing::warn;
 
 use crate::error::{LakeError, Result};
@@ -155,10 +154,25 @@ impl Writer {
         result
     }
 
+    /// Writes the completed data files at a pace that suits a broker on the same disk. Otherwise, the commit writes them at full speed.
+    pub async fn write_paced(&mut self) -> Result<()> {
+        for (path, content) in std::mem::take(&mut self.unwritten) {
+            self.store.put_paced(&path, content).or_else(|error| self.explain(error)).await?;
+        }
+        Ok(())
+    }
+
+    /// A write fails if a successor deletes the unfinished file. This writer must then stand by, instead of taking the table back.
+    async fn explain<T>(&self, error: LakeError) -> Result<T> {
+        let next = names::metadata_file(self.table.names.location(), self.versions.back().map_or(1, |last| last + 1));
+        Err(if let Ok(true) = self.store.exists(&next).await { LakeError::Conflict } else { error })
+    }
+
     /// Makes all changes since the last commit visible, atomically.
     pub async fn commit(&mut self, now_ms: i64) -> Result<()> {
         let (store, unwritten) = (&self.store, std::mem::take(&mut self.unwritten));
-        try_join_all(unwritten.iter().map(|(path, content)| store.put(path, content.clone()))).await?;
+        let written = try_join_all(unwritten.iter().map(|(path, content)| store.put(path, content.clone())));
+        written.or_else(|error| self.explain(error)).await?;
         let version = self.table.finish_commit(now_ms);
         let location = self.table.names.location();
         let path = names::metadata_file(location, version);
@@ -205,22 +219,15 @@ pub async fn merge(store: &Store, schema: &Schema, inputs: &[Arc<DataFile>], pat
     };
     let written: Result<DataFile> = written.await;
     match written {
-        Ok(_) => upload.shutdown().await?,
-        // The first error is the useful error.
-        Err(_) => drop(upload.abort().await),
+        Ok(_) => upload.finish().await?,
+        Err(_) => upload.abort().await,
     }
     written
 }
 
 /// A merge must not turn a damaged file into a valid file with wrong values.
 async fn read_data_file(store: &Store, path: &str) -> Result<Bytes> {
-    match store.get(path).await {
-        Ok(file) if is_intact(&file) => Ok(file),
-        Ok(_) | Err(LakeError::Storage(object_store::Error::NotFound { .. })) => {
-            Err(LakeError::Damaged(path.to_owned()))
-        }
-        failed => failed,
-    }
+    store.get_paced(path).await?.filter(|file| is_intact(file)).ok_or_else(|| LakeError::Damaged(path.to_owned()))
 }
 
 fn random() -> io::Result<u64> {

@@ -222,6 +222,12 @@ impl Tables {
         staged.iter().map(|file| file.bytes as usize).chain(open.as_ref().map(FileWriter::bytes)).sum()
     }
 
+    /// Writes the staged rows before their commit, at a pace that suits a broker on the same disk.
+    pub async fn write_paced(&mut self) -> Result<()> {
+        self.records.close_file()?;
+        self.records.writer.write_paced().await
+    }
+
     /// Commits the staged rows and the progress after them.
     pub async fn commit(&mut self, progress: &Progress, settings: &Settings) -> Result<()> {
         self.records.commit(progress.clone(), settings).await
@@ -294,7 +300,7 @@ mod tests {
     async fn staged_rows_share_a_file_until_the_schema_grows_and_only_a_commit_stores_them() {
         let folder = tempfile::tempdir().unwrap();
         let store = Store::open(folder.path().to_str().unwrap()).unwrap();
-        let (shared, settings) = (Arc::new(Shared::new(store, Duration::MAX)), Settings::default());
+        let (shared, settings) = (Arc::new(Shared::new(store, Duration::MAX, 1)), Settings::default());
         let topic = Topic { name: "t".into(), id: Uuid::default(), cluster_id: "c".into() };
         let rows_of = |table: &Maintained| Vec::from_iter(table.writer.table.files().map(|file| file.rows));
         // The first round ends like a crash, so the second round receives the same records.

@@ -60,3 +60,17 @@ async fn a_moved_table_and_a_damaged_manifest_are_refused() {
     std::fs::rename(directory.folder.path().join("t"), directory.folder.path().join("u")).unwrap();
     assert!(matches!(directory.open("u").await, Err(LakeError::Moved(_))));
 }
+
+#[tokio::test]
+async fn a_failed_write_is_a_conflict_only_for_a_writer_with_a_successor() {
+    let directory = Directory::new();
+    let (mut old, mut new) = (directory.open("t").await.unwrap(), directory.open("t").await.unwrap());
+    // A file in the place of the folder makes each write fail.
+    std::fs::write(directory.folder.path().join("t").join(names::DATA), "").unwrap();
+    for (writer, has_successor) in [(&mut old, true), (&mut new, false)] {
+        writer.add_file(FileWriter::new(&Schema::of_records()).unwrap()).unwrap();
+        assert_eq!(matches!(writer.write_paced().await.unwrap_err(), LakeError::Conflict), has_successor);
+        writer.add_file(FileWriter::new(&Schema::of_records()).unwrap()).unwrap();
+        assert_eq!(matches!(writer.commit(0).await.unwrap_err(), LakeError::Conflict), has_successor);
+    }
+}

@@ -1,0 +1,174 @@
+//! Writes and reads large files of a directory in small pieces, with pauses for a broker on the same disk.
+//!
+//! A disk completes a flush only after all earlier writes. A large file that is flushed at once therefore stalls the broker's producers.
+//! All functions block their thread, which belongs to a single table or a single merge.
+
+use std::fs::{self, File};
+use std::io::{self, Read, Write};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use rustix::fs::{Advice, fadvise};
+
+/// A fast disk flushes this size in about a millisecond.
+const PIECE_BYTES_MIN: usize = 256 << 10;
+const PIECE_BYTES_MAX: usize = 8 << 20;
+/// A disk with a high latency gets pieces that reach 64 MB/s. A rate above the disk's bandwidth would grow each piece to the maximum.
+const BYTES_PER_MICROSECOND: u128 = 64;
+/// The lake uses a third of the disk's time.
+const PAUSE_FACTOR: u32 = 2;
+/// A single stall of the disk must not delay a query three times as long.
+const PAUSE_MAX: Duration = Duration::from_millis(100);
+
+/// The size of the next piece of a file.
+struct Pace {
+    piece_bytes: usize,
+    /// The durations of the last pieces. The shortest shows the disk's speed without stalls.
+    recent: [Duration; 4],
+}
+
+impl Pace {
+    const START: Pace = Pace { piece_bytes: PIECE_BYTES_MIN, recent: [Duration::MAX; 4] };
+
+    /// Records the duration of a piece, and returns the pause before the next piece.
+    fn record(&mut self, took: Duration) -> Duration {
+        self.recent.rotate_right(1);
+        self.recent[0] = took;
+        let fastest = self.recent.into_iter().fold(took, Duration::min);
+        // A piece at most doubles, because the first pieces may have been slow by chance.
+        let limit = PIECE_BYTES_MAX.min(2 * self.piece_bytes);
+        let wanted = usize::try_from(fastest.as_micros() * BYTES_PER_MICROSECOND).unwrap_or(limit);
+        self.piece_bytes = wanted.clamp(PIECE_BYTES_MIN, limit);
+        PAUSE_MAX.min(took * PAUSE_FACTOR)
+    }
+
+    fn pause_after(&mut self, transfer: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+        let began = Instant::now();
+        transfer()?;
+        std::thread::sleep(self.record(began.elapsed()));
+        Ok(())
+    }
+}
+
+/// A new file. It gets its name in [`PacedFile::finish`], and is deleted if it is dropped before.
+pub struct PacedFile {
+    file: File,
+    path: PathBuf,
+    /// The name until then. It has the form of `object_store`'s temporary files, which listings omit.
+    unfinished: PathBuf,
+    pace: Pace,
+    unflushed_bytes: usize,
+}
+
+impl PacedFile {
+    /// Also creates the file's folder. `path` must be a name that no other writer uses.
+    pub fn create(path: &Path) -> io::Result<PacedFile> {
+        path.parent().map_or(Ok(()), fs::create_dir_all)?;
+        let mut unfinished = path.to_owned();
+        unfinished.as_mut_os_string().push("#1");
+        let file = File::create_new(&unfinished)?;
+        Ok(PacedFile { file, path: path.to_owned(), unfinished, pace: Pace::START, unflushed_bytes: 0 })
+    }
+
+    /// Appends bytes, and flushes each full piece.
+    pub fn write(&mut self, mut bytes: &[u8]) -> io::Result<()> {
+        while let Some((piece, rest)) = bytes.split_at_checked(self.pace.piece_bytes - self.unflushed_bytes) {
+            self.file.write_all(piece)?;
+            self.pace.pause_after(|| self.file.sync_data())?;
+            evict(&self.file);
+            (bytes, self.unflushed_bytes) = (rest, 0);
+        }
+        self.unflushed_bytes += bytes.len();
+        self.file.write_all(bytes)
+    }
+
+    /// Makes the content and the name durable.
+    pub fn finish(self) -> io::Result<()> {
+        self.file.sync_all()?;
+        fs::rename(&self.unfinished, &self.path)?;
+        // The file's folder may be new in the table's folder.
+        self.path.ancestors().skip(1).take(2).try_for_each(|folder| File::open(folder)?.sync_all())
+    }
+}
+
+impl Drop for PacedFile {
+    fn drop(&mut self) {
+        // If this fails for an unfinished file, the next writer of the table deletes it.
+        let _ = fs::remove_file(&self.unfinished);
+    }
+}
+
+/// Returns the content of a file that does not change.
+pub fn read(path: &Path) -> io::Result<Vec<u8>> {
+    let mut file = File::open(path)?;
+    // Readahead would send larger requests than the pieces. The read also works without this advice.
+    let _ = fadvise(&file, 0, None, Advice::Random);
+    let mut content = vec![0; usize::try_from(file.metadata()?.len()).map_err(io::Error::other)?];
+    let (mut pace, mut unread) = (Pace::START, &mut content[..]);
+    while let Some(piece) = unread.split_off_mut(..pace.piece_bytes) {
+        pace.pause_after(|| file.read_exact(piece))?;
+    }
+    file.read_exact(unread)?;
+    evict(&file);
+    Ok(content)
+}
+
+/// Leaves the page cache to the broker's logs. A failure costs only memory.
+fn evict(file: &File) {
+    let _ = fadvise(file, 0, None, Advice::DontNeed);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the sizes in KiB that follow pieces of these durations in milliseconds.
+    fn sizes_after<const N: usize>(durations: [u64; N]) -> [usize; N] {
+        let mut pace = Pace::START;
+        durations.map(|millis| {
+            pace.record(Duration::from_millis(millis));
+            pace.piece_bytes >> 10
+        })
+    }
+
+    #[test]
+    fn only_a_disk_that_stays_slow_gets_large_pieces() {
+        assert_eq!(sizes_after([1, 200, 1]), [256; 3]);
+        assert_eq!(sizes_after([200, 1, 200]), [512, 256, 256]);
+        assert_eq!(sizes_after([1, 10, 10, 10, 10, 10]), [256, 256, 256, 256, 512, 625]);
+        assert_eq!(sizes_after([900; 6]), [512, 1024, 2048, 4096, 8192, 8192]);
+    }
+
+    #[test]
+    fn a_disk_with_a_low_bandwidth_keeps_small_pieces() {
+        let mut pace = Pace::START;
+        for _ in 0..100 {
+            // A latency of 1 ms, and 125 MB/s.
+            pace.record(Duration::from_micros(1000 + pace.piece_bytes as u64 / 125));
+        }
+        assert_eq!(pace.piece_bytes, PIECE_BYTES_MIN);
+    }
+
+    #[test]
+    fn a_pause_is_twice_as_long_as_its_piece_up_to_a_limit() {
+        let mut pace = Pace::START;
+        let pauses = [1, 30, 5000].map(|millis| pace.record(Duration::from_millis(millis)).as_millis());
+        assert_eq!(pauses, [2, 60, 100]);
+    }
+
+    #[test]
+    fn writes_of_any_size_keep_their_order_and_leave_less_than_a_piece_unflushed() {
+        let folder = tempfile::tempdir().unwrap();
+        let (path, mut content) = (folder.path().join("data/file"), Vec::new());
+        let mut file = PacedFile::create(&path).unwrap();
+        for size in [0, PIECE_BYTES_MIN, 1, PIECE_BYTES_MIN - 2, 7, 3 * PIECE_BYTES_MIN] {
+            let bytes = Vec::from_iter((content.len()..).take(size).map(|at| (at % 251) as u8));
+            file.write(&bytes).unwrap();
+            assert!(file.unflushed_bytes < file.pace.piece_bytes);
+            content.extend(bytes);
+        }
+        assert!(file.pace.recent[0] < Duration::MAX);
+        file.finish().unwrap();
+        assert!(fs::read(&path).unwrap() == content && read(&path).unwrap() == content);
+    }
+}

@@ -1,0 +1,39 @@
+//! A file that is written in parts.
+
+use bytes::Bytes;
+use object_store::buffered::BufWriter;
+use tokio::io::AsyncWriteExt;
+
+use super::paced::PacedFile;
+use crate::error::{LakeError, Result};
+
+/// No reader sees the file before [`Upload::finish`].
+pub enum Upload {
+    Bucket(Box<BufWriter>),
+    /// The file and its path.
+    Directory(PacedFile, String),
+}
+
+impl Upload {
+    pub async fn put(&mut self, part: Bytes) -> Result<()> {
+        match self {
+            Upload::Bucket(writer) => Ok(writer.put(part).await?),
+            Upload::Directory(file, path) => file.write(&part).map_err(LakeError::writing(path)),
+        }
+    }
+
+    /// Publishes the file atomically and durably.
+    pub async fn finish(self) -> Result<()> {
+        match self {
+            Upload::Bucket(mut writer) => Ok(writer.shutdown().await?),
+            Upload::Directory(file, path) => file.finish().map_err(LakeError::writing(&path)),
+        }
+    }
+
+    /// Deletes the parts if possible. It reports no error, because the caller has a more useful error.
+    pub async fn abort(self) {
+        if let Upload::Bucket(mut writer) = self {
+            let _ = writer.abort().await;
+        }
+    }
+}
