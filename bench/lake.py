@@ -32,6 +32,9 @@ BACKFILL_SECONDS_MAX = 3600
 QUIET_SECONDS = 15
 # The probe sends no record while it waits, so its percentiles understate long waits. The report also shows their share of the time.
 LONG_WAIT_SECONDS = 0.005
+# A machine has settled when such waits take less than this share of a quiet period.
+SETTLED_SHARE = 0.005
+SETTLE_SECONDS_MAX = 600
 PROCESSES = multiprocessing.get_context("spawn")
 
 
@@ -86,17 +89,39 @@ def probed(broker, action):
     return result, ours.recv()
 
 
+def long_share(waits, seconds):
+    return sum(wait for wait in waits if wait > LONG_WAIT_SECONDS) / seconds
+
+
 def long_waits(waits, seconds):
-    share = sum(wait for wait in waits if wait > LONG_WAIT_SECONDS) / seconds
-    return f"longest {max(waits) * 1e3:.0f} ms, {share:.1%} of the time in waits above {LONG_WAIT_SECONDS * 1e3:.0f} ms"
+    return f"longest {max(waits) * 1e3:.0f} ms, {long_share(waits, seconds):.1%} of the time in waits above {LONG_WAIT_SECONDS * 1e3:.0f} ms"
+
+
+def quiet_waits(broker):
+    return probed(broker, lambda: time.sleep(QUIET_SECONDS))[1]
+
+
+def settle(broker, source):
+    """Waits until the machine has finished the work that the setup caused. Its stalls would distort both sides of the ratio."""
+    os.sync()
+    # The source stays on the disk, because a disk that discards its blocks would delay the producer.
+    with open(source, "rb") as file:
+        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+    if all(long_share(quiet_waits(broker), QUIET_SECONDS) >= SETTLED_SHARE for _ in range(SETTLE_SECONDS_MAX // QUIET_SECONDS)):
+        print("The machine stalls the producer even without a backfill, so the next ratio is unreliable")
 
 
 def backfill(lake, records):
     def complete():
         metadata = lake.metadata("flights")
         return metadata["properties"]["yeoul.complete"] == "true" and metadata
+
+    def is_idle():
+        return timed(lambda: time.sleep(1), lambda: cpu_seconds(lake.process.pid)) < 0.015
     lake.start()
     same(summary(wait_until(complete, BACKFILL_SECONDS_MAX, "the table is complete", pause=1))["total-records"], str(records))
+    # The last merges belong to the backfill. They would otherwise raise the quiet p99.
+    wait_until(is_idle, BACKFILL_SECONDS_MAX, "the merges are finished")
 
 
 def query_seconds(connection, *tables):
@@ -122,10 +147,9 @@ def report(figures, value, limit, is_minimum=False):
 
 def disturbance(broker, lake, records):
     """Compares a producer's waits during a backfill with its waits before and after it."""
-    _, before = probed(broker, lambda: time.sleep(QUIET_SECONDS))
+    before = quiet_waits(broker)
     seconds, busy = probed(broker, lambda: timed(lambda: backfill(lake, records)))
-    _, after = probed(broker, lambda: time.sleep(QUIET_SECONDS))
-    quiet = before + after
+    quiet = before + quiet_waits(broker)
     print(f"backfill in {seconds:.0f} s. Producer: {long_waits(busy, seconds)}. Quiet: {long_waits(quiet, 2 * QUIET_SECONDS)}")
     return report(f"producer's p99 during the backfill {p99(busy) * 1e3:.2f} ms, quiet {p99(quiet) * 1e3:.2f} ms", p99(busy) / p99(quiet), 1.5)
 
@@ -138,8 +162,7 @@ def measure(broker, flags):
         megabytes, duckdb = source.stat().st_size / 1e6, duckdb_with_iceberg()
         theirs = timed(lambda: duckdb.execute(f"copy (from read_json('{source}')) to '{copy}' (compression zstd)"), time.process_time)
         on_json = timed(lambda: duckdb.execute(QUERY.format(f"'{source}'")).fetchall())
-        # The source stays, because a disk that discards its blocks would delay the producer.
-        os.sync()
+        settle(broker, source)
         yield disturbance(broker, lake, records)
         ours, connection = cpu_seconds(lake.process.pid), lake.duckdb()
         yield report(f"JSON to table {megabytes / ours:.0f} MB a CPU second, DuckDB {megabytes / theirs:.0f}", theirs / ours, 0.5, is_minimum=True)
