@@ -14,6 +14,7 @@ import signal
 import socket
 import struct
 import subprocess
+import sys
 import tempfile
 import time
 from pathlib import Path
@@ -337,6 +338,8 @@ class Suite:
         self.name = name
         self.failed = []
         self.passed = 0
+        # The time limit of tests/nightly sends SIGTERM. An exception lets the suite unmount and remove its directories.
+        signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
 
     def step(self, title, action, *arguments):
         """Runs one check and prints its result and duration."""
