@@ -98,8 +98,10 @@ def after_a_kill(home):
         broker.kill()
         broker.log.write_text("")
         broker.start()
-        lines = [line for line in broker.log.read_text().splitlines() if "replayed from the journal" in line]
-        check(len(lines) == 1, f"it logged {lines}")
+        broker.stop()  # a separate thread writes the log
+        # After a checkpoint, the recovery has nothing to replay from the journal.
+        lines = re.findall(r".*recovered \d+ logs in .*", broker.log.read_text())
+        check(len(lines) == 1 and "not shut down cleanly" in lines[0], f"it logged {lines}")
 
 
 def run_all(suite, home):
