@@ -3,8 +3,8 @@
 FROM rust:1.95-bookworm AS build
 WORKDIR /yeoul
 COPY . .
-RUN cargo build --release --locked -p yeoul
-RUN install -D --strip target/release/yeoul /image/yeoul && mkdir /image/data
+RUN cargo build --profile archive --locked -p yeoul
+RUN install -D --strip target/archive/yeoul /image/yeoul && mkdir /image/data
 
 # Only the C library, certificates and a user without privileges: no shell and no package manager.
 FROM gcr.io/distroless/cc-debian12:nonroot
