@@ -10,7 +10,7 @@ TROUBLE = re.compile(r"mismatch|corrupt|Exception|Found timestamp|is followed by
 HARMLESS = "-1 is followed by"
 KAFKAS_NAMES = re.compile(
     r"\.lock|\.kafka_cleanshutdown|meta\.properties|bootstrap\.checkpoint|[a-z-]+-checkpoint|"
-    r"quorum-state|partition\.metadata|\d{20}(-\d{10})?\.(log|index|timeindex|txnindex|snapshot|checkpoint)(\.deleted)?")
+    r"quorum-state|partition\.metadata|\d{20}(-\d{10})?\.(log|index|timeindex|txnindex|txnproof|snapshot|checkpoint)(\.deleted)?")
 
 
 class Dumper:
@@ -90,6 +90,6 @@ def check_epochs(data, text):
 
 
 def check_names(data):
-    """Checks that the directory contains only files of Apache Kafka."""
+    """Checks that the directory contains only files of Apache Kafka, and the proofs of its transaction indexes."""
     strange = [str(path.relative_to(data)) for path in data.rglob("*") if path.is_file() and not KAFKAS_NAMES.fullmatch(path.name)]
     check(not strange, f"unknown files: {strange[:5]}")

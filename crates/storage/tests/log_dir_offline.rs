@@ -88,15 +88,12 @@ fn any_failed_read_takes_the_directory_offline() {
     let reads: [(&str, Read); 4] = [
         (".log", |log, request| log.read(request).err().expect("the disk fails").code()),
         (".log", |log, _| log.offset_for_timestamp(OffsetSpec::Timestamp(0)).expect_err("it fails").code()),
-        (".txnindex", |log, _| log.aborted_transactions(0, 1).expect_err("the disk fails").code()),
+        (".txnproof", |log, _| log.aborted_transactions(0, 1).expect_err("the disk fails").code()),
         (".log", |log, _| log.read_acknowledged(0).expect_err("the disk fails").code()),
     ];
     for (file, read) in reads {
         let disk = SimDisk::new();
         let (dir, log) = reopened(&disk);
-        disk.open(&log.dir().join("00000000000000000000.txnindex"), OpenMode::ReadWrite)
-            .and_then(|index| index.write_all_at(&[0; 34], 0))
-            .expect("the disk still works");
         disk.fail_reads(file, io::ErrorKind::Other);
         assert_eq!(read(&log, request), ErrorCode::KafkaStorageError);
         assert!(matches!(dir.failure(), Some(StorageError::Offline { .. })));

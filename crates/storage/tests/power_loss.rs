@@ -9,8 +9,9 @@ use host::sim::{SeededRandom, SimDisk};
 use protocol::compression::Compression;
 use protocol::records::{BatchBuilder, BatchHeader};
 use storage::files::producer_snapshot::ProducerEntry;
-use storage::files::transaction_index::AbortedTransaction;
+use storage::files::transaction_index::{self, AbortedTransaction};
 use storage::files::{FileError, load_whole, names, offset_checkpoint, producer_snapshot, store_whole};
+use storage::files::{load_whole, names};
 use storage::segment::{PartitionDir, Segment, SegmentError};
 
 const DIR: &str = "/data/topic-0";
@@ -142,12 +143,13 @@ fn check_recovered(partition_dir: &Arc<PartitionDir>, progress: &Progress) -> i6
         let found = segment.find_timestamp(1_000 + offset - offset % 2, 0, size, 1 << 20).expect("the disk works");
         assert_eq!(found.map(|found| found.offset), Some(offset - offset % 2));
     }
-    let known: Vec<_> = (0..point).step_by(2).map(|offset| aborted(offset + 1)).collect();
-    assert_eq!(
-        segment.aborted().expect("the disk works"),
-        known,
-        "the caller adds those above the recovery point again"
-    );
+    (point..end).step_by(2).for_each(|offset| segment.append_aborted(aborted(offset + 1)));
+    let all: Vec<_> = (0..end).step_by(2).map(|offset| aborted(offset + 1)).collect();
+    // The power failure can have removed the proof, but no flushed entry.
+    assert!(segment.aborted().expect("the disk works").is_none_or(|proven| proven == all));
+    segment.flush_indexes(true).expect("the disk works");
+    let index = load_whole(&*partition_dir.disk, &segment.path(names::TRANSACTION_INDEX)).expect("the disk works");
+    assert_eq!(index.unwrap_or_default(), transaction_index::encode(&all));
     end
 }
 

@@ -96,11 +96,19 @@ impl Cleaning<'_> {
     /// Cleans the log as far as the memory for keys allows. Keeps segments that cannot be read to their end.
     pub(super) fn run(&self) -> Result<Cleaned, CleanError> {
         self.log.persist_recovery_point()?;
+        for (segment, _) in self.log.inactive_segments() {
+            (self.pace)(0)?;
+            self.log.prove_index(&segment)?;
+        }
         let (mut skipped, mut unreadable) = (Skipped::new(), None);
         loop {
             match self.run_without(&skipped) {
                 Err(CleanError::Unreadable { segment, offset, source }) if skipped.insert(segment) => {
                     UnreadableBatches::add(&mut unreadable, offset, &source);
+                }
+                Err(error @ CleanError::IncompleteIndex(_)) => {
+                    self.log.distrust_indexes();
+                    return Err(error);
                 }
                 done => {
                     return done.map(|cleaned| Cleaned { unreadable: unreadable.or(cleaned.unreadable), ..cleaned });
@@ -143,9 +151,9 @@ impl Cleaning<'_> {
         let mut map = OffsetMap::new(bytes_max, load_factor, offsets, &self.secret);
         let mut transactions = self.transactions(first_dirty_offset)?;
         for (segment, end_offset) in segments.iter().filter(|(_, end)| *end > first_dirty_offset) {
-            let is_full = !skipped.contains(&segment.base_offset())
-                && self.map_segment(segment, &mut map, &mut transactions, reader)?;
-            if is_full {
+            if skipped.contains(&segment.base_offset()) {
+                transactions.see_unreadable();
+            } else if self.map_segment(segment, &mut map, &mut transactions, reader)? {
                 return Ok(map);
             }
             map.note_offset(end_offset - 1);
@@ -170,6 +178,9 @@ impl Cleaning<'_> {
                 transactions.see_control(&header, read_end_txn(bytes).ok().flatten());
             } else if !transactions.see_records(&header) {
                 is_full = !note_keys(map, &header, bytes, from).unwrap_or(true);
+            }
+            if transactions.is_contradicted() {
+                return Err(CleanError::IncompleteIndex(header.base_offset));
             }
             if !is_full {
                 map.note_offset(header.last_offset());
@@ -300,6 +311,9 @@ impl Cleaning<'_> {
                 UnreadableBatches::add(unreadable, header.base_offset, &fault);
                 (Outcome::Unchanged, filter.pass_damaged(&header))
             });
+            if filter.is_contradicted() {
+                return Err(CleanError::IncompleteIndex(header.base_offset));
+            }
             is_same &= outcome == Outcome::Unchanged;
             match outcome {
                 Outcome::Unchanged => output.push(&header, bytes, self.pace)?,

@@ -23,6 +23,9 @@ pub(crate) enum CleanError {
         /// What is wrong with the next batch.
         source: BatchError,
     },
+    /// An abort marker ends records that the transaction index lacks.
+    #[error("the transaction index lacks the aborted transaction that ends at offset {0}, so the broker rebuilds it")]
+    IncompleteIndex(i64),
     /// The compacted segment would be too large.
     #[error("the compacted segment {segment} would be larger than 2 GiB")]
     TooLarge {
@@ -45,7 +48,7 @@ impl CleanError {
             CleanError::Storage(StorageError::Segment(error)) => {
                 !matches!(**error, SegmentError::Io { .. } | SegmentError::Index(FileError::Io { .. }))
             }
-            CleanError::Canceled | CleanError::Storage(_) => false,
+            CleanError::Canceled | CleanError::IncompleteIndex(_) | CleanError::Storage(_) => false,
         }
     }
 }

@@ -42,9 +42,6 @@ pub(super) struct Filter<'a> {
     round: CleaningRound,
     transactions: CleanedTransactions,
     kept: KeptRecords,
-    /// Set after an unreadable batch, which can contain records of any key. Later tombstones must be kept, or those records would become
-    /// visible again.
-    keeps_tombstones: bool,
 }
 
 /// The decision about a batch, based on its transaction.
@@ -64,17 +61,21 @@ impl<'a> Filter<'a> {
         round: CleaningRound,
     ) -> Filter<'a> {
         let kept = KeptRecords::default();
-        Filter { map, producers, round, transactions, kept, keeps_tombstones: false }
+        Filter { map, producers, round, transactions, kept }
     }
 
-    /// Keeps all tombstones from now on, because unreadable batches are kept.
+    /// Keeps all tombstones and markers from now on. Unreadable batches are kept, and their records would become visible again.
     pub(super) fn pass_unreadable(&mut self) {
-        self.keeps_tombstones = true;
+        self.transactions.see_unreadable();
+    }
+
+    /// Returns whether a marker has shown that the aborted transactions are incomplete.
+    pub(super) fn is_contradicted(&self) -> bool {
+        self.transactions.is_contradicted()
     }
 
     /// Processes a damaged batch, which is kept. Returns its entry for the transaction index.
     pub(super) fn pass_damaged(&mut self, header: &BatchHeader) -> Option<AbortedTransaction> {
-        self.pass_unreadable();
         self.transactions.see_damaged(header)
     }
 
@@ -172,8 +173,10 @@ impl<'a> Filter<'a> {
             return true;
         }
         let Some(key) = record.key else { return false };
-        let expired =
-            || !self.keeps_tombstones && header.delete_horizon_ms().is_some_and(|horizon| horizon <= self.round.now_ms);
+        let expired = || {
+            !self.transactions.has_unreadable()
+                && header.delete_horizon_ms().is_some_and(|horizon| horizon <= self.round.now_ms)
+        };
         (record.value.is_some() || !expired()) && self.map.get(key).is_none_or(|last| offset >= last)
     }
 }

@@ -16,10 +16,8 @@ use std::sync::Arc;
 use host::{DirEntry, Disk};
 
 use crate::StorageError;
-use crate::files::names;
+use crate::files::names::{self, SEGMENT_FILES};
 use crate::segment::{FileState, PartitionDir, Segment};
-
-const SEGMENT_FILES: [&str; 4] = [names::LOG, names::OFFSET_INDEX, names::TIME_INDEX, names::TRANSACTION_INDEX];
 
 /// Replaces `originals` with a segment whose files are complete and flushed.
 pub(crate) fn replace_files(

@@ -19,6 +19,9 @@ pub(super) struct CleanedTransactions {
     aborting: HashMap<i64, (AbortedTransaction, bool)>,
     /// Producers with a batch in a current committed transaction.
     committing: HashSet<i64>,
+    /// Set after an unreadable batch, which can belong to any transaction, or end it.
+    has_unreadable: bool,
+    is_contradicted: bool,
 }
 
 /// Whether a marker is still needed.
@@ -57,23 +60,43 @@ impl CleanedTransactions {
     /// Processes a control batch. `marker` is set if it ends a transaction.
     pub(super) fn see_control(&mut self, batch: &BatchHeader, marker: Option<EndTxn>) -> MarkerUse {
         self.begin_up_to(batch.last_offset());
+        let has_unlisted_records = self.committing.remove(&batch.producer_id);
         let idle = |is_idle| MarkerUse { is_idle, index_entry: None };
         match marker {
-            Some(EndTxn { committed: true, .. }) => idle(!self.committing.remove(&batch.producer_id)),
-            Some(EndTxn { committed: false, .. }) => match self.aborting.remove(&batch.producer_id) {
-                Some((entry, true)) if entry.last_offset >= batch.base_offset => {
-                    MarkerUse { is_idle: false, index_entry: Some(entry) }
+            Some(EndTxn { committed: true, .. }) => idle(!has_unlisted_records && !self.has_unreadable),
+            Some(EndTxn { committed: false, .. }) => {
+                self.is_contradicted |= has_unlisted_records && !self.has_unreadable;
+                match self.aborting.remove(&batch.producer_id) {
+                    Some((entry, seen)) if (seen || self.has_unreadable) && entry.last_offset >= batch.base_offset => {
+                        MarkerUse { is_idle: false, index_entry: Some(entry) }
+                    }
+                    _ => idle(true),
                 }
-                _ => idle(true),
-            },
+            }
             // A control batch without records was compacted before.
             None => idle(batch.records_count == 0),
         }
     }
 
+    /// Returns whether an abort marker has ended records that the aborted transactions lack.
+    pub(super) fn is_contradicted(&self) -> bool {
+        self.is_contradicted
+    }
+
+    /// Keeps the markers of all later transactions, because records of them may be unreadable.
+    pub(super) fn see_unreadable(&mut self) {
+        self.has_unreadable = true;
+    }
+
+    /// Returns whether a batch could not be read.
+    pub(super) fn has_unreadable(&self) -> bool {
+        self.has_unreadable
+    }
+
     /// Processes a damaged batch, which is kept. If it can be the marker of an aborted transaction, returns the entry that the transaction
     /// index still needs.
     pub(super) fn see_damaged(&mut self, batch: &BatchHeader) -> Option<AbortedTransaction> {
+        self.see_unreadable();
         self.begin_up_to(batch.last_offset());
         let is_marker = |(entry, _): &(AbortedTransaction, bool)| entry.last_offset == batch.last_offset();
         self.aborting.values().find(|aborting| is_marker(aborting)).map(|(entry, _)| *entry)
@@ -132,6 +155,26 @@ mod tests {
         assert!(!transactions.see_control(&batch(12, 1), end(false)).is_idle);
         assert!(!transactions.see_records(&batch(13, 1)));
         assert!(!transactions.see_control(&batch(14, 1), end(true)).is_idle);
+    }
+
+    #[test]
+    fn an_abort_marker_contradicts_the_index_only_if_it_ends_unlisted_records() {
+        let mut transactions = CleanedTransactions::default();
+        transactions.see_control(&batch(0, 1), end(false));
+        transactions.see_records(&batch(1, 1));
+        assert!(!transactions.is_contradicted());
+        transactions.see_control(&batch(2, 1), end(false));
+        assert!(transactions.is_contradicted());
+    }
+
+    #[test]
+    fn a_marker_stays_if_the_records_of_its_transaction_may_be_unreadable() {
+        let entry = aborted(1, 0, 5);
+        let mut transactions = CleanedTransactions::new(vec![entry]);
+        transactions.see_unreadable();
+        assert!(!transactions.see_control(&batch(4, 2), end(true)).is_idle);
+        let abort = transactions.see_control(&batch(5, 1), end(false));
+        assert_eq!(abort, MarkerUse { is_idle: false, index_entry: Some(entry) });
     }
 
     #[test]

@@ -16,6 +16,7 @@ pub mod quorum_state;
 pub mod snapshot;
 pub mod time_index;
 pub mod transaction_index;
+pub mod transaction_proof;
 
 mod whole;
 

@@ -12,6 +12,10 @@ pub const OFFSET_INDEX: &str = ".index";
 pub const TIME_INDEX: &str = ".timeindex";
 /// Suffix of an index of aborted transactions.
 pub const TRANSACTION_INDEX: &str = ".txnindex";
+/// Suffix of the proof that such an index is complete.
+pub const TRANSACTION_PROOF: &str = ".txnproof";
+/// The suffixes of all files of a segment. The log file is first.
+pub const SEGMENT_FILES: [&str; 5] = [LOG, OFFSET_INDEX, TIME_INDEX, TRANSACTION_INDEX, TRANSACTION_PROOF];
 /// Suffix of a producer snapshot.
 pub const PRODUCER_SNAPSHOT: &str = ".snapshot";
 /// Suffix of a snapshot of the metadata log.
@@ -20,6 +24,8 @@ pub const CHECKPOINT: &str = ".checkpoint";
 pub const CLEANED: &str = ".cleaned";
 /// Additional suffix of a complete file that will replace others.
 pub const SWAP: &str = ".swap";
+/// Additional suffix of an incomplete file that will replace the one without the suffix.
+pub const TEMPORARY: &str = ".tmp";
 /// Additional suffix of a file that will be removed.
 pub const DELETED: &str = ".deleted";
 

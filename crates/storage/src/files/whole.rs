@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use host::{Disk, OpenMode};
 
-use super::{FileError, Malformed};
+use super::{FileError, Malformed, names};
 
 /// Returns the contents of a file, if it exists.
 pub fn load_whole(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<u8>>, FileError> {
@@ -19,7 +19,7 @@ pub fn load_whole(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<u8>>, FileE
 /// Replaces a file atomically. The new contents are on disk when this returns. After a crash, the file has either the old or the new
 /// contents. Writes and flushes `NAME.tmp`, renames it, and flushes the directory.
 pub fn store_whole(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> Result<(), FileError> {
-    store_by_way_of(disk, path, ".tmp", bytes)
+    store_by_way_of(disk, path, names::TEMPORARY, bytes)
 }
 
 /// Does the same with another suffix for the temporary file.

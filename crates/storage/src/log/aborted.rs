@@ -1,12 +1,16 @@
 //! Aborted transactions. They stay in memory until their markers have left the tail and the transaction index is on disk.
+//!
+//! If an index has no proof, a reader scans its own batches up to their markers. So it never waits for a rebuild of the index.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use host::threads::RwLock;
 
-use super::destage::DestageState;
 use super::{Log, LogSlice, ReadRequest, SliceData};
+use crate::files::producer_snapshot::ProducerEntry;
 use crate::files::transaction_index::{AbortedTransaction, collect_aborted, count_below};
+use crate::segment::{MarkerScan, Segment, SegmentError};
 use crate::{ReadError, StorageError};
 
 /// Aborted transactions whose markers are in the tail or above the recovery point, sorted by last offset. Has its own lock, so that
@@ -48,16 +52,19 @@ impl RecentlyAborted {
     }
 }
 
+/// The aborted transactions of a range of offsets.
+struct Aborted {
+    /// Sorted by last offset.
+    entries: Vec<AbortedTransaction>,
+    /// If a damaged batch may be a marker: the first offset whose outcome is unknown, and the damage.
+    undecided: Option<(i64, StorageError)>,
+}
+
 impl Log {
-    /// Adds the aborted transactions to the segments that contain their markers, each only once. Keeps them in memory until they are on
-    /// disk, because a failed flush truncates the segments.
-    pub(super) fn hand_over_aborted(&self, state: &mut DestageState, destaged_end: i64) {
-        for aborted in self.aborted.between(state.aborted_end, destaged_end) {
-            if let Some(segment) = self.segment_holding(aborted.last_offset) {
-                segment.append_aborted(aborted);
-            }
-        }
-        state.aborted_end = destaged_end;
+    /// Adds the transactions that end between two offsets to the segment that has just received these batches. Also keeps them in memory,
+    /// because a failed flush truncates the segments.
+    pub(super) fn hand_over_aborted(&self, segment: &Segment, from: i64, to: i64) {
+        self.aborted.between(from, to).into_iter().for_each(|aborted| segment.append_aborted(aborted));
     }
 
     /// Removes the transactions whose segments and indexes are flushed. Keeps those of the tail, whose readers must not wait for the disk.
@@ -66,45 +73,86 @@ impl Log {
         self.aborted.forget_below(recovery_point.min(tail_start));
     }
 
-    /// Returns the aborted transactions with records between two offsets, the second one exclusive, sorted by last offset. Can block on
-    /// disk I/O if the first offset [is cold](Log::is_cold).
+    /// Returns the aborted transactions with records between two offsets, the second one exclusive, sorted by last offset. An entry can
+    /// omit the part of its transaction below `from`. Can block on disk I/O if the first offset [is cold](Log::is_cold).
+    ///
+    /// # Errors
+    /// The disk failed, or a damaged batch may be the marker of one of these records.
     pub fn aborted_transactions(&self, from: i64, to: i64) -> Result<Vec<AbortedTransaction>, StorageError> {
-        let found = self.aborted_between(from, to);
-        found.inspect_err(|error| self.handle_disk_error(error))
+        let found = self.in_segments(|| self.aborted_between(from, to));
+        let Aborted { entries, undecided } = found.inspect_err(|error| self.handle_disk_error(error))?;
+        undecided.map_or(Ok(entries), |(_, damage)| Err(damage))
     }
 
-    fn aborted_between(&self, from: i64, to: i64) -> Result<Vec<AbortedTransaction>, StorageError> {
+    fn aborted_between(&self, from: i64, to: i64) -> Result<Aborted, StorageError> {
         // Read the memory first: transactions removed after this point are already in the segments.
-        let mut aborted = self.aborted.overlapping(from, to);
+        let mut found = Aborted { entries: self.aborted.overlapping(from, to), undecided: None };
         if self.is_cold(from) {
-            self.collect_from_segments(from, to, &mut aborted)?;
-            aborted.sort_unstable_by_key(|entry| entry.last_offset);
-            aborted.dedup();
+            let mut segments = self.segments.read().clone();
+            segments.retain(|segment| segment.next_offset() > from);
+            if !self.collect_from_indexes(&segments, from, to, &mut found.entries)? {
+                self.collect_from_markers(&segments, from, to, &mut found)?;
+            }
+            found.entries.sort_unstable_by_key(|entry| (entry.last_offset, entry.first_offset));
+            found.entries.dedup_by_key(|entry| entry.last_offset);
         }
-        Ok(aborted)
+        Ok(found)
     }
 
-    fn collect_from_segments(
+    /// Returns `false` if one of the necessary indexes has no proof.
+    fn collect_from_indexes(
         &self,
+        segments: &[Arc<Segment>],
         from: i64,
         to: i64,
         found: &mut Vec<AbortedTransaction>,
-    ) -> Result<(), StorageError> {
-        let segments = self.segments.read().clone();
-        for segment in segments.iter().filter(|segment| segment.next_offset() > from) {
-            let entries = segment.aborted()?;
-            if segment.is_deleted() {
-                // Its index may be gone. Wait until the generation shows the replacement.
-                self.completed_replacements();
+    ) -> Result<bool, StorageError> {
+        let begins_later = |producer: &ProducerEntry| producer.current_txn_first_offset >= to;
+        for segment in segments {
+            if segment.base_offset() >= to && segment.open_at_start().is_some_and(|open| open.iter().all(begins_later))
+            {
+                break;
             }
+            let Some(entries) = segment.aborted()? else {
+                self.queue_rebuild(segment);
+                return Ok(false);
+            };
             if collect_aborted(&entries, from, to, found) {
                 break;
             }
         }
+        Ok(true)
+    }
+
+    /// Reads the batches from `from` on, until each transaction with records below `to` has ended.
+    fn collect_from_markers(
+        &self,
+        segments: &[Arc<Segment>],
+        from: i64,
+        to: i64,
+        found: &mut Aborted,
+    ) -> Result<(), StorageError> {
+        let mut scan = MarkerScan::default();
+        let is_done = |scan: &MarkerScan| scan.decided_end() >= to;
+        let scanned = segments.iter().try_for_each(|segment| {
+            if is_done(&scan) {
+                return Ok(());
+            }
+            segment.borrow_file(|| {
+                let first = if segment.base_offset() < from { segment.locate(from, segment.size())? } else { None };
+                segment.scan_markers(&mut scan, first.map_or(0, |first| first.position), &is_done).map(drop)
+            })
+        });
+        match scanned {
+            Err(damage @ SegmentError::Corrupt { .. }) => found.undecided = Some((scan.decided_end(), damage.into())),
+            scanned => scanned?,
+        }
+        found.entries.extend(scan.aborted.iter().filter(|entry| entry.concerns(from, to)));
         Ok(())
     }
 
-    /// Like [`read`](Log::read), and also returns the aborted transactions of the batches, for `isolation.level=read_committed`.
+    /// Like [`read`](Log::read), and also returns the aborted transactions of the batches, for `isolation.level=read_committed`. Ends before
+    /// a transaction whose marker may be damaged, and fails if that leaves no batch.
     pub fn read_with_aborted(&self, request: ReadRequest) -> Result<(LogSlice, Vec<AbortedTransaction>), ReadError> {
         loop {
             let generation = self.generation();
@@ -113,12 +161,24 @@ impl Log {
             let Some(end) = slice.end_offset().filter(|_| generation.is_some()) else {
                 return Ok((LogSlice { data: SliceData::Empty, ..slice }, Vec::new()));
             };
-            let aborted = self.aborted_between(request.offset, end);
+            let decided = self.in_segments(|| self.aborted_between(request.offset, end));
+            let decided = decided.and_then(|aborted| self.decided_part(&request, slice, aborted));
             // Otherwise the entries may be gone, although the slice still refers to their records.
             if self.generation() == generation && self.log_start_offset() <= request.offset {
-                return Ok((slice, aborted.inspect_err(|error| self.handle_disk_error(error))?));
+                return Ok(decided.inspect_err(|error| self.handle_disk_error(error))?);
             }
         }
+    }
+
+    fn decided_part(
+        &self,
+        request: &ReadRequest,
+        slice: LogSlice,
+        Aborted { entries, undecided }: Aborted,
+    ) -> Result<(LogSlice, Vec<AbortedTransaction>), StorageError> {
+        let Some((undecided, damage)) = undecided else { return Ok((slice, entries)) };
+        let data = if undecided > request.offset { self.read_below(request, undecided)? } else { SliceData::Empty };
+        if data.is_empty() { Err(damage) } else { Ok((LogSlice { data, ..slice }, entries)) }
     }
 
     /// Returns the numbers of truncations and of replaced segments, or `None` during a truncation.

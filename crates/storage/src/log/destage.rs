@@ -37,8 +37,6 @@ pub(super) struct DestageState {
     pub(super) written_bytes: usize,
     /// The end of the records in the last flush, which can still be running.
     pub(super) flushing_end: i64,
-    /// Aborted transactions below this offset are in the segments.
-    pub(super) aborted_end: i64,
     /// The files are in the same state as after a clean shutdown of Kafka.
     pub(super) finished: bool,
     /// A flush has failed. The kernel drops data that it could not write, and a second flush would succeed although the data is lost.
@@ -228,6 +226,7 @@ impl Log {
             bytes += batch.bytes.len();
         }
         let end = run.last().map_or(0, |last| last.last_offset + 1);
+        self.hand_over_aborted(segment, run.first().map_or(end, |first| first.base_offset), end);
         self.destaged_end.store(end, Ordering::Release);
         self.tail.write().note_destaged(run.len());
         state.written_bytes += bytes;

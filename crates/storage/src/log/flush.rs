@@ -69,13 +69,12 @@ impl Log {
         self.rewind_if_necessary(state)?;
         let end_offset = self.destaged_end.load(Ordering::Acquire);
         state.flushing_end = end_offset;
-        self.hand_over_aborted(state, end_offset);
         self.release_space_ahead(state)?;
         let active = self.segments.read().last().map(|segment| segment.base_offset());
         let is_idle = std::mem::take(&mut state.written_bytes) < DESTAGE_BYTES;
         for segment in state.unsynced.clone() {
             let is_active = active == Some(segment.base_offset());
-            state.dir_unsynced |= segment.flush_indexes(!is_active)?;
+            segment.flush_indexes(!is_active)?;
             // A segment writer flushes its writes.
             if segment.next_offset() > self.flushed_end.load(Ordering::Acquire) {
                 self.flush_segment(state, &segment)?;
@@ -117,7 +116,7 @@ impl Log {
         let is_flushed_later = segment.next_offset() > state.flushing_end.max(self.flushed_end.load(Ordering::Acquire));
         if self.config.load().ack_from_memory && is_flushed_later {
             segment.complete_indexes();
-            return Ok(segment.flush_indexes(false).map(drop)?);
+            return Ok(segment.flush_indexes(false)?);
         }
         segment.seal()?;
         sync_segment(state, segment)

@@ -29,6 +29,7 @@ mod open;
 mod position;
 mod producer_files;
 mod read;
+mod rebuild;
 mod replay;
 mod request;
 mod restart;
@@ -82,7 +83,6 @@ use position::Truncations;
 use producer_files::PendingSnapshot;
 use roll::ActiveFacts;
 use route::Routing;
-use truncate::SEGMENT_FILES;
 use watch::Watchers;
 
 /// When this many bytes are durable, a log's batches are written to its segment, unless that happens earlier for another reason.

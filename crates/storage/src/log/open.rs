@@ -90,6 +90,17 @@ impl LogFiles {
         trusts_batches && self.entries.iter().all(|entry| entry.name != leader_epochs::NAME)
     }
 
+    /// Returns the proofs of segments that Apache Kafka has deleted, and the transaction indexes that a crash has left incomplete.
+    fn leftovers(&self) -> impl Iterator<Item = PathBuf> {
+        let bases = self.segments();
+        let is_orphan = move |base| bases.binary_search_by_key(&base, |(base, _)| *base).is_err();
+        let is_leftover = move |name: &str| {
+            names::offset_in(name, names::TRANSACTION_PROOF).is_some_and(&is_orphan)
+                || (name.contains(names::TRANSACTION_INDEX) && name.ends_with(names::TEMPORARY))
+        };
+        self.entries.iter().filter(move |entry| is_leftover(&entry.name)).map(|entry| self.dir.join(&entry.name))
+    }
+
     fn snapshots(&self) -> Vec<i64> {
         snapshot_offsets(self.entries.iter().map(|entry| entry.name.as_str()))
     }
@@ -308,6 +319,8 @@ impl Log {
         files.log_start = files.log_start.min(files.replay.truncated_to.unwrap_or(i64::MAX));
         let partition_dir = Arc::new(PartitionDir { disk: context.host.disk.clone(), path: files.dir.clone() });
         let now_ms = context.host.clock.now_ms();
+        // They do no harm if this fails.
+        files.leftovers().for_each(|path| _ = partition_dir.disk.remove_file(&path));
         let loaded = load(&files, &partition_dir, &config, now_ms)?;
         let mut recovery = loaded.recovery.clone();
         let files_start = files.log_start;
@@ -375,7 +388,6 @@ impl Log {
             metadata_unsynced: names_unsynced,
             unsynced: loaded.unsynced,
             finished: loaded.finished,
-            aborted_end: end,
             ..DestageState::default()
         };
         let recovery_point = if loaded.finished { end } else { recovery_point.min(end) };

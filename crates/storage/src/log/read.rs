@@ -60,7 +60,7 @@ impl Log {
         self.tail.read().bytes_before(offset)
     }
 
-    fn read_below(&self, request: &ReadRequest, limit: i64) -> Result<SliceData, StorageError> {
+    pub(super) fn read_below(&self, request: &ReadRequest, limit: i64) -> Result<SliceData, StorageError> {
         let ReadRequest { offset, max_bytes, min_one_batch, .. } = *request;
         {
             let tail = self.tail.read();

@@ -25,7 +25,7 @@ impl Log {
             remove_if_there(&*self.partition_dir.disk, &self.dir().join(leader_epochs::NAME))?;
             self.sync_partition_dir()?;
             state.unsynced.clear();
-            (state.aborted_end, state.allocated_end, state.stored_epochs) = (offset, 0, None);
+            (state.allocated_end, state.stored_epochs) = (0, None);
             *self.epochs.write() = LeaderEpochs::default();
             let cost = self.tail.write().restart_at(offset);
             self.context.budget.give_back(cost);

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use super::Log;
 use super::flush::{sync_segment, trim};
 use super::producer_files::{PendingSnapshot, snapshot_path};
-use super::{Log, SEGMENT_FILES};
 use crate::StorageError;
 use crate::files::names;
 use crate::journal::Lsn;
@@ -223,7 +223,7 @@ impl Log {
             renamed => renamed.map_err(|source| StorageError::io(&snapshot, source))?,
         }
         segment.rename_files(FileState::Deleted)?;
-        files.extend(SEGMENT_FILES.map(|suffix| segment.path(suffix)));
+        files.extend(names::SEGMENT_FILES.map(|suffix| segment.path(suffix)));
         files.push(target);
         Ok(())
     }

@@ -17,10 +17,6 @@ use crate::journal::{Entry, EntryKind, Lsn};
 use crate::segment::Segment;
 use crate::{AppendError, StorageError, TopicIdPartition};
 
-/// The suffixes of a segment's files.
-pub(super) const SEGMENT_FILES: [&str; 4] =
-    [names::LOG, names::OFFSET_INDEX, names::TIME_INDEX, names::TRANSACTION_INDEX];
-
 /// A truncation that has begun.
 pub(crate) struct Truncation {
     log: Arc<Log>,
@@ -287,7 +283,6 @@ impl Log {
     pub(super) fn truncate_segments(&self, state: &mut DestageState, offset: i64) -> Result<(), StorageError> {
         // A failed write after a wide gap can leave an empty segment above the written records.
         let offset = offset.min(self.destaged_end.load(Ordering::Acquire));
-        state.aborted_end = state.aborted_end.min(offset);
         if self.segments.read().last().is_none_or(|last| last.next_offset() <= offset) {
             self.destaged_end.store(offset, Ordering::Release);
             return Ok(());
@@ -348,7 +343,7 @@ impl Log {
     }
 
     pub(super) fn remove_segment(&self, segment: &Segment) -> Result<(), StorageError> {
-        for suffix in SEGMENT_FILES {
+        for suffix in names::SEGMENT_FILES {
             remove_if_there(&*self.partition_dir.disk, &segment.path(suffix))?;
         }
         Ok(())

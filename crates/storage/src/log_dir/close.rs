@@ -76,6 +76,7 @@ impl LogDir {
         }
         self.context.work.stop();
         self.context.removals.stop();
+        self.context.rebuilds.stop();
         for thread in threads.drain(..) {
             let _ = thread.join();
         }

@@ -12,6 +12,7 @@ use host::{HashMap, Host};
 use super::announcer::Announcer;
 use super::cleaned_offsets::CleanedOffsets;
 use super::health::Health;
+use super::rebuilds::Rebuilds;
 use super::removals::Removals;
 use super::reserve::Reserve;
 use super::segment_writers::{LargeWrites, SegmentWriters};
@@ -41,6 +42,7 @@ pub(crate) struct Context {
     pub(super) reserve: Reserve,
     pub(crate) budget: Budget,
     pub(crate) removals: Removals,
+    pub(crate) rebuilds: Rebuilds,
     pub(crate) logs: RwLock<HashMap<TopicPartition, Arc<Log>>>,
     /// Incomplete copies of logs from other log directories.
     pub(crate) futures: RwLock<HashMap<TopicPartition, Arc<Log>>>,

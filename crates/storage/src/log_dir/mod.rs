@@ -6,6 +6,7 @@
 //! | segment | write large appends straight to their segments |
 //! | destage | writes durable batches to the segments, flushes them, advances the recovery points, frees the journal |
 //! | remove | removes deleted files after `file.delete.delay.ms` |
+//! | rebuild | rebuilds transaction indexes that have no proof |
 
 mod announcer;
 mod broker_epoch;
@@ -26,6 +27,7 @@ mod open;
 mod options;
 mod pace;
 mod parallel;
+mod rebuilds;
 mod removals;
 mod report;
 mod reserve;

@@ -16,6 +16,7 @@ use super::context::{Budget, Context};
 use super::destager::Destager;
 use super::futures::copied_partition;
 use super::health::Health;
+use super::rebuilds::Rebuilds;
 use super::removals::Removals;
 use super::reserve::{self, Reserve};
 use super::segment_writers::{self, LargeWrites, SegmentWriters};
@@ -332,6 +333,8 @@ impl LogDir {
         let journal = threads::spawn("yeoul-journal", move || context.journal.run(&*context.host.clock))?;
         let context = self.context.clone();
         let remover = threads::spawn("yeoul-remove", move || context.remove_what_is_due())?;
+        let context = self.context.clone();
+        let rebuilder = threads::spawn("yeoul-rebuild", move || context.rebuild_indexes())?;
         let mut threads = self.threads.lock();
         for _ in 0..segment_writers::FLUSHING_THREADS {
             let context = self.context.clone();
@@ -341,7 +344,7 @@ impl LogDir {
             let context = self.context.clone();
             threads.push(threads::spawn("yeoul-memory", move || context.memory_writers.run())?);
         }
-        threads.extend([destager, remover, journal]);
+        threads.extend([destager, remover, rebuilder, journal]);
         Ok(())
     }
 }
@@ -455,6 +458,7 @@ fn make_context(
         dir: path.to_owned(),
         budget: Budget::new(options.tail_bytes_max),
         removals: Removals::default(),
+        rebuilds: Rebuilds::default(),
         space_limits,
         reserve,
         options,

@@ -11,10 +11,6 @@ use host::{File, OpenMode};
 use super::{PartitionDir, Segment, SegmentError, State};
 use crate::files::{names, remove_if_there};
 
-/// The files of a segment, in the order in which they get the suffix `.swap`. The log file is last, so that its name tells whether all
-/// files are complete. To make them part of the log, the order is reversed.
-const FILES: [&str; 4] = [names::OFFSET_INDEX, names::TIME_INDEX, names::TRANSACTION_INDEX, names::LOG];
-
 /// The state of a segment's files, which determines the suffix of their names.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum FileState {
@@ -46,7 +42,7 @@ impl Segment {
     pub fn create_cleaned(partition_dir: Arc<PartitionDir>, base_offset: i64) -> Result<Segment, SegmentError> {
         let segment = Segment::with(partition_dir, base_offset, 0, State::new(0, base_offset));
         *segment.file_state.write() = FileState::Cleaned;
-        for suffix in FILES {
+        for suffix in names::SEGMENT_FILES {
             remove_if_there(&*segment.partition_dir.disk, &segment.path(suffix))?;
         }
         Ok(segment)
@@ -68,7 +64,7 @@ impl Segment {
 
     /// Removes the files. Ignores errors.
     pub fn remove_files(&self) {
-        for suffix in FILES {
+        for suffix in names::SEGMENT_FILES {
             let _ = self.partition_dir.disk.remove_file(&self.path(suffix));
         }
     }
@@ -93,8 +89,9 @@ impl Segment {
     /// Renames the files. The caller must flush the directory. If this fails, some files may be renamed already.
     pub fn rename_files(&self, to: FileState) -> Result<(), SegmentError> {
         let mut file_state = self.file_state.write();
-        let mut files = FILES;
-        if *file_state == FileState::Swap {
+        let mut files = names::SEGMENT_FILES;
+        // The log file gets the suffix `.swap` last and loses it first, so that its name tells whether all files are complete.
+        if *file_state != FileState::Swap {
             files.reverse();
         }
         for suffix in files {

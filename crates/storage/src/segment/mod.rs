@@ -7,8 +7,10 @@
 //! Readers hold a lock only briefly, and never during disk I/O. A reader passes the end of the readable bytes, because later batches may
 //! still be in memory.
 
+mod aborted;
 mod file_state;
 mod index;
+mod markers;
 mod open;
 mod page_cache;
 mod read;
@@ -27,17 +29,21 @@ use host::{Disk, File, OpenMode};
 use protocol::records::{BatchError, BatchHeader};
 use thiserror::Error;
 
+pub(crate) use aborted::Trust;
 pub use file_state::FileState;
+pub(crate) use markers::MarkerScan;
 pub use read::{FoundTimestamp, Located, ReadEnd, SegmentRange};
 pub use recover::{OnDisk, SegmentRecovery};
 pub use roll::{Incoming, RollReason, RollRules, SegmentFacts, must_roll};
 
 use crate::files::names;
 use crate::files::offset_index::OffsetEntry;
+use crate::files::remove_if_there;
 use crate::files::time_index::TimeEntry;
-use crate::files::transaction_index::{self, AbortedTransaction};
-use crate::files::{load_whole, remove_if_there};
+use crate::files::transaction_proof::LastBatch;
+use aborted::TransactionIndex;
 use index::SparseIndex;
+use markers::OpenTransactions;
 use resume::ResumePositions;
 
 /// The directory of a partition, which contains the segments of its log.
@@ -114,10 +120,11 @@ struct State {
     max_timestamp: Option<TimestampOffset>,
     offsets: SparseIndex<OffsetEntry>,
     times: SparseIndex<TimeEntry>,
-    /// Aborted transactions that are not in the index file yet.
-    aborted: Vec<AbortedTransaction>,
-    /// `None` if not checked yet.
-    has_transaction_index: Option<bool>,
+    transactions: TransactionIndex,
+    /// `None` if there is no batch or it was not read yet.
+    last_batch: Option<LastBatch>,
+    /// `None` if not known yet.
+    open_at_start: Option<OpenTransactions>,
     log_file: Option<Arc<dyn File>>,
     /// End of the last eviction from the page cache.
     evicted_bytes: u64,
@@ -133,8 +140,9 @@ impl State {
             max_timestamp: None,
             offsets: SparseIndex::default(),
             times: SparseIndex::default(),
-            aborted: Vec::new(),
-            has_transaction_index: None,
+            transactions: TransactionIndex::default(),
+            last_batch: None,
+            open_at_start: None,
             log_file: None,
             evicted_bytes: 0,
         }
@@ -151,6 +159,7 @@ impl State {
         self.bytes_since_index += batch.size_in_bytes() as u64;
         self.size += batch.size_in_bytes() as u64;
         self.next_offset = batch.next_offset();
+        self.last_batch = Some(LastBatch::at(position, batch));
         position
     }
 
@@ -193,7 +202,7 @@ impl Segment {
         let made = segment.partition_dir.disk.open(&segment.path(names::LOG), OpenMode::ReadWrite);
         let made = made.and_then(|file| file.set_len(0));
         made.map_err(|source| segment.io_error(names::LOG, source))?;
-        for suffix in [names::OFFSET_INDEX, names::TIME_INDEX, names::TRANSACTION_INDEX] {
+        for suffix in &names::SEGMENT_FILES[1..] {
             remove_if_there(&*segment.partition_dir.disk, &segment.path(suffix))?;
         }
         Ok(segment)
@@ -253,49 +262,32 @@ impl Segment {
         self.state.write().log_file = None;
     }
 
+    /// Calls `read`, and then closes the log file unless it was open before.
+    pub(crate) fn borrow_file<T>(&self, read: impl FnOnce() -> T) -> T {
+        let was_open = self.has_open_file();
+        let result = read();
+        if !was_open {
+            self.release_file();
+        }
+        result
+    }
+
     /// Adds a batch with its final offsets and timestamps, and returns the position for its bytes. Only one thread may append at a time.
     /// Not allowed for [sealed](Segment::sealed) segments.
     pub fn append(&self, batch: &BatchHeader, index_interval_bytes: u32) -> u64 {
         self.state.write().append(self.base_offset, batch, index_interval_bytes)
     }
 
-    /// Adds an aborted transaction, whose marker was appended.
-    pub fn append_aborted(&self, transaction: AbortedTransaction) {
-        self.state.write().aborted.push(transaction);
-    }
-
-    /// Returns the aborted transactions of this segment, sorted by last offset. Can block on disk I/O.
-    pub fn aborted(&self) -> Result<Vec<AbortedTransaction>, SegmentError> {
-        // Read the memory first: transactions removed after this point are already in the file.
-        let recent = self.state.read().aborted.clone();
-        let mut entries = self.aborted_in_file()?;
-        entries.extend(recent);
-        entries.sort_unstable_by_key(|entry| entry.last_offset);
-        entries.dedup();
-        Ok(entries)
-    }
-
-    fn aborted_in_file(&self) -> Result<Vec<AbortedTransaction>, SegmentError> {
-        if self.state.read().has_transaction_index == Some(false) {
-            return Ok(Vec::new());
-        }
-        let file_state = self.file_state.read();
-        let bytes = load_whole(&*self.partition_dir.disk, &self.path_in(*file_state, names::TRANSACTION_INDEX))?;
-        self.state.write().has_transaction_index.get_or_insert(bytes.is_some());
-        // If the file is being written, its end can be incomplete. The missing entries are in memory.
-        Ok(transaction_index::decode_prefix(&bytes.unwrap_or_default(), self.base_offset))
-    }
-
     /// Writes the new index entries to the index files, and flushes the files if `sync` is set. Call this before the recovery point
-    /// advances, because a later start uses the indexes below it. The transaction index is always flushed, because no other file contains
-    /// the aborted transactions. Returns whether the transaction index file was created.
-    pub fn flush_indexes(&self, sync: bool) -> Result<bool, SegmentError> {
+    /// advances, because a later start uses the indexes below it. The transaction index is always flushed, because its proof follows.
+    /// No other thread may append.
+    pub fn flush_indexes(&self, sync: bool) -> Result<(), SegmentError> {
         let _guard = self.flushing.lock();
         self.flush_guarded(sync)
     }
 
     /// Does the same. The caller holds `flushing`.
-    fn flush_guarded(&self, sync: bool) -> Result<bool, SegmentError> {
+    fn flush_guarded(&self, sync: bool) -> Result<(), SegmentError> {
         self.flush_index(names::OFFSET_INDEX, sync, |state| &mut state.offsets)?;
         self.flush_index(names::TIME_INDEX, sync, |state| &mut state.times)?;
         self.flush_aborted()
@@ -317,21 +309,6 @@ impl Segment {
         Ok(())
     }
 
-    fn flush_aborted(&self) -> Result<bool, SegmentError> {
-        let entries = self.state.read().aborted.clone();
-        if entries.is_empty() {
-            return Ok(false);
-        }
-        let before = self.aborted_in_file()?.len() * transaction_index::ENTRY_BYTES;
-        let suffix = names::TRANSACTION_INDEX;
-        let written = self.write_index(suffix, before as u64, &transaction_index::encode(&entries), true);
-        written.map_err(|source| self.io_error(suffix, source))?;
-        let mut state = self.state.write();
-        state.aborted.drain(..entries.len());
-        state.has_transaction_index = Some(true);
-        Ok(before == 0)
-    }
-
     fn write_index(&self, suffix: &str, at: u64, bytes: &[u8], sync: bool) -> io::Result<()> {
         let file = self.open_file(suffix, OpenMode::ReadWrite)?;
         file.write_all_at(bytes, at)?;
@@ -341,7 +318,7 @@ impl Segment {
     /// Completes the indexes like Kafka, when a segment is rolled or closed: adds an entry for the largest timestamp. Flushes the indexes.
     pub fn seal(&self) -> Result<(), SegmentError> {
         self.complete_indexes();
-        self.flush_indexes(true).map(drop)
+        self.flush_indexes(true)
     }
 
     /// Adds the index entry for the largest timestamp.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use host::OpenMode;
 use protocol::records::BatchError;
 
+use super::aborted::TransactionIndex;
 use super::index::{Entry, SparseIndex, entry_count, entry_in_file};
 use super::scan::Headers;
 use super::{PartitionDir, Segment, SegmentError, State};
@@ -20,6 +21,7 @@ impl Segment {
         let mut state = State::new(size, next_offset);
         state.offsets = SparseIndex::all_in_file();
         state.times = SparseIndex::all_in_file();
+        state.transactions = TransactionIndex::unchecked();
         Segment { writable: false, ..Segment::with(partition_dir, base_offset, 0, state) }
     }
 
@@ -42,6 +44,7 @@ impl Segment {
             }
             done => done?,
         }
+        segment.open_transaction_index(i64::MAX)?;
         Ok(segment)
     }
 

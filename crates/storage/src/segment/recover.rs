@@ -12,7 +12,6 @@ use super::scan::{Headers, Verified};
 use super::{PartitionDir, Segment, SegmentError, State};
 use crate::files::offset_index::{self, OffsetEntry};
 use crate::files::time_index::{self, TimeEntry};
-use crate::files::transaction_index;
 use crate::files::{load_whole, names};
 
 /// How much of a segment can be trusted.
@@ -62,14 +61,14 @@ impl Segment {
         let on_disk @ OnDisk { trusted_below, .. } = on_disk.into();
         let segment = Segment::with(partition_dir, base_offset, created_ms, State::new(0, base_offset));
         let len = segment.file_len()?;
-        // Keep the transaction index entries of trusted batches, because recovery does not read them.
-        segment.truncate_aborted(trusted_below)?;
         let trusted = segment.trust_below(trusted_below, len, index_interval_bytes);
         if trusted.is_err() {
             // Trust nothing. If the disk has failed, this returns the error.
             segment.trust_below(base_offset, len, index_interval_bytes)?;
         }
         let recovery = segment.verify_rest(len, on_disk, index_interval_bytes, verified)?;
+        // The caller finds the aborted transactions in the verified batches, but a damaged one may be a marker.
+        segment.open_transaction_index(if recovery.damaged_batches == 0 { trusted_below } else { i64::MAX })?;
         Ok((segment, recovery))
     }
 
@@ -180,7 +179,7 @@ impl Segment {
     /// Flushes the truncated index files. Otherwise, removed entries could return after a power failure, and a later recovery would trust
     /// them.
     fn sync_indexes(&self) -> Result<(), SegmentError> {
-        for suffix in [names::OFFSET_INDEX, names::TIME_INDEX, names::TRANSACTION_INDEX] {
+        for suffix in [names::OFFSET_INDEX, names::TIME_INDEX] {
             match self.open_file(suffix, OpenMode::Existing).and_then(|file| file.sync_data()) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 synced => synced.map_err(|source| self.io_error(suffix, source))?,
@@ -250,16 +249,6 @@ impl Segment {
             self.truncate_file(suffix, len)?;
         }
         Ok(SparseIndex::of_file(entries.len() as u32, entries.last().copied()))
-    }
-
-    /// Removes aborted transactions that end at or after an offset.
-    fn truncate_aborted(&self, offset: i64) -> Result<(), SegmentError> {
-        let path = self.path(names::TRANSACTION_INDEX);
-        self.state.write().aborted.retain(|entry| entry.last_offset < offset);
-        let Some(bytes) = load_whole(&*self.partition_dir.disk, &path)? else { return Ok(()) };
-        let entries = transaction_index::decode_prefix(&bytes, self.base_offset);
-        let kept = transaction_index::count_below(&entries, offset) * transaction_index::ENTRY_BYTES;
-        if kept < bytes.len() { self.truncate_file(names::TRANSACTION_INDEX, kept as u64) } else { Ok(()) }
     }
 
     pub(super) fn truncate_file(&self, suffix: &str, len: u64) -> Result<(), SegmentError> {

@@ -22,6 +22,7 @@ struct Window<'a> {
     start: u64,
     bytes: Vec<u8>,
     read_bytes: usize,
+    bypasses_cache: bool,
     /// End of the readable part.
     end: u64,
 }
@@ -29,7 +30,7 @@ struct Window<'a> {
 impl<'a> Window<'a> {
     fn new(segment: &'a Segment, end: u64, read_bytes: usize) -> Result<Window<'a>, SegmentError> {
         let file = segment.log_file()?;
-        Ok(Window { segment, file, start: 0, bytes: Vec::new(), read_bytes, end })
+        Ok(Window { segment, file, start: 0, bytes: Vec::new(), read_bytes, bypasses_cache: true, end })
     }
 
     /// Returns `len` bytes at a position, or fewer at the end.
@@ -40,9 +41,9 @@ impl<'a> Window<'a> {
         if position < held.start || position + len as u64 > held.end {
             let want = (len.max(self.read_bytes) as u64).min(left) as usize;
             self.bytes.resize(want, 0);
-            let read = match self.read_bytes {
-                HEADERS_BYTES => self.file.read_exact_uncached_at(&mut self.bytes, position),
-                _ => self.file.read_exact_at(&mut self.bytes, position),
+            let read = match self.bypasses_cache {
+                true => self.file.read_exact_uncached_at(&mut self.bytes, position),
+                false => self.file.read_exact_at(&mut self.bytes, position),
             };
             read.map_err(|source| self.segment.io_error(names::LOG, source))?;
             self.start = position;
@@ -96,7 +97,25 @@ pub(super) struct Verified<'a> {
 
 impl<'a> Verified<'a> {
     pub(super) fn new(segment: &'a Segment, position: u64, end: u64) -> Result<Verified<'a>, SegmentError> {
+        let window = Window { bypasses_cache: false, ..Window::new(segment, end, BATCHES_BYTES)? };
+        Ok(Verified { window, position })
+    }
+
+    /// Does the same, and bypasses the page cache.
+    pub(super) fn uncached(segment: &'a Segment, position: u64, end: u64) -> Result<Verified<'a>, SegmentError> {
         Ok(Verified { window: Window::new(segment, end, BATCHES_BYTES)?, position })
+    }
+
+    /// Like [`next`](Verified::next), but reads a large batch only if another one follows. A damaged length then costs no memory.
+    #[expect(clippy::type_complexity, reason = "either the disk fails, or the batch does")]
+    pub(super) fn next_bounded(&mut self) -> Result<Option<Result<(BatchHeader, &[u8]), BatchError>>, SegmentError> {
+        if let Ok(header) = BatchHeader::parse(self.bytes(HEADER_BYTES)?)
+            && header.size_in_bytes() > BATCHES_BYTES
+            && !self.is_followed(&header, header.base_offset)?
+        {
+            return Ok(Some(Err(BatchError::InvalidRecord("no batch follows at the end of the batch"))));
+        }
+        self.next()
     }
 
     /// Returns the next batch, or what is wrong with it.

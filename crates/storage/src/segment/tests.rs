@@ -396,11 +396,14 @@ fn aborted_transactions_survive_flushes_and_are_truncated_with_the_log() {
             segment.flush_indexes(true).unwrap();
         }
     }
-    assert_eq!(segment.aborted().unwrap(), (0..6).map(entry).collect::<Vec<_>>());
+    assert_eq!(segment.aborted().unwrap(), Some((0..6).map(entry).collect()));
     segment.truncate(9, INTERVAL).unwrap();
-    assert_eq!(segment.aborted().unwrap(), (0..3).map(entry).collect::<Vec<_>>());
+    assert_eq!(segment.aborted().unwrap(), Some((0..3).map(entry).collect()));
+    assert_eq!(bench.recover(0, 4).0.aborted().unwrap(), None, "a truncation removes the proof");
+    segment.flush_indexes(true).unwrap();
     let (recovered, _) = bench.recover(0, 4);
-    assert_eq!(recovered.aborted().unwrap(), [entry(0)]);
+    (1..3).for_each(|n| recovered.append_aborted(entry(n)));
+    assert_eq!(recovered.aborted().unwrap(), Some((0..3).map(entry).collect()));
 }
 
 #[test]

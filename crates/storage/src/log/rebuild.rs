@@ -1,0 +1,97 @@
+//! Rebuilds the transaction index of a segment from its batches.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use super::Log;
+use crate::StorageError;
+use crate::files::names;
+use crate::segment::{MarkerScan, Segment, SegmentError, Trust};
+
+/// Writes to the active segment wait while a rebuild reads its last bytes.
+const LOCKED_BYTES_MAX: u64 = 4 * 1024 * 1024;
+
+impl Log {
+    /// Lets the thread of the log directory rebuild an index without a proof.
+    pub(super) fn queue_rebuild(&self, segment: &Arc<Segment>) {
+        if segment.change_trust(&[Trust::Unproven], Trust::Queued) {
+            self.context.rebuilds.add(self.id.topic_partition(), segment);
+        }
+    }
+
+    /// Ignores the proofs of all segments, because the batches contradict one of them.
+    pub(crate) fn distrust_indexes(&self) {
+        for segment in self.segments.read().clone() {
+            segment.change_trust(&[Trust::Unchecked, Trust::Proven], Trust::Unproven);
+        }
+    }
+
+    /// Rebuilds the index of a segment unless it has a proof. Does nothing if the segment is deleted or truncated meanwhile. Logs an error if
+    /// a damaged batch prevents the rebuild. Blocks on disk I/O.
+    pub(crate) fn prove_index(&self, segment: &Arc<Segment>) -> Result<(), StorageError> {
+        let rebuilt = segment.needs_rebuild().and_then(|is_needed| match is_needed {
+            true => segment.borrow_file(|| self.rebuild_index(segment)),
+            false => Ok(()),
+        });
+        segment.change_trust(&[Trust::Queued], Trust::Unproven);
+        let Err(error @ SegmentError::Corrupt { .. }) = rebuilt else { return Ok(rebuilt?) };
+        segment.change_trust(&[Trust::Unproven], Trust::Unprovable);
+        tracing::error!(
+            log = %self.id, %error,
+            "the broker cannot rebuild a transaction index, because a damaged batch may be a marker. read_committed consumers fail at the \
+             transactions that are open there, until retention or kafka-delete-records removes the batch"
+        );
+        Ok(())
+    }
+
+    fn rebuild_index(&self, segment: &Arc<Segment>) -> Result<(), SegmentError> {
+        let truncation_count = self.destage.lock().truncation_count;
+        let is_canceled = |_: &MarkerScan| self.is_canceling_rebuilds();
+        let (mut scan, mut position) = (self.scan_up_to(segment)?, 0);
+        while segment.size().saturating_sub(position) > LOCKED_BYTES_MAX && !is_canceled(&scan) {
+            position = segment.scan_markers(&mut scan, position, &is_canceled)?;
+        }
+        // Appends to the segment, its truncation and its deletion need this lock.
+        let state = self.destage.lock();
+        let is_in_log = self.segments.read().iter().any(|known| Arc::ptr_eq(known, segment));
+        if state.truncation_count != truncation_count || !is_in_log || is_canceled(&scan) {
+            return Ok(());
+        }
+        segment.scan_markers(&mut scan, position, &|_| false)?;
+        self.segment_after(segment).inspect(|next| next.set_open_at_start(scan.open()));
+        let (aborted, path) = (scan.aborted.len(), segment.path(names::TRANSACTION_INDEX));
+        match segment.replace_aborted(scan.aborted, scan.last_batch)? {
+            0 => tracing::info!(path = %path.display(), aborted, "rebuilt a transaction index that had no proof"),
+            missing => tracing::warn!(
+                path = %path.display(), aborted, missing,
+                "rebuilt a transaction index that lacked aborted transactions: the file was removed or damaged"
+            ),
+        }
+        Ok(())
+    }
+
+    /// Returns a scan that knows the open transactions at the start of a segment. Reads earlier segments only if producer snapshots are
+    /// missing.
+    fn scan_up_to(&self, segment: &Segment) -> Result<MarkerScan, SegmentError> {
+        let mut segments = self.segments.read().clone();
+        segments.retain(|earlier| earlier.base_offset() <= segment.base_offset());
+        // No record precedes the first segment.
+        let mut known = segments.iter().enumerate().skip(1).rev();
+        let (first, mut open) = known.find_map(|(at, known)| Some((at, known.open_at_start()?))).unwrap_or_default();
+        for pair in segments[first..].windows(2) {
+            let mut scan = MarkerScan::after(&open);
+            pair[0].borrow_file(|| pair[0].scan_markers(&mut scan, 0, &|_| self.is_canceling_rebuilds()))?;
+            if self.is_canceling_rebuilds() {
+                break;
+            }
+            open = scan.open();
+            pair[1].set_open_at_start(open.clone());
+        }
+        Ok(MarkerScan::after(&open))
+    }
+
+    /// Once true, this stays true.
+    fn is_canceling_rebuilds(&self) -> bool {
+        self.is_closed() || self.is_deleted() || self.context.rebuilds.is_stopping.load(Ordering::Acquire)
+    }
+}

@@ -1,0 +1,243 @@
+//! The transaction index of a segment, and its proof.
+//!
+//! A missing entry would mean "committed", so a segment uses its index only while it knows that the index is complete. Without a proof, it
+//! still appends new entries to the file, because Apache Kafka trusts the file.
+
+use host::OpenMode;
+
+use super::{Segment, SegmentError};
+use crate::files::transaction_index::{self, AbortedTransaction, count_below};
+use crate::files::transaction_proof::{self, Digest, LastBatch, TransactionProof};
+use crate::files::{is_full, load_whole, names, remove_if_there, store_whole};
+
+/// Whether the entries of an index are all aborted transactions of its segment.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Trust {
+    /// The proof was not read yet.
+    Unchecked,
+    /// They are.
+    #[default]
+    Proven,
+    /// The proof is missing or wrong.
+    Unproven,
+    /// The same, and the index waits for its rebuild.
+    Queued,
+    /// The same, and a damaged batch prevents a rebuild.
+    Unprovable,
+}
+
+/// The state of a transaction index. The default is that of an empty segment.
+#[derive(Default)]
+pub(super) struct TransactionIndex {
+    trust: Trust,
+    /// The entries at the start of the file. Only a truncation or a rebuild changes them.
+    stored: Digest,
+    /// The later entries.
+    recent: Vec<AbortedTransaction>,
+    /// The offset after the marker of the last entry.
+    end_offset: i64,
+    /// Whether the file can contain other bytes after the stored entries.
+    has_excess: bool,
+}
+
+impl TransactionIndex {
+    pub(super) fn unchecked() -> TransactionIndex {
+        TransactionIndex { trust: Trust::Unchecked, ..TransactionIndex::default() }
+    }
+
+    /// Continues after the first entries of a file with `file_bytes` bytes.
+    fn after(entries: &[AbortedTransaction], file_bytes: usize, is_proven: bool) -> TransactionIndex {
+        let stored = Digest::default().extended(&transaction_index::encode(entries));
+        TransactionIndex {
+            trust: if is_proven { Trust::Proven } else { Trust::Unproven },
+            stored,
+            recent: Vec::new(),
+            end_offset: entries.last().map_or(0, |last| last.last_offset + 1),
+            has_excess: file_bytes > stored.size_bytes(),
+        }
+    }
+}
+
+impl Segment {
+    /// Adds an aborted transaction, unless the index has it already. Call this after its marker was appended, and before the next flush.
+    pub fn append_aborted(&self, transaction: AbortedTransaction) {
+        let index = &mut self.state.write().transactions;
+        if transaction.last_offset >= index.end_offset {
+            index.end_offset = transaction.last_offset + 1;
+            index.recent.push(transaction);
+        }
+    }
+
+    /// Returns the aborted transactions whose markers are in this segment, sorted by last offset. Returns `None` if nothing proves that the
+    /// index is complete. Can block on disk I/O.
+    pub fn aborted(&self) -> Result<Option<Vec<AbortedTransaction>>, SegmentError> {
+        self.check_sealed_index()?;
+        let (stored, recent) = match &self.state.read().transactions {
+            TransactionIndex { trust: Trust::Proven, stored, recent, .. } => (*stored, recent.clone()),
+            _ => return Ok(None),
+        };
+        let file = if stored == Digest::default() { Vec::new() } else { self.load(names::TRANSACTION_INDEX)? };
+        if let Some(entries) = stored.entries_in(&file) {
+            return Ok(Some([self.decode(entries), recent].concat()));
+        }
+        let index = &mut self.state.write().transactions;
+        // Otherwise a truncation has changed the file meanwhile.
+        if (index.trust, index.stored) == (Trust::Proven, stored) {
+            index.trust = Trust::Unproven;
+        }
+        Ok(None)
+    }
+
+    /// Changes the trust if it is one of `from`, and returns whether it was.
+    pub(crate) fn change_trust(&self, from: &[Trust], to: Trust) -> bool {
+        let trust = &mut self.state.write().transactions.trust;
+        let is_changed = from.contains(trust);
+        if is_changed {
+            *trust = to;
+        }
+        is_changed
+    }
+
+    /// Returns whether the index lacks a proof, and a rebuild can succeed. Can block on disk I/O.
+    pub(crate) fn needs_rebuild(&self) -> Result<bool, SegmentError> {
+        Ok(self.aborted()?.is_none() && self.state.read().transactions.trust != Trust::Unprovable)
+    }
+
+    fn check_sealed_index(&self) -> Result<(), SegmentError> {
+        let is_unchecked = || self.state.read().transactions.trust == Trust::Unchecked;
+        if !is_unchecked() {
+            return Ok(());
+        }
+        let _guard = self.flushing.lock();
+        if is_unchecked() { self.borrow_file(|| self.open_transaction_index(i64::MAX)) } else { Ok(()) }
+    }
+
+    /// Reads the index and its proof. The caller must then [append](Segment::append_aborted) all transactions whose markers are at or above
+    /// `appended_from`. Changes no entry of the file, because a crash can follow before the next flush.
+    pub(super) fn open_transaction_index(&self, appended_from: i64) -> Result<(), SegmentError> {
+        let file = self.load(names::TRANSACTION_INDEX)?;
+        let leaves_no_gap = |TransactionProof { last_batch, .. }: &TransactionProof| {
+            last_batch.end_position == self.size() || last_batch.end_offset >= appended_from
+        };
+        let proven = self.load_proof()?.filter(leaves_no_gap).and_then(|proof| proof.entries.entries_in(&file));
+        let entries = self.decode(proven.unwrap_or(&file));
+        let end_offset = if proven.is_some() { i64::MAX } else { appended_from.min(self.next_offset()) };
+        let is_proven = proven.is_some() || appended_from <= self.base_offset || self.size() == 0;
+        let kept = &entries[..count_below(&entries, end_offset)];
+        self.state.write().transactions = TransactionIndex::after(kept, file.len(), is_proven);
+        Ok(())
+    }
+
+    /// Returns the proof if its last batch is in the log file.
+    fn load_proof(&self) -> Result<Option<TransactionProof>, SegmentError> {
+        let Ok(proof) = transaction_proof::decode(&self.load(names::TRANSACTION_PROOF)?) else { return Ok(None) };
+        let LastBatch { position, end_position, .. } = proof.last_batch;
+        if end_position <= self.size()
+            && self.header_at(position)?.is_ok_and(|header| LastBatch::at(position, &header) == proof.last_batch)
+        {
+            return Ok(Some(proof));
+        }
+        if self.writable {
+            self.remove_proof()?;
+        }
+        Ok(None)
+    }
+
+    /// A later append could put an equal batch at the position in the proof, after other batches.
+    fn remove_proof(&self) -> Result<(), SegmentError> {
+        remove_if_there(&*self.partition_dir.disk, &self.path(names::TRANSACTION_PROOF))?;
+        Ok(())
+    }
+
+    /// Removes the transactions that end at or after an offset. The caller holds `flushing`, and has flushed the index.
+    pub(super) fn truncate_aborted(&self, offset: i64) -> Result<(), SegmentError> {
+        self.remove_proof()?;
+        let file = self.load(names::TRANSACTION_INDEX)?;
+        let entries = self.decode(&file);
+        {
+            let index = &mut self.state.write().transactions;
+            let is_proven = index.trust == Trust::Proven && index.stored.entries_in(&file).is_some();
+            *index = TransactionIndex::after(&entries[..count_below(&entries, offset)], file.len(), is_proven);
+        }
+        self.flush_entries()
+    }
+
+    /// Replaces the index with the entries from a scan of all batches, of which `last_batch` is the last. Returns the number of entries
+    /// that the index lacked. No other thread may append or truncate.
+    pub(crate) fn replace_aborted(
+        &self,
+        entries: Vec<AbortedTransaction>,
+        last_batch: Option<LastBatch>,
+    ) -> Result<usize, SegmentError> {
+        let _guard = self.flushing.lock();
+        let known = [self.decode(&self.load(names::TRANSACTION_INDEX)?), self.state.read().transactions.recent.clone()];
+        let has_marker = |known: &Vec<AbortedTransaction>, entry: &AbortedTransaction| {
+            known.binary_search_by_key(&entry.last_offset, |known| known.last_offset).is_ok()
+        };
+        let missing = entries.iter().filter(|entry| !known.iter().any(|known| has_marker(known, entry))).count();
+        {
+            let mut state = self.state.write();
+            let end_offset = entries.last().map_or(0, |last| last.last_offset + 1);
+            state.transactions =
+                TransactionIndex { recent: entries, end_offset, has_excess: true, ..TransactionIndex::default() };
+            state.last_batch = last_batch;
+        }
+        self.flush_aborted().map(|()| missing)
+    }
+
+    /// Flushes the new entries, and then writes the proof. The caller holds `flushing`, and no other thread may append.
+    pub(super) fn flush_aborted(&self) -> Result<(), SegmentError> {
+        self.flush_entries()?;
+        let Some(proof) = self.proof() else { return Ok(()) };
+        // The proof needs no flush, and no space on a full disk: without it, the broker rebuilds the index.
+        match self.write_index(names::TRANSACTION_PROOF, 0, &transaction_proof::encode(proof), false) {
+            Err(source) if !is_full(source.kind()) => Err(self.io_error(names::TRANSACTION_PROOF, source)),
+            _ => Ok(()),
+        }
+    }
+
+    fn proof(&self) -> Option<TransactionProof> {
+        let state = self.state.read();
+        let last_batch = state.last_batch.filter(|last| last.end_position == state.size)?;
+        let TransactionIndex { trust, stored, .. } = state.transactions;
+        (trust == Trust::Proven).then_some(TransactionProof { last_batch, entries: stored })
+    }
+
+    fn flush_entries(&self) -> Result<(), SegmentError> {
+        let (stored, bytes) = match &self.state.read().transactions {
+            TransactionIndex { recent, has_excess: false, .. } if recent.is_empty() => return Ok(()),
+            TransactionIndex { stored, recent, .. } => (*stored, transaction_index::encode(recent)),
+        };
+        self.write_entries(stored.size_bytes() as u64, &bytes)?;
+        let index = &mut self.state.write().transactions;
+        index.recent.drain(..bytes.len() / transaction_index::ENTRY_BYTES);
+        (index.stored, index.has_excess) = (stored.extended(&bytes), false);
+        Ok(())
+    }
+
+    /// Makes `bytes` the end of the index file, from a position on. They are on disk when this returns.
+    fn write_entries(&self, at: u64, bytes: &[u8]) -> Result<(), SegmentError> {
+        let (disk, path) = (&*self.partition_dir.disk, self.path(names::TRANSACTION_INDEX));
+        let append = || {
+            let file = disk.open(&path, OpenMode::ReadWrite)?;
+            file.write_all_at(bytes, at)?;
+            file.set_len(at + bytes.len() as u64)?;
+            file.sync_data()
+        };
+        match (at, bytes) {
+            (0, []) => Ok(remove_if_there(disk, &path).map(drop)?),
+            (0, _) => Ok(store_whole(disk, &path, bytes)?),
+            _ => append().map_err(|source| self.io_error(names::TRANSACTION_INDEX, source)),
+        }
+    }
+
+    /// Returns the contents of a file, or nothing if it does not exist.
+    fn load(&self, suffix: &str) -> Result<Vec<u8>, SegmentError> {
+        let file_state = self.file_state.read();
+        Ok(load_whole(&*self.partition_dir.disk, &self.path_in(*file_state, suffix))?.unwrap_or_default())
+    }
+
+    fn decode(&self, entries: &[u8]) -> Vec<AbortedTransaction> {
+        transaction_index::decode_prefix(entries, self.base_offset)
+    }
+}

@@ -1,0 +1,117 @@
+//! Finds aborted transactions in the batches themselves. The markers are the truth, and the transaction index is their cache.
+
+use std::sync::Arc;
+
+use protocol::records::{BatchError, BatchHeader, EndTxn, read_end_txn};
+
+use super::scan::Verified;
+use super::{Segment, SegmentError};
+use crate::files::names;
+use crate::files::producer_snapshot::{self, ProducerEntry};
+use crate::files::transaction_index::AbortedTransaction;
+use crate::files::transaction_proof::LastBatch;
+use crate::producers::Producers;
+
+/// A marker has 78 bytes, and a few more after compaction has set its delete horizon.
+const MARKER_BYTES_MAX: usize = 128;
+
+/// The producers that have an open transaction at some offset.
+pub(crate) type OpenTransactions = Arc<[ProducerEntry]>;
+
+/// The transactions of consecutive batches. Pure.
+#[derive(Default)]
+pub(crate) struct MarkerScan {
+    producers: Producers,
+    /// The transactions that were aborted, sorted by last offset.
+    pub(crate) aborted: Vec<AbortedTransaction>,
+    pub(crate) last_batch: Option<LastBatch>,
+}
+
+impl MarkerScan {
+    /// Starts at an offset at which these transactions are open.
+    pub(crate) fn after(open: &[ProducerEntry]) -> MarkerScan {
+        MarkerScan { producers: Producers::from_snapshot(open, 0, i64::MAX), ..MarkerScan::default() }
+    }
+
+    /// Returns the offset below which the scan knows the outcome of each of its records.
+    pub(crate) fn decided_end(&self) -> i64 {
+        self.producers.first_unstable_offset().unwrap_or(self.end_offset())
+    }
+
+    pub(crate) fn open(&self) -> OpenTransactions {
+        only_open(self.producers.to_snapshot())
+    }
+
+    fn end_offset(&self) -> i64 {
+        self.last_batch.map_or(i64::MIN, |last| last.end_offset)
+    }
+
+    /// Adds the batch at a position of its segment.
+    fn add(&mut self, position: u64, header: &BatchHeader, marker: Option<EndTxn>) {
+        if header.is_transactional() || header.is_control() {
+            self.aborted.extend(self.producers.record(header, marker));
+            self.producers.high_watermark_moved(i64::MAX);
+        }
+        self.last_batch = Some(LastBatch::at(position, header));
+    }
+
+    /// Returns whether a damaged batch can be the marker of an open transaction.
+    fn may_end_with(&self, damaged: &BatchHeader) -> bool {
+        let may_be_marker = damaged.is_control() || damaged.size_in_bytes() <= MARKER_BYTES_MAX;
+        may_be_marker && self.producers.first_unstable_offset().is_some()
+    }
+}
+
+fn only_open(producers: Vec<ProducerEntry>) -> OpenTransactions {
+    producers.into_iter().filter(|producer| producer.current_txn_first_offset >= 0).collect()
+}
+
+impl Segment {
+    /// Adds the batches from `position` on to the scan, until `is_done` or the end of the segment. Returns the next position. Bypasses the
+    /// page cache.
+    ///
+    /// # Errors
+    /// [`SegmentError::Corrupt`] if a damaged batch may be the marker of an open transaction, or hides the later batches.
+    pub(crate) fn scan_markers(
+        &self,
+        scan: &mut MarkerScan,
+        mut position: u64,
+        is_done: &dyn Fn(&MarkerScan) -> bool,
+    ) -> Result<u64, SegmentError> {
+        let (size, segment_end) = self.extent();
+        let mut batches = Verified::uncached(self, position, size)?;
+        while position < size && !is_done(scan) {
+            let Some(batch) = batches.next_bounded()? else { break };
+            let (header, marker) = match batch {
+                Ok((header, bytes)) => (header, read_end_txn(bytes).ok().flatten()),
+                Err(fault) => match batches.skip_damaged(i64::MAX)? {
+                    Some((header, _)) if !scan.may_end_with(&header) => (header, None),
+                    _ => return Err(self.corrupt(position, fault)),
+                },
+            };
+            // The CRC does not cover the offsets.
+            if header.base_offset < scan.end_offset() || header.last_offset() >= segment_end {
+                let fault = BatchError::InvalidRecord("the offsets of the batch do not match the adjacent batches");
+                return Err(self.corrupt(position, fault));
+            }
+            scan.add(position, &header, marker);
+            position += header.size_in_bytes() as u64;
+        }
+        Ok(position)
+    }
+
+    /// Returns the transactions that are open at the base offset, if an earlier scan or a producer snapshot shows them. Can block on disk I/O.
+    pub(crate) fn open_at_start(&self) -> Option<OpenTransactions> {
+        if let Some(open) = &self.state.read().open_at_start {
+            return Some(open.clone());
+        }
+        let path = self.partition_dir.file(self.base_offset, names::PRODUCER_SNAPSHOT);
+        let open = only_open(producer_snapshot::load(&*self.partition_dir.disk, &path).ok()??);
+        Some(self.state.write().open_at_start.get_or_insert(open).clone())
+    }
+
+    /// Stores the result of a scan that has reached this segment.
+    pub(crate) fn set_open_at_start(&self, open: OpenTransactions) {
+        self.state.write().open_at_start = Some(open);
+    }
+}
