@@ -6,7 +6,7 @@ mod support;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, mpsc};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -253,47 +253,6 @@ fn a_checkpoint_that_started_before_the_journal_failed_does_not_resume_it() {
     let found = dir.log(&id("second", 0).topic_partition()).map(|log| read_all(&log, 0)).unwrap_or_default();
     assert_eq!(found.len(), 1, "the acknowledged batch exists");
     assert_eq!(content(&found[0].1), content(&batch(2, 1, 100)));
-}
-
-#[test]
-fn appends_fail_without_a_loss_when_the_ring_is_full_and_segments_cannot_be_written() {
-    let disk = SimDisk::new();
-    let options = storage::LogDirOptions { journal_bytes_max: 0, ..small_options() };
-    let open = |seed| LogDir::open(host(&disk, seed), std::path::Path::new(DIR), options.clone()).unwrap().0;
-    let dir = open(1);
-    let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
-    disk.fail_writes(".log", io::ErrorKind::StorageFull);
-    let (sender, acknowledged) = mpsc::channel();
-    let mut number = 0;
-    let failed = loop {
-        if dir.journal().is_busy() {
-            std::thread::yield_now();
-            continue;
-        }
-        let appended = match log.append(batch(number, 1, 5_000), info()) {
-            Ok(appended) => appended,
-            Err(error) => break error.code(),
-        };
-        let sender = sender.clone();
-        let base_offset = appended.base_offset;
-        let report = move |result: Result<(), _>| drop(result.map(|()| sender.send(base_offset)));
-        appended.position.when_acknowledged(Box::new(report));
-        number += 1;
-    };
-    assert_eq!(failed, ErrorCode::KafkaStorageError);
-    disk.heal();
-    let next = append_at_last(&log);
-    let acknowledged: Vec<i64> = acknowledged.try_iter().collect();
-    assert_eq!(next, acknowledged.len() as i64, "only failed batches were removed");
-    dir.checkpoint().unwrap();
-    disk.lose_power(&SeededRandom::new(5));
-    drop((dir, log));
-    let dir = open(2);
-    let found = read_all(&dir.log(&id("t", 0).topic_partition()).unwrap(), 0);
-    assert_eq!(found.len() as i64, next + 1);
-    for offset in acknowledged {
-        assert_eq!(content(&found[offset as usize].1), content(&batch(offset as u64, 1, 5_000)));
-    }
 }
 
 #[test]

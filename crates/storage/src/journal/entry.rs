@@ -60,8 +60,10 @@ pub(crate) trait Owner: Send + Sync {
     fn advance(self: Arc<Self>, end_offset: i64, bytes: usize);
     /// Called when a new log start offset is on disk.
     fn start_at(self: Arc<Self>, offset: i64);
-    /// Called when entries of the log cannot be written.
+    /// Called when entries of the log cannot be written. The queue then has no append of the log. Must not call the journal.
     fn fail(self: Arc<Self>);
+    /// Returns whether appends of the log are lost, so that later ones would follow a hole.
+    fn has_failed(&self) -> bool;
 }
 
 /// An entry to write.
@@ -247,9 +249,4 @@ impl Fields<'_> {
         self.0 = rest;
         Some(*field)
     }
-}
-
-/// Reports to the logs that their entries cannot be written.
-pub(super) fn fail_all(entries: impl Iterator<Item = Entry>) {
-    entries.for_each(|entry| entry.owner.fail());
 }

@@ -65,8 +65,8 @@ pub struct Journal {
     path: std::path::PathBuf,
     limits: JournalLimits,
     queue: Mutex<Queue>,
-    /// Whether `queue.shortage` is set. Readable without the lock of the queue.
-    is_short: AtomicBool,
+    /// Whether the queue rejects any entries. Readable without the lock of the queue.
+    is_refusing: AtomicBool,
     /// Wakes the writer when the queue has an entry.
     arrived: Condvar,
     ring: Mutex<RingState>,
@@ -224,7 +224,7 @@ impl Journal {
             path,
             limits,
             queue: Mutex::new(Queue::starting_after(durable)),
-            is_short: AtomicBool::new(false),
+            is_refusing: AtomicBool::new(false),
             arrived: Condvar::new(),
             ring: Mutex::new(ring),
             space_changed: Condvar::new(),
@@ -301,9 +301,17 @@ impl Journal {
         layout::records_bytes_max(self.limits.ring_bytes_max)
     }
 
+    /// Decides whether the journal accepts an append. The caller then changes its log, and [submits](Journal::submit_admitted) the append.
+    pub(crate) fn admit(&self, records_bytes: usize, is_essential: bool) -> Result<(), StorageError> {
+        if self.is_refusing.load(Ordering::Acquire) {
+            self.queue.lock().check(is_essential)?;
+        }
+        self.check_can_hold(records_bytes)
+    }
+
     /// Fails if the ring is too small for the records and could not grow. Also triggers another attempt, so that a later append can
     /// succeed. Without this check, such an append would be queued and fail all others.
-    pub(crate) fn check_can_hold(&self, records_bytes: usize) -> Result<(), StorageError> {
+    fn check_can_hold(&self, records_bytes: usize) -> Result<(), StorageError> {
         // Most appends are small and need no lock.
         if records_bytes as u64 <= self.limits.ring_bytes_min / 4 {
             return Ok(());
@@ -319,12 +327,29 @@ impl Journal {
         fits
     }
 
-    /// Queues an entry. The entries of a log must be in offset order.
-    pub(crate) fn submit(&self, entry: Entry) -> Result<Lsn, StorageError> {
+    /// Queues an append that the journal has [admitted](Journal::admit), also [for a segment writer](Journal::add_segment_bytes). From now
+    /// on, only the journal decides its outcome. The appends of a log must be in offset order.
+    pub(crate) fn submit_admitted(&self, append: Entry) {
         assert!(
-            entry.records.len() <= self.records_bytes_max(),
+            append.records.len() <= self.records_bytes_max(),
             "an entry is larger than the ring can get, and would stop the journal"
         );
+        self.queue.lock().push_admitted(append);
+        self.arrived.notify_one();
+    }
+
+    /// Returns whether the queue contains an append of a log.
+    pub(crate) fn has_queued_append(&self, owner: &dyn Owner) -> bool {
+        let is_of_owner = |entry: &Entry| std::ptr::addr_eq(Arc::as_ptr(&entry.owner), owner);
+        self.queue
+            .lock()
+            .entries
+            .iter()
+            .any(|queued| queued.entry.kind == EntryKind::Append && is_of_owner(&queued.entry))
+    }
+
+    /// Queues an entry without records.
+    pub(crate) fn submit(&self, entry: Entry) -> Result<Lsn, StorageError> {
         let mut queue = self.queue.lock();
         let lsn = queue.push(entry)?;
         drop(queue);
@@ -458,12 +483,18 @@ impl Journal {
     pub(crate) fn fail_space_waiters(&self, error: StorageError) {
         if error.is_disk_full() {
             // Rejecting new entries limits the space that the segments will need.
-            let mut queue = self.queue.lock();
-            queue.shortage = Some(StorageError::Failing(error.to_string().into()));
-            self.is_short.store(true, Ordering::Release);
+            self.change_refusals(|queue| queue.shortage = Some(StorageError::Failing(error.to_string().into())));
         }
         self.ring.lock().release_failure = Some(error);
         self.space_changed.notify_all();
+    }
+
+    /// Changes which entries the queue rejects.
+    fn change_refusals<T>(&self, change: impl FnOnce(&mut Queue) -> T) -> T {
+        let mut queue = self.queue.lock();
+        let result = change(&mut queue);
+        self.is_refusing.store(queue.check(false).is_err(), Ordering::Release);
+        result
     }
 
     /// Rejects new entries for good, and fails all queued entries.
@@ -479,8 +510,7 @@ impl Journal {
 
     /// Returns the failure because of which the journal rejects all entries except those that free space. It means that the disk is full.
     pub fn shortage(&self) -> Option<StorageError> {
-        let is_short = self.is_short.load(Ordering::Acquire);
-        if is_short { self.queue.lock().shortage.clone() } else { None }
+        if self.is_refusing.load(Ordering::Acquire) { self.queue.lock().shortage.clone() } else { None }
     }
 
     /// Accepts all entries again, because the segments can be written again. Logs that lost appends must have been truncated to their
@@ -488,9 +518,7 @@ impl Journal {
     pub(crate) fn end_shortage(&self) {
         let _failing = self.failing.lock();
         self.ring.lock().release_failure = None;
-        let mut queue = self.queue.lock();
-        queue.shortage = None;
-        self.is_short.store(false, Ordering::Release);
+        self.change_refusals(|queue| queue.shortage = None);
     }
 
     /// Accepts entries again after a failure. All durable entries must have been [released](Journal::release), and every log truncated to
@@ -511,17 +539,14 @@ impl Journal {
         drop(state);
         self.released.store(submitted.0, Ordering::Release);
         self.waiters.resume_after(submitted);
-        let mut queue = self.queue.lock();
-        queue.resume();
-        self.is_short.store(false, Ordering::Release);
+        self.change_refusals(Queue::resume);
         Ok(())
     }
 
     /// Stops the writer, after it has written all queued entries if `drain` is set.
     pub(crate) fn stop(&self, drain: bool) {
-        let mut queue = self.queue.lock();
-        queue.close(drain);
-        self.begin_turns(queue);
+        self.change_refusals(|queue| queue.close(drain));
+        self.begin_turns(self.queue.lock());
         self.arrived.notify_all();
         if !drain {
             self.ring.lock().closing = true;

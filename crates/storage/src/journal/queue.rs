@@ -26,8 +26,6 @@ pub(super) struct Queue {
     pub(super) refusal: Option<StorageError>,
     /// Set while the disk is full. Only [essential](Entry::is_essential) entries are accepted then.
     pub(super) shortage: Option<StorageError>,
-    /// While set, essential entries are rejected too, until all logs know which entries they lost.
-    pub(super) is_paused: bool,
     pub(super) closing: bool,
     /// Producers that wait for their turn to append, with the size of their records.
     waiting: VecDeque<(usize, Turn)>,
@@ -44,7 +42,6 @@ impl Queue {
             next_lsn: durable.0 + 1,
             refusal: None,
             shortage: None,
-            is_paused: false,
             closing: false,
             waiting: VecDeque::new(),
             turn_bytes: 0,
@@ -59,7 +56,7 @@ impl Queue {
         if let Some(error) = &self.refusal {
             return Err(error.clone());
         }
-        self.shortage.as_ref().filter(|_| self.is_paused || !is_essential).map_or(Ok(()), |error| Err(error.clone()))
+        self.shortage.as_ref().filter(|_| !is_essential).map_or(Ok(()), |error| Err(error.clone()))
     }
 
     /// Returns the size of all appended records that are not being written yet.
@@ -95,10 +92,24 @@ impl Queue {
 
     pub(super) fn push(&mut self, entry: Entry) -> Result<Lsn, StorageError> {
         self.check(entry.is_essential())?;
+        self.add(entry);
+        Ok(self.last_lsn())
+    }
+
+    /// Adds an append that was admitted, even if the disk has become full since then. Drops it if earlier appends of its log are lost, or if
+    /// the journal has stopped.
+    pub(super) fn push_admitted(&mut self, append: Entry) {
+        if self.refusal.is_some() {
+            append.owner.fail();
+        } else if !self.closing && !append.owner.has_failed() {
+            self.add(append);
+        }
+    }
+
+    fn add(&mut self, entry: Entry) {
         self.bytes += entry.size();
         self.entries.push_back(QueuedEntry { lsn: self.next_lsn, entry });
         self.next_lsn += 1;
-        Ok(self.last_lsn())
     }
 
     pub(super) fn last_lsn(&self) -> Lsn {
@@ -121,16 +132,14 @@ impl Queue {
         }
     }
 
-    /// Starts to reject all but essential entries, and pauses these too until [`is_paused`](Queue::is_paused) is cleared. Returns the
-    /// entries of the queue and of `group` that are lost. These are all entries if `group` contains only essential ones, because then even
-    /// those do not fit.
+    /// Starts to reject all but essential entries. Returns the entries of the queue and of `group` that are lost. These are all entries if
+    /// `group` contains only essential ones, because then even those do not fit.
     pub(super) fn reject_nonessential(
         &mut self,
         group: &mut Vec<QueuedEntry>,
         error: StorageError,
     ) -> Vec<QueuedEntry> {
         self.shortage = Some(error);
-        self.is_paused = true;
         let keeps = group.iter().any(|queued| !queued.entry.is_essential());
         let all = group.drain(..).chain(self.entries.drain(..));
         let (kept, lost): (Vec<_>, Vec<_>) = all.partition(|queued| keeps && queued.entry.is_essential());

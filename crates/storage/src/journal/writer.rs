@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use host::Clock;
 
-use super::entry::{EntryKind, fail_all};
+use super::entry::EntryKind;
 use super::frame::{FrameBuffer, FrameHeader};
 use super::layout::{Layout, frame_payload_bytes};
 use super::queue::QueuedEntry;
@@ -206,14 +206,15 @@ impl Journal {
     fn reject_nonessential(&self, group: &mut Group, error: StorageError) {
         let _failing = self.failing.lock();
         let refusal = StorageError::Failing(error.to_string().into());
-        self.is_short.store(true, Ordering::Release);
-        let lost = self.queue.lock().reject_nonessential(&mut group.entries, refusal.clone());
-        let lsns: Vec<u64> = lost.iter().map(|queued| queued.lsn).collect();
-        fail_all(lost.into_iter().map(|queued| queued.entry));
+        let lost = self.change_refusals(|queue| {
+            let lost = queue.reject_nonessential(&mut group.entries, refusal.clone());
+            // The logs must know their loss before they can queue their next append.
+            lost.iter().for_each(|queued| queued.entry.owner.clone().fail());
+            lost
+        });
+        let lsns: Vec<u64> = lost.into_iter().map(|queued| queued.lsn).collect();
         self.waiters.lose(&lsns, &refusal);
-        let mut queue = self.queue.lock();
-        queue.is_paused = false;
-        self.begin_turns(queue);
+        self.begin_turns(self.queue.lock());
         (self.callbacks.announced)();
         (self.callbacks.needs_space)();
     }
@@ -234,8 +235,8 @@ impl Journal {
     /// Fails the group and all queued entries, and rejects new ones.
     pub(super) fn refuse(&self, group: impl Iterator<Item = QueuedEntry>, refusal: StorageError) {
         let _failing = self.failing.lock();
-        let queued = self.queue.lock().refuse(refusal.clone());
-        fail_all(group.chain(queued).map(|queued| queued.entry));
+        let queued = self.change_refusals(|queue| queue.refuse(refusal.clone()));
+        group.chain(queued).for_each(|queued| queued.entry.owner.fail());
         self.waiters.fail(&refusal);
         self.begin_turns(self.queue.lock());
         (self.callbacks.announced)();

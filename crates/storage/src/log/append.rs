@@ -4,14 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::{Bytes, BytesMut};
-use protocol::Uuid;
 use protocol::records::{BatchHeader, set_base_offset_and_epoch};
 
 use super::leadership::Role;
 use super::producer_files::PendingSnapshot;
 use super::validate::{Checked, CheckedBatch, check};
 use super::{AppendInfo, Appended, Log, LogConfig, Origin, Position, Writer};
-use crate::journal::{Entry, EntryKind, Owner};
+use crate::journal::{Entry, EntryKind};
 use crate::producers::{Admission, Duplicate};
 use crate::tail::TailBatch;
 use crate::{AppendError, StorageError};
@@ -63,8 +62,7 @@ impl Log {
 
     /// Returns an error if the disk is full. The metadata log can use the journal's reserve, because it contains deletions and settings.
     pub(super) fn check_disk_space(&self) -> Result<(), StorageError> {
-        let is_metadata = self.id.topic_id == Uuid::METADATA_TOPIC_ID;
-        let shortage = self.context.journal.shortage().filter(|_| !is_metadata);
+        let shortage = self.context.journal.shortage().filter(|_| !self.is_metadata_log());
         shortage.map_or(Ok(()), Err)
     }
 
@@ -110,7 +108,8 @@ impl Log {
         let Some((first, last)) = batches.first().zip(batches.last()) else { return Ok(self.end_position()) };
         let (offset, log_end_offset) = (first.header.base_offset, self.log_end_offset());
         let route = self.choose_route(writer, log_end_offset, records.len())?;
-        // Push to the tail before submitting, so that a reader woken by the flush finds the batch.
+        // The append is admitted, and only its writer can fail it now. Push to the tail before submitting, so that a reader woken by the
+        // flush finds the batch.
         self.add_batches(writer, records.clone(), batches, config, now_ms);
         let append = Entry {
             kind: EntryKind::Append,
@@ -120,7 +119,7 @@ impl Log {
             leader_epoch: last.header.partition_leader_epoch,
             records,
         };
-        self.submit(writer, route, append).inspect_err(|_| self.remove_rejected(log_end_offset))?;
+        self.submit(writer, route, append);
         self.counts.note_append(now_ms);
         Ok(self.end_position())
     }
@@ -168,13 +167,6 @@ impl Log {
         let cost = batches.into_iter().map(|batch| tail.push(batch)).sum();
         drop(tail);
         self.context.budget.take(cost);
-    }
-
-    /// Removes batches from the tail that the journal has rejected. Keeps those that are acknowledged from memory.
-    pub(super) fn remove_rejected(self: &Arc<Self>, end_offset: i64) {
-        let cost = self.tail.write().truncate(end_offset.max(self.acknowledged_end()));
-        self.context.budget.give_back(cost);
-        self.clone().fail();
     }
 }
 

@@ -144,13 +144,15 @@ pub struct Log {
     replacements: AtomicU64,
     /// The log is in the queue of the destage thread.
     queued: AtomicBool,
+    /// The log is in the queue of the segment writers, or one of them is writing. Changes only while `writer` is held.
+    awaits_segment_writer: AtomicBool,
     /// Records were appended or the log start offset advanced since the last checkpoint.
     dirty: AtomicBool,
     /// Watchers will be called soon.
     notifying: AtomicBool,
     /// Whether a consumer has read from this follower in its leader epoch.
     has_consumers: AtomicBool,
-    /// Appends were lost. The log must be truncated to its durable end before it accepts more.
+    /// The journal has dropped all queued appends of the log. The log must be truncated to its durable end before it accepts more.
     broken: AtomicBool,
     closed: AtomicBool,
     deleted: AtomicBool,
@@ -466,6 +468,10 @@ impl Owner for Log {
         if !self.broken.swap(true, Ordering::AcqRel) {
             self.context.work.add_broken(self.clone());
         }
+    }
+
+    fn has_failed(&self) -> bool {
+        self.broken.load(Ordering::Acquire)
     }
 }
 

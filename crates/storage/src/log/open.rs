@@ -423,6 +423,7 @@ impl Log {
             ready_bytes: AtomicUsize::new(0),
             replacements: AtomicU64::new(0),
             queued: AtomicBool::new(false),
+            awaits_segment_writer: AtomicBool::new(false),
             dirty: AtomicBool::new(false),
             notifying: AtomicBool::new(false),
             has_consumers: AtomicBool::new(false),

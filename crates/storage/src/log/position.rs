@@ -110,10 +110,12 @@ impl Log {
         if let Some(outcome) = truncations.after(position) {
             return Some(outcome);
         }
+        // A segment writer can still write records that the journal has dropped. Read the end last, because both writers raise it first.
+        let is_dropped = self.broken.load(Ordering::Acquire) && !self.awaits_segment_writer.load(Ordering::Acquire);
+        let is_lost = is_dropped || self.is_deleted() || self.context.has_stopped();
         if position.end_offset <= self.acknowledged_end() {
             return Some(Ok(()));
         }
-        let is_lost = self.broken.load(Ordering::Acquire) || self.is_deleted() || self.context.has_stopped();
         drop(truncations);
         is_lost.then(|| Err(self.failure()))
     }

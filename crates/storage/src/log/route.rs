@@ -63,9 +63,7 @@ pub(super) struct Routing {
     noted_end: i64,
     /// When the last note was written, by the monotonic clock.
     noted_at: Duration,
-    /// The log is in the queue of the segment writers, or one of them is writing.
-    is_queued: bool,
-    /// Size of the records that the journal's backlog includes because of that.
+    /// Size of the records that wait for a segment writer, which the journal's backlog includes.
     queued_bytes: usize,
     /// The log is being deleted. After a crash, a journal entry that follows the deletion would revive the log.
     has_ended: bool,
@@ -77,7 +75,6 @@ impl Routing {
             journaled_end: end_offset,
             noted_end: end_offset,
             noted_at: Duration::ZERO,
-            is_queued: false,
             queued_bytes: 0,
             has_ended: false,
         }
@@ -90,13 +87,13 @@ impl Routing {
 }
 
 impl Log {
-    /// Chooses the route of the next `bytes`. `start` is the log end offset. Fails if the records cannot be written, for example because the
-    /// disk is full.
+    /// Chooses the route of the next `bytes`. `start` is the log end offset. Admits the records for that route, or fails if they cannot be
+    /// written, for example because the disk is full.
     pub(super) fn choose_route(&self, writer: &mut Writer, start: i64, bytes: usize) -> Result<Route, StorageError> {
         let routing = &mut writer.routing;
         routing.journaled_end = routing.journaled_end.max(self.durable_end_offset());
         let facts = RouteFacts {
-            is_queued: routing.is_queued,
+            is_queued: self.awaits_segment_writer.load(Ordering::Acquire),
             waiting_bytes: self.waiting_bytes.load(Ordering::Acquire) + bytes,
             large_bytes: self.context.large_writes.threshold_bytes(),
             acks_from_memory: self.config.load().ack_from_memory,
@@ -105,7 +102,7 @@ impl Log {
         };
         let route = route(facts);
         match route {
-            Route::Journal => self.context.journal.check_can_hold(bytes)?,
+            Route::Journal => self.context.journal.admit(bytes, self.is_metadata_log())?,
             Route::Segment => {
                 self.context.journal.add_segment_bytes(bytes)?;
                 routing.queued_bytes += bytes;
@@ -115,20 +112,14 @@ impl Log {
     }
 
     /// Starts to write an append whose batches are already in the tail.
-    pub(super) fn submit(
-        self: &Arc<Self>,
-        writer: &mut Writer,
-        route: Route,
-        append: Entry,
-    ) -> Result<(), StorageError> {
+    pub(super) fn submit(self: &Arc<Self>, writer: &mut Writer, route: Route, append: Entry) {
         self.waiting_bytes.fetch_add(append.records.len(), Ordering::AcqRel);
         if route == Route::Journal {
             return self.submit_to_journal(&mut writer.routing, append);
         }
-        if !std::mem::replace(&mut writer.routing.is_queued, true) {
+        if !self.awaits_segment_writer.swap(true, Ordering::AcqRel) {
             self.context.write_to_segment(self.clone());
         }
-        Ok(())
     }
 
     /// Rejects further appends, and abandons the records that wait for a segment writer.
@@ -140,43 +131,47 @@ impl Log {
     /// Returns whether the journal must contain all records. The metadata log can use the journal's reserve on a full disk.
     pub(super) fn must_use_journal(&self) -> bool {
         let journal_until = Lsn(self.journal_until.load(Ordering::Acquire));
-        self.id.topic_id == Uuid::METADATA_TOPIC_ID || journal_until > self.context.journal.released()
+        self.is_metadata_log() || journal_until > self.context.journal.released()
     }
 
-    fn submit_to_journal(self: &Arc<Self>, routing: &mut Routing, append: Entry) -> Result<(), StorageError> {
+    pub(super) fn is_metadata_log(&self) -> bool {
+        self.id.topic_id == Uuid::METADATA_TOPIC_ID
+    }
+
+    fn submit_to_journal(self: &Arc<Self>, routing: &mut Routing, append: Entry) {
         let (start, end_offset) = (append.offset, append.end_offset);
         if routing.noted_end < start {
-            self.note_flushed_end(routing)?;
+            self.note_flushed_end(routing);
         }
-        self.context.journal.submit(append)?;
+        self.context.journal.submit_admitted(append);
         routing.journaled_end = end_offset;
         routing.noted_end = end_offset;
-        Ok(())
     }
 
     /// Writes the end of the flushed records to the journal, without waiting for it. After a crash, this shows which records were flushed,
     /// so that damage to them is not mistaken for an incomplete write.
-    fn note_flushed_end(self: &Arc<Self>, routing: &mut Routing) -> Result<(), StorageError> {
+    fn note_flushed_end(self: &Arc<Self>, routing: &mut Routing) {
         let offset = self.flushed_end.load(Ordering::Acquire);
-        self.context.journal.submit(Entry {
+        let noted = self.context.journal.submit(Entry {
             kind: EntryKind::Flushed,
             owner: self.clone(),
             offset,
             end_offset: offset,
             leader_epoch: -1,
             records: Bytes::new(),
-        })?;
-        routing.noted_end = routing.noted_end.max(offset);
-        routing.noted_at = self.context.host.clock.monotonic();
-        Ok(())
+        });
+        // Without the note, only a damaged disk makes a difference.
+        if noted.is_ok() {
+            routing.noted_end = routing.noted_end.max(offset);
+            routing.noted_at = self.context.host.clock.monotonic();
+        }
     }
 
     /// Does the same if the last time was long ago.
     fn note_flushed_end_if_due(self: &Arc<Self>, routing: &mut Routing) {
         let is_due = self.context.host.clock.monotonic().saturating_sub(routing.noted_at) >= NOTE_INTERVAL;
         if is_due && !routing.has_ended && self.flushed_end.load(Ordering::Acquire) > routing.noted_end {
-            // Without the note, only a damaged disk makes a difference.
-            let _ = self.note_flushed_end(routing);
+            self.note_flushed_end(routing);
         }
     }
 
@@ -194,34 +189,31 @@ impl Log {
         let has_rest = rest_queued > 0 && !is_lost;
         let acks_from_memory = self.config.load().ack_from_memory;
         let is_large = acks_from_memory || rest >= self.context.large_writes.threshold_bytes();
-        routing.is_queued = has_rest && !has_failed && is_large && !self.must_use_journal();
-        let still_queued = if routing.is_queued { rest_queued } else { 0 };
+        let continues = has_rest && !has_failed && is_large && !self.must_use_journal();
+        let still_queued = if continues { rest_queued } else { 0 };
         let written = std::mem::replace(&mut routing.queued_bytes, still_queued) - still_queued;
         self.context.journal.subtract_segment_bytes(written);
-        if has_rest && !routing.is_queued {
+        if has_rest && !continues {
             self.journal_rest(routing);
         }
-        routing.is_queued
+        self.awaits_segment_writer.store(continues, Ordering::Release);
+        continues
     }
 
-    /// Submits all batches to the journal that it does not have and that are not on disk.
+    /// Submits all batches to the journal that it does not have and that are not on disk. The journal admitted them for the segment writer.
     fn journal_rest(self: &Arc<Self>, routing: &mut Routing) {
         routing.journaled_end = routing.journaled_end.max(self.durable_end_offset());
         let batches: Vec<_> = self.tail.read().since(routing.journaled_end).cloned().collect();
         for batch in batches {
-            let base_offset = batch.base_offset;
             let append = Entry {
                 kind: EntryKind::Append,
                 owner: self.clone(),
-                offset: base_offset,
+                offset: batch.base_offset,
                 end_offset: batch.last_offset + 1,
                 leader_epoch: BatchHeader::parse(&batch.bytes).map_or(-1, |header| header.partition_leader_epoch),
                 records: batch.bytes,
             };
-            let checked = self.context.journal.check_can_hold(append.records.len());
-            if checked.and_then(|()| self.submit_to_journal(routing, append)).is_err() {
-                return self.remove_rejected(base_offset);
-            }
+            self.submit_to_journal(routing, append);
         }
     }
 }

@@ -229,10 +229,21 @@ impl Log {
     /// Truncates a log with lost appends to its last acknowledged record.
     pub(crate) fn reset(&self) -> Result<(), StorageError> {
         let mut writer = self.writer.lock();
+        if let Some(error @ StorageError::Offline { .. }) = self.context.failure() {
+            // The journal can be in the middle of a write when the directory goes offline. The next start recovers the log.
+            return Err(error);
+        }
+        assert!(
+            !self.context.journal.has_queued_append(self),
+            "the journal would write records that {} removes",
+            self.id
+        );
         // A segment writer that does not know about the loss yet can still write some of the appends. Wait until it has finished.
         self.truncate_segments(&mut self.destage.lock(), i64::MAX).or_else(|error| self.unless_deleted(error))?;
         self.end_positions();
         self.truncate_memory(&mut writer, self.acknowledged_end()).or_else(|error| self.unless_deleted(error))?;
+        // Records that were acknowledged from memory remain, but the journal may have dropped them.
+        writer.routing.truncate(self.durable_end_offset());
         if let Some(leader_epoch) = writer.leadership.led_epoch() {
             self.begin_epoch(leader_epoch);
         }

@@ -27,6 +27,9 @@ impl LogDir {
         if let Some(error) = self.refusal() {
             return Err(error);
         }
+        if self.context.work.with(|todo| !todo.broken.is_empty()) {
+            return Err(StorageError::Failing("appends were lost".into()));
+        }
         self.context.reserve.release(&*self.context.host.disk);
         self.finish_all(&logs)?;
         self.context.checkpoint(&mut self.segment_writer())?;
