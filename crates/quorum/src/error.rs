@@ -22,10 +22,7 @@ pub enum QuorumError {
     #[error("{0}{advice}", advice = advice_for_file(.0))]
     File(Arc<FileError>),
     /// The log contains invalid data.
-    #[error(
-        "the metadata log {} is damaged at offset {offset}: {reason}; restore the directory from a copy, or format an empty one",
-        dir.display()
-    )]
+    #[error("the metadata log {} is damaged at offset {offset}: {reason}{REPLACE_NODE}", dir.display())]
     Damaged {
         /// The directory of the log.
         dir: PathBuf,
@@ -45,7 +42,7 @@ pub enum QuorumError {
     /// Records between the newest snapshot and the log are missing.
     #[error(
         "the metadata log {} contains offsets {start} to {end}, but its newest valid snapshot ends at {snapshot}: records \
-         between them are missing; restore the directory from a copy",
+         between them are missing{REPLACE_NODE}",
         dir.display()
     )]
     Gap {
@@ -82,7 +79,7 @@ pub enum QuorumError {
         bytes: usize,
     },
     /// The quorum has failed and rejects all changes until the node is restarted.
-    #[error("the metadata quorum failed: {0}; free space or replace the disk, then restart the node")]
+    #[error("the metadata quorum failed: {0}{REPLACE_DISK}")]
     Failed(Arc<str>),
     /// The quorum was stopped.
     #[error("the metadata quorum is stopped")]
@@ -106,18 +103,27 @@ impl QuorumError {
     }
 }
 
-const REPLACE_DISK: &str = "; free space or replace the disk, then restart the node";
+const REPLACE_DISK: &str = "; free space or repair the disk, then restart the node. If a node of a cluster needs a new disk, \
+     do not format it: start the node with --replace";
+
+/// A voter with an older or an empty log could elect a leader that lacks committed metadata. `--replace` copies the log before it votes.
+const REPLACE_NODE: &str = ". If other controllers run, move the whole log directory aside, and start this node with --replace. \
+     Do not format it or restore a backup, because both can lose acknowledged records. \
+     If this node is the only controller, keep all files, and read \"A damaged metadata log\" in docs/controllers.md";
 
 fn advice_for_log(error: &StorageError) -> &'static str {
     match error {
         StorageError::Io { .. } | StorageError::Failing(_) => REPLACE_DISK,
+        error if error.is_disk_full() => REPLACE_DISK,
+        StorageError::File(error) => advice_for_file(error),
+        StorageError::Segment(_) | StorageError::Unopened { .. } => REPLACE_NODE,
         _ => "",
     }
 }
 
 fn advice_for_file(error: &FileError) -> &'static str {
     match error {
-        FileError::Malformed { .. } => "; restore this file from a copy, then restart the node",
+        FileError::Malformed { .. } => REPLACE_NODE,
         _ => REPLACE_DISK,
     }
 }

@@ -1,4 +1,4 @@
-//! Damage that no checksum detects: offsets and epochs of batches, `quorum-state`, and a log that ends too early.
+//! Damage of the metadata log: records, offsets and epochs of batches, `quorum-state`, and a log that ends too early.
 
 mod support;
 
@@ -35,6 +35,18 @@ async fn stopped() -> Stopped {
     node.stop().await;
     let segment = disk.open(Path::new(SEGMENT), OpenMode::Existing).expect("the log has a segment");
     Stopped { disk, segment, positions }
+}
+
+#[tokio::test]
+async fn the_error_for_a_damaged_log_advises_a_replacement_and_warns_of_a_format_or_a_backup() {
+    let Stopped { disk, segment, positions } = stopped().await;
+    segment.write_all_at(&[0xff; 8], positions[2] - 8).unwrap();
+    let damaged = start(host(&disk, 2)).await.err().expect("the checksum is wrong");
+    let gap = QuorumError::Gap { dir: DIR.into(), start: 5, end: 9, snapshot: 0 };
+    for message in [damaged, gap].map(|error| error.to_string()) {
+        assert!(message.contains("start this node with --replace. Do not format it or restore a backup"), "{message}");
+        assert!(message.contains("If this node is the only controller, keep all files"), "{message}");
+    }
 }
 
 #[tokio::test]
