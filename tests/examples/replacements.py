@@ -6,7 +6,7 @@ import re
 REPLACEMENTS = [
     (r"^packaging/install$", "true", "the program is built already"),
     (r"^cargo test --workspace$", "true", "it is the suite `cargo`"),
-    (r"^cargo run --release --", "yeoul", "the program is built already"),
+    (r"^cargo run --", "yeoul", "the program is built already"),
     (r"^python3 -m venv \.venv$", "ln -s {venv} .venv", "the suites have an environment with the same packages"),
     (r"\byeoul (topics|produce|consume|acls|sql)\b(?!.*--bootstrap-server)", r"yeoul \1 --bootstrap-server 127.0.0.1:9092", "the next row"),
     (r"127\.0\.0\.1:9092,127\.0\.0\.1:9094,127\.0\.0\.1:9096", "{brokers}", "other suites run at the same time"),

@@ -3,8 +3,10 @@
 #[path = "../../../lake/src/flags.rs"]
 mod flags;
 
+use std::ffi::OsStr;
 use std::io::ErrorKind;
 use std::os::unix::process::CommandExt;
+use std::path::Path;
 use std::process::Command;
 
 use crate::failure::Failure;
@@ -25,13 +27,43 @@ pub fn run() -> Result<(), Failure> {
     if let Some(command) = words.iter().position(|word| word == "lake") {
         words.remove(command);
     }
-    let beside = std::env::current_exe().ok().map(|path| path.with_file_name(PROGRAM)).filter(|path| path.exists());
+    let own = std::env::current_exe().unwrap_or_default();
+    let beside = Some(own.with_file_name(PROGRAM)).filter(|path| path.is_absolute() && path.exists());
     let error = Command::new(beside.unwrap_or_else(|| PROGRAM.into())).args(words).exec();
     Err(Failure::Failed(match error.kind() {
-        ErrorKind::NotFound => format!(
-            "the program {PROGRAM} is not in the directory of yeoul or in the PATH. Copy it from the release archive, or \
-             build it with `cargo build --release -p {PROGRAM}`"
-        ),
+        ErrorKind::NotFound => {
+            format!("the program {PROGRAM} is not in the directory of yeoul or in the PATH. {}", remedy(&own))
+        }
         _ => format!("cannot start {PROGRAM}: {error}"),
     }))
+}
+
+/// Names the command that puts `yeoul-lake` beside the program `own`.
+fn remedy(own: &Path) -> String {
+    // Cargo creates this lock in the output directory of each profile.
+    let output = own.parent().filter(|directory| directory.join(".cargo-lock").exists());
+    let profile = match output.and_then(Path::file_name).and_then(OsStr::to_str) {
+        None => return "Run `packaging/install` in the source tree, or copy it from the release archive".to_owned(),
+        Some("debug") => String::new(),
+        Some("release") => " --release".to_owned(),
+        Some(name) => format!(" --profile {name}"),
+    };
+    format!("Build it with `cargo build{profile} -p {PROGRAM}`")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_remedy_builds_the_lake_with_the_profile_of_the_running_program() {
+        let target = tempfile::tempdir().unwrap();
+        for (directory, flags) in [("debug", ""), ("release", " --release"), ("profiling", " --profile profiling")] {
+            let own = target.path().join(directory).join("yeoul");
+            assert!(remedy(&own).contains("`packaging/install`"));
+            std::fs::create_dir(target.path().join(directory)).unwrap();
+            std::fs::write(own.with_file_name(".cargo-lock"), "").unwrap();
+            assert_eq!(remedy(&own), format!("Build it with `cargo build{flags} -p yeoul-lake`"));
+        }
+    }
 }

@@ -45,6 +45,8 @@ const OPEN_FILES_MIN: u64 = 16_384;
 
 const LOST_DISK_HINT: &str =
     "\nhint: if this node has lost a disk or replaces a dead machine, do not format: add --replace";
+const LOST_RECORDS_HINT: &str = "\nhint: in a cluster, accepting the loss can make other nodes lose these records too. \
+     Instead, move this log directory aside, and start the node with --replace";
 
 /// The beginning of the last line of a broker that fails.
 const ERROR: &str = "yeoul server: ";
@@ -115,6 +117,9 @@ pub fn run(args: &ServerArgs, loggers: Loggers) -> Result<(), Failure> {
 
 fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
     host::forbid_core_dumps();
+    if cfg!(debug_assertions) {
+        tracing::info!("this build is not optimized. For real loads and measurements, run `packaging/install`");
+    }
     let properties = properties(args)?;
     let (config, notices) = read_config(&properties)?;
     warn_of_utf8(&properties);
@@ -142,6 +147,9 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
             Err(StartError::Interrupted) => return Ok(()),
             Err(StartError::Directories(error @ VerifyError::NotFormatted(_))) if has_peers => {
                 return Err(format!("{error}{LOST_DISK_HINT}"));
+            }
+            Err(StartError::Storage(error @ StorageError::LostRecords { .. })) if has_peers => {
+                return Err(format!("{error}{LOST_RECORDS_HINT}"));
             }
             started => started.map_err(explain)?,
         };
