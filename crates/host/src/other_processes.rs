@@ -122,25 +122,35 @@ fn arguments(line: &[u8]) -> Vec<OsString> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::process::Command;
+    use std::os::unix::process::ExitStatusExt;
+    use std::process::{Command, Stdio};
+
+    const WAITING: [&str; 3] = ["/bin/sh", "-c", "read line"];
+
+    /// A process that waits for its input. It needs nothing from the `PATH`.
+    fn waiting() -> Command {
+        let mut command = Command::new(WAITING[0]);
+        command.args(&WAITING[1..]).stdin(Stdio::piped());
+        command
+    }
 
     #[test]
     fn a_process_is_found_by_its_arguments_and_ends_when_it_is_asked_to() {
-        let mut child = Command::new("sleep").arg("600").current_dir("/").spawn().unwrap();
+        let mut child = waiting().current_dir("/").spawn().unwrap();
         let id = i32::try_from(child.id()).unwrap();
         // The child is this program until it has become the other one.
         let found = std::iter::repeat_with(other_processes).find_map(|processes| {
-            processes.into_iter().find(|process| process.id == id && process.arguments == ["sleep", "600"])
+            processes.into_iter().find(|process| process.id == id && process.arguments == WAITING)
         });
         assert_eq!(found.unwrap().directory, Path::new("/"));
         terminate(id).unwrap();
-        assert!(!child.wait().unwrap().success());
+        assert_eq!(child.wait().unwrap().signal(), Some(Signal::TERM.as_raw()));
     }
 
     #[test]
     fn a_process_has_ended_when_the_wait_returns() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        let mut child = Command::new("sleep").arg("600").stdin(file.reopen().unwrap()).spawn().unwrap();
+        let mut child = waiting().stdout(file.reopen().unwrap()).spawn().unwrap();
         let id = i32::try_from(child.id()).unwrap();
         let process = OtherProcess { id, program: PathBuf::new(), arguments: Vec::new(), directory: PathBuf::new() };
         assert!(process.open_files().contains(&file.path().canonicalize().unwrap()));

@@ -1,7 +1,7 @@
 //! Finds out which parts of files are in the page cache.
 //!
 //! The system calls for this (`cachestat`, `mincore`) need `unsafe` code, and reading the files would change the result. So this module
-//! runs `fincore` from util-linux, which every distribution has.
+//! runs `fincore` from util-linux. Without that program, the result is unknown.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -47,14 +47,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_new_file_is_in_the_page_cache_and_a_missing_one_is_not() {
+    fn fincore_finds_a_new_file_in_the_page_cache_if_it_is_installed() {
         let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
         let (there, absent) = (dir.path().join("a file"), dir.path().join("absent"));
         std::fs::write(&there, vec![7; 100_000]).unwrap();
         let found = resident_bytes(&[absent.clone(), there, absent]);
         assert_eq!((found[0], found[2]), (None, None));
-        let resident = found[1].expect("util-linux is installed");
-        assert!((100_000..=102_400).contains(&resident), "{resident}");
+        let is_installed = Command::new("fincore").arg("--version").output().is_ok();
+        // A page has up to 64 KiB.
+        assert_eq!(found[1].map(|resident| (100_000..=131_072).contains(&resident)), is_installed.then_some(true));
     }
 
     #[test]

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use host::sim::{DiskSpeed, SeededRandom, SimDisk};
 use host::threads::sleep;
-use host::{Disk, Host, RealDisk};
+use host::{AlignedBuffer, Disk, Host, OpenMode, RealDisk};
 use protocol::compression::Compression;
 use protocol::records::BatchBuilder;
 use sim::Schedule;
@@ -76,6 +76,28 @@ fn a_large_append_is_on_disk_without_the_journal() {
     assert_eq!(contents(&create(&dir)), expected(&[(1, 5_000), (2, 5_000)]));
 }
 
+/// Returns the number of bytes that the kernel fetches from the disk for a read. Always 0 on a tmpfs.
+fn bytes_from_disk(read: impl FnOnce()) -> u64 {
+    let total = || {
+        let counters = std::fs::read_to_string("/proc/thread-self/io").unwrap_or_default();
+        counters.lines().find_map(|line| line.strip_prefix("read_bytes: ")?.parse().ok()).unwrap_or(0)
+    };
+    let before: u64 = total();
+    read();
+    total() - before
+}
+
+/// Returns how much less an ordinary read of a file fetches from the disk than a direct read.
+fn cached_bytes(path: &Path) -> u64 {
+    let file = RealDisk.open(path, OpenMode::Read).expect("the file exists");
+    let mut buffer = AlignedBuffer::zeroed(16 << 20);
+    let mut read = |file: &dyn host::File| {
+        bytes_from_disk(|| assert!(file.read_at(buffer.as_mut_slice(), 0).expect("the disk works") > 0))
+    };
+    let uncached = read(&*file);
+    file.direct().map_or(0, |direct| read(&*direct)).saturating_sub(uncached)
+}
+
 #[test]
 fn a_checkpoint_evicts_the_flushed_records_from_the_page_cache() {
     for ack_from_memory in [false, true] {
@@ -86,7 +108,7 @@ fn a_checkpoint_evicts_the_flushed_records_from_the_page_cache() {
         let log = dir.lead_log(&id("t", 0), LogConfig { ack_from_memory, ..LogConfig::default() }).unwrap();
         append_all(&log, &numbered(0..16, 500_000));
         dir.checkpoint().unwrap();
-        let cached_bytes = RealDisk.resident_bytes(&[log.dir().join("00000000000000000000.log")])[0].unwrap();
+        let cached_bytes = cached_bytes(&log.dir().join("00000000000000000000.log"));
         assert!(cached_bytes <= 2 << 20, "{cached_bytes} bytes are cached, ack_from_memory={ack_from_memory}");
         dir.close().unwrap();
     }

@@ -89,9 +89,12 @@ mod tests {
         let words =
             ["a.b:9092", "", "a b", "it's", "$(id)`id`;*", "~", "=x", "a\n1'\\", "\u{202e}한", "!!", r"a\'; b\"];
         let script = format!("printf '%s\\0' {}", words.map(quoted).join(" "));
-        let output = std::process::Command::new("bash").args(["-c", &script]).output().unwrap();
-        assert_eq!(String::from_utf8(output.stdout).unwrap(), words.join("\0") + "\0");
         assert!(!script.contains(is_hidden));
+        match std::process::Command::new("bash").args(["-c", &script]).output() {
+            Ok(output) => assert_eq!(String::from_utf8(output.stdout).unwrap(), words.join("\0") + "\0"),
+            // The Rust tests must pass without other programs. CI has bash, because its scripts need it.
+            Err(error) => assert_eq!(error.kind(), std::io::ErrorKind::NotFound),
+        }
     }
 
     #[test]
