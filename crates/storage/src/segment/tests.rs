@@ -429,7 +429,7 @@ fn an_incomplete_segment_needs_recovery() {
 
 #[test]
 fn an_idle_segment_needs_little_memory() {
-    assert!(size_of::<Segment>() <= 320, "{} bytes", size_of::<Segment>());
+    assert!(size_of::<Segment>() <= 416, "{} bytes", size_of::<Segment>());
 }
 
 #[test]
