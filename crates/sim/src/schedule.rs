@@ -333,6 +333,13 @@ impl Drop for End {
     }
 }
 
+/// Runs the body of a [`test`](macro@crate::test) in a schedule. The variable `SEED` selects the seed, which is 1 by default, and
+/// `RUST_LOG` prints the log.
+pub fn run_test<T>(body: impl FnOnce() -> T) -> T {
+    let seed = std::env::var("SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or(1);
+    crate::print_log_during(|| Schedule::run(seed, 8, body))
+}
+
 /// Returns the names of the caller's process and thread. Tasks run in the thread `main`.
 ///
 /// # Panics

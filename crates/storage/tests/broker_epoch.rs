@@ -37,7 +37,7 @@ fn acknowledge_from_memory(dir: &LogDir) {
     store(dir, 8);
 }
 
-#[test]
+#[sim::test]
 fn the_epoch_survives_crashes_and_a_recovery_unless_the_operator_accepts_lost_records() {
     for (accepted_lost_records, expected) in [(0, 7), (1, -1)] {
         let disk = crashed(|_| {});
@@ -48,7 +48,7 @@ fn the_epoch_survives_crashes_and_a_recovery_unless_the_operator_accepts_lost_re
     }
 }
 
-#[test]
+#[sim::test]
 fn only_a_complete_directory_of_the_registered_incarnation_adopts_its_epoch() {
     let (stored, other) = (Uuid([1; 16]), Uuid([2; 16]));
     for (registered, loses_records, expected) in [(stored, false, 9), (other, false, 7), (stored, true, -1)] {
@@ -63,7 +63,7 @@ fn only_a_complete_directory_of_the_registered_incarnation_adopts_its_epoch() {
     }
 }
 
-#[test]
+#[sim::test]
 fn after_acknowledgements_from_memory_only_a_clean_shutdown_keeps_the_epoch() {
     assert_eq!(epoch_on(&crashed(acknowledge_from_memory)), -1);
     let closed = crashed(|dir| {
@@ -73,14 +73,14 @@ fn after_acknowledgements_from_memory_only_a_clean_shutdown_keeps_the_epoch() {
     assert_eq!(epoch_on(&closed), 8);
 }
 
-#[test]
+#[sim::test]
 fn the_epoch_is_lost_with_the_journal_also_for_later_starts() {
     let disk = crashed(|_| {});
     disk.remove_file(Path::new("/data/yeoul.journal/ring")).unwrap();
     assert_eq!([epoch_on(&disk), epoch_on(&disk)], [-1, -1]);
 }
 
-#[test]
+#[sim::test]
 fn the_epoch_is_lost_with_a_removed_or_shortened_log_also_for_later_starts() {
     let remove = |disk: &SimDisk| disk.remove_dir_all(Path::new("/data/t-0"));
     let shorten =
@@ -99,7 +99,7 @@ fn the_epoch_is_lost_with_a_removed_or_shortened_log_also_for_later_starts() {
     }
 }
 
-#[test]
+#[sim::test]
 fn a_start_that_fails_on_a_full_disk_keeps_the_epoch_of_a_clean_shutdown() {
     let disk = crashed(|dir| dir.close().expect("the disk works"));
     disk.set_free_bytes(Some(0));

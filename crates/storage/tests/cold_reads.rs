@@ -95,14 +95,14 @@ impl OldData {
     }
 }
 
-#[test]
+#[sim::test]
 fn without_producers_all_data_is_returned_by_one_read() {
     let directory = TestDirectory::start();
     let old = directory.old_data();
     assert_eq!(old.read(), (old.expected(), vec![old.len]));
 }
 
-#[test]
+#[sim::test]
 fn while_the_journal_is_slow_data_is_read_in_small_pieces() {
     let directory = TestDirectory::start();
     let old = directory.old_data();
@@ -118,7 +118,7 @@ fn while_the_journal_is_slow_data_is_read_in_small_pieces() {
     assert!(others.iter().all(|step| *step == 128 * 1024) && *last <= 128 * 1024, "{steps:?}");
 }
 
-#[test]
+#[sim::test]
 fn reads_do_not_wait_for_a_blocked_journal() {
     let directory = TestDirectory::start();
     let old = directory.old_data();
@@ -132,17 +132,14 @@ fn reads_do_not_wait_for_a_blocked_journal() {
     position.wait().expect("the disk works");
 }
 
-#[test]
+#[sim::test]
 fn several_readers_make_progress_while_records_are_appended() {
     let directory = TestDirectory::start();
     let appended = directory.new.append(batch(0, 1, 100), info()).expect("the append succeeds");
     appended.position.wait().expect("the disk works");
-    let old = directory.old_data();
-    let expected = old.expected();
-    std::thread::scope(|scope| {
-        let readers = [(); 4].map(|()| scope.spawn(|| old.read().0));
-        for reader in readers {
-            assert!(reader.join().expect("no read failed") == expected);
-        }
-    });
+    let expected = directory.old_data().expected();
+    let start = |old: OldData| host::threads::spawn("reader", move || old.read().0).expect("a thread");
+    for reader in [(); 4].map(|()| start(directory.old_data())) {
+        assert!(reader.join().expect("no read failed") == expected);
+    }
 }

@@ -7,12 +7,14 @@ mod support;
 
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, mpsc};
+use std::sync::mpsc::RecvTimeoutError;
 use std::time::Duration;
 
 use compaction_support::*;
 use host::sim::{SeededRandom, SimDisk};
+use host::threads::{channel, sleep, spawn};
 use host::{Disk, Random};
 use proptest::prelude::*;
 use protocol::compression::Compression;
@@ -33,7 +35,7 @@ fn fill(running: &RunningLog, keys: &mut Keys, batches: u64, distinct: u64) {
     running.dir.checkpoint().expect("the disk works");
 }
 
-#[test]
+#[sim::test]
 fn a_cleaned_log_contains_the_last_value_of_each_key_even_after_a_restart() {
     for direct in [false, true] {
         let disk = SimDisk::new();
@@ -59,7 +61,7 @@ fn a_cleaned_log_contains_the_last_value_of_each_key_even_after_a_restart() {
     }
 }
 
-#[test]
+#[sim::test]
 fn small_segments_are_merged_and_their_producer_snapshots_are_removed() {
     let disk = SimDisk::new();
     let mut keys = Keys::default();
@@ -75,7 +77,7 @@ fn small_segments_are_merged_and_their_producer_snapshots_are_removed() {
     assert!(count(".log") <= 7 && count(".snapshot") <= 9, "{:?}", file_names(&disk));
 }
 
-#[test]
+#[sim::test]
 fn tombstones_are_removed_after_the_retention_time() {
     let disk = SimDisk::new();
     let mut keys = Keys::default();
@@ -100,7 +102,7 @@ fn tombstones_are_removed_after_the_retention_time() {
     }
 }
 
-#[test]
+#[sim::test]
 fn a_disk_failure_during_cleaning_takes_the_directory_offline_but_a_full_disk_does_not() {
     let all = "/t-0/";
     for (fails, kind, offline) in [
@@ -121,7 +123,7 @@ fn a_disk_failure_during_cleaning_takes_the_directory_offline_but_a_full_disk_do
     }
 }
 
-#[test]
+#[sim::test]
 fn with_a_small_map_the_log_is_cleaned_in_parts() {
     let disk = SimDisk::new();
     let mut keys = Keys::default();
@@ -136,7 +138,7 @@ fn with_a_small_map_the_log_is_cleaned_in_parts() {
     keys.check(&RunningLog::open(&disk, 2, NOW_MS, settings(false)).log, "in parts");
 }
 
-#[test]
+#[sim::test]
 fn a_reader_can_finish_reading_a_replaced_file() {
     let disk = SimDisk::new();
     let mut keys = Keys::default();
@@ -159,7 +161,7 @@ fn a_reader_can_finish_reading_a_replaced_file() {
     keys.check(&running.log, "after the cleaning");
 }
 
-#[test]
+#[sim::test]
 fn recovered_segments_are_not_flushed_after_they_were_replaced() {
     let disk = SimDisk::new();
     let mut keys = Keys::default();
@@ -178,7 +180,7 @@ fn recovered_segments_are_not_flushed_after_they_were_replaced() {
     keys.check(&running.log, "after a checkpoint");
 }
 
-#[test]
+#[sim::test]
 fn deleted_logs_and_logs_that_are_no_longer_compacted_are_not_cleaned() {
     let disk = SimDisk::new();
     let mut keys = Keys::default();
@@ -193,7 +195,7 @@ fn deleted_logs_and_logs_that_are_no_longer_compacted_are_not_cleaned() {
     assert_eq!(read_records(&again), []);
 }
 
-#[test]
+#[sim::test]
 fn a_full_disk_delays_cleaning_without_a_loss() {
     let disk = SimDisk::new();
     let mut keys = Keys::default();
@@ -208,7 +210,7 @@ fn a_full_disk_delays_cleaning_without_a_loss() {
     keys.check(&running.log, "with free space");
 }
 
-#[test]
+#[sim::test]
 fn readers_and_writers_continue_during_a_cleaning() {
     let disk = SimDisk::new();
     let mut keys = Keys::default();
@@ -217,15 +219,17 @@ fn readers_and_writers_continue_during_a_cleaning() {
     running.cleaner.start().expect("threads");
     let (log, done) = (running.log.clone(), Arc::new(AtomicBool::new(false)));
     let ended = done.clone();
-    let reader = std::thread::spawn(move || {
+    let reader = spawn("reader", move || {
         let mut passes = 0;
         while !ended.load(Ordering::SeqCst) {
             let rows = read_records(&log);
             assert!(rows.windows(2).all(|pair| pair[0].0 < pair[1].0), "offsets ascend");
             passes += 1;
+            sleep(Duration::from_millis(1));
         }
         passes
-    });
+    })
+    .expect("a thread");
     for _ in 0..15 {
         fill(&running, &mut keys, 40, 10);
     }
@@ -236,7 +240,7 @@ fn readers_and_writers_continue_during_a_cleaning() {
     keys.check(&running.log, "at the end");
 }
 
-#[test]
+#[sim::test]
 fn readers_wait_if_the_old_file_is_removed_before_the_new_one_is_in_place() {
     let disk = SimDisk::new();
     let mut keys = Keys::default();
@@ -247,22 +251,21 @@ fn readers_wait_if_the_old_file_is_removed_before_the_new_one_is_in_place() {
     drop(running);
     let running = RunningLog::open(&disk, 2, NOW_MS, settings(false));
     let hold = disk.hold_writes(".swap");
-    std::thread::scope(|scope| {
-        let cleaning = scope.spawn(|| running.cleaner.clean_filthiest());
-        wait_until("the old files are renamed", || hold.is_reached());
-        // The scheduled removal of an older file with the same name would do the same.
-        for name in file_names(&disk).iter().filter(|name| name.ends_with(".deleted")) {
-            disk.remove_file(&Path::new(DIR).join("t-0").join(name)).expect("the disk works");
-        }
-        let (done, read) = mpsc::channel();
-        let log = &running.log;
-        scope.spawn(move || done.send(read_records(log).len()));
-        let early = read.recv_timeout(Duration::from_millis(100));
-        assert_eq!(early, Err(mpsc::RecvTimeoutError::Timeout), "there is nothing to read yet");
-        drop(hold);
-        assert!(cleaning.join().expect("no panic").is_some());
-        assert!(read.recv().expect("no read failed") > 0);
-    });
+    let cleaner = running.cleaner.clone();
+    let cleaning = spawn("cleaner", move || cleaner.clean_filthiest()).expect("a thread");
+    wait_until("the old files are renamed", || hold.is_reached());
+    // The scheduled removal of an older file with the same name would do the same.
+    for name in file_names(&disk).iter().filter(|name| name.ends_with(".deleted")) {
+        disk.remove_file(&Path::new(DIR).join("t-0").join(name)).expect("the disk works");
+    }
+    let (done, read) = channel();
+    let log = running.log.clone();
+    spawn("reader", move || done.send(read_records(&log).len())).expect("a thread");
+    let early = read.recv_timeout(Duration::from_millis(100));
+    assert_eq!(early, Err(RecvTimeoutError::Timeout), "there is nothing to read yet");
+    drop(hold);
+    assert!(cleaning.join().expect("no panic").is_some());
+    assert!(read.recv().expect("no read failed") > 0);
     keys.check(&running.log, "after the replacement");
 }
 
@@ -291,37 +294,43 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     prop::collection::vec(step, 1..250)
 }
 
+fn run_steps(steps: Vec<Step>, seed: u64, direct: bool) {
+    let disk = SimDisk::new();
+    let random = SeededRandom::new(seed);
+    let mut keys = Keys::default();
+    let mut now_ms = NOW_MS;
+    let mut running = RunningLog::open(&disk, random.next_u64(), now_ms, settings(direct));
+    for (number, step) in steps.into_iter().enumerate() {
+        match step {
+            Step::Append { keys: chosen, tombstones, codec } => {
+                let value = |key: u8| {
+                    (!(tombstones && key.is_multiple_of(2))).then(|| format!("{number}-{key}{}", "x".repeat(90)))
+                };
+                let rows: Vec<_> = chosen.into_iter().map(|key| (format!("k{key}"), value(key))).collect();
+                running.append(&mut keys, Compression::ALL[usize::from(codec)], &rows);
+                continue;
+            }
+            Step::Checkpoint => running.dir.checkpoint().expect("the disk works"),
+            Step::Clean => drop(running.clean_all()),
+            Step::Close | Step::Kill | Step::LosePower => {
+                match step {
+                    Step::Close => running.dir.close().expect("the disk works"),
+                    Step::Kill => disk.kill(),
+                    _ => disk.lose_power(&random),
+                }
+                drop(running);
+                now_ms += 9 * 60 * 60 * 1000;
+                running = RunningLog::open(&disk, random.next_u64(), now_ms, settings(direct));
+            }
+        }
+        keys.check(&running.log, &format!("step {number}"));
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
     #[test]
     fn every_key_keeps_its_last_value(steps in steps(), seed in any::<u64>(), direct in any::<bool>()) {
-        let disk = SimDisk::new();
-        let random = SeededRandom::new(seed);
-        let mut keys = Keys::default();
-        let mut now_ms = NOW_MS;
-        let mut running = RunningLog::open(&disk, random.next_u64(), now_ms, settings(direct));
-        for (number, step) in steps.into_iter().enumerate() {
-            match step {
-                Step::Append { keys: chosen, tombstones, codec } => {
-                    let value = |key: u8| (!(tombstones && key.is_multiple_of(2))).then(|| format!("{number}-{key}{}", "x".repeat(90)));
-                    let rows: Vec<_> = chosen.into_iter().map(|key| (format!("k{key}"), value(key))).collect();
-                    running.append(&mut keys, Compression::ALL[usize::from(codec)], &rows);
-                    continue;
-                }
-                Step::Checkpoint => running.dir.checkpoint().expect("the disk works"),
-                Step::Clean => drop(running.clean_all()),
-                Step::Close | Step::Kill | Step::LosePower => {
-                    match step {
-                        Step::Close => running.dir.close().expect("the disk works"),
-                        Step::Kill => disk.kill(),
-                        _ => disk.lose_power(&random),
-                    }
-                    drop(running);
-                    now_ms += 9 * 60 * 60 * 1000;
-                    running = RunningLog::open(&disk, random.next_u64(), now_ms, settings(direct));
-                }
-            }
-            keys.check(&running.log, &format!("step {number}"));
-        }
+        sim::Schedule::run(seed, 8, || run_steps(steps, seed, direct));
     }
 }

@@ -81,22 +81,22 @@ fn end_at_every_change(seed: u64, kill: bool, direct: bool) {
     assert!(complete > Some(25), "{complete:?} changes are too few for a cleaning");
 }
 
-#[test]
+#[sim::test]
 fn the_log_is_complete_after_a_power_failure_at_any_change_of_the_disk() {
     end_at_every_change(0, false, false);
 }
 
-#[test]
+#[sim::test]
 fn the_log_is_complete_after_a_power_failure_that_tears_a_write() {
     end_at_every_change(2, false, false);
 }
 
-#[test]
+#[sim::test]
 fn the_log_is_complete_after_a_power_failure_with_direct_writes() {
     end_at_every_change(1, false, true);
 }
 
-#[test]
+#[sim::test]
 fn the_log_is_complete_after_a_kill_at_any_change_of_the_disk() {
     end_at_every_change(3, true, false);
 }

@@ -64,7 +64,7 @@ fn unreadable(cleaned: &[Cleaned]) -> Vec<(i64, usize)> {
     all.map(|unreadable| (unreadable.first_offset, unreadable.count)).collect()
 }
 
-#[test]
+#[sim::test]
 fn a_damaged_batch_is_kept_unchanged_and_the_rest_is_compacted() {
     for direct in [false, true] {
         let disk = SimDisk::new();
@@ -83,7 +83,7 @@ fn a_damaged_batch_is_kept_unchanged_and_the_rest_is_compacted() {
     }
 }
 
-#[test]
+#[sim::test]
 fn a_segment_with_a_damaged_batch_length_is_kept_and_the_others_are_compacted() {
     // The distances of the length, the offset and the format of a batch from its value.
     for distance in [-63, -71, -55] {
@@ -111,7 +111,7 @@ fn undecodable() -> Bytes {
     batch.into()
 }
 
-#[test]
+#[sim::test]
 fn tombstones_after_an_unreadable_batch_are_kept_so_that_deleted_keys_do_not_return() {
     let disk = SimDisk::new();
     let running = RunningLog::open(&disk, 1, NOW_MS, settings(false));
@@ -137,7 +137,7 @@ fn tombstones_after_an_unreadable_batch_are_kept_so_that_deleted_keys_do_not_ret
     assert_eq!(tombstone, 1);
 }
 
-#[test]
+#[sim::test]
 fn a_compacted_log_survives_the_loss_of_its_recovery_point() {
     for (closes, is_missing) in [(false, false), (false, true), (true, false), (true, true)] {
         let disk = SimDisk::new();
@@ -161,7 +161,7 @@ fn a_compacted_log_survives_the_loss_of_its_recovery_point() {
     }
 }
 
-#[test]
+#[sim::test]
 fn records_that_replace_truncated_records_are_dirty() {
     let disk = SimDisk::new();
     let running = RunningLog::open(&disk, 1, NOW_MS, settings(false));
@@ -175,18 +175,18 @@ fn records_that_replace_truncated_records_are_dirty() {
     assert_eq!(running.clean_all()[0].first_dirty_offset, 0);
 }
 
-#[test]
+#[sim::test]
 fn a_truncation_cancels_a_running_cleaning() {
     let disk = SimDisk::new();
     let running = RunningLog::open(&disk, 1, NOW_MS, settings(false));
     fill(&running, 0..100);
     let before = read_records(&running.log);
-    std::thread::scope(|scope| {
-        let hold = disk.hold_writes(".cleaned");
-        scope.spawn(|| running.cleaner.clean_filthiest());
-        support::wait_until("the cleaner writes", || hold.is_reached());
-        support::truncate(&running.log, 30).unwrap();
-    });
+    let (hold, cleaner) = (disk.hold_writes(".cleaned"), running.cleaner.clone());
+    let cleaning = host::threads::spawn("cleaner", move || cleaner.clean_filthiest()).unwrap();
+    support::wait_until("the cleaner writes", || hold.is_reached());
+    support::truncate(&running.log, 30).unwrap();
+    drop(hold);
+    cleaning.join().unwrap();
     assert!(running.dir.failure().is_none());
     assert!(read_records(&running.log) == before[..30], "truncated records must not replace older values");
 }

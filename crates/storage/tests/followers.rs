@@ -33,7 +33,7 @@ fn stored(log: &Log) -> Vec<Bytes> {
     read_all(log, log.log_start_offset()).into_iter().map(|(_, batch)| batch).collect()
 }
 
-#[test]
+#[sim::test]
 fn only_the_leader_appends_and_only_in_its_current_leader_epoch() {
     let (dir, _) = open(&SimDisk::new(), 1).unwrap();
     let log = dir.create_log(&id("t", 0), small_segments()).unwrap();
@@ -54,7 +54,7 @@ fn only_the_leader_appends_and_only_in_its_current_leader_epoch() {
     assert_eq!(log.log_end_offset(), 3);
 }
 
-#[test]
+#[sim::test]
 fn the_leader_epoch_starts_at_the_end_of_the_log() {
     let (dir, _) = open(&SimDisk::new(), 1).unwrap();
     let log = follower(&dir, 5);
@@ -69,7 +69,7 @@ fn the_leader_epoch_starts_at_the_end_of_the_log() {
     assert_eq!(log.latest_epoch(), Some(4), "epoch 7 has no records");
 }
 
-#[test]
+#[sim::test]
 fn a_follower_stores_the_batches_of_its_leader_unchanged() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1).unwrap();
@@ -96,7 +96,7 @@ fn a_follower_stores_the_batches_of_its_leader_unchanged() {
     assert!(again.duplicate && again.base_offset == 12);
 }
 
-#[test]
+#[sim::test]
 fn damaged_records_and_wrong_offsets_are_rejected() {
     let (dir, _) = open(&SimDisk::new(), 1).unwrap();
     let log = follower(&dir, 5);
@@ -112,7 +112,7 @@ fn damaged_records_and_wrong_offsets_are_rejected() {
     assert_eq!(log.log_end_offset(), 2, "no part of them was appended");
 }
 
-#[test]
+#[sim::test]
 fn no_bytes_from_the_leader_cause_a_panic() {
     let (dir, _) = open(&SimDisk::new(), 1).unwrap();
     let random = SeededRandom::new(7);
@@ -136,7 +136,7 @@ fn no_bytes_from_the_leader_cause_a_panic() {
     stored(&log);
 }
 
-#[test]
+#[sim::test]
 fn the_high_watermark_of_a_follower_follows_its_leader_up_to_its_own_records_on_disk() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1).unwrap();
@@ -159,7 +159,7 @@ fn the_high_watermark_of_a_follower_follows_its_leader_up_to_its_own_records_on_
     assert_eq!((log.log_start_offset(), log.high_watermark(), log.log_end_offset()), (100, 100, 100));
 }
 
-#[test]
+#[sim::test]
 fn a_log_can_start_again_within_a_batch_of_its_leader() {
     for closes in [false, true] {
         let disk = SimDisk::new();
@@ -187,7 +187,7 @@ fn a_log_can_start_again_within_a_batch_of_its_leader() {
     }
 }
 
-#[test]
+#[sim::test]
 fn fetched_records_with_acknowledgement_from_memory_need_no_flush() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1).unwrap();
@@ -209,7 +209,7 @@ fn append_at(log: &Arc<Log>, offsets: &[i64]) -> Vec<Bytes> {
     offsets.iter().map(append).collect()
 }
 
-#[test]
+#[sim::test]
 fn recovery_keeps_a_segment_that_starts_after_a_gap() {
     for (ack_from_memory, gap) in [(false, 10), (true, 10), (false, 1 << 32), (true, 1 << 32)] {
         let disk = SimDisk::new();
@@ -225,7 +225,7 @@ fn recovery_keeps_a_segment_that_starts_after_a_gap() {
     }
 }
 
-#[test]
+#[sim::test]
 fn a_read_crosses_a_gap_between_the_segments_and_the_tail() {
     let (dir, _) = open(&SimDisk::new(), 1).unwrap();
     let log = follower(&dir, 5);
@@ -233,7 +233,7 @@ fn a_read_crosses_a_gap_between_the_segments_and_the_tail() {
     assert_eq!(stored(&log), batches);
 }
 
-#[test]
+#[sim::test]
 fn a_truncation_into_a_gap_is_not_mistaken_for_lost_records() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1).unwrap();
@@ -248,7 +248,7 @@ fn a_truncation_into_a_gap_is_not_mistaken_for_lost_records() {
     assert_eq!(stored(&follower(&dir, 5)), batches);
 }
 
-#[test]
+#[sim::test]
 fn a_fetched_batch_cannot_overlap_deleted_records() {
     let (dir, _) = open(&SimDisk::new(), 1).unwrap();
     let log = follower(&dir, 5);
@@ -258,7 +258,7 @@ fn a_fetched_batch_cannot_overlap_deleted_records() {
     log.append_fetched(fetched(0, 3, 1), 5).unwrap_err();
 }
 
-#[test]
+#[sim::test]
 fn impossible_offsets_of_the_leader_change_nothing() {
     let (dir, _) = open(&SimDisk::new(), 1).unwrap();
     let log = follower(&dir, 5);
@@ -270,7 +270,7 @@ fn impossible_offsets_of_the_leader_change_nothing() {
     assert_eq!(stored(&log), batches);
 }
 
-#[test]
+#[sim::test]
 fn a_log_cannot_lead_until_its_truncation_is_complete() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1).unwrap();
@@ -285,7 +285,7 @@ fn a_log_cannot_lead_until_its_truncation_is_complete() {
     log.append(batch(1, 1, 10), AppendInfo { leader_epoch: 6, ..info() }).unwrap();
 }
 
-#[test]
+#[sim::test]
 fn the_epoch_of_a_leader_remains_if_its_first_append_is_lost() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1).unwrap();
@@ -297,7 +297,7 @@ fn the_epoch_of_a_leader_remains_if_its_first_append_is_lost() {
     assert_eq!(log.end_offset_for_epoch(3), Some((3, 0)));
 }
 
-#[test]
+#[sim::test]
 fn a_missing_leader_epoch_file_is_restored_from_the_log() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1).unwrap();
@@ -325,7 +325,7 @@ fn a_deletion_during_a_truncation_keeps_the_log_start_offset_within_the_log() {
     (0..60).for_each(|seed| sim::Schedule::run(seed, 2, || run(seed)));
 }
 
-#[test]
+#[sim::test]
 fn records_that_a_recovery_finds_survive_a_later_power_failure() {
     for seed in 0..8 {
         let disk = SimDisk::new();
@@ -342,7 +342,7 @@ fn records_that_a_recovery_finds_survive_a_later_power_failure() {
     }
 }
 
-#[test]
+#[sim::test]
 fn a_segment_that_rolls_after_a_checkpoint_has_no_zeros_at_its_end() {
     for seed in 0..8 {
         let disk = SimDisk::new();
@@ -382,7 +382,7 @@ fn high_watermark_after_a_crash(change: impl FnOnce(&LogDir, &Arc<Log>)) -> i64 
     log.high_watermark()
 }
 
-#[test]
+#[sim::test]
 fn a_leader_starts_at_the_stored_high_watermark_which_truncations_and_deletions_lower() {
     assert_eq!(high_watermark_after_a_crash(|_, _| {}), 4);
     assert_eq!(high_watermark_after_a_crash(|_, log| log.truncate(2, 5).unwrap()), 2);
@@ -393,7 +393,7 @@ fn a_leader_starts_at_the_stored_high_watermark_which_truncations_and_deletions_
     assert_eq!(high_watermark_after_a_crash(create_again), 0);
 }
 
-#[test]
+#[sim::test]
 fn a_checkpoint_evicts_the_batches_of_a_follower_from_memory() {
     let (dir, _) = open(&SimDisk::new(), 1).unwrap();
     let log = follower(&dir, 5);
@@ -412,7 +412,7 @@ fn late_retry(log: &Arc<Log>, number: u64, leader_epoch: i32) -> Option<i64> {
     log.find_late_retry(&header, leader_epoch).expect("the log leads").map(|first| first.base_offset)
 }
 
-#[test]
+#[sim::test]
 fn a_restarted_leader_finds_committed_batches_that_its_snapshot_lacks() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1).unwrap();
@@ -429,7 +429,7 @@ fn a_restarted_leader_finds_committed_batches_that_its_snapshot_lacks() {
     assert_eq!(found, [None, Some(188), Some(0), Some(47), Some(94), Some(141)]);
 }
 
-#[test]
+#[sim::test]
 fn a_new_leader_finds_the_batches_of_each_former_leader() {
     let (dir, _) = open(&SimDisk::new(), 1).unwrap();
     let log = follower(&dir, 5);
@@ -444,7 +444,7 @@ fn a_new_leader_finds_the_batches_of_each_former_leader() {
     assert_eq!(late_retry(&log, 60, 6), Some(120));
 }
 
-#[test]
+#[sim::test]
 fn the_search_for_a_late_retry_ends_at_the_log_start() {
     let (dir, _) = open(&SimDisk::new(), 1).unwrap();
     let log = follower(&dir, 5);

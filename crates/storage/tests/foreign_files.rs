@@ -62,7 +62,7 @@ fn damage(disk: &SimDisk, is_last: bool, at: u64, byte: u8) {
     write(disk, &name, start + at, &[byte]);
 }
 
-#[test]
+#[sim::test]
 fn a_damaged_partition_does_not_affect_others() {
     type Breakage = fn(&SimDisk);
     let breakages: [Breakage; 3] = [
@@ -89,7 +89,7 @@ fn a_damaged_partition_does_not_affect_others() {
     }
 }
 
-#[test]
+#[sim::test]
 fn a_damaged_first_batch_in_the_last_segment_does_not_take_the_partition_offline() {
     let disk = stopped();
     damage(&disk, false, 16, 99);
@@ -99,7 +99,7 @@ fn a_damaged_first_batch_in_the_last_segment_does_not_take_the_partition_offline
     assert_eq!(read_all(&log, 2 * BATCHES as i64 - 2).len(), 1);
 }
 
-#[test]
+#[sim::test]
 fn a_damaged_topic_can_be_deleted_and_created_again() {
     let disk = stopped();
     damage(&disk, true, 16, 99);
@@ -110,7 +110,7 @@ fn a_damaged_topic_can_be_deleted_and_created_again() {
     dir.close().expect("the disk works");
 }
 
-#[test]
+#[sim::test]
 fn all_records_can_be_read_despite_damaged_checkpoints() {
     for name in [
         "bad-0/leader-epoch-checkpoint",
@@ -128,7 +128,7 @@ fn all_records_can_be_read_despite_damaged_checkpoints() {
     }
 }
 
-#[test]
+#[sim::test]
 fn unknown_files_and_folders_are_left_unchanged() {
     let disk = stopped();
     for name in ["lost+found", "good-00", "good-", "-0", "a folder", "good-0/folder", &"x".repeat(255)] {

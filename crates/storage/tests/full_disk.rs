@@ -120,23 +120,18 @@ impl Full {
 }
 
 /// Fills disks of random sizes, frees space, and waits until appends succeed. Half of the tests open the directory again before that.
-fn relieve(make_room: impl Fn(&Full) + Sync) {
-    std::thread::scope(|scope| {
-        for seed in 0..6 {
-            let make_room = &make_room;
-            scope.spawn(move || {
-                let mut full = Full::new(seed);
-                if seed % 2 == 1 {
-                    full.restart(seed + 100);
-                }
-                make_room(&full);
-                full.check_has_room(seed);
-            });
+fn relieve(make_room: impl Fn(&Full)) {
+    for seed in 0..6 {
+        let mut full = Full::new(seed);
+        if seed % 2 == 1 {
+            full.restart(seed + 100);
         }
-    });
+        make_room(&full);
+        full.check_has_room(seed);
+    }
 }
 
-#[test]
+#[sim::test]
 fn deleting_records_frees_space_on_a_full_disk() {
     relieve(|full| {
         let lsn = full.old.delete_records(-1).expect("it works on a full disk");
@@ -144,7 +139,7 @@ fn deleting_records_frees_space_on_a_full_disk() {
     });
 }
 
-#[test]
+#[sim::test]
 fn deleting_a_log_frees_space_on_a_full_disk() {
     relieve(|full| {
         let deleted = full.dir.delete_log(&id("old", 0).topic_partition());
@@ -152,32 +147,28 @@ fn deleting_a_log_frees_space_on_a_full_disk() {
     });
 }
 
-#[test]
+#[sim::test]
 fn shorter_retention_frees_space_on_a_full_disk() {
     relieve(|full| full.old.update_config(keeping(None, Some(10_000))));
 }
 
-#[test]
+#[sim::test]
 fn expired_records_free_space_on_a_full_disk() {
     relieve(|full| full.clock.advance(25 * HOUR));
 }
 
-#[test]
+#[sim::test]
 fn a_fast_producer_never_fills_the_disk_if_retention_keeps_a_quarter_of_it() {
-    std::thread::scope(|scope| {
-        for seed in 0..4 {
-            scope.spawn(move || {
-                let (disk, random) = (SimDisk::new(), SeededRandom::new(seed));
-                let size = 1_500 * KIB + random.below(3_000) * KIB;
-                disk.set_size_bytes(Some(size));
-                let clock = Arc::new(ManualClock::new(NOW_MS));
-                let dir = try_open(&disk, &clock, seed).expect("the disk has space at first");
-                let config = LogConfig { segment_bytes: 100_000, ..keeping(None, Some(size / 4)) };
-                let log = dir.lead_log(&id("t", 0), config).expect("the disk has space");
-                for number in 0..size * 4 / 20_000 {
-                    assert!(append(&log, batch(number, 1, 20_000)), "seed {seed}, batch {number}");
-                }
-            });
+    for seed in 0..4 {
+        let (disk, random) = (SimDisk::new(), SeededRandom::new(seed));
+        let size = 1_500 * KIB + random.below(3_000) * KIB;
+        disk.set_size_bytes(Some(size));
+        let clock = Arc::new(ManualClock::new(NOW_MS));
+        let dir = try_open(&disk, &clock, seed).expect("the disk has space at first");
+        let config = LogConfig { segment_bytes: 100_000, ..keeping(None, Some(size / 4)) };
+        let log = dir.lead_log(&id("t", 0), config).expect("the disk has space");
+        for number in 0..size * 4 / 20_000 {
+            assert!(append(&log, batch(number, 1, 20_000)), "seed {seed}, batch {number}");
         }
-    });
+    }
 }

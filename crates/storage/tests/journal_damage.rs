@@ -6,9 +6,11 @@ mod support;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use host::sim::{SeededRandom, SimDisk};
+use host::threads::sleep;
 use host::{Disk, OpenMode};
 use storage::{LogDir, LogDirOptions, LostRecords, StorageError};
 use support::*;
@@ -37,6 +39,8 @@ fn append_and_kill(disk: &SimDisk, random: &SeededRandom) -> Acknowledged {
             let bytes = batch(number, 1 + random.below(3) as usize, random.below(900) as usize);
             let appended = logs[partition as usize].append(bytes.clone(), info()).expect("the disk works");
             acknowledged.insert((partition, appended.base_offset), bytes);
+            // Otherwise, the journal rarely has a turn before the next append, and nearly all frames have several entries.
+            sleep(Duration::from_millis(random.below(2)));
             last = Some(appended.position);
         }
         last.expect("at least one was appended").wait().expect("the disk works");
@@ -150,7 +154,7 @@ fn append_more(dir: &Arc<LogDir>) {
     }
 }
 
-#[test]
+#[sim::test]
 fn a_single_flipped_bit_in_the_journal_loses_no_records() {
     for seed in 0..60 {
         let (disk, random) = (SimDisk::new(), SeededRandom::new(seed));
@@ -168,7 +172,7 @@ fn a_single_flipped_bit_in_the_journal_loses_no_records() {
     }
 }
 
-#[test]
+#[sim::test]
 fn lost_records_of_a_damaged_journal_are_reported_and_all_others_are_kept() {
     let (mut named, mut counted) = (0, 0);
     for seed in 0..60 {
@@ -190,7 +194,7 @@ fn lost_records_of_a_damaged_journal_are_reported_and_all_others_are_kept() {
     assert!(named > 15 && counted < named, "{named} starts reported the lost records exactly, {counted} did not");
 }
 
-#[test]
+#[sim::test]
 fn damaged_superblocks_lose_no_records() {
     for seed in 0..30 {
         let (disk, random) = (SimDisk::new(), SeededRandom::new(seed));
@@ -204,7 +208,7 @@ fn damaged_superblocks_lose_no_records() {
     }
 }
 
-#[test]
+#[sim::test]
 fn the_journal_corrects_the_header_fields_that_the_crc_of_a_batch_omits() {
     let (base_offset_byte, leader_epoch_byte) = (6, 15);
     for damaged in [base_offset_byte, leader_epoch_byte] {

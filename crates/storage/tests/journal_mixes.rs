@@ -7,11 +7,13 @@
 mod support;
 
 use std::path::Path;
-use std::sync::{Arc, mpsc};
+use std::sync::Arc;
 use std::time::Duration;
 
 use host::Random;
 use host::sim::{SeededRandom, SimDisk};
+use host::threads::channel;
+use sim::Schedule;
 use storage::{AppendError, Log, LogConfig, LogDir, LogDirOptions};
 use support::*;
 
@@ -63,7 +65,7 @@ fn record_bytes(dir: &LogDir, mix: &Mix, random: &SeededRandom) -> usize {
 /// Appends the records of a mix. Returns all but the last few, after they were acknowledged.
 fn append(dir: &LogDir, mix: &Mix, random: &SeededRandom, context: &str) -> Vec<Sent> {
     let logs = logs(dir, mix);
-    let (sender, acknowledged) = mpsc::channel();
+    let (sender, acknowledged) = channel();
     let unanswered = random.below(4);
     for number in 0..mix.appends {
         let log = random.below(LOGS as u64) as usize;
@@ -122,7 +124,7 @@ fn mixes(usual: u64) -> std::ops::Range<u64> {
 fn a_small_journal_accepts_records_of_all_sizes_and_loses_none() {
     let options = LogDirOptions { journal_bytes_max: 0, ..journal_options() };
     let mix = Mix { appends: 12, record_bytes_max: 2 * 1024 * 1024 - 200, options };
-    mixes(30).for_each(|seed| run(&mix, seed));
+    mixes(30).for_each(|seed| Schedule::run(seed, 8, || run(&mix, seed)));
 }
 
 #[test]
@@ -131,24 +133,24 @@ fn the_journal_accepts_records_that_are_much_larger_than_itself() {
     let record_bytes_max = if is_nightly { 100_000_000 } else { 20_000_000 };
     let mix = Mix { appends: 5, record_bytes_max, options: default_options() };
     let mixes = mixes(1);
-    (mixes.start..mixes.end.min(mixes.start + 20)).for_each(|seed| run(&mix, seed));
+    (mixes.start..mixes.end.min(mixes.start + 20)).for_each(|seed| Schedule::run(seed, 8, || run(&mix, seed)));
 }
 
-#[test]
+#[sim::test]
 fn a_record_that_is_larger_than_the_journal_does_not_block_later_ones() {
     let disk = SimDisk::new();
     let (dir, _) = LogDir::open(host(&disk, 1), Path::new(DIR), default_options()).unwrap();
     let log = dir.lead_log(&id("t", 0), config(15_000_000)).unwrap();
     for (number, record_bytes) in [900_000, 900_000, 900_000, 10_000_000, 100].into_iter().enumerate() {
         let appended = log.append(batch(number as u64, 1, record_bytes), info()).unwrap();
-        let (sender, answer) = mpsc::channel();
+        let (sender, answer) = channel();
         appended.position.when_acknowledged(Box::new(move |result| drop(sender.send(result))));
         let answer = answer.recv_timeout(PATIENCE);
         assert!(matches!(answer, Ok(Ok(()))), "record {number} of {record_bytes} bytes: {answer:?}");
     }
 }
 
-#[test]
+#[sim::test]
 fn records_that_can_never_fit_into_the_journal_are_rejected_immediately() {
     let disk = SimDisk::new();
     let options = LogDirOptions { journal_bytes_max: 0, ..journal_options() };
@@ -162,7 +164,7 @@ fn records_that_can_never_fit_into_the_journal_are_rejected_immediately() {
     appended.position.wait().unwrap();
 }
 
-#[test]
+#[sim::test]
 fn if_the_disk_has_no_space_for_a_larger_journal_only_large_records_are_rejected() {
     let disk = SimDisk::new();
     let (dir, _) = open_with_large_writes(&disk, 1, usize::MAX).unwrap();

@@ -90,7 +90,7 @@ fn read(disk: &SimDisk) -> Vec<Vec<u8>> {
     read_all(&log, 0).iter().map(|(_, batch)| content(batch).to_vec()).collect()
 }
 
-#[test]
+#[sim::test]
 fn an_older_journal_is_upgraded_before_the_first_new_entry_at_any_power_failure() {
     let expected = [1, 2].map(|number| content(&batch(number, 1, 100)).to_vec());
     // A new journal of version 1 has only one superblock.
@@ -120,7 +120,7 @@ fn an_older_journal_is_upgraded_before_the_first_new_entry_at_any_power_failure(
     }
 }
 
-#[test]
+#[sim::test]
 fn a_newer_journal_is_not_changed_even_if_a_superblock_is_damaged() {
     for damaged in [None, Some(0), Some(1)] {
         let disk = killed();

@@ -60,7 +60,7 @@ fn without_journal(disk: &SimDisk) {
     disk.fail_writes("yeoul.journal", io::ErrorKind::Other);
 }
 
-#[test]
+#[sim::test]
 fn a_large_append_is_on_disk_without_the_journal() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1);
@@ -114,7 +114,7 @@ fn a_checkpoint_evicts_the_flushed_records_from_the_page_cache() {
     }
 }
 
-#[test]
+#[sim::test]
 fn small_appends_that_wait_together_are_one_large_write() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1);
@@ -127,7 +127,7 @@ fn small_appends_that_wait_together_are_one_large_write() {
     positions[19].wait().unwrap();
 }
 
-#[test]
+#[sim::test]
 fn large_and_small_appends_survive_a_power_failure_in_any_order() {
     for pattern in 0..64_u64 {
         let disk = SimDisk::new();
@@ -148,7 +148,7 @@ fn large_and_small_appends_survive_a_power_failure_in_any_order() {
     }
 }
 
-#[test]
+#[sim::test]
 fn an_idempotent_producer_can_repeat_a_large_append_after_a_power_failure() {
     let produced = |sequence| {
         let builder = BatchBuilder::new(0, Compression::None).producer(9, 0, sequence);
@@ -169,7 +169,7 @@ fn an_idempotent_producer_can_repeat_a_large_append_after_a_power_failure() {
     assert_eq!(log.append(produced(3), info()).unwrap().base_offset, 3);
 }
 
-#[test]
+#[sim::test]
 fn on_a_full_disk_the_journal_accepts_large_appends_with_the_same_offsets() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1);
@@ -218,7 +218,7 @@ fn append_late(log: &Arc<Log>) -> Result<(), AppendError> {
     Ok(log.append(batch(10, 1, 5_000), info())?.position.wait()?)
 }
 
-#[test]
+#[sim::test]
 fn records_in_the_page_cache_are_written_again_after_a_failed_flush() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1);
@@ -232,7 +232,7 @@ fn records_in_the_page_cache_are_written_again_after_a_failed_flush() {
     assert_eq!(contents(&create(&dir)), expected(&numbered(0..10, 10)));
 }
 
-#[test]
+#[sim::test]
 fn a_failed_flush_of_a_segment_takes_the_directory_offline() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1);
@@ -248,7 +248,7 @@ fn a_failed_flush_of_a_segment_takes_the_directory_offline() {
     assert_eq!(contents(&create(&dir))[..1], expected(&[(1, 5_000)]));
 }
 
-#[test]
+#[sim::test]
 fn records_after_a_truncation_survive_a_power_failure() {
     for cut in 0..60 {
         let disk = SimDisk::new();
@@ -272,7 +272,7 @@ fn records_after_a_truncation_survive_a_power_failure() {
     }
 }
 
-#[test]
+#[sim::test]
 fn a_log_that_is_created_again_keeps_its_large_appends() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1);
@@ -291,7 +291,7 @@ fn last_byte_of(log: &Log, number: usize) -> u64 {
     batches[..=number].iter().map(|(_, bytes): &(i64, Bytes)| bytes.len() as u64).sum::<u64>() - 1
 }
 
-#[test]
+#[sim::test]
 fn a_damaged_large_append_does_not_remove_the_ones_after_it() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1);
@@ -317,7 +317,7 @@ fn from_memory(dir: &LogDir) -> Arc<Log> {
     dir.lead_log(&id("t", 0), config).expect("the disk works")
 }
 
-#[test]
+#[sim::test]
 fn records_acknowledged_from_memory_survive_a_kill_and_need_no_flush() {
     for value_bytes in [10, 5_000] {
         let disk = SimDisk::new();
@@ -335,7 +335,7 @@ fn records_acknowledged_from_memory_survive_a_kill_and_need_no_flush() {
     }
 }
 
-#[test]
+#[sim::test]
 fn a_power_failure_removes_only_the_last_records_that_were_acknowledged_from_memory() {
     for seed in 0..40 {
         let disk = SimDisk::new();
@@ -358,7 +358,7 @@ fn a_power_failure_removes_only_the_last_records_that_were_acknowledged_from_mem
     }
 }
 
-#[test]
+#[sim::test]
 fn a_topic_that_acknowledges_after_the_flush_again_has_no_hole_after_a_power_failure() {
     for seed in 0..40 {
         let disk = SimDisk::new();

@@ -19,7 +19,7 @@ use storage::{
 };
 use support::*;
 
-#[test]
+#[sim::test]
 fn appended_batches_can_be_read_from_memory_and_after_a_clean_shutdown() {
     let disk = SimDisk::new();
     let (dir, report) = open(&disk, 1).unwrap();
@@ -48,7 +48,7 @@ fn appended_batches_can_be_read_from_memory_and_after_a_clean_shutdown() {
     assert_eq!(log.append(batch(100, 1, 10), info()).unwrap().base_offset, 200);
 }
 
-#[test]
+#[sim::test]
 fn a_directory_that_was_only_formatted_does_not_count_as_crashed() {
     let disk = SimDisk::new();
     // The state after formatting: a log without segments, and no clean shutdown file.
@@ -64,30 +64,30 @@ fn a_directory_that_was_only_formatted_does_not_count_as_crashed() {
     assert!(!open(&disk, 3).unwrap().1.follows_a_crash());
 }
 
-#[test]
+#[sim::test]
 fn the_log_size_counts_no_batch_twice_while_it_is_destaged() {
     let (dir, _) = open(&SimDisk::new(), 1).unwrap();
     let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
     let batch_bytes = batch(0, 1, 200).len() as u64;
-    let begun = AtomicUsize::new(0);
-    std::thread::scope(|scope| {
-        scope.spawn(|| {
-            for number in 0..3000 {
-                begun.fetch_add(1, Ordering::SeqCst);
-                let position = log.append(batch(number, 1, 200), info()).unwrap().position;
-                position.wait().unwrap();
-            }
-        });
-        while log.log_end_offset() < 3000 {
-            let least = log.log_end_offset() as u64;
-            let size = log.size_bytes();
-            let most = begun.load(Ordering::SeqCst) as u64;
-            assert!((least..=most).contains(&(size / batch_bytes)), "{size} bytes of {least} to {most} batches");
+    let begun = Arc::new(AtomicUsize::new(0));
+    let (same_log, counter) = (log.clone(), begun.clone());
+    let append_all = move || {
+        for number in 0..3000 {
+            counter.fetch_add(1, Ordering::SeqCst);
+            same_log.append(batch(number, 1, 200), info()).unwrap().position.wait().unwrap();
         }
-    });
+    };
+    let producer = host::threads::spawn("producer", append_all).unwrap();
+    while log.log_end_offset() < 3000 {
+        let least = log.log_end_offset() as u64;
+        let size = log.size_bytes();
+        let most = begun.load(Ordering::SeqCst) as u64;
+        assert!((least..=most).contains(&(size / batch_bytes)), "{size} bytes of {least} to {most} batches");
+    }
+    producer.join().unwrap();
 }
 
-#[test]
+#[sim::test]
 fn the_journal_restores_acknowledged_batches_after_a_kill() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1).unwrap();
@@ -110,7 +110,7 @@ fn the_journal_restores_acknowledged_batches_after_a_kill() {
     }
 }
 
-#[test]
+#[sim::test]
 fn watchers_are_called_when_the_high_watermark_changes_until_they_are_dropped() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1).unwrap();
@@ -138,7 +138,7 @@ fn watchers_are_called_when_the_high_watermark_changes_until_they_are_dropped() 
     assert_eq!(calls.load(Ordering::SeqCst), 2);
 }
 
-#[test]
+#[sim::test]
 fn invalid_batches_are_rejected_with_kafkas_error_codes() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1).unwrap();
@@ -156,7 +156,7 @@ fn invalid_batches_are_rejected_with_kafkas_error_codes() {
     assert!(matches!(read, Err(ReadError::OffsetOutOfRange { .. })));
 }
 
-#[test]
+#[sim::test]
 fn duplicate_batches_are_recognized_even_after_a_kill() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1).unwrap();
@@ -185,7 +185,7 @@ fn duplicate_batches_are_recognized_even_after_a_kill() {
     assert!(log.append(produce(10), info()).unwrap().duplicate);
 }
 
-#[test]
+#[sim::test]
 fn a_producer_can_continue_although_the_newest_snapshot_is_damaged_or_missing() {
     for (is_missing, batches) in [(false, 60), (true, 60), (false, 5)] {
         let disk = SimDisk::new();
@@ -217,7 +217,7 @@ fn a_producer_can_continue_although_the_newest_snapshot_is_damaged_or_missing() 
     }
 }
 
-#[test]
+#[sim::test]
 fn deleted_and_truncated_records_do_not_return() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1).unwrap();
@@ -248,7 +248,7 @@ fn deleted_and_truncated_records_do_not_return() {
     }
 }
 
-#[test]
+#[sim::test]
 fn a_log_that_was_truncated_in_the_journal_is_complete_after_a_crash() {
     // Each append can be a separate write of the journal. All of them fit without a checkpoint, so that no batch is in the segments.
     let open = |disk, seed| {
@@ -279,7 +279,7 @@ fn append_and_wait(log: &Arc<Log>, numbers: std::ops::Range<u64>) {
     }
 }
 
-#[test]
+#[sim::test]
 fn a_log_that_was_created_again_has_its_own_start_offset_after_a_crash() {
     for crash_in_between in [false, true] {
         let disk = SimDisk::new();
@@ -309,7 +309,7 @@ fn a_log_that_was_created_again_has_its_own_start_offset_after_a_crash() {
     }
 }
 
-#[test]
+#[sim::test]
 fn apache_kafka_cannot_open_the_metadata_log_until_the_journal_is_removed() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1).unwrap();
@@ -321,7 +321,7 @@ fn apache_kafka_cannot_open_the_metadata_log_until_the_journal_is_removed() {
     assert!(!disk.exists(&guard));
 }
 
-#[test]
+#[sim::test]
 fn the_plain_journal_file_of_an_earlier_version_is_recovered() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1).unwrap();
@@ -341,7 +341,7 @@ fn the_plain_journal_file_of_an_earlier_version_is_recovered() {
     assert!(!disk.exists(&folder));
 }
 
-#[test]
+#[sim::test]
 fn the_ring_is_reused_and_does_not_exceed_its_limit() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1).unwrap();
@@ -361,7 +361,7 @@ fn the_ring_is_reused_and_does_not_exceed_its_limit() {
     assert_eq!(read_all(&log, 0).len() as i64, log.log_end_offset());
 }
 
-#[test]
+#[sim::test]
 fn a_batch_that_is_larger_than_a_frame_is_split_in_the_journal() {
     let disk = SimDisk::new();
     let options = LogDirOptions { journal_bytes_min: 8 << 20, ..journal_options() };
@@ -380,7 +380,7 @@ fn a_batch_that_is_larger_than_a_frame_is_split_in_the_journal() {
     assert_eq!(content(&read_all(&log, 0)[0].1), content(&large));
 }
 
-#[test]
+#[sim::test]
 fn offsets_are_found_by_timestamp_in_segments_and_in_memory() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1).unwrap();
@@ -403,7 +403,7 @@ fn offsets_are_found_by_timestamp_in_segments_and_in_memory() {
     assert_eq!((find(OffsetSpec::Earliest), find(OffsetSpec::LatestTiered)), (Some(0), None));
 }
 
-#[test]
+#[sim::test]
 fn a_second_broker_cannot_lock_the_directory() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1).unwrap();
@@ -439,7 +439,7 @@ fn a_log_directory_works_on_a_real_disk() {
     assert!(matches!(log.read(request).unwrap().data, SliceData::File { .. }));
 }
 
-#[test]
+#[sim::test]
 fn a_metadata_log_that_kafka_formatted_gets_its_reserved_topic_id() {
     let disk = SimDisk::new();
     let partition = Path::new(DIR).join("__cluster_metadata-0");
@@ -454,7 +454,7 @@ fn a_metadata_log_that_kafka_formatted_gets_its_reserved_topic_id() {
     assert_eq!(text.as_deref(), Some(&b"version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAAAQ"[..]));
 }
 
-#[test]
+#[sim::test]
 fn a_checkpoint_of_hundreds_of_logs_evicts_the_quiet_logs() {
     for (count, evicts) in [(5, false), (600, true)] {
         let options =

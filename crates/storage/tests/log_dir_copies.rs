@@ -30,7 +30,7 @@ fn copy(from: &Log, to: &Arc<Log>) {
     while from.copy_to(to).expect("the disk works") > 0 {}
 }
 
-#[test]
+#[sim::test]
 fn a_promoted_copy_has_all_batches_epochs_and_producers_of_its_original() {
     let disk = SimDisk::new();
     let (from_dir, to_dir) = (open_at(&disk, DIR, 1), open_at(&disk, OTHER, 2));
@@ -67,7 +67,7 @@ fn a_promoted_copy_has_all_batches_epochs_and_producers_of_its_original() {
     assert_eq!(read_all(&open_at(&disk, OTHER, 4).log(&partition).unwrap(), 0), before);
 }
 
-#[test]
+#[sim::test]
 fn a_copy_continues_after_a_power_failure() {
     let disk = SimDisk::new();
     let partition = id("t", 0).topic_partition();
@@ -93,7 +93,7 @@ fn a_copy_continues_after_a_power_failure() {
     assert_eq!(read_all(&to_dir.future_log(&partition).unwrap(), 0).len(), 30);
 }
 
-#[test]
+#[sim::test]
 fn a_deleted_copy_does_not_return_and_the_original_accepts_appends_again() {
     let disk = SimDisk::new();
     let partition = id("t", 0).topic_partition();
@@ -116,7 +116,7 @@ fn a_deleted_copy_does_not_return_and_the_original_accepts_appends_again() {
     assert_eq!(read_all(&open_at(&disk, DIR, 4).log(&partition).unwrap(), 0).len(), 2);
 }
 
-#[test]
+#[sim::test]
 fn an_empty_copy_survives_a_power_failure_after_an_earlier_copy_was_deleted() {
     let (disk, id) = (SimDisk::new(), id("t", 0));
     {
@@ -137,7 +137,7 @@ fn an_empty_copy_survives_a_power_failure_after_an_earlier_copy_was_deleted() {
     assert_eq!(read_all(&future, 0), read_all(&original, 0));
 }
 
-#[test]
+#[sim::test]
 fn a_new_copy_does_not_inherit_the_recovery_point_of_a_deleted_copy() {
     let (disk, id) = (SimDisk::new(), id("t", 0));
     {
@@ -155,7 +155,7 @@ fn a_new_copy_does_not_inherit_the_recovery_point_of_a_deleted_copy() {
     assert_eq!(open_at(&disk, OTHER, 3).future_log(&id.topic_partition()).unwrap().log_end_offset(), 8);
 }
 
-#[test]
+#[sim::test]
 fn a_copy_has_the_log_start_offset_of_its_original() {
     let disk = SimDisk::new();
     let (from_dir, to_dir) = (open_at(&disk, DIR, 1), open_at(&disk, OTHER, 2));
@@ -169,7 +169,7 @@ fn a_copy_has_the_log_start_offset_of_its_original() {
     assert_eq!(read_all(&promoted, 13), read_all(&original, 13));
 }
 
-#[test]
+#[sim::test]
 fn a_damaged_batch_is_not_copied() {
     let disk = SimDisk::new();
     let dir = open_at(&disk, DIR, 1);
@@ -181,7 +181,7 @@ fn a_damaged_batch_is_not_copied() {
     assert!(dir.log(&id("t", 0).topic_partition()).is_none());
 }
 
-#[test]
+#[sim::test]
 fn a_truncation_of_the_original_reaches_the_copy() {
     let disk = SimDisk::new();
     let (from_dir, to_dir) = (open_at(&disk, DIR, 1), open_at(&disk, OTHER, 2));
@@ -208,7 +208,7 @@ fn copies(disk: &SimDisk) -> Vec<String> {
     names.filter(|name| name.ends_with("-future")).collect()
 }
 
-#[test]
+#[sim::test]
 fn a_copy_survives_a_power_failure_once_its_directory_has_its_final_name() {
     let (id, mut changes) = (id("t", 0), 0);
     loop {
@@ -234,7 +234,7 @@ fn a_copy_survives_a_power_failure_once_its_directory_has_its_final_name() {
     }
 }
 
-#[test]
+#[sim::test]
 fn a_restart_of_the_original_reaches_the_copy() {
     let disk = SimDisk::new();
     let (from_dir, to_dir) = (open_at(&disk, DIR, 1), open_at(&disk, OTHER, 2));
@@ -250,7 +250,7 @@ fn a_restart_of_the_original_reaches_the_copy() {
     }
 }
 
-#[test]
+#[sim::test]
 fn a_copy_has_no_record_that_its_original_can_lose_in_a_power_failure() {
     let disk = SimDisk::new();
     {
@@ -271,7 +271,7 @@ fn a_copy_has_no_record_that_its_original_can_lose_in_a_power_failure() {
     assert!(read_all(&future, 0) == read_all(&original, 0));
 }
 
-#[test]
+#[sim::test]
 fn a_batch_with_a_damaged_offset_is_not_copied() {
     let dir = open_at(&SimDisk::new(), DIR, 1);
     let future = dir.create_future_log(&id("t", 0), small_segments(), 0).unwrap();
@@ -279,7 +279,7 @@ fn a_batch_with_a_damaged_offset_is_not_copied() {
     assert_eq!(future.log_end_offset(), 0);
 }
 
-#[test]
+#[sim::test]
 fn a_batch_with_a_damaged_leader_epoch_ends_the_copy() {
     let disk = SimDisk::new();
     let from_dir = open_at(&disk, DIR, 1);
@@ -292,7 +292,7 @@ fn a_batch_with_a_damaged_leader_epoch_ends_the_copy() {
     assert!((0..10).any(|_| original.copy_to(&future).is_err()), "the copy repeats the same batch");
 }
 
-#[test]
+#[sim::test]
 #[should_panic(expected = "lowers the high watermark of its leader")]
 fn an_assertion_protects_the_high_watermark_of_a_leader() {
     let dir = open_at(&SimDisk::new(), DIR, 1);

@@ -7,12 +7,11 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use host::Random;
 use host::sim::{SeededRandom, SimDisk};
-use host::threads::Mutex;
+use host::threads::{Mutex, spawn};
 use protocol::ErrorCode;
 use sim::Schedule;
 use storage::{Log, LogDir, LogDirOptions};
@@ -139,7 +138,7 @@ fn acknowledged_records_survive_a_power_failure_at_any_change_of_the_disk() {
     }
 }
 
-#[test]
+#[sim::test]
 fn a_torn_last_frame_is_ignored_and_the_one_before_it_is_kept() {
     for torn_bytes in (0..280).chain([511, 512, 513, 4_000, 4_095]) {
         let disk = SimDisk::new();
@@ -164,7 +163,7 @@ fn a_torn_last_frame_is_ignored_and_the_one_before_it_is_kept() {
     }
 }
 
-#[test]
+#[sim::test]
 fn batches_after_a_rolled_segment_survive_a_power_failure() {
     for seed in 0..40 {
         let disk = SimDisk::new();
@@ -187,19 +186,16 @@ fn batches_after_a_rolled_segment_survive_a_power_failure() {
 
 /// Appends a batch until it succeeds.
 fn append_at_last(log: &Arc<Log>) -> i64 {
-    let started = Instant::now();
-    while started.elapsed() < Duration::from_secs(20) {
-        if let Ok(appended) = log.append(batch(9, 1, 100), info())
-            && appended.position.wait().is_ok()
-        {
-            return appended.base_offset;
-        }
-        std::thread::yield_now();
-    }
-    panic!("appends are still rejected");
+    let mut base_offset = None;
+    wait_until("an append succeeds", || {
+        let appended = log.append(batch(9, 1, 100), info()).ok();
+        base_offset = appended.filter(|appended| appended.position.wait().is_ok()).map(|appended| appended.base_offset);
+        base_offset.is_some()
+    });
+    base_offset.expect("an append has succeeded")
 }
 
-#[test]
+#[sim::test]
 fn a_full_disk_fails_the_waiting_appends_and_later_ones_succeed_again() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1).unwrap();
@@ -221,7 +217,7 @@ fn a_full_disk_fails_the_waiting_appends_and_later_ones_succeed_again() {
     assert_eq!(content(&found[1].1), content(&batch(9, 1, 100)));
 }
 
-#[test]
+#[sim::test]
 fn a_checkpoint_that_started_before_the_journal_failed_does_not_resume_it() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1).unwrap();
@@ -232,7 +228,7 @@ fn a_checkpoint_that_started_before_the_journal_failed_does_not_resume_it() {
     };
     append(&first, 1).unwrap();
     let [held_first, held_second] = ["first-0", "second-0"].map(|part| disk.hold_writes(part));
-    let checkpoint = std::thread::spawn({
+    let checkpoint = spawn("checkpoint", {
         let dir = Arc::clone(&dir);
         move || dir.checkpoint()
     });
@@ -248,14 +244,14 @@ fn a_checkpoint_that_started_before_the_journal_failed_does_not_resume_it() {
         held_second.is_reached() || first.append(batch(4, 1, 100), info()).is_ok()
     });
     disk.lose_power(&SeededRandom::new(1));
-    drop((checkpoint.join(), dir, first, second));
+    drop((checkpoint.unwrap().join(), dir, first, second));
     let (dir, _) = open(&disk, 2).unwrap();
     let found = dir.log(&id("second", 0).topic_partition()).map(|log| read_all(&log, 0)).unwrap_or_default();
     assert_eq!(found.len(), 1, "the acknowledged batch exists");
     assert_eq!(content(&found[0].1), content(&batch(2, 1, 100)));
 }
 
-#[test]
+#[sim::test]
 fn a_disk_without_direct_writes_works() {
     let disk = SimDisk::new();
     disk.refuse_direct();

@@ -4,9 +4,11 @@
 mod support;
 
 use std::io;
-use std::sync::{Arc, mpsc};
+use std::sync::Arc;
+use std::time::Duration;
 
 use host::sim::{SeededRandom, SimDisk};
+use host::threads::channel;
 use host::{Disk, OpenMode};
 use protocol::ErrorCode;
 use storage::{LogDir, OffsetSpec, ReadLimit, ReadRequest, StorageError};
@@ -19,7 +21,7 @@ fn fail_and_reopen(path_part: &str) {
     let log = dir.lead_log(&id("t", 0), small_segments()).expect("the directory is online");
     let first = log.append(batch(1, 1, 100), info()).expect("the directory is online");
     first.position.wait().expect("the directory is online");
-    let (sender, reported) = mpsc::channel();
+    let (sender, reported) = channel();
     dir.when_offline(Box::new(move |error| sender.send(error).expect("the test listens")));
     disk.fail_writes(path_part, io::ErrorKind::Other);
     let second = log.append(batch(2, 1, 100), info()).expect("the directory is online");
@@ -48,22 +50,22 @@ fn check_is_unused(dir: &LogDir, log: &Arc<storage::Log>) {
     assert!(matches!(dir.checkpoint(), Err(StorageError::Offline { .. })));
     assert!(matches!(dir.close(), Err(StorageError::Offline { .. })));
     assert!(dir.failure().is_some());
-    let (sender, reported) = mpsc::channel();
+    let (sender, reported) = channel();
     dir.when_offline(Box::new(move |error| sender.send(error).expect("the test listens")));
-    assert!(reported.try_recv().is_ok(), "a late callback runs immediately");
+    assert!(reported.recv_timeout(Duration::ZERO).is_ok(), "a late callback runs immediately");
 }
 
-#[test]
+#[sim::test]
 fn a_failed_journal_write_takes_the_directory_offline_without_a_loss() {
     fail_and_reopen("yeoul.journal");
 }
 
-#[test]
+#[sim::test]
 fn a_failed_segment_write_takes_the_directory_offline_without_a_loss() {
     fail_and_reopen("t-0/");
 }
 
-#[test]
+#[sim::test]
 fn a_failed_checkpoint_write_takes_the_directory_offline_without_a_loss() {
     fail_and_reopen("recovery-point-offset-checkpoint");
 }
@@ -82,7 +84,7 @@ fn reopened(disk: &SimDisk) -> (Arc<LogDir>, Arc<storage::Log>) {
 /// Reads something from a log on a failed disk, and returns the error code.
 type Read = fn(&storage::Log, ReadRequest) -> ErrorCode;
 
-#[test]
+#[sim::test]
 fn any_failed_read_takes_the_directory_offline() {
     let request = ReadRequest { offset: 0, max_bytes: 100, min_one_batch: true, up_to: ReadLimit::LogEnd };
     let reads: [(&str, Read); 4] = [
@@ -102,7 +104,7 @@ fn any_failed_read_takes_the_directory_offline() {
     }
 }
 
-#[test]
+#[sim::test]
 fn a_failed_read_by_the_sender_takes_the_directory_offline_unless_the_file_was_deleted() {
     let disk = SimDisk::new();
     let (dir, log) = reopened(&disk);
@@ -115,7 +117,7 @@ fn a_failed_read_by_the_sender_takes_the_directory_offline_unless_the_file_was_d
     assert!(dir.failure().is_some());
 }
 
-#[test]
+#[sim::test]
 fn appends_that_wait_for_the_journal_fail_when_the_directory_goes_offline() {
     let disk = SimDisk::new();
     let options = storage::LogDirOptions { journal_bytes_max: 0, ..small_options() };
@@ -129,7 +131,7 @@ fn appends_that_wait_for_the_journal_fail_when_the_directory_goes_offline() {
     assert!(matches!(positions[1_999].wait(), Err(StorageError::Offline { .. })));
 }
 
-#[test]
+#[sim::test]
 fn a_full_disk_does_not_take_the_directory_offline() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1).unwrap();

@@ -55,7 +55,7 @@ fn rows() -> Vec<(i64, String, Value)> {
     rows
 }
 
-#[test]
+#[sim::test]
 fn old_messages_are_returned_unchanged_and_new_records_can_follow() {
     let disk = disk();
     for seed in 2..5 {
@@ -73,7 +73,7 @@ fn old_messages_are_returned_unchanged_and_new_records_can_follow() {
     }
 }
 
-#[test]
+#[sim::test]
 fn an_old_message_is_found_by_its_timestamp() {
     let running = RunningLog::open(&disk(), 2, NOW_MS, settings(false));
     let at = |ms| {
@@ -86,7 +86,7 @@ fn an_old_message_is_found_by_its_timestamp() {
     );
 }
 
-#[test]
+#[sim::test]
 fn compaction_converts_old_messages_to_the_current_format() {
     for direct in [false, true] {
         let running = RunningLog::open(&disk(), 2, NOW_MS, settings(direct));
@@ -105,7 +105,7 @@ fn compaction_converts_old_messages_to_the_current_format() {
     }
 }
 
-#[test]
+#[sim::test]
 fn a_copy_of_old_messages_has_the_same_offsets() {
     let running = RunningLog::open(&disk(), 2, NOW_MS, settings(false));
     let copies = SimDisk::new();

@@ -45,7 +45,7 @@ fn write(disk: &SimDisk, number: u64, base_offset: i64, records: usize) {
     file.sync_data().expect("the disk works");
 }
 
-#[test]
+#[sim::test]
 fn records_of_another_program_are_never_replaced() {
     for records in [3, 5, 7, 10, 30] {
         let disk = killed();
@@ -64,7 +64,7 @@ fn records_of_another_program_are_never_replaced() {
     }
 }
 
-#[test]
+#[sim::test]
 fn records_that_another_program_appended_after_all_others_are_kept() {
     let disk = killed();
     let (dir, _) = open(&disk, 2).unwrap();
@@ -77,7 +77,7 @@ fn records_that_another_program_appended_after_all_others_are_kept() {
     assert_eq!(found.iter().map(|(offset, _)| *offset).collect::<Vec<_>>(), [0, 5, 10, 15, 20]);
 }
 
-#[test]
+#[sim::test]
 fn a_truncated_log_is_detected() {
     for (left, missing) in [(1, "t-0 offsets 5 to 9"), (0, "t-0 offsets 0 to 9")] {
         let disk = killed();
@@ -95,7 +95,7 @@ fn a_truncated_log_is_detected() {
     }
 }
 
-#[test]
+#[sim::test]
 fn missing_segments_are_detected() {
     let disk = killed();
     disk.remove_file(&log_path()).unwrap();
@@ -103,7 +103,7 @@ fn missing_segments_are_detected() {
     assert_eq!(lost_records.missing.to_string(), "t-0 offsets 0 to 9");
 }
 
-#[test]
+#[sim::test]
 fn truncated_batches_do_not_return_if_their_journal_entry_started_before_the_truncation() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1).unwrap();

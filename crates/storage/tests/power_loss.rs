@@ -11,7 +11,6 @@ use protocol::records::{BatchBuilder, BatchHeader};
 use storage::files::producer_snapshot::ProducerEntry;
 use storage::files::transaction_index::{self, AbortedTransaction};
 use storage::files::{FileError, load_whole, names, offset_checkpoint, producer_snapshot, store_whole};
-use storage::files::{load_whole, names};
 use storage::segment::{PartitionDir, Segment, SegmentError};
 
 const DIR: &str = "/data/topic-0";
@@ -28,7 +27,7 @@ fn disk(changes: u64, torn_bytes: usize) -> SimDisk {
     disk
 }
 
-#[test]
+#[sim::test]
 fn a_replaced_file_has_the_old_or_the_new_contents_after_a_power_failure() {
     let path = Path::new(DIR).join("some-checkpoint");
     let (old, new) = (vec![b'a'; 3_000], vec![b'b'; 2_000]);
@@ -48,7 +47,7 @@ fn a_replaced_file_has_the_old_or_the_new_contents_after_a_power_failure() {
     }
 }
 
-#[test]
+#[sim::test]
 fn checkpoints_and_snapshots_are_always_complete() {
     let checkpoint = Path::new(DIR).join(offset_checkpoint::RECOVERY_POINT);
     let snapshot = Path::new(DIR).join(names::of_offset(7, names::PRODUCER_SNAPSHOT));
@@ -153,7 +152,7 @@ fn check_recovered(partition_dir: &Arc<PartitionDir>, progress: &Progress) -> i6
     end
 }
 
-#[test]
+#[sim::test]
 fn a_segment_recovers_all_flushed_batches_after_a_power_failure() {
     for changes in 0.. {
         let mut done = false;
@@ -174,7 +173,7 @@ fn a_segment_recovers_all_flushed_batches_after_a_power_failure() {
     }
 }
 
-#[test]
+#[sim::test]
 fn a_full_disk_causes_an_error_and_damages_nothing() {
     let disk = disk(u64::MAX, 0);
     let partition_dir = Arc::new(PartitionDir { disk: Arc::new(disk.clone()), path: DIR.into() });

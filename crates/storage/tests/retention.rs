@@ -102,7 +102,7 @@ fn bounds(log: &Log) -> (i64, i64) {
     (log.log_start_offset(), log.log_end_offset())
 }
 
-#[test]
+#[sim::test]
 fn all_segments_expire_in_order_including_the_active_one_and_offsets_continue() {
     let mut machine = Machine::new();
     let (dir, log) = machine.start(by_age(24 * HOUR_MS));
@@ -126,7 +126,7 @@ fn all_segments_expire_in_order_including_the_active_one_and_offsets_continue() 
     drop(dir);
 }
 
-#[test]
+#[sim::test]
 fn retention_by_size_does_not_apply_to_compacted_logs() {
     let mut machine = Machine::new();
     let by_size = RetentionRules { delete: true, ms: None, bytes: Some(20_000) };
@@ -140,7 +140,7 @@ fn retention_by_size_does_not_apply_to_compacted_logs() {
     assert!(log.size_bytes() >= 20_000 && log.size_bytes() < 28_000, "{}", log.size_bytes());
 }
 
-#[test]
+#[sim::test]
 fn records_without_a_timestamp_are_as_old_as_their_file() {
     let mut machine = Machine::new();
     let (dir, log) = machine.start(by_age(24 * HOUR_MS));
@@ -156,7 +156,7 @@ fn records_without_a_timestamp_are_as_old_as_their_file() {
     assert_eq!(bounds(&log), (20, 20));
 }
 
-#[test]
+#[sim::test]
 fn a_clock_that_is_set_back_deletes_nothing_and_one_that_is_set_ahead_deletes_the_same_as_in_kafka() {
     let mut machine = Machine::new();
     let (dir, log) = machine.start(by_age(24 * HOUR_MS));
@@ -181,7 +181,7 @@ fn a_clock_that_is_set_back_deletes_nothing_and_one_that_is_set_ahead_deletes_th
     assert_eq!(append(&log, timed(NOW_MS)), 31);
 }
 
-#[test]
+#[sim::test]
 fn a_reader_can_finish_reading_a_deleted_segment() {
     let mut machine = Machine::new();
     let (dir, log) = machine.start(by_age(HOUR_MS));
@@ -201,7 +201,7 @@ fn a_reader_can_finish_reading_a_deleted_segment() {
     assert_eq!(log.offset_for_timestamp(OffsetSpec::Timestamp(0)).expect("the disk works"), None);
 }
 
-#[test]
+#[sim::test]
 fn deleted_files_have_kafkas_suffix_until_the_delay_has_passed_or_the_next_start() {
     let mut machine = Machine::new();
     let config = LogConfig { file_delete_delay_ms: HOUR_MS, ..by_age(HOUR_MS) };
@@ -218,7 +218,7 @@ fn deleted_files_have_kafkas_suffix_until_the_delay_has_passed_or_the_next_start
     assert_eq!((machine.files(".deleted"), bounds(&log)), (vec![], (14, 20)));
 }
 
-#[test]
+#[sim::test]
 fn the_directory_of_a_deleted_topic_is_renamed_and_removed_later() {
     let mut machine = Machine::new();
     let directories = |machine: &Machine| {
@@ -235,7 +235,7 @@ fn the_directory_of_a_deleted_topic_is_renamed_and_removed_later() {
     wait_until("the remaining directory is removed", || directories(&machine) == 0);
 }
 
-#[test]
+#[sim::test]
 fn a_producer_can_continue_after_all_its_records_have_expired_and_after_a_power_failure() {
     let mut machine = Machine::new();
     let (dir, log) = machine.start(by_age(HOUR_MS));
@@ -261,7 +261,7 @@ fn a_producer_can_continue_after_all_its_records_have_expired_and_after_a_power_
     }
 }
 
-#[test]
+#[sim::test]
 fn clients_can_delete_records_up_to_the_high_watermark_except_in_compacted_topics() {
     let mut machine = Machine::new();
     let (dir, log) = machine.start(small_segments());
@@ -278,7 +278,7 @@ fn clients_can_delete_records_up_to_the_high_watermark_except_in_compacted_topic
     assert_eq!(code(-1), Err(ErrorCode::PolicyViolation));
 }
 
-#[test]
+#[sim::test]
 fn the_last_stable_offset_is_never_below_the_log_start_offset() {
     let mut machine = Machine::new();
     let (dir, log) = machine.start(small_segments());
@@ -291,7 +291,7 @@ fn the_last_stable_offset_is_never_below_the_log_start_offset() {
     assert_eq!(log.last_stable_offset(), 1);
 }
 
-#[test]
+#[sim::test]
 fn the_first_epoch_starts_at_the_log_start_offset() {
     let mut machine = Machine::new();
     let (dir, log) = machine.start(small_segments());
@@ -313,7 +313,7 @@ fn the_first_epoch_starts_at_the_log_start_offset() {
     assert_eq!(text.as_deref(), Some(&b"0\n2\n4 4\n5 6\n"[..]));
 }
 
-#[test]
+#[sim::test]
 fn an_old_batch_survives_a_crash_although_it_exceeds_the_current_limits() {
     let mut machine = Machine::new();
     let (dir, log) = machine.start(small_segments());
@@ -412,12 +412,12 @@ fn write(machine: &Machine, log: &Arc<Log>) -> Result<i64, ()> {
     Ok(appended.last_offset + 1)
 }
 
-#[test]
+#[sim::test]
 fn deleted_records_do_not_return_and_no_others_are_lost_after_power_failures() {
     (0..160).for_each(run_and_crash);
 }
 
-#[test]
+#[sim::test]
 fn segments_of_a_topic_roll_at_different_times_with_jitter() {
     let mut machine = Machine::new();
     let (dir, _log) = machine.start(small_segments());

@@ -34,7 +34,7 @@ fn check_recovery(disk: &SimDisk, batches: usize) {
     assert_eq!(partition_metadata::load(disk, &path()).expect("the file is valid"), Some(log.id().topic_id));
 }
 
-#[test]
+#[sim::test]
 fn the_journal_corrects_a_flipped_bit_of_a_topic_id() {
     for bit in 30 * 8..32 * 8 {
         let disk = crashed(2);
@@ -43,7 +43,7 @@ fn the_journal_corrects_a_flipped_bit_of_a_topic_id() {
     }
 }
 
-#[test]
+#[sim::test]
 fn a_partition_gets_its_lost_topic_id_again_with_and_without_records() {
     for batches in [2, 0] {
         let disk = crashed(batches);
@@ -53,7 +53,7 @@ fn a_partition_gets_its_lost_topic_id_again_with_and_without_records() {
 }
 
 /// Apache Kafka writes a missing file again, but it stops if the file contains the topic id zero.
-#[test]
+#[sim::test]
 fn the_broker_never_stores_an_unknown_topic_id() {
     let disk = crashed(2);
     check_recovery(&disk, 2);
@@ -64,7 +64,7 @@ fn the_broker_never_stores_an_unknown_topic_id() {
     assert!(!disk.exists(&path()));
 }
 
-#[test]
+#[sim::test]
 fn a_deleted_log_without_a_topic_id_stays_deleted_despite_its_log_start_offset() {
     let (disk, partition) = (SimDisk::new(), id("t", 0).topic_partition());
     let (dir, _) = open(&disk, 1).unwrap();

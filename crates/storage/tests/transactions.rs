@@ -52,6 +52,7 @@ fn by_scanning(batches: &[(i64, Bytes)]) -> Transactions {
 }
 
 fn check(log: &Log, context: &str) {
+    aborted::check_hidden_records(log, context);
     let batches = read_all(log, 0);
     let expected = by_scanning(&batches);
     let end = log.log_end_offset();
@@ -151,12 +152,10 @@ fn run_and_crash(seed: u64, cut: u64) {
 
 #[test]
 fn aborted_transactions_are_known_after_a_power_failure_at_any_change_of_the_disk() {
-    for cut in 0..160 {
-        run_and_crash(cut + 1, cut);
-    }
+    seeds("CRASHES", 160).for_each(|seed| sim::Schedule::run(seed, 8, || run_and_crash(seed, (seed - 1) % 160)));
 }
 
-#[test]
+#[sim::test]
 fn aborted_transactions_are_known_while_they_move_from_memory_to_the_index() {
     let (disk, random) = (SimDisk::new(), SeededRandom::new(7));
     let (dir, _) = open(&disk, 1).expect("the disk works");
@@ -179,7 +178,7 @@ fn aborted_transactions_are_known_while_they_move_from_memory_to_the_index() {
     check(&open_log(&dir), "after a clean shutdown");
 }
 
-#[test]
+#[sim::test]
 fn aborted_transactions_are_known_after_a_crash_with_a_damaged_offset_index() {
     let (disk, random) = (SimDisk::new(), SeededRandom::new(11));
     let (dir, _) = open(&disk, 1).expect("the disk works");
@@ -231,7 +230,7 @@ fn a_concurrent_reader_never_passes_an_open_transaction() {
     (0..60).for_each(|seed| sim::Schedule::run(seed, 2, || run(seed)));
 }
 
-#[test]
+#[sim::test]
 fn a_log_accepts_a_transaction_only_between_its_verification_and_its_marker() {
     let (dir, _) = open(&SimDisk::new(), 1).expect("the disk works");
     let log = open_log(&dir);

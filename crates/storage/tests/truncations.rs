@@ -14,7 +14,7 @@ use bytes::{Bytes, BytesMut};
 use host::Random;
 use host::sim::{SeededRandom, SimDisk};
 use protocol::compression::Compression;
-use protocol::records::{BatchBuilder, BatchHeader, end_txn_marker, read_end_txn, set_base_offset_and_epoch};
+use protocol::records::{BatchBuilder, end_txn_marker, read_end_txn, set_base_offset_and_epoch};
 use sim::Schedule;
 use storage::files::leader_epochs::LeaderEpochs;
 use storage::producers::Producers;
@@ -73,10 +73,6 @@ struct Known {
     /// The epoch of the last batch.
     batch_epoch: i32,
     history: Vec<String>,
-}
-
-fn header(batch: &Bytes) -> BatchHeader {
-    BatchHeader::parse(batch).expect("every batch has a header")
 }
 
 /// Creates a batch with a random size. Two of the four producers use transactions.
@@ -203,6 +199,7 @@ impl Known {
         self.acknowledged_end = self.end();
         assert_eq!(log.log_end_offset(), self.end(), "{context}");
         self.check_epochs(log, context);
+        aborted::check_hidden_records(log, context);
         if !self.has_deleted {
             self.check_producers(log, context);
         }
@@ -213,7 +210,7 @@ impl Known {
     fn check_epochs(&self, log: &Log, context: &str) {
         let mut epochs = LeaderEpochs::default();
         let found = LeaderEpochs::from_entries(log.epochs());
-        for header in self.batches.iter().map(header) {
+        for header in self.batches.iter().map(|batch| header(batch)) {
             epochs.assign(header.partition_leader_epoch, header.base_offset);
             assert_eq!(found.epoch_at(header.last_offset()), Some(header.partition_leader_epoch), "{context}");
         }
@@ -222,7 +219,8 @@ impl Known {
 
     fn check_producers(&self, log: &Log, context: &str) {
         let mut producers = Producers::default();
-        let record = |batch| producers.record(&header(batch), read_end_txn(batch).expect("the marker is valid"));
+        let record =
+            |batch: &Bytes| producers.record(&header(batch), read_end_txn(batch).expect("the marker is valid"));
         let aborted: Vec<_> = self.batches.iter().filter_map(record).collect();
         assert_eq!(log.producers(), producers.to_snapshot(), "{context}: the producers");
         assert_eq!(log.aborted_transactions(0, i64::MAX).ok(), Some(aborted), "{context}: the aborted transactions");
@@ -314,7 +312,7 @@ fn truncated_records_stay_away_and_acknowledged_ones_remain_after_a_power_failur
     seeds("TRUNCATIONS", 200).for_each(|seed| run_and_crash(seed, seed % 250));
 }
 
-#[test]
+#[sim::test]
 fn after_lost_appends_even_a_truncation_without_records_to_remove_fails() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1).unwrap();
@@ -327,7 +325,7 @@ fn after_lost_appends_even_a_truncation_without_records_to_remove_fails() {
     assert!((1..4).all(|offset| truncate(&log, offset).is_err()));
 }
 
-#[test]
+#[sim::test]
 fn truncations_of_many_logs_share_their_flushes() {
     let disk = SimDisk::new();
     let options = LogDirOptions { journal_bytes_min: 8 << 20, checkpoint_bytes: 4 << 20, ..journal_options() };
@@ -348,7 +346,7 @@ fn truncations_of_many_logs_share_their_flushes() {
     assert_eq!(logs[99].log_end_offset(), 3, "it has a newer leader epoch");
 }
 
-#[test]
+#[sim::test]
 fn a_deleted_log_does_not_interrupt_the_truncations_of_other_logs() {
     let (dir, _) = open(&SimDisk::new(), 1).unwrap();
     let truncations = ["kept", "deleted"].map(|topic| {
@@ -363,7 +361,7 @@ fn a_deleted_log_does_not_interrupt_the_truncations_of_other_logs() {
     dir.close().unwrap();
 }
 
-#[test]
+#[sim::test]
 fn a_truncation_within_a_batch_removes_the_whole_batch() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1).unwrap();

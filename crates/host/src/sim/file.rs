@@ -9,7 +9,8 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::device::{DirtyBlocks, block_bytes};
-use super::disk::{Machine, SECTOR_BYTES};
+use super::disk::SECTOR_BYTES;
+use super::machine::Machine;
 use crate::{BLOCK_BYTES, File, OpenMode, Random};
 
 /// A change of a file since its last flush.
@@ -112,6 +113,12 @@ impl Inode {
         self.0.lock().now.len() as u64
     }
 
+    /// Returns the length of the part that both processes and the disk have, in bytes.
+    pub(super) fn flushed_bytes(&self) -> u64 {
+        let content = self.0.lock();
+        content.durable.len().min(content.now.len()) as u64
+    }
+
     /// Returns the disk space that the file uses, in bytes.
     pub(super) fn taken_bytes(&self) -> u64 {
         let content = self.0.lock();
@@ -150,12 +157,14 @@ impl Inode {
         *settled_changes += count;
     }
 
-    /// Drops all unflushed changes, as if a flush had failed. Processes still see them.
-    fn forget_changes(&self) {
+    /// Drops the unflushed writes after a failed flush. Processes still see them. A change of the length is in the journal of the file
+    /// system, so it remains.
+    fn forget_writes(&self) {
         let mut content = self.0.lock();
         content.dirty.take_bytes();
-        content.settled_changes += content.changes.len() as u64;
-        content.changes.clear();
+        let before = content.changes.len();
+        content.changes.retain(|change| matches!(change, Change::Len(_)));
+        content.settled_changes += (before - content.changes.len()) as u64;
     }
 
     /// Flips a bit in both the visible and the flushed content.
@@ -229,7 +238,7 @@ impl SimFile {
         self.machine.count_written(bytes.len());
         let is_sync = self.mode == OpenMode::DirectSync;
         if is_sync || self.is_direct() {
-            if self.machine.needs_time() && !bytes.is_empty() {
+            if self.machine.needs_time() {
                 let begin = || drop(self.inode.0.lock().unfinished_writes.insert(at, bytes.to_vec()));
                 self.machine.while_running(self.boot, begin)?;
             }
@@ -249,7 +258,7 @@ impl File for SimFile {
         self.check_writable()?;
         self.machine.wait_while_held(&self.path, self.boot);
         self.machine.start_change(self.boot)?;
-        self.machine.check_write(&self.path, len.saturating_sub(self.inode.taken_bytes()))?;
+        self.machine.check_change(&self.path, len.saturating_sub(self.inode.taken_bytes()))?;
         self.machine.trace(&self.path, len);
         tracing::trace!(path = ?self.path, len, "set the length");
         let now_ms = self.machine.now_ms();
@@ -277,11 +286,15 @@ impl File for SimFile {
             self.write(&buf[..cut.torn_bytes.min(buf.len())], at);
             return Err(cut.into());
         }
-        self.machine.check_write(&self.path, growth)?;
-        self.machine.trace(&self.path, (at, buf));
-        tracing::trace!(path = ?self.path, at, bytes = buf.len(), mode = ?self.mode, "write");
-        self.write_to_disk(at, buf)?;
-        self.machine.while_running(self.boot, || self.write(buf, at))
+        let accepted = self.machine.accepted_bytes(&self.path, buf.len() as u64, growth)? as usize;
+        let part = &buf[..if self.is_direct() { accepted - accepted % BLOCK_BYTES } else { accepted }];
+        if !part.is_empty() {
+            self.machine.trace(&self.path, (at, part));
+            tracing::trace!(path = ?self.path, at, bytes = part.len(), mode = ?self.mode, "write");
+            self.write_to_disk(at, part)?;
+            self.machine.while_running(self.boot, || self.write(part, at))?;
+        }
+        if part.len() == buf.len() { Ok(()) } else { Err(io::ErrorKind::StorageFull.into()) }
     }
 
     fn modified_ms(&self) -> io::Result<i64> {
@@ -292,11 +305,8 @@ impl File for SimFile {
     fn sync_data(&self) -> io::Result<()> {
         self.machine.wait_while_held(&self.path, self.boot);
         self.machine.start_change(self.boot)?;
-        self.machine.check_write(&self.path, 0)?;
-        if let Some(kind) = self.machine.take_flush_fault(&self.path) {
-            self.inode.forget_changes();
-            return Err(kind.into());
-        }
+        self.machine.check_change(&self.path, 0)?;
+        self.machine.check_flush(&self.path).inspect_err(|_| self.inode.forget_writes())?;
         self.machine.trace(&self.path, "flush");
         tracing::trace!(path = ?self.path, "flush");
         let (dirty_bytes, changes) = self.inode.start_flush();

@@ -114,7 +114,7 @@ mod tests {
         move_into_folder(disk, Path::new(DIR), &found)
     }
 
-    #[test]
+    #[sim::test]
     fn a_power_failure_at_any_time_does_not_stop_the_move_into_the_folder() {
         for changes in 0..12 {
             for seed in 0..10 {
@@ -133,7 +133,7 @@ mod tests {
         }
     }
 
-    #[test]
+    #[sim::test]
     fn the_metadata_log_is_guarded_until_the_journal_is_removed() {
         let disk = disk_with_plain_journal();
         let metadata_dir = Path::new("/data/__cluster_metadata-0");

@@ -70,7 +70,7 @@ fn flip(disk: &SimDisk, byte: u64, bit: u64) {
     disk.flip_bit(Path::new(RING), byte * 8 + bit).unwrap();
 }
 
-#[test]
+#[sim::test]
 fn any_single_flipped_bit_is_repaired() {
     let disk = journal(&[10, 300, 5_000, 1]);
     let (whole, frames) = (read(&disk).entries, frames(&disk));
@@ -91,7 +91,7 @@ fn any_single_flipped_bit_is_repaired() {
     }
 }
 
-#[test]
+#[sim::test]
 fn a_damaged_frame_before_an_intact_one_is_reported_as_a_gap_with_its_offsets() {
     let disk = journal(&[10, 300, 40, 1]);
     let (whole, frames) = (read(&disk).entries, frames(&disk));
@@ -111,7 +111,7 @@ fn a_damaged_frame_before_an_intact_one_is_reported_as_a_gap_with_its_offsets() 
     }
 }
 
-#[test]
+#[sim::test]
 fn the_journal_can_be_read_without_its_superblocks() {
     let disk = journal(&[10, 300, 40, 1]);
     let whole = read(&disk).entries;
@@ -122,7 +122,7 @@ fn the_journal_can_be_read_without_its_superblocks() {
     assert_eq!((recovered.entries, recovered.gaps), (whole, vec![]));
 }
 
-#[test]
+#[sim::test]
 fn a_large_entry_with_a_damaged_part_is_one_gap() {
     // Frames of this small ring have at most 16 KiB.
     let disk = journal(&[10, 40_000, 20, 1]);
@@ -137,7 +137,7 @@ fn a_large_entry_with_a_damaged_part_is_one_gap() {
     }
 }
 
-#[test]
+#[sim::test]
 fn a_superblock_that_was_lost_is_stored_again_with_the_start_of_an_entry() {
     // The first frame of a large entry is overwritten, so the ring starts in the middle of the entry.
     let disk = journal(&[40_000, 20]);

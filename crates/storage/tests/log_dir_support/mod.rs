@@ -1,17 +1,20 @@
 //! A log directory on a simulated disk, and batches to append.
 #![allow(dead_code, reason = "each test uses a part")]
 
+pub mod aborted;
+
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use host::Host;
 use host::sim::{ManualClock, ScheduleClock, SeededRandom, SimDisk};
+use host::threads::{sleep, uptime};
 use protocol::Uuid;
 use protocol::compression::Compression;
-use protocol::records::{BatchBuilder, Batches};
+use protocol::records::{BatchBuilder, BatchHeader, Batches};
 use storage::{
     AppendError, AppendInfo, Log, LogConfig, LogDir, LogDirOptions, Origin, ReadLimit, ReadRequest, RecoveryReport,
     SliceData, StorageError, TopicIdPartition,
@@ -20,12 +23,12 @@ use storage::{
 pub const DIR: &str = "/data";
 pub const NOW_MS: i64 = 1_700_000_000_000;
 
-/// Waits for a condition, which `sentence` describes.
+/// Waits for a condition, which `sentence` describes. The time is simulated.
 pub fn wait_until(sentence: &str, mut condition: impl FnMut() -> bool) {
-    let started = Instant::now();
+    let started = uptime();
     while !condition() {
-        assert!(started.elapsed() < Duration::from_secs(120), "timed out while waiting until {sentence}");
-        std::thread::yield_now();
+        assert!(uptime() - started < Duration::from_secs(120), "timed out while waiting until {sentence}");
+        sleep(Duration::from_millis(1));
     }
 }
 
@@ -136,15 +139,10 @@ pub fn try_read_all(log: &Log, mut offset: i64) -> Result<Vec<(i64, Bytes)>, Box
     let mut batches = Vec::new();
     loop {
         let request = ReadRequest { offset, max_bytes: 4_000, min_one_batch: true, up_to: ReadLimit::LogEnd };
-        let bytes = match log.read(request)?.data {
-            SliceData::Empty => return Ok(batches),
-            SliceData::Memory(slices) => slices.concat(),
-            SliceData::File { file, position, len, .. } => {
-                let mut bytes = vec![0; len];
-                assert_eq!(file.read_at(&mut bytes, position)?, len);
-                bytes
-            }
-        };
+        let bytes = bytes_of(log.read(request)?.data)?;
+        if bytes.is_empty() {
+            return Ok(batches);
+        }
         for batch in Batches::new(&bytes) {
             let (header, batch) = batch.expect("it exists");
             protocol::records::verify(batch).expect("it exists");
@@ -154,6 +152,23 @@ pub fn try_read_all(log: &Log, mut offset: i64) -> Result<Vec<(i64, Bytes)>, Box
             }
         }
     }
+}
+
+/// Returns the batches of a read.
+pub fn bytes_of(data: SliceData) -> std::io::Result<Bytes> {
+    match data {
+        SliceData::Empty => Ok(Bytes::new()),
+        SliceData::Memory(batches) => Ok(batches.concat().into()),
+        SliceData::File { file, position, len, .. } => {
+            let mut bytes = vec![0; len];
+            file.read_exact_at(&mut bytes, position).map(|()| bytes.into())
+        }
+    }
+}
+
+/// Returns the header of a valid batch.
+pub fn header(batch: &[u8]) -> BatchHeader {
+    BatchHeader::parse(batch).expect("every batch has a header")
 }
 
 /// Returns the part of a batch that the broker does not change.

@@ -25,7 +25,7 @@ fn append_transaction(log: &Arc<Log>, producer_id: i64, after_old_ms: &[i64]) {
     append(log, end_txn_marker(NOW_MS - 1, producer_id, 0, true, 0));
 }
 
-#[test]
+#[sim::test]
 fn the_next_message_is_never_a_marker_in_memory_or_on_disk() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1).unwrap();

@@ -1,6 +1,5 @@
 //! A consumer with `isolation.level=read_committed` reads while the log changes. Each key says whether its transaction commits.
 
-use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,7 +11,6 @@ use protocol::compression::Compression;
 use protocol::records::{BatchBuilder, Batches, end_txn_marker, records};
 use storage::{
     AppendInfo, Cleaner, CleanerSettings, CompactionRules, Log, LogConfig, LogDir, Origin, ReadLimit, ReadRequest,
-    SliceData,
 };
 
 use crate::support::*;
@@ -52,32 +50,20 @@ fn fill(log: &Arc<Log>) {
 /// Fetches once. Returns the number of delivered records and the next offset.
 fn fetch(log: &Log, offset: i64) -> Option<(usize, i64)> {
     let request = ReadRequest { offset, max_bytes: 300, min_one_batch: true, up_to: ReadLimit::LastStable };
-    let (slice, mut aborted) = log.read_with_aborted(request).ok()?;
-    let (bytes, mut aborting, mut delivered) = (bytes_of(&slice.data)?, BTreeSet::new(), 0);
-    for (header, batch) in Batches::new(&bytes).flatten() {
-        let begun = aborted.extract_if(.., |entry| entry.first_offset <= header.last_offset());
-        aborting.extend(begun.map(|entry| entry.producer_id));
-        if header.is_control() {
-            aborting.remove(&header.producer_id);
-        } else if !aborting.contains(&header.producer_id) {
-            for record in records(&bytes.slice_ref(batch), usize::MAX).expect("the batch is valid").flatten() {
-                assert!(record.key.is_some_and(|key| key.starts_with(b"commit")), "aborted read at offset {offset}");
-                delivered += 1;
-            }
+    let (slice, aborted) = log.read_with_aborted(request).ok()?;
+    let next_offset = slice.end_offset()?;
+    let bytes = bytes_of(slice.data).ok()?;
+    let batches: Vec<_> = Batches::new(&bytes).flatten().map(|(_, batch)| bytes.slice_ref(batch)).collect();
+    let hidden = aborted::hidden_by(aborted, &batches);
+    let is_delivered = |batch: &&Bytes| !header(batch).is_control() && !hidden.contains(&header(batch).base_offset);
+    let mut delivered = 0;
+    for batch in batches.iter().filter(is_delivered) {
+        for record in records(batch, usize::MAX).expect("the batch is valid").flatten() {
+            assert!(record.key.is_some_and(|key| key.starts_with(b"commit")), "aborted read at offset {offset}");
+            delivered += 1;
         }
     }
-    Some((delivered, slice.end_offset()?))
-}
-
-fn bytes_of(data: &SliceData) -> Option<Bytes> {
-    match data {
-        SliceData::Empty => None,
-        SliceData::Memory(batches) => Some(batches.concat().into()),
-        SliceData::File { file, position, len, .. } => {
-            let mut bytes = vec![0; *len];
-            file.read_exact_at(&mut bytes, *position).ok().map(|()| bytes.into())
-        }
-    }
+    Some((delivered, next_offset))
 }
 
 /// Returns the number of records that a consumer receives from the whole log.
@@ -114,6 +100,7 @@ fn race(high_watermark: i64, expected: usize, change: fn(&Host, &Arc<LogDir>, &A
         is_done.store(true, Ordering::Relaxed);
         reader.join().expect("the reader receives no aborted record");
         assert_eq!(consume(&log), expected, "seed {seed}");
+        aborted::check_hidden_records(&log, &format!("seed {seed}"));
     };
     seeds("RACES", 40).for_each(|seed| sim::Schedule::run(seed, 4 << (seed % 8), || run(seed)));
 }
@@ -137,7 +124,7 @@ fn aborted_records_stay_hidden_while_a_follower_truncates_their_marker() {
     race(2, 0, |_, _, log| log.truncate(2, info().leader_epoch).expect("the disk works"));
 }
 
-#[test]
+#[sim::test]
 fn the_last_stable_offset_follows_the_high_watermark_after_a_restart_and_a_truncation() {
     let (_dir, log) = restarted(&host(&SimDisk::new(), 1), 0);
     log.truncate(4, info().leader_epoch).unwrap();
@@ -146,7 +133,7 @@ fn the_last_stable_offset_follows_the_high_watermark_after_a_restart_and_a_trunc
     assert_eq!((log.last_stable_offset(), consume(&log)), (4, 1));
 }
 
-#[test]
+#[sim::test]
 fn a_read_from_memory_does_not_need_the_transaction_index() {
     let disk = SimDisk::new();
     let (dir, log) = open_on(&host(&disk, 1));
