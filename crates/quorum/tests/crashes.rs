@@ -41,7 +41,7 @@ async fn run_node(host: &Host) -> Progress {
         }
         node.quorum.stop().await;
         let log_dir = node.log_dir.clone();
-        progress.ended = tokio::task::spawn_blocking(move || log_dir.close()).await.expect("no panic").is_ok();
+        progress.ended = quorum::spawn_blocking(move || log_dir.close()).await.expect("no panic").is_ok();
         if !progress.ended {
             return progress;
         }
@@ -85,12 +85,12 @@ async fn crash_everywhere(voters: fn() -> VoterSet, step: usize) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[sim::test]
 async fn acknowledged_changes_survive_a_power_failure_at_any_point() {
     crash_everywhere(|| VoterSet::Static, 1).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[sim::test]
 async fn voters_in_the_log_survive_a_power_failure_at_any_point() {
     crash_everywhere(standalone, 5).await;
 }

@@ -37,7 +37,7 @@ async fn stopped() -> Stopped {
     Stopped { disk, segment, positions }
 }
 
-#[tokio::test]
+#[sim::test]
 async fn the_error_for_a_damaged_log_advises_a_replacement_and_warns_of_a_format_or_a_backup() {
     let Stopped { disk, segment, positions } = stopped().await;
     segment.write_all_at(&[0xff; 8], positions[2] - 8).unwrap();
@@ -49,7 +49,7 @@ async fn the_error_for_a_damaged_log_advises_a_replacement_and_warns_of_a_format
     }
 }
 
-#[tokio::test]
+#[sim::test]
 async fn a_batch_with_a_damaged_offset_prevents_the_start() {
     for (batch, offset) in [(0, -9_i64), (1, 2), (2, 1 << 40)] {
         let Stopped { disk, segment, positions } = stopped().await;
@@ -58,14 +58,14 @@ async fn a_batch_with_a_damaged_offset_prevents_the_start() {
     }
 }
 
-#[tokio::test]
+#[sim::test]
 async fn a_batch_with_the_last_possible_epoch_prevents_the_start() {
     let Stopped { disk, segment, positions } = stopped().await;
     segment.write_all_at(&i32::MAX.to_be_bytes(), positions[2] + EPOCH_AT).unwrap();
     assert!(matches!(start(host(&disk, 2)).await, Err(QuorumError::Damaged { .. })));
 }
 
-#[tokio::test]
+#[sim::test]
 async fn the_only_voter_ignores_a_quorum_state_with_the_last_possible_epoch() {
     let Stopped { disk, .. } = stopped().await;
     let state = quorum_state::load(&disk, Path::new(STATE)).unwrap().unwrap();
@@ -73,7 +73,7 @@ async fn the_only_voter_ignores_a_quorum_state_with_the_last_possible_epoch() {
     assert_eq!(start(host(&disk, 2)).await.unwrap().quorum.leader_epoch(), 2);
 }
 
-#[tokio::test]
+#[sim::test]
 async fn a_log_without_its_last_batches_prevents_each_start_until_the_operator_accepts_the_loss() {
     let Stopped { disk, segment, positions } = stopped().await;
     segment.set_len(positions[1]).unwrap();

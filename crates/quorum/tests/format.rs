@@ -50,7 +50,7 @@ fn of_kafka(content: &'static [u8]) -> Snapshot {
     snapshot::decode(&Bytes::from_static(content)).expect("what Kafka wrote")
 }
 
-#[test]
+#[sim::test]
 fn a_formatted_directory_has_the_same_content_as_kafkas() {
     let host = host(&SimDisk::new(), 1);
     let formatted = format(&host, &formatting(standalone()), false).expect("free disk space");
@@ -75,7 +75,7 @@ fn a_formatted_directory_has_the_same_content_as_kafkas() {
     assert!(!host.disk.exists(Path::new("/data/b/__cluster_metadata-0")));
 }
 
-#[test]
+#[sim::test]
 fn initial_voters_are_the_same_on_every_node() {
     let voter = |id: i32| InitialVoter {
         id,
@@ -101,7 +101,7 @@ fn initial_voters_are_the_same_on_every_node() {
     }
 }
 
-#[test]
+#[sim::test]
 fn all_batches_of_the_formatted_files_are_valid() {
     let host = host(&SimDisk::new(), 1);
     format(&host, &formatting(VoterSet::Static), false).expect("free disk space");
@@ -112,7 +112,7 @@ fn all_batches_of_the_formatted_files_are_valid() {
     assert!(!host.disk.exists(Path::new("/data/a/__cluster_metadata-0")));
 }
 
-#[test]
+#[sim::test]
 fn a_formatted_directory_is_not_formatted_again() {
     let host = host(&SimDisk::new(), 1);
     let mut wanted = formatting(VoterSet::Static);
@@ -133,7 +133,7 @@ fn a_formatted_directory_is_not_formatted_again() {
     assert_ne!(after[0].directory_id, after[1].directory_id);
 }
 
-#[test]
+#[sim::test]
 fn directories_of_another_cluster_or_node_are_rejected() {
     let host = host(&SimDisk::new(), 1);
     format(&host, &formatting(VoterSet::Static), false).expect("free disk space");
@@ -150,7 +150,7 @@ fn directories_of_another_cluster_or_node_are_rejected() {
     assert!(matches!(loaded, Err(VerifyError::NodeId { expected: 2, found: 1, .. })));
 }
 
-#[test]
+#[sim::test]
 fn unreadable_directories_are_skipped_unless_there_are_no_others() {
     let host = host(&SimDisk::new(), 1);
     host.disk.create_dir_all(Path::new("/data/a")).expect("free disk space");
@@ -162,7 +162,7 @@ fn unreadable_directories_are_skipped_unless_there_are_no_others() {
     assert!(matches!(format(&host, &wanted, false), Err(FormatError::NoneAvailable)));
 }
 
-#[test]
+#[sim::test]
 fn a_start_rejects_directories_that_do_not_belong_together() {
     let host = host(&SimDisk::new(), 1);
     let dirs = formatting(VoterSet::Static).log_dirs;
@@ -181,7 +181,7 @@ fn a_start_rejects_directories_that_do_not_belong_together() {
     assert!(matches!(load(), Err(VerifyError::DuplicateDirectoryId { .. })));
 }
 
-#[test]
+#[sim::test]
 fn a_directory_of_an_old_version_gets_a_permanent_id() {
     let host = host(&SimDisk::new(), 1);
     let mut wanted = formatting(VoterSet::Static);
@@ -197,7 +197,7 @@ fn a_directory_of_an_old_version_gets_a_permanent_id() {
     assert_eq!(load(), given);
 }
 
-#[test]
+#[sim::test]
 fn after_a_power_failure_a_directory_is_either_formatted_or_not() {
     for changes in 0.. {
         let mut done = false;

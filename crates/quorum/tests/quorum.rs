@@ -4,6 +4,7 @@ mod support;
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
@@ -20,7 +21,7 @@ use support::{
     topic, voter,
 };
 
-#[tokio::test]
+#[sim::test]
 async fn a_new_cluster_begins_with_the_records_from_formatting() {
     let host = host(&SimDisk::new(), 1);
     let node = fresh(&host).await;
@@ -39,7 +40,7 @@ async fn a_new_cluster_begins_with_the_records_from_formatting() {
     node.stop().await;
 }
 
-#[tokio::test]
+#[sim::test]
 async fn a_change_is_committed_and_published_when_it_returns() {
     let host = host(&SimDisk::new(), 1);
     let node = fresh(&host).await;
@@ -70,7 +71,7 @@ fn control_records(batch: &Bytes) -> Vec<ControlRecord> {
     records(batch, 1 << 20).expect("a batch").map(decode).collect()
 }
 
-#[tokio::test]
+#[sim::test]
 async fn the_voters_can_move_from_the_settings_to_the_log() {
     let host = host(&SimDisk::new(), 1);
     let node = fresh(&host).await;
@@ -90,7 +91,7 @@ async fn the_voters_can_move_from_the_settings_to_the_log() {
     node.stop().await;
 }
 
-#[tokio::test]
+#[sim::test]
 async fn the_first_batch_equals_kafkas_byte_for_byte() {
     let kafkas = include_bytes!("../../storage/tests/fixtures/stopped/__cluster_metadata-0/leader-change.batch");
     let host = host(&SimDisk::new(), 1);
@@ -107,7 +108,7 @@ async fn the_first_batch_equals_kafkas_byte_for_byte() {
     node.stop().await;
 }
 
-#[tokio::test]
+#[sim::test]
 async fn only_the_first_batch_repeats_the_voters_of_the_log() {
     let host = host(&SimDisk::new(), 1);
     format(&host, &formatting(Path::new(DIR), standalone()), false).expect("free disk space");
@@ -134,7 +135,7 @@ async fn only_the_first_batch_repeats_the_voters_of_the_log() {
     }
 }
 
-#[tokio::test]
+#[sim::test]
 async fn a_node_that_is_not_the_only_voter_does_not_start() {
     let host = host(&SimDisk::new(), 1);
     format(&host, &formatting(Path::new(DIR), VoterSet::Static), false).expect("free disk space");
@@ -145,7 +146,7 @@ async fn a_node_that_is_not_the_only_voter_does_not_start() {
     }
 }
 
-#[tokio::test]
+#[sim::test]
 async fn a_replaced_metadata_directory_of_a_voter_is_rejected() {
     let host = host(&SimDisk::new(), 1);
     format(&host, &formatting(Path::new(DIR), standalone()), false).expect("free disk space");
@@ -154,7 +155,7 @@ async fn a_replaced_metadata_directory_of_a_voter_is_rejected() {
     assert!(matches!(refused, Err(QuorumError::Voters(message)) if message.contains("directory")));
 }
 
-#[tokio::test]
+#[sim::test]
 async fn every_start_leads_in_a_new_epoch_with_all_previous_metadata() {
     let host = host(&SimDisk::new(), 1);
     fresh(&host).await.stop().await;
@@ -169,7 +170,7 @@ async fn every_start_leads_in_a_new_epoch_with_all_previous_metadata() {
     }
 }
 
-#[tokio::test]
+#[sim::test]
 async fn a_log_that_was_not_closed_is_recovered() {
     let host = host(&SimDisk::new(), 1);
     let node = fresh(&host).await;
@@ -183,7 +184,7 @@ async fn a_log_that_was_not_closed_is_recovered() {
     assert_eq!((image.offset, image.epoch), (expected.offset + 1, 2));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[sim::test]
 async fn a_thousand_concurrent_changes_are_decided_one_at_a_time_and_share_batches() {
     let host = host(&SimDisk::new(), 1);
     let node = fresh(&host).await;
@@ -221,7 +222,7 @@ async fn a_thousand_concurrent_changes_are_decided_one_at_a_time_and_share_batch
     node.stop().await;
 }
 
-#[tokio::test]
+#[sim::test]
 async fn an_invalid_change_has_no_effect() {
     let host = host(&SimDisk::new(), 1);
     let node = fresh(&host).await;
@@ -233,7 +234,7 @@ async fn an_invalid_change_has_no_effect() {
     node.stop().await;
 }
 
-#[tokio::test]
+#[sim::test]
 async fn a_change_without_records_waits_only_for_changes_that_it_depends_on() {
     let host = host(&SimDisk::new(), 1);
     let node = fresh(&host).await;
@@ -250,7 +251,7 @@ async fn a_change_without_records_waits_only_for_changes_that_it_depends_on() {
     node.stop().await;
 }
 
-#[tokio::test]
+#[sim::test]
 async fn a_change_that_exceeds_a_batch_becomes_a_transaction() {
     let host = host(&SimDisk::new(), 1);
     let node = fresh(&host).await;
@@ -274,7 +275,7 @@ async fn a_change_that_exceeds_a_batch_becomes_a_transaction() {
     node.stop().await;
 }
 
-#[tokio::test]
+#[sim::test]
 async fn dropping_the_future_does_not_cancel_the_change() {
     let host = host(&SimDisk::new(), 1);
     let node = fresh(&host).await;
@@ -286,7 +287,7 @@ async fn dropping_the_future_does_not_cancel_the_change() {
     node.stop().await;
 }
 
-#[tokio::test]
+#[sim::test]
 async fn a_stopped_quorum_commits_pending_changes_and_rejects_new_ones() {
     let host = host(&SimDisk::new(), 1);
     let node = fresh(&host).await;
@@ -299,7 +300,7 @@ async fn a_stopped_quorum_commits_pending_changes_and_rejects_new_ones() {
     assert_eq!(Arc::strong_count(&node.log_dir), 1, "no other reference to the log directory is left");
 }
 
-#[tokio::test]
+#[sim::test]
 async fn a_failed_disk_fails_all_changes_without_blocking_any() {
     let disk = SimDisk::new();
     let host = host(&disk, 1);
@@ -315,7 +316,7 @@ async fn a_failed_disk_fails_all_changes_without_blocking_any() {
     node.quorum.stop().await;
 }
 
-#[tokio::test]
+#[sim::test]
 async fn a_full_disk_rejects_new_changes_and_commits_pending_ones_when_space_is_free() {
     let disk = SimDisk::new();
     let host = host(&disk, 1);
@@ -328,7 +329,7 @@ async fn a_full_disk_rejects_new_changes_and_commits_pending_ones_when_space_is_
             match node.create_topic(&names.next().expect("an endless iterator")).now_or_never() {
                 Some(outcome) => break outcome.expect_err("the disk is full"),
                 // This change was decided before the full disk was detected.
-                None => tokio::task::yield_now().await,
+                None => tokio::time::sleep(Duration::from_millis(1)).await,
             }
         };
         assert!(matches!(&error, QuorumError::DiskFull(_)), "{error}");
@@ -344,7 +345,7 @@ async fn a_full_disk_rejects_new_changes_and_commits_pending_ones_when_space_is_
     node.stop().await;
 }
 
-#[tokio::test]
+#[sim::test]
 async fn a_quorum_with_a_full_disk_can_be_stopped() {
     let disk = SimDisk::new();
     let host = host(&disk, 1);
@@ -355,7 +356,7 @@ async fn a_quorum_with_a_full_disk_can_be_stopped() {
     outcome.expect_err("the disk was full");
 }
 
-#[tokio::test]
+#[sim::test]
 async fn the_next_leader_aborts_an_open_transaction() {
     let host = host(&SimDisk::new(), 1);
     let node = fresh(&host).await;
@@ -372,7 +373,7 @@ async fn the_next_leader_aborts_an_open_transaction() {
     node.stop().await;
 }
 
-#[tokio::test]
+#[sim::test]
 async fn the_quorum_fails_if_the_vote_cannot_be_written() {
     let disk = SimDisk::new();
     let host = host(&disk, 1);
@@ -387,7 +388,7 @@ async fn the_quorum_fails_if_the_vote_cannot_be_written() {
     node.stop().await;
 }
 
-#[tokio::test]
+#[sim::test]
 async fn a_vote_that_does_not_fit_on_the_disk_is_written_when_there_is_space() {
     let disk = SimDisk::new();
     let host = host(&disk, 1);
@@ -400,7 +401,7 @@ async fn a_vote_that_does_not_fit_on_the_disk_is_written_when_there_is_space() {
     assert_eq!(epoch(), 1);
     disk.heal();
     while epoch() == 1 {
-        tokio::task::yield_now().await;
+        tokio::time::sleep(Duration::from_millis(1)).await;
     }
     node.stop().await;
 }

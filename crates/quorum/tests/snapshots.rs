@@ -41,12 +41,12 @@ async fn until_snapshot(host: &Host, node: &Node, prefix: &str) -> (i64, i32) {
             return newest.expect("a snapshot");
         }
         node.create_topic(&format!("{prefix}-{n}")).await.expect("a working disk");
-        tokio::task::yield_now().await;
+        tokio::time::sleep(Duration::from_millis(1)).await;
     }
     unreachable!("a snapshot arrives")
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[sim::test]
 async fn a_start_reads_the_newest_valid_snapshot_and_the_log_after_it() {
     let host = host(&SimDisk::new(), 1);
     fresh(&host).await.stop().await;
@@ -72,7 +72,7 @@ async fn a_start_reads_the_newest_valid_snapshot_and_the_log_after_it() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[sim::test]
 async fn a_snapshot_contains_the_records_of_the_image() {
     let host = host(&SimDisk::new(), 1);
     fresh(&host).await.stop().await;
@@ -90,7 +90,7 @@ async fn a_snapshot_contains_the_records_of_the_image() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[sim::test]
 async fn a_snapshot_is_also_written_after_enough_time() {
     let disk = SimDisk::new();
     let clock = Arc::new(ManualClock::new(1_700_000_000_000));
@@ -105,7 +105,7 @@ async fn a_snapshot_is_also_written_after_enough_time() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[sim::test]
 async fn a_downgrade_of_a_feature_causes_a_snapshot() {
     let host = host(&SimDisk::new(), 1);
     let node = fresh(&host).await;
@@ -116,14 +116,14 @@ async fn a_downgrade_of_a_feature_causes_a_snapshot() {
     }
     let written = async {
         while snapshots(&host).is_empty() {
-            tokio::task::yield_now().await;
+            tokio::time::sleep(Duration::from_millis(1)).await;
         }
     };
     tokio::time::timeout(Duration::from_secs(30), written).await.expect("a snapshot");
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[sim::test]
 async fn old_snapshots_expire_and_the_log_starts_at_the_end_of_the_oldest_remaining_one() {
     let host = host(&SimDisk::new(), 1);
     fresh(&host).await.stop().await;
@@ -144,7 +144,7 @@ async fn old_snapshots_expire_and_the_log_starts_at_the_end_of_the_oldest_remain
     assert!(matches!(refused, Err(QuorumError::Gap { snapshot: 0, .. })));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[sim::test]
 async fn a_snapshot_that_cannot_be_written_does_not_stop_the_quorum() {
     let disk = SimDisk::new();
     let host = host(&disk, 1);
@@ -160,7 +160,7 @@ async fn a_snapshot_that_cannot_be_written_does_not_stop_the_quorum() {
     node.stop().await;
 }
 
-#[tokio::test]
+#[sim::test]
 async fn unfinished_snapshots_are_removed_at_startup() {
     let host = host(&SimDisk::new(), 1);
     fresh(&host).await.stop().await;
@@ -204,7 +204,7 @@ fn kafkas_directory(with_snapshot: bool) -> Host {
     host
 }
 
-#[tokio::test]
+#[sim::test]
 async fn the_log_and_the_snapshot_of_a_kafka_directory_contain_the_same_metadata() {
     let mut images = Vec::new();
     for with_snapshot in [false, true] {

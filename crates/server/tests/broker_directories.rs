@@ -129,7 +129,7 @@ async fn write(client: &mut Client, acknowledged: &mut Acknowledged, value: &str
     loop {
         match produce_one(client, "t", 0, value).await? {
             0 => break,
-            code if code == ErrorCode::KafkaStorageError.code() => tokio::task::yield_now().await,
+            code if code == ErrorCode::KafkaStorageError.code() => tokio::time::sleep(Duration::from_millis(1)).await,
             code => panic!("error {code}"),
         }
     }
@@ -169,10 +169,10 @@ fn is_within(wanted: &[String], found: &[String]) -> bool {
     wanted.iter().all(|value| found.any(|other| other == value))
 }
 
-#[test]
+#[sim::test]
 fn a_replica_that_moves_during_writes_loses_no_record_in_a_power_failure() {
     let whole = SimDisk::new();
-    let acknowledged = in_a_process(run_broker(&whole, 0));
+    let acknowledged = in_a_process(&whole, run_broker(&whole, 0));
     assert!(
         acknowledged.moving_to.is_some() && acknowledged.records.last().is_some_and(|last| last == "after"),
         "{acknowledged:?}"
@@ -181,51 +181,48 @@ fn a_replica_that_moves_during_writes_loses_no_record_in_a_power_failure() {
         let disk = SimDisk::new();
         let random = SeededRandom::new(cut);
         disk.cut_power_after(cut, random.below(9_000) as usize);
-        let acknowledged = in_a_process(run_broker(&disk, cut));
+        let acknowledged = in_a_process(&disk, run_broker(&disk, cut));
         disk.lose_power(&random);
-        let found = in_a_process(read_back(&disk, cut + 1_000, &acknowledged));
+        let found = in_a_process(&disk, read_back(&disk, cut + 1_000, &acknowledged));
         assert!(is_within(&acknowledged.records, &found), "cut at {cut}: {acknowledged:?} is not within {found:?}");
     }
 }
 
-#[test]
-fn one_directory_fails_and_the_other_stays_available() {
-    in_a_process(async {
-        let (disk, sockets) = (SimDisk::new(), sockets());
-        let (server, mut client) = start(&disk, 1, &sockets).await.expect("the broker starts");
-        assert_eq!(client.create_topic("t", 2).await, 0);
-        let mut on = [0, 0];
-        for partition in 0..2 {
-            assert_eq!(produce_one(&mut client, "t", partition, "first").await, Some(0));
-            let replica_dirs = replica_dirs(&mut client, "t", partition).await.expect("the broker responds");
-            on[DIRS.iter().position(|dir| *dir == replica_dirs[0].0).expect("the directory is in log.dirs")] =
-                partition;
-        }
-        disk.fail_writes("/data/b", io::ErrorKind::Other);
-        let storage_error = ErrorCode::KafkaStorageError.code();
-        assert_eq!(produce_one(&mut client, "t", on[1], "lost").await, Some(storage_error));
-        until_leaderless(&mut client, on[1]).await;
-        assert_eq!(produce_one(&mut client, "t", on[1], "lost").await, Some(storage_error));
-        assert_eq!(values(&mut client, "t", on[1]).await, Err(storage_error));
-        assert_eq!(produce_one(&mut client, "t", on[0], "second").await, Some(0));
-        assert_eq!(values(&mut client, "t", on[0]).await.map(|values| values.len()), Ok(2));
-        let described = client.request(&DescribeLogDirsRequest { topics: None }, 5).await;
-        assert_eq!(described.results.iter().map(|dir| dir.error_code).collect::<Vec<_>>(), [0, storage_error]);
-        assert_eq!((described.results[1].total_bytes, described.results[1].usable_bytes), (-1, -1));
-        for (partition, path, code) in
-            [(on[1], "/data/a", storage_error), (on[0], "/data/b", storage_error), (on[0], "/x", 57)]
-        {
-            assert_eq!(alter(&mut client, "t", partition, path).await, Some(code));
-        }
-        assert_eq!(client.create_topic("u", 2).await, 0);
-        assert_eq!(produce_one(&mut client, "u", 0, "first").await, Some(0));
-        disk.heal();
-        server.stop().await.expect("the other directory closes cleanly");
-        let (server, mut client) = start(&disk, 2, &sockets).await.expect("the broker starts");
-        assert_eq!(values(&mut client, "t", on[1]).await, Ok(vec!["first".to_owned()]));
-        assert_eq!(produce_one(&mut client, "t", on[1], "second").await, Some(0));
-        server.stop().await.expect("the broker shuts down cleanly");
-    });
+#[sim::test]
+async fn one_directory_fails_and_the_other_stays_available() {
+    let (disk, sockets) = (SimDisk::new(), sockets());
+    let (server, mut client) = start(&disk, 1, &sockets).await.expect("the broker starts");
+    assert_eq!(client.create_topic("t", 2).await, 0);
+    let mut on = [0, 0];
+    for partition in 0..2 {
+        assert_eq!(produce_one(&mut client, "t", partition, "first").await, Some(0));
+        let replica_dirs = replica_dirs(&mut client, "t", partition).await.expect("the broker responds");
+        on[DIRS.iter().position(|dir| *dir == replica_dirs[0].0).expect("the directory is in log.dirs")] = partition;
+    }
+    disk.fail_writes("/data/b", io::ErrorKind::Other);
+    let storage_error = ErrorCode::KafkaStorageError.code();
+    assert_eq!(produce_one(&mut client, "t", on[1], "lost").await, Some(storage_error));
+    until_leaderless(&mut client, on[1]).await;
+    assert_eq!(produce_one(&mut client, "t", on[1], "lost").await, Some(storage_error));
+    assert_eq!(values(&mut client, "t", on[1]).await, Err(storage_error));
+    assert_eq!(produce_one(&mut client, "t", on[0], "second").await, Some(0));
+    assert_eq!(values(&mut client, "t", on[0]).await.map(|values| values.len()), Ok(2));
+    let described = client.request(&DescribeLogDirsRequest { topics: None }, 5).await;
+    assert_eq!(described.results.iter().map(|dir| dir.error_code).collect::<Vec<_>>(), [0, storage_error]);
+    assert_eq!((described.results[1].total_bytes, described.results[1].usable_bytes), (-1, -1));
+    for (partition, path, code) in
+        [(on[1], "/data/a", storage_error), (on[0], "/data/b", storage_error), (on[0], "/x", 57)]
+    {
+        assert_eq!(alter(&mut client, "t", partition, path).await, Some(code));
+    }
+    assert_eq!(client.create_topic("u", 2).await, 0);
+    assert_eq!(produce_one(&mut client, "u", 0, "first").await, Some(0));
+    disk.heal();
+    server.stop().await.expect("the other directory closes cleanly");
+    let (server, mut client) = start(&disk, 2, &sockets).await.expect("the broker starts");
+    assert_eq!(values(&mut client, "t", on[1]).await, Ok(vec!["first".to_owned()]));
+    assert_eq!(produce_one(&mut client, "t", on[1], "second").await, Some(0));
+    server.stop().await.expect("the broker shuts down cleanly");
 }
 
 /// Waits until the partition has no leader, and checks the metadata that clients receive.
@@ -247,36 +244,32 @@ async fn until_leaderless(client: &mut Client, partition: i32) {
     requested.await.expect("the controller removes the leader");
 }
 
-#[test]
-fn the_broker_stops_without_the_directory_of_the_metadata_log() {
-    in_a_process(async {
-        let (disk, sockets) = (SimDisk::new(), sockets());
-        let (server, mut client) = start(&disk, 1, &sockets).await.expect("the broker starts");
-        assert_eq!(client.create_topic("t", 2).await, 0);
-        disk.fail_writes("/data/a", io::ErrorKind::Other);
-        assert_ne!(client.create_topic("u", 1).await, 0);
-        let reason = tokio::time::timeout(TIMEOUT, server.failed()).await.expect("the failure is reported");
-        assert!(reason.contains("/data/a") && reason.contains("start the broker again"), "{reason}");
-        server.stop().await.expect("the other directory closes cleanly");
-    });
+#[sim::test]
+async fn the_broker_stops_without_the_directory_of_the_metadata_log() {
+    let (disk, sockets) = (SimDisk::new(), sockets());
+    let (server, mut client) = start(&disk, 1, &sockets).await.expect("the broker starts");
+    assert_eq!(client.create_topic("t", 2).await, 0);
+    disk.fail_writes("/data/a", io::ErrorKind::Other);
+    assert_ne!(client.create_topic("u", 1).await, 0);
+    let reason = tokio::time::timeout(TIMEOUT, server.failed()).await.expect("the failure is reported");
+    assert!(reason.contains("/data/a") && reason.contains("start the broker again"), "{reason}");
+    server.stop().await.expect("the other directory closes cleanly");
 }
 
-#[test]
-fn a_topic_created_on_a_full_disk_becomes_available_when_space_is_free() {
-    in_a_process(async {
-        let (disk, sockets) = (SimDisk::new(), sockets());
-        let (server, mut client) = start(&disk, 1, &sockets).await.expect("the broker starts");
-        disk.fail_writes("partition.metadata", io::ErrorKind::StorageFull);
-        assert_eq!(client.create_topic("t", 1).await, 0);
-        let code = ErrorCode::KafkaStorageError.code();
-        assert_eq!(produce_one(&mut client, "t", 0, "first").await, Some(code));
-        disk.heal();
-        let written = tokio::time::timeout(TIMEOUT, async {
-            while produce_one(&mut client, "t", 0, "first").await != Some(0) {
-                tokio::task::yield_now().await;
-            }
-        });
-        written.await.expect("the broker retries the log");
-        server.stop().await.expect("the broker shuts down cleanly");
+#[sim::test]
+async fn a_topic_created_on_a_full_disk_becomes_available_when_space_is_free() {
+    let (disk, sockets) = (SimDisk::new(), sockets());
+    let (server, mut client) = start(&disk, 1, &sockets).await.expect("the broker starts");
+    disk.fail_writes("partition.metadata", io::ErrorKind::StorageFull);
+    assert_eq!(client.create_topic("t", 1).await, 0);
+    let code = ErrorCode::KafkaStorageError.code();
+    assert_eq!(produce_one(&mut client, "t", 0, "first").await, Some(code));
+    disk.heal();
+    let written = tokio::time::timeout(TIMEOUT, async {
+        while produce_one(&mut client, "t", 0, "first").await != Some(0) {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
     });
+    written.await.expect("the broker retries the log");
+    server.stop().await.expect("the broker shuts down cleanly");
 }

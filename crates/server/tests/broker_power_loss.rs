@@ -19,7 +19,7 @@ const PORT: u16 = 9092;
 const ADDRESS: &str = "localhost:9092";
 /// The number of records that each run of the broker receives.
 const RECORDS: usize = 12;
-/// Longer than a run takes on the slowest machine.
+/// Longer than a run takes, in simulated time.
 const TIMEOUT: Duration = Duration::from_secs(120);
 /// The average number of acknowledged records that each run needs. With fewer, the test would prove nothing.
 const ACKNOWLEDGED_MIN: u64 = 2;
@@ -115,25 +115,25 @@ fn is_within(wanted: &[String], found: &[String]) -> bool {
 /// Returns the number of disk changes of a run without a power failure.
 fn changes_without_power_failure() -> u64 {
     let disk = SimDisk::new();
-    let whole = in_a_process(run_broker(&disk, 0, "first"));
+    let whole = in_a_process(&disk, run_broker(&disk, 0, "first"));
     assert!(whole.topic && whole.records.len() == RECORDS, "the run without a power failure is incomplete: {whole:?}");
     disk.changes()
 }
 
-#[test]
+#[sim::test]
 fn acknowledged_records_survive_a_power_failure_at_any_disk_change() {
     let (cuts, mut acknowledged) = (changes_without_power_failure(), 0);
     for cut in 1..=cuts {
         let disk = SimDisk::new();
         let random = SeededRandom::new(cut);
         disk.cut_power_after(cut, (random.below(9_000)) as usize);
-        let first = in_a_process(run_broker(&disk, cut, "first"));
+        let first = in_a_process(&disk, run_broker(&disk, cut, "first"));
         disk.lose_power(&random);
         // Cut the power of the second run at another change.
         disk.cut_power_after(random.below(60), (random.below(9_000)) as usize);
-        let second = in_a_process(run_broker(&disk, cut + 1_000, "second"));
+        let second = in_a_process(&disk, run_broker(&disk, cut + 1_000, "second"));
         disk.lose_power(&random);
-        let found = in_a_process(read_back(&disk, cut + 2_000));
+        let found = in_a_process(&disk, read_back(&disk, cut + 2_000));
         assert!(found.is_some() || !(first.topic || second.topic), "cut at {cut}: the topic is gone");
         let found = found.unwrap_or_default();
         assert!(is_within(&first.records, &found), "cut at {cut}: {first:?} is not within {found:?}");

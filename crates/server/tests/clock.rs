@@ -9,32 +9,32 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use host::sim::SimDisk;
-use host::{Clock, Host, SystemClock};
-use net::TcpSockets;
+use host::threads::uptime;
+use host::{Clock, Host};
+use net::Sockets;
 use protocol::ErrorCode;
 use protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use protocol::messages::{
     FetchRequest, FindCoordinatorRequest, GetTelemetrySubscriptionsRequest, HeartbeatRequest, JoinGroupRequest,
     SyncGroupRequest,
 };
-use support::{Client, batch, fetch, host, produce, start_as};
+use support::{Client, batch, fetch, host, produce, sockets, start_as};
 
 const HOUR_MS: i64 = 3_600_000;
 
-/// The system clock, but with an adjustable time of day.
+/// The clock of the simulation, but with an adjustable time of day.
 #[derive(Default)]
 struct JumpingClock {
-    real: SystemClock,
     ahead_ms: AtomicI64,
 }
 
 impl Clock for JumpingClock {
     fn now_ms(&self) -> i64 {
-        self.real.now_ms() + self.ahead_ms.load(Ordering::SeqCst)
+        1_750_000_000_000 + self.uptime_ms() + self.ahead_ms.load(Ordering::SeqCst)
     }
 
     fn monotonic(&self) -> Duration {
-        self.real.monotonic()
+        uptime()
     }
 }
 
@@ -85,22 +85,24 @@ impl Member {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[sim::test]
 async fn sessions_members_and_waiting_fetches_are_not_affected_by_clock_jumps() {
     let clock = Arc::new(JumpingClock::default());
     let host = Host { clock: Arc::clone(&clock) as Arc<dyn Clock>, ..host(&SimDisk::new(), 1) };
     let settings = [("group.initial.rebalance.delay.ms", "0"), ("offsets.topic.num.partitions", "1")];
-    let server = start_as(host, &TcpSockets, Path::new("/data"), 0, &settings).await.unwrap();
-    let mut client = Client::connect(&server).await;
+    let sockets = sockets();
+    let server = start_as(host, &sockets, Path::new("/data"), 9092, &settings).await.unwrap();
+    let connect = async || Client::on(sockets.connect("localhost:9092").await.unwrap());
+    let mut client = connect().await;
     assert_eq!(client.create_topic("t", 1).await, 0);
-    let mut member = Member::join(Client::connect(&server).await).await;
+    let mut member = Member::join(connect().await).await;
     let mut session = FetchRequest { session_epoch: 0, ..fetch("t", 0, 0, 0) };
     let made = client.request(&session, 12).await;
     (session.session_id, session.session_epoch, session.topics) = (made.session_id, 0, Vec::new());
     assert_ne!(session.session_id, 0);
     // A day forward, an hour back, and to a time before the start.
     for (round, ahead_ms) in (0..).zip([24 * HOUR_MS, 23 * HOUR_MS, -100 * HOUR_MS]) {
-        let mut waiting = Client::connect(&server).await;
+        let mut waiting = connect().await;
         waiting.send(&fetch("t", 0, round, 500), 12).await;
         clock.ahead_ms.store(ahead_ms, Ordering::SeqCst);
         let waited = waiting.receive::<FetchRequest>(12).await.unwrap();

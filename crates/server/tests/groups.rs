@@ -18,8 +18,7 @@ use protocol::messages::ListGroupsRequest;
 use server::coordinators::CoordinatedTopic;
 use storage::LogConfig;
 use support::client::{Client, LOADING, REBALANCE_MS, SESSION_MS};
-use support::gate::{Gate, GatedDisk};
-use support::{Broker, LEADER_EPOCH, at_once};
+use support::{Broker, LEADER_EPOCH};
 
 const NONE: i16 = 0;
 
@@ -29,7 +28,7 @@ async fn served(broker: &Broker, group: &str) -> Client {
     client
 }
 
-#[tokio::test]
+#[sim::test]
 async fn two_members_join_sync_send_heartbeats_commit_and_fetch() {
     let broker = Broker::start(&SimDisk::new(), 4);
     let client = served(&broker, "g").await;
@@ -51,12 +50,12 @@ async fn two_members_join_sync_send_heartbeats_commit_and_fetch() {
 /// Sends heartbeats until a rebalance starts, then joins again.
 async fn rejoin_on_rebalance(client: &Client, member_id: &str) -> protocol::messages::JoinGroupResponse {
     while client.heartbeat(member_id, 1).await == NONE {
-        tokio::task::yield_now().await;
+        pass(1).await;
     }
     client.join(member_id).await
 }
 
-#[tokio::test]
+#[sim::test]
 async fn the_topics_batch_size_limits_a_commit_and_can_change() {
     let broker = Broker::start(&SimDisk::new(), 1);
     let client = served(&broker, "g").await;
@@ -71,7 +70,7 @@ async fn the_topics_batch_size_limits_a_commit_and_can_change() {
     assert_eq!(client.commit(3).await, NONE);
 }
 
-#[tokio::test]
+#[sim::test]
 async fn members_and_offsets_survive_a_clean_stop() {
     let broker = Broker::start(&SimDisk::new(), 4);
     let client = served(&broker, "g").await;
@@ -88,7 +87,7 @@ async fn members_and_offsets_survive_a_clean_stop() {
     assert_eq!(client.commit_as(&joined.member_id, 1, 42).await, NONE);
 }
 
-#[tokio::test]
+#[sim::test]
 async fn acknowledged_commits_survive_a_crash() {
     let mut disk = SimDisk::new();
     for round in 0..5 {
@@ -102,92 +101,72 @@ async fn acknowledged_commits_survive_a_crash() {
     }
 }
 
-#[tokio::test]
+#[sim::test]
 async fn responses_wait_until_the_records_that_they_depend_on_are_durable() {
-    let (disk, gate) = (SimDisk::new(), Arc::new(Gate::default()));
-    let view = GatedDisk { disk: Arc::new(disk.process()), gate: gate.clone() };
-    let broker = Broker::start_on(&disk, Arc::new(view), 1);
+    let broker = Broker::start(&SimDisk::new(), 1);
     let client = served(&broker, "g").await;
     assert_eq!(client.commit(1).await, NONE);
 
-    let shut = gate.shut();
+    let hold = broker.disk.hold_writes("yeoul.journal");
     let (mut commit, mut fetch) = (pin!(client.commit(2)), pin!(client.fetch()));
     assert_eq!(poll_immediate(&mut commit).await, None);
     assert_eq!(poll_immediate(&mut fetch).await, None, "the offset could still be lost");
     while broker.logs[0].log_end_offset() < 2 {
-        tokio::task::yield_now().await;
+        pass(1).await;
     }
     assert_eq!(broker.logs[0].durable_end_offset(), 1);
     assert_eq!((poll_immediate(&mut commit).await, poll_immediate(&mut fetch).await), (None, None));
-    drop(shut);
+    drop(hold);
     assert_eq!((commit.await, fetch.await), (NONE, 2));
 }
 
-#[tokio::test(start_paused = true)]
+#[sim::test]
 async fn a_member_that_does_not_rejoin_is_removed_after_the_rebalance_timeout() {
     let broker = Broker::start(&SimDisk::new(), 1);
     let client = Client::of(&broker.groups, "g");
-    let (first, second) = at_once({
-        let client = client.clone();
-        async move {
-            client.is_served().await;
-            let first = client.join_anew().await;
-            client.sync(&first).await.expect("the leader gets its assignment");
-            let given = client.join("").await;
-            (first, given.member_id)
-        }
-    })
-    .await;
+    client.is_served().await;
+    let first = client.join_anew().await;
+    client.sync(&first).await.expect("the leader gets its assignment");
+    let second = client.join("").await.member_id;
     let rejoining = tokio::spawn({
         let client = client.clone();
         async move { client.join(&second).await }
     });
-    while beat(&client, &first.member_id).await == NONE {
+    while client.heartbeat(&first.member_id, 1).await == NONE {
         // Wait until the other member starts to join.
+        pass(1).await;
     }
     for _ in 0..REBALANCE_MS / 5_000 - 1 {
         pass(5_000).await;
-        assert_eq!(beat(&client, &first.member_id).await, ErrorCode::RebalanceInProgress as i16);
+        assert_eq!(client.heartbeat(&first.member_id, 1).await, ErrorCode::RebalanceInProgress as i16);
         assert!(!rejoining.is_finished());
     }
     pass(5_000).await;
-    let joined = at_once(rejoining).await.expect("it does not panic");
+    let joined = rejoining.await.expect("it does not panic");
     assert_eq!((joined.error_code, joined.generation_id, joined.members.len()), (NONE, 2, 1));
-    assert_eq!(beat(&client, &first.member_id).await, ErrorCode::UnknownMemberId as i16);
+    assert_eq!(client.heartbeat(&first.member_id, 1).await, ErrorCode::UnknownMemberId as i16);
 }
 
-#[tokio::test(start_paused = true)]
+#[sim::test]
 async fn a_member_without_heartbeats_is_removed_after_its_session_timeout() {
     let broker = Broker::start(&SimDisk::new(), 1);
     let client = Client::of(&broker.groups, "g");
-    let joined = at_once({
-        let client = client.clone();
-        async move {
-            client.is_served().await;
-            let joined = client.join_anew().await;
-            client.sync(&joined).await.expect("the leader gets its assignment");
-            joined
-        }
-    })
-    .await;
+    client.is_served().await;
+    let joined = client.join_anew().await;
+    client.sync(&joined).await.expect("the leader gets its assignment");
     for _ in 0..5 {
         pass(SESSION_MS as u64 - 1).await;
-        assert_eq!(beat(&client, &joined.member_id).await, NONE);
+        assert_eq!(client.heartbeat(&joined.member_id, 1).await, NONE);
     }
     pass(SESSION_MS as u64 + 1).await;
-    assert_eq!(beat(&client, &joined.member_id).await, ErrorCode::UnknownMemberId as i16);
+    assert_eq!(client.heartbeat(&joined.member_id, 1).await, ErrorCode::UnknownMemberId as i16);
 }
 
 async fn pass(ms: u64) {
-    tokio::time::advance(Duration::from_millis(ms)).await;
+    tokio::time::sleep(Duration::from_millis(ms)).await;
 }
 
-async fn beat(client: &Client, member_id: &str) -> i16 {
-    let (client, member_id) = (client.clone(), member_id.to_owned());
-    at_once(async move { client.heartbeat(&member_id, 1).await }).await
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[sim::test]
 async fn many_groups_on_many_partitions_work_in_parallel() {
     const GROUPS: usize = 60;
     const PARTITIONS: i32 = 10;
@@ -232,7 +211,7 @@ async fn listed(broker: &Broker) -> BTreeSet<String> {
     ids
 }
 
-#[tokio::test]
+#[sim::test]
 async fn a_commit_that_cannot_be_written_is_undone_and_the_group_continues() {
     let broker = Broker::start(&SimDisk::new(), 1);
     let client = served(&broker, "g").await;
@@ -246,7 +225,7 @@ async fn a_commit_that_cannot_be_written_is_undone_and_the_group_continues() {
 
     broker.disk.heal();
     while client.commit(4).await != NONE {
-        tokio::task::yield_now().await;
+        pass(1).await;
     }
     assert_eq!(client.fetch().await, 4);
     drop(client);
@@ -254,27 +233,25 @@ async fn a_commit_that_cannot_be_written_is_undone_and_the_group_continues() {
     assert_eq!(served(&broker, "g").await.fetch().await, 4);
 }
 
-#[tokio::test]
+#[sim::test]
 async fn a_failed_append_also_fails_all_later_decisions() {
-    let (disk, gate) = (SimDisk::new(), Arc::new(Gate::default()));
-    let view = GatedDisk { disk: Arc::new(disk.process()), gate: gate.clone() };
-    let broker = Broker::start_on(&disk, Arc::new(view), 1);
+    let broker = Broker::start(&SimDisk::new(), 1);
     let client = served(&broker, "g").await;
-    let shut = gate.shut();
+    let hold = broker.disk.hold_writes("yeoul.journal");
     let committer = client.clone();
     let commits = tokio::spawn(async move { join_all((0..20).map(|offset| committer.commit(offset))).await });
     while broker.logs[0].log_end_offset() < 20 {
-        tokio::task::yield_now().await;
+        pass(1).await;
     }
-    disk.fail_writes("yeoul.journal", io::ErrorKind::StorageFull);
-    drop(shut);
+    broker.disk.fail_writes("yeoul.journal", io::ErrorKind::StorageFull);
+    drop(hold);
     let errors = commits.await.expect("it does not panic");
     assert_eq!(errors, [ErrorCode::NotCoordinator as i16; 20]);
     client.is_served().await;
     assert_eq!(client.fetch().await, -1);
 }
 
-#[tokio::test]
+#[sim::test]
 async fn waiting_requests_fail_when_the_leader_changes_or_the_broker_stops() {
     let broker = Broker::start(&SimDisk::new(), 2);
     let client = served(&broker, "g").await;
@@ -299,7 +276,7 @@ async fn waiting_requests_fail_when_the_leader_changes_or_the_broker_stops() {
     assert!(broker.groups.partitions_led().is_empty());
 }
 
-#[tokio::test]
+#[sim::test]
 async fn a_new_epoch_of_the_same_leader_does_not_interrupt_members() {
     let broker = Broker::start(&SimDisk::new(), 1);
     let client = served(&broker, "g").await;
@@ -312,7 +289,7 @@ async fn a_new_epoch_of_the_same_leader_does_not_interrupt_members() {
     assert_eq!(broker.logs[0].latest_epoch(), Some(LEADER_EPOCH + 1));
 }
 
-#[tokio::test]
+#[sim::test]
 async fn there_is_no_coordinator_without_the_offsets_topic() {
     let broker = Broker::start(&SimDisk::new(), 0);
     let client = Client::of(&broker.groups, "g");
@@ -335,7 +312,7 @@ impl Progress {
     async fn more(&self, count: &AtomicU64, more: u64) {
         let target = count.load(Ordering::SeqCst) + more;
         while count.load(Ordering::SeqCst) < target {
-            tokio::task::yield_now().await;
+            pass(1).await;
         }
     }
 }
@@ -362,7 +339,7 @@ async fn commit_rising(client: Client, progress: Arc<Progress>) -> (i64, i64) {
     (acknowledged, sent)
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[sim::test]
 async fn acknowledged_commits_survive_a_disk_that_is_full_repeatedly() {
     let broker = Broker::start(&SimDisk::new(), 3);
     let progress = Arc::new(Progress::default());
@@ -387,7 +364,7 @@ async fn acknowledged_commits_survive_a_disk_that_is_full_repeatedly() {
     }
 }
 
-#[tokio::test]
+#[sim::test]
 async fn offsets_of_a_topic_that_is_deleted_during_loading_are_removed() {
     let broker = Broker::start(&SimDisk::new(), 1);
     let client = served(&broker, "g").await;
@@ -405,14 +382,12 @@ async fn offsets_of_a_topic_that_is_deleted_during_loading_are_removed() {
     assert_eq!(served(&broker, "g").await.fetch().await, -1, "the removal is durable");
 }
 
-#[tokio::test]
+#[sim::test]
 async fn a_commit_waits_for_the_followers_and_fails_after_the_commit_timeout() {
     let broker = Broker::start(&SimDisk::new(), 1);
     let (client, log) = (served(&broker, "g").await, &broker.logs[0]);
     log.lead_followers(LEADER_EPOCH).expect("the epoch is current");
-    tokio::time::pause();
     assert_eq!(client.commit(1).await, ErrorCode::CoordinatorNotAvailable.code());
-    tokio::time::resume();
     log.raise_high_watermark(log.log_end_offset() + 1);
     assert_eq!(client.commit(2).await, NONE);
 }

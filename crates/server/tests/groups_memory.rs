@@ -4,6 +4,7 @@
 mod support;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use coordinator::{Reply, Request};
 use host::Host;
@@ -13,12 +14,12 @@ use protocol::messages::{ListGroupsRequest, ListGroupsResponse};
 use server::coordinators::{CoordinatedTopic, PartitionLog};
 use server::groups::Groups;
 use support::client::Client;
-use support::{Broker, LEADER_EPOCH, at_once};
+use support::{Broker, LEADER_EPOCH};
 
 #[global_allocator]
 static MEMORY: PeakAlloc = PeakAlloc;
 
-#[tokio::test]
+#[sim::test]
 async fn fifty_idle_partitions_use_less_than_100_kilobytes_in_total() {
     let broker = Broker::start(&SimDisk::new(), 50);
     broker.groups.stop();
@@ -48,7 +49,5 @@ async fn fifty_idle_partitions_use_less_than_100_kilobytes_in_total() {
 
 /// Lets all tasks run until they are idle.
 async fn settle() {
-    for _ in 0..100 {
-        at_once(async {}).await;
-    }
+    tokio::time::sleep(Duration::from_millis(1)).await;
 }

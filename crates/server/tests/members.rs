@@ -6,7 +6,7 @@ mod support;
 use std::time::Duration;
 
 use client::{ClientOptions, Cluster, Consumer, ConsumerOptions, GroupOptions, Topics};
-use support::{Client, in_a_process, start};
+use support::{Client, start};
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
@@ -45,7 +45,8 @@ async fn a_closed_or_dropped_member_leaves_no_task_behind() {
         let bootstrap = bootstrap.clone();
         let runs = tokio::task::spawn_blocking(move || {
             // A separate runtime, so that all of its tasks belong to the client.
-            in_a_process(async {
+            let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
+            runtime.unwrap().block_on(async {
                 let consumer = member(&bootstrap).await;
                 assert!(Handle::current().metrics().num_alive_tasks() > 0);
                 match closes {

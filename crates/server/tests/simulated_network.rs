@@ -10,7 +10,7 @@ use client::{ClientOptions, Cluster};
 use host::sim::SimDisk;
 use support::{host, sockets, start_on};
 
-#[tokio::test]
+#[sim::test]
 async fn a_client_reaches_a_broker_on_a_simulated_network() {
     let (disk, sockets) = (SimDisk::new(), sockets());
     let server = start_on(host(&disk, 1), &sockets, Path::new("/data"), 9092).await.expect("the broker starts");

@@ -11,6 +11,7 @@ use super::faults::{DiskFault, matches};
 use super::file::SimFile;
 use super::machine::{DiskState, Machine, TOTAL_BYTES};
 use super::names::{NameChange, Node, files};
+use crate::threads::is_simulated;
 use crate::{DirEntry, Disk, File, FileLock, OpenMode, Random, Space};
 
 /// Disk writes are atomic for each sector of this size in bytes.
@@ -21,6 +22,8 @@ pub const SECTOR_BYTES: usize = 512;
 /// After a [power failure](SimDisk::lose_power), all flushed data exists. For the rest, a random seed decides: for each write, all, none,
 /// or some of its sectors remain. This includes direct writes that have not ended. Of the unflushed names,
 /// the ones that changed first remain.
+///
+/// Its operations panic outside a [simulation](crate::threads::simulate), because no seed determines the order of real threads.
 #[derive(Clone, Default)]
 pub struct SimDisk {
     machine: Arc<Machine>,
@@ -190,6 +193,7 @@ impl SimDisk {
     }
 
     fn boot(&self) -> u64 {
+        assert!(is_simulated(), "a simulated disk needs a schedule, so that its seed replays. Use `#[sim::test]`");
         self.process.unwrap_or_else(|| self.machine.boot.load(Ordering::SeqCst))
     }
 

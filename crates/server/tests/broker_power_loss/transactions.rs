@@ -69,14 +69,15 @@ async fn outcomes(disk: &SimDisk) -> [bool; 3] {
     outcomes
 }
 
-#[test]
+#[sim::test]
 fn a_transaction_has_one_outcome_after_a_power_failure_at_any_disk_change() {
     for is_v2 in [false, true] {
         for cut in 1.. {
             let disk = SimDisk::new();
-            let (is_acknowledged, was_cut) = (in_a_process(run_until_cut(&disk, cut, is_v2)), disk.is_off());
+            let (is_acknowledged, was_cut) =
+                in_a_process(&disk, async { (run_until_cut(&disk, cut, is_v2).await, disk.is_off()) });
             disk.lose_power(&SeededRandom::new(cut));
-            let outcomes = in_a_process(outcomes(&disk));
+            let outcomes = in_a_process(&disk, outcomes(&disk));
             assert_eq!(outcomes, [is_acknowledged || outcomes[0]; 3], "cut at {cut}, version 2: {is_v2}");
             if !was_cut {
                 break;

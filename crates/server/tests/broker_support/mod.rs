@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use config::BrokerConfig;
 use host::Host;
-use host::sim::{SeededRandom, SimDisk};
+use host::sim::{ScheduleClock, SeededRandom, SimDisk};
 use net::{Duplex, Link, SimulatedHost, SimulatedNetwork, Sockets, TcpSockets};
 use protocol::compression::Compression;
 use protocol::messages::create_topics_request::CreatableTopic;
@@ -25,29 +25,34 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 pub const CLUSTER_ID: &str = "WW91bC10ZXN0LWNsdXN0ZQ";
+/// The time at which a simulation starts, in milliseconds since 1970.
+const STARTED_MS: i64 = 1_750_000_000_000;
 
-/// Returns the host of a process with this disk and the system clock.
+/// Returns the host of a process with this disk and the clock of the simulation.
 pub fn host(disk: &SimDisk, seed: u64) -> Host {
     Host {
         disk: Arc::new(disk.process()),
-        clock: Arc::new(host::SystemClock::default()),
+        clock: Arc::new(ScheduleClock { started_ms: STARTED_MS }),
         random: Arc::new(SeededRandom::new(seed)),
     }
 }
 
-/// Returns the only host of a simulated network, with the address 127.0.0.1.
+/// Returns the only host of a simulated network, with the address 127.0.0.1. Its latency lets the time pass while a client polls.
 pub fn sockets() -> SimulatedHost {
-    let network = SimulatedNetwork::new(Link::default(), 1);
+    let network = SimulatedNetwork::new(Link { latency: Duration::from_millis(1), ..Link::default() }, 1);
     network.host(IpAddr::from([127, 0, 0, 1]), Duration::ZERO)
 }
 
-/// Runs a future in its own runtime. Afterwards all tasks of the runtime are gone, as after a crash.
-pub fn in_a_process<T>(work: impl Future<Output = T>) -> T {
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
-    let runtime = runtime.expect("threads can be started");
-    let result = runtime.block_on(work);
-    runtime.shutdown_background();
-    result
+/// Runs a future in a simulated process with this disk, and then kills the process.
+pub fn in_a_process<T>(disk: &SimDisk, work: impl Future<Output = T>) -> T {
+    let mut result = None;
+    let mut process = sim::Process::start("broker", async { result = Some(work.await) });
+    while !process.has_ended() {
+        host::threads::sleep(process.run_for(Duration::from_secs(1)));
+    }
+    disk.kill();
+    drop(process);
+    result.expect("the future has ended")
 }
 
 /// Formats a directory if necessary, and starts a broker on it. The system chooses the ports.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use coordinator::{Caller, Reply, Request};
@@ -40,7 +41,7 @@ impl Client {
     /// Waits until the group's partition is loaded.
     pub async fn is_served(&self) {
         while self.fetch_result(0).await.0 == LOADING {
-            tokio::task::yield_now().await;
+            tokio::time::sleep(Duration::from_millis(1)).await;
         }
     }
 

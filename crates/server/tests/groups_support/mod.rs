@@ -2,38 +2,20 @@
 #![allow(dead_code, reason = "each test uses some of it")]
 
 pub mod client;
-pub mod gate;
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use coordinator::Settings;
-use host::sim::{SeededRandom, SimDisk};
-use host::{Clock, Disk, Host};
+use host::Host;
+use host::sim::{ScheduleClock, SeededRandom, SimDisk};
 use protocol::Uuid;
 use server::coordinators::{CoordinatedTopic, PartitionLog};
 use server::groups::Groups;
 use storage::{Log, LogConfig, LogDir, LogDirOptions, TopicIdPartition};
-use tokio::time::Instant;
 
 const DIR: &str = "/data";
 pub const LEADER_EPOCH: i32 = 3;
-
-/// Returns tokio's time, which tests can control.
-struct TokioClock {
-    started: Instant,
-}
-
-impl Clock for TokioClock {
-    fn now_ms(&self) -> i64 {
-        1_800_000_000_000 + self.monotonic().as_millis() as i64
-    }
-
-    fn monotonic(&self) -> Duration {
-        self.started.elapsed()
-    }
-}
 
 /// Returns settings without an initial rebalance delay.
 pub fn settings() -> Settings {
@@ -50,13 +32,8 @@ pub struct Broker {
 impl Broker {
     /// Opens the log directory on this disk, and leads all partitions.
     pub fn start(disk: &SimDisk, partitions: i32) -> Broker {
-        Broker::start_on(disk, Arc::new(disk.process()), partitions)
-    }
-
-    /// Like `start`, through another view of the disk.
-    pub fn start_on(disk: &SimDisk, view: Arc<dyn Disk>, partitions: i32) -> Broker {
-        let clock = Arc::new(TokioClock { started: Instant::now() });
-        let host = Host { disk: view, clock, random: Arc::new(SeededRandom::new(disk.changes())) };
+        let clock = Arc::new(ScheduleClock { started_ms: 1_800_000_000_000 });
+        let host = Host { disk: Arc::new(disk.process()), clock, random: Arc::new(SeededRandom::new(disk.changes())) };
         let options = LogDirOptions { journal_bytes_min: 64 * 1024, ..LogDirOptions::default() };
         let (dir, _) = LogDir::open(host.clone(), Path::new(DIR), options).expect("the disk works");
         let logs = (0..partitions).map(|partition| create_log(&dir, partition)).collect();
@@ -92,13 +69,4 @@ fn create_log(dir: &LogDir, partition: i32) -> Arc<Log> {
     let id = TopicIdPartition::new("__consumer_offsets", Uuid([9; 16]), partition);
     let config = LogConfig { compacted: true, segment_bytes: 1 << 20, ..LogConfig::default() };
     dir.create_log(&id, config).expect("the disk works")
-}
-
-/// Drives a future without letting a paused tokio clock advance: the clock advances only when no task is ready.
-pub async fn at_once<T: Send + 'static>(future: impl Future<Output = T> + Send + 'static) -> T {
-    let task = tokio::spawn(future);
-    while !task.is_finished() {
-        tokio::task::yield_now().await;
-    }
-    task.await.expect("it does not panic")
 }
