@@ -1,10 +1,9 @@
 //! What the machine knows of the log: its offsets, epochs and snapshots. The records are elsewhere.
 
+use protocol::records::OFFSET_MAX;
+
 use crate::OffsetAndEpoch;
 use crate::messages::Batch;
-
-/// The largest end offset that this node accepts from a leader. Appends add to it, and must never overflow.
-pub(crate) const OFFSET_MAX: i64 = i64::MAX / 2;
 
 /// Where an epoch begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

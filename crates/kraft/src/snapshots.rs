@@ -1,8 +1,8 @@
 //! Snapshots (KIP-630): a follower that is behind the start of the leader's log replaces its log by a snapshot.
 
 use protocol::ErrorCode;
+use protocol::records::OFFSET_MAX;
 
-use crate::log::OFFSET_MAX;
 use crate::machine::{Machine, Role};
 use crate::messages::{FetchSnapshotRequest, ResponseBody, SnapshotPart};
 use crate::{Effect, OffsetAndEpoch, Read, Token, VoterSet};

@@ -1,11 +1,9 @@
 //! Fetch requests of followers, reduced to one partition.
 
 use protocol::ErrorCode;
+use protocol::records::OFFSET_MAX;
 
 use crate::EpochEnd;
-
-/// The largest offset at which a follower starts again. Appends add to it, and must never overflow.
-const OFFSET_MAX: i64 = i64::MAX / 2;
 
 /// From where a follower fetches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

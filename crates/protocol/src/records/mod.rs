@@ -41,6 +41,8 @@ pub use validate::{
     ClientRules, InvalidRecords, RecordError, RecordFault, RecordOutline, ValidBatch, validate_header, validate_records,
 };
 
+/// The largest offset that a replica accepts from its leader. Appends add to it, and must never overflow.
+pub const OFFSET_MAX: i64 = i64::MAX / 2;
 /// The timestamp of a record without one.
 pub const NO_TIMESTAMP: i64 = -1;
 /// The producer id of a batch whose producer is neither idempotent nor transactional.

@@ -3,16 +3,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use protocol::records::{BatchError, BatchHeader, Batches, verify};
+use protocol::records::{BatchError, BatchHeader, Batches, OFFSET_MAX, verify};
 
 use super::gaps::BOUNDARY_OFFSETS;
 use super::leadership::Role;
 use super::validate::CheckedBatch;
 use super::{Log, Position};
 use crate::AppendError;
-
-/// The largest offset that a follower accepts. If it becomes the leader, its offsets cannot overflow.
-const OFFSET_MAX: i64 = i64::MAX / 2;
 
 impl Log {
     /// Appends the records of a fetch response with the leader's offsets and leader epochs. `leader_epoch` is the one of the fetch request.
