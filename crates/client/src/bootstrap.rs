@@ -11,8 +11,7 @@ use crate::error::ClientError;
 /// If the list is empty, an entry is invalid, or no name resolves. The client does not retry these errors, because they are configuration
 /// errors.
 pub(crate) async fn servers(list: &str, sockets: &dyn Sockets) -> Result<Vec<String>, ClientError> {
-    let servers = list.split(',').map(str::trim).filter(|server| !server.is_empty());
-    let servers = servers.map(checked).collect::<Result<Vec<_>, _>>()?;
+    let servers = bootstrap_addresses(list).collect::<Result<Vec<_>, _>>()?;
     let mut is_there = false;
     for server in &servers {
         match sockets.resolve(server).await {
@@ -24,6 +23,11 @@ pub(crate) async fn servers(list: &str, sockets: &dyn Sockets) -> Result<Vec<Str
         }
     }
     Err(ClientError::NoServer(list.to_owned()))
+}
+
+/// Returns `host:port` or an error for each entry of `bootstrap.servers`. Resolves no names, so it needs no runtime.
+pub fn bootstrap_addresses(list: &str) -> impl Iterator<Item = Result<String, ClientError>> {
+    list.split(',').map(str::trim).filter(|server| !server.is_empty()).map(checked)
 }
 
 /// Checks that an entry has the form `host:port`. Ignores a protocol before it, as in a listener; Kafka's client does the same.

@@ -24,6 +24,7 @@ pub use admin::{
     ScramUser, SharePartitionOffset, TransactionFilter, UpgradeType,
 };
 pub use backoff::Backoff;
+pub use bootstrap::bootstrap_addresses;
 pub use cluster::{ClientOptions, Cluster, Coordinator, CoordinatorType, Partition};
 pub use connection::{Connection, api_versions_request};
 pub use consumer::{

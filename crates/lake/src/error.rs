@@ -1,5 +1,7 @@
 //! Why the lake cannot write or read a table.
 
+use std::path::Path;
+
 use client::ClientError;
 use parquet::errors::ParquetError;
 use protocol::records::BatchError;
@@ -52,8 +54,8 @@ pub enum LakeError {
 
 impl LakeError {
     /// Returns a function that adds the path of a local file to its error.
-    pub fn writing(path: &str) -> impl FnOnce(std::io::Error) -> LakeError {
-        |why| LakeError::Write { path: path.to_owned(), why }
+    pub fn writing(path: &Path) -> impl FnOnce(std::io::Error) -> LakeError {
+        |why| LakeError::Write { path: path.display().to_string(), why }
     }
 }
 

@@ -12,7 +12,9 @@ const BROKER_CORE: usize = 0;
 /// Applies to this thread and to the threads that it starts later. The lake also works if the system refuses the changes.
 pub fn yield_to_broker(bootstrap_servers: &str) {
     let _ = rustix::process::nice(NICENESS);
-    if bootstrap_servers.split(',').any(is_local) && avoid_broker_core().is_ok() {
+    if client::bootstrap_addresses(bootstrap_servers).flatten().any(|server| is_local(&server))
+        && avoid_broker_core().is_ok()
+    {
         info!("a broker has an address of this machine, so the lake does not use core {BROKER_CORE}");
     }
 }
@@ -25,8 +27,7 @@ fn avoid_broker_core() -> rustix::io::Result<()> {
 }
 
 fn is_local(server: &str) -> bool {
-    let server = server.split_once("://").map_or(server, |(_, address)| address);
-    let mut addresses = server.trim().to_socket_addrs().into_iter().flatten();
+    let mut addresses = server.to_socket_addrs().into_iter().flatten();
     addresses.any(|address| address.ip().is_loopback() || source_for(address).is_ok_and(|own| own == address.ip()))
 }
 

@@ -128,8 +128,8 @@ impl Store {
             let writer = BufWriter::new(self.objects.clone(), self.key(path)?).with_max_concurrency(4);
             return Ok(Upload::Bucket(writer.into()));
         }
-        let file = PacedFile::create(&self.local_path(path)?).map_err(LakeError::writing(path))?;
-        Ok(Upload::Directory(file, path.to_owned()))
+        let path = self.local_path(path)?;
+        PacedFile::create(&path).map(Upload::Directory).map_err(LakeError::writing(&path))
     }
 
     /// Deletes the files that exist.

@@ -10,15 +10,14 @@ use crate::error::{LakeError, Result};
 /// No reader sees the file before [`Upload::finish`].
 pub enum Upload {
     Bucket(Box<BufWriter>),
-    /// The file and its path.
-    Directory(PacedFile, String),
+    Directory(PacedFile),
 }
 
 impl Upload {
     pub async fn put(&mut self, part: Bytes) -> Result<()> {
         match self {
             Upload::Bucket(writer) => Ok(writer.put(part).await?),
-            Upload::Directory(file, path) => file.write(&part).map_err(LakeError::writing(path)),
+            Upload::Directory(file) => file.write(&part).map_err(LakeError::writing(file.path())),
         }
     }
 
@@ -26,7 +25,7 @@ impl Upload {
     pub async fn finish(self) -> Result<()> {
         match self {
             Upload::Bucket(mut writer) => Ok(writer.shutdown().await?),
-            Upload::Directory(file, path) => file.finish().map_err(LakeError::writing(&path)),
+            Upload::Directory(file) => file.finish().map_err(LakeError::writing(file.path())),
         }
     }
 
