@@ -171,6 +171,7 @@ pub(crate) fn read_batches(log: &Log, offset: i64, max_bytes: usize) -> Result<B
     let read = match log.read(ReadRequest { offset, max_bytes, min_one_batch: true, up_to: ReadLimit::LogEnd }) {
         Ok(read) => read,
         Err(storage::ReadError::Storage(error)) => return Err(error),
+        Err(storage::ReadError::Deleted) => return Err(StorageError::Closed),
         Err(storage::ReadError::OffsetOutOfRange { .. }) => return Ok(Bytes::new()),
     };
     match read.data {

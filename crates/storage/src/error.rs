@@ -257,6 +257,9 @@ pub enum ReadError {
         /// End offset of the log, exclusive.
         log_end_offset: i64,
     },
+    /// The log was deleted: with its topic, or because the replica has moved to another log directory or broker.
+    #[error("the log was deleted")]
+    Deleted,
     /// The disk failed.
     #[error(transparent)]
     Storage(#[from] StorageError),
@@ -267,6 +270,7 @@ impl ReadError {
     pub fn code(&self) -> ErrorCode {
         match self {
             ReadError::OffsetOutOfRange { .. } => ErrorCode::OffsetOutOfRange,
+            ReadError::Deleted => ErrorCode::UnknownTopicOrPartition,
             ReadError::Storage(error) => error.code(),
         }
     }

@@ -167,6 +167,8 @@ impl Cleaner {
             secret,
             pace: &pace,
         };
+        // After a crash, `Log::truncation_loses_keys` must know that the records of this cleaning were committed.
+        chosen.dir.store_high_watermarks()?;
         let mut cleaned = cleaning.run()?;
         chosen.dir.set_cleaned_offset(&chosen.log, cleaned.end_offset, chosen.truncation_count)?;
         cleaned.took = self.host.clock.monotonic().saturating_sub(started);

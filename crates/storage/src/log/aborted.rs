@@ -165,7 +165,7 @@ impl Log {
             let decided = decided.and_then(|aborted| self.decided_part(&request, slice, aborted));
             // Otherwise the entries may be gone, although the slice still refers to their records.
             if self.generation() == generation && self.log_start_offset() <= request.offset {
-                return Ok(decided.inspect_err(|error| self.handle_disk_error(error))?);
+                return self.checked_read(|| Ok(decided?));
             }
         }
     }

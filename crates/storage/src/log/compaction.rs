@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use host::HashMap;
 use protocol::Uuid;
+use protocol::records::Batches;
 
 use super::Log;
 use crate::StorageError;
@@ -29,14 +30,49 @@ impl Log {
 
     /// Cancels a cleaning if a truncation has begun since `truncation_count` was read. Truncated records must not replace older values.
     pub(crate) fn check_not_truncated(&self, truncation_count: u64) -> Result<(), CleanError> {
-        let is_truncated = self.is_truncating() || self.truncation_count() != truncation_count;
-        if is_truncated { Err(CleanError::Canceled) } else { Ok(()) }
+        if self.is_truncated_since(truncation_count) { Err(CleanError::Canceled) } else { Ok(()) }
+    }
+
+    /// Returns whether compaction may have removed records below an offset in favor of records from that offset on. A truncation there would
+    /// lose their keys, so a follower must [restart](Log::restart_at) and copy the whole log again. Blocks on disk I/O.
+    ///
+    /// Only committed records replace others, so this needs an unclean election. The cleaned offset alone is no limit: it does not cover an
+    /// interrupted cleaning, nor gaps that this log has copied from a leader or from another log directory.
+    pub fn truncation_loses_keys(&self, offset: i64) -> bool {
+        let committed_end = self.high_watermark().max(self.context.cleaned_offset(self).unwrap_or(0));
+        // A new copy also replaces unreadable records.
+        offset < committed_end && self.may_be_compacted() && self.has_gap_below(offset).unwrap_or(true)
+    }
+
+    /// The cleanup policy of a topic can change after a cleaning.
+    pub(super) fn may_be_compacted(&self) -> bool {
+        self.config.load().compacted || self.context.cleaned_offset(self).is_some()
+    }
+
+    /// Returns whether a record is missing between the log start offset and `end_offset`.
+    fn has_gap_below(&self, end_offset: i64) -> Result<bool, StorageError> {
+        let mut next = self.log_start_offset();
+        while next < end_offset {
+            let (from, run) = (next, self.read_run(next, self.log_end_offset())?.unwrap_or_default());
+            for (header, _) in Batches::new(&run).map_while(Result::ok) {
+                if next < end_offset && (header.base_offset > next || header.records_count <= header.last_offset_delta)
+                {
+                    return Ok(true);
+                }
+                next = next.max(header.next_offset());
+            }
+            if next == from {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Returns the facts that determine whether to compact the log. Can block on disk I/O if the topic limits the compaction lag.
     pub(crate) fn compaction_facts(&self, cleaned_offset: Option<i64>) -> Result<LogFacts, StorageError> {
         let rules = self.config.load().compaction;
-        let settled_offset = self.last_stable_offset().min(self.recovery_point());
+        // A log without a role can end with records that the next leader lacks.
+        let settled_offset = self.last_stable_offset().min(self.known_high_watermark()).min(self.recovery_point());
         let fact = |(segment, end_offset): Inactive| -> Result<InactiveSegment, StorageError> {
             let largest = if rules.min_compaction_lag_ms > 0 { Some(segment.largest_timestamp()?) } else { None };
             let first = if rules.max_compaction_lag_ms < i64::MAX { first_readable(&segment)? } else { None };

@@ -40,6 +40,7 @@ impl Log {
     pub fn copy_to(&self, copy: &Arc<Log>) -> Result<usize, AppendError> {
         loop {
             let truncation_count = self.truncation_count();
+            self.empty_outdated(copy)?;
             self.truncate_diverged(copy)?;
             let limit = if self.is_frozen() { self.log_end_offset() } else { self.high_watermark() };
             let offset = copy.log_end_offset();
@@ -60,9 +61,18 @@ impl Log {
     /// Fails if the next call would truncate and copy the batches from `offset` on again. No checksum covers the leader epoch of a batch.
     fn check_progress(&self, copy: &Log, offset: i64, truncation_count: u64) -> Result<(), BatchError> {
         let repeats = self.common_end(copy) <= offset;
-        let is_truncated = self.is_truncating() || self.truncation_count() != truncation_count;
-        if repeats && !is_truncated && self.log_start_offset() <= offset {
+        if repeats && !self.is_truncated_since(truncation_count) && self.log_start_offset() <= offset {
             return Err(BatchError::InvalidRecord("the leader epoch of a batch contradicts leader-epoch-checkpoint"));
+        }
+        Ok(())
+    }
+
+    /// Empties the copy of a compacted log that may have restarted. The copy can [lack keys](Log::truncation_loses_keys) that this log has
+    /// received again, and the leader epochs do not show that.
+    fn empty_outdated(&self, copy: &Arc<Log>) -> Result<(), AppendError> {
+        if self.may_have_restarted.swap(false, Ordering::AcqRel) && self.may_be_compacted() && !copy.is_empty() {
+            let restarted = copy.restart_copy(self.log_start_offset());
+            return restarted.inspect_err(|_| self.may_have_restarted.store(true, Ordering::Release));
         }
         Ok(())
     }

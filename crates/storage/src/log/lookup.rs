@@ -4,23 +4,23 @@ use protocol::records::{NO_TIMESTAMP, records};
 
 use super::config::INFLATED_BYTES_MAX;
 use super::{Log, OffsetSpec, TimestampOffset};
-use crate::StorageError;
 use crate::segment::Segment;
 use crate::tail::TailBatch;
+use crate::{ReadError, StorageError};
 use std::sync::Arc;
 
 impl Log {
     /// Returns the requested offset (ListOffsets), or `None` if there is no such record. `Latest` is the high watermark. Can block on disk
     /// I/O.
-    pub fn offset_for_timestamp(&self, spec: OffsetSpec) -> Result<Option<TimestampOffset>, StorageError> {
-        let found = match spec {
+    pub fn offset_for_timestamp(&self, spec: OffsetSpec) -> Result<Option<TimestampOffset>, ReadError> {
+        let find = || match spec {
             OffsetSpec::Timestamp(timestamp) => self.in_segments(|| self.first_at_or_after(timestamp)),
             OffsetSpec::Latest => Ok(Some(self.latest())),
             OffsetSpec::Earliest | OffsetSpec::EarliestLocal => Ok(Some(self.earliest())),
             OffsetSpec::MaxTimestamp => self.in_segments(|| self.with_max_timestamp()),
             OffsetSpec::LatestTiered => Ok(None),
         };
-        found.inspect_err(|error| self.handle_disk_error(error))
+        self.checked_read(|| Ok(find()?))
     }
 
     /// Returns the high watermark with the current leader epoch.

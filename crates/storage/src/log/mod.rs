@@ -152,6 +152,8 @@ pub struct Log {
     notifying: AtomicBool,
     /// Whether a consumer has read from this follower in its leader epoch.
     has_consumers: AtomicBool,
+    /// Whether the log may have restarted since it was last copied to another log directory. This is unknown after the log was opened.
+    may_have_restarted: AtomicBool,
     /// The journal has dropped all queued appends of the log. The log must be truncated to its durable end before it accepts more.
     broken: AtomicBool,
     closed: AtomicBool,

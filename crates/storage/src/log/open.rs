@@ -427,6 +427,7 @@ impl Log {
             dirty: AtomicBool::new(false),
             notifying: AtomicBool::new(false),
             has_consumers: AtomicBool::new(false),
+            may_have_restarted: AtomicBool::new(true),
             broken: AtomicBool::new(false),
             closed: AtomicBool::new(false),
             deleted: AtomicBool::new(false),

@@ -97,6 +97,11 @@ impl Log {
         self.truncations.lock().count
     }
 
+    /// Returns whether a truncation has begun since `truncation_count` was read.
+    pub(super) fn is_truncated_since(&self, truncation_count: u64) -> bool {
+        self.is_truncating() || self.truncation_count() != truncation_count
+    }
+
     /// Notes that the log is about to be truncated. Positions above the acknowledged records are lost. The caller holds `writer`.
     pub(super) fn end_positions(&self) {
         let error = self.failure();

@@ -15,14 +15,25 @@ impl Log {
     /// Reads whole batches, starting with the one that contains `offset`. Returns references to batches in memory, or a range of a segment
     /// file. Can block on disk I/O if the offset [is cold](Log::is_cold).
     pub fn read(&self, request: ReadRequest) -> Result<LogSlice, ReadError> {
+        self.checked_read(|| self.read_slice(request))
+    }
+
+    /// Runs a read of a log that is not deleted, and reports a failed disk. A deletion can overtake the read, and removes its records and
+    /// files. So the result counts only if the log still exists afterwards.
+    pub(super) fn checked_read<T>(&self, read: impl FnOnce() -> Result<T, ReadError>) -> Result<T, ReadError> {
+        let result = (!self.is_deleted()).then(read).filter(|_| !self.is_deleted()).ok_or(ReadError::Deleted)?;
+        if let Err(ReadError::Storage(error)) = &result {
+            self.handle_disk_error(error);
+        }
+        result
+    }
+
+    fn read_slice(&self, request: ReadRequest) -> Result<LogSlice, ReadError> {
         let high_watermark = self.high_watermark();
         let last_stable_offset = self.last_stable_offset().min(high_watermark);
         let log_end_offset = self.log_end_offset();
         let log_start_offset = self.log_start_offset();
         let offset = request.offset;
-        if self.is_deleted() {
-            return Err(StorageError::Closed.into());
-        }
         if offset < log_start_offset || offset > log_end_offset {
             return Err(ReadError::OffsetOutOfRange { offset, log_start_offset, log_end_offset });
         }
@@ -40,7 +51,7 @@ impl Log {
         if offset < log_start_offset {
             return Err(ReadError::OffsetOutOfRange { offset, log_start_offset, log_end_offset });
         }
-        let data = data.inspect_err(|error| self.handle_disk_error(error))?;
+        let data = data?;
         Ok(LogSlice { high_watermark, last_stable_offset, log_start_offset, log_end_offset, readable_end: limit, data })
     }
 

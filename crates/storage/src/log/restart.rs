@@ -31,6 +31,7 @@ impl Log {
             self.context.budget.give_back(cost);
             self.move_all_offsets(offset);
         }
+        self.may_have_restarted.store(true, Ordering::Release);
         self.aborted.truncate(0);
         writer.snapshots.clear();
         writer.producers = Producers::default();

@@ -28,7 +28,7 @@ impl LogDir {
 
     /// Returns the end of the cleaned part of a log, exclusive.
     pub(crate) fn cleaned_offset(&self, log: &Log) -> Option<i64> {
-        self.context.cleaned_offsets.lock().get(log.id()).copied()
+        self.context.cleaned_offset(log)
     }
 
     /// Stores the end of the cleaned part of a log, unless the log was truncated during the cleaning.
@@ -42,6 +42,11 @@ impl LogDir {
 }
 
 impl Context {
+    /// Returns the end of the cleaned part of a log, exclusive.
+    pub(crate) fn cleaned_offset(&self, log: &Log) -> Option<i64> {
+        self.cleaned_offsets.lock().get(log.id()).copied()
+    }
+
     /// Marks the offsets of truncated records as dirty. Otherwise the cleaner could remove a new tombstone, but keep older values of its key.
     pub(super) fn lower_cleaned_offsets(&self, truncations: &[Truncation]) -> Result<(), StorageError> {
         let mut offsets = self.cleaned_offsets.lock();
