@@ -151,7 +151,12 @@ fn a_compacted_log_survives_the_loss_of_its_recovery_point() {
         disk.kill();
         drop(running);
         let file = Path::new(DIR).join("recovery-point-offset-checkpoint");
-        if is_missing { disk.remove_file(&file) } else { disk.flip_bit(&file, 6) }.unwrap();
+        if is_missing {
+            disk.remove_file(&file)
+        } else {
+            storage::files::store_whole(&disk, &file, b"0\n1\nt").map_err(std::io::Error::other)
+        }
+        .unwrap();
         for seed in 2..4 {
             let running = RunningLog::open(&disk, seed, NOW_MS, settings(false));
             assert!(read_records(&running.log) == before, "closed: {closes}, missing: {is_missing}");
@@ -189,4 +194,50 @@ fn a_truncation_cancels_a_running_cleaning() {
     cleaning.join().unwrap();
     assert!(running.dir.failure().is_none());
     assert!(read_records(&running.log) == before[..30], "truncated records must not replace older values");
+}
+
+#[sim::test]
+fn a_compacted_log_survives_an_empty_or_outdated_recovery_point() {
+    for text in ["", "0\n1\nt 0 10\n"] {
+        let disk = SimDisk::new();
+        let running = RunningLog::open(&disk, 1, NOW_MS, settings(false));
+        fill(&running, 0..100);
+        running.clean_all();
+        let before = read_records(&running.log);
+        disk.kill();
+        drop(running);
+        let file = Path::new(DIR).join("recovery-point-offset-checkpoint");
+        storage::files::store_whole(&disk, &file, text.as_bytes()).unwrap();
+        assert!(read_records(&RunningLog::open(&disk, 2, NOW_MS, settings(false)).log) == before, "{text:?}");
+    }
+}
+
+#[sim::test]
+fn a_new_log_does_not_inherit_the_cleaned_offset_of_a_deleted_one() {
+    let disk = SimDisk::new();
+    for seed in 1..4 {
+        let running = RunningLog::open(&disk, seed, NOW_MS, settings(false));
+        if seed == 2 {
+            running.dir.delete_log(&running.log.id().topic_partition()).unwrap();
+            let log = support::Lead::lead_log(&*running.dir, running.log.id(), compacted()).unwrap();
+            fill(&RunningLog { log, dir: running.dir.clone(), cleaner: running.cleaner.clone() }, 0..100);
+        } else {
+            fill(&running, 0..if seed == 1 { 100 } else { 0 });
+            assert_eq!(running.clean_all().len(), 1, "start {seed}");
+        }
+        running.dir.close().unwrap();
+    }
+}
+
+#[sim::test]
+fn a_segment_whose_last_batch_has_a_flipped_offset_is_kept_unchanged() {
+    let disk = SimDisk::new();
+    let running = RunningLog::open(&disk, 1, NOW_MS, settings(false));
+    fill(&running, 0..100);
+    let whole = read(&disk, FIRST);
+    let (_, last) = protocol::records::Batches::new(&whole).last().unwrap().unwrap();
+    disk.flip_bit(&path(FIRST), 8 * (whole.len() - last.len() + 7) as u64 + 6).unwrap();
+    let before = read(&disk, FIRST);
+    assert_eq!(unreadable(&running.clean_all()).len(), 1);
+    assert_eq!(read(&disk, FIRST), before);
 }

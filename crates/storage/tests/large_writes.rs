@@ -55,9 +55,9 @@ fn expected(batches: &[(u64, usize)]) -> Vec<Vec<u8>> {
     batches.iter().map(|(number, value_bytes)| content(&batch(*number, 1, *value_bytes)).to_vec()).collect()
 }
 
-/// Fails the journal's writes, to prove that an append does not need them.
-fn without_journal(disk: &SimDisk) {
-    disk.fail_writes("yeoul.journal", io::ErrorKind::Other);
+/// Blocks the journal's writes, to prove that an append does not need them.
+fn without_journal(disk: &SimDisk) -> host::sim::Hold {
+    disk.hold_writes("yeoul.journal")
 }
 
 #[sim::test]
@@ -65,12 +65,11 @@ fn a_large_append_is_on_disk_without_the_journal() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1);
     let log = create(&dir);
-    without_journal(&disk);
+    let stall = without_journal(&disk);
     append(&log, 1, 5_000).unwrap();
     append(&log, 2, 5_000).unwrap();
-    disk.heal();
     disk.lose_power(&SeededRandom::new(1));
-    drop((dir, log));
+    drop((stall, dir, log));
     let (dir, report) = open(&disk, 2);
     assert_eq!((report.replayed_batches, report.lost_records.count()), (0, 0));
     assert_eq!(contents(&create(&dir)), expected(&[(1, 5_000), (2, 5_000)]));
@@ -324,10 +323,10 @@ fn records_acknowledged_from_memory_survive_a_kill_and_need_no_flush() {
         let (dir, _) = open(&disk, 1);
         let log = from_memory(&dir);
         let batches = numbered(0..30, value_bytes);
-        without_journal(&disk);
+        let stall = without_journal(&disk);
         append_all(&log, &batches);
-        disk.heal();
         disk.kill();
+        drop(stall);
         drop((dir, log));
         let (dir, report) = open(&disk, 2);
         assert!(report.lost_records.is_empty(), "{report:?}");

@@ -98,10 +98,13 @@ impl SegmentReader {
             if size > window.buffer.len() {
                 check_offsets(segment, &header, offset, next_position)?.map_err(unreadable)?;
             }
-            window.fill_at_pace(size, pace, io)?;
+            window.fill_at_pace(size + HEADER_BYTES, pace, io)?;
             let bytes = window.bytes().get(..size).unwrap_or_default();
             let fault = verify(bytes).err();
-            if fault.is_some() || header.base_offset < offset {
+            // The CRC does not cover the offset. After compaction, a damaged offset would look like a gap.
+            let next = window.bytes().get(size..).and_then(|next| BatchHeader::parse(next).ok());
+            let overlaps = header.last_offset() >= next.map_or(segment.next_offset(), |next| next.base_offset);
+            if fault.is_some() || header.base_offset < offset || (header.base_offset > offset && overlaps) {
                 check_offsets(segment, &header, offset, next_position)?
                     .map_err(|place| unreadable(fault.clone().unwrap_or(place)))?;
             }

@@ -141,6 +141,9 @@ pub fn decode(text: &str) -> Result<LeaderEpochs, Malformed> {
         let (epoch, start_offset) = line.split_once(char::is_whitespace)?;
         Some(EpochStart { epoch: epoch.parse().ok()?, start_offset: start_offset.trim().parse().ok()? })
     })?;
+    if !entries.is_sorted_by(|a, b| a.epoch < b.epoch && a.start_offset < b.start_offset) {
+        return Err(Malformed::because("the leader epochs or their offsets do not ascend"));
+    }
     Ok(LeaderEpochs::from_entries(entries))
 }
 
@@ -170,6 +173,11 @@ mod tests {
         assert_eq!(read, epochs(&[(0, 0)]));
         assert_eq!(encode(&read), text);
         assert_eq!(encode(&LeaderEpochs::default()), "0\n0\n");
+    }
+
+    #[test]
+    fn a_file_whose_entries_do_not_ascend_is_rejected() {
+        assert!(decode("0\n2\n4 4\n2 18\n").is_err() && decode("0\n2\n0 18\n2 18\n").is_err());
     }
 
     #[test]

@@ -28,6 +28,8 @@ pub const SWAP: &str = ".swap";
 pub const TEMPORARY: &str = ".tmp";
 /// Additional suffix of a file that will be removed.
 pub const DELETED: &str = ".deleted";
+/// Suffix of a file with batches that recovery could not keep in the log. Apache Kafka ignores it.
+pub const SAVED: &str = ".log.saved";
 
 /// Returns the file name for an offset: twenty digits and the suffix.
 pub fn of_offset(offset: i64, suffix: &str) -> String {

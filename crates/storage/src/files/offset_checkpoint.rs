@@ -1,5 +1,8 @@
 //! `recovery-point-offset-checkpoint`, `log-start-offset-checkpoint`, `replication-offset-checkpoint` and `cleaner-offset-checkpoint`: an
 //! offset for each partition in the log directory.
+//!
+//! Kafka's format has no checksum, although a wrong digit can delete records. So [`store`] adds a last entry with the CRC-32C of all earlier
+//! bytes. No topic can have its name. Apache Kafka ignores the entry, and omits it when it writes the file.
 
 use std::fmt::Write;
 use std::path::Path;
@@ -7,6 +10,7 @@ use std::path::Path;
 use host::Disk;
 
 use super::{FileError, Malformed, line_file, whole};
+use crate::flipped_bit::{FlippedBit, flipped_bit};
 
 /// Recovery points, exclusive.
 pub const RECOVERY_POINT: &str = "recovery-point-offset-checkpoint";
@@ -16,6 +20,11 @@ pub const LOG_START: &str = "log-start-offset-checkpoint";
 pub const HIGH_WATERMARK: &str = "replication-offset-checkpoint";
 /// End offsets of the cleaned parts, exclusive.
 pub const CLEANER: &str = "cleaner-offset-checkpoint";
+
+/// The topic of the entry with the checksum.
+const CHECKSUM_TOPIC: &str = "#crc32c";
+/// Size of the line with the checksum: topic, partition 0, and ten digits.
+const CHECKSUM_BYTES: usize = CHECKSUM_TOPIC.len() + 14;
 
 /// An entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,9 +55,52 @@ pub fn decode(text: &str) -> Result<Vec<PartitionOffset>, Malformed> {
     })
 }
 
-/// Reads the file. Returns no entries if it does not exist.
+fn checksum_line(text: &[u8]) -> String {
+    format!("{CHECKSUM_TOPIC} 0 {:010}\n", crc32c::crc32c(text))
+}
+
+/// Encodes the file with a checksum, unless it has no entries.
+fn encode_checked<'a>(entries: impl ExactSizeIterator<Item = (&'a str, i32, i64)>) -> String {
+    let count = entries.len();
+    let text = encode(entries);
+    if count == 0 {
+        return text;
+    }
+    let text = text.replacen(&format!("\n{count}\n"), &format!("\n{}\n", count + 1), 1);
+    let checksum = checksum_line(text.as_bytes());
+    text + &checksum
+}
+
+/// Verifies the checksum if the file has one, and corrects a single flipped bit.
+fn correct(bytes: &mut [u8]) -> Result<(), Malformed> {
+    let Some((text, line)) = bytes.split_last_chunk_mut::<CHECKSUM_BYTES>() else { return Ok(()) };
+    let expected = checksum_line(text);
+    if line.iter().zip(expected.bytes()).map(|(stored, correct)| (stored ^ correct).count_ones()).sum::<u32>() <= 1 {
+        line.copy_from_slice(expected.as_bytes());
+        return Ok(());
+    }
+    let line = String::from_utf8_lossy(line);
+    let Some(rest) = line.strip_prefix(CHECKSUM_TOPIC) else { return Ok(()) };
+    let stored = rest.strip_prefix(" 0 ").and_then(|digits| digits.trim().parse().ok());
+    match stored.and_then(|stored| flipped_bit(text.len(), stored, crc32c::crc32c(text))) {
+        Some(FlippedBit::InMessage { index, mask }) => text[index] ^= mask,
+        Some(FlippedBit::InChecksum) => {}
+        None => return Err(Malformed::because("the checksum of the checkpoint is wrong")),
+    }
+    Ok(())
+}
+
+fn decode_checked(mut bytes: Vec<u8>) -> Result<Vec<PartitionOffset>, Malformed> {
+    correct(&mut bytes)?;
+    let mut entries = decode(&String::from_utf8_lossy(&bytes))?;
+    entries.retain(|entry| entry.topic != CHECKSUM_TOPIC);
+    Ok(entries)
+}
+
+/// Reads the file, and corrects a flipped bit. Returns no entries if the file does not exist.
 pub fn load(disk: &dyn Disk, path: &Path) -> Result<Vec<PartitionOffset>, FileError> {
-    Ok(whole::load_text(disk, path, decode)?.unwrap_or_default())
+    let bytes = whole::load_whole(disk, path)?.unwrap_or_default();
+    decode_checked(bytes).map_err(|source| FileError::Malformed { path: path.to_owned(), source })
 }
 
 /// Replaces the file. It is on disk when this returns.
@@ -57,7 +109,7 @@ pub fn store<'a>(
     path: &Path,
     entries: impl ExactSizeIterator<Item = (&'a str, i32, i64)>,
 ) -> Result<(), FileError> {
-    whole::store_whole(disk, path, encode(entries).as_bytes())
+    whole::store_whole(disk, path, encode_checked(entries).as_bytes())
 }
 
 #[cfg(test)]
@@ -78,15 +130,26 @@ mod tests {
     }
 
     #[test]
-    fn a_truncated_checkpoint_is_rejected_unless_only_the_last_newline_is_missing() {
+    fn a_truncated_checkpoint_is_rejected() {
         let text = "0\n2\nplain 0 84\nanother-topic 11 12\n";
-        let whole = decode(text).unwrap();
+        assert!(decode(text).is_ok());
         for len in 1..text.len() {
-            if let Ok(entries) = decode(&text[..len]) {
-                assert_eq!(entries[0], whole[0], "{len} bytes");
-                assert!(len >= text.len() - 2, "{len} bytes");
-            }
+            assert!(decode(&text[..len]).is_err(), "{len} bytes");
         }
+    }
+
+    #[test]
+    fn the_checksum_corrects_one_flipped_bit_and_rejects_two() {
+        let entries = [("plain", 0, 84), ("another-topic", 11, 12)];
+        let (whole, expected) =
+            (encode_checked(entries.into_iter()).into_bytes(), decode(&encode(entries.into_iter())));
+        for bit in 0..whole.len() * 8 {
+            let mut bytes = whole.clone();
+            bytes[bit / 8] ^= 1 << (bit % 8);
+            assert_eq!(decode_checked(bytes), expected, "bit {bit}");
+        }
+        let text = String::from_utf8(whole).unwrap();
+        assert!(decode_checked(text.replace("plain 0 84", "plain 0 95").into_bytes()).is_err());
     }
 
     #[test]

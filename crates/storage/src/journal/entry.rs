@@ -28,7 +28,8 @@ pub(crate) enum EntryKind {
     Start,
     /// A new, empty log was created. Earlier logs of the partition no longer matter.
     Create,
-    /// All records below the offset are flushed in segments, although the journal does not contain all of them.
+    /// All records below the offset are flushed in segments, although the journal does not contain all of them. The leader epoch is
+    /// that in which this broker leads the partition, or -1.
     Flushed,
 }
 
@@ -82,7 +83,7 @@ impl Entry {
     pub(super) fn omit_flushed(&mut self) {
         if self.kind == EntryKind::Append && self.owner.has_flushed(self.end_offset) {
             self.kind = EntryKind::Flushed;
-            self.offset = self.end_offset;
+            (self.offset, self.leader_epoch) = (self.end_offset, -1);
             self.records = Bytes::new();
         }
     }

@@ -19,6 +19,7 @@ mod config;
 mod copy;
 mod counts;
 mod destage;
+mod epoch_check;
 mod fetched;
 mod flush;
 mod gaps;

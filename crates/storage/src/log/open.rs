@@ -47,6 +47,10 @@ pub(crate) struct LogFiles {
 pub(crate) struct LogRecovery {
     pub(crate) verified_bytes: u64,
     pub(crate) truncated_bytes: u64,
+    /// Size of the files with valid batches that the log could not keep.
+    pub(crate) saved_bytes: u64,
+    /// The log was truncated at a batch with a damaged offset, so it may lack acknowledged records.
+    pub(crate) has_misplaced_batch: bool,
     pub(crate) replayed_batches: u64,
     pub(crate) replayed_bytes: u64,
     /// Differences between the segments and the journal.
@@ -59,8 +63,8 @@ struct Loaded {
     /// Segments that may not be flushed.
     unsynced: Vec<Arc<Segment>>,
     producers: Producers,
-    /// The offset of the producer state. `None` if the log has no snapshots.
-    producers_end: Option<i64>,
+    /// The offset of the producer state.
+    producers_end: i64,
     epochs: LeaderEpochs,
     recovery: LogRecovery,
     /// Offset of the producer snapshot that does not belong to a segment.
@@ -129,7 +133,8 @@ fn load(
     let at_most = if files.clean { i64::MAX } else { files.recovery_point };
     let snapshots = files.snapshots();
     remove_snapshots_above(partition_dir, &snapshots, at_most);
-    let snapshot = newest_snapshot(partition_dir, &snapshots, at_most, now_ms);
+    let snapshot =
+        newest_snapshot(partition_dir, &snapshots, bases.first().map_or(0, |(base, _)| *base)..=at_most, now_ms);
     let is_segment = |offset: i64| bases.iter().any(|(base, _)| *base == offset);
     let snapshot_offset = snapshot.as_ref().map_or(files.log_start, |(offset, _)| *offset);
     let mut loaded = Loaded {
@@ -137,7 +142,7 @@ fn load(
         unsynced: Vec::new(),
         snapshot: snapshot.as_ref().map(|(offset, _)| *offset).filter(|offset| !is_segment(*offset)),
         producers: Producers::default(),
-        producers_end: (!snapshots.is_empty()).then_some(snapshot_offset),
+        producers_end: snapshot_offset,
         epochs,
         recovery: LogRecovery::default(),
         finished: files.clean,
@@ -157,7 +162,7 @@ fn load(
         if files.clean {
             loaded.segments.push(Arc::new(opener.open_clean(*base, *size, next_base)?));
         } else if !opener.recover_into(&mut loaded, *base, *size, next_base, snapshot_offset)? {
-            opener.remove_from(&bases[index + 1..])?;
+            loaded.recovery.saved_bytes += opener.remove_from(&bases[index + 1..])?;
             break;
         }
     }
@@ -190,8 +195,27 @@ impl Opener<'_> {
     fn open_clean(&self, base: i64, size: u64, next_base: Option<i64>) -> Result<Segment, StorageError> {
         Ok(match next_base {
             Some(next_base) => Segment::sealed(self.partition_dir.clone(), base, size, next_base),
-            None => Segment::open(self.partition_dir.clone(), base, self.now_ms, self.config.index_interval_bytes)?,
+            None => {
+                let (end, interval_bytes) = (self.flushed_batch_end(), self.config.index_interval_bytes);
+                Segment::open_ending_at(self.partition_dir.clone(), base, end, self.now_ms, interval_bytes)?
+            }
         })
+    }
+
+    /// Returns the end of the last batch that is known to be flushed. Compaction can have removed the batch at an outdated recovery point.
+    fn flushed_batch_end(&self) -> Option<i64> {
+        (self.flushed_below >= self.complete_below).then_some(self.flushed_below)
+    }
+
+    fn on_disk(&self, next_base: Option<i64>, previous_epoch: Option<i32>) -> OnDisk<'_> {
+        OnDisk {
+            trusted_below: self.verify_from,
+            flushed_below: self.flushed_below,
+            journalled: self.replay.appends_from(self.complete_below),
+            known_end: next_base.or(self.flushed_batch_end()),
+            previous_epoch,
+            led_epoch: self.replay.led_epoch,
+        }
     }
 
     /// Recovers a segment unless all of it is known to be on disk. Returns whether the next segment can be kept.
@@ -207,6 +231,7 @@ impl Opener<'_> {
             loaded.segments.push(Arc::new(Segment::sealed(self.partition_dir.clone(), base, size, next_base)));
             return Ok(true);
         }
+        let on_disk = self.on_disk(next_base, loaded.epochs.epoch_at(base - 1));
         let (producers, epochs) = (&mut loaded.producers, &mut loaded.epochs);
         let mut aborted = Vec::new();
         let mut verified = |header: &protocol::records::BatchHeader, bytes: &[u8]| {
@@ -215,12 +240,11 @@ impl Opener<'_> {
             }
             epochs.assign(header.partition_leader_epoch, header.base_offset);
         };
-        let journalled = self.replay.appends_from(self.complete_below);
         let (segment, recovery) = Segment::recover(
             self.partition_dir.clone(),
             base,
             self.now_ms,
-            OnDisk { trusted_below: self.verify_from, flushed_below: self.flushed_below, journalled },
+            on_disk,
             self.config.index_interval_bytes,
             &mut verified,
         )?;
@@ -235,6 +259,8 @@ impl Opener<'_> {
         aborted.into_iter().for_each(|entry| segment.append_aborted(entry));
         loaded.recovery.verified_bytes += recovery.verified_bytes;
         loaded.recovery.truncated_bytes += recovery.truncated_bytes;
+        loaded.recovery.saved_bytes += recovery.saved_bytes;
+        loaded.recovery.has_misplaced_batch |= recovery.is_misplaced();
         let segment = Arc::new(segment);
         loaded.segments.push(segment.clone());
         loaded.unsynced.push(segment);
@@ -258,14 +284,16 @@ impl Opener<'_> {
     }
 
     /// Removes the segments after a truncated one, from the last one on. Another power failure does not bring them back, which matters if new
-    /// records end where one of them starts.
-    fn remove_from(&self, bases: &[(i64, u64)]) -> Result<(), StorageError> {
+    /// records end where one of them starts. Saves those with valid batches, and returns their size.
+    fn remove_from(&self, bases: &[(i64, u64)]) -> Result<u64, StorageError> {
         let PartitionDir { disk, path } = &**self.partition_dir;
-        for (base, _) in bases.iter().rev() {
-            crate::files::remove_if_there(&**disk, &path.join(names::of_offset(*base, names::LOG)))?;
+        let mut saved_bytes = 0;
+        for (base, size) in bases.iter().rev() {
+            let segment = Segment::sealed(self.partition_dir.clone(), *base, *size, *base);
+            saved_bytes += segment.save_or_remove(self.replay.appends_from(*base))?;
         }
         let synced = if bases.is_empty() { Ok(()) } else { disk.sync_dir(path) };
-        synced.map_err(|source| StorageError::io(path, source))
+        synced.map(|()| saved_bytes).map_err(|source| StorageError::io(path, source))
     }
 }
 
@@ -284,7 +312,7 @@ impl Log {
             segments: Vec::new(),
             unsynced: Vec::new(),
             producers: Producers::default(),
-            producers_end: None,
+            producers_end: start_offset,
             epochs: LeaderEpochs::default(),
             recovery: LogRecovery::default(),
             snapshot: None,
@@ -326,19 +354,23 @@ impl Log {
         let files_start = files.log_start;
         let (snapshots, stored_recovery_point) = (files.snapshots(), files.recovery_point);
         let points = (files.recovery_point, files_start);
-        let producers_end = loaded.producers_end.filter(|_| files.clean);
+        let producers_end = loaded.producers_end;
         let log = Log::assemble(context, files.id, partition_dir, config, loaded, points);
         let end = log.log_end_offset();
         // After an interrupted truncation, there can be snapshots with truncated records.
-        let is_truncated = snapshots.into_iter().any(|offset| (end + 1..=stored_recovery_point).contains(&offset));
+        let is_loaded = |offset: i64| files.clean || offset <= stored_recovery_point;
+        let is_truncated = snapshots.into_iter().any(|offset| offset > end && is_loaded(offset));
         // The producer snapshot at the end of the log is damaged or missing.
-        let is_incomplete = producers_end.is_some_and(|producers_end| producers_end < end);
+        let is_incomplete = files.clean && producers_end < end;
         if is_truncated {
             log.truncate_snapshots(end)?;
         }
         if is_truncated || is_incomplete {
             log.reset()?;
+            // The next shutdown must store a new snapshot.
+            log.destage.lock().finished = false;
         }
+        log.verify_epochs()?;
         if !files.clean {
             log.flush_recovered(&files.replay)?;
         }

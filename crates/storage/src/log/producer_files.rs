@@ -1,5 +1,6 @@
 //! Writes producer snapshots of a log, and restores the producer state from them.
 
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 
@@ -140,7 +141,8 @@ impl Log {
     pub(super) fn rebuild_producers(&self, end_offset: i64) -> Result<Producers, StorageError> {
         let offsets = self.snapshots_in_dir()?;
         let now_ms = self.context.host.clock.now_ms();
-        let (start, mut producers) = newest_snapshot(&self.partition_dir, &offsets, end_offset, now_ms)
+        let first = self.segments.read().first().map_or(0, |segment| segment.base_offset());
+        let (start, mut producers) = newest_snapshot(&self.partition_dir, &offsets, first..=end_offset, now_ms)
             .unwrap_or((self.log_start_offset(), Producers::default()));
         self.for_each_batch(start, end_offset, &mut |header, bytes| {
             let marker = read_end_txn(bytes).ok().flatten();
@@ -181,14 +183,14 @@ pub(super) fn snapshot_offsets<'a>(file_names: impl Iterator<Item = &'a str>) ->
     offsets
 }
 
-/// Returns the newest intact snapshot that is not above `at_most`.
+/// Returns the newest intact snapshot within the offsets of the segments. An older one lacks the markers of deleted segments.
 pub(super) fn newest_snapshot(
     partition_dir: &PartitionDir,
     offsets: &[i64],
-    at_most: i64,
+    within: RangeInclusive<i64>,
     now_ms: i64,
 ) -> Option<(i64, Producers)> {
-    offsets.iter().rev().filter(|offset| **offset <= at_most).find_map(|offset| {
+    offsets.iter().rev().filter(|offset| within.contains(offset)).find_map(|offset| {
         let entries = producer_snapshot::load(&*partition_dir.disk, &snapshot_path(partition_dir, *offset)).ok()??;
         Some((*offset, Producers::from_snapshot(&entries, now_ms, EXPIRATION_MS)))
     })

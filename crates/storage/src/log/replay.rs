@@ -32,6 +32,8 @@ pub(crate) struct Replay {
     truncated: Vec<BatchHeader>,
     /// All records below this offset were flushed in segments.
     pub(super) flushed_end: i64,
+    /// The last leader epoch in which the broker is known to have appended records as the leader, since the last truncation.
+    pub(super) led_epoch: Option<i32>,
 }
 
 /// Acknowledged records that are lost because the log does not match the journal.
@@ -69,6 +71,7 @@ impl Replay {
             EntryKind::Flushed => {
                 let flushed_end = entry.offset.min(self.end.unwrap_or(i64::MAX));
                 self.flushed_end = self.flushed_end.max(flushed_end);
+                self.led_epoch = Some(entry.leader_epoch).filter(|epoch| *epoch >= 0).or(self.led_epoch);
             }
         }
     }
@@ -83,6 +86,7 @@ impl Replay {
         self.start = self.start.filter(|start| *start <= offset);
         self.restarted_at = self.restarted_at.filter(|start| *start <= offset);
         self.end = Some(offset);
+        self.led_epoch = None;
     }
 
     fn restart_at(&mut self, offset: i64) {
@@ -199,7 +203,7 @@ impl Log {
     }
 
     /// Returns the first batch in the segments that ends at or after an offset, and whether its segment is inactive.
-    fn stored_batch(&self, offset: i64) -> Result<Option<(BatchHeader, bool)>, StorageError> {
+    pub(super) fn stored_batch(&self, offset: i64) -> Result<Option<(BatchHeader, bool)>, StorageError> {
         let mut segment = self.segment_holding(offset);
         while let Some(current) = segment {
             let next = self.segment_after(&current);

@@ -31,6 +31,7 @@ impl Log {
         let is_new_epoch = writer.leadership.led_epoch() != Some(leader_epoch);
         writer.leadership.begin(Role::Leader, leader_epoch)?;
         if is_new_epoch {
+            writer.routing.expire_note();
             writer.producers.allow_searches(self.log_end_offset());
         }
         let high_watermark = self.high_watermark();

@@ -61,8 +61,8 @@ pub(super) struct Routing {
     journaled_end: i64,
     /// The journal contains all records below this offset, or notes that they are flushed.
     noted_end: i64,
-    /// When the last note was written, by the monotonic clock.
-    noted_at: Duration,
+    /// When the last note was written, by the monotonic clock. `None` if a checkpoint or a new leader epoch needs another note.
+    noted_at: Option<Duration>,
     /// Size of the records that wait for a segment writer, which the journal's backlog includes.
     queued_bytes: usize,
     /// The log is being deleted. After a crash, a journal entry that follows the deletion would revive the log.
@@ -71,13 +71,12 @@ pub(super) struct Routing {
 
 impl Routing {
     pub(super) fn starting_at(end_offset: i64) -> Routing {
-        Routing {
-            journaled_end: end_offset,
-            noted_end: end_offset,
-            noted_at: Duration::ZERO,
-            queued_bytes: 0,
-            has_ended: false,
-        }
+        Routing { journaled_end: end_offset, noted_end: end_offset, noted_at: None, queued_bytes: 0, has_ended: false }
+    }
+
+    /// Makes the next segment write add a note to the journal.
+    pub(super) fn expire_note(&mut self) {
+        self.noted_at = None;
     }
 
     pub(super) fn truncate(&mut self, end_offset: i64) {
@@ -115,7 +114,7 @@ impl Log {
     pub(super) fn submit(self: &Arc<Self>, writer: &mut Writer, route: Route, append: Entry) {
         self.waiting_bytes.fetch_add(append.records.len(), Ordering::AcqRel);
         if route == Route::Journal {
-            return self.submit_to_journal(&mut writer.routing, append);
+            return self.submit_to_journal(writer, append);
         }
         if !self.awaits_segment_writer.swap(true, Ordering::AcqRel) {
             self.context.write_to_segment(self.clone());
@@ -138,53 +137,60 @@ impl Log {
         self.id.topic_id == Uuid::METADATA_TOPIC_ID
     }
 
-    fn submit_to_journal(self: &Arc<Self>, routing: &mut Routing, append: Entry) {
+    fn submit_to_journal(self: &Arc<Self>, writer: &mut Writer, append: Entry) {
         let (start, end_offset) = (append.offset, append.end_offset);
-        if routing.noted_end < start {
-            self.note_flushed_end(routing);
+        if writer.routing.noted_end < start {
+            self.note_flushed_end(writer);
         }
         self.context.journal.submit_admitted(append);
-        routing.journaled_end = end_offset;
-        routing.noted_end = end_offset;
+        writer.routing.journaled_end = end_offset;
+        writer.routing.noted_end = end_offset;
     }
 
     /// Writes the end of the flushed records to the journal, without waiting for it. After a crash, this shows which records were flushed,
-    /// so that damage to them is not mistaken for an incomplete write.
-    fn note_flushed_end(self: &Arc<Self>, routing: &mut Routing) {
+    /// so that damage to them is not mistaken for an incomplete write. It also shows that the batches of a leader have no gaps.
+    fn note_flushed_end(self: &Arc<Self>, Writer { routing, leadership, .. }: &mut Writer) {
         let offset = self.flushed_end.load(Ordering::Acquire);
         let noted = self.context.journal.submit(Entry {
             kind: EntryKind::Flushed,
             owner: self.clone(),
             offset,
             end_offset: offset,
-            leader_epoch: -1,
+            leader_epoch: leadership.led_epoch().unwrap_or(-1),
             records: Bytes::new(),
         });
         // Without the note, only a damaged disk makes a difference.
         if noted.is_ok() {
             routing.noted_end = routing.noted_end.max(offset);
-            routing.noted_at = self.context.host.clock.monotonic();
+            routing.noted_at = Some(self.context.host.clock.monotonic());
         }
     }
 
     /// Does the same if the last time was long ago.
-    fn note_flushed_end_if_due(self: &Arc<Self>, routing: &mut Routing) {
-        let is_due = self.context.host.clock.monotonic().saturating_sub(routing.noted_at) >= NOTE_INTERVAL;
-        if is_due && !routing.has_ended && self.flushed_end.load(Ordering::Acquire) > routing.noted_end {
-            self.note_flushed_end(routing);
+    fn note_flushed_end_if_due(self: &Arc<Self>, writer: &mut Writer) {
+        let Routing { noted_at, noted_end, has_ended, .. } = writer.routing;
+        let is_old = |at: Duration| self.context.host.clock.monotonic().saturating_sub(at) >= NOTE_INTERVAL;
+        let is_due = noted_at.is_none_or(is_old) && self.flushed_end.load(Ordering::Acquire) > noted_end;
+        if is_due && !has_ended {
+            self.note_flushed_end(writer);
         }
+    }
+
+    /// Prepares a checkpoint, which releases the last note in the journal.
+    pub(crate) fn expire_note(&self) {
+        self.writer.lock().routing.expire_note();
     }
 
     /// Decides what happens to the records that were appended during a segment write. Returns whether a segment writer must write them too.
     /// Otherwise, this passes them to the journal.
     pub(super) fn end_segment_write(self: &Arc<Self>, has_failed: bool) -> bool {
         let mut writer = self.writer.lock();
+        self.note_flushed_end_if_due(&mut writer);
         let routing = &mut writer.routing;
         let rest: usize =
             self.tail.read().since(self.destaged_end.load(Ordering::Acquire)).map(|batch| batch.bytes.len()).sum();
         let rest_queued = rest.min(routing.queued_bytes);
         self.waiting_bytes.store(rest, Ordering::Release);
-        self.note_flushed_end_if_due(routing);
         let is_lost = routing.has_ended || self.is_deleted() || self.broken.load(Ordering::Acquire);
         let has_rest = rest_queued > 0 && !is_lost;
         let acks_from_memory = self.config.load().ack_from_memory;
@@ -194,14 +200,15 @@ impl Log {
         let written = std::mem::replace(&mut routing.queued_bytes, still_queued) - still_queued;
         self.context.journal.subtract_segment_bytes(written);
         if has_rest && !continues {
-            self.journal_rest(routing);
+            self.journal_rest(&mut writer);
         }
         self.awaits_segment_writer.store(continues, Ordering::Release);
         continues
     }
 
     /// Submits all batches to the journal that it does not have and that are not on disk. The journal admitted them for the segment writer.
-    fn journal_rest(self: &Arc<Self>, routing: &mut Routing) {
+    fn journal_rest(self: &Arc<Self>, writer: &mut Writer) {
+        let routing = &mut writer.routing;
         routing.journaled_end = routing.journaled_end.max(self.durable_end_offset());
         let batches: Vec<_> = self.tail.read().since(routing.journaled_end).cloned().collect();
         for batch in batches {
@@ -213,7 +220,7 @@ impl Log {
                 leader_epoch: BatchHeader::parse(&batch.bytes).map_or(-1, |header| header.partition_leader_epoch),
                 records: batch.bytes,
             };
-            self.submit_to_journal(routing, append);
+            self.submit_to_journal(writer, append);
         }
     }
 }

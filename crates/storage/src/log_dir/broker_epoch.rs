@@ -91,10 +91,15 @@ impl LogDir {
         // The quorum repairs the metadata log itself.
         let has_short_log = short.any(|(partition, _)| partition.to_string() != names::METADATA_DIR);
         if has_short_log || !self.context.unopened.read().is_empty() {
-            self.set_broker_epoch(-1);
-            remove_if_there(&*self.context.host.disk, &file_in(&self.context.dir))?;
+            self.forget_broker_epoch()?;
         }
         Ok(())
+    }
+
+    /// Forgets the epoch, because the directory may lack acknowledged records.
+    pub(super) fn forget_broker_epoch(&self) -> Result<(), StorageError> {
+        self.set_broker_epoch(-1);
+        Ok(remove_if_there(&*self.context.host.disk, &file_in(&self.context.dir)).map(drop)?)
     }
 
     /// Removes the stored epoch before a log acknowledges from memory.

@@ -140,6 +140,7 @@ fn evict_if_quiet(log: &Log) {
 fn flush_log(log: &Arc<Log>, writer: &Mutex<&mut SegmentWriter>) -> Result<(), StorageError> {
     // Clear the flag before reading the log, so that a concurrent append sets it again.
     log.clear_dirty();
+    log.expire_note();
     let flushed = log.flush_acknowledged(writer);
     // Records can be waiting for this flush.
     log.announce_high_watermark();

@@ -2,6 +2,7 @@
 
 use host::HashMap;
 
+use super::open::Offsets;
 use super::{Context, LogDir};
 use crate::cleaner::CleanError;
 use crate::files::offset_checkpoint::{self, PartitionOffset};
@@ -13,17 +14,22 @@ pub(super) type CleanedOffsets = HashMap<TopicIdPartition, i64>;
 
 impl LogDir {
     /// Loads the file. If it is damaged, all logs count as dirty.
-    pub(super) fn load_cleaned_offsets(&self) {
+    pub(super) fn load_cleaned_offsets(&self) -> Offsets {
         let path = self.path().join(offset_checkpoint::CLEANER);
         let entries = offset_checkpoint::load(&*self.context.host.disk, &path).unwrap_or_else(|error| {
             tracing::warn!(%error, "the cleaner ignores a damaged checkpoint file and cleans all logs from their start");
             Vec::new()
         });
-        let of_log = |PartitionOffset { topic, partition, offset }| {
-            let log = self.log(&TopicPartition::new(topic, partition))?;
-            Some((log.id().clone(), offset))
-        };
-        *self.context.cleaned_offsets.lock() = entries.into_iter().filter_map(of_log).collect();
+        let of = |PartitionOffset { topic, partition, offset }| (TopicPartition::new(topic, partition), offset);
+        entries.into_iter().map(of).collect()
+    }
+
+    /// Assigns the loaded offsets to the opened logs. Removes those of logs whose deletion a crash has interrupted.
+    pub(super) fn note_cleaned_offsets(&self, stored: &Offsets) -> Result<(), StorageError> {
+        let of_log = |(partition, offset): (&TopicPartition, &i64)| Some((self.log(partition)?.id().clone(), *offset));
+        let mut offsets = self.context.cleaned_offsets.lock();
+        *offsets = stored.iter().filter_map(of_log).collect();
+        if offsets.len() < stored.len() { self.context.store_cleaned_offsets(&offsets) } else { Ok(()) }
     }
 
     /// Returns the end of the cleaned part of a log, exclusive.
@@ -61,6 +67,14 @@ impl Context {
             *offsets = lowered;
         }
         Ok(())
+    }
+
+    /// Removes the offsets of deleted logs. After a restart, a new log of the same name would count as cleaned.
+    pub(super) fn remove_deleted_cleaned_offsets(&self) -> Result<(), StorageError> {
+        let mut offsets = self.cleaned_offsets.lock();
+        let count = offsets.len();
+        offsets.retain(|id, _| self.logs.read().get(&id.topic_partition()).is_some_and(|log| log.id() == id));
+        if offsets.len() < count { self.store_cleaned_offsets(&offsets) } else { Ok(()) }
     }
 
     fn store_cleaned_offsets(&self, offsets: &CleanedOffsets) -> Result<(), StorageError> {

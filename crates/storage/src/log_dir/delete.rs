@@ -18,7 +18,7 @@ const NAME_BYTES_MAX: usize = 255;
 /// Suffix of a directory that will be removed.
 pub(super) const DELETED: &str = "-delete";
 /// Suffix of a stray partition directory. The broker never removes it.
-const STRAY: &str = "-stray";
+pub(super) const STRAY: &str = "-stray";
 
 impl LogDir {
     /// Deletes a log, and returns whether it existed. A crash does not bring it back. Its directory is renamed, and removed after
@@ -47,6 +47,7 @@ impl LogDir {
             // New logs of the same names must not start with the old offsets.
             self.context.store_recovery_points()?;
             self.context.lower_high_watermarks()?;
+            self.context.remove_deleted_cleaned_offsets()?;
         }
         Ok(deleted.len())
     }
@@ -76,7 +77,8 @@ impl LogDir {
             log.delete(|| self.rename_stray(log.dir()))?;
         }
         self.context.store_recovery_points()?;
-        self.context.lower_high_watermarks()
+        self.context.lower_high_watermarks()?;
+        self.context.remove_deleted_cleaned_offsets()
     }
 
     /// Renames the directory of a stray partition.

@@ -32,6 +32,7 @@ mod removals;
 mod report;
 mod reserve;
 mod retention;
+mod saved;
 mod segment_writers;
 mod space_limits;
 mod truncate;

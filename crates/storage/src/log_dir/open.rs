@@ -22,7 +22,7 @@ use super::reserve::{self, Reserve};
 use super::segment_writers::{self, LargeWrites, SegmentWriters};
 use super::unopened::UnopenedLog;
 use super::work::Work;
-use super::{ColdReads, LogDir, LogDirOptions, RecoveryReport, SpaceLimits, delete, is_partition};
+use super::{ColdReads, LogDir, LogDirOptions, RecoveryReport, SpaceLimits, delete, is_partition, saved};
 use crate::files::offset_checkpoint::{self, PartitionOffset};
 use crate::files::{FileError, clean_shutdown, names, partition_metadata};
 use crate::journal::{FoundJournal, Journal, JournalCallbacks, JournalParts, ReadEntry};
@@ -60,6 +60,8 @@ struct Opening<'a> {
     journaled: HashSet<TopicPartition>,
     recovery_points: Offsets,
     has_lost_recovery_points: bool,
+    /// The cleaner stores the recovery points first, so a lower recovery point is outdated.
+    cleaned_offsets: Offsets,
     log_starts: Offsets,
     report: &'a mut RecoveryReport,
 }
@@ -90,7 +92,6 @@ impl LogDir {
             lock: Mutex::new(Some(lock)),
         });
         log_dir.open_logs(&entries, end, &mut report)?;
-        log_dir.load_cleaned_offsets();
         context.reserve.refill(&*context.host.disk);
         context.journal.upgrade()?;
         if report.verified_bytes + report.journal_bytes >= context.options.checkpoint_bytes / 2 {
@@ -125,6 +126,7 @@ impl LogDir {
             replays,
             recovery_points,
             has_lost_recovery_points,
+            cleaned_offsets: self.load_cleaned_offsets(),
             log_starts,
             report,
         };
@@ -149,6 +151,7 @@ impl LogDir {
         opening.report.broker_epoch.take_if(|epoch| *epoch != self.broker_epoch());
         self.context.note_high_watermarks(high_watermarks);
         self.context.lower_high_watermarks()?;
+        self.note_cleaned_offsets(&opening.cleaned_offsets)?;
         self.remove_deleted_offsets(opening.recovery_points.keys().chain(opening.log_starts.keys()))
     }
 
@@ -244,12 +247,14 @@ impl LogDir {
             // The broker creates the partition again, with the topic id from the cluster metadata.
             return self.rename_and_remove(&dir, Duration::ZERO);
         }
+        let recovery_point = opening.recovery_points.get(&partition).copied().unwrap_or(0);
+        let is_outdated = opening.cleaned_offsets.get(&partition).is_some_and(|cleaned| *cleaned > recovery_point);
         let files = LogFiles {
             id: TopicIdPartition::new(partition.topic.clone(), topic_id, number),
             dir,
             entries,
-            recovery_point: opening.recovery_points.get(&partition).copied().unwrap_or(0),
-            has_lost_recovery_point: opening.has_lost_recovery_points,
+            recovery_point,
+            has_lost_recovery_point: opening.has_lost_recovery_points || is_outdated,
             log_start: opening.log_starts.get(&partition).copied().unwrap_or(0),
             clean: opening.clean,
             replay,
@@ -281,9 +286,17 @@ impl LogDir {
         let retention = RetentionRules::KEEP;
         let config = LogConfig { retention, ..self.context.options.default_config.clone() };
         let flushed_end = files.flushed_end();
+        // A crash can have interrupted the previous recovery.
+        let has_saved_files = files.entries.iter().any(saved::is_saved);
         let (log, recovery) = Log::open(self.context.clone(), config, files)?;
         let partition = log.id().topic_partition();
         report.add(&partition, &recovery);
+        if recovery.has_misplaced_batch {
+            self.forget_broker_epoch()?;
+        }
+        if has_saved_files || recovery.saved_bytes > 0 {
+            report.saved_dirs.push(self.move_saved_files(&log)?);
+        }
         if log.id().topic_id == Uuid::METADATA_TOPIC_ID {
             // Without these records, the broker would set the partitions of the newest topics aside as strays.
             report.lost_records.missing.add(partition.clone(), log.log_end_offset()..flushed_end);

@@ -1,6 +1,7 @@
 //! The result of opening a log directory.
 
 use std::fmt;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::log::{Conflict, LogRecovery};
@@ -33,6 +34,8 @@ pub struct RecoveryReport {
     pub deleted_logs: usize,
     /// Acknowledged records that are lost.
     pub lost_records: LostRecords,
+    /// New stray directories with valid batches that followed a damaged or incomplete one, so that their logs could not keep them.
+    pub saved_dirs: Vec<PathBuf>,
     /// Duration of the start.
     pub took: Duration,
 }
@@ -64,6 +67,7 @@ impl RecoveryReport {
 impl fmt::Display for RecoveryReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (logs, took) = (self.logs, self.took.as_millis());
+        let saved: Vec<String> = self.saved_dirs.iter().map(|dir| dir.display().to_string()).collect();
         let work: Vec<String> = [
             (self.verified_bytes, format!("{} bytes verified", self.verified_bytes)),
             (self.truncated_bytes, format!("{} bytes truncated", self.truncated_bytes)),
@@ -71,6 +75,7 @@ impl fmt::Display for RecoveryReport {
                 self.replayed_batches,
                 format!("{} batches ({} bytes) replayed from the journal", self.replayed_batches, self.replayed_bytes),
             ),
+            (saved.len() as u64, format!("valid batches saved in {}", saved.join(" and "))),
         ]
         .into_iter()
         .filter_map(|(count, text)| (count > 0).then_some(text))

@@ -11,13 +11,16 @@ mod aborted;
 mod file_state;
 mod index;
 mod markers;
+mod neighbors;
 mod open;
+mod ordered;
 mod page_cache;
 mod read;
 mod recover;
 mod repair;
 mod resume;
 mod roll;
+mod saved;
 mod scan;
 
 use std::io;
@@ -44,6 +47,7 @@ use crate::files::transaction_proof::LastBatch;
 use aborted::TransactionIndex;
 use index::SparseIndex;
 use markers::OpenTransactions;
+use ordered::Unchecked;
 use resume::ResumePositions;
 
 /// The directory of a partition, which contains the segments of its log.
@@ -128,6 +132,7 @@ struct State {
     log_file: Option<Arc<dyn File>>,
     /// End of the last eviction from the page cache.
     evicted_bytes: u64,
+    unchecked: Unchecked,
 }
 
 impl State {
@@ -145,6 +150,7 @@ impl State {
             open_at_start: None,
             log_file: None,
             evicted_bytes: 0,
+            unchecked: Unchecked::below(size),
         }
     }
 

@@ -8,6 +8,7 @@ use protocol::records::BatchError;
 
 use super::aborted::TransactionIndex;
 use super::index::{Entry, SparseIndex, entry_count, entry_in_file};
+use super::ordered::Unchecked;
 use super::scan::Headers;
 use super::{PartitionDir, Segment, SegmentError, State};
 use crate::files::names;
@@ -32,29 +33,52 @@ impl Segment {
         created_ms: i64,
         index_interval_bytes: u32,
     ) -> Result<Segment, SegmentError> {
+        Segment::open_ending_at(partition_dir, base_offset, None, created_ms, index_interval_bytes)
+    }
+
+    /// Does the same. `known_end` is the expected end offset, which reveals a flipped bit in the offset of the last batch.
+    pub(crate) fn open_ending_at(
+        partition_dir: Arc<PartitionDir>,
+        base_offset: i64,
+        known_end: Option<i64>,
+        created_ms: i64,
+        index_interval_bytes: u32,
+    ) -> Result<Segment, SegmentError> {
         let segment = Segment::with(partition_dir, base_offset, created_ms, State::new(0, base_offset));
         let file = segment.log_file()?;
         let len = file.len().map_err(|source| segment.io_error(names::LOG, source))?;
         let offsets = segment.load_index(names::OFFSET_INDEX, |entry: &OffsetEntry| u64::from(entry.position) < len)?;
         let times = segment.load_index(names::TIME_INDEX, |entry: &TimeEntry| entry.timestamp >= 0)?;
         segment.set_indexes(offsets, times)?;
-        match segment.read_all_headers(len, index_interval_bytes) {
-            Err(SegmentError::Corrupt { .. }) if segment.repair(len)? => {
-                segment.read_all_headers(len, index_interval_bytes)?
-            }
-            done => done?,
+        segment.state.write().unchecked = Unchecked::below(len);
+        let read = segment.read_with_any_index(len, index_interval_bytes);
+        let is_flipped = known_end.is_some_and(|end| end.abs_diff(segment.next_offset()).is_power_of_two());
+        let is_damaged = if read.is_ok() { is_flipped } else { matches!(read, Err(SegmentError::Corrupt { .. })) };
+        if is_damaged && segment.repair(len, known_end)? {
+            segment.empty_indexes()?;
+            segment.read_all_headers(len, index_interval_bytes)?;
+        } else {
+            read?;
         }
         segment.open_transaction_index(i64::MAX)?;
         Ok(segment)
     }
 
+    /// Reads the headers after the last index entry, or all headers if that fails. The indexes may be damaged although the log is not.
+    fn read_with_any_index(&self, len: u64, index_interval_bytes: u32) -> Result<(), SegmentError> {
+        let has_index = self.state.read().offsets.last().is_some();
+        match self.read_all_headers(len, index_interval_bytes) {
+            Err(SegmentError::Corrupt { .. }) if has_index => {
+                self.empty_indexes()?;
+                self.read_all_headers(len, index_interval_bytes)
+            }
+            read => read,
+        }
+    }
+
     /// Reads the headers up to the end of the file, which must end with a complete batch.
     fn read_all_headers(&self, len: u64, index_interval_bytes: u32) -> Result<(), SegmentError> {
-        if let Err(SegmentError::Corrupt { .. }) = self.read_headers(len, index_interval_bytes) {
-            // The indexes may be damaged although the log is not.
-            self.empty_indexes()?;
-            self.read_headers(len, index_interval_bytes)?;
-        }
+        self.read_headers(len, index_interval_bytes)?;
         let size = self.size();
         if size < len {
             let remaining = (len - size) as usize;
@@ -110,7 +134,8 @@ impl Segment {
     pub(super) fn read_headers(&self, end_position: u64, index_interval_bytes: u32) -> Result<(), SegmentError> {
         let start = self.start_at_last_entry(end_position)?;
         let mut headers = Headers::new(self, start, end_position)?;
-        while let Some((_, header)) = headers.next()? {
+        while let Some((position, header)) = headers.next()? {
+            self.check_order(&header).map_err(|source| self.corrupt(position, source))?;
             // The batch of the last index entry is read first. It gets no second entry, because no bytes precede it.
             self.state.write().append(self.base_offset, &header, index_interval_bytes);
         }
@@ -146,7 +171,7 @@ impl Segment {
         let mut state = self.state.write();
         state.max_timestamp = max;
         state.bytes_since_index = 0;
-        state.size = start;
+        (state.size, state.next_offset) = (start, self.base_offset);
         Ok(start)
     }
 }

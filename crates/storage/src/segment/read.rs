@@ -7,6 +7,7 @@ use host::OpenMode;
 use protocol::records::{BatchHeader, Record, records};
 
 use super::index::{Entry, Floor, floor_in_file};
+use super::ordered::Ordered;
 use super::scan::Headers;
 use super::{Segment, SegmentError, TimestampOffset};
 use crate::files::names;
@@ -47,8 +48,9 @@ pub struct SegmentRange {
 /// The end of a range.
 struct Stop {
     position: u64,
-    /// Base offset of the batch at this position, if it was read.
+    /// Base offset of the batch at this position if it was read, or the end of the previous batch if it is damaged.
     next_offset: Option<i64>,
+    is_damaged: bool,
 }
 
 /// A record that was found by its timestamp.
@@ -67,39 +69,38 @@ impl Segment {
     /// if there is no such batch before `end_position`.
     pub fn locate(&self, offset: i64, end_position: u64) -> Result<Option<Located>, SegmentError> {
         let hint = self.offset_floor(|entry| self.offset_of(entry) <= offset)?;
-        let start = hint.map_or(0, |entry| u64::from(entry.position));
-        let located = self.scan_for(start, end_position, offset);
-        // The index may be damaged although the log is not. An index entry contains the last offset of its batch, so the first batch
-        // that is read must not be after the requested one.
-        let is_wrong = match &located {
-            Ok(Some(located)) => located.position == start && located.header.base_offset > offset,
-            Ok(None) => offset < self.next_offset(),
+        let located = self.scan_for(hint, end_position, offset);
+        // The index may be damaged although the log is not. An entry with this very offset excludes a gap.
+        let is_wrong = |entry: OffsetEntry| match &located {
+            Ok(located) => self.offset_of(&entry) == offset && located.is_none_or(|it| it.header.base_offset > offset),
             Err(error) => matches!(error, SegmentError::Corrupt { .. }),
         };
-        if is_wrong && start > 0 { self.scan_for(0, end_position, offset) } else { located }
+        if hint.is_some_and(is_wrong) { self.scan_for(None, end_position, offset) } else { located }
     }
 
     /// Returns the end of the last whole batch below an offset, or the base offset if there is no such batch.
     pub(crate) fn end_below(&self, offset: i64) -> Result<i64, SegmentError> {
         let hint = self.offset_floor(|entry| self.offset_of(entry) < offset)?;
-        match self.scan_end_below(hint.map_or(0, |entry| u64::from(entry.position)), offset) {
+        match self.scan_end_below(hint, offset) {
             Ok(end_offset) if end_offset > self.base_offset => Ok(end_offset),
             // The index may be damaged although the log is not.
-            _ => self.scan_end_below(0, offset),
+            _ => self.scan_end_below(None, offset),
         }
     }
 
-    fn scan_end_below(&self, start: u64, offset: i64) -> Result<i64, SegmentError> {
-        let (mut headers, mut end_offset) = (Headers::new(self, start, self.size())?, self.base_offset);
-        while let Some((_, header)) = headers.next()?.filter(|(_, header)| header.last_offset() < offset) {
+    fn scan_end_below(&self, start: Option<OffsetEntry>, offset: i64) -> Result<i64, SegmentError> {
+        let (mut batches, mut end_offset) = (Ordered::at_entry(self, start, self.size())?, self.base_offset);
+        while end_offset < offset
+            && let Some((_, header)) = batches.next()?.filter(|(_, header)| header.last_offset() < offset)
+        {
             end_offset = header.next_offset();
         }
         Ok(end_offset)
     }
 
-    fn scan_for(&self, start: u64, end: u64, offset: i64) -> Result<Option<Located>, SegmentError> {
-        let mut headers = Headers::new(self, start, end)?;
-        while let Some((position, header)) = headers.next()? {
+    fn scan_for(&self, start: Option<OffsetEntry>, end: u64, offset: i64) -> Result<Option<Located>, SegmentError> {
+        let mut batches = Ordered::at_entry(self, start, end)?;
+        while let Some((position, header)) = batches.next()? {
             if header.last_offset() >= offset {
                 return Ok(Some(Located { position, header }));
             }
@@ -108,7 +109,8 @@ impl Segment {
     }
 
     /// Returns a range of batches with at most `max_bytes`, starting with the batch that contains `offset`. If `min_one` is set, the first
-    /// batch can be larger. Returns `None` if there is nothing to read.
+    /// batch can be larger. Returns `None` if there is nothing to read. The range ends before a batch with damaged offsets, and a read of
+    /// that batch fails.
     pub fn range(
         &self,
         offset: i64,
@@ -122,8 +124,8 @@ impl Segment {
             return Ok(None);
         }
         let end_position = self.end_position(end)?;
-        let stop = self.whole_batches(position, max_bytes as u64, end_position)?;
-        if let Some(next_offset) = stop.next_offset {
+        let stop = self.whole_batches(position, base_offset, max_bytes as u64, end_position)?;
+        if let Some(next_offset) = stop.next_offset.filter(|_| !stop.is_damaged) {
             self.resume.note(truncations, next_offset, stop.position);
         }
         if stop.position > position {
@@ -162,34 +164,34 @@ impl Segment {
         Ok(self.locate(end.offset, end.position)?.map_or(end.position, |located| located.position))
     }
 
-    /// Returns the end of the whole batches that fit into `max_bytes`. `position` is the start of a batch.
-    fn whole_batches(&self, position: u64, max_bytes: u64, end_position: u64) -> Result<Stop, SegmentError> {
-        let limit = position.saturating_add(max_bytes);
-        if end_position <= limit {
-            return Ok(Stop { position: end_position, next_offset: None });
+    /// Returns the end of the whole batches that fit into `max_bytes`. `position` is the start of the batch at `offset`.
+    fn whole_batches(
+        &self,
+        position: u64,
+        offset: i64,
+        max_bytes: u64,
+        end_position: u64,
+    ) -> Result<Stop, SegmentError> {
+        let limit = position.saturating_add(max_bytes).min(end_position);
+        let is_checked = !self.state.read().unchecked.overlaps(&(position..limit));
+        if is_checked && limit == end_position {
+            return Ok(Stop { position: end_position, next_offset: None, is_damaged: false });
         }
-        let hint = self.offset_floor(|entry| u64::from(entry.position) <= limit)?;
-        let start = hint.map_or(0, |entry| u64::from(entry.position)).max(position);
-        match self.last_end(start, limit, end_position) {
-            // The index may be damaged although the log is not.
-            Err(SegmentError::Corrupt { .. }) if start > position => self.last_end(position, limit, end_position),
-            stop => stop,
-        }
-    }
-
-    /// Returns the end of the last batch that ends at or before `limit`. `start` is the start of a batch.
-    fn last_end(&self, start: u64, limit: u64, end_position: u64) -> Result<Stop, SegmentError> {
-        let mut headers = Headers::new(self, start, end_position)?;
-        loop {
-            let stop = headers.position();
-            match headers.next()? {
-                Some(_) if headers.position() <= limit => {}
-                beyond => {
-                    let next_offset = beyond.map(|(_, header)| header.base_offset);
-                    return Ok(Stop { position: stop, next_offset });
-                }
+        let hint = if is_checked { self.offset_floor(|entry| u64::from(entry.position) <= limit)? } else { None };
+        if let Some(entry) = hint.filter(|entry| u64::from(entry.position) > position) {
+            match last_end(Ordered::at_entry(self, Some(entry), end_position)?, limit) {
+                // The index may be damaged although the log is not.
+                Ok(Stop { is_damaged: true, .. }) | Err(SegmentError::Corrupt { .. }) => {}
+                stop => return stop,
             }
         }
+        let batches = Ordered::at_batch(self, position, offset, end_position)?;
+        if is_checked {
+            return last_end(batches, limit);
+        }
+        let stop = last_end(batches.with_read_ahead(), limit)?;
+        self.state.write().unchecked.remove(&(position..if stop.is_damaged { stop.position } else { limit }));
+        Ok(stop)
     }
 
     /// Returns the first record at or after `from_offset` with at least this timestamp.
@@ -203,7 +205,7 @@ impl Segment {
         let Some(start) = self.start_for_time(timestamp, from_offset, end_position)? else {
             return Ok(None);
         };
-        let mut headers = Headers::new(self, start.position, end_position)?;
+        let mut headers = Ordered::at_batch(self, start.position, start.header.base_offset, end_position)?;
         while let Some((position, header)) = headers.next()? {
             if header.max_timestamp < timestamp || header.last_offset() < from_offset {
                 continue;
@@ -225,8 +227,10 @@ impl Segment {
         from_offset: i64,
         end_position: u64,
     ) -> Result<Option<Located>, SegmentError> {
-        if let Some(below) = self.time_floor(|entry| entry.timestamp < timestamp)?
-            && self.time_offset(&below) > from_offset
+        // An entry with a flipped offset can point at a later batch with the same timestamp. The earlier of two entries is safe.
+        if let Some(last) = self.time_floor(|entry| entry.timestamp < timestamp)?
+            && let Some(below) = self.time_floor(|entry| entry.timestamp < last.timestamp)?
+            && (from_offset + 1..=self.time_offset(&last)).contains(&self.time_offset(&below))
         {
             match self.batch_of(&below, end_position) {
                 Ok(None) | Err(SegmentError::Corrupt { .. }) => {}
@@ -353,7 +357,7 @@ impl Segment {
         Ok(max)
     }
 
-    fn offset_of(&self, entry: &OffsetEntry) -> i64 {
+    pub(super) fn offset_of(&self, entry: &OffsetEntry) -> i64 {
         self.base_offset + i64::from(entry.relative_offset)
     }
 
@@ -396,5 +400,23 @@ impl Segment {
             opened => opened.and_then(|file| floor_in_file(&*file, count, holds)),
         };
         searched.map_err(|source| self.io_error(suffix, source))
+    }
+}
+
+/// Returns the end of the last batch that ends at or before `limit`. Stops before a damaged batch, and fails if that is the first one.
+fn last_end(mut batches: Ordered<'_>, limit: u64) -> Result<Stop, SegmentError> {
+    let mut end_offset = None;
+    loop {
+        let position = batches.position();
+        match batches.next() {
+            Ok(Some((_, header))) if batches.position() <= limit => end_offset = Some(header.next_offset()),
+            Err(SegmentError::Corrupt { .. }) if end_offset.is_some() => {
+                return Ok(Stop { position, next_offset: end_offset, is_damaged: true });
+            }
+            beyond => {
+                let next_offset = beyond?.map(|(_, header)| header.base_offset);
+                return Ok(Stop { position, next_offset, is_damaged: false });
+            }
+        }
     }
 }

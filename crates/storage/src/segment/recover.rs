@@ -5,14 +5,19 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use host::OpenMode;
-use protocol::records::{BatchError, BatchHeader};
+use protocol::records::{BatchError, BatchHeader, verify};
 
 use super::index::{Entry, SparseIndex};
+use super::neighbors::Neighbors;
+use super::ordered::{MISPLACED, Unchecked};
 use super::scan::{Headers, Verified};
 use super::{PartitionDir, Segment, SegmentError, State};
 use crate::files::offset_index::{self, OffsetEntry};
 use crate::files::time_index::{self, TimeEntry};
 use crate::files::{load_whole, names};
+
+/// If this many zeros follow the last batch, recovery takes the rest of the file for reserved space, and does not search it.
+const RESERVED_BYTES_MIN: usize = 64 * 1024;
 
 /// How much of a segment can be trusted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,11 +28,24 @@ pub struct OnDisk<'a> {
     pub flushed_below: i64,
     /// The journal's copies of batches that compaction cannot have changed, in order.
     pub journalled: &'a [(BatchHeader, Bytes)],
+    /// An offset that cannot be within a gap: the base offset of the next segment, or the end of a flushed batch.
+    pub known_end: Option<i64>,
+    /// The leader epoch of the last batch before the segment.
+    pub previous_epoch: Option<i32>,
+    /// A leader epoch in which this broker led the partition.
+    pub led_epoch: Option<i32>,
 }
 
 impl From<i64> for OnDisk<'_> {
     fn from(recovery_point: i64) -> Self {
-        OnDisk { trusted_below: recovery_point, flushed_below: recovery_point, journalled: &[] }
+        OnDisk {
+            trusted_below: recovery_point,
+            flushed_below: recovery_point,
+            journalled: &[],
+            known_end: None,
+            previous_epoch: None,
+            led_epoch: None,
+        }
     }
 }
 
@@ -42,14 +60,23 @@ pub struct SegmentRecovery {
     pub damaged_batches: u64,
     /// Number of truncated bytes. Does not include space that was reserved for later batches.
     pub truncated_bytes: u64,
+    /// Number of truncated bytes that are in a [`.saved`](names::SAVED) file, because they contain valid batches.
+    pub saved_bytes: u64,
     /// The error in the first truncated batch.
     pub fault: Option<BatchError>,
 }
 
+impl SegmentRecovery {
+    /// Returns whether the first truncated batch is complete, but has a damaged offset. An interrupted write does not explain that.
+    pub(crate) fn is_misplaced(&self) -> bool {
+        self.fault == Some(MISPLACED)
+    }
+}
+
 impl Segment {
     /// Opens a segment after a crash. Verifies all batches that are not trusted, and rebuilds their index entries. Truncates the file
-    /// before the first invalid batch that may not have been flushed. Keeps damaged batches that were flushed, and the batches after them.
-    /// Calls `verified` with each of the remaining batches, in order.
+    /// before the first invalid batch that may not have been flushed, and saves the valid batches after it. Keeps damaged batches that were
+    /// flushed, and the batches after them. Calls `verified` with each of the remaining batches, in order.
     pub fn recover<'a>(
         partition_dir: Arc<PartitionDir>,
         base_offset: i64,
@@ -62,10 +89,13 @@ impl Segment {
         let segment = Segment::with(partition_dir, base_offset, created_ms, State::new(0, base_offset));
         let len = segment.file_len()?;
         let trusted = segment.trust_below(trusted_below, len, index_interval_bytes);
+        let trusted = trusted.and_then(|()| segment.check_trusted_end(trusted_below, len));
         if trusted.is_err() {
             // Trust nothing. If the disk has failed, this returns the error.
             segment.trust_below(base_offset, len, index_interval_bytes)?;
         }
+        segment.state.write().unchecked = Unchecked::below(segment.size());
+        let on_disk = OnDisk { previous_epoch: trusted.ok().flatten().or(on_disk.previous_epoch), ..on_disk };
         let recovery = segment.verify_rest(len, on_disk, index_interval_bytes, verified)?;
         // The caller finds the aborted transactions in the verified batches, but a damaged one may be a marker.
         segment.open_transaction_index(if recovery.damaged_batches == 0 { trusted_below } else { i64::MAX })?;
@@ -82,8 +112,23 @@ impl Segment {
     fn trust_below(&self, offset: i64, len: u64, index_interval_bytes: u32) -> Result<(), SegmentError> {
         self.truncate_indexes(offset, len)?;
         let end = if offset <= self.base_offset { 0 } else { self.scan_below(offset, len)? };
-        self.state.write().next_offset = self.base_offset;
         self.read_headers(end, index_interval_bytes)
+    }
+
+    /// Fails if the trusted batches end at the wrong offset or position, so that recovery would misplace all later batches. Returns the
+    /// leader epoch of the last trusted batch, if bytes follow it.
+    fn check_trusted_end(&self, trusted_below: i64, len: u64) -> Result<Option<i32>, SegmentError> {
+        let (size, end_offset) = self.extent();
+        let next_offset = || Ok::<_, SegmentError>(Headers::new(self, size, len)?.peek()?.map(|next| next.base_offset));
+        if size > 0 && end_offset < trusted_below && next_offset()? != Some(end_offset) {
+            return Err(self.corrupt(size, MISPLACED));
+        }
+        if size == 0 || size == len {
+            return Ok(None);
+        }
+        let last = self.locate(end_offset - 1, size)?.ok_or_else(|| self.corrupt(size, MISPLACED))?;
+        let verified = verify(&self.read(last.position, last.header.size_in_bytes())?);
+        Ok(Some(verified.map_err(|source| self.corrupt(last.position, source))?.partition_leader_epoch))
     }
 
     /// Returns the end position of the batches below an offset. Reads their headers from the last index entry on.
@@ -105,27 +150,33 @@ impl Segment {
     fn verify_rest(
         &self,
         len: u64,
-        OnDisk { flushed_below, journalled, .. }: OnDisk<'_>,
+        OnDisk { flushed_below, journalled, known_end, previous_epoch, led_epoch, .. }: OnDisk<'_>,
         index_interval_bytes: u32,
         sink: &mut dyn FnMut(&BatchHeader, &[u8]),
     ) -> Result<SegmentRecovery, SegmentError> {
         let start = self.size();
         let mut recovery = SegmentRecovery::default();
         let mut batches = Verified::new(self, start, len)?;
+        let previous_end = self.next_offset();
+        let mut neighbors = Neighbors { previous_end, previous_epoch, next: [None; 2], known_end, led_epoch };
         loop {
             if let Ok(index) = journalled.binary_search_by_key(&self.next_offset(), |(header, _)| header.base_offset) {
                 batches.repair_header(&journalled[index].1)?;
             }
+            if batches.repair_place(neighbors)?.is_none() {
+                recovery.fault = Some(MISPLACED);
+                break;
+            }
             let Some(batch) = batches.next()? else { break };
             let is_damaged = batch.is_err();
             let kept = match batch {
-                // A batch that was not flushed can be a torn write.
-                Err(fault) if self.next_offset() >= flushed_below => Err(fault),
                 Err(fault) => {
                     if batches.repair(flushed_below)? {
                         continue;
                     }
-                    batches.skip_damaged(flushed_below)?.ok_or(fault)
+                    // A batch that was not flushed can be a torn write.
+                    let is_flushed = self.next_offset() < flushed_below;
+                    if is_flushed { batches.skip_damaged(flushed_below)? } else { None }.ok_or(fault)
                 }
                 whole => whole,
             };
@@ -138,6 +189,7 @@ impl Segment {
             };
             sink(&header, bytes);
             self.append(&header, index_interval_bytes);
+            neighbors.pass(&header);
             recovery.batches += 1;
             recovery.damaged_batches += u64::from(is_damaged);
         }
@@ -147,19 +199,22 @@ impl Segment {
             // Zeros in place of flushed batches are damage.
             let is_reserved = self.next_offset() >= flushed_below && self.has_zeros_at(end, len)?;
             recovery.truncated_bytes = if is_reserved { 0 } else { len - end };
+            if !is_reserved || batches.bytes(RESERVED_BYTES_MIN)?.iter().any(|byte| *byte != 0) {
+                recovery.saved_bytes = self.save_rest(end, len, journalled)?;
+            }
             self.truncate_log(end)?;
         }
         Ok(recovery)
     }
 
     /// Checks that offsets ascend and that the indexes can store them.
-    fn check_order(&self, batch: &BatchHeader) -> Result<(), BatchError> {
+    pub(super) fn check_order(&self, batch: &BatchHeader) -> Result<(), BatchError> {
         let relative = batch.last_offset().checked_sub(self.base_offset);
         let close = relative.is_some_and(|relative| relative <= i64::from(i32::MAX));
         if batch.base_offset >= self.next_offset() && close {
             return Ok(());
         }
-        Err(BatchError::InvalidRecord("the offsets of the batch are not above those of the batch before it"))
+        Err(MISPLACED)
     }
 
     /// Removes all batches from the one that contains `offset` on, and returns their size. All batches must be in the file, and no other
@@ -213,9 +268,8 @@ impl Segment {
     /// Returns whether the log confirms the last offset index entry. Recovery would skip the batches before an entry whose offset is too low.
     fn last_offset_holds(&self, len: u64) -> Result<bool, SegmentError> {
         let Some(last) = self.state.read().offsets.last() else { return Ok(true) };
-        let indexed = Headers::new(self, u64::from(last.position), len)?.next()?;
-        Ok(indexed
-            .is_some_and(|(_, header)| header.last_offset() <= self.base_offset + i64::from(last.relative_offset)))
+        let indexed = Headers::new(self, u64::from(last.position), len)?.peek()?;
+        Ok(indexed.is_some_and(|header| (self.base_offset..=self.offset_of(&last)).contains(&header.last_offset())))
     }
 
     /// Returns whether the log confirms the last time index entry. After a power failure, a torn entry can look valid by chance.

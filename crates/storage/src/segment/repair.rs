@@ -2,6 +2,7 @@
 
 use protocol::records::{BatchError, BatchHeader, HEADER_BYTES, verify};
 
+use super::neighbors::Neighbors;
 use super::scan::Verified;
 use super::{Segment, SegmentError};
 use crate::flipped_bit::{FlippedBit, flipped_bit};
@@ -11,6 +12,10 @@ const UNCOVERED: [usize; 5] = [8, 9, 10, 11, 16];
 /// Position of the checksum, which is big-endian and covers all later bytes.
 const CRC_AT: usize = 17;
 const COVERED_AT: usize = CRC_AT + 4;
+/// Position of the leader epoch.
+const EPOCH_AT: usize = 12;
+/// A power failure loses whole sectors of a write, and leaves zeros in their place.
+const SECTOR_BYTES: usize = 512;
 
 /// A flipped bit: the byte index in the batch, and a mask for the bit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,17 +49,48 @@ impl Flip {
 }
 
 impl Verified<'_> {
-    /// Repairs the damaged batch that [`next`](Verified::next) returned in the file, and returns whether it succeeded. Only repairs batches
-    /// that end below `flushed_below`: in later ones, a torn write can look like a flipped bit.
+    /// Repairs the damaged batch that [`next`](Verified::next) returned in the file, and returns whether it succeeded. Batches from
+    /// `flushed_below` on can be torn writes, whose checksum can suggest a flipped bit by chance.
     pub(super) fn repair(&mut self, flushed_below: i64) -> Result<bool, SegmentError> {
         let mut header = self.bytes(HEADER_BYTES)?.to_vec();
         let Some(flip) = self.find_flip(&header)? else { return Ok(false) };
         flip.undo(&mut header);
-        if BatchHeader::parse(&header).is_ok_and(|header| header.last_offset() < flushed_below) {
+        let Ok(header) = BatchHeader::parse(&header) else { return Ok(false) };
+        let is_certain = flip.index < CRC_AT || header.last_offset() < flushed_below || self.is_whole(&header)?;
+        if is_certain {
             self.flip(flip.index, flip.mask)?;
-            return Ok(true);
         }
-        Ok(false)
+        Ok(is_certain)
+    }
+
+    /// Returns whether all of the next batch has reached the disk: it lacks no sector, and a valid batch follows.
+    fn is_whole(&mut self, header: &BatchHeader) -> Result<bool, SegmentError> {
+        let (position, size) = (self.position(), header.size_in_bytes());
+        let unaligned = (position.next_multiple_of(SECTOR_BYTES as u64) - position) as usize;
+        let (sectors, _) = self.bytes(size)?.get(unaligned..).unwrap_or_default().as_chunks::<SECTOR_BYTES>();
+        Ok(!sectors.contains(&[0; SECTOR_BYTES]) && self.valid_at(position + size as u64)? != [None])
+    }
+
+    /// Corrects the base offset and the leader epoch of the next batch in the file, if the batch is otherwise valid. Returns whether the file
+    /// has changed, or `None` if the offset is damaged beyond repair.
+    pub(super) fn repair_place(&mut self, neighbors: Neighbors) -> Result<Option<bool>, SegmentError> {
+        let continues = |next: BatchHeader| {
+            next.base_offset == neighbors.previous_end && Some(next.partition_leader_epoch) == neighbors.previous_epoch
+        };
+        if BatchHeader::parse(self.bytes(HEADER_BYTES)?).is_ok_and(continues) {
+            return Ok(Some(false));
+        }
+        let [Some(batch), next, after] = self.valid_at(self.position())? else { return Ok(Some(false)) };
+        let neighbors = Neighbors { next: [next, after], ..neighbors };
+        let Some(base_offset) = neighbors.base_offset(&batch) else { return Ok(None) };
+        let leader_epoch = neighbors.leader_epoch(&batch);
+        if base_offset != batch.base_offset {
+            self.overwrite(0, &base_offset.to_be_bytes())?;
+        }
+        if leader_epoch != batch.partition_leader_epoch {
+            self.overwrite(EPOCH_AT, &leader_epoch.to_be_bytes())?;
+        }
+        Ok(Some((base_offset, leader_epoch) != (batch.base_offset, batch.partition_leader_epoch)))
     }
 
     fn find_flip(&mut self, header: &[u8]) -> Result<Option<Flip>, SegmentError> {
@@ -71,31 +107,35 @@ impl Verified<'_> {
         Ok(self.batch_of(header)?.and_then(|batch| Flip::of_covered(&batch)))
     }
 
-    /// Returns the bytes of the batch, if this is a possible header: the next batch or the end of the file must follow.
+    /// Returns the bytes of the batch, if this is a possible header: the next batch or the end of the records must follow.
     fn batch_of(&mut self, header: &[u8]) -> Result<Option<Vec<u8>>, SegmentError> {
-        match BatchHeader::parse(header) {
-            Ok(header) if !header.is_legacy() && self.is_followed(&header, header.base_offset)? => {
-                Ok(Some(self.bytes(header.size_in_bytes())?.to_vec()))
-            }
-            _ => Ok(None),
-        }
+        let Some(header) = BatchHeader::parse(header).ok().filter(|header| !header.is_legacy()) else {
+            return Ok(None);
+        };
+        let is_possible = self.is_followed(&header, header.base_offset)? || self.precedes_zeros(&header)?;
+        Ok(if is_possible { Some(self.bytes(header.size_in_bytes())?.to_vec()) } else { None })
     }
 }
 
 impl Segment {
-    /// Repairs batches in a completely flushed file. Returns whether the file has changed.
-    pub(super) fn repair(&self, len: u64) -> Result<bool, SegmentError> {
+    /// Repairs batches in a completely flushed file, whose records may be known to end at an offset. Returns whether the file has changed.
+    pub(super) fn repair(&self, len: u64, known_end: Option<i64>) -> Result<bool, SegmentError> {
         let mut batches = Verified::new(self, 0, len)?;
+        let mut neighbors = Neighbors { previous_end: self.base_offset, known_end, ..Neighbors::default() };
         let mut has_changed = false;
-        while let Some(batch) = batches.next()? {
-            if batch.is_ok() {
-                continue;
-            }
-            if batches.repair(i64::MAX)? {
-                has_changed = true;
-            } else if batches.skip_damaged(i64::MAX)?.is_none() {
-                break;
-            }
+        while let Some(is_repaired) = batches.repair_place(neighbors)? {
+            has_changed |= is_repaired;
+            let Some(batch) = batches.next()? else { break };
+            let header = match batch.map(|(header, _)| header) {
+                Ok(header) => Some(header),
+                Err(_) if batches.repair(i64::MAX)? => {
+                    has_changed = true;
+                    continue;
+                }
+                Err(_) => batches.skip_damaged(i64::MAX)?.map(|(header, _)| header),
+            };
+            let Some(header) = header else { break };
+            neighbors.pass(&header);
         }
         Ok(has_changed)
     }

@@ -5,14 +5,20 @@ use std::sync::Arc;
 use host::File;
 use protocol::records::{BatchError, BatchHeader, HEADER_BYTES, LENGTH_END, verify};
 
+use super::neighbors::Neighbors;
 use super::{Segment, SegmentError};
 use crate::files::leader_epochs::LeaderEpochs;
 use crate::files::names;
 
 /// Bytes per read when only headers are needed.
 const HEADERS_BYTES: usize = 4 * 1024;
+/// Bytes per read when the headers of many small batches are needed. A larger read would delay the writes of the journal.
+const READ_AHEAD_BYTES: usize = 128 * 1024;
 /// Bytes per read when whole batches are needed.
 const BATCHES_BYTES: usize = 1024 * 1024;
+
+/// Position of the format in a batch.
+const MAGIC_AT: usize = 16;
 
 /// A part of a log file, read through a buffer.
 struct Window<'a> {
@@ -57,11 +63,22 @@ impl<'a> Window<'a> {
 pub(super) struct Headers<'a> {
     window: Window<'a>,
     position: u64,
+    reads_ahead: bool,
 }
 
 impl<'a> Headers<'a> {
     pub(super) fn new(segment: &'a Segment, position: u64, end: u64) -> Result<Headers<'a>, SegmentError> {
-        Ok(Headers { window: Window::new(segment, end, HEADERS_BYTES)?, position })
+        Ok(Headers { window: Window::new(segment, end, HEADERS_BYTES)?, position, reads_ahead: false })
+    }
+
+    /// Reads larger pieces while the batches are small.
+    pub(super) fn with_read_ahead(self) -> Headers<'a> {
+        Headers { reads_ahead: true, ..self }
+    }
+
+    /// Returns the next header without advancing, if it is readable.
+    pub(super) fn peek(&mut self) -> Result<Option<BatchHeader>, SegmentError> {
+        Ok(BatchHeader::parse(self.window.get(self.position, HEADER_BYTES)?).ok())
     }
 
     /// Returns the position of the next batch.
@@ -85,6 +102,8 @@ impl<'a> Headers<'a> {
             return Ok(None);
         }
         self.position = next;
+        let is_small = self.reads_ahead && header.size_in_bytes() < READ_AHEAD_BYTES / 2;
+        self.window.read_bytes = if is_small { READ_AHEAD_BYTES } else { HEADERS_BYTES };
         Ok(Some((position, header)))
     }
 }
@@ -138,6 +157,43 @@ impl<'a> Verified<'a> {
         Ok(Some(verified.map(|header| (header, batch))))
     }
 
+    /// Returns the position of the next batch.
+    pub(super) fn position(&self) -> u64 {
+        self.position
+    }
+
+    /// Returns the headers of the valid batches that follow each other from a position on. Does not advance.
+    pub(super) fn valid_at<const N: usize>(&mut self, position: u64) -> Result<[Option<BatchHeader>; N], SegmentError> {
+        let (current, mut headers) = (std::mem::replace(&mut self.position, position), [None; N]);
+        for header in &mut headers {
+            let Some(Ok((valid, _))) = self.next()? else { break };
+            *header = Some(valid);
+        }
+        self.position = current;
+        Ok(headers)
+    }
+
+    /// Advances from a damaged batch to the next bytes that look like a header of this segment, or to the end.
+    pub(super) fn seek_header(&mut self) -> Result<(), SegmentError> {
+        let base_offset = self.window.segment.base_offset;
+        let offsets = base_offset..=base_offset.saturating_add(i64::from(i32::MAX));
+        let is_header = |bytes: &[u8]| {
+            bytes[MAGIC_AT] == 2 && BatchHeader::parse(bytes).is_ok_and(|header| offsets.contains(&header.base_offset))
+        };
+        self.position += 1;
+        while self.position + HEADER_BYTES as u64 <= self.window.end {
+            let mut candidates = self.window.get(self.position, READ_AHEAD_BYTES)?.windows(HEADER_BYTES);
+            let count = candidates.len();
+            let found = candidates.position(is_header);
+            self.position += found.unwrap_or(count) as u64;
+            if found.is_some() {
+                return Ok(());
+            }
+        }
+        self.position = self.window.end;
+        Ok(())
+    }
+
     /// Returns `len` bytes from the start of the next batch on, or fewer at the end.
     pub(super) fn bytes(&mut self, len: usize) -> Result<&[u8], SegmentError> {
         self.window.get(self.position, len)
@@ -145,10 +201,15 @@ impl<'a> Verified<'a> {
 
     /// Repairs a flipped bit in the file, at a byte index of the next batch.
     pub(super) fn flip(&mut self, index: usize, mask: u8) -> Result<(), SegmentError> {
-        let at = self.position + index as u64;
-        let byte = self.window.get(at, 1)?[0] ^ mask;
+        let byte = self.window.get(self.position + index as u64, 1)?[0] ^ mask;
+        self.overwrite(index, &[byte])
+    }
+
+    /// Replaces damaged bytes in the file, at a byte index of the next batch. They are on disk when this returns.
+    pub(super) fn overwrite(&mut self, index: usize, correct: &[u8]) -> Result<(), SegmentError> {
         let Window { file, segment, bytes, .. } = &mut self.window;
-        file.write_all_at(&[byte], at).map_err(|source| segment.io_error(names::LOG, source))?;
+        let written = file.write_all_at(correct, self.position + index as u64).and_then(|()| file.sync_data());
+        written.map_err(|source| segment.io_error(names::LOG, source))?;
         bytes.clear();
         let (path, position) = (segment.path(names::LOG), self.position);
         tracing::warn!(path = %path.display(), position, "repaired a flipped bit in a batch: check the disk");
@@ -168,12 +229,19 @@ impl<'a> Verified<'a> {
     /// Skips the damaged batch that [`next`](Verified::next) returned, if it ends below an offset and the next batch can still be found.
     pub(super) fn skip_damaged(&mut self, below: i64) -> Result<Option<(BatchHeader, &[u8])>, SegmentError> {
         let Ok(header) = BatchHeader::parse(self.bytes(HEADER_BYTES)?) else { return Ok(None) };
-        if header.last_offset() >= below || !self.is_followed(&header, header.last_offset())? {
+        let is_last = header.next_offset() == below && self.precedes_zeros(&header)?;
+        if header.last_offset() >= below || !(is_last || self.is_followed(&header, header.last_offset())?) {
             return Ok(None);
         }
         let position = self.position;
         self.position += header.size_in_bytes() as u64;
         Ok(Some((header, self.window.get(position, header.size_in_bytes())?)))
+    }
+
+    /// Returns whether zeros follow the batch, like the reserved space after the last one.
+    pub(super) fn precedes_zeros(&mut self, header: &BatchHeader) -> Result<bool, SegmentError> {
+        let after = self.window.get(self.position + header.size_in_bytes() as u64, HEADER_BYTES)?;
+        Ok(!after.is_empty() && after.iter().all(|byte| *byte == 0))
     }
 
     /// Returns whether the file ends after the batch, or the next batch has a base offset above `offset`.
@@ -188,16 +256,21 @@ impl<'a> Verified<'a> {
 }
 
 impl Segment {
-    /// Adds the leader epochs of all readable batches.
+    /// Adds the leader epochs of all readable batches. Corrects a flipped epoch, which would replace the epochs of other batches.
     pub(crate) fn add_epochs(&self, epochs: &mut LeaderEpochs) -> Result<(), SegmentError> {
-        let mut headers = Headers::new(self, 0, self.size())?;
-        loop {
-            match headers.next() {
-                Ok(Some((_, header))) => epochs.assign(header.partition_leader_epoch, header.base_offset),
-                Ok(None) | Err(SegmentError::Corrupt { .. }) => return Ok(()),
-                Err(error) => return Err(error),
-            };
+        let mut headers = Headers::new(self, 0, self.size())?.with_read_ahead();
+        let mut read = || match headers.next() {
+            Err(SegmentError::Corrupt { .. }) => Ok(None),
+            next => next.map(|next| next.map(|(_, header)| header)),
+        };
+        let mut ahead = [read()?, read()?, read()?];
+        while let [Some(batch), next, after] = ahead {
+            let previous_epoch = epochs.latest().map(|latest| latest.epoch);
+            let neighbors = Neighbors { previous_epoch, next: [next, after], ..Neighbors::default() };
+            epochs.assign(neighbors.leader_epoch(&batch), batch.base_offset);
+            ahead = [next, after, read()?];
         }
+        Ok(())
     }
 
     /// Returns the header of the batch at a position, or what is wrong with it.

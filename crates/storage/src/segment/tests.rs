@@ -197,7 +197,7 @@ fn reserved_space_is_truncated_but_not_counted() {
     {
         let bench = Bench::new();
         fs::write(bench.partition_dir.file(0, names::LOG), [&whole[..], &rest].concat()).unwrap();
-        let (segment, report) = bench.recover(0, OnDisk { trusted_below: 0, flushed_below, journalled: &[] });
+        let (segment, report) = bench.recover(0, OnDisk { trusted_below: 0, flushed_below, ..OnDisk::from(0) });
         assert_eq!((segment.next_offset(), report.truncated_bytes), (12, truncated_bytes));
         assert_eq!(bench.bytes(0, names::LOG), whole);
     }
@@ -210,7 +210,8 @@ fn only_batches_above_the_recovery_point_are_verified() {
     for bad in [3, 20, 29] {
         let bench = Bench::new();
         let mut bytes = whole.clone();
-        bytes[bad * all[0].len() + 100] ^= 1;
+        // A single flipped bit would be repaired.
+        bytes[bad * all[0].len() + 100] ^= 3;
         fs::write(bench.partition_dir.file(0, names::LOG), &bytes).unwrap();
         let (segment, report) = bench.recover(0, 30);
         let good = if bad < 10 { 30 } else { bad };
@@ -223,7 +224,7 @@ fn only_batches_above_the_recovery_point_are_verified() {
 fn a_damaged_batch_that_was_flushed_is_kept_with_all_later_batches() {
     let all = batches(0, 30, 900);
     let size = all[0].len();
-    let on_disk = OnDisk { trusted_below: 9, flushed_below: 60, journalled: &[] };
+    let on_disk = OnDisk { trusted_below: 9, flushed_below: 60, ..OnDisk::from(0) };
     for (bad, byte, good) in [(5, 100, 30), (19, 100, 30), (20, 100, 20), (29, 100, 29), (5, 8, 5), (5, 16, 5)] {
         let bench = Bench::new();
         let mut bytes = all.concat();
@@ -463,7 +464,7 @@ fn a_flipped_bit_in_a_flushed_batch_is_repaired() {
             let mut bytes = whole.clone();
             bytes[bad * size + byte] ^= 1 << bit;
             fs::write(bench.partition_dir.file(0, names::LOG), &bytes).unwrap();
-            let (segment, report) = bench.recover(0, OnDisk { trusted_below: 0, flushed_below: 36, journalled: &[] });
+            let (segment, report) = bench.recover(0, OnDisk { trusted_below: 0, flushed_below: 36, ..OnDisk::from(0) });
             assert_eq!((segment.next_offset(), report.damaged_batches), (36, 0), "bit {bit} of byte {byte}");
             assert_eq!(bench.bytes(0, names::LOG), whole, "bit {bit} of byte {byte}");
         }

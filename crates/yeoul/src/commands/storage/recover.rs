@@ -110,10 +110,13 @@ fn line(path: &Path, report: &RecoveryReport) -> String {
         return format!("{path}: clean, {logs} logs");
     }
     let RecoveryReport { replayed_batches, replayed_bytes, truncated_bytes, took, .. } = report;
+    let saved: Vec<String> =
+        report.saved_dirs.iter().map(|dir| format!(", valid batches saved in {}", dir.display())).collect();
     let recovered = format!(
         "{path}: recovered {logs} logs in {} ms, {replayed_batches} batches ({replayed_bytes} bytes) from the journal, \
-         {truncated_bytes} bytes truncated",
-        took.as_millis()
+         {truncated_bytes} bytes truncated{}",
+        took.as_millis(),
+        saved.concat()
     );
     if report.lost_records.is_empty() { recovered } else { format!("{recovered}. Lost: {}", report.lost_records) }
 }

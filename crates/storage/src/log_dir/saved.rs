@@ -1,0 +1,52 @@
+//! Moves the batches that recovery has saved to a stray directory, which neither Yeoul nor Apache Kafka removes.
+
+use std::path::PathBuf;
+
+use host::DirEntry;
+
+use super::LogDir;
+use super::delete::{DELETED, STRAY, unique_name};
+use crate::StorageError;
+use crate::files::{names, partition_metadata};
+use crate::log::Log;
+
+/// Returns whether recovery has saved batches in this file.
+pub(super) fn is_saved(entry: &DirEntry) -> bool {
+    names::offset_in(&entry.name, names::SAVED).is_some()
+}
+
+impl LogDir {
+    /// Moves the saved files of a log to a new stray directory, and returns its path.
+    pub(super) fn move_saved_files(&self, log: &Log) -> Result<PathBuf, StorageError> {
+        let (disk, dir) = (&*self.context.host.disk, log.dir());
+        let stray = self.create_stray(log)?;
+        let move_files = || {
+            for entry in disk.list(dir)?.iter().filter(|entry| is_saved(entry)) {
+                disk.rename(&dir.join(&entry.name), &stray.join(&entry.name))?;
+            }
+            disk.sync_dir(&stray)?;
+            disk.sync_dir(dir)
+        };
+        move_files().map_err(|source| StorageError::io(&stray, source))?;
+        tracing::error!(
+            log = %log.id(), dir = %stray.display(),
+            "recovery found valid batches after a damaged or incomplete one, and saved them in this directory. If the disk damaged \
+             the log, they can contain acknowledged records. To read a file, remove its suffix .saved and run `yeoul dump-log`"
+        );
+        Ok(stray)
+    }
+
+    /// Creates a stray directory with the topic id of a log, which Apache Kafka expects. A start removes an incomplete directory.
+    fn create_stray(&self, log: &Log) -> Result<PathBuf, StorageError> {
+        let (disk, mut bits) = (&*self.context.host.disk, [0; 16]);
+        self.context.host.random.fill(&mut bits);
+        let [incomplete, stray] = [DELETED, STRAY].map(|suffix| unique_name(log.dir(), &bits, suffix));
+        disk.create_dir_all(&incomplete).map_err(|source| StorageError::io(&incomplete, source))?;
+        if !log.id().topic_id.is_zero() {
+            partition_metadata::store(disk, &incomplete.join(partition_metadata::NAME), log.id().topic_id)?;
+        }
+        let renamed = disk.rename(&incomplete, &stray).and_then(|()| disk.sync_dir(&self.context.dir));
+        renamed.map_err(|source| StorageError::io(&stray, source))?;
+        Ok(stray)
+    }
+}

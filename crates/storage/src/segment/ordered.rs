@@ -1,0 +1,136 @@
+//! Checks the offsets of batches for readers. The CRC of a batch does not cover its offset, so a consumer cannot notice such damage.
+
+use std::ops::Range;
+
+use protocol::records::{BatchError, BatchHeader};
+
+use super::scan::Headers;
+use super::{Segment, SegmentError};
+use crate::files::offset_index::OffsetEntry;
+
+/// The error of a batch whose offsets contradict its neighbors.
+pub(super) const MISPLACED: BatchError =
+    BatchError::InvalidRecord("the offsets of the batch do not match the adjacent batches");
+/// A segment remembers at most this many ranges.
+const RANGES_MAX: usize = 64;
+
+/// Iterates over the headers between two batch boundaries. Fails at a batch whose offsets or length contradict its neighbors.
+pub(super) struct Ordered<'a> {
+    segment: &'a Segment,
+    headers: Headers<'a>,
+    end: u64,
+    /// The offset after the previous batch, as far as it is known.
+    next_offset: i64,
+    /// The offset of the index entry that points at the next batch.
+    indexed_offset: Option<i64>,
+}
+
+impl<'a> Ordered<'a> {
+    /// Starts at an index entry, or else at the start of the segment.
+    pub(super) fn at_entry(
+        segment: &'a Segment,
+        entry: Option<OffsetEntry>,
+        end: u64,
+    ) -> Result<Ordered<'a>, SegmentError> {
+        let headers = Headers::new(segment, entry.map_or(0, |entry| u64::from(entry.position)), end)?;
+        let indexed_offset = entry.map(|entry| segment.offset_of(&entry));
+        Ok(Ordered { segment, headers, end, next_offset: segment.base_offset, indexed_offset })
+    }
+
+    /// Starts at a batch with a checked offset.
+    pub(super) fn at_batch(
+        segment: &'a Segment,
+        position: u64,
+        offset: i64,
+        end: u64,
+    ) -> Result<Ordered<'a>, SegmentError> {
+        let headers = Headers::new(segment, position, end)?;
+        Ok(Ordered { segment, headers, end, next_offset: offset, indexed_offset: None })
+    }
+
+    /// Reads larger pieces while the batches are small.
+    pub(super) fn with_read_ahead(self) -> Ordered<'a> {
+        Ordered { headers: self.headers.with_read_ahead(), ..self }
+    }
+
+    /// Returns the position of the next batch.
+    pub(super) fn position(&self) -> u64 {
+        self.headers.position()
+    }
+
+    /// Returns the next position and header.
+    pub(super) fn next(&mut self) -> Result<Option<(u64, BatchHeader)>, SegmentError> {
+        let position = self.position();
+        let Some((_, header)) = self.headers.next()? else {
+            let fault = BatchError::InvalidRecord("the batch extends beyond the end of the segment");
+            return if position == self.end { Ok(None) } else { Err(self.segment.corrupt(position, fault)) };
+        };
+        if !self.is_in_place(&header)? {
+            return Err(self.segment.corrupt(position, MISPLACED));
+        }
+        self.next_offset = header.next_offset();
+        Ok(Some((position, header)))
+    }
+
+    fn is_in_place(&mut self, header: &BatchHeader) -> Result<bool, SegmentError> {
+        let (first, last) = (header.base_offset, header.last_offset());
+        // An index entry of Apache Kafka can cover several batches.
+        let indexed_offset = self.indexed_offset.take();
+        if first < self.next_offset || last < first || indexed_offset.is_some_and(|indexed| last > indexed) {
+            return Ok(false);
+        }
+        if first == self.next_offset || indexed_offset == Some(last) {
+            return Ok(true);
+        }
+        // A gap is real only if the rest of the log follows it too.
+        let (size, end_offset) = self.segment.extent();
+        if self.position() == size {
+            return Ok(last < end_offset);
+        }
+        let is_last = self.position() == self.end && self.end < size;
+        let next = if is_last { self.segment.header_at(self.end)?.ok() } else { self.headers.peek()? };
+        Ok(next.is_none_or(|next| last < next.base_offset))
+    }
+}
+
+/// The positions in a log file whose batches this process has not written, verified or read yet. The ranges ascend.
+#[derive(Debug, Default)]
+pub(super) struct Unchecked(Box<[Range<u64>]>);
+
+impl Unchecked {
+    pub(super) fn below(end: u64) -> Unchecked {
+        Unchecked((end > 0).then_some(0..end).into_iter().collect())
+    }
+
+    pub(super) fn overlaps(&self, positions: &Range<u64>) -> bool {
+        self.0.iter().any(|range| range.start < positions.end && positions.start < range.end)
+    }
+
+    /// Removes positions, unless that leaves too many ranges.
+    pub(super) fn remove(&mut self, checked: &Range<u64>) {
+        let rest =
+            |range: &Range<u64>| [range.start..range.end.min(checked.start), range.start.max(checked.end)..range.end];
+        let ranges: Box<[_]> = self.0.iter().flat_map(rest).filter(|range| !range.is_empty()).collect();
+        if ranges.len() <= RANGES_MAX && !checked.is_empty() {
+            self.0 = ranges;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_range_needs_a_check_until_all_its_parts_are_checked() {
+        let mut unchecked = Unchecked::below(100);
+        unchecked.remove(&(20..40));
+        unchecked.remove(&(90..120));
+        assert_eq!(
+            [20..40, 19..40, 20..41, 90..200].map(|range| unchecked.overlaps(&range)),
+            [false, true, true, false]
+        );
+        unchecked.remove(&(0..90));
+        assert!(!unchecked.overlaps(&(0..200)));
+    }
+}
