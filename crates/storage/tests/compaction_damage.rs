@@ -241,3 +241,29 @@ fn a_segment_whose_last_batch_has_a_flipped_offset_is_kept_unchanged() {
     assert_eq!(unreadable(&running.clean_all()).len(), 1);
     assert_eq!(read(&disk, FIRST), before);
 }
+
+#[sim::test]
+fn compaction_relies_on_no_marker_that_a_power_failure_can_remove() {
+    for seed in 0..8 {
+        let disk = SimDisk::new();
+        let running = RunningLog::open(&disk, 1, NOW_MS, settings(false));
+        running.log.update_config(storage::LogConfig { ack_from_memory: true, ..compacted() });
+        let append =
+            |batch, origin| running.log.append(batch, AppendInfo { origin, ..info() }).unwrap().position.wait();
+        let plain = || BatchBuilder::new(0, Compression::None);
+        for builder in [plain(), plain().producer(1, 0, 0).transactional()] {
+            append(builder.append(NOW_MS, Some(b"key"), Some(b"value"), &[]).build(), Origin::Client).unwrap();
+        }
+        fill(&running, 0..30);
+        append(protocol::records::end_txn_marker(NOW_MS, 1, 0, true, 0), Origin::Coordinator).unwrap();
+        running.log.refresh_last_stable_offset();
+        assert!(!running.clean_all().is_empty());
+        disk.lose_power(&host::sim::SeededRandom::new(seed));
+        drop(running);
+        let running = RunningLog::open(&disk, 2, NOW_MS, settings(false));
+        assert!(
+            running.log.oldest_open_transaction().is_none(),
+            "seed {seed}: the older value is gone, and the newer one is open"
+        );
+    }
+}

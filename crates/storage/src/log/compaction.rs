@@ -112,6 +112,10 @@ impl Log {
 
     /// Stores the recovery point. After a crash, the journal is then not searched for records below it.
     pub(crate) fn persist_recovery_point(&self) -> Result<(), StorageError> {
+        // The cleaner relies on the markers above the recovery point too. If they are only in memory, a crash reopens their transactions.
+        if self.acknowledged_end() > self.durable_end_offset() {
+            return self.context.work.checkpoint_and_wait();
+        }
         self.context.store_recovery_points()
     }
 

@@ -113,7 +113,7 @@ impl Work {
     }
 
     /// Requests a checkpoint and waits for it.
-    pub(super) fn checkpoint_and_wait(&self) -> Result<(), StorageError> {
+    pub(crate) fn checkpoint_and_wait(&self) -> Result<(), StorageError> {
         let (sender, receiver) = channel();
         let mut todo = self.todo.lock();
         if let Some(error) = &todo.abandoned {
