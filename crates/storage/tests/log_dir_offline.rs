@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use host::sim::{SeededRandom, SimDisk};
 use host::threads::channel;
-use host::{Disk, OpenMode};
 use protocol::ErrorCode;
 use storage::{LogDir, OffsetSpec, ReadLimit, ReadRequest, StorageError};
 use support::*;
@@ -75,6 +74,8 @@ fn reopened(disk: &SimDisk) -> (Arc<LogDir>, Arc<storage::Log>) {
     let (dir, _) = open(disk, 1).expect("the directory is online");
     let log = dir.lead_log(&id("t", 0), small_segments()).expect("the directory is online");
     log.append(batch(1, 1, 100), info()).expect("the directory is online");
+    // A start reads the files of the active segment, so this batch begins another one.
+    log.append(batch(2, 1, 8_000), info()).expect("the directory is online");
     dir.close().expect("the directory is online");
     let (dir, _) = open(disk, 2).expect("the directory is online");
     let log = dir.lead_log(&id("t", 0), small_segments()).expect("the directory is online");
@@ -146,4 +147,20 @@ fn a_full_disk_does_not_take_the_directory_offline() {
     let appended = log.append(batch(2, 1, 100), info()).unwrap();
     appended.position.wait().unwrap();
     dir.close().unwrap();
+}
+
+#[sim::test]
+fn a_start_without_a_reboot_does_not_trust_the_pages_of_a_failed_flush() {
+    let disk = SimDisk::new();
+    let (dir, _) = open(&disk, 1).unwrap();
+    let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
+    log.append(batch(1, 1, 100), info()).unwrap().position.wait().unwrap();
+    disk.fail_next_flush(".log", io::ErrorKind::Other);
+    dir.checkpoint().unwrap_err();
+    disk.kill();
+    drop((log, dir));
+    open(&disk, 2).unwrap().0.checkpoint().unwrap();
+    disk.lose_power(&SeededRandom::new(1));
+    let (dir, _) = open(&disk, 3).unwrap();
+    assert_eq!(read_all(&dir.logs()[0], 0).len(), 1);
 }

@@ -12,7 +12,8 @@ pub enum DiskFault {
     ShortWrite,
     /// A write fails with an I/O error, and stores nothing.
     FailedWrite,
-    /// A flush fails with an I/O error. As in Linux, processes still see the unflushed writes, but no later flush makes them durable.
+    /// A flush fails with an I/O error. As in Linux, processes see the unflushed writes until they evict the file from the page cache,
+    /// but no later flush makes them durable.
     FailedFlush,
     /// A read fails with an I/O error.
     FailedRead,

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -99,6 +100,8 @@ struct Content {
     /// Number of changes that are no longer in `changes`.
     settled_changes: u64,
     dirty: DirtyBlocks,
+    /// The page cache has writes that a failed flush has lost.
+    has_lost_writes: bool,
     modified_ms: i64,
     /// End of the reserved disk space.
     allocated_end: u64,
@@ -165,6 +168,18 @@ impl Inode {
         let before = content.changes.len();
         content.changes.retain(|change| matches!(change, Change::Len(_)));
         content.settled_changes += (before - content.changes.len()) as u64;
+        content.has_lost_writes = true;
+    }
+
+    /// Removes the writes from the page cache that a failed flush has lost. Other pages do not differ from the disk, or are dirty.
+    fn evict_lost_writes(&self) {
+        let Content { now, durable, changes, has_lost_writes, .. } = &mut *self.0.lock();
+        if std::mem::take(has_lost_writes) {
+            let len = now.len();
+            now.clone_from(durable);
+            changes.iter().for_each(|change| change.apply(now));
+            now.resize(len, 0);
+        }
     }
 
     /// Flips a bit in both the visible and the flushed content.
@@ -295,6 +310,12 @@ impl File for SimFile {
             self.machine.while_running(self.boot, || self.write(part, at))?;
         }
         if part.len() == buf.len() { Ok(()) } else { Err(io::ErrorKind::StorageFull.into()) }
+    }
+
+    fn evict_pages(&self, range: Range<u64>) {
+        if range.start == 0 && range.end >= self.inode.len() {
+            let _ = self.machine.while_running(self.boot, || self.inode.evict_lost_writes());
+        }
     }
 
     fn modified_ms(&self) -> io::Result<i64> {
