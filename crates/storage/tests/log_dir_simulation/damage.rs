@@ -1,0 +1,118 @@
+//! Damage of stored files while the log directory is not open.
+
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use host::sim::{SeededRandom, SimDisk};
+use host::{Disk, OpenMode};
+use protocol::records::Batches;
+use storage::files::{leader_epochs, names, offset_checkpoint, partition_metadata};
+
+use crate::partition::Partition;
+use crate::settings::Choose;
+use crate::support::DIR;
+
+/// The bytes of a batch with its offset and with its leader epoch. No checksum covers them.
+const OFFSET: Range<u64> = 0..8;
+const LEADER_EPOCH: Range<u64> = 12..16;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Damage {
+    /// An index or a producer snapshot is removed, is shortened, or has a flipped bit.
+    Index,
+    /// A flipped bit in a checkpoint or in the leader epochs.
+    Checkpoint,
+    /// A flipped bit in the journal or in a topic id. The directory may then refuse to open.
+    Journal,
+    /// A flipped bit anywhere in a batch.
+    Batch,
+    /// A flipped bit in the offset, the length or the leader epoch of a batch.
+    BatchHeader,
+}
+
+impl Damage {
+    /// Chooses the damages of a run.
+    pub fn choose(random: &SeededRandom) -> Vec<Damage> {
+        let all = [Damage::Index, Damage::Checkpoint, Damage::Journal, Damage::Batch, Damage::BatchHeader];
+        all.into_iter().filter(|_| random.one_in(4)).collect()
+    }
+
+    /// Damages a file of the directory or of this partition. Returns `None` if there is no such file.
+    pub fn apply(self, disk: &SimDisk, partition: &mut Partition, random: &SeededRandom) -> Option<()> {
+        let dir = partition.id.dir_name();
+        match self {
+            Damage::Index => damage_index(disk, &dir, random),
+            Damage::Checkpoint if random.one_in(3) => {
+                partition.model.has_damaged_epochs = true;
+                disk.flip_flushed_bit(&format!("{dir}/{}", leader_epochs::NAME), random).map(drop)
+            }
+            Damage::Checkpoint => disk.flip_flushed_bit("offset-checkpoint", random).map(drop),
+            Damage::Journal if random.one_in(8) => disk.flip_flushed_bit(partition_metadata::NAME, random).map(drop),
+            Damage::Journal => disk.flip_flushed_bit(names::JOURNAL_DIR, random).map(drop),
+            Damage::Batch => damage_batch(disk, partition, u64::MAX, random),
+            Damage::BatchHeader => damage_batch(disk, partition, 16, random),
+        }
+    }
+}
+
+fn has_suffix(path: &Path, suffix: &str) -> bool {
+    path.to_string_lossy().ends_with(suffix)
+}
+
+/// Returns the content of a file.
+pub fn content_of(disk: &SimDisk, path: &Path) -> Vec<u8> {
+    let file = disk.open(path, OpenMode::Read).expect("the file exists");
+    let mut bytes = vec![0; file.len().expect("the disk works") as usize];
+    file.read_exact_at(&mut bytes, 0).expect("the disk works");
+    bytes
+}
+
+/// Damages one of the files that belong to a segment.
+fn damage_index(disk: &SimDisk, dir: &str, random: &SeededRandom) -> Option<()> {
+    let mut files = disk.files(&format!("{dir}/0"));
+    files.retain(|path| !has_suffix(path, names::LOG) && !path.to_string_lossy().contains(".log."));
+    let path: PathBuf = (!files.is_empty()).then(|| random.one_of(&files))?;
+    let file = disk.open(&path, OpenMode::Existing).expect("the file exists");
+    let len = random.below(file.len().expect("the disk works"));
+    let way = random.one_of(&["removed", "shortened", "flipped"]);
+    tracing::info!(?path, len, "an index is {way}");
+    match way {
+        "removed" => disk.remove_file(&path).ok(),
+        "shortened" => file.set_len(len).and_then(|()| file.sync_data()).ok(),
+        _ => disk.flip_bit(&path, 8 * len + random.below(8)).ok(),
+    }
+}
+
+/// Flips a bit in the first `bytes_max` bytes of a batch.
+fn damage_batch(disk: &SimDisk, partition: &mut Partition, bytes_max: u64, random: &SeededRandom) -> Option<()> {
+    let mut batches = Vec::new();
+    for path in disk.files(&format!("{}/", partition.id.dir_name())).iter().filter(|path| has_suffix(path, names::LOG))
+    {
+        let mut position = 0;
+        for (header, _) in Batches::new(&content_of(disk, path)).map_while(Result::ok) {
+            batches.push((path.clone(), position, header));
+            position += header.size_in_bytes() as u64;
+        }
+    }
+    let recovery_point = recovery_point(disk, partition);
+    if random.one_in(2) {
+        batches.retain(|(.., header)| header.base_offset >= recovery_point);
+    }
+    let (path, position, header) = (!batches.is_empty()).then(|| random.one_of(&batches))?;
+    let byte = random.below(bytes_max.min(header.size_in_bytes() as u64));
+    // `docs/known-issues.md` lists the flips that the broker cannot notice.
+    let is_unchecked = LEADER_EPOCH.contains(&byte) || (partition.config.compacted && OFFSET.contains(&byte));
+    if header.base_offset < recovery_point && is_unchecked {
+        return None;
+    }
+    tracing::info!(?path, position, header.base_offset, byte, "a bit of a batch is flipped");
+    partition.model.damaged.push(header.base_offset);
+    disk.flip_bit(&path, 8 * (position + byte) + random.below(8)).ok()
+}
+
+/// Returns the offset from which the next start verifies the batches.
+fn recovery_point(disk: &SimDisk, partition: &Partition) -> i64 {
+    let stored = offset_checkpoint::load(disk, &Path::new(DIR).join(offset_checkpoint::RECOVERY_POINT));
+    let Some(stored) = stored.ok().filter(|_| !disk.files(names::JOURNAL_DIR).is_empty()) else { return i64::MAX };
+    stored.iter().find(|entry| entry.partition == partition.id.partition).map_or(0, |entry| entry.offset)
+}

@@ -1,0 +1,67 @@
+//! Faults of the disk while the log directory is open.
+
+use std::time::Duration;
+
+use host::Random;
+use host::sim::{DiskFault, Hold, SeededRandom, SimDisk};
+use host::threads::Receiver;
+
+use crate::settings::Choose;
+
+/// A fault affects the files whose path contains one of these strings.
+const PATH_PARTS: [&str; 8] = ["", "", ".log", ".log", "index", ".txnindex", "yeoul.journal", "checkpoint"];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fault {
+    /// Few bytes are free.
+    FullDisk,
+    /// Writes and flushes wait.
+    Stall,
+    Random(DiskFault),
+}
+
+impl Fault {
+    /// Chooses the faults of a run. Each run has only some, so that a frequent fault does not hide the others.
+    pub fn choose(random: &SeededRandom) -> Vec<Fault> {
+        let temporary = [Fault::FullDisk, Fault::Stall, Fault::Random(DiskFault::ShortWrite)].map(|fault| (fault, 2));
+        let fatal = [DiskFault::FailedWrite, DiskFault::FailedFlush, DiskFault::FailedRead];
+        let all = temporary.into_iter().chain(fatal.map(|fault| (Fault::Random(fault), 6)));
+        all.filter(|(_, runs)| random.one_in(*runs)).map(|(fault, _)| fault).collect()
+    }
+
+    /// Starts the fault. A stall lasts until its hold is dropped, and the other faults until [`heal`].
+    pub fn start(self, disk: &SimDisk, random: &SeededRandom) -> Option<Hold> {
+        let (path_part, one_in) = (random.one_of(&PATH_PARTS), random.one_of(&[1, 3, 20]));
+        tracing::info!(fault = ?self, path_part, one_in, "a fault starts");
+        match self {
+            Fault::Stall => return Some(disk.hold_writes(path_part)),
+            Fault::FullDisk => disk.set_free_bytes(Some(random.below(random.one_of(&[1, 300, 20_000])))),
+            Fault::Random(fault) => disk.fail_at_random(fault, path_part, one_in, random.next_u64()),
+        }
+        None
+    }
+
+    /// Starts and ends the fault again and again, until the sender of `stop` is dropped.
+    pub fn repeat(self, disk: &SimDisk, random: &SeededRandom, stop: &Receiver<()>) {
+        while pause(random, &[30, 300], stop) {
+            let hold = self.start(disk, random);
+            pause(random, &[10, 100, 3_000], stop);
+            tracing::info!(fault = ?self, "a fault ends");
+            if hold.is_none() {
+                heal(disk);
+            }
+        }
+    }
+}
+
+/// Ends all faults except stalls.
+pub fn heal(disk: &SimDisk) {
+    disk.heal();
+    disk.set_free_bytes(None);
+}
+
+/// Waits for a random time below one of these limits. Returns false if the sender of `stop` is dropped.
+pub fn pause(random: &SeededRandom, limits_ms: &[u64], stop: &Receiver<()>) -> bool {
+    let duration = Duration::from_micros(1 + random.below(1_000 * random.one_of(limits_ms)));
+    stop.recv_timeout(duration) == Err(std::sync::mpsc::RecvTimeoutError::Timeout)
+}
