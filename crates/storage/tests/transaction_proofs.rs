@@ -227,6 +227,27 @@ fn a_damaged_marker_without_an_index_fails_only_the_reads_of_open_transactions()
 }
 
 #[test]
+fn a_damaged_commit_marker_does_not_add_its_records_to_the_next_abort() {
+    scheduled(|disk| {
+        let running = start(disk);
+        fill(&running.log, 0..1);
+        running.dir.checkpoint().unwrap();
+        disk.kill();
+        drop(running);
+        damage_all(disk, names::PRODUCER_SNAPSHOT, remove);
+        let path = &files(disk, names::LOG)[0];
+        let marker_end: usize = Batches::new(&load(disk, path)).flatten().take(3).map(|(_, bytes)| bytes.len()).sum();
+        // Two bits of the marker's type. The broker would repair a single one.
+        (1..3).for_each(|bit| disk.flip_bit(path, 8 * (marker_end as u64 - 9) + bit).unwrap());
+        let running = start(disk);
+        let record = BatchBuilder::new(0, Compression::None).producer(1, 0, 1).transactional();
+        append(&running.log, record.append(NOW_MS, Some(b"key"), None, &[]).build());
+        append(&running.log, end_txn_marker(NOW_MS, 1, 0, false, 0));
+        assert_eq!(fetch(&running.log, 0, 1).unwrap(), (vec![0], 1));
+    });
+}
+
+#[test]
 fn a_short_write_to_the_index_loses_no_entry() {
     scheduled(|disk| {
         let running = start(disk);

@@ -96,7 +96,7 @@ impl Cleaning<'_> {
     /// Cleans the log as far as the memory for keys allows. Keeps segments that cannot be read to their end.
     pub(super) fn run(&self) -> Result<Cleaned, CleanError> {
         self.log.persist_recovery_point()?;
-        for (segment, _) in self.log.inactive_segments() {
+        for segment in self.log.segments_from(0) {
             (self.pace)(0)?;
             self.log.prove_index(&segment)?;
         }
@@ -107,7 +107,7 @@ impl Cleaning<'_> {
                     UnreadableBatches::add(&mut unreadable, offset, &source);
                 }
                 Err(error @ CleanError::IncompleteIndex(_)) => {
-                    self.log.distrust_indexes();
+                    self.log.distrust_indexes()?;
                     return Err(error);
                 }
                 done => {

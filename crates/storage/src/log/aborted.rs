@@ -79,63 +79,59 @@ impl Log {
     /// # Errors
     /// The disk failed, or a damaged batch may be the marker of one of these records.
     pub fn aborted_transactions(&self, from: i64, to: i64) -> Result<Vec<AbortedTransaction>, StorageError> {
-        let found = self.in_segments(|| self.aborted_between(from, to));
+        let found = self.aborted_between(from, to);
         let Aborted { entries, undecided } = found.inspect_err(|error| self.handle_disk_error(error))?;
         undecided.map_or(Ok(entries), |(_, damage)| Err(damage))
     }
 
     fn aborted_between(&self, from: i64, to: i64) -> Result<Aborted, StorageError> {
         // Read the memory first: transactions removed after this point are already in the segments.
-        let mut found = Aborted { entries: self.aborted.overlapping(from, to), undecided: None };
-        if self.is_cold(from) {
-            let mut segments = self.segments.read().clone();
-            segments.retain(|segment| segment.next_offset() > from);
-            if !self.collect_from_indexes(&segments, from, to, &mut found.entries)? {
-                self.collect_from_markers(&segments, from, to, &mut found)?;
-            }
-            found.entries.sort_unstable_by_key(|entry| (entry.last_offset, entry.first_offset));
-            found.entries.dedup_by_key(|entry| entry.last_offset);
+        let recent = self.aborted.overlapping(from, to);
+        if !self.is_cold(from) {
+            return Ok(Aborted { entries: recent, undecided: None });
         }
+        let mut found = match self.in_segments(|| self.find_in_indexes(from, to))? {
+            Some(entries) => Aborted { entries, undecided: None },
+            None => self.in_unchanged_segments(|| self.find_in_markers(from, to))?,
+        };
+        found.entries.extend(recent);
+        found.entries.sort_unstable_by_key(|entry| (entry.last_offset, entry.first_offset));
+        found.entries.dedup_by_key(|entry| entry.last_offset);
         Ok(found)
     }
 
-    /// Returns `false` if one of the necessary indexes has no proof.
-    fn collect_from_indexes(
-        &self,
-        segments: &[Arc<Segment>],
-        from: i64,
-        to: i64,
-        found: &mut Vec<AbortedTransaction>,
-    ) -> Result<bool, StorageError> {
+    /// Returns the segment that contains an offset, and the later ones. Ignores their end offsets, which a truncation resets for a moment.
+    pub(crate) fn segments_from(&self, offset: i64) -> Vec<Arc<Segment>> {
+        let segments = self.segments.read();
+        segments[segments.partition_point(|segment| segment.base_offset() <= offset).saturating_sub(1)..].to_vec()
+    }
+
+    /// Returns `None` if one of the necessary indexes has no proof.
+    fn find_in_indexes(&self, from: i64, to: i64) -> Result<Option<Vec<AbortedTransaction>>, StorageError> {
         let begins_later = |producer: &ProducerEntry| producer.current_txn_first_offset >= to;
-        for segment in segments {
+        let mut found = Vec::new();
+        for segment in self.segments_from(from) {
             if segment.base_offset() >= to && segment.open_at_start().is_some_and(|open| open.iter().all(begins_later))
             {
                 break;
             }
             let Some(entries) = segment.aborted()? else {
-                self.queue_rebuild(segment);
-                return Ok(false);
+                self.queue_rebuild(&segment);
+                return Ok(None);
             };
-            if collect_aborted(&entries, from, to, found) {
+            if collect_aborted(&entries, from, to, &mut found) {
                 break;
             }
         }
-        Ok(true)
+        Ok(Some(found))
     }
 
     /// Reads the batches from `from` on, until each transaction with records below `to` has ended.
-    fn collect_from_markers(
-        &self,
-        segments: &[Arc<Segment>],
-        from: i64,
-        to: i64,
-        found: &mut Aborted,
-    ) -> Result<(), StorageError> {
+    fn find_in_markers(&self, from: i64, to: i64) -> Result<Aborted, StorageError> {
         let mut scan = MarkerScan::default();
         let is_done = |scan: &MarkerScan| scan.decided_end() >= to;
-        let scanned = segments.iter().try_for_each(|segment| {
-            if is_done(&scan) {
+        let scanned = self.segments_from(from).iter().try_for_each(|segment| {
+            if is_done(&scan) || segment.next_offset() <= from {
                 return Ok(());
             }
             segment.borrow_file(|| {
@@ -143,12 +139,12 @@ impl Log {
                 segment.scan_markers(&mut scan, first.map_or(0, |first| first.position), &is_done).map(drop)
             })
         });
-        match scanned {
-            Err(damage @ SegmentError::Corrupt { .. }) => found.undecided = Some((scan.decided_end(), damage.into())),
-            scanned => scanned?,
-        }
-        found.entries.extend(scan.aborted.iter().filter(|entry| entry.concerns(from, to)));
-        Ok(())
+        let undecided = match scanned {
+            Err(damage @ SegmentError::Corrupt { .. }) => Some((scan.decided_end(), damage.into())),
+            scanned => scanned.map(|()| None)?,
+        };
+        scan.aborted.retain(|entry| entry.concerns(from, to));
+        Ok(Aborted { entries: scan.aborted, undecided })
     }
 
     /// Like [`read`](Log::read), and also returns the aborted transactions of the batches, for `isolation.level=read_committed`. Ends before
@@ -161,7 +157,7 @@ impl Log {
             let Some(end) = slice.end_offset().filter(|_| generation.is_some()) else {
                 return Ok((LogSlice { data: SliceData::Empty, ..slice }, Vec::new()));
             };
-            let decided = self.in_segments(|| self.aborted_between(request.offset, end));
+            let decided = self.aborted_between(request.offset, end);
             let decided = decided.and_then(|aborted| self.decided_part(&request, slice, aborted));
             // Otherwise the entries may be gone, although the slice still refers to their records.
             if self.generation() == generation && self.log_start_offset() <= request.offset {

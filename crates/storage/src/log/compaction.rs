@@ -163,6 +163,17 @@ impl Log {
         }
     }
 
+    /// Repeats a search until no segment is replaced or truncated meanwhile. The caller must not hold `destage`.
+    pub(super) fn in_unchanged_segments<T>(&self, search: impl Fn() -> T) -> T {
+        loop {
+            let before = self.completed_replacements();
+            let found = search();
+            if before == self.completed_replacements() {
+                return found;
+            }
+        }
+    }
+
     /// Waits for a running replacement, and returns the number of replacements so far. During a replacement, a file can be missing. This
     /// happens if the scheduled removal of an older file with the same name also removes the newer one.
     pub(super) fn completed_replacements(&self) -> u64 {

@@ -7,14 +7,13 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering}
 use arc_swap::ArcSwap;
 use host::DirEntry;
 use host::threads::{Mutex, RwLock};
-use protocol::records::read_end_txn;
 
 use super::aborted::RecentlyAborted;
 use super::counts::Counts;
 use super::destage::DestageState;
 use super::gaps::crosses_boundary;
 use super::leadership::Leadership;
-use super::producer_files::{newest_snapshot, remove_snapshots_above, snapshot_offsets};
+use super::producer_files::{newest_snapshot, remove_snapshots_above, snapshot_offsets, stored_marker};
 use super::replay::{Conflict, Replay};
 use super::roll::ActiveFacts;
 use super::route::Routing;
@@ -236,7 +235,7 @@ impl Opener<'_> {
         let mut aborted = Vec::new();
         let mut verified = |header: &protocol::records::BatchHeader, bytes: &[u8]| {
             if header.last_offset() >= snapshot_offset {
-                aborted.extend(producers.record(header, read_end_txn(bytes).ok().flatten()));
+                aborted.extend(producers.record(header, stored_marker(header, bytes)));
             }
             epochs.assign(header.partition_leader_epoch, header.base_offset);
         };

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 
-use protocol::records::{BatchHeader, Batches, read_end_txn};
+use protocol::records::{BatchHeader, Batches, EndTxn, read_end_txn, verify};
 
 use super::{Log, Writer};
 use crate::StorageError;
@@ -145,8 +145,7 @@ impl Log {
         let (start, mut producers) = newest_snapshot(&self.partition_dir, &offsets, first..=end_offset, now_ms)
             .unwrap_or((self.log_start_offset(), Producers::default()));
         self.for_each_batch(start, end_offset, &mut |header, bytes| {
-            let marker = read_end_txn(bytes).ok().flatten();
-            producers.record(header, marker);
+            producers.record(header, stored_marker(header, bytes));
         })?;
         producers.high_watermark_moved(end_offset.min(self.high_watermark()));
         producers.allow_searches(end_offset);
@@ -173,6 +172,13 @@ impl Log {
         }
         Ok(())
     }
+}
+
+/// Returns the marker in a batch from a segment. A damaged marker ends its transaction without an entry for the transaction index: only an
+/// index with a proof knows the outcome. If the transaction stayed open, a later abort would hide its records.
+pub(super) fn stored_marker(header: &BatchHeader, bytes: &[u8]) -> Option<EndTxn> {
+    let marker = header.is_control().then(|| verify(bytes).and_then(|_| read_end_txn(bytes)))?;
+    marker.unwrap_or(Some(EndTxn { committed: true, coordinator_epoch: -1 }))
 }
 
 /// Returns the offsets of the snapshots among the files, in ascending order.

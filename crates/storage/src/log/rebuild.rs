@@ -19,22 +19,32 @@ impl Log {
         }
     }
 
-    /// Ignores the proofs of all segments, because the batches contradict one of them.
-    pub(crate) fn distrust_indexes(&self) {
-        for segment in self.segments.read().clone() {
-            segment.change_trust(&[Trust::Unchecked, Trust::Proven], Trust::Unproven);
+    /// Withdraws the proofs of all segments, because the batches contradict one of them.
+    pub(crate) fn distrust_indexes(&self) -> Result<(), StorageError> {
+        let segments = self.segments.read().clone();
+        Ok(segments.iter().try_for_each(|segment| segment.distrust_index())?)
+    }
+
+    /// Allows further rebuilds, because the segment with the damaged batch may be gone.
+    pub(super) fn retry_rebuilds(&self) {
+        for segment in self.segments.read().iter() {
+            segment.change_trust(&[Trust::Unprovable], Trust::Unproven);
         }
     }
 
     /// Rebuilds the index of a segment unless it has a proof. Does nothing if the segment is deleted or truncated meanwhile. Logs an error if
     /// a damaged batch prevents the rebuild. Blocks on disk I/O.
     pub(crate) fn prove_index(&self, segment: &Arc<Segment>) -> Result<(), StorageError> {
+        let truncation_count = self.destage.lock().truncation_count;
         let rebuilt = segment.needs_rebuild().and_then(|is_needed| match is_needed {
-            true => segment.borrow_file(|| self.rebuild_index(segment)),
+            true => segment.borrow_file(|| self.rebuild_index(segment, truncation_count)),
             false => Ok(()),
         });
         segment.change_trust(&[Trust::Queued], Trust::Unproven);
         let Err(error @ SegmentError::Corrupt { .. }) = rebuilt else { return Ok(rebuilt?) };
+        if self.destage.lock().truncation_count != truncation_count {
+            return Ok(());
+        }
         segment.change_trust(&[Trust::Unproven], Trust::Unprovable);
         tracing::error!(
             log = %self.id, %error,
@@ -44,8 +54,7 @@ impl Log {
         Ok(())
     }
 
-    fn rebuild_index(&self, segment: &Arc<Segment>) -> Result<(), SegmentError> {
-        let truncation_count = self.destage.lock().truncation_count;
+    fn rebuild_index(&self, segment: &Arc<Segment>, truncation_count: u64) -> Result<(), SegmentError> {
         let is_canceled = |_: &MarkerScan| self.is_canceling_rebuilds();
         let (mut scan, mut position) = (self.scan_up_to(segment)?, 0);
         while segment.size().saturating_sub(position) > LOCKED_BYTES_MAX && !is_canceled(&scan) {

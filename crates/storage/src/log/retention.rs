@@ -186,6 +186,7 @@ impl Log {
         removed.iter().try_for_each(|segment| self.mark_deleted(segment, &mut files))?;
         self.sync_partition_dir()?;
         self.segments.write().drain(..removed.len());
+        self.retry_rebuilds();
         let is_removed = |segment: &Arc<Segment>| removed.iter().any(|removed| Arc::ptr_eq(removed, segment));
         state.unsynced.retain(|segment| !is_removed(segment));
         let delay_ms = u64::try_from(self.config.load().file_delete_delay_ms).unwrap_or(0);

@@ -14,9 +14,9 @@ use crate::files::{is_full, load_whole, names, remove_if_there, store_whole};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Trust {
     /// The proof was not read yet.
+    #[default]
     Unchecked,
     /// They are.
-    #[default]
     Proven,
     /// The proof is missing or wrong.
     Unproven,
@@ -26,7 +26,7 @@ pub(crate) enum Trust {
     Unprovable,
 }
 
-/// The state of a transaction index. The default is that of an empty segment.
+/// The state of a transaction index. The default is that of a file that was not read yet.
 #[derive(Default)]
 pub(super) struct TransactionIndex {
     trust: Trust,
@@ -41,8 +41,9 @@ pub(super) struct TransactionIndex {
 }
 
 impl TransactionIndex {
-    pub(super) fn unchecked() -> TransactionIndex {
-        TransactionIndex { trust: Trust::Unchecked, ..TransactionIndex::default() }
+    /// Returns the index of a segment without batches.
+    pub(super) fn empty() -> TransactionIndex {
+        TransactionIndex { trust: Trust::Proven, ..TransactionIndex::default() }
     }
 
     /// Continues after the first entries of a file with `file_bytes` bytes.
@@ -96,6 +97,13 @@ impl Segment {
             *trust = to;
         }
         is_changed
+    }
+
+    /// Withdraws the proof, because the batches contradict it.
+    pub(crate) fn distrust_index(&self) -> Result<(), SegmentError> {
+        let _guard = self.flushing.lock();
+        self.change_trust(&[Trust::Unchecked, Trust::Proven], Trust::Unproven);
+        self.remove_proof()
     }
 
     /// Returns whether the index lacks a proof, and a rebuild can succeed. Can block on disk I/O.
@@ -179,7 +187,7 @@ impl Segment {
             let mut state = self.state.write();
             let end_offset = entries.last().map_or(0, |last| last.last_offset + 1);
             state.transactions =
-                TransactionIndex { recent: entries, end_offset, has_excess: true, ..TransactionIndex::default() };
+                TransactionIndex { recent: entries, end_offset, has_excess: true, ..TransactionIndex::empty() };
             state.last_batch = last_batch;
         }
         self.flush_aborted().map(|()| missing)

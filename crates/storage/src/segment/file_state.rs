@@ -57,11 +57,6 @@ impl Segment {
         Ok(segment)
     }
 
-    /// Returns whether the files have the suffix `.deleted`, and can therefore be gone.
-    pub fn is_deleted(&self) -> bool {
-        *self.file_state.read() == FileState::Deleted
-    }
-
     /// Removes the files. Ignores errors.
     pub fn remove_files(&self) {
         for suffix in names::SEGMENT_FILES {

@@ -145,7 +145,7 @@ impl State {
             max_timestamp: None,
             offsets: SparseIndex::default(),
             times: SparseIndex::default(),
-            transactions: TransactionIndex::default(),
+            transactions: TransactionIndex::empty(),
             last_batch: None,
             open_at_start: None,
             log_file: None,

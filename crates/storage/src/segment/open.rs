@@ -22,7 +22,7 @@ impl Segment {
         let mut state = State::new(size, next_offset);
         state.offsets = SparseIndex::all_in_file();
         state.times = SparseIndex::all_in_file();
-        state.transactions = TransactionIndex::unchecked();
+        state.transactions = TransactionIndex::default();
         Segment { writable: false, ..Segment::with(partition_dir, base_offset, 0, state) }
     }
 
