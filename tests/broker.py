@@ -81,7 +81,7 @@ def debug_folder():
 def built_example(name):
     """The path of an example program of a crate. With `--workspace`, it shares the compiled crates with the other tests."""
     if not os.environ.get("COMPILED"):
-        subprocess.run(["cargo", "build", "--quiet", "--locked", "--workspace", "--example", name], cwd=REPOSITORY, check=True)
+        subprocess.run(["cargo", "build", "--quiet", "--locked", "--profile", "test", "--workspace", "--example", name], cwd=REPOSITORY, check=True)
     return debug_folder() / "examples" / name
 
 
