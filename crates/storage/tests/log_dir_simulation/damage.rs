@@ -95,19 +95,25 @@ fn damage_batch(disk: &SimDisk, partition: &mut Partition, bytes_max: u64, rando
         }
     }
     let recovery_point = recovery_point(disk, partition);
-    if random.one_in(2) {
-        batches.retain(|(.., header)| header.base_offset >= recovery_point);
-    }
-    let (path, position, header) = (!batches.is_empty()).then(|| random.one_of(&batches))?;
+    let first = batches.partition_point(|(.., header)| header.base_offset < recovery_point) * random.below(2) as usize;
+    let index = first + random.below((batches.len() - first) as u64) as usize;
+    let (path, position, header) = batches.get(index)?;
     let byte = random.below(bytes_max.min(header.size_in_bytes() as u64));
     // `docs/known-issues.md` lists the flips that the broker cannot notice.
-    let is_unchecked = LEADER_EPOCH.contains(&byte) || (partition.config.compacted && OFFSET.contains(&byte));
-    if header.base_offset < recovery_point && is_unchecked {
+    let is_verified = header.base_offset >= recovery_point;
+    let has_same_epoch = |index: usize| {
+        batches.get(index).is_some_and(|(file, _, other)| {
+            file == path && other.partition_leader_epoch == header.partition_leader_epoch
+        })
+    };
+    let has_known_epoch = is_verified && has_same_epoch(index.wrapping_sub(1)) && has_same_epoch(index + 1);
+    let has_known_offset = is_verified || !partition.config.compacted;
+    if (LEADER_EPOCH.contains(&byte) && !has_known_epoch) || (OFFSET.contains(&byte) && !has_known_offset) {
         return None;
     }
     tracing::info!(?path, position, header.base_offset, byte, "a bit of a batch is flipped");
     partition.model.damaged.push(header.base_offset);
-    disk.flip_bit(&path, 8 * (position + byte) + random.below(8)).ok()
+    disk.flip_bit(path, 8 * (position + byte) + random.below(8)).ok()
 }
 
 /// Returns the offset from which the next start verifies the batches.
