@@ -53,7 +53,7 @@ impl Log {
     fn first_from(&self, from: i64, timestamp: i64) -> Result<Option<TimestampOffset>, StorageError> {
         // Read the tail first: batches evicted after this point are already in segments.
         let in_tail = self.in_tail(|batch| batch.max_timestamp >= timestamp);
-        for segment in self.segments_from(from) {
+        for segment in self.segments_ending_after(from) {
             if segment.max_timestamp()?.map_or(NO_TIMESTAMP, |max| max.timestamp) < timestamp {
                 continue;
             }
@@ -78,7 +78,7 @@ impl Log {
     }
 
     /// Returns the segments with records at or after an offset.
-    fn segments_from(&self, offset: i64) -> Vec<Arc<Segment>> {
+    fn segments_ending_after(&self, offset: i64) -> Vec<Arc<Segment>> {
         self.segments.read().iter().filter(|segment| segment.next_offset() > offset).cloned().collect()
     }
 
@@ -96,7 +96,7 @@ impl Log {
         let from = self.segment_holding(start).map_or(0, |segment| segment.base_offset());
         let in_tail = self.in_tail(|batch| batch.last_offset >= from);
         let mut max = in_tail.iter().map(|batch| batch.max_timestamp).max();
-        for segment in self.segments_from(from) {
+        for segment in self.segments_ending_after(from) {
             max = max.max(segment.max_timestamp()?.map(|known| known.timestamp));
         }
         self.first_from(from, max.unwrap_or(NO_TIMESTAMP))
