@@ -6,10 +6,13 @@ mod support;
 use std::io;
 use std::sync::Arc;
 
+use host::Disk;
 use host::sim::{SeededRandom, SimDisk};
 use host::threads::spawn;
 use protocol::ErrorCode;
-use storage::Log;
+use protocol::compression::Compression;
+use protocol::records::BatchBuilder;
+use storage::{Cleaner, CleanerSettings, Log, LogConfig};
 use support::*;
 
 #[sim::test]
@@ -123,4 +126,47 @@ fn a_checkpoint_that_started_before_the_journal_failed_does_not_resume_it() {
     let found = dir.log(&id("second", 0).topic_partition()).map(|log| read_all(&log, 0)).unwrap_or_default();
     assert_eq!(found.len(), 1, "the acknowledged batch exists");
     assert_eq!(content(&found[0].1), content(&batch(2, 1, 100)));
+}
+
+#[sim::test]
+fn the_journal_of_a_killed_start_survives_a_power_failure() {
+    for (cut, seed) in (0..12).flat_map(|cut| (0..6).map(move |seed| (cut, seed))) {
+        let disk = SimDisk::new();
+        open(&disk, 1).unwrap().0.close().unwrap();
+        disk.cut_power_after(cut, 0);
+        drop(open(&disk, 2));
+        disk.kill();
+        let (dir, _) = open(&disk, 3).unwrap();
+        append_at_last(&dir.lead_log(&id("t", 0), small_segments()).unwrap());
+        disk.lose_power(&SeededRandom::new(seed));
+        drop(dir);
+        let (dir, _) = open(&disk, 4).unwrap();
+        assert_eq!(dir.logs().pop().map(|log| log.log_end_offset()), Some(1), "cut {cut}, seed {seed}");
+    }
+}
+
+#[sim::test]
+fn recovery_does_not_take_a_gap_of_compaction_for_a_flipped_bit() {
+    let disk = SimDisk::new();
+    let (dir, _) = open_with_large_writes(&disk, 1, 1).unwrap();
+    let log =
+        dir.lead_log(&id("t", 0), LogConfig { compacted: true, segment_bytes: 2_000, ..small_segments() }).unwrap();
+    // A segment has four batches. Compaction removes those with even offsets.
+    let append = |offset: u8| {
+        let batch =
+            BatchBuilder::new(0, Compression::None).append(NOW_MS, Some(&[offset % 2 * offset]), Some(&[0; 400]), &[]);
+        log.append(batch.build(), info()).unwrap().position.wait().unwrap();
+    };
+    (0..17).for_each(append);
+    dir.checkpoint().unwrap();
+    Cleaner::new(host(&disk, 1), vec![dir.clone()], CleanerSettings::default).clean_filthiest().unwrap();
+    (17..20).for_each(append);
+    host::threads::sleep(std::time::Duration::from_millis(10));
+    let before = read_all(&log, 0);
+    disk.kill();
+    drop((log, dir));
+    // Without snapshots, recovery reads the compacted segments too.
+    disk.files(".snapshot").iter().for_each(|path| disk.remove_file(path).unwrap());
+    let (dir, _) = open(&disk, 2).unwrap();
+    assert!(read_all(&dir.logs()[0], 0) == before);
 }

@@ -196,6 +196,8 @@ impl FoundJournal {
         let path = dir.join(JOURNAL_DIR);
         let opened =
             folder::move_into_folder(disk, dir, &found).and_then(|path| disk.open(&path, OpenMode::DirectSync));
+        // A kill can have interrupted the start that created the file, before it flushed the name.
+        let opened = opened.and_then(|file| disk.sync_dir(&path).map(|()| file));
         let file = opened.map_err(|source| StorageError::io(&path, source))?;
         let durable = Lsn(recovered.marks.last().map_or(superblock.tail_lsn - 1, |mark| mark.last_lsn));
         let ring = Ring::with(recovered.ring_bytes, &superblock, recovered.marks);

@@ -213,7 +213,8 @@ impl Opener<'_> {
             journalled: self.replay.appends_from(self.complete_below),
             known_end: next_base.or(self.flushed_batch_end()),
             previous_epoch,
-            led_epoch: self.replay.led_epoch,
+            // Compaction can have left gaps between the batches that this broker appended.
+            led_epoch: self.replay.led_epoch.filter(|_| next_base.is_none_or(|base| base > self.complete_below)),
         }
     }
 
