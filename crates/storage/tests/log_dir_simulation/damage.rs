@@ -107,7 +107,8 @@ fn damage_batch(disk: &SimDisk, partition: &mut Partition, bytes_max: u64, rando
         })
     };
     let has_known_epoch = is_verified && has_same_epoch(index.wrapping_sub(1)) && has_same_epoch(index + 1);
-    let has_known_offset = is_verified || !partition.config.compacted;
+    let may_follow_gap = partition.config.ack_from_memory && index + 1 == batches.len();
+    let has_known_offset = if is_verified { !may_follow_gap } else { !partition.config.compacted };
     if (LEADER_EPOCH.contains(&byte) && !has_known_epoch) || (OFFSET.contains(&byte) && !has_known_offset) {
         return None;
     }
