@@ -409,7 +409,7 @@ impl Publisher {
         let served = self.partitions.in_any_role(topic.id, number).map(|partition| Arc::clone(&partition.log));
         self.partitions.remove(topic.id, number);
         self.resign(&topic.name, number);
-        self.replicas.remove((topic.id, number)).map(|replica| Arc::clone(&replica.log)).or(served)
+        self.replicas.remove((topic.id, number)).map(|replica| replica.log()).or(served)
     }
 
     fn resign(&self, topic: &str, number: i32) {

@@ -1,5 +1,7 @@
 //! Nodes join and leave a cluster. Time, disks and the network are simulated.
 
+#[path = "membership/replicas.rs"]
+mod replicas;
 #[path = "broker_support/mod.rs"]
 mod support;
 #[path = "membership/transactions.rs"]

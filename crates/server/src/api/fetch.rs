@@ -299,10 +299,24 @@ impl Fetch {
         };
         if !self.is_complete_with(&reading) {
             self.wait(reading, deadline).await;
+            self.follow_moves();
             reading = read_anywhere(&self.targets, self.bounds).await;
         }
         self.withhold_revoked(&mut reading);
         self.respond(reading)
+    }
+
+    /// Continues with the new logs of partitions that have moved to another log directory. After an error, a follower would pause, and
+    /// producers would wait for it.
+    fn follow_moves(&mut self) {
+        if self.logs().any(|(log, _)| log.is_deleted()) {
+            for partition in Arc::make_mut(&mut self.targets).iter_mut().flat_map(|target| &mut target.partition) {
+                let current = self.broker.partitions.current(partition);
+                if let Some(current) = current.filter(|current| current.leader_epoch == partition.leader_epoch) {
+                    *partition = current;
+                }
+            }
+        }
     }
 
     /// Repeats the checks if the ACLs have changed. Otherwise a waiting client would receive records from after the end of its permission.
@@ -526,10 +540,7 @@ fn read_all(targets: &[Target], mut bounds: Bounds) -> Reading {
 fn read_one(target: &Target, bounds: Bounds, bytes_before: usize) -> Result<Read, ErrorCode> {
     let partition = target.partition.as_ref().map_err(|error| *error)?;
     let read = read_log(&partition.log, target, bounds, bytes_before);
-    // Check after the read, because the deletion of the topic or a truncation by the next leader can overtake it.
-    if partition.log.is_deleted() {
-        return Err(ErrorCode::UnknownTopicOrPartition);
-    }
+    // Check after the read, because a truncation by the next leader can overtake it.
     partition.check_readable().and(read)
 }
 

@@ -117,6 +117,7 @@ async fn committed(broker: &Broker, (partition, appended): (Arc<Partition>, Appe
         return Err(ErrorCode::KafkaStorageError);
     }
     broker.partitions.committed(&partition, appended.last_offset + 1, Instant::now() + REPLICATION_TIMEOUT).await?;
-    partition.log.refresh_last_stable_offset();
+    // The log may have moved to another log directory in the meantime.
+    broker.partitions.current(&partition).unwrap_or(partition).log.refresh_last_stable_offset();
     Ok(())
 }

@@ -36,6 +36,8 @@ pub(super) fn run(partition: &Partition<impl CoordinatorState>) {
             partition.finish_load(end.max(load.offset));
         }
         Ok(false) => {}
+        // The publisher ends the coordinator of a deleted log.
+        Err(LoadError::Read(ReadError::Deleted)) => {}
         Err(error) => {
             tracing::error!(partition = %partition.log().id(), %error, "cannot load a coordinator; retrying");
             partition.fail_load();

@@ -221,7 +221,7 @@ impl Fetcher {
         for topic in &mut request.topics {
             for partition in &mut topic.partitions {
                 let replica = self.broker.replicas.get((topic.topic_id, partition.partition));
-                replica.inspect(|replica| add_offsets(partition, &replica.log));
+                replica.inspect(|replica| add_offsets(partition, &replica.log()));
             }
         }
         Ok(())
@@ -274,7 +274,7 @@ impl Fetcher {
 
     /// Returns a replica, unless it was deleted or has moved to another log directory.
     fn replica(&self, id: PartitionId) -> Option<Arc<LocalReplica>> {
-        self.broker.replicas.get(id).filter(|replica| replica.directory.id == self.id.directory)
+        self.broker.replicas.get(id).filter(|replica| replica.directory().id == self.id.directory)
     }
 
     /// OFFSET_OUT_OF_RANGE contains no offsets, so the follower asks for them. If that fails, the answer remains an error.
@@ -286,7 +286,7 @@ impl Fetcher {
         }
         let (starts, ends) = (self.list_offsets(&outside, EARLIEST).await, self.list_offsets(&outside, LATEST).await);
         for answered in outside {
-            let key = (answered.replica.log.id().topic.to_string(), answered.replica.id.1);
+            let key = (answered.replica.log().id().topic.to_string(), answered.replica.id.1);
             if let Some((&log_start, &log_end)) = starts.get(&key).zip(ends.get(&key)) {
                 answered.answer = FetchAnswer::OutOfRange { log_start, log_end };
             }
@@ -298,7 +298,7 @@ impl Fetcher {
         let partitions = answers.iter().map(|Answered { replica, position, .. }| {
             let (partition_index, current_leader_epoch) = (replica.id.1, position.leader_epoch);
             (
-                replica.log.id().topic.to_string(),
+                replica.log().id().topic.to_string(),
                 ListOffsetsPartition { partition_index, current_leader_epoch, timestamp },
             )
         });
@@ -329,7 +329,7 @@ fn answer_in(data: &PartitionData, replica: &LocalReplica) -> FetchAnswer {
         ErrorCode::None if leader.epoch >= 0 => {
             FetchAnswer::DivergingEpoch { leader, local: replica.epoch_end(leader.epoch) }
         }
-        ErrorCode::None if overlaps(&data.records, &replica.log) => FetchAnswer::OverlappingRecords { log_start },
+        ErrorCode::None if overlaps(&data.records, &replica.log()) => FetchAnswer::OverlappingRecords { log_start },
         ErrorCode::None => FetchAnswer::Records { empty: data.records.is_empty(), high_watermark, log_start },
         error => FetchAnswer::Error(error),
     }
@@ -350,7 +350,7 @@ fn records_in(records: Records, small_parts: &mut SmallParts) -> Bytes {
 /// Passes the answers to the replicas, and waits for the flush. The replicas then put their new positions into the inbox.
 async fn store(answers: Vec<Answered>) {
     let Some(first) = answers.first() else { return };
-    let acknowledgements = &first.replica.directory.acknowledgements;
+    let acknowledgements = first.replica.directory().acknowledgements;
     let (mut appended, mut diverged) = (Vec::new(), Vec::new());
     for Answered { replica, position, answer, records } in &answers {
         match replica.fetch_answered(position, *answer, records) {

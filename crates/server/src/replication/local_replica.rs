@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Weak};
 
+use arc_swap::ArcSwap;
 use bytes::Bytes;
 use config::{BrokerConfig, TopicConfig};
 use host::threads::Mutex;
@@ -32,6 +33,8 @@ pub(crate) struct Role {
     lane: Lane,
     /// Whether `leader.replication.throttled.replicas` contains this replica.
     throttles_followers: bool,
+    /// Whether a clean election can choose this replica.
+    is_electable: bool,
 }
 
 impl Role {
@@ -58,7 +61,8 @@ impl Role {
         let is_listed = topic.follower_throttled_replicas.contains(number, node_id);
         let lane = Lane::of(known, node_id, is_listed && config.follower_throttled_rate.is_some());
         let throttles_followers = topic.leader_throttled_replicas.contains(number, node_id);
-        Role { partition, settings, fetchers: config.fetchers, lane, throttles_followers }
+        let is_electable = known.has_committed_records(node_id);
+        Role { partition, settings, fetchers: config.fetchers, lane, throttles_followers, is_electable }
     }
 }
 
@@ -75,20 +79,36 @@ pub(super) fn broker_in(image: &Image, id: i32) -> replica::Broker {
 /// This broker's replica of a partition.
 pub(crate) struct LocalReplica {
     pub(super) id: PartitionId,
-    pub(crate) log: Arc<Log>,
-    pub(super) directory: OpenDirectory,
+    /// Changes only under the lock of `state`, and only on a leader.
+    location: ArcSwap<Location>,
     shared: Arc<Shared>,
     /// Acquired before the locks of the log.
     state: Mutex<State>,
     /// Wakes the requests that wait for the followers.
     changed: Notify,
+}
+
+/// The log of a replica, and its log directory.
+struct Location {
+    log: Arc<Log>,
+    directory: OpenDirectory,
     _flushes: Watch,
+}
+
+impl Location {
+    fn new(replica: Weak<LocalReplica>, log: &Arc<Log>, directory: &OpenDirectory) -> Arc<Location> {
+        let _flushes = log.watch(Arc::new(move || replica.upgrade().iter().for_each(|replica| replica.log_flushed())));
+        Arc::new(Location { log: Arc::clone(log), directory: directory.clone(), _flushes })
+    }
 }
 
 struct State {
     rules: Replica,
     leads: bool,
     throttles_followers: bool,
+    is_electable: bool,
+    /// The log before a move. Requests read it until the publisher serves the new log.
+    former_log: Weak<Log>,
     /// The fetcher of a follower in this leader epoch.
     fetcher: Option<FetcherLink>,
     /// The number of fetches that failed in a row.
@@ -113,25 +133,48 @@ impl LocalReplica {
         high_watermark: i64,
     ) -> Arc<LocalReplica> {
         let rules = Replica::new(shared.node_id, settings, high_watermark);
-        Arc::new_cyclic(|this: &Weak<LocalReplica>| {
-            let this = Weak::clone(this);
-            LocalReplica {
-                id,
-                log: Arc::clone(log),
-                directory: directory.clone(),
-                shared: Arc::clone(shared),
-                state: Mutex::new(State {
-                    rules,
-                    leads: false,
-                    throttles_followers: false,
-                    fetcher: None,
-                    failures: 0,
-                    new_log_start: None,
-                }),
-                changed: Notify::new(),
-                _flushes: log.watch(Arc::new(move || this.upgrade().iter().for_each(|this| this.log_flushed()))),
-            }
+        Arc::new_cyclic(|this: &Weak<LocalReplica>| LocalReplica {
+            id,
+            location: ArcSwap::new(Location::new(Weak::clone(this), log, directory)),
+            shared: Arc::clone(shared),
+            state: Mutex::new(State {
+                rules,
+                leads: false,
+                throttles_followers: false,
+                is_electable: false,
+                former_log: Weak::new(),
+                fetcher: None,
+                failures: 0,
+                new_log_start: None,
+            }),
+            changed: Notify::new(),
         })
+    }
+
+    pub(crate) fn log(&self) -> Arc<Log> {
+        Arc::clone(&self.location.load().log)
+    }
+
+    pub(super) fn directory(&self) -> OpenDirectory {
+        self.location.load().directory.clone()
+    }
+
+    /// Lets a leader continue with the complete copy of its log, so that producers keep waiting for the followers. After an error, they
+    /// would send their records again. Returns whether the replica uses `log` now.
+    pub(super) fn continue_with(self: &Arc<Self>, log: &Arc<Log>, directory: &OpenDirectory) -> bool {
+        let (mut state, former) = (self.state.lock(), self.log());
+        if Arc::ptr_eq(&former, log) {
+            return true;
+        }
+        let is_copy = former.is_frozen() && log.acknowledged_end() == former.log_end_offset();
+        // A follower starts anew, because its fetches and truncations belong to a log directory.
+        if !state.leads || !is_copy || log.lead_followers(state.rules.leader_epoch()).is_err() {
+            return false;
+        }
+        log.raise_high_watermark(state.rules.high_watermark());
+        state.former_log = Arc::downgrade(&former);
+        self.location.store(Location::new(Arc::downgrade(self), log, directory));
+        true
     }
 
     /// Applies new metadata or settings.
@@ -141,13 +184,13 @@ impl LocalReplica {
         if is_new_epoch {
             self.begin_epoch(&mut state, role)?;
         }
-        state.throttles_followers = role.throttles_followers;
+        (state.throttles_followers, state.is_electable) = (role.throttles_followers, role.is_electable);
         state.fetcher.iter_mut().for_each(|fetcher| fetcher.assign(&self.shared, role.lane));
         let now = self.now(&state);
         state.rules.role_changed(now, &role.partition);
         state.rules.configure(now, role.settings);
         if is_new_epoch {
-            self.log.raise_high_watermark(state.rules.high_watermark());
+            self.log().raise_high_watermark(state.rules.high_watermark());
         }
         self.execute(&mut state, &Bytes::new());
         self.wake_requests();
@@ -157,8 +200,8 @@ impl LocalReplica {
     fn begin_epoch(&self, state: &mut State, role: &Role) -> Result<(), LeadershipError> {
         let PartitionState { leader, leader_epoch, .. } = role.partition;
         let leads = leader == Some(self.shared.node_id);
-        if leads { self.log.lead_followers(leader_epoch) } else { self.log.become_follower(leader_epoch) }?;
-        let id = |leader| FetcherId::of(self.id, leader, self.directory.id, role.fetchers, role.lane);
+        if leads { self.log().lead_followers(leader_epoch) } else { self.log().become_follower(leader_epoch) }?;
+        let id = |leader| FetcherId::of(self.id, leader, self.directory().id, role.fetchers, role.lane);
         let fetcher = |leader| FetcherLink::new(&self.shared, self.id, id(leader));
         (state.leads, state.failures, state.fetcher) = (leads, 0, leader.filter(|_| !leads).map(fetcher));
         Ok(())
@@ -174,7 +217,7 @@ impl LocalReplica {
 
     fn wake_requests(&self) {
         self.changed.notify_waiters();
-        self.log.wake_watchers();
+        self.log().wake_watchers();
     }
 
     /// Passes an input to the rules, and executes the effects.
@@ -190,11 +233,12 @@ impl LocalReplica {
     /// A leader hides its unflushed records from the followers. A full disk can still remove them, and other records would then have the
     /// same offsets and the same leader epoch.
     fn now(&self, state: &State) -> Now {
-        let flushed = self.log.acknowledged_end();
-        let end = if state.leads { flushed } else { self.log.log_end_offset() };
+        let log = &self.location.load().log;
+        let flushed = log.acknowledged_end();
+        let end = if state.leads { flushed } else { log.log_end_offset() };
         // A truncation on another thread changes the offsets separately.
-        let (start, flushed) = (self.log.log_start_offset().min(end), flushed.min(end));
-        let log = LogOffsets { start, end, flushed, latest_epoch: self.log.latest_epoch() };
+        let (start, flushed) = (log.log_start_offset().min(end), flushed.min(end));
+        let log = LogOffsets { start, end, flushed, latest_epoch: log.latest_epoch() };
         Now { uptime_ms: self.shared.clock.uptime_ms(), log }
     }
 
@@ -214,10 +258,11 @@ impl LocalReplica {
                 }
                 Effect::RaiseLogStart { offset } => {
                     // After a failure, the next tick repeats the effect.
-                    state.new_log_start = self.log.follow_log_start(offset).ok().flatten();
+                    state.new_log_start = self.log().follow_log_start(offset).ok().flatten();
                 }
                 Effect::RaiseHighWatermark { offset } => {
-                    self.log.raise_high_watermark(offset);
+                    self.log().raise_high_watermark(offset);
+                    state.former_log.upgrade().inspect(|former| former.raise_high_watermark(offset));
                     self.changed.notify_waiters();
                 }
                 Effect::AlterPartition { request, leader_epoch, partition_epoch, isr } => {
@@ -229,19 +274,19 @@ impl LocalReplica {
     }
 
     fn append(&self, state: &mut State, records: &Bytes, leader_epoch: i32) -> Option<DiskWork> {
-        let end = self.log.log_end_offset();
-        match self.log.append_fetched(records.clone(), leader_epoch) {
-            Ok(position) if self.log.log_end_offset() > end => {
+        let end = self.log().log_end_offset();
+        match self.log().append_fetched(records.clone(), leader_epoch) {
+            Ok(position) if self.log().log_end_offset() > end => {
                 state.failures = 0;
                 return Some(DiskWork::Flush(position));
             }
             Err(AppendError::Leadership(_)) => {}
-            Err(_) if self.directory.is_full() => self.shared.withdrawals.put(self.id, ()),
+            Err(_) if self.location.load().directory.is_full() => self.shared.withdrawals.put(self.id, ()),
             _ if state.failures != FAILURES_BEFORE_WARNING => {}
             Ok(_) => self.report_damage("the batch is incomplete, or has a future leader epoch"),
             Err(error @ AppendError::Invalid(_)) => self.report_damage(&error.to_string()),
             Err(error) => {
-                tracing::warn!(partition = %self.log.id(), %error, "the follower cannot append the leader's records; retrying");
+                tracing::warn!(partition = %self.log().id(), %error, "the follower cannot append the leader's records; retrying");
             }
         }
         state.failures = state.failures.saturating_add(1);
@@ -250,7 +295,7 @@ impl LocalReplica {
 
     fn report_damage(&self, reason: &str) {
         tracing::error!(
-            partition = %self.log.id(), offset = self.log.log_end_offset(), reason,
+            partition = %self.log().id(), offset = self.log().log_end_offset(), reason,
             "the follower cannot copy a damaged batch of the leader. Stop the leader's broker, so that another in-sync replica leads"
         );
     }
@@ -266,10 +311,10 @@ impl LocalReplica {
             rules.tick(now);
             if rules.low_watermark(now.log.start).is_ok_and(|low| low < Some(now.log.start)) {
                 // Retention calls no watcher, and the followers must learn the new log start offset.
-                self.log.wake_watchers();
+                self.log().wake_watchers();
             }
             // A follower withdraws only when it misses records. Otherwise its next fetch would return it to the ISR.
-            if self.directory.is_full() && rules.check_leader(None).is_ok() {
+            if self.location.load().directory.is_full() && rules.check_leader(None).is_ok() {
                 self.shared.withdrawals.put(self.id, ());
             }
         });
@@ -281,8 +326,9 @@ impl LocalReplica {
 
     /// Returns the end of a leader epoch in the records that this replica has stored.
     pub(super) fn epoch_end(&self, epoch: i32) -> Option<EpochEnd> {
-        let (epoch, end_offset) = self.log.end_offset_for_epoch(epoch)?;
-        Some(EpochEnd { epoch, end_offset: end_offset.min(self.log.acknowledged_end()) })
+        let log = &self.location.load().log;
+        let (epoch, end_offset) = log.end_offset_for_epoch(epoch)?;
+        Some(EpochEnd { epoch, end_offset: end_offset.min(log.acknowledged_end()) })
     }
 }
 
@@ -299,7 +345,7 @@ impl LocalReplica {
         match answer {
             FetchAnswer::Records { empty: true, .. } => state.failures = 0,
             FetchAnswer::Error(error) if state.failures == FAILURES_BEFORE_WARNING => {
-                tracing::warn!(partition = %self.log.id(), error = error.name(), "the leader rejects the follower's fetches; retrying");
+                tracing::warn!(partition = %self.log().id(), error = error.name(), "the leader rejects the follower's fetches; retrying");
             }
             _ => {}
         }
@@ -315,6 +361,10 @@ impl LocalReplica {
 
     pub(super) fn is_in_epoch(&self, leader_epoch: i32) -> bool {
         self.state.lock().rules.check_leader_epoch(Some(leader_epoch)).is_ok()
+    }
+
+    pub(super) fn is_electable(&self) -> bool {
+        self.state.lock().is_electable
     }
 
     pub(super) fn truncated(&self, leader_epoch: i32) {
@@ -372,7 +422,7 @@ impl LocalReplica {
 
     /// Waits until all live replicas have deleted the records below the leader's log start offset.
     pub(crate) async fn deleted_below(&self, log_start: i64, deadline: Instant) -> Result<(), ErrorCode> {
-        self.log.wake_watchers();
+        self.log().wake_watchers();
         self.wait_until(deadline, |rules| Ok(rules.low_watermark(log_start)? == Some(log_start))).await
     }
 

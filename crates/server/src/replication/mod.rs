@@ -119,11 +119,11 @@ impl Replicas {
         directory: &OpenDirectory,
         role: &Role,
     ) -> Result<Arc<LocalReplica>, LeadershipError> {
-        let known = self.get(id).filter(|replica| Arc::ptr_eq(&replica.log, log));
+        let known = self.get(id).filter(|replica| replica.continue_with(log, directory));
         let replica = known.unwrap_or_else(|| {
-            // A log that has moved to another directory continues with the high watermark of its original.
+            // A follower that has moved to another directory continues with the high watermark of its original.
             let high_watermark =
-                self.remove(id).map_or(log.known_high_watermark(), |former| former.log.high_watermark());
+                self.remove(id).map_or(log.known_high_watermark(), |former| former.log().high_watermark());
             let replica = LocalReplica::new(id, log, directory, &self.shared, role.settings, high_watermark);
             self.by_id.write().insert(id, Arc::clone(&replica));
             replica
@@ -140,7 +140,7 @@ impl Replicas {
 
     /// Ends the replication of all partitions in a log directory.
     pub(crate) fn remove_in(&self, dir: &Arc<LogDir>) {
-        for replica in self.all().iter().filter(|replica| Arc::ptr_eq(&replica.directory.dir, dir)) {
+        for replica in self.all().iter().filter(|replica| Arc::ptr_eq(&replica.directory().dir, dir)) {
             self.remove(replica.id);
         }
     }

@@ -47,7 +47,7 @@ async fn propose(broker: &Broker, proposals: &[(PartitionId, Proposal)]) -> bool
         let Some(replica) = replica else { continue };
         let answer = answers.remove(id).unwrap_or(Err(ErrorCode::RequestTimedOut));
         if let Ok(AlteredIsr { isr, .. }) = &answer {
-            tracing::info!(partition = %replica.log.id(), ?isr, "the leader changed the in-sync replicas");
+            tracing::info!(partition = %replica.log().id(), ?isr, "the leader changed the in-sync replicas");
         }
         are_accepted &= answer.is_ok();
         replica.isr_answered(proposal.request, answer);

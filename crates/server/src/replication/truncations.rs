@@ -25,7 +25,7 @@ pub(super) type Truncations = Vec<(Arc<LocalReplica>, Truncation)>;
 
 /// Repeats the truncations until they succeed or their leader epochs end.
 pub(super) async fn run(truncations: Truncations) {
-    truncations.iter().for_each(|(replica, truncation)| report(&replica.log, truncation));
+    truncations.iter().for_each(|(replica, truncation)| report(&replica.log(), truncation));
     let mut has_warned = false;
     loop {
         let attempt = truncations.clone();
@@ -54,17 +54,38 @@ fn report(log: &Log, truncation: &Truncation) {
 
 fn execute(truncations: &Truncations) -> Result<(), AppendError> {
     let Some((first, _)) = truncations.first() else { return Ok(()) };
-    let _truncating = first.directory.truncating.lock();
+    let directory = first.directory();
+    let _truncating = directory.truncating.lock();
     let mut shortened = Vec::new();
     let current = truncations.iter().filter(|(replica, truncation)| replica.is_in_epoch(truncation.leader_epoch));
     for (replica, Truncation { offset, leader_epoch, restarts }) in current {
-        match restarts.then(|| replica.log.restart_at(*offset, *leader_epoch)) {
-            None => shortened.push((Arc::clone(&replica.log), *offset, *leader_epoch)),
+        let start = restarts.then_some(*offset).or_else(|| start_of_new_copy(replica, *offset));
+        match start.map(|start| replica.log().restart_at(start, *leader_epoch)) {
+            None => shortened.push((replica.log(), *offset, *leader_epoch)),
             Some(Ok(()) | Err(AppendError::Leadership(_))) => {}
             Some(error) => return error,
         }
     }
-    Ok(first.directory.dir.truncate_logs(&shortened)?)
+    Ok(directory.dir.truncate_logs(&shortened)?)
+}
+
+/// Returns the offset from which a follower must copy its log again, if a truncation at `offset` would lose keys. Blocks on disk I/O.
+fn start_of_new_copy(replica: &LocalReplica, offset: i64) -> Option<i64> {
+    let log = replica.log();
+    if !log.truncation_loses_keys(offset) {
+        return None;
+    }
+    // With an empty log, this replica would lose all records if it became the leader.
+    if replica.is_electable() {
+        tracing::error!(
+            partition = %log.id(), offset,
+            "the leader has lost committed records of a compacted topic, so this follower can lack older values of their keys. \
+             Move the replica to another broker with `yeoul reassign-partitions`"
+        );
+        return None;
+    }
+    tracing::warn!(partition = %log.id(), offset, "the follower copies its log again, because compaction may have replaced older values with the truncated records");
+    Some(log.log_start_offset())
 }
 
 /// Prevents further truncations of earlier leader epochs, and completes a truncation that has begun. Otherwise a follower could report
