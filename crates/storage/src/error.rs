@@ -127,7 +127,7 @@ impl StorageError {
             StorageError::Io { source, .. } => Some(source),
             StorageError::File(error) => error.disk_error(),
             StorageError::Segment(error) => match &**error {
-                SegmentError::Io { source, .. } => Some(source),
+                SegmentError::Io { source, .. } | SegmentError::NoSpaceToSave { source, .. } => Some(source),
                 SegmentError::Index(error) => error.disk_error(),
                 SegmentError::Corrupt { .. } => None,
             },

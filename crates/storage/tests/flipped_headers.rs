@@ -3,18 +3,19 @@
 #[path = "log_dir_support/mod.rs"]
 mod support;
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use host::sim::SimDisk;
-use host::{Disk, threads};
+use host::{Disk, OpenMode, threads};
 use protocol::Uuid;
 use protocol::compression::Compression;
 use protocol::records::{BatchBuilder, Batches, verify};
 use sim::Schedule;
-use storage::files::{clean_shutdown, load_whole, names, offset_checkpoint, partition_metadata};
+use storage::files::{clean_shutdown, load_whole, names, offset_checkpoint, partition_metadata, store_whole};
 use storage::{Log, LogDir, LogDirOptions, ReadLimit, ReadRequest, RecoveryReport, SliceData, TopicIdPartition};
 use support::*;
 
@@ -26,6 +27,8 @@ const FRAME_BITS: [(u64, u64); 5] = [(11, 0), (10, 3), (8, 7), (16, 0), (16, 1)]
 const EPOCH_BITS: [(u64, u64); 2] = [(13, 4), (12, 7)];
 /// Four such batches fill a segment. They bypass the journal.
 const LARGE_BYTES: usize = 900;
+/// If the third offset becomes 12, it can have been 4 or 8.
+const WITH_GAPS: [i64; 9] = [0, 1, 4, 10, 11, 12, 13, 14, 15];
 
 fn open_dir(disk: &SimDisk) -> (Arc<LogDir>, RecoveryReport) {
     let options = LogDirOptions { large_write_bytes: Some(1_000), checkpoint_bytes: 1 << 20, ..small_options() };
@@ -72,9 +75,13 @@ impl Stopped {
             let position = self.file_bytes(&path).windows(4).position(|crc| *crc == batch[17..21])?;
             Some((path, position as u64 - 17))
         };
-        let segments = self.files(&Path::new(DIR).join(self.id.dir_name()), names::LOG);
+        let segments = self.log_files(names::LOG);
         let (path, position) = segments.into_iter().find_map(find).expect("a segment has the batch");
         self.disk.flip_bit(&path, 8 * (position + byte) + bit).expect("the file exists");
+    }
+
+    fn log_files(&self, suffix: &str) -> Vec<PathBuf> {
+        self.files(&Path::new(DIR).join(self.id.dir_name()), suffix)
     }
 
     fn start(&self) -> (Arc<LogDir>, Arc<Log>, RecoveryReport) {
@@ -104,7 +111,10 @@ fn append(log: &Arc<Log>, numbers: std::ops::Range<u64>, value_bytes: usize) {
 
 /// Appends a batch of one record at each offset, as a follower.
 fn fetch(log: &Arc<Log>, offsets: &[i64]) {
-    let epoch = info().leader_epoch;
+    fetch_in(log, info().leader_epoch, offsets);
+}
+
+fn fetch_in(log: &Arc<Log>, epoch: i32, offsets: &[i64]) {
     log.become_follower(epoch).expect("the epoch is current");
     for offset in offsets {
         let builder = BatchBuilder::new(*offset, Compression::None).leader_epoch(epoch);
@@ -195,10 +205,10 @@ fn recovery_keeps_the_real_gaps_of_a_follower() {
 
 #[test]
 fn valid_batches_that_recovery_cannot_place_are_saved_in_a_stray_directory() {
-    let with_gaps: fn(&LogDir, &Arc<Log>) = |_, log| fetch(log, &[0, 1, 4, 8, 9, 10, 11, 12, 13]);
+    let with_gaps: fn(&LogDir, &Arc<Log>) = |_, log| fetch(log, &WITH_GAPS);
     let without: fn(&LogDir, &Arc<Log>) = |_, log| append(log, 0..9, LARGE_BYTES);
-    // An offset between two gaps, and a length with more damage than a repair can undo.
-    for (work, bits) in [(with_gaps, &[(5, 4)][..]), (without, &[(10, 3), (9, 1)])] {
+    // An offset with two possible values, and a length with more damage than a repair can undo.
+    for (work, bits) in [(with_gaps, &[(7, 3)][..]), (without, &[(10, 3), (9, 1)])] {
         Schedule::run(1, 0, || {
             let stopped = Stopped::after(id("t", 0), work);
             bits.iter().for_each(|bit| stopped.flip(2, *bit));
@@ -258,5 +268,122 @@ fn a_reader_of_an_old_segment_fails_at_a_damaged_batch_and_skips_nothing() {
             stopped.disk.remove_file(&Path::new(DIR).join(name)).unwrap();
         }
         stopped.check_repaired(context);
+    });
+}
+
+#[sim::test]
+fn recovery_keeps_the_gap_before_the_last_batch_of_a_compacted_segment() {
+    let mut stopped = Stopped::after(id("t", 0), |dir, log| {
+        append(log, 0..9, LARGE_BYTES);
+        dir.checkpoint().unwrap();
+        append(log, 9..10, LARGE_BYTES);
+    });
+    // Compaction removes the batch at offset 4. The next offset, 6, differs in one bit.
+    stopped.batches.remove(2);
+    let compacted: Vec<u8> = stopped.batches[..3].iter().flat_map(|(_, batch)| batch.to_vec()).collect();
+    store_whole(&stopped.disk, &stopped.log_files(names::LOG)[0], &compacted).unwrap();
+    stopped.log_files(names::PRODUCER_SNAPSHOT).iter().for_each(|path| stopped.disk.remove_file(path).unwrap());
+    stopped.check_repaired("no damage");
+}
+
+#[test]
+fn the_verification_of_a_whole_compacted_log_never_truncates_it() {
+    let write = || {
+        let stopped = Stopped::after(id("t", 0), |dir, log| {
+            fetch(log, &WITH_GAPS);
+            dir.close().unwrap();
+        });
+        let path = |name| Path::new(DIR).join(name);
+        offset_checkpoint::store(&stopped.disk, &path(offset_checkpoint::CLEANER), [("t", 0, 11)].into_iter()).unwrap();
+        for name in [clean_shutdown::NAME, offset_checkpoint::RECOVERY_POINT] {
+            stopped.disk.remove_file(&path(name)).unwrap();
+        }
+        stopped
+    };
+    for_each_flip(&[2, 3], &[(5, 4), (2, 0), (0, 7)], write, Stopped::check_repaired);
+    for_each_flip(&[2], &[(7, 3)], write, |stopped, _| {
+        let (_dir, log, report) = stopped.start();
+        assert_eq!(report.saved_dirs, [] as [PathBuf; 0]);
+        assert!(read_all(&log, 11) == stopped.batches[4..]);
+        let (found, is_complete) = consume(&log, 0, 1 << 20);
+        assert!(!is_complete && found.iter().all(|(offset, _)| *offset < 2), "{found:?}");
+    });
+}
+
+#[sim::test]
+fn a_full_disk_prevents_a_start_only_until_the_valid_batches_are_saved() {
+    let stopped = Stopped::after(id("t", 0), |_, log| append(log, 0..4, LARGE_BYTES));
+    [(10, 3), (9, 1)].into_iter().for_each(|bit| stopped.flip(2, bit));
+    let (disk, deleted) = (&stopped.disk, Path::new(DIR).join(format!("u-0.{}-delete", "0".repeat(32))));
+    disk.create_dir_all(&deleted).unwrap();
+    disk.fail_writes(names::SAVED, ErrorKind::StorageFull);
+    let Err(error) = LogDir::open(scheduled_host(disk, 1), DIR.as_ref(), small_options()) else { panic!("it opens") };
+    assert!(error.to_string().contains("Free that much space"), "{error}");
+    assert!(!disk.exists(&deleted));
+    disk.heal();
+    disk.kill();
+    // The start can write neither the topic id of the stray directory, nor the cleaned offsets without those of a deleted log.
+    let cleaned = Path::new(DIR).join(offset_checkpoint::CLEANER);
+    offset_checkpoint::store(disk, &cleaned, [("u", 0, 5)].into_iter()).unwrap();
+    disk.fail_writes(".tmp", ErrorKind::StorageFull);
+    let (dir, log, report) = stopped.start();
+    assert_eq!(report.saved_dirs, [log.dir()]);
+    assert!(!disk.exists(&cleaned));
+    disk.heal();
+    dir.close().unwrap();
+    let (_dir, _, report) = stopped.start();
+    assert_eq!(report.saved_dirs, stopped.files(Path::new(DIR), "-stray"));
+    let saved = stopped.file_bytes(&stopped.files(&report.saved_dirs[0], names::SAVED)[0]);
+    assert!(saved.ends_with(&stopped.batches[3].1));
+}
+
+#[sim::test]
+fn a_flipped_epoch_does_not_spread_to_the_next_batch() {
+    let stopped = Stopped::after(id("t", 0), |dir, log| {
+        fetch(log, &[0, 1]);
+        dir.checkpoint().unwrap();
+        fetch(log, &[2]);
+    });
+    stopped.flip(1, (15, 3));
+    let (_dir, log, _) = stopped.start();
+    assert!(read_all(&log, 2) == stopped.batches[2..]);
+}
+
+#[sim::test]
+fn recovery_keeps_a_real_step_of_the_epoch_in_the_last_batch() {
+    let stopped = Stopped::after(id("t", 0), |_, log| {
+        fetch(log, &[0]);
+        fetch_in(log, info().leader_epoch + 1_024, &[1]);
+    });
+    let (_dir, log, _) = stopped.start();
+    assert!(read_all(&log, 0) == stopped.batches);
+}
+
+#[sim::test]
+fn recovery_keeps_any_epoch_that_the_journal_confirms() {
+    let stopped = Stopped::after(id("t", 0), |dir, log| {
+        append(log, 0..1, 10);
+        dir.checkpoint().unwrap();
+        let leader_epoch = info().leader_epoch + (1 << 20);
+        log.become_leader(leader_epoch).unwrap();
+        log.append(batch(1, 2, 10), storage::AppendInfo { leader_epoch, ..info() }).unwrap().position.wait().unwrap();
+    });
+    // The batch has reached its segment too.
+    let segment = stopped.disk.open(&stopped.log_files(names::LOG)[0], OpenMode::Existing).unwrap();
+    segment.write_all_at(&stopped.batches[1].1, stopped.batches[0].1.len() as u64).unwrap();
+    let (_dir, log, _) = stopped.start();
+    assert!(read_all(&log, 0) == stopped.batches);
+}
+
+#[test]
+fn one_flipped_epoch_does_not_replace_the_leader_epoch_file() {
+    let write = || {
+        Stopped::after(id("t", 0), |dir, log| {
+            append(log, 0..3, LARGE_BYTES);
+            dir.close().unwrap();
+        })
+    };
+    for_each_flip(&[2], &[(15, 1), (15, 3)], write, |stopped, context| {
+        assert_eq!(stopped.start().1.latest_epoch(), Some(info().leader_epoch), "{context}");
     });
 }

@@ -25,6 +25,9 @@ pub const CLEANER: &str = "cleaner-offset-checkpoint";
 const CHECKSUM_TOPIC: &str = "#crc32c";
 /// Size of the line with the checksum: topic, partition 0, and ten digits.
 const CHECKSUM_BYTES: usize = CHECKSUM_TOPIC.len() + 14;
+/// The checksum makes an edit look like damage.
+const HOW_TO_EDIT: &str =
+    "To edit the file by hand, delete the line with #crc32c, and lower the count in the second line by one";
 
 /// An entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -85,13 +88,17 @@ fn correct(bytes: &mut [u8]) -> Result<(), Malformed> {
     match stored.and_then(|stored| flipped_bit(text.len(), stored, crc32c::crc32c(text))) {
         Some(FlippedBit::InMessage { index, mask }) => text[index] ^= mask,
         Some(FlippedBit::InChecksum) => {}
-        None => return Err(Malformed::because("the checksum of the checkpoint is wrong")),
+        None => return Err(Malformed(format!("the checksum of the checkpoint is wrong. {HOW_TO_EDIT}").into())),
     }
     Ok(())
 }
 
-fn decode_checked(mut bytes: Vec<u8>) -> Result<Vec<PartitionOffset>, Malformed> {
+fn decode_checked(path: &Path, stored: &[u8]) -> Result<Vec<PartitionOffset>, Malformed> {
+    let mut bytes = stored.to_vec();
     correct(&mut bytes)?;
+    if bytes != stored {
+        tracing::warn!(path = %path.display(), "corrected a flipped bit in a checkpoint: check the disk. {HOW_TO_EDIT}");
+    }
     let mut entries = decode(&String::from_utf8_lossy(&bytes))?;
     entries.retain(|entry| entry.topic != CHECKSUM_TOPIC);
     Ok(entries)
@@ -100,7 +107,7 @@ fn decode_checked(mut bytes: Vec<u8>) -> Result<Vec<PartitionOffset>, Malformed>
 /// Reads the file, and corrects a flipped bit. Returns no entries if the file does not exist.
 pub fn load(disk: &dyn Disk, path: &Path) -> Result<Vec<PartitionOffset>, FileError> {
     let bytes = whole::load_whole(disk, path)?.unwrap_or_default();
-    decode_checked(bytes).map_err(|source| FileError::Malformed { path: path.to_owned(), source })
+    decode_checked(path, &bytes).map_err(|source| FileError::Malformed { path: path.to_owned(), source })
 }
 
 /// Replaces the file. It is on disk when this returns.
@@ -146,10 +153,10 @@ mod tests {
         for bit in 0..whole.len() * 8 {
             let mut bytes = whole.clone();
             bytes[bit / 8] ^= 1 << (bit % 8);
-            assert_eq!(decode_checked(bytes), expected, "bit {bit}");
+            assert_eq!(decode_checked(Path::new(CLEANER), &bytes), expected, "bit {bit}");
         }
         let text = String::from_utf8(whole).unwrap();
-        assert!(decode_checked(text.replace("plain 0 84", "plain 0 95").into_bytes()).is_err());
+        assert!(decode_checked(Path::new(CLEANER), text.replace("plain 0 84", "plain 0 95").as_bytes()).is_err());
     }
 
     #[test]

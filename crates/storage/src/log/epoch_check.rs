@@ -1,19 +1,24 @@
 //! Compares the leader epoch file, which has no checksum, with the batches.
 
+use protocol::records::BatchHeader;
+
 use super::Log;
 use crate::StorageError;
 use crate::files::leader_epochs::{self, LeaderEpochs};
 
 /// A start checks only the newest epochs, because each needs a search in a segment. Replicas diverge in these epochs.
-const CHECKED_EPOCHS_MAX: usize = 3;
+const CHECKED_EPOCHS_MAX: usize = 2;
 
 impl Log {
-    /// Rebuilds the leader epochs if a batch contradicts them. All records must be in segments.
+    /// Rebuilds the leader epochs if the batches contradict them. All records must be in segments.
     pub(super) fn verify_epochs(&self) -> Result<(), StorageError> {
         let (start, end, epochs) = (self.log_start_offset(), self.log_end_offset(), self.epochs());
         let checked = epochs.iter().rev().take(CHECKED_EPOCHS_MAX).chain(epochs.first());
         let boundaries = checked.map(|epoch| epoch.start_offset).filter(|offset| *offset > start);
-        for offset in boundaries.flat_map(|offset| [offset - 1, offset]).chain([end - 1]) {
+        let last_epoch = self.segments.read().last().and_then(|active| active.known_last_epoch());
+        let is_end_confirmed = last_epoch.is_some() && last_epoch == self.latest_epoch();
+        let last = (!is_end_confirmed).then_some(end - 1);
+        for offset in boundaries.flat_map(|offset| [offset - 1, offset]).chain(last) {
             if offset >= start && !self.epochs_match_batch(offset)? {
                 return self.rebuild_epochs();
             }
@@ -21,21 +26,31 @@ impl Log {
         Ok(())
     }
 
+    /// Returns the first batch that ends at or after an offset. An old format or a damaged batch proves nothing.
+    fn batch_with_epoch(&self, offset: i64) -> Result<Option<BatchHeader>, StorageError> {
+        match self.stored_batch(offset) {
+            Ok(Some((batch, _))) if batch.partition_leader_epoch >= 0 => Ok(Some(batch)),
+            Err(error) if error.disk_error().is_some() => Err(error),
+            _ => Ok(None),
+        }
+    }
+
     fn epochs_match_batch(&self, offset: i64) -> Result<bool, StorageError> {
-        let batch = match self.stored_batch(offset) {
-            Ok(Some((batch, _))) if batch.partition_leader_epoch >= 0 => batch,
-            Err(error) if error.disk_error().is_some() => return Err(error),
-            // An old format or a damaged batch proves nothing.
-            _ => return Ok(true),
-        };
+        let Some(batch) = self.batch_with_epoch(offset)? else { return Ok(true) };
         let offsets = [batch.base_offset.max(self.log_start_offset()), batch.last_offset()];
-        let epochs = self.epochs.read();
-        let is_confirmed = |epoch: i32| {
-            let difference = (epoch ^ batch.partition_leader_epoch).cast_unsigned();
-            // No damaged digit of the file flips a single high bit. So the batch is the damaged one.
-            difference == 0 || (difference.is_power_of_two() && difference >= 16)
-        };
-        Ok(offsets.iter().all(|offset| epochs.epoch_at(*offset).is_some_and(is_confirmed)))
+        let [first, last] = offsets.map(|offset| self.epochs.read().epoch_at(offset));
+        let Some(epoch) = first.filter(|_| first == last) else { return Ok(false) };
+        Ok(epoch == batch.partition_leader_epoch || self.is_flipped(&batch, epoch)?)
+    }
+
+    /// Returns whether a flipped bit of the batch explains why it lacks the expected epoch: no adjacent batch shares its epoch.
+    fn is_flipped(&self, batch: &BatchHeader, expected: i32) -> Result<bool, StorageError> {
+        let difference = (expected ^ batch.partition_leader_epoch).cast_unsigned();
+        let adjacent = [self.batch_with_epoch(batch.base_offset - 1)?, self.batch_with_epoch(batch.next_offset())?];
+        let others: Vec<_> = adjacent.iter().flatten().filter(|other| other.base_offset != batch.base_offset).collect();
+        let is_shared = others.iter().any(|other| other.partition_leader_epoch == batch.partition_leader_epoch);
+        // No damaged digit of the file flips a single high bit.
+        Ok(difference.is_power_of_two() && !is_shared && (!others.is_empty() || difference >= 16))
     }
 
     fn rebuild_epochs(&self) -> Result<(), StorageError> {

@@ -23,7 +23,7 @@ use crate::files::leader_epochs::{self, LeaderEpochs};
 use crate::files::{FileError, names};
 use crate::log_dir::Context;
 use crate::producers::Producers;
-use crate::segment::{OnDisk, PartitionDir, Segment};
+use crate::segment::{OnDisk, PartitionDir, Segment, SegmentError};
 use crate::tail::Tail;
 use crate::{StorageError, TopicIdPartition};
 
@@ -212,9 +212,10 @@ impl Opener<'_> {
             flushed_below: self.flushed_below,
             journalled: self.replay.appends_from(self.complete_below),
             known_end: next_base.or(self.flushed_batch_end()),
+            next_base,
+            complete_below: self.complete_below,
             previous_epoch,
-            // Compaction can have left gaps between the batches that this broker appended.
-            led_epoch: self.replay.led_epoch.filter(|_| next_base.is_none_or(|base| base > self.complete_below)),
+            led_epoch: self.replay.led_epoch,
         }
     }
 
@@ -349,7 +350,16 @@ impl Log {
         let now_ms = context.host.clock.now_ms();
         // They do no harm if this fails.
         files.leftovers().for_each(|path| _ = partition_dir.disk.remove_file(&path));
-        let loaded = load(&files, &partition_dir, &config, now_ms)?;
+        let load = || load(&files, &partition_dir, &config, now_ms);
+        let loaded = match load() {
+            // No segment was removed yet, so the list of files is still right.
+            Err(StorageError::Segment(error))
+                if matches!(*error, SegmentError::NoSpaceToSave { .. }) && context.free_space_for_small_file() =>
+            {
+                load()?
+            }
+            loaded => loaded?,
+        };
         let mut recovery = loaded.recovery.clone();
         let files_start = files.log_start;
         let (snapshots, stored_recovery_point) = (files.snapshots(), files.recovery_point);

@@ -5,7 +5,7 @@ use host::HashMap;
 use super::open::Offsets;
 use super::{Context, LogDir};
 use crate::cleaner::CleanError;
-use crate::files::offset_checkpoint::{self, PartitionOffset};
+use crate::files::{offset_checkpoint, remove_if_there};
 use crate::log::{Log, Truncation};
 use crate::{StorageError, TopicIdPartition, TopicPartition};
 
@@ -13,23 +13,22 @@ use crate::{StorageError, TopicIdPartition, TopicPartition};
 pub(super) type CleanedOffsets = HashMap<TopicIdPartition, i64>;
 
 impl LogDir {
-    /// Loads the file. If it is damaged, all logs count as dirty.
-    pub(super) fn load_cleaned_offsets(&self) -> Offsets {
-        let path = self.path().join(offset_checkpoint::CLEANER);
-        let entries = offset_checkpoint::load(&*self.context.host.disk, &path).unwrap_or_else(|error| {
-            tracing::warn!(%error, "the cleaner ignores a damaged checkpoint file and cleans all logs from their start");
-            Vec::new()
-        });
-        let of = |PartitionOffset { topic, partition, offset }| (TopicPartition::new(topic, partition), offset);
-        entries.into_iter().map(of).collect()
-    }
-
     /// Assigns the loaded offsets to the opened logs. Removes those of logs whose deletion a crash has interrupted.
     pub(super) fn note_cleaned_offsets(&self, stored: &Offsets) -> Result<(), StorageError> {
         let of_log = |(partition, offset): (&TopicPartition, &i64)| Some((self.log(partition)?.id().clone(), *offset));
         let mut offsets = self.context.cleaned_offsets.lock();
         *offsets = stored.iter().filter_map(of_log).collect();
-        if offsets.len() < stored.len() { self.context.store_cleaned_offsets(&offsets) } else { Ok(()) }
+        if offsets.len() == stored.len() {
+            return Ok(());
+        }
+        match self.context.store_cleaned_offsets(&offsets) {
+            // With the old file, a new log of the same name would count as cleaned. Without a file, all logs count as dirty.
+            Err(error) if error.is_disk_full() => {
+                let path = self.path().join(offset_checkpoint::CLEANER);
+                Ok(remove_if_there(&*self.context.host.disk, &path).map(drop)?)
+            }
+            stored => stored,
+        }
     }
 
     /// Returns the end of the cleaned part of a log, exclusive.

@@ -7,7 +7,7 @@ use crate::log::Log;
 
 impl Context {
     /// Frees space for a small file, by removing deleted files or the reserve. Returns whether there was anything to remove.
-    pub(super) fn free_space_for_small_file(&self) -> bool {
+    pub(crate) fn free_space_for_small_file(&self) -> bool {
         self.remove_early() || self.reserve.release(&*self.host.disk)
     }
 

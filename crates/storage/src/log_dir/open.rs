@@ -126,13 +126,15 @@ impl LogDir {
             replays,
             recovery_points,
             has_lost_recovery_points,
-            cleaned_offsets: self.load_cleaned_offsets(),
+            cleaned_offsets: self.load_offsets(offset_checkpoint::CLEANER)?,
             log_starts,
             report,
         };
         let mut progress = Progress::new(&self.context, entries.len());
-        let (copies, others): (Vec<_>, Vec<_>) =
+        let (copies, mut others): (Vec<_>, Vec<_>) =
             entries.iter().filter(|entry| entry.is_dir).partition(|entry| copied_partition(&entry.name).is_some());
+        // On a full disk, a recovery can need the space of deleted logs.
+        others.sort_by_key(|entry| !delete::is_deleted(&entry.name));
         for entry in others.into_iter().chain(copies) {
             self.open_entry(&entry.name, &mut opening)?;
             progress.step(&self.context);
@@ -330,6 +332,7 @@ impl LogDir {
         let entries = match offset_checkpoint::load(&*self.context.host.disk, &path) {
             Err(error @ FileError::Malformed { .. }) => {
                 // As in Kafka: recovery reads these logs from their first segment on, which also determines their log start offset.
+                // The cleaner takes them for dirty.
                 tracing::error!(%error, "the broker ignores a damaged checkpoint file");
                 Vec::new()
             }

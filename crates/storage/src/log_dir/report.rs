@@ -35,6 +35,7 @@ pub struct RecoveryReport {
     /// Acknowledged records that are lost.
     pub lost_records: LostRecords,
     /// New stray directories with valid batches that followed a damaged or incomplete one, so that their logs could not keep them.
+    /// On a full disk, the batches stay in the directory of their partition.
     pub saved_dirs: Vec<PathBuf>,
     /// Duration of the start.
     pub took: Duration,

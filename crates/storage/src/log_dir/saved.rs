@@ -16,8 +16,26 @@ pub(super) fn is_saved(entry: &DirEntry) -> bool {
 }
 
 impl LogDir {
-    /// Moves the saved files of a log to a new stray directory, and returns its path.
+    /// Moves the saved files of a log to a new stray directory, unless the disk is full. Returns the directory that has them.
     pub(super) fn move_saved_files(&self, log: &Log) -> Result<PathBuf, StorageError> {
+        let moved = match self.move_to_stray(log) {
+            Err(error) if error.is_disk_full() && self.context.free_space_for_small_file() => self.move_to_stray(log),
+            moved => moved,
+        };
+        match moved {
+            Err(error) if error.is_disk_full() => {
+                tracing::error!(
+                    log = %log.id(), dir = %log.dir().display(), %error,
+                    "recovery saved valid batches in .saved files, but the disk is too full to move them to a stray directory. The next \
+                     start tries again. Copy the files before you delete or move this partition"
+                );
+                Ok(log.dir().to_owned())
+            }
+            moved => moved,
+        }
+    }
+
+    fn move_to_stray(&self, log: &Log) -> Result<PathBuf, StorageError> {
         let (disk, dir) = (&*self.context.host.disk, log.dir());
         let stray = self.create_stray(log)?;
         let move_files = || {

@@ -85,6 +85,20 @@ pub enum SegmentError {
         /// The cause.
         source: BatchError,
     },
+    /// The disk is too full for a copy of the valid batches that recovery must remove from the log file.
+    #[error(
+        "{}: recovery must save {bytes} bytes with valid batches before it truncates this file: {source}. No record was removed. Free \
+         that much space on the disk, or enlarge it, and start the broker again",
+        path.display()
+    )]
+    NoSpaceToSave {
+        /// The log file.
+        path: PathBuf,
+        /// Size of the copy.
+        bytes: u64,
+        /// The error of the operating system.
+        source: io::Error,
+    },
     /// An index file is invalid or could not be replaced.
     #[error(transparent)]
     Index(#[from] crate::files::FileError),

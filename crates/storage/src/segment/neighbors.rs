@@ -1,9 +1,11 @@
 //! Determines the base offset and the leader epoch of a batch from its neighbors (pure). The CRC of a batch covers neither.
 
+use std::ops::Range;
+
 use protocol::records::BatchHeader;
 
 /// A partition does not have this many elections between two batches, unless later batches confirm that.
-const EPOCH_STEP_MAX: i32 = 1023;
+const EPOCH_STEP_MAX: i32 = 65_535;
 
 /// What surrounds a batch in its log.
 #[derive(Clone, Copy, Debug, Default)]
@@ -15,6 +17,10 @@ pub(super) struct Neighbors {
     pub(super) next: [Option<BatchHeader>; 2],
     /// An offset at which a batch ends or a segment starts.
     pub(super) known_end: Option<i64>,
+    /// The base offset of the next segment.
+    pub(super) next_base: Option<i64>,
+    /// Compaction can have left gaps below this offset.
+    pub(super) complete_below: i64,
     /// A leader epoch in which this broker was the leader, so that its batches follow without gaps.
     pub(super) led_epoch: Option<i32>,
 }
@@ -25,6 +31,12 @@ fn offset_count(batch: &BatchHeader) -> i64 {
 
 fn differs_in_one_bit(stored: i64, correct: i64) -> bool {
     (stored ^ correct).count_ones() == 1
+}
+
+/// Returns the base offsets that differ from the stored one in one bit, and with which the batch lies within a range.
+fn variants_within(batch: BatchHeader, range: Range<i64>) -> impl Iterator<Item = i64> {
+    let fits = move |offset: &i64| *offset >= range.start && offset.saturating_add(offset_count(&batch)) <= range.end;
+    (0..i64::BITS).map(move |bit| batch.base_offset ^ (1 << bit)).filter(fits)
 }
 
 impl Neighbors {
@@ -44,8 +56,21 @@ impl Neighbors {
         match (self.fills_range(batch, expected_end), self.can_follow_gap(batch, expected_end)) {
             (true, false) => Some(expected),
             (false, true) => Some(stored),
-            _ => None,
+            (false, false) => self.only_variant(batch),
+            (true, true) => None,
         }
+    }
+
+    /// Returns the offset that one flipped bit explains, unless another flipped bit of this batch or of the next one explains the order too.
+    fn only_variant(&self, batch: &BatchHeader) -> Option<i64> {
+        let [limit, next_limit] = self.next.map(|next| next.map(|next| next.base_offset).or(self.next_base));
+        let after_stored = batch.next_offset()..next_limit.unwrap_or(i64::MAX);
+        let next_can_move = self.next[0].is_some_and(|next| variants_within(next, after_stored).next().is_some());
+        if batch.base_offset > self.previous_end && next_can_move {
+            return None;
+        }
+        let mut variants = variants_within(*batch, self.previous_end..limit?);
+        variants.next().filter(|_| variants.next().is_none())
     }
 
     /// Returns whether the batch exactly fills the range between its neighbors.
@@ -53,7 +78,8 @@ impl Neighbors {
         match self.next[0] {
             Some(next) => next.base_offset == expected_end,
             None => {
-                let is_own = self.led_epoch == Some(batch.partition_leader_epoch);
+                let can_be_compacted = self.next_base.is_some() || self.previous_end < self.complete_below;
+                let is_own = !can_be_compacted && self.led_epoch == Some(batch.partition_leader_epoch);
                 let is_flipped = differs_in_one_bit(batch.base_offset, self.previous_end);
                 is_flipped && (is_own || self.known_end == Some(expected_end))
             }
@@ -65,7 +91,7 @@ impl Neighbors {
         let end = batch.next_offset();
         batch.base_offset > self.previous_end
             && match self.next {
-                [None, _] => !self.fills_range(batch, expected_end),
+                [None, _] => !self.fills_range(batch, expected_end) && self.next_base.is_none_or(|base| end <= base),
                 [Some(next), after] => {
                     let next_fills =
                         after.is_some_and(|after| after.base_offset == end.wrapping_add(offset_count(&next)));
@@ -85,7 +111,9 @@ impl Neighbors {
         if batch.is_legacy() || possible.contains(&stored) || self.led_epoch == Some(stored) {
             return stored;
         }
-        let mut known = [self.previous_epoch, next, self.led_epoch].into_iter().flatten();
+        // A higher previous epoch can be the damaged one. No batch has an epoch below -1.
+        let previous = self.previous_epoch.filter(|previous| *previous < stored || stored < -1);
+        let mut known = [previous, next, self.led_epoch].into_iter().flatten();
         let is_flipped = |epoch: &i32| possible.contains(epoch) && (stored ^ epoch).count_ones() == 1;
         known.find(is_flipped).unwrap_or(stored)
     }
@@ -144,7 +172,7 @@ mod tests {
     fn an_epoch_is_corrected_only_if_it_is_out_of_order() {
         for (stored, later, expected) in [
             (6, &[2, 2][..], 2),
-            (0, &[5], 2),
+            (0, &[2], 2),
             (13, &[5, 5], 5),
             (2 + (1 << 20), &[], 2),
             (2 + i32::MIN, &[], 2),
@@ -152,6 +180,10 @@ mod tests {
             (3, &[], 3),
             (3, &[5], 3),
             (5_000, &[], 5_000),
+            (2 + 1_024, &[], 2 + 1_024),
+            // The previous epoch can be the damaged one.
+            (0, &[], 0),
+            (0, &[5], 0),
             // The next epoch is the damaged one.
             (3, &[2, 3], 3),
             (3, &[1], 3),

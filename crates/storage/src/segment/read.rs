@@ -78,6 +78,12 @@ impl Segment {
         if hint.is_some_and(is_wrong) { self.scan_for(None, end_position, offset) } else { located }
     }
 
+    /// Returns the leader epoch of the last batch, if it is in memory.
+    pub(crate) fn known_last_epoch(&self) -> Option<i32> {
+        let state = self.state.read();
+        state.last_batch.filter(|last| last.end_position == state.size).map(|last| last.leader_epoch)
+    }
+
     /// Returns the end of the last whole batch below an offset, or the base offset if there is no such batch.
     pub(crate) fn end_below(&self, offset: i64) -> Result<i64, SegmentError> {
         let hint = self.offset_floor(|entry| self.offset_of(entry) < offset)?;

@@ -30,6 +30,10 @@ pub struct OnDisk<'a> {
     pub journalled: &'a [(BatchHeader, Bytes)],
     /// An offset that cannot be within a gap: the base offset of the next segment, or the end of a flushed batch.
     pub known_end: Option<i64>,
+    /// The base offset of the next segment.
+    pub next_base: Option<i64>,
+    /// Compaction can have left gaps below this offset.
+    pub complete_below: i64,
     /// The leader epoch of the last batch before the segment.
     pub previous_epoch: Option<i32>,
     /// A leader epoch in which this broker led the partition.
@@ -43,6 +47,8 @@ impl From<i64> for OnDisk<'_> {
             flushed_below: recovery_point,
             journalled: &[],
             known_end: None,
+            next_base: None,
+            complete_below: recovery_point,
             previous_epoch: None,
             led_epoch: None,
         }
@@ -97,6 +103,9 @@ impl Segment {
         segment.state.write().unchecked = Unchecked::below(segment.size());
         let on_disk = OnDisk { previous_epoch: trusted.ok().flatten().or(on_disk.previous_epoch), ..on_disk };
         let recovery = segment.verify_rest(len, on_disk, index_interval_bytes, verified)?;
+        if recovery.damaged_batches > 0 {
+            segment.state.write().unchecked = Unchecked::below(segment.size());
+        }
         // The caller finds the aborted transactions in the verified batches, but a damaged one may be a marker.
         segment.open_transaction_index(if recovery.damaged_batches == 0 { trusted_below } else { i64::MAX })?;
         Ok((segment, recovery))
@@ -150,7 +159,7 @@ impl Segment {
     fn verify_rest(
         &self,
         len: u64,
-        OnDisk { flushed_below, journalled, known_end, previous_epoch, led_epoch, .. }: OnDisk<'_>,
+        OnDisk { flushed_below, journalled, known_end, next_base, complete_below, previous_epoch, led_epoch, .. }: OnDisk<'_>,
         index_interval_bytes: u32,
         sink: &mut dyn FnMut(&BatchHeader, &[u8]),
     ) -> Result<SegmentRecovery, SegmentError> {
@@ -158,17 +167,27 @@ impl Segment {
         let mut recovery = SegmentRecovery::default();
         let mut batches = Verified::new(self, start, len)?;
         let previous_end = self.next_offset();
-        let mut neighbors = Neighbors { previous_end, previous_epoch, next: [None; 2], known_end, led_epoch };
+        let mut neighbors = Neighbors {
+            previous_end,
+            previous_epoch,
+            next: [None; 2],
+            known_end,
+            next_base,
+            complete_below,
+            led_epoch,
+        };
         loop {
-            if let Ok(index) = journalled.binary_search_by_key(&self.next_offset(), |(header, _)| header.base_offset) {
-                batches.repair_header(&journalled[index].1)?;
-            }
-            if batches.repair_place(neighbors)?.is_none() {
+            let copy = journalled.binary_search_by_key(&self.next_offset(), |(header, _)| header.base_offset);
+            let equals_copy = copy.map_or(Ok(false), |index| batches.repair_header(&journalled[index].1))?;
+            let is_placed = equals_copy || batches.repair_place(neighbors)?.is_some();
+            // The end of the log does not depend on a flushed batch of an older segment.
+            let is_old = next_base.is_some() && self.next_offset() < complete_below;
+            if !is_placed && !is_old {
                 recovery.fault = Some(MISPLACED);
                 break;
             }
             let Some(batch) = batches.next()? else { break };
-            let is_damaged = batch.is_err();
+            let is_damaged = batch.is_err() || !is_placed;
             let kept = match batch {
                 Err(fault) => {
                     if batches.repair(flushed_below)? {
@@ -177,6 +196,10 @@ impl Segment {
                     // A batch that was not flushed can be a torn write.
                     let is_flushed = self.next_offset() < flushed_below;
                     if is_flushed { batches.skip_damaged(flushed_below)? } else { None }.ok_or(fault)
+                }
+                // The file stays unchanged, and reads fail at this batch. Its lowest possible offset keeps the indexes in order.
+                Ok((header, bytes)) if !is_placed => {
+                    Ok((BatchHeader { base_offset: self.next_offset(), ..header }, bytes))
                 }
                 whole => whole,
             };

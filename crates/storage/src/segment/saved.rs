@@ -2,13 +2,16 @@
 //!
 //! They first go to a [`.saved`](names::SAVED) file in the partition's directory. The log directory then moves that file to a stray directory.
 
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
 use bytes::Bytes;
 use host::OpenMode;
 use protocol::records::BatchHeader;
 
 use super::scan::Verified;
 use super::{PartitionDir, Segment, SegmentError};
-use crate::files::{names, remove_if_there};
+use crate::files::{is_full, names, remove_if_there};
 
 /// Bytes per write.
 const COPY_BYTES: u64 = 1024 * 1024;
@@ -25,16 +28,33 @@ impl Segment {
         journalled: &[(BatchHeader, Bytes)],
     ) -> Result<u64, SegmentError> {
         let Some(end) = self.end_of_unique_batches(start, len, journalled)? else { return Ok(0) };
+        let (path, bytes) = (self.unused_saved_path(self.next_offset()), end - start);
+        match self.copy_to(&path, start..end) {
+            Err(SegmentError::Io { source, .. }) if is_full(source.kind()) => {
+                remove_if_there(&*self.partition_dir.disk, &path)?;
+                Err(SegmentError::NoSpaceToSave { path: self.path(names::LOG), bytes, source })
+            }
+            copied => copied.map(|()| bytes),
+        }
+    }
+
+    /// Returns a name with this offset or the next free one. A full disk can have kept the files of an earlier recovery here.
+    fn unused_saved_path(&self, mut offset: i64) -> PathBuf {
+        while self.partition_dir.disk.exists(&self.partition_dir.file(offset, names::SAVED)) {
+            offset += 1;
+        }
+        self.partition_dir.file(offset, names::SAVED)
+    }
+
+    fn copy_to(&self, path: &Path, Range { start, end }: Range<u64>) -> Result<(), SegmentError> {
         let PartitionDir { disk, path: dir } = &*self.partition_dir;
-        let path = self.partition_dir.file(self.next_offset(), names::SAVED);
-        let io_error = |source| SegmentError::Io { path: path.clone(), source };
-        let file = disk.open(&path, OpenMode::ReadWrite).map_err(io_error)?;
+        let io_error = |source| SegmentError::Io { path: path.to_owned(), source };
+        let file = disk.open(path, OpenMode::ReadWrite).map_err(io_error)?;
         for position in (start..end).step_by(COPY_BYTES as usize) {
             let bytes = self.read(position, COPY_BYTES.min(end - position) as usize)?;
             file.write_all_at(&bytes, position - start).map_err(io_error)?;
         }
-        file.sync_data().and_then(|()| disk.sync_dir(dir)).map_err(io_error)?;
-        Ok(end - start)
+        file.sync_data().and_then(|()| disk.sync_dir(dir)).map_err(io_error)
     }
 
     /// Removes the log file. Renames it instead if it contains a valid batch that the journal lacks, and returns its size. The caller must
@@ -45,7 +65,7 @@ impl Segment {
             remove_if_there(disk, &path)?;
             return Ok(0);
         }
-        let renamed = disk.rename(&path, &self.path(names::SAVED));
+        let renamed = disk.rename(&path, &self.unused_saved_path(self.base_offset));
         renamed.map(|()| self.size()).map_err(|source| self.io_error(names::LOG, source))
     }
 
