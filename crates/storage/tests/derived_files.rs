@@ -120,7 +120,7 @@ fn run(suffix: &str, damage: Damage, seed: u64) {
     (BATCHES - 4..BATCHES).for_each(|number| append(&log, number));
     threads::sleep(Duration::from_millis(1));
     let expected = answers(&log);
-    if seed % 2 == 0 {
+    if seed.is_multiple_of(2) {
         dir.close().expect("the disk works");
     }
     disk.kill();
@@ -208,4 +208,27 @@ fn a_snapshot_beyond_the_end_of_the_log_is_ignored() {
         let dir = open_dir(&disk);
         assert_eq!(answers(&dir.log(&id("t", 0).topic_partition()).unwrap()), expected);
     });
+}
+
+#[sim::test]
+fn a_rebuild_of_the_leader_epochs_keeps_those_behind_a_damaged_length() {
+    let disk = SimDisk::new();
+    let dir = open_dir(&disk);
+    let log = dir.create_log(&id("t", 0), small_segments()).unwrap();
+    (0..BATCHES).for_each(|number| append(&log, number));
+    let expected = log.epochs();
+    dir.close().unwrap();
+    let mut outdated = leader_epochs::LeaderEpochs::default();
+    for start in &expected[..2] {
+        outdated.assign(start.epoch, start.start_offset);
+    }
+    leader_epochs::store(&disk, &log.dir().join(leader_epochs::NAME), &outdated).unwrap();
+    let segment = log.dir().join(names::of_offset(0, names::LOG));
+    disk.flip_bit(&segment, 8 * (first_batch_bytes(&disk, &segment) + 8) + 6).unwrap();
+    assert_eq!(open_dir(&disk).log(&id("t", 0).topic_partition()).unwrap().epochs(), expected);
+}
+
+/// Returns the size of the first batch of a segment.
+fn first_batch_bytes(disk: &SimDisk, segment: &Path) -> u64 {
+    header(&load_whole(disk, segment).expect("the disk works").expect("it exists")).size_in_bytes() as u64
 }

@@ -66,7 +66,7 @@ impl TestSegment {
                 (0..records).for_each(|r| builder.push(timestamp + r, None, Some(&value), &[]));
                 self.append(builder.build());
             }
-            Step::Flush => drop(self.segment.flush_indexes(false).expect("the disk works")),
+            Step::Flush => self.segment.flush_indexes(false).expect("the disk works"),
             Step::Reopen => {
                 self.segment.seal().expect("the disk works");
                 self.segment =

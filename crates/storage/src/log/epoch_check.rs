@@ -58,7 +58,7 @@ impl Log {
         tracing::warn!(path = %path.display(), "the leader epoch file contradicts the log: the broker restores it from the log");
         let (mut epochs, segments) = (LeaderEpochs::default(), self.segments.read().clone());
         for segment in segments {
-            segment.add_epochs(&mut epochs)?;
+            segment.add_epochs(&mut epochs, &self.epochs())?;
             segment.release_file();
         }
         epochs.truncate_from_start(self.log_start_offset());

@@ -173,7 +173,7 @@ fn load(
 fn epochs_in(partition_dir: &Arc<PartitionDir>, bases: &[(i64, u64)]) -> Result<LeaderEpochs, StorageError> {
     let mut epochs = LeaderEpochs::default();
     for (base, size) in bases {
-        Segment::sealed(partition_dir.clone(), *base, *size, i64::MAX).add_epochs(&mut epochs)?;
+        Segment::sealed(partition_dir.clone(), *base, *size, i64::MAX).add_epochs(&mut epochs, &[])?;
     }
     Ok(epochs)
 }

@@ -7,7 +7,7 @@ use protocol::records::{BatchError, BatchHeader, HEADER_BYTES, LENGTH_END, verif
 
 use super::neighbors::Neighbors;
 use super::{Segment, SegmentError};
-use crate::files::leader_epochs::LeaderEpochs;
+use crate::files::leader_epochs::{EpochStart, LeaderEpochs};
 use crate::files::{names, sync_or_evict};
 
 /// Bytes per read when only headers are needed.
@@ -257,19 +257,25 @@ impl<'a> Verified<'a> {
 }
 
 impl Segment {
-    /// Adds the leader epochs of all readable batches. Corrects a flipped epoch, which would replace the epochs of other batches.
-    pub(crate) fn add_epochs(&self, epochs: &mut LeaderEpochs) -> Result<(), SegmentError> {
+    /// Adds the leader epochs of all readable batches. Corrects a flipped epoch, which would replace the epochs of other batches. If damage
+    /// hides the later batches, takes their epochs from `former`.
+    pub(crate) fn add_epochs(&self, epochs: &mut LeaderEpochs, former: &[EpochStart]) -> Result<(), SegmentError> {
         let mut headers = Headers::new(self, 0, self.size())?.with_read_ahead();
         let mut read = || match headers.next() {
             Err(SegmentError::Corrupt { .. }) => Ok(None),
             next => next.map(|next| next.map(|(_, header)| header)),
         };
-        let mut ahead = [read()?, read()?, read()?];
+        let (mut ahead, mut read_end) = ([read()?, read()?, read()?], self.base_offset);
         while let [Some(batch), next, after] = ahead {
+            read_end = batch.next_offset();
             let previous_epoch = epochs.latest().map(|latest| latest.epoch);
             let neighbors = Neighbors { previous_epoch, next: [next, after], ..Neighbors::default() };
             epochs.assign(neighbors.leader_epoch(&batch), batch.base_offset);
             ahead = [next, after, read()?];
+        }
+        let hidden = if headers.position() < self.size() { read_end..self.next_offset() } else { 0..0 };
+        for start in former.iter().filter(|start| hidden.contains(&start.start_offset)) {
+            epochs.assign(start.epoch, start.start_offset);
         }
         Ok(())
     }
