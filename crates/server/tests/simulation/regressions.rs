@@ -4,10 +4,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use host::Host;
-use host::sim::{ScheduleClock, SimDisk};
+use host::sim::{DiskSpeed, ScheduleClock, SimDisk};
+use host::threads::spawn;
+use host::{Disk, Host};
 use net::Sockets;
+use protocol::Uuid;
 use sim::{Schedule, block_on};
+use storage::{LogConfig, LogDir, TopicIdPartition};
 use tokio::time::sleep;
 
 use crate::clients::TOPIC;
@@ -32,4 +35,40 @@ fn a_request_that_outlasts_the_idle_timeout_does_not_spin() {
         server.stop().await.unwrap();
     };
     exit_if_spinning("a request outlasts the idle timeout", || Schedule::run(1, 0, || block_on(scenario)));
+}
+
+fn open_directory(disk: &SimDisk) -> (Arc<LogDir>, TopicIdPartition) {
+    let (dir, _) = LogDir::open(host(disk, 1), Path::new(DATA), Default::default()).expect("an empty directory opens");
+    (dir, TopicIdPartition::new(TOPIC, Uuid([1; 16]), 0))
+}
+
+fn partition_folders(disk: &SimDisk) -> usize {
+    disk.list(Path::new(DATA))
+        .expect("the directory exists")
+        .iter()
+        .filter(|entry| entry.name.starts_with("t-0"))
+        .count()
+}
+
+/// The broker then created the log in its other directory, and the partition had two folders.
+#[sim::test]
+fn a_log_that_cannot_be_created_leaves_no_folder() {
+    let disk = SimDisk::new();
+    let (dir, id) = open_directory(&disk);
+    disk.set_free_bytes(Some(0));
+    assert!(dir.create_log(&id, LogConfig::default()).is_err());
+    assert_eq!(partition_folders(&disk), 0);
+}
+
+/// A client repeated AlterReplicaLogDirs while the disk was slow. The broker forgot the first copy, and never removed it.
+#[sim::test]
+fn concurrent_requests_for_a_move_create_one_copy() {
+    let disk = SimDisk::new();
+    let (dir, id) = open_directory(&disk);
+    disk.set_speed(DiskSpeed { flush: Duration::from_millis(100), ..DiskSpeed::default() });
+    let requests = [(dir.clone(), id.clone()), (dir.clone(), id)]
+        .map(|(dir, id)| spawn("request", move || dir.create_future_log(&id, LogConfig::default(), 0)).unwrap());
+    let [first, second] = requests.map(|request| request.join().unwrap().unwrap());
+    assert!(Arc::ptr_eq(&first, &second));
+    assert_eq!(partition_folders(&disk), 1);
 }

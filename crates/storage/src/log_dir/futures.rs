@@ -29,7 +29,8 @@ impl LogDir {
         self.context.futures.read().values().cloned().collect()
     }
 
-    /// Creates an empty copy that starts at an offset. When this returns, a crash no longer loses the copy. Blocks on disk I/O.
+    /// Creates an empty copy that starts at an offset, unless the log has a copy. When this returns, a crash no longer loses the copy.
+    /// Blocks on disk I/O.
     pub fn create_future_log(
         &self,
         id: &TopicIdPartition,
@@ -37,6 +38,10 @@ impl LogDir {
         start_offset: i64,
     ) -> Result<Arc<Log>, StorageError> {
         self.check_online()?;
+        let _creating = self.creating_copy.lock();
+        if let Some(copy) = self.future_log(&id.topic_partition()).filter(|copy| copy.id() == id) {
+            return Ok(copy);
+        }
         let mut bits = [0; 16];
         self.context.host.random.fill(&mut bits);
         // The name must be complete, because recovery reads the partition from it.

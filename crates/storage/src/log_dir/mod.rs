@@ -70,6 +70,8 @@ pub struct LogDir {
     context: Arc<Context>,
     threads: Mutex<Vec<JoinHandle<()>>>,
     broker_epoch: Mutex<broker_epoch::BrokerEpoch>,
+    /// Held while a copy is created, because a client can repeat its request in that time.
+    creating_copy: Mutex<()>,
     /// Released after everything else is closed.
     lock: Mutex<Option<Box<dyn FileLock>>>,
 }
@@ -135,7 +137,12 @@ impl LogDir {
             // Truncate only if needed: some file systems flush a truncated file when it is closed.
             if metadata.len()? == text.len() as u64 { Ok(()) } else { metadata.set_len(text.len() as u64) }
         };
-        make().map_err(|source| StorageError::io(dir, source))?;
+        let is_new = !disk.exists(dir);
+        if let Err(source) = make() {
+            // The broker may create the log in another directory next, and a partition must have only one folder.
+            let _ = is_new.then(|| disk.remove_dir_all(dir));
+            return Err(StorageError::io(dir, source));
+        }
         if dir.ends_with(names::METADATA_DIR) {
             let guarded = journal::guard_metadata_log(disk, &self.context.dir);
             guarded.map_err(|source| StorageError::io(dir, source))?;

@@ -89,6 +89,7 @@ impl LogDir {
             context: context.clone(),
             threads: Mutex::default(),
             broker_epoch: Mutex::new(BrokerEpoch::new(end.broker_epoch)),
+            creating_copy: Mutex::default(),
             lock: Mutex::new(Some(lock)),
         });
         log_dir.open_logs(&entries, end, &mut report)?;
