@@ -20,9 +20,7 @@ pub(crate) fn of_topic(name: &str, topic: &TopicConfig) -> LogConfig {
 pub(crate) fn of_directory(broker: &BrokerConfig, options: &ServerOptions, memory: MemoryShares) -> LogDirOptions {
     let directories = broker.node.log_dirs.len().max(1) as u64;
     let share = usize::try_from(memory.tail_bytes / directories).unwrap_or(usize::MAX);
-    let defaults = LogDirOptions::default();
     LogDirOptions {
-        journal_bytes_min: options.journal_bytes_min.unwrap_or(defaults.journal_bytes_min),
         journal_bytes_max: broker.logs.journal_bytes_max,
         tail_bytes_max: broker.logs.tail_bytes_max.unwrap_or(share),
         queue_bytes_max: memory.journal_queue_bytes,
@@ -32,7 +30,7 @@ pub(crate) fn of_directory(broker: &BrokerConfig, options: &ServerOptions, memor
             retention: RetentionRules::KEEP,
             ..of(&TopicConfig::resolve(broker, &Overrides::new()))
         },
-        ..defaults
+        ..options.log_dirs.clone()
     }
 }
 

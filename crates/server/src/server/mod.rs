@@ -12,7 +12,7 @@ use std::sync::Arc;
 use config::Listener;
 use host::threads::JoinHandle;
 use quorum::watch;
-use storage::{Cleaner, DestageMode};
+use storage::{Cleaner, DestageMode, Log, LogDirOptions};
 use tokio::sync::Notify;
 use tokio::task::{JoinHandle as JoinTask, JoinSet};
 
@@ -32,8 +32,8 @@ use crate::{Broker, Replacement, api, assignments};
 pub struct ServerOptions {
     /// How batches are written to segment files.
     pub destage: DestageMode,
-    /// Overrides the initial size of the journals. In a small journal, even a short simulation wraps around.
-    pub journal_bytes_min: Option<u64>,
+    /// The sizes and intervals of the log directories that no setting determines. Small values let a short simulation reach them.
+    pub log_dirs: LogDirOptions,
     /// The loggers whose levels clients can read and change. None if the process log does not belong to the broker.
     pub loggers: Option<Loggers>,
     /// `notify_one` ends a start that waits for other nodes, with [`StartError::Interrupted`].
@@ -94,6 +94,11 @@ impl Server {
     /// Returns the cluster id.
     pub fn cluster_id(&self) -> &str {
         &self.broker.cluster_id
+    }
+
+    /// Returns the logs in the online directories of `log.dirs`.
+    pub fn logs(&self) -> Vec<Arc<Log>> {
+        self.broker.directories.online().flat_map(|opened| opened.dir.logs()).collect()
     }
 
     /// Waits until a failure requires the node to stop, and returns the reason with advice. The caller must then stop the node.

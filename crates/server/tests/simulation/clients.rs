@@ -77,11 +77,12 @@ impl Clients {
 
     async fn produce_record(&self, client: &mut Client, partition: i32) {
         let value = random_value(&self.random, self.large_percent);
-        let response = client.request(&produce(TOPIC, partition, batch(&value, None)), 9).await;
+        let batch = batch(&value, None);
+        let response = client.request(&produce(TOPIC, partition, batch.clone()), 9).await;
         let produced = &response.responses[0].partition_responses[0];
         assert_eq!(produced.error_code, 0, "the broker rejects a record for partition {partition}");
         trace!(partition, offset = produced.base_offset, bytes = value.len(), "a producer receives an acknowledgement");
-        self.history.add(partition, produced.base_offset, value.as_bytes());
+        self.history.add(partition, produced.base_offset, &batch);
     }
 
     async fn consume(&self, sockets: &SimulatedHost, partition: i32) {

@@ -1,26 +1,53 @@
 //! The records and leaders that clients have seen, and the checks that later responses agree with them.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
 use host::threads::uptime;
-use protocol::records::{Batches, records};
+use protocol::records::{BatchHeader, Batches, Record, records, verify};
 use tracing::trace;
 
-/// The checksum of a batch covers all bytes from this position.
-const CHECKSUM_END: usize = 21;
+use crate::world::now_ms;
 
-struct Record {
-    checksum: u32,
+/// The processes take turns, so the clock of a broker can be ahead of the clock of its observer.
+const CLOCK_LEAD_MS: i64 = 100;
+
+/// The topic's rules for removing records.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Cleanup {
+    pub is_compacted: bool,
+    pub retention_ms: Option<i64>,
+}
+
+#[derive(Clone)]
+pub struct Known {
+    /// The header of the record's batch, when it was first seen.
+    pub header: BatchHeader,
+    pub record: Record,
     seen_at: Duration,
+}
+
+/// Offsets that a replica lacks.
+pub struct Gap {
+    pub partition: i32,
+    pub offsets: Range<i64>,
+    pub seen_ms: i64,
+    /// Retention explains the records with older timestamps.
+    pub expired_below_ms: i64,
 }
 
 #[derive(Default)]
 pub struct History {
+    pub cleanup: Cleanup,
+    /// The furthest that the clock of a broker has been ahead.
+    pub skew_ms_max: Cell<i64>,
     /// The records that a broker has acknowledged or sent to a consumer, by partition and offset.
-    records: RefCell<BTreeMap<(i32, i64), Record>>,
+    pub known: RefCell<BTreeMap<(i32, i64), Known>>,
+    /// The records that explain a gap can become known later, so the end of a run checks the gaps.
+    pub gaps: RefCell<Vec<Gap>>,
     /// The offset of each record, by the unique start of its value.
     offsets: RefCell<BTreeMap<[u8; 16], i64>>,
     /// The node id of each leader, by topic, partition and leader epoch.
@@ -28,43 +55,87 @@ pub struct History {
     producer_ids: RefCell<BTreeSet<i64>>,
 }
 
+/// Returns the whole batches at the start of a response, or `None` if a checksum is wrong.
+pub fn verified_batches(bytes: &Bytes) -> Option<Vec<(BatchHeader, Bytes)>> {
+    let batches = Batches::new(bytes).map_while(Result::ok);
+    batches.map(|(_, batch)| Some((verify(batch).ok()?, bytes.slice_ref(batch)))).collect()
+}
+
+pub fn records_of(batch: &Bytes) -> impl Iterator<Item = Record> + use<> {
+    records(batch, 1 << 24).expect("batches can be read").map(|record| record.expect("records can be read"))
+}
+
 impl History {
-    /// A broker that has lost a record gives its offset to the next record, so a known offset must keep its value.
-    fn add_checksum(&self, partition: i32, offset: i64, checksum: u32) {
-        let new = Record { checksum, seen_at: uptime() };
-        let known = self.records.borrow_mut().entry((partition, offset)).or_insert(new).checksum;
-        assert!(known == checksum, "{}: another record has its offset", self.describe_loss(partition, offset));
+    pub fn new(cleanup: Cleanup) -> History {
+        History { cleanup, ..History::default() }
     }
 
-    /// Adds a record, whose value must be unique.
-    pub fn add(&self, partition: i32, offset: i64, value: &[u8]) {
-        self.add_checksum(partition, offset, crc32c::crc32c(value));
+    /// Adds a batch that a broker has stored at this offset. Its values must be unique.
+    pub fn add(&self, partition: i32, base_offset: i64, batch: &Bytes) {
+        let header = BatchHeader::parse(batch).expect("a batch has a header");
+        for record in records_of(batch) {
+            let offset = record.offset - header.base_offset + base_offset;
+            self.add_record(partition, header, Record { offset, ..record });
+        }
+    }
+
+    /// A broker that has lost a record gives its offset to the next record, so a known offset must keep its record.
+    fn add_record(&self, partition: i32, header: BatchHeader, record: Record) {
+        let offset = record.offset;
+        let new = Known { header, record: record.clone(), seen_at: uptime() };
+        let is_same = |known: &Known| known.record == record && known.header.producer_id == header.producer_id;
+        let is_same = is_same(self.known.borrow_mut().entry((partition, offset)).or_insert(new));
+        assert!(is_same, "{}: another record has its offset", self.describe_loss(partition, offset));
+        let Some(value) = record.value.filter(|_| !header.is_control()) else { return };
         let first =
             *self.offsets.borrow_mut().entry(*value.first_chunk().expect("a value has an id")).or_insert(offset);
+        // As in Kafka, a replica that starts after the deleted records cannot recognize their repetition.
         assert!(
-            first == offset,
+            first == offset || record.timestamp < self.expired_below_ms(),
             "the record at partition={partition} offset={offset} is a duplicate of offset={first}"
         );
     }
 
-    /// Adds the records of batches that start at this offset. Returns the offset after them.
+    /// Adds the batches that a replica has from this offset on. Returns the offset after them.
     pub fn add_batches(&self, partition: i32, mut offset: i64, bytes: &Bytes) -> i64 {
-        // A response can end with a part of a batch.
-        for (header, batch) in Batches::new(bytes).map_while(Result::ok) {
-            trace!(partition, offset, "a consumer receives a record");
-            assert_eq!(header.base_offset, offset, "partition {partition} has a gap");
-            let checksum = crc32c::crc32c(&batch[CHECKSUM_END..]);
-            assert_eq!(header.crc, checksum, "the batch at partition={partition} offset={offset} is damaged");
-            for record in records(&bytes.slice_ref(batch), 1 << 20).expect("batches can be read") {
-                let value = record.expect("records can be read").value.expect("each record has a value");
-                match header.is_control() {
-                    true => self.add_checksum(partition, offset, checksum),
-                    false => self.add(partition, offset, &value),
-                }
-                offset += 1;
+        let batches = verified_batches(bytes);
+        for (header, batch) in
+            batches.unwrap_or_else(|| panic!("partition={partition} is damaged after offset={offset}"))
+        {
+            trace!(partition, offset, "a consumer receives a batch");
+            assert!(header.base_offset >= offset, "partition {partition} repeats offset {}", header.base_offset);
+            for record in records_of(&batch) {
+                self.add_compacted(partition, offset..record.offset);
+                offset = record.offset + 1;
+                self.add_record(partition, header, record);
             }
+            self.add_compacted(partition, offset..header.next_offset());
+            offset = header.next_offset();
         }
         offset
+    }
+
+    fn add_compacted(&self, partition: i32, offsets: Range<i64>) {
+        if !offsets.is_empty() {
+            assert!(self.cleanup.is_compacted, "partition {partition} has a gap at {offsets:?}");
+            self.gaps.borrow_mut().push(Gap { partition, offsets, seen_ms: now_ms(), expired_below_ms: i64::MIN });
+        }
+    }
+
+    /// Adds the log start offset of a replica.
+    pub fn add_log_start(&self, partition: i32, start: i64) {
+        if start > 0 {
+            let has_retention = self.cleanup.retention_ms.is_some();
+            assert!(has_retention, "the broker lost the records of partition={partition} before offset={start}");
+            let expired_below_ms = self.expired_below_ms();
+            self.gaps.borrow_mut().push(Gap { partition, offsets: 0..start, seen_ms: now_ms(), expired_below_ms });
+        }
+    }
+
+    /// Returns the timestamp below which a broker may have deleted records.
+    pub fn expired_below_ms(&self) -> i64 {
+        let latest_ms = now_ms() + self.skew_ms_max.get() + CLOCK_LEAD_MS;
+        self.cleanup.retention_ms.map_or(i64::MIN, |retention_ms| latest_ms - retention_ms)
     }
 
     /// Adds the leader of an epoch, unless it is -1.
@@ -87,7 +158,7 @@ impl History {
 
     /// Returns the offset after the last known record.
     pub fn end_offset(&self, partition: i32) -> i64 {
-        self.records
+        self.known
             .borrow()
             .range((partition, 0)..(partition + 1, 0))
             .next_back()
@@ -95,12 +166,12 @@ impl History {
     }
 
     pub fn records(&self) -> usize {
-        self.records.borrow().len()
+        self.known.borrow().len()
     }
 
     /// Returns the message for the loss of a known record.
     pub fn describe_loss(&self, partition: i32, offset: i64) -> String {
-        let seen_at = self.records.borrow()[&(partition, offset)].seen_at.as_secs_f64();
+        let seen_at = self.known.borrow()[&(partition, offset)].seen_at.as_secs_f64();
         format!("the broker lost the record at partition={partition} offset={offset}, first seen at {seen_at:.3}")
     }
 }
@@ -109,7 +180,7 @@ impl History {
 #[should_panic(expected = "is a duplicate")]
 fn a_duplicate_is_found() {
     let history = History::default();
-    (7..9).for_each(|offset| history.add(0, offset, b"a repeated request"));
+    (7..9).for_each(|offset| history.add(0, offset, &crate::support::batch("a repeated request", None)));
 }
 
 #[test]
@@ -123,6 +194,6 @@ fn a_second_leader_in_an_epoch_is_found() {
 #[should_panic(expected = "another record has its offset")]
 fn a_later_record_does_not_hide_a_lost_record() {
     let history = History::default();
-    history.add(0, 7, b"before the power failure");
-    history.add(0, 7, b"after the power failure");
+    history.add(0, 7, &crate::support::batch("before the power failure", None));
+    history.add(0, 7, &crate::support::batch("after the power failure", None));
 }

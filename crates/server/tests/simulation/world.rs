@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use host::sim::{DiskSpeed, ScheduleClock, SeededRandom, SimDisk};
-use host::threads::sleep;
+use host::threads::{sleep, uptime};
 use host::{Disk, Host, Random};
 use net::{Link, SimulatedHost, SimulatedNetwork};
 use server::Server;
@@ -42,6 +42,11 @@ pub fn simulate(seed: u64, settings: &[(&str, &str)]) -> Run {
         complete(world.check());
         Run::new([&world.disk], &world.clients.history, Vec::new())
     })
+}
+
+/// Returns the time of a correct wall clock.
+pub fn now_ms() -> i64 {
+    STARTED_MS + uptime().as_millis() as i64
 }
 
 pub fn random_disk_speed(random: &SeededRandom) -> DiskSpeed {

@@ -1,6 +1,7 @@
 //! A client that deletes records and topics. Replicas that miss a deletion must join the ISR again.
 
 use protocol::compression::Compression;
+use protocol::messages::create_topics_request::CreatableTopic;
 use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use protocol::messages::{DeleteRecordsRequest, DeleteTopicsRequest, ProduceRequest};
 use protocol::records::BatchBuilder;
@@ -34,7 +35,9 @@ pub async fn run(mut connections: Connections<'_>) {
 /// Returns the leader and the first offset of a new batch.
 async fn write(connections: &mut Connections<'_>) -> Option<(i32, i64)> {
     let Some(partitions) = connections.metadata(connections.clients.any_broker(), TEMPORARY_TOPIC).await else {
-        return create_topic(connections, TEMPORARY_TOPIC, 1).await.and(None);
+        let name = TEMPORARY_TOPIC.to_owned();
+        let topic = CreatableTopic { name, num_partitions: 1, replication_factor: -1, ..Default::default() };
+        return create_topic(connections, topic).await.and(None);
     };
     let leader = Some(partitions[0].leader_id).filter(|id| *id >= 0)?;
     // With several records, the log can start in the middle of a batch.

@@ -3,6 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,33 +13,39 @@ use host::Random;
 use host::sim::{SeededRandom, SimDisk};
 use host::threads::uptime;
 use net::SimulatedNetwork;
-use protocol::compression::Compression;
 use protocol::messages::create_topics_request::CreatableTopic;
+use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use protocol::messages::produce_response::PartitionProduceResponse;
-use protocol::messages::{CreateTopicsRequest, InitProducerIdRequest, OffsetForLeaderEpochRequest, ProduceRequest};
-use protocol::records::BatchBuilder;
+use protocol::messages::{
+    CreateTopicsRequest, InitProducerIdRequest, ListOffsetsRequest, OffsetForLeaderEpochRequest, ProduceRequest,
+};
 use protocol::{ErrorCode, Records, Uuid};
 use storage::files::meta_properties;
 use tracing::debug;
 
-use super::connections::{Connections, succeeded};
+use super::connections::{Connections, Leader, succeeded};
+use super::consumer_group::ConsumerGroup;
 use super::events::{Event, Events};
+use super::features::{Feature, any_of};
 use super::groups::Groups;
 use super::layout::{Layout, rack};
 use super::node::ip;
 use super::outcomes::{Outcomes, TransactionReader};
-use super::{CLIENTS, administrator, reassignments, transactions, voters};
-use crate::clients::{PARTITIONS, TOPIC, random_value};
-use crate::history::History;
+use super::share_group::ShareGroup;
+use super::unclean::{UNCLEAN_TOPIC, UncleanTopic};
+use super::{CLIENTS, administrator, directories, reassignments, transactions, voters};
+use crate::clients::{PARTITIONS, TOPIC};
+use crate::history::{History, verified_batches};
 use crate::support::{fetch, produce};
-use crate::world::{DATA, STARTED_MS};
+use crate::world::{DATA, now_ms};
 
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 pub const METADATA_TOPIC: &str = "__cluster_metadata";
-/// The topics whose replicas the simulation compares.
-pub const CHECKED_TOPICS: [&str; 3] = [TOPIC, OFFSETS_TOPIC, TRANSACTIONS_TOPIC];
+pub const SHARE_STATE_TOPIC: &str = "__share_group_state";
+/// Stands for the log start offset in ListOffsets.
+const EARLIEST: i64 = -2;
 
 /// The phases of the clients, in their order. A cluster that hangs reports its phase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,6 +55,7 @@ pub enum Phase {
     FullIsr,
     WriteAndRead,
     CommittedOffsets,
+    ShareDeliveries,
 }
 
 pub struct Clients {
@@ -55,36 +63,42 @@ pub struct Clients {
     pub outcomes: Outcomes,
     /// The numbers of the transactions that have sent TxnOffsetCommit.
     pub transactions_with_offsets: RefCell<BTreeSet<usize>>,
+    /// The time at which a broker answered NOT_LEADER_OR_FOLLOWER, by the value of the record without idempotence.
+    pub refusals: RefCell<BTreeMap<Bytes, i64>>,
     pub phase: Cell<Phase>,
-    pub events: Events,
+    pub events: Rc<Events>,
+    pub unclean: UncleanTopic,
     pub layout: Layout,
     /// The disk of each node. The operator reads its directory id.
     pub disks: RefCell<BTreeMap<i32, SimDisk>>,
     /// The node that the operator has stopped permanently.
     pub retired: Cell<Option<i32>>,
+    /// The node with a damaged segment. Only its batches may have a wrong checksum.
+    pub damaged: Cell<Option<i32>>,
+    /// Whether a disk has been full, has failed or has been damaged.
+    pub has_disk_fault: Cell<bool>,
     /// The replicas after the recovery, by topic and partition.
     pub replicas: RefCell<BTreeMap<(&'static str, i32), Vec<i32>>>,
     pub random: SeededRandom,
-    /// The share of records that can be large enough to bypass the journal.
-    large_percent: u64,
 }
 
 impl Clients {
     pub fn new(layout: Layout, seed: u64) -> Clients {
-        let random = SeededRandom::new(seed);
-        let large_percent = if random.below(4) == 0 { 20 } else { 0 };
         Clients {
-            history: History::default(),
+            history: History::new(layout.features.cleanup),
             outcomes: Outcomes::default(),
             transactions_with_offsets: RefCell::default(),
+            refusals: RefCell::default(),
             phase: Cell::new(Phase::Faults),
-            events: Events::default(),
+            events: Rc::default(),
+            unclean: UncleanTopic::default(),
             layout,
             disks: RefCell::default(),
             retired: Cell::new(None),
             replicas: RefCell::default(),
-            random,
-            large_percent,
+            damaged: Cell::new(None),
+            has_disk_fault: Cell::new(false),
+            random: SeededRandom::new(seed),
         }
     }
 
@@ -92,33 +106,71 @@ impl Clients {
     pub async fn run(&self, network: SimulatedNetwork) {
         let (sockets, groups) = (network.host(ip(CLIENTS), uptime()), Groups::default());
         let connect = || Connections::new(self, &sockets);
-        connect().retry(async |connections| create_topic(connections, TOPIC, PARTITIONS).await).await;
+        let (consumer_group, share_group) = (ConsumerGroup::default(), ShareGroup::default());
+        self.create_topics(&mut connect()).await;
         let mut clients = FuturesUnordered::new();
         for partition in 0..PARTITIONS {
             clients.push(self.produce_idempotently(connect(), partition).boxed_local());
             clients.push(self.consume(connect(), partition).boxed_local());
         }
-        clients.extend(["first", "second"].map(|id| transactions::run(connect(), id).boxed_local()));
-        clients.extend((0..2).map(|_| groups.run_member(connect()).boxed_local()));
+        clients.push(transactions::run(connect(), "first", false).boxed_local());
+        clients.push(transactions::run(connect(), "second", self.has(Feature::TransactionVersion1)).boxed_local());
+        let members = |feature| if self.has(feature) { 0..2 } else { 0..0 };
+        clients.extend(members(Feature::ClassicGroup).map(|_| groups.run_member(connect()).boxed_local()));
+        clients.extend(
+            members(Feature::ConsumerGroup).map(|number| consumer_group.run_member(connect(), number).boxed_local()),
+        );
+        clients
+            .extend(members(Feature::ShareGroup).map(|number| share_group.run_member(connect(), number).boxed_local()));
+        clients.extend(self.has(Feature::UncleanElections).then(|| self.unclean.run(connect()).boxed_local()));
+        clients.extend(self.has(Feature::TwoDirectories).then(|| directories::run(connect()).boxed_local()));
         clients.push(groups.commit_offsets(connect()).boxed_local());
-        clients.push(self.produce_to_leaders_only(connect()).boxed_local());
+        clients.push(self.produce_without_idempotence(connect()).boxed_local());
         clients.push(self.probe_leaders(connect()).boxed_local());
         let changes = &self.layout.changes;
         // A new topic could get replicas on a drained broker.
-        let deletes_topics = changes.leaving.is_none() && self.random.below(2) == 0;
+        let deletes_topics = changes.leaving.is_none() && self.has(Feature::Deletions);
         clients.extend(deletes_topics.then(|| administrator::run(connect()).boxed_local()));
         clients.extend(changes.moves_replicas.then(|| reassignments::run(connect()).boxed_local()));
         clients.extend(changes.changes_voters.then(|| voters::run(connect()).boxed_local()));
         clients.count().await;
-        self.check(&mut connect(), &groups).await;
+        self.check(&mut connect(), &groups, &share_group).await;
     }
 
-    async fn check(&self, connections: &mut Connections<'_>, groups: &Groups) {
+    async fn create_topics(&self, connections: &mut Connections<'_>) {
+        // A broker that knows the topic then also knows the settings of the group.
+        if self.has(Feature::ShareGroup) {
+            connections.retry(ShareGroup::configure).await;
+        }
+        let unclean = self.has(Feature::UncleanElections).then(|| UncleanTopic::creatable(self));
+        for topic in unclean.into_iter().chain([self.layout.features.topic(TOPIC, PARTITIONS, &[])]) {
+            connections.retry(async |connections| create_topic(connections, topic.clone()).await).await;
+        }
+    }
+
+    pub fn has(&self, feature: Feature) -> bool {
+        self.layout.features.has(feature)
+    }
+
+    /// Returns the topics whose replicas the simulation compares.
+    pub fn checked_topics(&self) -> Vec<&'static str> {
+        let optional = [(Feature::ShareGroup, SHARE_STATE_TOPIC), (Feature::UncleanElections, UNCLEAN_TOPIC)];
+        let optional = optional.into_iter().filter(|(feature, _)| self.has(*feature)).map(|(_, topic)| topic);
+        [TOPIC, OFFSETS_TOPIC, TRANSACTIONS_TOPIC].into_iter().chain(optional).collect()
+    }
+
+    /// Returns the records of a response, or `None` if the consumer rejects a damaged batch.
+    pub fn intact<'a>(&self, broker: i32, records: &'a Records) -> Option<&'a Bytes> {
+        let Records::Bytes(bytes) = records else { panic!("a client decodes bytes") };
+        (self.damaged.get() != Some(broker) || verified_batches(bytes).is_some()).then_some(bytes)
+    }
+
+    async fn check(&self, connections: &mut Connections<'_>, groups: &Groups, share_group: &ShareGroup) {
         self.wait_for_full_isr(connections).await;
         self.phase.set(Phase::WriteAndRead);
         let producer_id = connections.retry(new_producer_id).await;
         for partition in 0..PARTITIONS {
-            self.produce_record(connections, partition, (producer_id, 0)).await;
+            self.produce_batch(connections, partition, (producer_id, 0)).await;
             let mut position = Position::new(self, partition);
             // With `read_committed`, the consumer reaches the end only after all transactions have ended.
             while position.offset < self.history.end_offset(partition).max(position.high_watermark) {
@@ -128,12 +180,16 @@ impl Clients {
         self.phase.set(Phase::CommittedOffsets);
         groups.check_offsets(connections).await;
         transactions::check_offsets(connections).await;
+        if self.has(Feature::ShareGroup) {
+            self.phase.set(Phase::ShareDeliveries);
+            share_group.check_deliveries(connections).await;
+        }
         self.wait_for_full_isr(connections).await;
     }
 
     async fn wait_for_full_isr(&self, connections: &mut Connections<'_>) {
         self.phase.set(Phase::FullIsr);
-        for topic in CHECKED_TOPICS {
+        for topic in self.checked_topics() {
             let replicas = connections.retry(async |connections| self.agreed_replicas(connections, topic).await).await;
             self.replicas.borrow_mut().extend((0..).map(|partition| (topic, partition)).zip(replicas));
         }
@@ -160,7 +216,7 @@ impl Clients {
     }
 
     pub fn any_of<T: Clone>(&self, choices: &[T]) -> T {
-        choices[self.random.below(choices.len() as u64) as usize].clone()
+        any_of(&self.random, choices)
     }
 
     pub fn any_broker(&self) -> i32 {
@@ -185,24 +241,39 @@ impl Clients {
         let (producer_id, mut sequence) = (connections.retry(new_producer_id).await, 0);
         // One busy partition meets races, and idle partitions meet other bugs.
         while self.continues_after(200 << (2 * partition).min(3)).await {
-            self.produce_record(&mut connections, partition, (producer_id, sequence)).await;
-            sequence += 1;
+            sequence += self.produce_batch(&mut connections, partition, (producer_id, sequence)).await;
         }
     }
 
-    async fn produce_record(&self, connections: &mut Connections<'_>, partition: i32, (id, sequence): (i64, i32)) {
-        let value = random_value(&self.random, self.large_percent);
-        let batch = batch(BatchBuilder::new(0, Compression::None).producer(id, 0, sequence), &value);
-        let offset = connections.retry(async |connections| send(connections, partition, batch.clone(), -1).await).await;
+    /// Returns the number of records.
+    async fn produce_batch(
+        &self,
+        connections: &mut Connections<'_>,
+        partition: i32,
+        (id, sequence): (i64, i32),
+    ) -> i32 {
+        let (batch, count) = self.batch(self.builder().producer(id, 0, sequence), |index| self.any_value(index));
+        let offset = connections.retry(async |connections| send(connections, partition, batch.clone()).await).await;
         debug!(partition, offset, "a producer receives an acknowledgement");
-        self.history.add(partition, offset, value.as_bytes());
+        self.add_acknowledged(partition, offset, &batch);
+        count
     }
 
     /// A cluster may lose records with acks=1 until a consumer has read them. They make the logs of deposed leaders diverge.
-    async fn produce_to_leaders_only(&self, mut connections: Connections<'_>) {
+    async fn produce_without_idempotence(&self, mut connections: Connections<'_>) {
         let attempt = async |connections: &mut Connections<'_>| {
-            let batch = batch(BatchBuilder::new(0, Compression::None), &format!("{:016x}", self.random.next_u64()));
-            send(connections, self.any_partition(), batch, 1).await
+            // The key is unique too, because the history may never learn of this record.
+            let id = Bytes::from(format!("{:016x}", self.random.next_u64()));
+            let (partition, batch) =
+                (self.any_partition(), self.builder().append(now_ms(), Some(&id), Some(&id), &[]).build());
+            // With acks=all, a request can wait while its log moves to another directory.
+            let acks = if self.has(Feature::TwoDirectories) { self.any_of(&[1, -1]) } else { 1 };
+            let request = ProduceRequest { acks, ..produce(TOPIC, partition, batch) };
+            let error_code = send_request(connections, partition, request, 12).await?.error_code;
+            if error_code == ErrorCode::NotLeaderOrFollower.code() {
+                self.refusals.borrow_mut().insert(id, now_ms());
+            }
+            succeeded("Produce", error_code)
         };
         while self.continues_after(800).await {
             // Brokers can disagree, so the producer writes to old and new leaders in turn.
@@ -277,18 +348,18 @@ impl Position<'_> {
         let leader = connections.leader(partition).await.filter(|leader| leader.epoch >= self.leader_epoch)?;
         let mut request = fetch(TOPIC, partition, self.offset, 500);
         request.topics[0].partitions[0].current_leader_epoch = leader.epoch;
+        request.topics[0].partitions[0].partition_max_bytes =
+            connections.clients.any_of(&[1, 10_000, 1 << 20, 1 << 20]);
         request.isolation_level = self.is_read_committed.into();
         request.rack_id.clone_from(&self.rack);
         let follower = self.follower.take().filter(|id| *id != leader.id);
         let response = connections.request(follower.unwrap_or(leader.id), &request, 12).await?;
         let (fetched, history) = (&response.responses[0].partitions[0], &connections.clients.history);
-        let is_in_range = fetched.error_code != ErrorCode::OffsetOutOfRange.code();
-        if !is_in_range && follower.is_some() {
-            return None;
+        if fetched.error_code == ErrorCode::OffsetOutOfRange.code() {
+            return if follower.is_some() { None } else { self.skip_deleted(connections, leader, partition).await };
         }
-        assert!(is_in_range, "{}: the log of {leader:?} is shorter", history.describe_loss(partition, self.offset - 1));
         succeeded("Fetch", fetched.error_code)?;
-        let Records::Bytes(bytes) = &fetched.records else { panic!("a client decodes bytes") };
+        let bytes = connections.clients.intact(follower.unwrap_or(leader.id), &fetched.records)?;
         (self.offset, self.leader_epoch) = (history.add_batches(partition, self.offset, bytes), leader.epoch);
         self.high_watermark = fetched.high_watermark;
         let aborted = self.is_read_committed.then(|| fetched.aborted_transactions.clone().unwrap_or_default());
@@ -297,17 +368,40 @@ impl Position<'_> {
         connections.clients.events.add_if(follower.is_some() && !bytes.is_empty(), Event::ReadFromFollower);
         Some(())
     }
+
+    /// Continues at the log start offset. Only retention explains that the leader lacks the consumer's offset.
+    async fn skip_deleted(&mut self, connections: &mut Connections<'_>, leader: Leader, partition: i32) -> Option<()> {
+        let (clients, start) = (connections.clients, log_start(connections, leader, (TOPIC, partition)).await?);
+        let history = &clients.history;
+        assert!(
+            start > self.offset,
+            "the broker lost the record at partition={partition} offset={}: the log of {leader:?} is shorter",
+            self.offset - 1
+        );
+        history.add_log_start(partition, start);
+        clients.events.add(Event::ConsumerBehindRetention);
+        (self.offset, self.leader_epoch) = (start, leader.epoch);
+        self.transactions = TransactionReader::new(self.transactions.outcomes, partition);
+        Some(())
+    }
 }
 
-/// The record has a current timestamp, because brokers forget producers with old ones.
-pub fn batch(builder: BatchBuilder, value: &str) -> Bytes {
-    builder.append(STARTED_MS, None, Some(value.as_bytes()), &[]).build()
+pub async fn log_start(
+    connections: &mut Connections<'_>,
+    leader: Leader,
+    (topic, partition_index): (&str, i32),
+) -> Option<i64> {
+    let partitions =
+        vec![ListOffsetsPartition { partition_index, current_leader_epoch: leader.epoch, timestamp: EARLIEST }];
+    let topics = vec![ListOffsetsTopic { name: topic.to_owned(), partitions }];
+    let request = ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
+    let listed = connections.request(leader.id, &request, 7).await?.topics[0].partitions.remove(0);
+    succeeded("ListOffsets", listed.error_code).map(|()| listed.offset)
 }
 
 /// Returns the offset of the batch.
-async fn send(connections: &mut Connections<'_>, partition: i32, batch: Bytes, acks: i16) -> Option<i64> {
-    let produced =
-        send_request(connections, partition, ProduceRequest { acks, ..produce(TOPIC, partition, batch) }).await?;
+async fn send(connections: &mut Connections<'_>, partition: i32, batch: Bytes) -> Option<i64> {
+    let produced = send_request(connections, partition, produce(TOPIC, partition, batch), 12).await?;
     succeeded("Produce", produced.error_code).map(|()| produced.base_offset)
 }
 
@@ -315,9 +409,11 @@ pub async fn send_request(
     connections: &mut Connections<'_>,
     partition: i32,
     request: ProduceRequest,
+    version: i16,
 ) -> Option<PartitionProduceResponse> {
     let leader = connections.leader(partition).await?;
-    let mut response = connections.request(leader.id, &ProduceRequest { timeout_ms: 2_000, ..request }, 12).await?;
+    let mut response =
+        connections.request(leader.id, &ProduceRequest { timeout_ms: 2_000, ..request }, version).await?;
     let produced = response.responses[0].partition_responses.remove(0);
     // A deposed leader lacks the newer batches of the producer. Kafka's producers try again too.
     let is_in_order = produced.error_code != ErrorCode::OutOfOrderSequenceNumber.code();
@@ -332,8 +428,7 @@ pub async fn send_request(
     Some(produced)
 }
 
-pub async fn create_topic(connections: &mut Connections<'_>, name: &str, num_partitions: i32) -> Option<()> {
-    let topic = CreatableTopic { name: name.to_owned(), num_partitions, replication_factor: -1, ..Default::default() };
+pub async fn create_topic(connections: &mut Connections<'_>, topic: CreatableTopic) -> Option<()> {
     let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 2_000, ..Default::default() };
     let error = connections.ask_any_broker(&request, 7).await?.topics[0].error_code;
     [0, ErrorCode::TopicAlreadyExists.code()].contains(&error).then_some(())

@@ -24,7 +24,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_millis(2_500);
 /// Most requests have this timeout, so that clients reach a new leader while the fault of the old leader lasts.
 const SHORT_TIMEOUT: Duration = Duration::from_millis(700);
 /// The errors that faults explain. Each other error fails the simulation.
-const RETRIABLE: [ErrorCode; 15] = [
+const RETRIABLE: [ErrorCode; 16] = [
+    ErrorCode::UnknownTopicId,
     ErrorCode::UnknownTopicOrPartition,
     ErrorCode::LeaderNotAvailable,
     ErrorCode::NotLeaderOrFollower,
@@ -133,6 +134,14 @@ impl<'a> Connections<'a> {
             }
         }
         self.leaders.get(&partition).copied().filter(|leader| leader.id >= 0)
+    }
+
+    /// Returns the leader epoch, if a broker believes that it leads a partition.
+    pub async fn epoch_of(&mut self, broker: i32, partition: i32) -> Option<i32> {
+        let mut partitions = self.metadata(broker, TOPIC).await?.into_iter();
+        partitions
+            .find(|known| (known.partition_index, known.leader_id) == (partition, broker))
+            .map(|known| known.leader_epoch)
     }
 
     pub async fn ask_coordinator<R: Request>(&mut self, request: &R, version: i16) -> Option<R::Response> {

@@ -1,17 +1,28 @@
 //! The checks that read the disks of the nodes.
 
-use std::path::{Path, PathBuf};
+use std::collections::BTreeMap;
+use std::path::Path;
 
 use bytes::Bytes;
 use host::{Disk, OpenMode};
+use protocol::records::BatchHeader;
+use storage::LogDir;
+use storage::files::names;
 use tracing::info;
 
 use super::Cluster;
-use super::clients::{METADATA_TOPIC, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use super::clients::{METADATA_TOPIC, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use super::events::Event;
 use super::node::Node;
-use crate::clients::{PARTITIONS, TOPIC};
+use super::outcomes::TransactionReader;
+use super::stored::{StoredLog, check_aborted};
+use super::unclean::UNCLEAN_TOPIC;
+use crate::clients::TOPIC;
+use crate::history::records_of;
 use crate::world::DATA;
+
+/// The logs of a node, by the names of their folders.
+type Logs = BTreeMap<String, StoredLog>;
 
 impl Cluster<'_> {
     pub(super) fn check_quorum_leaders(&self) {
@@ -20,11 +31,17 @@ impl Cluster<'_> {
         }
     }
 
-    /// Whether the brokers have removed the logs of all replicas that moved away.
+    /// Whether the brokers have removed the logs of all replicas that moved away, and have ended all moves between their directories.
     pub(super) fn only_replicas_have_logs(&self) -> bool {
-        self.clients.replicas.borrow().iter().all(|((topic, partition), replicas)| {
-            self.staying_brokers()
-                .all(|node| node.disk.exists(&folder(topic, *partition)) == replicas.contains(&node.id))
+        self.staying_brokers().all(|node| {
+            let entries = node.config.node.log_dirs.iter().flat_map(|path| node.disk.list(path).unwrap_or_default());
+            let folders: Vec<String> = entries.map(|entry| entry.name).collect();
+            let is_placed = |((topic, partition), replicas): (&(&str, i32), &Vec<i32>)| {
+                let name = names::of_partition(topic, *partition);
+                folders.iter().filter(|folder| **folder == name).count() == usize::from(replicas.contains(&node.id))
+            };
+            self.clients.replicas.borrow().iter().all(is_placed)
+                && !folders.iter().any(|folder| folder.ends_with("-future"))
         })
     }
 
@@ -36,29 +53,77 @@ impl Cluster<'_> {
     pub(super) fn check_disks(&mut self) {
         info!("the power fails, and the simulation compares the logs");
         self.nodes.iter_mut().for_each(Node::lose_power);
-        self.staying_brokers().for_each(Node::recover);
-        self.common_log(OFFSETS_TOPIC, 0);
-        self.common_log(TRANSACTIONS_TOPIC, 0);
-        let history = &self.clients.history;
-        for partition in 0..PARTITIONS {
-            let end = history.add_batches(partition, 0, &self.common_log(TOPIC, partition));
-            let known_end = history.end_offset(partition);
-            assert!(end >= known_end, "{}: a replica ends at {end}", history.describe_loss(partition, known_end - 1));
+        let logs: BTreeMap<i32, Logs> = self.staying_brokers().map(|node| (node.id, recover(node))).collect();
+        let metadata_logs = logs.values().filter_map(|logs| logs.get(names::METADATA_DIR));
+        let metadata_log = metadata_logs.max_by_key(|log| log.end()).expect("brokers copy the metadata log");
+        for (&(topic, partition), ids) in self.clients.replicas.borrow().iter() {
+            self.note_replicas(ids);
+            let name = names::of_partition(topic, partition);
+            let replicas = ids.iter().map(|id| logs[id].get(&name).unwrap_or_else(|| panic!("node {id} lacks {name}")));
+            let replicas: Vec<&StoredLog> = replicas.collect();
+            self.compare(topic, &replicas);
+            match topic {
+                TOPIC => replicas.iter().for_each(|log| self.check_history(partition, log)),
+                UNCLEAN_TOPIC => {
+                    replicas.iter().for_each(|log| self.clients.unclean.check(self.clients, log, metadata_log))
+                }
+                _ => replicas.iter().for_each(|log| assert_eq!(log.start, 0, "{} lost its first records", log.name)),
+            }
+        }
+        self.clients.check_gaps();
+    }
+
+    /// Replicas have the same bytes in their common range. Compacted replicas differ by what each has removed.
+    fn compare(&self, topic: &str, replicas: &[&StoredLog]) {
+        let is_of_coordinator = [OFFSETS_TOPIC, TRANSACTIONS_TOPIC].contains(&topic);
+        if is_of_coordinator || self.clients.history.cleanup.is_compacted && topic != SHARE_STATE_TOPIC {
+            let contents: Vec<_> = replicas.iter().map(|log| log.content()).collect();
+            contents.iter().for_each(|content| contents.iter().for_each(|other| content.check_against(other)));
+            let has_gap = (contents[0].records.len() as i64) < replicas[0].end();
+            return self.clients.events.add_if(is_of_coordinator && has_gap, Event::CompactedInternalTopic);
+        }
+        for (log, other) in replicas.iter().flat_map(|log| replicas.iter().map(move |other| (log, other))) {
+            assert!(
+                log.batches_beside(other) == other.batches_beside(log),
+                "the logs differ: {} and {}",
+                log.name,
+                other.name
+            );
         }
     }
 
-    /// Returns the shortest log of a partition's replicas, and checks that the others start with the same bytes.
-    fn common_log(&self, topic: &'static str, partition: i32) -> Bytes {
-        let (folder, replicas) = (folder(topic, partition), &self.clients.replicas.borrow()[&(topic, partition)]);
-        self.note_replicas(replicas);
-        let nodes = self.staying_brokers().filter(|node| replicas.contains(&node.id));
-        let logs: Vec<_> = nodes.filter_map(|node| Some((node.id, read_log(node, &folder)?))).collect();
-        assert_eq!(logs.len(), replicas.len(), "{topic}-{partition} has a wrong number of logs");
-        let (id, shortest) = logs.iter().min_by_key(|(_, log)| log.len()).expect("a partition has logs");
-        for (other, log) in &logs {
-            assert!(log.starts_with(shortest), "the logs of {topic}-{partition} differ on the nodes {id} and {other}");
+    fn check_history(&self, partition: i32, log: &StoredLog) {
+        let history = &self.clients.history;
+        let bytes = Bytes::from(log.batches.iter().map(|(_, batch)| &batch[..]).collect::<Vec<_>>().concat());
+        history.add_log_start(partition, log.start);
+        // The end of a log can have records that the cluster never committed.
+        let known_end = history.end_offset(partition);
+        let known_bytes: usize =
+            log.batches.iter().filter(|(header, _)| header.base_offset < known_end).map(|(_, batch)| batch.len()).sum();
+        let bytes = bytes.slice(..known_bytes);
+        let end = history.add_batches(partition, log.start, &bytes);
+        assert!(end >= known_end, "{}: {} ends at {end}", history.describe_loss(partition, known_end - 1), log.name);
+        self.check_refusals(log);
+        TransactionReader::new(&self.clients.outcomes, partition).read(&bytes, None);
+    }
+
+    /// A leader that has stored a batch may refuse it only when its epoch ends.
+    /// Otherwise it makes producers without idempotence repeat records.
+    fn check_refusals(&self, log: &StoredLog) {
+        let refusals = self.clients.refusals.borrow();
+        for (header, batch) in log.batches.iter().filter(|(header, _)| !header.has_producer_id()) {
+            let Some(refused_ms) = records_of(batch).find_map(|record| refusals.get(&record.value?)) else { continue };
+            let continues = |(later, _): &(BatchHeader, Bytes)| {
+                later.partition_leader_epoch == header.partition_leader_epoch
+                    && !later.is_control()
+                    && later.max_timestamp > *refused_ms
+            };
+            let (name, offset) = (&log.name, header.base_offset);
+            assert!(
+                !log.batches.iter().any(continues),
+                "the leader of {name} refuses the stored record at offset={offset}, but stays the leader"
+            );
         }
-        Bytes::copy_from_slice(shortest)
     }
 
     fn note_replicas(&self, replicas: &[i32]) {
@@ -71,21 +136,39 @@ impl Cluster<'_> {
 
 /// Returns the epoch and the leader that a node has stored.
 pub fn quorum_state(node: &Node) -> Option<[i32; 2]> {
-    let file = read(node, &folder(METADATA_TOPIC, 0).join("quorum-state"))?;
+    let file = read(node, &Path::new(DATA).join(names::METADATA_DIR).join("quorum-state"))?;
     let state: serde_json::Value = serde_json::from_slice(&file).expect("quorum-state is intact");
     Some(["leaderEpoch", "leaderId"].map(|key| state[key].as_i64().expect("a number") as i32))
 }
 
-fn folder(topic: &str, partition: i32) -> PathBuf {
-    Path::new(DATA).join(format!("{topic}-{partition}"))
+/// Moves the records of a crashed server from its journals to its segment files, and returns the content of these files.
+fn recover(node: &Node) -> Logs {
+    let mut logs = Logs::new();
+    for path in &node.config.node.log_dirs {
+        let opened = LogDir::open(node.host(), path, node.options.log_dirs.clone());
+        let (dir, _) = opened.unwrap_or_else(|error| panic!("a log directory of node {} is damaged: {error}", node.id));
+        let starts: Vec<_> = dir.logs().iter().map(|log| (log.dir().to_owned(), log.log_start_offset())).collect();
+        for log in dir.logs() {
+            check_aborted(node.id, &log)
+                .unwrap_or_else(|error| panic!("{} on node {} cannot be read: {error}", log.id(), node.id));
+        }
+        dir.close().expect("a recovered log directory closes");
+        for (folder, start) in starts {
+            let name = folder.file_name().expect("a log has a folder").to_string_lossy().into_owned();
+            let log = read_log(node, &folder)
+                .and_then(|bytes| StoredLog::new(format!("{name} on node {}", node.id), start, &bytes.into()));
+            logs.insert(name.clone(), log.unwrap_or_else(|| panic!("{name} on node {} is damaged", node.id)));
+        }
+    }
+    logs
 }
 
 fn read_log(node: &Node, folder: &Path) -> Option<Vec<u8>> {
-    let segments = node.disk.list(folder).ok()?.into_iter().filter(|entry| entry.name.ends_with(".log"));
+    let segments = node.disk.list(folder).ok()?.into_iter().filter(|entry| entry.name.ends_with(names::LOG));
     Some(segments.map(|entry| read(node, &folder.join(entry.name))).collect::<Option<Vec<_>>>()?.concat())
 }
 
-fn read(node: &Node, path: &Path) -> Option<Vec<u8>> {
+pub fn read(node: &Node, path: &Path) -> Option<Vec<u8>> {
     let file = node.disk.open(path, OpenMode::Read).ok()?;
     let mut bytes = vec![0; file.len().ok()? as usize];
     file.read_exact_at(&mut bytes, 0).ok().map(|()| bytes)

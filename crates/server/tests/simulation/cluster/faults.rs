@@ -4,16 +4,18 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use host::Random;
+use host::sim::{DiskFault, SeededRandom};
 use host::threads::uptime;
 use tracing::info;
 
 use super::Cluster;
 use super::events::Event;
+use super::features::{Feature, Features};
 use super::node::Node;
 use crate::clients::TOPIC;
 
 #[derive(Clone, Copy, Debug)]
-enum Fault {
+pub enum Fault {
     Kill,
     PowerFailure,
     PowerFailureOfAll,
@@ -29,10 +31,18 @@ enum Fault {
     SlowDisk,
     FullDisk,
     ClockSkew,
+    FailingDisk(DiskFault),
+    /// A bit flips in a file that the broker can derive from its log.
+    DamagedDerivedFile,
+    DamagedJournal,
+    /// A bit flips in a segment. The operator replaces the machine after a while.
+    DamagedSegment,
+    /// The replicas of the topic with unclean elections are down one after the other.
+    AlternatingReplicas,
 }
 
 /// The faults with their relative frequencies.
-const FAULTS: [(Fault, usize); 13] = [
+const FAULTS: [(Fault, usize); 20] = [
     (Fault::Kill, 3),
     (Fault::PowerFailure, 3),
     (Fault::PowerFailureOfAll, 2),
@@ -46,12 +56,26 @@ const FAULTS: [(Fault, usize); 13] = [
     (Fault::SlowDisk, 2),
     (Fault::FullDisk, 2),
     (Fault::ClockSkew, 2),
+    (Fault::FailingDisk(DiskFault::ShortWrite), 3),
+    (Fault::FailingDisk(DiskFault::FailedWrite), 1),
+    (Fault::FailingDisk(DiskFault::FailedFlush), 2),
+    (Fault::FailingDisk(DiskFault::FailedRead), 2),
+    (Fault::DamagedDerivedFile, 3),
+    (Fault::DamagedJournal, 1),
+    (Fault::DamagedSegment, 2),
 ];
+
+/// Returns the faults of a run, each as often as its frequency. A run lacks half of the kinds, so that the others repeat and meet.
+pub fn choose_faults(random: &SeededRandom, features: &Features) -> Vec<Fault> {
+    let chosen = FAULTS.into_iter().filter(|_| random.below(2) == 0);
+    let alternations = features.has(Feature::UncleanElections).then_some((Fault::AlternatingReplicas, 5));
+    let faults = chosen.chain(alternations).flat_map(|(fault, frequency)| vec![fault; frequency]);
+    faults.chain([Fault::Kill]).collect()
+}
 
 impl Cluster<'_> {
     /// Begins a random fault, and returns the time of its end.
-    pub(super) fn inject_fault(&mut self) -> Duration {
-        let faults: Vec<Fault> = FAULTS.iter().flat_map(|(fault, frequency)| vec![*fault; *frequency]).collect();
+    pub(super) fn inject_fault(&mut self, faults: &[Fault]) -> Duration {
         let (fault, index) = (faults[self.below(faults.len())], self.victim());
         // A long fault outlasts the election of new leaders.
         let duration = Duration::from_secs(3 * self.random.below(2)) + self.random_duration(3_000);
@@ -62,11 +86,18 @@ impl Cluster<'_> {
     fn begin(&mut self, fault: Fault, index: usize, duration: Duration) -> Duration {
         let (id, until) = (self.nodes[index].id, uptime() + duration);
         info!(?fault, node = id, ?until, "a fault begins");
+        if matches!(
+            fault,
+            Fault::TornWrite
+                | Fault::FullDisk
+                | Fault::FailingDisk(_)
+                | Fault::DamagedDerivedFile
+                | Fault::DamagedSegment
+        ) {
+            self.clients.has_disk_fault.set(true);
+        }
         match fault {
-            Fault::Kill => {
-                self.nodes[index].kill();
-                self.nodes[index].down_until = until;
-            }
+            Fault::Kill => self.kill(index, until),
             Fault::PowerFailure => self.lose_power(index, until),
             Fault::PowerFailureOfAll => (0..self.nodes.len()).for_each(|index| self.lose_power_briefly(index)),
             Fault::TornWrite => self.nodes[index].tear_write(),
@@ -85,8 +116,30 @@ impl Cluster<'_> {
                 // A broker rejects records that are more than an hour ahead of its clock.
                 let skew_ms = self.random.below(6_000_000) as i64 - 3_000_000;
                 self.nodes[index].clock.skew_ms.store(skew_ms, Ordering::Relaxed);
+                self.clients.history.skew_ms_max.update(|known| known.max(skew_ms));
                 self.clients.events.add(Event::ClockSkew);
             }
+            Fault::FailingDisk(fault) => self.nodes[index].fail_disk(fault, until),
+            Fault::DamagedDerivedFile => self.damage_derived_file(index),
+            Fault::DamagedJournal => self.damage_journal(index),
+            Fault::DamagedSegment => self.damage_segment(index, duration),
+            Fault::AlternatingReplicas => return self.alternate_replicas(),
+        }
+        until
+    }
+
+    fn kill(&mut self, index: usize, until: Duration) {
+        self.nodes[index].kill();
+        self.nodes[index].down_until = until;
+    }
+
+    /// Each replica is down for longer than a session, so the other one leads alone. Returns the time at which the last one returns.
+    fn alternate_replicas(&mut self) -> Duration {
+        let mut until = uptime();
+        for id in self.clients.unclean.replicas.take() {
+            self.run_for(until.saturating_sub(uptime()));
+            until = uptime() + Duration::from_secs(3) + self.random_duration(2_000);
+            self.kill(id as usize - 1, until);
         }
         until
     }
@@ -130,7 +183,7 @@ impl Cluster<'_> {
         if layout.is_replaceable(node.id, formats_itself) && !std::mem::replace(&mut self.has_lost_disk, true) {
             info!(node = node.id, formats_itself, "a machine with an empty disk replaces the node");
             let voters = (!formats_itself).then(|| layout.voters(node.id, false));
-            *node = Node::new(node.config.clone(), voters, &self.network, self.random.next_u64());
+            *node = Node::new(self.clients, node.config.clone(), voters, &self.network, self.random.next_u64());
             node.down_until = until;
             self.clients.disks.borrow_mut().insert(node.id, node.disk.clone());
             self.clients.events.add_if(formats_itself, Event::AutomaticReplacement);

@@ -1,4 +1,4 @@
-//! The members of a consumer group, and a client that only commits offsets.
+//! The members of a classic group, and a client that only commits offsets.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -12,13 +12,38 @@ use protocol::messages::{
 use tracing::debug;
 
 use super::connections::{Connections, succeeded};
+use super::events::Event;
 use crate::clients::{GROUP, PARTITIONS, commit, fetch_offset};
+
+/// The member id of each partition's owner, by generation and partition. In a consumer group, the generation is the member epoch.
+#[derive(Default)]
+pub struct Owners(RefCell<BTreeMap<(i32, i32), String>>);
+
+impl Owners {
+    pub fn add(&self, generation: i32, partition: i32, member_id: &str) {
+        let mut owners = self.0.borrow_mut();
+        let owner = owners.entry((generation, partition)).or_insert_with(|| member_id.to_owned());
+        assert!(owner == member_id, "partition {partition} has two owners in generation {generation}");
+    }
+
+    fn newest_generation(&self) -> i32 {
+        self.0.borrow().last_key_value().map_or(0, |((generation, _), _)| *generation)
+    }
+
+    /// Returns the last generation in which another member has owned a partition.
+    pub fn newest_of_others(&self, partition: i32, member_id: &str) -> Option<i32> {
+        let owners = self.0.borrow();
+        owners
+            .iter()
+            .rfind(|((_, owned), owner)| *owned == partition && *owner != member_id)
+            .map(|((generation, _), _)| *generation)
+    }
+}
 
 /// The assignments and commits that coordinators have acknowledged.
 #[derive(Default)]
 pub struct Groups {
-    /// The member id of the owner, by generation and partition.
-    owners: RefCell<BTreeMap<(i32, u8), String>>,
+    owners: Owners,
     /// The number of commits. Each commit has its own group, because a later commit would hide its loss.
     commits: Cell<i64>,
 }
@@ -55,16 +80,6 @@ impl Groups {
             assert!(stored == offset, "the cluster lost the commit of offset {offset}");
         }
     }
-
-    fn add_owner(&self, generation: i32, partition: u8, member_id: &str) {
-        let mut owners = self.owners.borrow_mut();
-        let owner = owners.entry((generation, partition)).or_insert_with(|| member_id.to_owned());
-        assert!(owner == member_id, "partition {partition} has two owners in generation {generation}");
-    }
-
-    fn newest_generation(&self) -> i32 {
-        self.owners.borrow().last_key_value().map_or(0, |((generation, _), _)| *generation)
-    }
 }
 
 struct Member<'a> {
@@ -85,7 +100,7 @@ impl Member<'_> {
 
     /// A member that can commit still owns its partitions.
     async fn commit(&mut self, connections: &mut Connections<'_>, generation: i32) -> Option<()> {
-        let (member_id, newest) = (self.id.clone(), self.groups.newest_generation());
+        let (member_id, newest) = (self.id.clone(), self.groups.owners.newest_generation());
         let request = OffsetCommitRequest { member_id, generation_id_or_member_epoch: generation, ..commit(0) };
         self.succeeded("OffsetCommit", send(connections, &request).await?)?;
         assert!(
@@ -105,7 +120,8 @@ impl Member<'_> {
         synced
             .assignment
             .iter()
-            .for_each(|partition| self.groups.add_owner(joined.generation_id, *partition, &self.id));
+            .for_each(|partition| self.groups.owners.add(joined.generation_id, (*partition).into(), &self.id));
+        connections.clients.events.add(Event::ClassicAssignment);
         self.generation = Some(joined.generation_id);
         Some(())
     }
@@ -169,6 +185,6 @@ fn sync_request(joined: &JoinGroupResponse) -> SyncGroupRequest {
 #[test]
 #[should_panic(expected = "two owners")]
 fn a_second_owner_in_a_generation_is_found() {
-    let groups = Groups::default();
-    ["first", "second"].iter().for_each(|member_id| groups.add_owner(3, 0, member_id));
+    let owners = Owners::default();
+    ["first", "second"].iter().for_each(|member_id| owners.add(3, 0, member_id));
 }

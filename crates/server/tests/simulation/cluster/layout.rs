@@ -7,8 +7,9 @@ use host::sim::SeededRandom;
 use protocol::Uuid;
 use quorum::{Endpoint, InitialVoter, VoterSet};
 
+use super::features::{Feature, Features};
 use super::node::ip;
-use crate::world::{self, DATA};
+use crate::world;
 
 pub const BROKER_PORT: u16 = 9092;
 const CONTROLLER_PORT: u16 = 9093;
@@ -18,17 +19,28 @@ const VOTERS_MIN: i32 = 3;
 /// The node ids of the controllers and of the brokers.
 const ROLES: [(RangeInclusive<i32>, RangeInclusive<i32>); 6] =
     [(1..=3, 1..=3), (1..=3, 1..=3), (1..=3, 1..=4), (1..=1, 2..=4), (1..=3, 3..=5), (1..=5, 1..=5)];
-const SETTINGS: [(&str, &str); 21] = [
-    ("log.dirs", DATA),
+const SETTINGS: &[(&str, &str)] = &[
     ("controller.listener.names", "CONTROLLER"),
     ("default.replication.factor", "3"),
     ("min.insync.replicas", "2"),
     ("offsets.topic.num.partitions", "1"),
     ("transaction.state.log.num.partitions", "1"),
+    ("share.coordinator.state.topic.num.partitions", "1"),
+    ("group.share.delivery.count.limit", "10"),
     ("group.initial.rebalance.delay.ms", "0"),
     ("replica.selector.class", "org.apache.kafka.common.replica.RackAwareReplicaSelector"),
     // Short times, so that a fault of a few seconds exceeds them.
     ("group.min.session.timeout.ms", "1000"),
+    ("group.consumer.min.heartbeat.interval.ms", "500"),
+    ("group.consumer.heartbeat.interval.ms", "500"),
+    ("group.consumer.min.session.timeout.ms", "2000"),
+    ("group.consumer.session.timeout.ms", "2000"),
+    ("group.share.min.heartbeat.interval.ms", "500"),
+    ("group.share.heartbeat.interval.ms", "500"),
+    ("group.share.min.session.timeout.ms", "2000"),
+    ("group.share.session.timeout.ms", "2000"),
+    ("group.share.min.record.lock.duration.ms", "1000"),
+    ("group.share.record.lock.duration.ms", "1000"),
     ("broker.heartbeat.interval.ms", "500"),
     ("broker.session.timeout.ms", "2000"),
     ("controller.quorum.election.timeout.ms", "500"),
@@ -67,20 +79,24 @@ pub struct Layout {
     has_logged_voters: bool,
     snapshot_bytes: u64,
     pub changes: Changes,
+    pub features: Features,
 }
 
 impl Layout {
     pub fn new(random: &SeededRandom) -> Layout {
         let (controllers, brokers) = ROLES[random.below(ROLES.len() as u64) as usize].clone();
-        let snapshot_bytes = if random.below(3) == 0 { 1_000 } else { 1 << 20 };
-        let layout =
-            Layout { has_logged_voters: random.below(2) == 0, snapshot_bytes, ..Layout::of(controllers, brokers) };
+        let (features, has_logged_voters) = (Features::new(random), random.below(2) == 0);
+        // The check of unclean elections reads the whole metadata log.
+        let has_snapshots = !features.has(Feature::UncleanElections) && random.below(5) < 2;
+        let snapshot_bytes = if has_snapshots { 1_000 } else { 1 << 20 };
+        let layout = Layout { has_logged_voters, snapshot_bytes, features, ..Layout::of(controllers, brokers) };
         if random.below(3) == 0 { layout } else { layout.with_changes(random) }
     }
 
-    /// Returns a layout with voters in the settings, and without changes.
+    /// Returns a layout with voters in the settings, and without changes or features.
     pub fn of(controllers: RangeInclusive<i32>, brokers: RangeInclusive<i32>) -> Layout {
-        Layout { controllers, brokers, has_logged_voters: false, snapshot_bytes: 1 << 20, changes: Changes::default() }
+        let (changes, features) = Default::default();
+        Layout { controllers, brokers, has_logged_voters: false, snapshot_bytes: 1 << 20, changes, features }
     }
 
     fn with_changes(mut self, random: &SeededRandom) -> Layout {
@@ -133,10 +149,15 @@ impl Layout {
     }
 
     pub fn config(&self, id: i32, settings: &[(&str, &str)]) -> BrokerConfig {
-        let mut properties = Properties::from_iter([&world::SETTINGS, &SETTINGS[..], settings].concat());
+        let mut properties =
+            Properties::from_iter([&world::SETTINGS, SETTINGS, &self.features.settings, settings].concat());
         let broker = self.brokers.contains(&id).then_some(("broker", "PLAINTEXT", BROKER_PORT));
         let controller = self.is_controller(id).then_some(("controller", "CONTROLLER", CONTROLLER_PORT));
         let roles = || broker.into_iter().chain(controller);
+        properties.set(
+            "log.dirs",
+            if broker.is_some() { self.features.directories().join(",") } else { world::DATA.to_owned() },
+        );
         properties.set("node.id", id.to_string());
         properties.set("broker.rack", rack(id));
         properties.set("process.roles", list(roles().map(|(role, ..)| role.to_owned())));

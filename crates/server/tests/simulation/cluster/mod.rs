@@ -1,19 +1,28 @@
 //! Three to five servers and their clients. Random faults hit the cluster. When they have ended, it must recover completely.
 
 mod administrator;
+mod batches;
 mod clients;
 mod connections;
+mod consumer_group;
+mod damage;
+mod directories;
 mod disks;
 mod events;
 mod faults;
+mod features;
+mod gaps;
 mod groups;
 mod layout;
 mod node;
 mod outcomes;
 mod reassignments;
 mod regressions;
+mod share_group;
+mod stored;
 mod tests;
 mod transactions;
+mod unclean;
 mod voters;
 
 use std::collections::BTreeMap;
@@ -79,8 +88,9 @@ impl<'a> Cluster<'a> {
         let turn_ms_max = 8 << random.below(3);
         info!(?layout, ?link, turn_ms_max, "the simulation starts");
         let network = SimulatedNetwork::new(link, random.next_u64());
-        let node =
-            |id| Node::new(layout.config(id, settings), Some(layout.voters(id, true)), &network, random.next_u64());
+        let node = |id| {
+            Node::new(clients, layout.config(id, settings), Some(layout.voters(id, true)), &network, random.next_u64())
+        };
         let mut nodes: Vec<Node> = layout.ids().map(node).collect();
         clients.disks.replace(nodes.iter().map(|node| (node.id, node.disk.clone())).collect());
         if let Some(joining) = nodes.iter_mut().find(|node| layout.changes.joining == Some(node.id)) {
@@ -109,13 +119,13 @@ impl<'a> Cluster<'a> {
         if self.below(8) > 0 {
             self.wait_for_first_record();
         }
-        let mut faults_end = uptime();
+        let (kinds, mut faults_end) = (faults::choose_faults(&self.random, &self.layout.features), uptime());
         // Many faults at once stop the cluster. Few faults let it continue, so that logs diverge.
         let faults = FAULTS_MIN + self.below(FAULTS_MAX - FAULTS_MIN + 1);
         for _ in 0..faults {
             self.run_for(self.random_duration(FAULT_PHASE_MS_MAX / faults as u64));
             self.check_quorum_leaders();
-            faults_end = faults_end.max(self.inject_fault());
+            faults_end = faults_end.max(self.inject_fault(&kinds));
         }
         self.run_for(faults_end.saturating_sub(uptime()));
         self.nodes.iter().for_each(Node::cancel_torn_write);

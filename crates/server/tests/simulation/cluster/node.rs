@@ -3,14 +3,13 @@
 use std::cell::Cell;
 use std::io::ErrorKind;
 use std::net::IpAddr;
-use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use config::BrokerConfig;
-use host::sim::{DiskSpeed, SeededRandom, SimDisk};
+use host::sim::{DiskFault, DiskSpeed, SeededRandom, SimDisk};
 use host::threads::uptime;
 use host::{Clock, Host, Random};
 use net::SimulatedNetwork;
@@ -20,11 +19,12 @@ use sim::Process;
 use tokio::sync::Notify;
 use tracing::info;
 
+use super::clients::{Clients, METADATA_TOPIC};
+use super::events::{Event, Events};
+use super::features::{SECOND_DIRECTORY, any_of};
+use super::stored::check_aborted;
 use crate::support::CLUSTER_ID;
-use crate::world::{DATA, STARTED_MS, random_disk_speed};
-
-/// Creating and reading journals of the usual size would take a quarter of a simulation's time.
-const JOURNAL_BYTES_MIN: u64 = 512 * 1024;
+use crate::world::{STARTED_MS, random_disk_speed};
 
 pub fn ip(id: i32) -> IpAddr {
     IpAddr::from([10, 0, 0, id as u8])
@@ -63,13 +63,18 @@ pub struct Node {
     pub clock: Arc<SkewedClock>,
     pub down_until: Duration,
     pub paused_until: Duration,
-    /// The end of a slow or full disk.
+    /// The end of a slow, full or failing disk.
     disk_fault_until: Option<Duration>,
-    is_disk_full: bool,
+    /// Whether the disk is full or fails.
+    has_disk_errors: bool,
+    /// The number of I/O errors before the last repair.
+    repaired_errors: u64,
+    /// Whether a bit of a segment has flipped. The server may then stop.
+    is_damaged: bool,
     is_retired: bool,
     pub has_served: bool,
-    /// The option `--replace`, with which the server formats its disk itself.
-    replacement: Option<Replacement>,
+    pub options: ServerOptions,
+    events: Rc<Events>,
     random: SeededRandom,
     network: SimulatedNetwork,
     status: Rc<Status>,
@@ -78,7 +83,14 @@ pub struct Node {
 
 impl Node {
     /// Creates a machine with a formatted disk. Without `voters`, the disk is empty and the server replaces a dead node.
-    pub fn new(config: BrokerConfig, voters: Option<VoterSet>, network: &SimulatedNetwork, seed: u64) -> Node {
+    pub fn new(
+        clients: &Clients,
+        config: BrokerConfig,
+        voters: Option<VoterSet>,
+        network: &SimulatedNetwork,
+        seed: u64,
+    ) -> Node {
+        let replacement = voters.is_none().then(Replacement::default);
         let mut node = Node {
             id: config.node.id,
             config,
@@ -87,10 +99,17 @@ impl Node {
             down_until: Duration::ZERO,
             paused_until: Duration::ZERO,
             disk_fault_until: None,
-            is_disk_full: false,
+            has_disk_errors: false,
+            repaired_errors: 0,
+            is_damaged: false,
             is_retired: false,
             has_served: false,
-            replacement: voters.is_none().then(Replacement::default),
+            options: ServerOptions {
+                replacement,
+                interrupt: Arc::default(),
+                ..clients.layout.features.options.clone()
+            },
+            events: clients.events.clone(),
             random: SeededRandom::new(seed),
             network: network.clone(),
             status: Rc::default(),
@@ -105,7 +124,7 @@ impl Node {
         node
     }
 
-    fn host(&self) -> Host {
+    pub fn host(&self) -> Host {
         let random = Arc::new(SeededRandom::new(self.random.next_u64()));
         Host { disk: Arc::new(self.disk.process()), clock: self.clock.clone(), random }
     }
@@ -129,13 +148,12 @@ impl Node {
     }
 
     fn start(&mut self) {
-        self.status.may_fail.set(self.status.may_fail.get() || self.is_disk_full);
+        self.status.may_fail.set(self.status.may_fail.get() || self.has_disk_errors || self.is_damaged);
         let (id, host, config, status) = (self.id, self.host(), self.config.clone(), self.status.clone());
-        let (network, journal_bytes_min) = (self.network.clone(), Some(JOURNAL_BYTES_MIN));
-        let options = ServerOptions { replacement: self.replacement, journal_bytes_min, ..Default::default() };
+        let (network, options, events) = (self.network.clone(), self.options.clone(), self.events.clone());
         self.process = Some(Process::start(&format!("node-{id}"), async move {
             info!("the process starts");
-            let result = serve(host, network, config, options, &status).await;
+            let result = serve(host, network, config, options, &status, &events).await;
             info!(?result, "the process ends");
             // A replacement gives up if faults hide the majority for long.
             let is_expected = result.as_ref().err().is_none_or(|error| error.starts_with("cannot replace"));
@@ -189,25 +207,48 @@ impl Node {
             // A file system that copies on write also rejects writes to the journal's reserved space.
             self.disk.fail_writes("", ErrorKind::StorageFull);
         }
-        (self.disk_fault_until, self.is_disk_full) = (Some(until), true);
+        (self.disk_fault_until, self.has_disk_errors) = (Some(until), true);
     }
 
+    /// Lets some operations on some files fail.
+    pub fn fail_disk(&mut self, fault: DiskFault, until: Duration) {
+        let has_second = self.config.node.log_dirs.len() > 1;
+        let path_part =
+            any_of(&self.random, &["", "", if has_second { SECOND_DIRECTORY } else { "" }, ".log", "index"]);
+        let one_in = any_of(&self.random, &[1, 3, 20]);
+        info!(node = self.id, path_part, one_in, "the disk begins to fail");
+        self.status.may_fail.set(true);
+        self.disk.fail_at_random(fault, path_part, one_in, self.random.next_u64());
+        (self.disk_fault_until, self.has_disk_errors) = (Some(until), true);
+    }
+
+    pub fn note_damage(&mut self) {
+        self.is_damaged = true;
+        self.status.may_fail.set(true);
+    }
+
+    /// After an I/O error, a log directory stays offline until the operator restarts the server.
     pub fn repair_disk(&mut self) {
+        let count = |fault, event| {
+            self.events.add_if(self.disk.fault_count(fault) > 0, event);
+            self.disk.fault_count(fault)
+        };
+        count(DiskFault::ShortWrite, Event::ShortWrite);
+        let errors = count(DiskFault::FailedWrite, Event::FailedWrite)
+            + count(DiskFault::FailedFlush, Event::FailedFlush)
+            + count(DiskFault::FailedRead, Event::FailedRead);
+        if std::mem::replace(&mut self.repaired_errors, errors) < errors && self.process.is_some() {
+            self.terminate();
+        }
         self.disk.set_speed(random_disk_speed(&self.random));
         self.disk.set_free_bytes(None);
         self.disk.heal();
-        (self.disk_fault_until, self.is_disk_full) = (None, false);
+        (self.disk_fault_until, self.has_disk_errors) = (None, false);
     }
 
     /// Cancels a power failure that still waits for its write.
     pub fn cancel_torn_write(&self) {
         self.disk.cut_power_after(u64::MAX, 0);
-    }
-
-    /// Moves the records of a crashed server from its journal to its segment files.
-    pub fn recover(&self) {
-        let recovered = storage::recover(self.host(), Path::new(DATA), Default::default());
-        recovered.unwrap_or_else(|error| panic!("the log directory of node {} is damaged: {error}", self.id));
     }
 }
 
@@ -217,8 +258,10 @@ async fn serve(
     config: BrokerConfig,
     options: ServerOptions,
     status: &Status,
+    events: &Events,
 ) -> Result<(), String> {
-    let sockets = Arc::new(network.host(ip(config.node.id), uptime()));
+    let id = config.node.id;
+    let sockets = Arc::new(network.host(ip(id), uptime()));
     let started = Server::start(host, sockets, config, options).await;
     let server = started.map_err(|error| error.to_string())?;
     status.is_serving.set(true);
@@ -226,7 +269,23 @@ async fn serve(
         biased;
         reason = server.failed() => Err(reason),
         () = status.terminate.notified() => Ok(()),
+        never = check_logs(id, &server, events) => never,
     };
     status.is_serving.set(false);
     served.and(server.stop().await.map_err(|error| error.to_string()))
+}
+
+/// Checks the aborted transactions of each log once, as soon as the log can answer. Never returns.
+async fn check_logs<T>(id: i32, server: &Server, events: &Events) -> T {
+    let mut unchecked = server.logs();
+    unchecked.retain(|log| &*log.id().topic != METADATA_TOPIC);
+    while !unchecked.is_empty() {
+        unchecked.retain(|log| {
+            let hidden = check_aborted(id, log).ok();
+            events.add_if(hidden > Some(0), Event::HiddenRecordsAfterStart);
+            hidden.is_none() && !log.is_deleted()
+        });
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+    std::future::pending().await
 }

@@ -5,10 +5,13 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use protocol::messages::fetch_response::AbortedTransaction;
-use protocol::records::{BatchHeader, Batches, read_end_txn, records};
+use protocol::records::{BatchHeader, Batches, Record, read_end_txn};
+
+use crate::history::records_of;
 
 #[derive(Default)]
 struct Outcome {
+    is_version_1: bool,
     is_commit_requested: bool,
     /// Whether the transaction is committed, and the first evidence.
     known: Option<(bool, String)>,
@@ -20,9 +23,9 @@ pub struct Outcomes(RefCell<Vec<Outcome>>);
 
 impl Outcomes {
     /// Returns the number of a new transaction.
-    pub fn begin(&self) -> usize {
+    pub fn begin(&self, is_version_1: bool) -> usize {
         let mut outcomes = self.0.borrow_mut();
-        outcomes.push(Outcome::default());
+        outcomes.push(Outcome { is_version_1, ..Outcome::default() });
         outcomes.len() - 1
     }
 
@@ -30,8 +33,14 @@ impl Outcomes {
         self.0.borrow_mut()[number].is_commit_requested = true;
     }
 
+    /// Returns `None` if the producer has requested a commit, but nothing has shown the outcome.
+    pub fn is_committed(&self, number: usize) -> Option<bool> {
+        let Outcome { is_commit_requested, known, .. } = &self.0.borrow()[number];
+        known.as_ref().map(|(is_committed, _)| *is_committed).or((!is_commit_requested).then_some(false))
+    }
+
     pub fn add(&self, number: usize, is_committed: bool, evidence: &str) {
-        let Outcome { is_commit_requested, known } = &mut self.0.borrow_mut()[number];
+        let Outcome { is_commit_requested, known, .. } = &mut self.0.borrow_mut()[number];
         assert!(
             *is_commit_requested || !is_committed,
             "transaction {number} is open or aborted, but {evidence} shows a commit"
@@ -49,9 +58,9 @@ pub fn record_value(number: usize, partition: i32, sequence: i32) -> String {
     format!("{number:08} {partition:03} {sequence:03}")
 }
 
-fn transaction_number(batch: &Bytes) -> Option<usize> {
-    let value = records(batch, 1 << 20).ok()?.next()?.ok()?.value?;
-    str::from_utf8(&value).ok()?.split(' ').next()?.parse().ok()
+pub fn transaction_number(record: &Record) -> usize {
+    let number = record.value.as_ref().and_then(|value| str::from_utf8(value).ok()?.split(' ').next()?.parse().ok());
+    number.expect("a record names its transaction")
 }
 
 struct ProducerState {
@@ -59,9 +68,9 @@ struct ProducerState {
     open_transaction: Option<usize>,
 }
 
-/// Follows the transactions of a partition from its first offset.
+/// Follows the transactions of a partition from a log start offset.
 pub struct TransactionReader<'a> {
-    outcomes: &'a Outcomes,
+    pub outcomes: &'a Outcomes,
     partition: i32,
     producers: BTreeMap<i64, ProducerState>,
 }
@@ -83,8 +92,8 @@ impl<'a> TransactionReader<'a> {
                     self.outcomes.add(number, marker.committed, &format!("the marker at {place}"));
                 }
                 aborted.iter_mut().for_each(|aborted| aborted.retain(|of| marker.committed || !has_begun(of)));
-            } else {
-                let number = transaction_number(&bytes.slice_ref(batch)).expect("a record names its transaction");
+            } else if let Some(record) = records_of(&bytes.slice_ref(batch)).next() {
+                let number = transaction_number(&record);
                 let previous = self.advance(&header, Some(number), &place);
                 assert!(previous.is_none_or(|open| open == number), "a marker is missing before {place}");
                 if let Some(aborted) = &aborted {
@@ -99,7 +108,8 @@ impl<'a> TransactionReader<'a> {
         let epoch = header.producer_epoch;
         let before = self.producers.insert(header.producer_id, ProducerState { epoch, open_transaction })?;
         // With transaction version 2, a marker has a newer epoch than its records.
-        let epoch_min = before.epoch + i16::from(header.is_control() && before.open_transaction.is_some());
+        let is_version_2 = before.open_transaction.is_some_and(|number| !self.outcomes.0.borrow()[number].is_version_1);
+        let epoch_min = before.epoch + i16::from(header.is_control() && is_version_2);
         assert!(epoch >= epoch_min, "the batch at {place} has the old epoch {epoch}, expected {epoch_min} or newer");
         before.open_transaction
     }
@@ -110,27 +120,24 @@ mod tests {
     use protocol::records::BatchBuilder;
 
     use super::*;
-    use crate::cluster::clients::batch;
 
     fn record(number: usize, epoch: i16) -> Bytes {
-        batch(
-            BatchBuilder::new(0, Compression::None).producer(7, epoch, 0).transactional(),
-            &record_value(number, 0, 0),
-        )
+        let builder = BatchBuilder::new(0, Compression::None).producer(7, epoch, 0).transactional();
+        builder.append(0, None, Some(record_value(number, 0, 0).as_bytes()), &[]).build()
     }
 
     #[test]
     #[should_panic(expected = "is open or aborted")]
     fn a_read_of_an_open_transaction_is_found() {
         let outcomes = Outcomes::default();
-        TransactionReader::new(&outcomes, 0).read(&record(outcomes.begin(), 0), Some(Vec::new()));
+        TransactionReader::new(&outcomes, 0).read(&record(outcomes.begin(false), 0), Some(Vec::new()));
     }
 
     #[test]
     #[should_panic(expected = "is not atomic")]
     fn a_transaction_that_only_one_partition_aborts_is_found() {
         let outcomes = Outcomes::default();
-        let (number, aborted) = (outcomes.begin(), AbortedTransaction { producer_id: 7, first_offset: 0 });
+        let (number, aborted) = (outcomes.begin(false), AbortedTransaction { producer_id: 7, first_offset: 0 });
         outcomes.request_commit(number);
         TransactionReader::new(&outcomes, 0).read(&record(number, 0), Some(Vec::new()));
         TransactionReader::new(&outcomes, 1).read(&record(number, 0), Some(vec![aborted]));
@@ -139,6 +146,8 @@ mod tests {
     #[test]
     #[should_panic(expected = "has the old epoch 1")]
     fn the_record_of_a_zombie_is_found() {
-        TransactionReader::new(&Outcomes::default(), 0).read(&[record(0, 2), record(0, 1)].concat().into(), None);
+        let outcomes = Outcomes::default();
+        let number = outcomes.begin(false);
+        TransactionReader::new(&outcomes, 0).read(&[record(number, 2), record(number, 1)].concat().into(), None);
     }
 }

@@ -10,7 +10,7 @@ use protocol::messages::{
 use tracing::info;
 
 use super::administrator::TEMPORARY_TOPIC;
-use super::clients::{CHECKED_TOPICS, Clients, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use super::clients::{Clients, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use super::connections::{Connections, accepted};
 use super::events::Event;
 use super::voters;
@@ -139,7 +139,7 @@ async fn remove_broker(connections: &mut Connections<'_>) -> Option<()> {
 async fn drain(connections: &mut Connections<'_>, broker: i32) -> Option<()> {
     let (clients, moving) = (connections.clients, moving(connections).await?);
     let mut is_empty = true;
-    for topic in CHECKED_TOPICS {
+    for topic in clients.checked_topics() {
         let partitions = connections.metadata(clients.any_broker(), topic).await?;
         for known in partitions.iter().filter(|known| known.replica_nodes.contains(&broker)) {
             is_empty = false;

@@ -4,7 +4,7 @@ use super::events::Event;
 use crate::seeds::{Simulation, seeds};
 
 /// This number of seeds reaches even the rarest operation.
-const SEEDS_FOR_ALL_EVENTS: usize = 500;
+const SEEDS_FOR_ALL_EVENTS: usize = 400;
 const CLUSTER: Simulation = Simulation { simulate: super::simulate, replay_test: "one_cluster" };
 
 #[test]
@@ -12,7 +12,8 @@ fn a_cluster_keeps_its_promises_and_recovers_from_random_faults() {
     let seeds = seeds("CLUSTERS", 10);
     let events = CLUSTER.run_all(seeds.clone());
     println!("seeds with each operation: {events:?}");
-    assert!(seeds.count() < SEEDS_FOR_ALL_EVENTS || events.len() == Event::COUNT, "an operation never happens");
+    let missing = Event::COUNT - events.len();
+    assert!(seeds.count() < SEEDS_FOR_ALL_EVENTS || missing == 0, "{missing} operations of `Event` never happen");
 }
 
 #[test]

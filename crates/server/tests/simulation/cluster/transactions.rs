@@ -1,13 +1,15 @@
-//! Producers with transaction version 2 (KIP-890). They commit, abort, crash, stall, and continue as zombies.
+//! Producers with transaction version 1 or 2 (KIP-890). They commit, abort, crash, stall, and continue as zombies.
 
 use protocol::ErrorCode;
-use protocol::compression::Compression;
+use protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use protocol::messages::txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};
-use protocol::messages::{EndTxnRequest, InitProducerIdRequest, ProduceRequest, TxnOffsetCommitRequest};
-use protocol::records::BatchBuilder;
+use protocol::messages::{
+    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest, ProduceRequest,
+    TxnOffsetCommitRequest,
+};
 use tracing::debug;
 
-use super::clients::{Clients, batch, send_request};
+use super::clients::{Clients, send_request};
 use super::connections::{Connections, succeeded};
 use super::events::Event;
 use super::groups::stable_offset;
@@ -36,14 +38,14 @@ enum Ending {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Producer {
+pub struct Producer {
     transactional_id: &'static str,
-    id: i64,
-    epoch: i16,
+    pub id: i64,
+    pub epoch: i16,
 }
 
 /// Runs transactions until the faults have ended.
-pub async fn run(mut connections: Connections<'_>, transactional_id: &'static str) {
+pub async fn run(mut connections: Connections<'_>, transactional_id: &'static str, is_version_1: bool) {
     let clients = connections.clients;
     let mut next = Some(Producer::start(&mut connections, transactional_id).await);
     while clients.continues_after(1_000).await {
@@ -51,9 +53,10 @@ pub async fn run(mut connections: Connections<'_>, transactional_id: &'static st
             Some(producer) => producer,
             None => Producer::start(&mut connections, transactional_id).await,
         };
-        let number = clients.outcomes.begin();
-        let transaction = Transaction { clients, producer, number, sequences: Default::default() };
-        next = transaction.run(&mut connections).await.ok().flatten();
+        let number = clients.outcomes.begin(is_version_1);
+        let transaction = Transaction { clients, producer, number, is_version_1, sequences: Default::default() };
+        // In version 1, a late request or marker would join the next transaction of the same epoch, as in Kafka.
+        next = transaction.run(&mut connections).await.ok().flatten().filter(|_| !is_version_1);
     }
     // As in Kafka, timeouts use the wall clock. With correct clocks, the coordinator must end an abandoned transaction by itself.
     if clients.events.contains(Event::ClockSkew) {
@@ -78,17 +81,23 @@ fn group_id(number: usize) -> String {
 
 impl Producer {
     async fn start(connections: &mut Connections<'_>, transactional_id: &'static str) -> Producer {
+        connections.retry(async |connections| Producer::try_start(connections, transactional_id).await).await
+    }
+
+    pub async fn try_start(connections: &mut Connections<'_>, transactional_id: &'static str) -> Option<Producer> {
         let request = InitProducerIdRequest {
             transactional_id: Some(transactional_id.to_owned()),
             transaction_timeout_ms: TIMEOUT_MS,
             ..Default::default()
         };
-        let attempt = async |connections: &mut Connections<'_>| {
-            let response = connections.ask_transaction_coordinator(&request, 5).await?;
-            succeeded("InitProducerId", response.error_code)?;
-            Some(Producer { transactional_id, id: response.producer_id, epoch: response.producer_epoch })
-        };
-        connections.retry(attempt).await
+        let response = connections.ask_transaction_coordinator(&request, 5).await?;
+        succeeded("InitProducerId", response.error_code)?;
+        Some(Producer { transactional_id, id: response.producer_id, epoch: response.producer_epoch })
+    }
+
+    pub fn end_request(&self, committed: bool) -> EndTxnRequest {
+        let transactional_id = self.transactional_id.to_owned();
+        EndTxnRequest { transactional_id, producer_id: self.id, producer_epoch: self.epoch, committed }
     }
 }
 
@@ -96,6 +105,7 @@ struct Transaction<'a> {
     clients: &'a Clients,
     producer: Producer,
     number: usize,
+    is_version_1: bool,
     /// The next sequence number of each partition.
     sequences: [i32; PARTITIONS as usize],
 }
@@ -145,23 +155,61 @@ impl Transaction<'_> {
 
     async fn produce(&mut self, connections: &mut Connections<'_>, partition: i32) -> Result<(), Fenced> {
         let (Producer { transactional_id, id, epoch }, sequence) = (self.producer, self.sequences[partition as usize]);
-        let value = record_value(self.number, partition, sequence);
-        let batch =
-            batch(BatchBuilder::new(0, Compression::None).producer(id, epoch, sequence).transactional(), &value);
-        let request =
-            ProduceRequest { transactional_id: Some(transactional_id.to_owned()), ..produce(TOPIC, partition, batch) };
+        if self.is_version_1 && sequence == 0 {
+            self.add_partition(connections, partition).await?;
+        }
+        let builder = self.clients.builder().producer(id, epoch, sequence).transactional();
+        let (batch, count) =
+            self.clients.batch(builder, |index| Some(record_value(self.number, partition, sequence + index)));
+        let request = ProduceRequest {
+            transactional_id: Some(transactional_id.to_owned()),
+            ..produce(TOPIC, partition, batch.clone())
+        };
         let attempt = async |connections: &mut Connections<'_>| {
-            let produced = send_request(connections, partition, request.clone()).await?;
+            let produced = send_request(connections, partition, request.clone(), self.version(12)).await?;
             unless_fenced("Produce", produced.error_code, produced.base_offset)
         };
         let offset = connections.retry(attempt).await?;
         debug!(self.number, partition, offset, "a transaction receives an acknowledgement");
-        self.clients.history.add(partition, offset, value.as_bytes());
-        self.sequences[partition as usize] += 1;
+        self.clients.add_acknowledged(partition, offset, &batch);
+        self.sequences[partition as usize] += count;
         Ok(())
     }
 
+    /// Returns the version of a request. `first_of_version_2` is the first one that selects transaction version 2.
+    fn version(&self, first_of_version_2: i16) -> i16 {
+        first_of_version_2 - i16::from(self.is_version_1)
+    }
+
+    async fn add_partition(&self, connections: &mut Connections<'_>, partition: i32) -> Result<(), Fenced> {
+        let request = AddPartitionsToTxnRequest {
+            v3_and_below_transactional_id: self.producer.transactional_id.to_owned(),
+            v3_and_below_producer_id: self.producer.id,
+            v3_and_below_producer_epoch: self.producer.epoch,
+            v3_and_below_topics: vec![AddPartitionsToTxnTopic { name: TOPIC.to_owned(), partitions: vec![partition] }],
+            ..Default::default()
+        };
+        let attempt = async |connections: &mut Connections<'_>| {
+            let topics = connections.ask_transaction_coordinator(&request, 3).await?.results_by_topic_v3_and_below;
+            unless_fenced("AddPartitionsToTxn", topics[0].results_by_partition[0].partition_error_code, ())
+        };
+        connections.retry(attempt).await
+    }
+
+    async fn add_group(&self, connections: &mut Connections<'_>) -> Result<(), Fenced> {
+        let Producer { transactional_id, id: producer_id, epoch: producer_epoch } = self.producer;
+        let (transactional_id, group_id) = (transactional_id.to_owned(), group_id(self.number));
+        let request = AddOffsetsToTxnRequest { transactional_id, producer_id, producer_epoch, group_id };
+        let attempt = async |connections: &mut Connections<'_>| {
+            unless_fenced("AddOffsetsToTxn", connections.ask_transaction_coordinator(&request, 4).await?.error_code, ())
+        };
+        connections.retry(attempt).await
+    }
+
     async fn commit_offset(&self, connections: &mut Connections<'_>) -> Result<(), Fenced> {
+        if self.is_version_1 {
+            self.add_group(connections).await?;
+        }
         let partitions =
             vec![TxnOffsetCommitRequestPartition { committed_offset: self.number as i64, ..Default::default() }];
         let request = TxnOffsetCommitRequest {
@@ -173,7 +221,7 @@ impl Transaction<'_> {
             ..Default::default()
         };
         let attempt = async |connections: &mut Connections<'_>| {
-            let response = connections.ask_coordinator(&request, 5).await?;
+            let response = connections.ask_coordinator(&request, self.version(5)).await?;
             unless_fenced("TxnOffsetCommit", response.topics[0].partitions[0].error_code, ())
         };
         debug!(self.number, "a transaction sends an offset");
@@ -182,13 +230,10 @@ impl Transaction<'_> {
     }
 
     async fn end(&self, connections: &mut Connections<'_>, committed: bool) -> Result<Producer, Fenced> {
-        let (Producer { transactional_id, id: producer_id, epoch: producer_epoch }, outcomes) =
-            (self.producer, &self.clients.outcomes);
-        let request =
-            EndTxnRequest { transactional_id: transactional_id.to_owned(), producer_id, producer_epoch, committed };
+        let (request, outcomes) = (self.producer.end_request(committed), &self.clients.outcomes);
         let attempt = async |connections: &mut Connections<'_>| {
-            let response = connections.ask_transaction_coordinator(&request, 5).await?;
-            let next = Producer { transactional_id, id: response.producer_id, epoch: response.producer_epoch };
+            let response = connections.ask_transaction_coordinator(&request, self.version(5)).await?;
+            let next = Producer { id: response.producer_id, epoch: response.producer_epoch, ..self.producer };
             unless_fenced("EndTxn", response.error_code, next)
         };
         if committed {
@@ -198,6 +243,9 @@ impl Transaction<'_> {
         debug!(self.number, committed, ?ended, "a transaction ends");
         if ended.is_ok() {
             outcomes.add(self.number, committed, "EndTxn");
+            self.clients
+                .events
+                .add_if(self.is_version_1, if committed { Event::Version1Commit } else { Event::Version1Abort });
         }
         ended
     }

@@ -1,0 +1,166 @@
+//! The features and settings of a run. Each run has only some features, so that they meet in many combinations and a run stays short.
+
+use std::time::Duration;
+
+use host::sim::SeededRandom;
+use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use server::ServerOptions;
+use storage::{DestageMode, LogDirOptions};
+
+use crate::history::Cleanup;
+use crate::world::DATA;
+
+pub const SECOND_DIRECTORY: &str = "/second";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Feature {
+    /// Some records are large enough to bypass the journal with the default settings.
+    LargeRecords,
+    SeveralRecords,
+    Compression,
+    Compaction,
+    Retention,
+    TwoDirectories,
+    UncleanElections,
+    Deletions,
+    ClassicGroup,
+    ConsumerGroup,
+    ShareGroup,
+    TransactionVersion1,
+}
+
+/// The features with their shares of the runs in percent.
+const FEATURES: [(Feature, u64); 12] = [
+    (Feature::LargeRecords, 15),
+    (Feature::SeveralRecords, 50),
+    (Feature::Compression, 25),
+    (Feature::Compaction, 40),
+    (Feature::Retention, 25),
+    (Feature::TwoDirectories, 30),
+    (Feature::UncleanElections, 25),
+    (Feature::Deletions, 30),
+    (Feature::ClassicGroup, 35),
+    (Feature::ConsumerGroup, 30),
+    (Feature::ShareGroup, 25),
+    (Feature::TransactionVersion1, 30),
+];
+
+type Choices = &'static [(&'static str, &'static [&'static str])];
+
+/// A run has each of these settings with a probability of one third. Otherwise it has the usual value.
+const SIZES: Choices = &[
+    ("log.index.interval.bytes", &["0", "100", "1000"]),
+    // `segment.bytes` is at least 1 MiB, but a full index also ends a segment. With 36 bytes, it is full after two entries.
+    ("log.index.size.max.bytes", &["36", "100", "400"]),
+    ("log.roll.ms", &["1000", "4000"]),
+    ("log.segment.delete.delay.ms", &["0", "500"]),
+    ("yeoul.tail.bytes.max", &["0", "5000", "50000"]),
+    ("fetch.max.bytes", &["1024", "20000"]),
+    ("replica.fetch.max.bytes", &["1", "5000"]),
+    ("replica.fetch.response.max.bytes", &["1", "20000"]),
+    ("replica.high.watermark.checkpoint.interval.ms", &["200", "60000"]),
+    ("max.incremental.fetch.session.cache.slots", &["0", "1"]),
+    ("share.coordinator.snapshot.update.records.per.snapshot", &["0", "3"]),
+];
+
+/// The settings that let a feature act within a run. `delete.retention.ms` stays at a day: an absent replica would miss tombstones.
+const SETTINGS: [(Feature, Choices); 3] = [
+    (
+        Feature::Compaction,
+        &[
+            ("log.roll.ms", &["300", "1000", "2000"]),
+            ("log.cleaner.backoff.ms", &["100", "500", "1500"]),
+            ("log.cleaner.min.cleanable.ratio", &["0", "0.2", "0.5"]),
+            ("log.cleaner.dedupe.buffer.size", &["500", "65536"]),
+            ("log.cleaner.io.buffer.size", &["100", "65536"]),
+        ],
+    ),
+    (
+        Feature::Retention,
+        &[
+            ("log.roll.ms", &["300", "1000", "2000"]),
+            ("log.initial.task.delay.ms", &["0", "500"]),
+            ("log.retention.check.interval.ms", &["200", "1000"]),
+        ],
+    ),
+    (
+        Feature::Compression,
+        &[
+            ("compression.type", &["producer", "producer", "uncompressed", "snappy", "zstd"]),
+            ("offsets.topic.compression.codec", &["0", "2", "3"]),
+        ],
+    ),
+];
+
+#[derive(Clone, Debug)]
+pub struct Features {
+    enabled: Vec<Feature>,
+    pub cleanup: Cleanup,
+    /// The settings of all nodes.
+    pub settings: Vec<(&'static str, &'static str)>,
+    pub options: ServerOptions,
+}
+
+pub fn any_of<T: Clone>(random: &SeededRandom, choices: &[T]) -> T {
+    choices[random.below(choices.len() as u64) as usize].clone()
+}
+
+impl Default for Features {
+    fn default() -> Features {
+        // Creating and reading journals of the usual size would take a quarter of a simulation's time.
+        let log_dirs = LogDirOptions { journal_bytes_min: 512 * 1024, ..LogDirOptions::default() };
+        let options = ServerOptions { log_dirs, ..ServerOptions::default() };
+        Features { enabled: Vec::new(), cleanup: Cleanup::default(), settings: Vec::new(), options }
+    }
+}
+
+impl Features {
+    pub fn new(random: &SeededRandom) -> Features {
+        let enabled = FEATURES.iter().filter(|(_, percent)| random.below(100) < *percent).map(|(feature, _)| *feature);
+        let enabled: Vec<Feature> = enabled.collect();
+        let is_compacted = enabled.contains(&Feature::Compaction);
+        let retention_ms = enabled.contains(&Feature::Retention).then(|| any_of(random, &[1_000, 3_000, 8_000]));
+        let needed = SETTINGS.iter().filter(|(feature, _)| enabled.contains(feature)).flat_map(|(_, choices)| *choices);
+        let choices = SIZES.iter().filter(|_| random.below(3) == 0).chain(needed);
+        let settings = choices.map(|(name, values)| (*name, any_of(random, values))).collect();
+        // Compaction reads only the segments below the last checkpoint.
+        let options = random_options(random, is_compacted);
+        Features { enabled, cleanup: Cleanup { is_compacted, retention_ms }, settings, options }
+    }
+
+    pub fn has(&self, feature: Feature) -> bool {
+        self.enabled.contains(&feature)
+    }
+
+    pub fn directories(&self) -> &'static [&'static str] {
+        if self.has(Feature::TwoDirectories) { &[DATA, SECOND_DIRECTORY] } else { &[DATA] }
+    }
+
+    /// Returns a topic with the run's cleanup policy and additional settings.
+    pub fn topic(&self, name: &str, num_partitions: i32, settings: &[(&str, &str)]) -> CreatableTopic {
+        let policy = match self.cleanup {
+            Cleanup { is_compacted: false, .. } => "delete",
+            Cleanup { retention_ms: None, .. } => "compact",
+            _ => "compact,delete",
+        };
+        let retention_ms = self.cleanup.retention_ms.unwrap_or(-1).to_string();
+        let settings = [&[("cleanup.policy", policy), ("retention.ms", &retention_ms)], settings].concat();
+        let config =
+            |(name, value): (&str, &str)| CreatableTopicConfig { name: name.into(), value: Some(value.into()) };
+        let configs = settings.into_iter().map(config).collect();
+        CreatableTopic { name: name.to_owned(), num_partitions, replication_factor: -1, configs, ..Default::default() }
+    }
+}
+
+fn random_options(random: &SeededRandom, needs_checkpoints: bool) -> ServerOptions {
+    let intervals_ms: &[u64] = if needs_checkpoints { &[300, 1_000, 2_000] } else { &[300, 2_000, 10_000, 10_000] };
+    let log_dirs = LogDirOptions {
+        journal_bytes_min: any_of(random, &[64 << 10, 128 << 10, 512 << 10]),
+        large_write_bytes: any_of(random, &[None, None, None, Some(2_000), Some(1)]),
+        checkpoint_bytes: any_of(random, &[32 << 10, 256 << 10, 64 << 20, 64 << 20]),
+        checkpoint_interval: Duration::from_millis(any_of(random, intervals_ms)),
+        ..LogDirOptions::default()
+    };
+    let destage = any_of(random, &[DestageMode::Direct, DestageMode::Direct, DestageMode::Buffered]);
+    ServerOptions { destage, log_dirs, ..ServerOptions::default() }
+}

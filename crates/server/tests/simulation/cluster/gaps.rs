@@ -1,0 +1,104 @@
+//! The records that retention and compaction may remove. Each other missing record is lost.
+
+use protocol::records::ControlType;
+
+use super::clients::Clients;
+use super::events::Event;
+use super::outcomes::transaction_number;
+use crate::history::{Gap, Known};
+
+impl Clients {
+    /// Checks each gap that a consumer or the comparison of the disks has seen.
+    pub fn check_gaps(&self) {
+        let known = self.history.known.borrow();
+        for gap in self.history.gaps.take() {
+            let Gap { partition, offsets, .. } = &gap;
+            for ((_, offset), missing) in known.range((*partition, offsets.start)..(*partition, offsets.end)) {
+                let lost = || {
+                    panic!(
+                        "{}: neither retention nor compaction explains it",
+                        self.history.describe_loss(*partition, *offset)
+                    )
+                };
+                self.events.add(self.explain(&gap, missing).unwrap_or_else(lost));
+            }
+        }
+    }
+
+    /// Retention removes only records that are older than `retention.ms`. Compaction removes aborted records, and records whose key has a
+    /// later committed record. It removes no marker and no last tombstone, because `delete.retention.ms` is longer than a run.
+    pub fn explain(&self, gap: &Gap, missing: &Known) -> Option<Event> {
+        if missing.record.timestamp < gap.expired_below_ms {
+            return Some(Event::ExpiredRecord);
+        }
+        if !self.history.cleanup.is_compacted || missing.header.is_control() {
+            return None;
+        }
+        let replaces = |later: &Known| {
+            later.record.key == missing.record.key
+                && later.record.timestamp <= gap.seen_ms
+                && self.is_committed(gap.partition, later)
+        };
+        let (known, later) =
+            (self.history.known.borrow(), (gap.partition, missing.record.offset + 1)..(gap.partition, i64::MAX));
+        match self.is_committed(gap.partition, missing) {
+            true => known.range(later).any(|(_, later)| replaces(later)).then_some(Event::CompactedRecord),
+            false => Some(Event::CompactedAbortedRecord),
+        }
+    }
+
+    /// Whether a record is for `read_committed` consumers. Its transaction must have ended.
+    ///
+    /// A producer may never learn the outcome, and a consumer may never see the record. The producer's next marker then decides.
+    pub fn is_committed(&self, partition: i32, Known { header, record, .. }: &Known) -> bool {
+        if header.is_control() || !header.is_transactional() {
+            return !header.is_control();
+        }
+        self.outcomes.is_committed(transaction_number(record)).unwrap_or_else(|| {
+            let known = self.history.known.borrow();
+            let mut later = known.range((partition, record.offset)..(partition, i64::MAX)).map(|(_, later)| later);
+            let marker =
+                later.find(|later| later.header.is_control() && later.header.producer_id == header.producer_id);
+            let key = marker.and_then(|marker| marker.record.key.as_ref());
+            key.is_none_or(|key| ControlType::of_key(key).is_ok_and(|kind| kind == Some(ControlType::Commit)))
+        })
+    }
+}
+
+mod tests {
+    use protocol::compression::Compression;
+    use protocol::records::BatchBuilder;
+
+    use super::super::layout::Layout;
+    use super::*;
+    use crate::history::Cleanup;
+    use crate::world::now_ms;
+
+    /// A replica starts after the first two records.
+    fn check(cleanup: Cleanup, records: [(&str, i64); 3]) {
+        sim::Schedule::run(0, 0, || {
+            let mut layout = Layout::of(1..=1, 1..=1);
+            layout.features.cleanup = cleanup;
+            let clients = Clients::new(layout, 0);
+            for (offset, (key, age_ms)) in (0..).zip(records) {
+                let batch =
+                    BatchBuilder::new(0, Compression::None).append(now_ms() - age_ms, Some(key.as_bytes()), None, &[]);
+                clients.history.add(0, offset, &batch.build());
+            }
+            clients.history.add_log_start(0, 2);
+            clients.check_gaps();
+        });
+    }
+
+    #[test]
+    #[should_panic(expected = "lost the record at partition=0 offset=1")]
+    fn the_deletion_of_a_young_record_is_found() {
+        check(Cleanup { is_compacted: false, retention_ms: Some(1_000) }, [("a", 2_000), ("a", 500), ("a", 0)]);
+    }
+
+    #[test]
+    #[should_panic(expected = "lost the record at partition=0 offset=1")]
+    fn the_removal_of_the_last_record_of_a_key_is_found() {
+        check(Cleanup { is_compacted: true, retention_ms: Some(1_000) }, [("a", 0), ("b", 0), ("a", 0)]);
+    }
+}
