@@ -253,10 +253,16 @@ impl Transaction<'_> {
 
 /// Returns `None` if the producer must try again.
 fn unless_fenced<T>(api: &str, error_code: i16, value: T) -> Option<Result<T, Fenced>> {
-    use ErrorCode::{InvalidProducerEpoch, InvalidProducerIdMapping, InvalidTxnState, ProducerFenced};
+    use ErrorCode::{
+        InvalidProducerEpoch, InvalidProducerIdMapping, InvalidTxnState, ProducerFenced, TransactionAbortable,
+    };
     match ErrorCode::from(error_code) {
-        // A deposed coordinator may not know the producer.
-        error @ (ProducerFenced | InvalidProducerEpoch | InvalidTxnState | InvalidProducerIdMapping) => {
+        // A deposed coordinator may not know the producer, or a partition that a producer of version 1 has added.
+        error @ (ProducerFenced
+        | InvalidProducerEpoch
+        | InvalidTxnState
+        | InvalidProducerIdMapping
+        | TransactionAbortable) => {
             debug!(api, ?error, "a producer is fenced");
             Some(Err(Fenced))
         }
