@@ -63,7 +63,7 @@ pub struct PacedFile {
 impl PacedFile {
     /// Also creates the file's folder. `path` must be a name that no other writer uses.
     pub fn create(path: &Path) -> io::Result<PacedFile> {
-        path.parent().map_or(Ok(()), create_folder)?;
+        path.parent().map_or(Ok(()), fs::create_dir_all)?;
         let mut unfinished = path.to_owned();
         unfinished.as_mut_os_string().push("#1");
         let file = File::create_new(&unfinished)?;
@@ -90,7 +90,8 @@ impl PacedFile {
     pub fn finish(&self) -> io::Result<()> {
         self.file.sync_all()?;
         fs::rename(&self.unfinished, &self.path)?;
-        flush_name(&self.path)
+        // The file's folder may be new in the table's folder, also if a killed process has created it.
+        self.path.ancestors().skip(1).take(2).try_for_each(|folder| File::open(folder)?.sync_all())
     }
 }
 
@@ -99,21 +100,6 @@ impl Drop for PacedFile {
         // If this fails for an unfinished file, the next writer of the table deletes it.
         let _ = fs::remove_file(&self.unfinished);
     }
-}
-
-/// Creates a folder and its parents durably, unless they exist.
-fn create_folder(folder: &Path) -> io::Result<()> {
-    if folder.is_dir() {
-        return Ok(());
-    }
-    folder.parent().map_or(Ok(()), create_folder)?;
-    fs::create_dir_all(folder)?;
-    flush_name(folder)
-}
-
-/// Flushes the folder that contains a path.
-fn flush_name(path: &Path) -> io::Result<()> {
-    path.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())
 }
 
 /// Returns the content of a file that does not change.
