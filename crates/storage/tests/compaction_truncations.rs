@@ -55,9 +55,9 @@ fn append_batches(follower: &Arc<Log>, batches: &[(i64, bytes::Bytes)]) {
 #[sim::test]
 fn a_truncation_of_records_that_have_replaced_others_loses_keys() {
     let running = cleaned(&SimDisk::new());
-    assert!(running.log.truncation_loses_keys(20));
+    assert!(running.log.truncation_loses_keys(20).unwrap());
     running.log.update_config(LogConfig { compacted: false, ..compacted() });
-    assert!(running.log.truncation_loses_keys(20));
+    assert!(running.log.truncation_loses_keys(20).unwrap());
 }
 
 #[sim::test]
@@ -66,15 +66,15 @@ fn a_truncation_of_uncommitted_records_loses_no_keys() {
     running.log.lead_followers(info().leader_epoch).unwrap();
     fill(&running, 60..90);
     running.clean_all();
-    assert!(!running.log.truncation_loses_keys(60));
+    assert!(!running.log.truncation_loses_keys(60).unwrap());
 }
 
 #[sim::test]
 fn a_truncation_before_the_first_gap_loses_no_keys() {
     let running = filled(&SimDisk::new());
-    assert!(!running.log.truncation_loses_keys(20));
+    assert!(!running.log.truncation_loses_keys(20).unwrap());
     running.clean_all();
-    assert!(!running.log.truncation_loses_keys(0));
+    assert!(!running.log.truncation_loses_keys(0).unwrap());
 }
 
 #[sim::test]
@@ -84,7 +84,7 @@ fn a_follower_notices_the_gaps_that_it_has_copied_from_its_leader() {
     follower.become_follower(info().leader_epoch).unwrap();
     append_batches(&follower, &read_all(&leader.log, 0));
     follower.raise_high_watermark(60);
-    assert!(follower.truncation_loses_keys(20));
+    assert!(follower.truncation_loses_keys(20).unwrap());
 }
 
 #[sim::test]
@@ -99,7 +99,7 @@ fn a_follower_notices_a_cleaning_that_ended_without_a_cleaned_offset() {
     let (_dir, follower) = open_at(&disk, DIR);
     follower.become_follower(info().leader_epoch).unwrap();
     assert_eq!(read_records(&follower)[0].0, 10);
-    assert!(follower.truncation_loses_keys(20));
+    assert!(follower.truncation_loses_keys(20).unwrap());
 }
 
 #[sim::test]
@@ -141,4 +141,12 @@ fn the_copy_in_another_directory_also_receives_the_missing_keys() {
         while log.copy_to(&copy).unwrap() > 0 {}
         assert_eq!(read_all(&copy, 0), batches);
     }
+}
+
+#[sim::test]
+fn a_failed_read_is_no_reason_to_empty_a_log() {
+    let disk = SimDisk::new();
+    let running = cleaned(&disk);
+    disk.fail_reads(".log", std::io::ErrorKind::Other);
+    assert!(running.log.truncation_loses_keys(20).is_err());
 }

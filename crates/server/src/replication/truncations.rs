@@ -59,7 +59,7 @@ fn execute(truncations: &Truncations) -> Result<(), AppendError> {
     let mut shortened = Vec::new();
     let current = truncations.iter().filter(|(replica, truncation)| replica.is_in_epoch(truncation.leader_epoch));
     for (replica, Truncation { offset, leader_epoch, restarts }) in current {
-        let start = restarts.then_some(*offset).or_else(|| start_of_new_copy(replica, *offset));
+        let start = if *restarts { Some(*offset) } else { start_of_new_copy(replica, *offset)? };
         match start.map(|start| replica.log().restart_at(start, *leader_epoch)) {
             None => shortened.push((replica.log(), *offset, *leader_epoch)),
             Some(Ok(()) | Err(AppendError::Leadership(_))) => {}
@@ -70,10 +70,10 @@ fn execute(truncations: &Truncations) -> Result<(), AppendError> {
 }
 
 /// Returns the offset from which a follower must copy its log again, if a truncation at `offset` would lose keys. Blocks on disk I/O.
-fn start_of_new_copy(replica: &LocalReplica, offset: i64) -> Option<i64> {
+fn start_of_new_copy(replica: &LocalReplica, offset: i64) -> Result<Option<i64>, AppendError> {
     let log = replica.log();
-    if !log.truncation_loses_keys(offset) {
-        return None;
+    if !log.truncation_loses_keys(offset)? {
+        return Ok(None);
     }
     // With an empty log, this replica would lose all records if it became the leader.
     if replica.is_electable() {
@@ -82,10 +82,10 @@ fn start_of_new_copy(replica: &LocalReplica, offset: i64) -> Option<i64> {
             "the leader has lost committed records of a compacted topic, so this follower can lack older values of their keys. \
              Move the replica to another broker with `yeoul reassign-partitions`"
         );
-        return None;
+        return Ok(None);
     }
     tracing::warn!(partition = %log.id(), offset, "the follower copies its log again, because compaction may have replaced older values with the truncated records");
-    Some(log.log_start_offset())
+    Ok(Some(log.log_start_offset()))
 }
 
 /// Prevents further truncations of earlier leader epochs, and completes a truncation that has begun. Otherwise a follower could report

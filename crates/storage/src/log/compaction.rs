@@ -38,10 +38,16 @@ impl Log {
     ///
     /// Only committed records replace others, so this needs an unclean election. The cleaned offset alone is no limit: it does not cover an
     /// interrupted cleaning, nor gaps that this log has copied from a leader or from another log directory.
-    pub fn truncation_loses_keys(&self, offset: i64) -> bool {
+    pub fn truncation_loses_keys(&self, offset: i64) -> Result<bool, StorageError> {
         let committed_end = self.high_watermark().max(self.context.cleaned_offset(self).unwrap_or(0));
-        // A new copy also replaces unreadable records.
-        offset < committed_end && self.may_be_compacted() && self.has_gap_below(offset).unwrap_or(true)
+        if offset >= committed_end || !self.may_be_compacted() {
+            return Ok(false);
+        }
+        match self.has_gap_below(offset).inspect_err(|error| self.handle_disk_error(error)) {
+            // A new copy also replaces damaged records. Another error, such as too many open files, proves nothing.
+            Err(error) if error.disk_error().is_none() => Ok(true),
+            has_gap => has_gap,
+        }
     }
 
     /// The cleanup policy of a topic can change after a cleaning.
