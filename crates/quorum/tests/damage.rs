@@ -8,6 +8,7 @@ use std::sync::Arc;
 use host::sim::SimDisk;
 use host::{Disk, File, OpenMode};
 use quorum::QuorumError;
+use storage::files::load_whole;
 use storage::files::quorum_state::{self, QuorumState};
 use storage::{LogDir, LogDirOptions, StorageError};
 use support::{DIR, batches, fresh, has_topic, host, small_options, start};
@@ -50,11 +51,17 @@ async fn the_error_for_a_damaged_log_advises_a_replacement_and_warns_of_a_format
 }
 
 #[sim::test]
-async fn a_batch_with_a_damaged_offset_prevents_the_start() {
+async fn a_batch_with_a_damaged_offset_is_repaired_or_prevents_the_start() {
     for (batch, offset) in [(0, -9_i64), (1, 2), (2, 1 << 40)] {
         let Stopped { disk, segment, positions } = stopped().await;
+        let intact = load_whole(&disk, Path::new(SEGMENT)).unwrap().unwrap();
         segment.write_all_at(&offset.to_be_bytes(), positions[batch]).unwrap();
-        assert!(start(host(&disk, 2)).await.is_err(), "offset {offset}");
+        let started = start(host(&disk, 2)).await;
+        let is_repaired = load_whole(&disk, Path::new(SEGMENT)).unwrap().unwrap().starts_with(&intact);
+        assert_eq!(started.is_ok(), is_repaired, "offset {offset}");
+        assert!(
+            started.iter().all(|node| ["a", "b", "c"].iter().all(|name| has_topic(&node.quorum.image().image, name)))
+        );
     }
 }
 
