@@ -335,6 +335,8 @@ async fn commit_rising(client: Client, progress: Arc<Progress>) -> (i64, i64) {
         if let (NONE, found) = client.fetch_result(0).await {
             assert!((acknowledged..=sent).contains(&found), "{acknowledged} <= {found} <= {sent}");
         }
+        // The simulated time stands still while a task runs.
+        pass(1).await;
     }
     (acknowledged, sent)
 }
