@@ -165,7 +165,8 @@ mod tests {
         let batch = |(offset, key): &(i64, &str)| {
             BatchBuilder::new(*offset, Compression::None).append(0, Some(key.as_bytes()), None, &[]).build()
         };
-        StoredLog::new("a log".to_owned(), 0, &records.iter().map(batch).collect::<Vec<_>>().concat().into()).unwrap()
+        StoredLog::new("a log".to_owned(), 0, &records.iter().map(batch).collect::<Vec<_>>().concat().into())
+            .expect("the batches are valid")
     }
 
     #[test]
