@@ -124,7 +124,10 @@ impl Journal {
         self.written_bytes.fetch_add(bytes, Ordering::Relaxed);
         let took = clock.monotonic().saturating_sub(begun);
         self.writes.note_duration(took);
-        (self.callbacks.written)(bytes, took);
+        // The note of a flush follows a large write and waits behind the next ones, so its duration would overstate the cost of a flush.
+        if group.entries.iter().any(|queued| queued.entry.kind != EntryKind::Flushed) {
+            (self.callbacks.written)(bytes, took);
+        }
         let mark = FrameMark {
             position,
             bytes,
