@@ -19,6 +19,9 @@ pub(crate) struct Follower {
     leader: i32,
     leader_epoch: i32,
     step: Step,
+    /// Whether the records that this log has deleted are known to be those of the leader. After an unclean election, the leader can have new
+    /// records at their offsets. The first fetch compares the leader epochs, but an empty log may have none.
+    knows_start: bool,
     /// The leader's high watermark in its last answer. -1 before the first answer.
     pub(crate) leader_high_watermark: i64,
     /// The leader's log start offset in its last answer. -1 before the first answer.
@@ -26,8 +29,10 @@ pub(crate) struct Follower {
 }
 
 impl Follower {
-    pub(crate) fn new(leader: i32, leader_epoch: i32) -> Follower {
-        Follower { leader, leader_epoch, step: Step::Flushing, leader_high_watermark: -1, leader_log_start: -1 }
+    /// A replica that `is_electable` has missed no unclean election.
+    pub(crate) fn new(leader: i32, leader_epoch: i32, is_electable: bool) -> Follower {
+        let (step, knows_start) = (Step::Flushing, is_electable);
+        Follower { leader, leader_epoch, step, knows_start, leader_high_watermark: -1, leader_log_start: -1 }
     }
 
     /// Fetches from the end of the log if the disk has all of it. Otherwise the next flush continues.
@@ -37,9 +42,20 @@ impl Follower {
             return None;
         }
         let (leader_epoch, last_fetched_epoch) = (self.leader_epoch, log.latest_epoch);
-        let position = FetchPosition { leader_epoch, offset: log.end, last_fetched_epoch, log_start: log.start };
+        let (log_start, offset) = if self.doubts_start(log) { (0, 0) } else { (log.start, log.end) };
+        let position = FetchPosition { leader_epoch, offset, last_fetched_epoch, log_start };
         self.step = Step::Fetching(position);
         Some(Effect::Fetch { leader: self.leader, position, backoff })
+    }
+
+    /// Whether the follower must fetch like a new replica, to learn where the leader's log starts. A fetch from its own end could bring it
+    /// into the ISR without the leader's first records.
+    fn doubts_start(&self, log: &LogOffsets) -> bool {
+        !self.knows_start && log.latest_epoch.is_none() && log.start == log.end && log.start > 0
+    }
+
+    fn asks_for_start(&self, log: &LogOffsets) -> bool {
+        !self.knows_start && matches!(self.step, Step::Fetching(position) if position.offset < log.end)
     }
 
     pub(crate) fn log_flushed(&mut self, log: &LogOffsets) -> Option<Effect> {
@@ -58,13 +74,20 @@ impl Follower {
     pub(crate) fn answered(&mut self, log: &LogOffsets, answer: FetchAnswer) -> Option<Effect> {
         match answer {
             _ if !answer.is_possible() => self.continue_fetching(log, true),
+            FetchAnswer::Records { log_start, .. } | FetchAnswer::OutOfRange { log_start, .. }
+                if self.asks_for_start(log) =>
+            {
+                self.follow_start(log, log_start)
+            }
             FetchAnswer::Records { empty, high_watermark, log_start } => {
+                self.knows_start = true;
                 self.leader_high_watermark = high_watermark;
                 self.leader_log_start = log_start;
                 if empty { self.continue_fetching(log, false) } else { Some(self.append()) }
             }
             // Only a log without batches accepts such a batch. All records of this log are deleted, so it can drop them.
             FetchAnswer::OverlappingRecords { log_start } if log_start.max(log.start) >= log.end => {
+                self.knows_start = true;
                 Some(self.start_again_at(log.end))
             }
             // The batch is damaged. The log rejects it with the reason.
@@ -91,12 +114,19 @@ impl Follower {
     /// records, the follower removes everything and starts at the leader's log start.
     fn out_of_range(&mut self, log: &LogOffsets, log_start: i64, log_end: i64) -> Option<Effect> {
         if log.end < log_start || log_end < log.start {
-            Some(self.start_again_at(log_start))
+            self.follow_start(log, log_start)
         } else if log_end < log.end {
             Some(self.truncate(log, log_end))
         } else {
             self.continue_fetching(log, true)
         }
+    }
+
+    /// Lets an empty log start where the leader's log starts.
+    fn follow_start(&mut self, log: &LogOffsets, log_start: i64) -> Option<Effect> {
+        self.knows_start = true;
+        let is_there = (log.start, log.end) == (log_start, log_start);
+        if is_there { self.continue_fetching(log, false) } else { Some(self.start_again_at(log_start)) }
     }
 
     fn truncate(&mut self, log: &LogOffsets, offset: i64) -> Effect {

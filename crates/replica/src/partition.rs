@@ -33,6 +33,8 @@ pub struct PartitionState {
     pub replicas: Vec<Broker>,
     /// The broker ids of the in-sync replicas.
     pub isr: Vec<i32>,
+    /// The broker ids of the eligible leader replicas: they have all committed records, but are not in sync (KIP-966).
+    pub elr: Vec<i32>,
     /// The number of replicas that a reassignment adds, and that are neither in sync nor eligible to lead.
     pub incomplete_new_replicas: usize,
 }

@@ -31,6 +31,8 @@ pub struct Replica {
     partition_epoch: i32,
     /// Whether the ISR in the metadata contains this replica.
     pub(crate) is_in_sync: bool,
+    /// Whether the ISR or the ELR in the metadata contains this replica.
+    pub(crate) is_electable: bool,
     /// Exclusive.
     pub(crate) high_watermark: i64,
     pub(crate) role: Role,
@@ -49,6 +51,7 @@ impl Replica {
             leader_epoch: -1,
             partition_epoch: -1,
             is_in_sync: false,
+            is_electable: false,
             high_watermark,
             role: Role::Idle,
             last_request: 0,
@@ -73,6 +76,8 @@ impl Replica {
         }
         assert!(new >= old, "the metadata lowers the leader epoch from {old} to {new}");
         self.set_high_watermark_within(&now.log);
+        self.is_in_sync = partition.isr.contains(&self.broker_id);
+        self.is_electable = self.is_in_sync || partition.elr.contains(&self.broker_id);
         self.role = match std::mem::replace(&mut self.role, Role::Idle) {
             role if partition.leader == Some(self.broker_id) => Role::Leader(self.lead(role, partition, now)),
             Role::Follower(follower) if new == old && partition.leader.is_some() => Role::Follower(follower),
@@ -80,7 +85,6 @@ impl Replica {
         };
         self.leader_epoch = partition.leader_epoch;
         self.partition_epoch = partition.partition_epoch;
-        self.is_in_sync = partition.isr.contains(&self.broker_id);
         self.leader_changed(now, false);
     }
 
@@ -103,7 +107,7 @@ impl Replica {
     fn follow(&mut self, partition: &PartitionState, log: &LogOffsets) -> Role {
         let has_replica = partition.replicas.iter().any(|broker| broker.id == self.broker_id);
         let Some(leader) = partition.leader.filter(|_| has_replica) else { return Role::Idle };
-        let mut follower = Follower::new(leader, partition.leader_epoch);
+        let mut follower = Follower::new(leader, partition.leader_epoch, self.is_electable);
         self.effects.extend(follower.continue_fetching(log, false));
         Role::Follower(follower)
     }

@@ -22,6 +22,11 @@ impl Replica {
         self.leader().map_or(&[], |leader| leader.isr.committed())
     }
 
+    /// Whether a clean election can choose this replica, according to the metadata.
+    pub fn is_electable(&self) -> bool {
+        self.is_electable
+    }
+
     /// Checks the leader epoch of a request that may go to any replica (KIP-320, KIP-392). `None` if the request has none.
     ///
     /// # Errors

@@ -24,6 +24,7 @@ fn main() {
         partition_epoch: 7,
         replicas,
         isr: vec![1, 2, 3],
+        elr: Vec::new(),
         incomplete_new_replicas: 0,
     };
     let mut leader = Replica::new(1, Settings { min_insync_replicas: 2, replica_lag_time_max_ms: 30_000 }, 10);

@@ -8,8 +8,6 @@ use crate::message::AlterPartition;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Controller {
     pub partition: PartitionState,
-    /// Replicas outside the ISR that have all committed records.
-    elr: Vec<i32>,
     min_insync_replicas: usize,
     last_broker_epoch: i64,
 }
@@ -23,17 +21,18 @@ impl Controller {
             partition_epoch: 0,
             replicas: (0..replicas).map(broker).collect(),
             isr: (0..replicas).collect(),
+            elr: Vec::new(),
             incomplete_new_replicas: 0,
         };
-        Controller { partition, elr: Vec::new(), min_insync_replicas, last_broker_epoch: i64::from(replicas) }
+        Controller { partition, min_insync_replicas, last_broker_epoch: i64::from(replicas) }
     }
 
     /// Registers a new process of a broker and returns its broker epoch. `clean`: it has all records that the previous process had flushed.
     pub fn register(&mut self, id: i32, clean: bool) -> i64 {
         self.last_broker_epoch += 1;
         self.fence(id);
-        if !clean && self.elr.contains(&id) {
-            self.elr.retain(|member| *member != id);
+        if !clean && self.partition.elr.contains(&id) {
+            self.partition.elr.retain(|member| *member != id);
             self.partition.partition_epoch += 1;
         }
         self.partition.replicas[id as usize].epoch = self.last_broker_epoch;
@@ -56,10 +55,10 @@ impl Controller {
 
     fn set_isr(&mut self, isr: Vec<i32>) {
         let removed = self.partition.isr.iter().filter(|member| !isr.contains(member));
-        self.elr.extend(removed);
-        self.elr.retain(|member| !isr.contains(member));
+        self.partition.elr.extend(removed);
+        self.partition.elr.retain(|member| !isr.contains(member));
         if isr.len() >= self.min_insync_replicas {
-            self.elr.clear();
+            self.partition.elr.clear();
         }
         self.partition.isr = isr;
         self.partition.partition_epoch += 1;
@@ -74,7 +73,7 @@ impl Controller {
         if leader.is_some_and(|leader| isr.contains(&leader)) {
             return;
         }
-        let candidates = if isr.is_empty() { &self.elr } else { isr };
+        let candidates = if isr.is_empty() { &self.partition.elr } else { isr };
         let elected = candidates.iter().copied().find(|id| self.is_live(*id));
         if elected != *leader {
             self.lead(elected);
@@ -101,14 +100,14 @@ impl Controller {
 
     /// Whether only an unclean election can end this state.
     pub fn has_no_candidate(&self) -> bool {
-        self.partition.isr.is_empty() && self.elr.is_empty()
+        self.partition.isr.is_empty() && self.partition.elr.is_empty()
     }
 
     /// Elects a live replica that may lack committed records, if no other can lead. Returns whether the controller did it.
     pub fn elect_uncleanly(&mut self, id: i32) -> bool {
         let valid = self.partition.leader.is_none() && self.is_live(id);
         if valid {
-            self.elr.clear();
+            self.partition.elr.clear();
             self.partition.isr.clear();
             self.lead(Some(id));
         }

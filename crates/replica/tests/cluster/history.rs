@@ -1,5 +1,7 @@
 //! The records that clients have seen, and the checks that these records remain.
 
+use std::collections::BTreeSet;
+
 use crate::log::{Log, Record};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
@@ -8,6 +10,8 @@ pub struct History {
     readable: Vec<Option<Record>>,
     /// The records that producers know to be committed, with their offsets.
     acknowledged: Vec<(i64, Record)>,
+    /// The records that a leader was asked to delete, with their offsets.
+    deleted: BTreeSet<(i64, Record)>,
     /// The leader of each leader epoch.
     leaders: Vec<Option<i32>>,
     /// The leader epoch of the last unclean election. Records from before may be lost.
@@ -41,14 +45,19 @@ impl History {
 
     /// Checks that the log has all records that clients have seen.
     pub fn check_contents(&self, log: &Log) {
-        let start = log.offsets().start;
+        let is_needed = |record: &(i64, Record)| record.0 >= log.offsets().start || !self.deleted.contains(record);
         let readable = (0..).zip(&self.readable).filter_map(|(offset, record)| Some((offset, (*record)?)));
-        for (offset, record) in readable.filter(|(offset, _)| *offset >= start) {
+        for (offset, record) in readable.filter(is_needed) {
             assert_eq!(log.get(offset), Some(record), "the leader lacks record {offset}, which a consumer has read");
         }
-        for (offset, record) in self.acknowledged.iter().filter(|(offset, _)| *offset >= start) {
-            assert_eq!(log.get(*offset), Some(*record), "the leader lacks the acknowledged record {offset}");
+        for (offset, record) in self.acknowledged.iter().copied().filter(is_needed) {
+            assert_eq!(log.get(offset), Some(record), "the leader lacks the acknowledged record {offset}");
         }
+    }
+
+    /// A leader deletes the records below its high watermark.
+    pub fn deletes(&mut self, log: &Log) {
+        self.deleted.extend((0..log.high_watermark).filter_map(|offset| Some((offset, log.get(offset)?))));
     }
 
     pub fn acknowledged(&mut self, log: &Log, offset: i64, record: Record) {

@@ -266,8 +266,9 @@ impl Node {
     }
 
     /// Deletes the records below the high watermark, if this broker leads.
-    pub fn delete_records(&mut self) {
+    pub fn delete_records(&mut self, history: &mut History) {
         if self.leads() {
+            history.deletes(&self.log);
             self.log.raise_start(self.log.high_watermark);
         }
     }

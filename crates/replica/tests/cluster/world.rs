@@ -129,7 +129,7 @@ impl World {
                 self.change_metadata(|controller| controller.elect(broker as i32));
             }
             Event::ElectUncleanly(broker) => self.elect_uncleanly(broker),
-            Event::DeleteRecords(broker) => self.nodes[broker].delete_records(),
+            Event::DeleteRecords(broker) => self.nodes[broker].delete_records(&mut self.history),
             Event::Wait { ms } => self.now_ms += ms,
         }
     }

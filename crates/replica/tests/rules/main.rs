@@ -33,6 +33,7 @@ fn partition(isr: &[i32]) -> PartitionState {
         partition_epoch: 7,
         replicas,
         isr: isr.to_vec(),
+        elr: Vec::new(),
         incomplete_new_replicas: 0,
     }
 }
@@ -404,6 +405,37 @@ fn a_follower_out_of_range_starts_again_at_the_leaders_log_start() {
     follower.truncated(Now { uptime_ms: 2, log: log(50, 50, 50) }, 5);
     assert_eq!(position(&effects(&mut follower)).offset, 50);
     assert_eq!(follower.high_watermark(), 50);
+}
+
+/// Returns broker 2 as follower, with a log that is empty at offset 7 and has no leader epoch.
+fn empty_follower(partition: &PartitionState) -> (Replica, Now) {
+    let mut replica = Replica::new(2, SETTINGS, 7);
+    let now = Now { uptime_ms: 0, log: LogOffsets { latest_epoch: None, ..log(7, 7, 7) } };
+    replica.role_changed(now, partition);
+    (replica, now)
+}
+
+#[test]
+fn an_empty_follower_that_may_have_missed_an_unclean_election_starts_where_its_leader_starts() {
+    let records = FetchAnswer::Records { empty: false, high_watermark: 9, log_start: 0 };
+    for (answer, offset) in [(records, 0), (FetchAnswer::OutOfRange { log_start: 3, log_end: 9 }, 3)] {
+        let (mut follower, now) = empty_follower(&partition(&[1]));
+        let first = position(&effects(&mut follower));
+        assert_eq!(first.offset, 0);
+        follower.fetch_answered(now, &first, answer);
+        assert_eq!(effects(&mut follower), [Effect::StartAgainAt { offset, leader_epoch: 5 }]);
+        follower
+            .truncated(Now { log: LogOffsets { start: offset, end: offset, flushed: offset, ..now.log }, ..now }, 5);
+        assert_eq!(position(&effects(&mut follower)).offset, offset);
+    }
+}
+
+#[test]
+fn an_empty_follower_that_can_be_elected_keeps_its_offset() {
+    for partition in [partition(&[1, 2]), PartitionState { elr: vec![2], ..partition(&[1]) }] {
+        let (mut follower, _) = empty_follower(&partition);
+        assert_eq!(position(&effects(&mut follower)).offset, 7);
+    }
 }
 
 #[test]

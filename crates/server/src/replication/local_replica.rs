@@ -33,8 +33,6 @@ pub(crate) struct Role {
     lane: Lane,
     /// Whether `leader.replication.throttled.replicas` contains this replica.
     throttles_followers: bool,
-    /// Whether a clean election can choose this replica.
-    is_electable: bool,
 }
 
 impl Role {
@@ -52,6 +50,7 @@ impl Role {
             partition_epoch: known.partition_epoch,
             replicas: known.replicas.iter().map(|id| broker_in(image, *id)).collect(),
             isr: known.isr.clone(),
+            elr: known.elr.clone(),
             incomplete_new_replicas: known.incomplete_new_replicas(),
         };
         let settings = Settings {
@@ -61,8 +60,7 @@ impl Role {
         let is_listed = topic.follower_throttled_replicas.contains(number, node_id);
         let lane = Lane::of(known, node_id, is_listed && config.follower_throttled_rate.is_some());
         let throttles_followers = topic.leader_throttled_replicas.contains(number, node_id);
-        let is_electable = known.has_committed_records(node_id);
-        Role { partition, settings, fetchers: config.fetchers, lane, throttles_followers, is_electable }
+        Role { partition, settings, fetchers: config.fetchers, lane, throttles_followers }
     }
 }
 
@@ -106,7 +104,6 @@ struct State {
     rules: Replica,
     leads: bool,
     throttles_followers: bool,
-    is_electable: bool,
     /// The log before a move. Requests read it until the publisher serves the new log.
     former_log: Weak<Log>,
     /// The fetcher of a follower in this leader epoch.
@@ -141,7 +138,6 @@ impl LocalReplica {
                 rules,
                 leads: false,
                 throttles_followers: false,
-                is_electable: false,
                 former_log: Weak::new(),
                 fetcher: None,
                 failures: 0,
@@ -184,7 +180,7 @@ impl LocalReplica {
         if is_new_epoch {
             self.begin_epoch(&mut state, role)?;
         }
-        (state.throttles_followers, state.is_electable) = (role.throttles_followers, role.is_electable);
+        state.throttles_followers = role.throttles_followers;
         state.fetcher.iter_mut().for_each(|fetcher| fetcher.assign(&self.shared, role.lane));
         let now = self.now(&state);
         state.rules.role_changed(now, &role.partition);
@@ -364,7 +360,7 @@ impl LocalReplica {
     }
 
     pub(super) fn is_electable(&self) -> bool {
-        self.state.lock().is_electable
+        self.state.lock().rules.is_electable()
     }
 
     pub(super) fn truncated(&self, leader_epoch: i32) {

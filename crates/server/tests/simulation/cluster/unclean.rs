@@ -98,9 +98,7 @@ impl UncleanTopic {
         for Served { header, record, leader_epoch } in self.served.borrow().values() {
             let is_deleted = record.offset < log.start && record.timestamp < clients.history.expired_below_ms();
             let is_compacted = clients.history.cleanup.is_compacted && content.has_compacted(header, record);
-            // A known issue: a follower keeps the log start offset that its retention reached before the unclean election.
-            let is_below_old_start = record.offset < log.start && unclean_epoch.is_some();
-            if !content.has(header, record) && !is_deleted && !is_compacted && !is_below_old_start {
+            if !content.has(header, record) && !is_deleted && !is_compacted {
                 assert!(
                     Some(*leader_epoch) < unclean_epoch,
                     "{} lost the record at offset={} that epoch {leader_epoch} has served; the last unclean election began epoch {unclean_epoch:?}",
