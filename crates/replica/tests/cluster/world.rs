@@ -222,7 +222,7 @@ impl World {
     /// Ends all faults. Then all brokers must get the same log, a full ISR and a high watermark at the log end, and accept new records.
     pub fn heal(&mut self) {
         self.recover();
-        self.history.check_contents(&self.nodes[0].log);
+        self.nodes.iter().for_each(|node| self.history.check_contents(&node.log));
         let leader = self.controller.partition.leader.expect("a recovered partition has a leader");
         self.apply(Event::Produce(leader as usize));
         self.recover();
