@@ -318,3 +318,67 @@ fn compaction_stops_at_a_marker_that_contradicts_a_proof() {
         check_compacted(&running);
     });
 }
+
+/// Aborts a transaction and deletes a key. Compacts the log until the marker and the tombstone have expired.
+fn end_and_expire(running: &RunningLog) {
+    let mut config = compaction::compacted();
+    config.compaction.delete_retention_ms = 0;
+    running.log.update_config(config);
+    append(&running.log, end_txn_marker(NOW_MS, 3, 0, false, 0));
+    running.append(&mut Default::default(), Compression::None, &[("deleted".to_owned(), None)]);
+    // Compaction keeps the last batch of a known producer.
+    running.log.expire_producers(NOW_MS + 10, 1);
+    for step in 1..5 {
+        fill(&running.log, step * ROUNDS..(step + 1) * ROUNDS);
+        running.dir.checkpoint().unwrap();
+        running.clean_all();
+    }
+}
+
+/// Starts a log whose first segments have a record and an open transaction.
+fn start_with_open_transaction(disk: &SimDisk) -> RunningLog {
+    let running = start(disk);
+    running.append(&mut Default::default(), Compression::None, &[("deleted".to_owned(), Some("aborted".to_owned()))]);
+    let builder = BatchBuilder::new(0, Compression::None).producer(3, 0, 0).transactional();
+    append(&running.log, builder.append(NOW_MS, Some(b"open"), Some(b"aborted"), &[]).build());
+    fill(&running.log, 0..ROUNDS);
+    running
+}
+
+/// Returns whether a log has the marker of producer 3, and the tombstone.
+fn marker_and_tombstone(log: &Log) -> (bool, bool) {
+    let is_marker = |batch: &Bytes| (header(batch).producer_id, header(batch).is_control()) == (3, true);
+    let has_marker = read_all(log, 0).iter().any(|(_, batch)| is_marker(batch) && header(batch).records_count > 0);
+    (has_marker, read_records(log).iter().any(|(_, key, value)| key == "deleted" && value.is_none()))
+}
+
+#[test]
+fn a_slow_copy_in_another_directory_receives_all_markers_and_tombstones() {
+    scheduled(|disk| {
+        let running = start_with_open_transaction(disk);
+        let other = open(&SimDisk::new(), 2).unwrap().0;
+        let copy = other.create_future_log(&id("t", 0), compaction::compacted(), 0).unwrap();
+        while running.log.copy_to(&copy).unwrap() > 0 {}
+        end_and_expire(&running);
+        while running.log.copy_to(&copy).unwrap() > 0 {}
+        assert_eq!(marker_and_tombstone(&copy), (true, true));
+    });
+}
+
+#[test]
+fn an_old_snapshot_reopens_no_transaction_whose_marker_has_expired() {
+    scheduled(|disk| {
+        let running = start_with_open_transaction(disk);
+        let marker = running.log.log_end_offset();
+        end_and_expire(&running);
+        assert_eq!(marker_and_tombstone(&running.log), (false, false));
+        running.dir.close().unwrap();
+        drop(running);
+        let is_newer = |name: &&String| names::offset_in(name, names::PRODUCER_SNAPSHOT) > Some(marker);
+        for name in file_names(disk).iter().filter(is_newer) {
+            disk.remove_file(&Path::new(DIR).join("t-0").join(name)).unwrap();
+        }
+        let log = start(disk).log;
+        assert_eq!(log.last_stable_offset(), log.high_watermark());
+    });
+}

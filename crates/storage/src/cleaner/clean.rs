@@ -213,7 +213,9 @@ impl Cleaning<'_> {
             now_ms: self.now_ms,
             delete_retention_ms: self.log.config().compaction.delete_retention_ms,
             end_offset,
+            has_copy: self.log.has_copy(),
         };
+        self.log.remove_snapshots_with_transactions(end_offset)?;
         let mut filter = Filter::new(map, &producers, self.transactions(i64::MIN)?, round);
         let mut rewritten = Rewritten::default();
         let is_skipped = |(segment, _): &Inactive| skipped.contains(&segment.base_offset());

@@ -21,6 +21,15 @@ pub(super) struct CleaningRound {
     pub(super) delete_retention_ms: i64,
     /// End of the cleaned part, exclusive.
     pub(super) end_offset: i64,
+    /// Whether the log is being copied to another log directory. The copy can have older records, so it needs all tombstones and markers.
+    pub(super) has_copy: bool,
+}
+
+impl CleaningRound {
+    /// Returns whether the tombstones or the marker of a batch can be removed.
+    fn has_expired(&self, header: &BatchHeader) -> bool {
+        !self.has_copy && header.delete_horizon_ms().is_some_and(|horizon| horizon <= self.now_ms)
+    }
 }
 
 /// The result for a batch.
@@ -100,9 +109,8 @@ impl<'a> Filter<'a> {
             return Ok(TransactionVerdict { discards, is_idle_marker: false, index_entry: None });
         }
         let marker = self.transactions.see_control(header, read_end_txn(batch)?);
-        let horizon_passed = header.delete_horizon_ms().is_some_and(|horizon| horizon <= self.round.now_ms);
         Ok(TransactionVerdict {
-            discards: marker.is_idle && horizon_passed,
+            discards: marker.is_idle && self.round.has_expired(header),
             is_idle_marker: marker.is_idle,
             index_entry: marker.index_entry,
         })
@@ -173,10 +181,7 @@ impl<'a> Filter<'a> {
             return true;
         }
         let Some(key) = record.key else { return false };
-        let expired = || {
-            !self.transactions.has_unreadable()
-                && header.delete_horizon_ms().is_some_and(|horizon| horizon <= self.round.now_ms)
-        };
+        let expired = || !self.transactions.has_unreadable() && self.round.has_expired(header);
         (record.value.is_some() || !expired()) && self.map.get(key).is_none_or(|last| offset >= last)
     }
 }

@@ -38,6 +38,7 @@ impl Log {
     /// truncated. Copies records above the high watermark only while the log is frozen, because others can still be truncated. Returns the
     /// number of bytes, or 0 if nothing is left to copy. Blocks on disk I/O.
     pub fn copy_to(&self, copy: &Arc<Log>) -> Result<usize, AppendError> {
+        *self.copy.lock() = Arc::downgrade(copy);
         loop {
             let truncation_count = self.truncation_count();
             self.empty_outdated(copy)?;
@@ -58,6 +59,12 @@ impl Log {
         }
     }
 
+    /// Returns whether a copy in another log directory has begun. A cleaning that began earlier does not harm the copy: it removes only
+    /// tombstones and markers whose records an earlier cleaning has removed.
+    pub(crate) fn has_copy(&self) -> bool {
+        self.copy.lock().upgrade().is_some_and(|copy| !copy.is_deleted())
+    }
+
     /// Fails if the next call would truncate and copy the batches from `offset` on again. No checksum covers the leader epoch of a batch.
     fn check_progress(&self, copy: &Log, offset: i64, truncation_count: u64) -> Result<(), BatchError> {
         let repeats = self.common_end(copy) <= offset;
@@ -68,7 +75,7 @@ impl Log {
     }
 
     /// Empties the copy of a compacted log that may have restarted. The copy can [lack keys](Log::truncation_loses_keys) that this log has
-    /// received again, and the leader epochs do not show that.
+    /// received again, and the leader epochs do not show that. After a start, the cleaner may also not have known the copy.
     fn empty_outdated(&self, copy: &Arc<Log>) -> Result<(), AppendError> {
         if self.may_have_restarted.swap(false, Ordering::AcqRel) && self.may_be_compacted() && !copy.is_empty() {
             let restarted = copy.restart_copy(self.log_start_offset());

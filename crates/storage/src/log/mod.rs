@@ -47,8 +47,8 @@ mod verification;
 mod watch;
 
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwap;
 use host::threads::{Mutex, RwLock};
@@ -155,6 +155,8 @@ pub struct Log {
     has_consumers: AtomicBool,
     /// Whether the log may have restarted since it was last copied to another log directory. This is unknown after the log was opened.
     may_have_restarted: AtomicBool,
+    /// The copy in another log directory, during a move.
+    copy: Mutex<Weak<Log>>,
     /// The journal has dropped all queued appends of the log. The log must be truncated to its durable end before it accepts more.
     broken: AtomicBool,
     closed: AtomicBool,

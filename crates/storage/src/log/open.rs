@@ -470,6 +470,7 @@ impl Log {
             notifying: AtomicBool::new(false),
             has_consumers: AtomicBool::new(false),
             may_have_restarted: AtomicBool::new(true),
+            copy: Mutex::default(),
             broken: AtomicBool::new(false),
             closed: AtomicBool::new(false),
             deleted: AtomicBool::new(false),

@@ -116,6 +116,20 @@ impl Log {
         Ok(offsets.last().is_some_and(|last| *last > end_offset))
     }
 
+    /// Removes the snapshots below an offset that have open transactions, before compaction removes their markers. If a start had to use such
+    /// a snapshot, the transaction would never end.
+    pub(crate) fn remove_snapshots_with_transactions(&self, end_offset: i64) -> Result<(), StorageError> {
+        let disk = &*self.partition_dir.disk;
+        for offset in self.snapshots_in_dir()?.into_iter().filter(|offset| *offset < end_offset) {
+            let path = snapshot_path(&self.partition_dir, offset);
+            let entries = producer_snapshot::load(disk, &path).ok().flatten().unwrap_or_default();
+            if entries.iter().any(|entry| entry.current_txn_first_offset >= 0) {
+                let _ = disk.remove_file(&path);
+            }
+        }
+        Ok(())
+    }
+
     fn snapshots_in_dir(&self) -> Result<Vec<i64>, StorageError> {
         let entries = self.partition_dir.disk.list(&self.partition_dir.path);
         let entries = entries.map_err(|source| StorageError::io(&self.partition_dir.path, source))?;

@@ -52,8 +52,12 @@ impl Case {
     }
 
     fn run(&self, batches: &[Bytes]) -> Vec<Outcome> {
-        let round =
-            CleaningRound { now_ms: self.now_ms, delete_retention_ms: RETENTION_MS, end_offset: self.end_offset };
+        let round = CleaningRound {
+            now_ms: self.now_ms,
+            delete_retention_ms: RETENTION_MS,
+            end_offset: self.end_offset,
+            has_copy: false,
+        };
         let transactions = CleanedTransactions::new(self.aborted.clone());
         let mut filter = Filter::new(&self.map, &self.producers, transactions, round);
         let decide = |batch: &Bytes| filter.filter(&verify(batch).expect("a batch"), batch).expect("a batch").0;
