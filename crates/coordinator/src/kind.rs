@@ -33,6 +33,11 @@ pub(crate) trait AnyGroup {
 
     fn is_empty(&self) -> bool;
 
+    /// The memory of the parts that the log does not store, in bytes.
+    fn live_bytes(&self) -> usize {
+        0
+    }
+
     fn summary(&self, catalog: &Catalog) -> GroupSummary;
 
     fn last_rebalance(&self) -> Option<&Rebalance>;

@@ -25,6 +25,7 @@
 //! - **Share groups.** Check each heartbeat with [`validate_share_heartbeat`]. Execute each [`StateChange`] in a notice or a reply, and
 //!   report its outcome. If DeleteGroups returns a change, repeat the request after the change has succeeded.
 //! - **Streams groups** (KIP-1071). Check each heartbeat with [`validate_streams_heartbeat`], and create the [`MissingTopics`] in its reply.
+//! - **Memory.** Call [`GroupCoordinatorState::set_room`] before a request, and count the [`Resized`] groups after each input.
 //! - **Timers.** Each partition has one timer, set by [`Effect::SetTimer`](engine::Effect::SetTimer).
 //! - **Stopping.** Call [`resign`](engine::Runtime::resign) with `NOT_COORDINATOR`, or with `COORDINATOR_NOT_AVAILABLE` when the broker stops.
 //!
@@ -51,6 +52,7 @@ mod counts;
 mod group;
 mod kind;
 mod log;
+mod memory;
 mod notice;
 mod offsets;
 mod pace;
@@ -68,6 +70,7 @@ mod summary;
 
 pub use consumer::{ConsumerRecord, TopicRegex, validate_heartbeat};
 pub use log::{Loader, LogRecord, to_batches};
+pub use memory::Resized;
 pub use notice::{Cause, GroupType, Notice, Rebalance};
 pub use offsets::{
     Offsets, offset_fetch_groups, offset_fetch_response, txn_offset_commit_request, txn_offset_commit_response,

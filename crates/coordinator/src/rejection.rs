@@ -36,6 +36,12 @@ impl Rejection {
         Rejection::new(ErrorCode::UnknownServerError, message)
     }
 
+    pub(crate) fn no_room() -> Rejection {
+        let message = "The groups of this principal have used up their memory on the broker. Delete unused groups, or raise \
+                       yeoul.state.groups.bytes.max.";
+        Rejection::new(ErrorCode::GroupMaxSizeReached, message)
+    }
+
     pub(crate) fn unknown_member(member_id: &str, group_id: &str) -> Rejection {
         Rejection::new(ErrorCode::UnknownMemberId, format!("Member {member_id} is not a member of group {group_id}."))
     }

@@ -19,11 +19,13 @@ use crate::catalog::Catalog;
 use crate::consumer::{ConsumerGroup, SavedConsumerGroup};
 use crate::context::Context;
 use crate::group::{Group, Joining, leave_each};
+use crate::memory::{group_bytes, metadata_bytes};
 use crate::offsets::{OffsetKey, OffsetState, Offsets, PendingOffset};
 use crate::share::{SavedShareGroup, ShareGroup};
 use crate::streams::{Heartbeat, SavedStreamsGroup, StreamsGroup};
 use crate::{
-    ConsumerRecord, GroupType, Notice, Record, Reply, Request, Settings, ShareRecord, ShareReply, StreamsRecord,
+    ConsumerRecord, GroupType, Notice, Record, Reply, Request, Resized, Settings, ShareRecord, ShareReply,
+    StreamsRecord,
 };
 
 /// From this version on, SyncGroup must contain the protocol of the assignment (KIP-559).
@@ -37,6 +39,8 @@ pub struct GroupCoordinatorState {
     pub(crate) groups: BTreeMap<String, SavedGroup>,
     /// The keys of all pending offsets, after their producer ids. A marker names only the producer.
     pub(crate) pending_keys: BTreeSet<(i64, OffsetKey)>,
+    /// The bytes by which a decision may enlarge a group.
+    pub(crate) room: usize,
 }
 
 /// The stored state of a group.
@@ -54,6 +58,8 @@ pub struct SavedGroup {
     pub offsets: Offsets,
     /// The offsets of open transactions. Each list is in log order, and not empty.
     pub(crate) pending: Offsets<Vec<PendingOffset>>,
+    /// The estimated memory of all other fields.
+    pub(crate) bytes: usize,
 }
 
 /// The part of the state that a record overwrites.
@@ -73,6 +79,8 @@ pub struct LiveGroups {
     pub(crate) consumer_groups: BTreeMap<Arc<str>, ConsumerGroup>,
     pub(crate) share_groups: BTreeMap<Arc<str>, ShareGroup>,
     pub(crate) streams_groups: BTreeMap<Arc<str>, StreamsGroup>,
+    /// The broker takes these notes after each input.
+    pub resized: Resized,
 }
 
 /// The timers of a partition.
@@ -107,6 +115,7 @@ impl GroupCoordinatorState {
             catalog: Catalog::default(),
             groups: BTreeMap::new(),
             pending_keys: BTreeSet::new(),
+            room: usize::MAX,
         }
     }
 
@@ -139,17 +148,32 @@ impl GroupCoordinatorState {
     }
 
     fn context<'a>(&'a self, now: Now, decision: &'a mut Decision<Self>) -> Context<'a> {
-        Context { settings: &self.settings, catalog: &self.catalog, now, decision }
+        let (room, lacked_room) = (self.room.into(), false.into());
+        Context {
+            settings: &self.settings,
+            catalog: &self.catalog,
+            saved: &self.groups,
+            room,
+            lacked_room,
+            now,
+            decision,
+        }
     }
 
     fn set_metadata(&mut self, group_id: &str, metadata: Option<GroupMetadataValue>) {
-        self.entry(group_id).metadata = metadata;
+        let saved = self.entry(group_id);
+        saved.bytes -= saved.metadata.as_ref().map_or(0, metadata_bytes);
+        saved.bytes += metadata.as_ref().map_or(0, metadata_bytes);
+        saved.metadata = metadata;
         self.remove_if_empty(group_id);
     }
 
     fn apply_consumer(&mut self, group_id: &str, record: &ConsumerRecord) {
-        let consumer = &mut self.entry(group_id).consumer;
-        consumer.get_or_insert_default().apply(record);
+        let SavedGroup { consumer, bytes, .. } = self.entry(group_id);
+        let saved = consumer.get_or_insert_default();
+        *bytes -= saved.bytes_at(record);
+        saved.apply(record);
+        *bytes += saved.bytes_at(record);
         consumer.take_if(|saved| **saved == SavedConsumerGroup::default());
         self.remove_if_empty(group_id);
     }
@@ -159,8 +183,11 @@ impl GroupCoordinatorState {
     }
 
     fn apply_share(&mut self, group_id: &str, record: &ShareRecord) {
-        let share = &mut self.entry(group_id).share;
-        share.get_or_insert_default().apply(record);
+        let SavedGroup { share, bytes, .. } = self.entry(group_id);
+        let saved = share.get_or_insert_default();
+        *bytes -= saved.bytes_at(group_id, record);
+        saved.apply(record);
+        *bytes += saved.bytes_at(group_id, record);
         share.take_if(|saved| **saved == SavedShareGroup::default());
         self.remove_if_empty(group_id);
     }
@@ -170,8 +197,11 @@ impl GroupCoordinatorState {
     }
 
     fn apply_streams(&mut self, group_id: &str, record: &StreamsRecord) {
-        let streams = &mut self.entry(group_id).streams;
-        streams.get_or_insert_default().apply(record);
+        let SavedGroup { streams, bytes, .. } = self.entry(group_id);
+        let saved = streams.get_or_insert_default();
+        *bytes -= saved.bytes_at(record);
+        saved.apply(record);
+        *bytes += saved.bytes_at(record);
         streams.take_if(|saved| **saved == SavedStreamsGroup::default());
         self.remove_if_empty(group_id);
     }
@@ -263,6 +293,7 @@ impl ReplicatedState for GroupCoordinatorState {
         let mut live = LiveGroups::default();
         for (group_id, saved) in &self.groups {
             let id: Arc<str> = group_id.as_str().into();
+            live.resized.keys.insert(id.clone());
             if let Some(consumer) = &saved.consumer {
                 live.consumer_groups.insert(id.clone(), ConsumerGroup::load(id, consumer, &mut context));
                 continue;
@@ -288,12 +319,15 @@ impl ReplicatedState for GroupCoordinatorState {
 
     fn decide(&self, live: &mut LiveGroups, now: Now, token: Token, request: Request, decision: &mut Decision<Self>) {
         let mut context = self.context(now, decision);
+        live.resized.note_request(&request);
         let reply = match request {
             Request::JoinGroup { version, caller, request } => {
-                return live.join(Joining { token, version, caller, request }, &mut context);
+                live.join(Joining { token, version, caller, request }, &mut context);
+                return self.note_resized(live, &context);
             }
             Request::SyncGroup { version, request } => {
-                return live.sync(token, version, request, &mut context);
+                live.sync(token, version, request, &mut context);
+                return self.note_resized(live, &context);
             }
             Request::Heartbeat(request) => Reply::Heartbeat(live.heartbeat(&request, &mut context)),
             Request::LeaveGroup { version, request } => live.leave(version, request, &mut context),
@@ -340,6 +374,7 @@ impl ReplicatedState for GroupCoordinatorState {
             }
         };
         context.reply(token, reply);
+        self.note_resized(live, &context);
     }
 
     fn is_read(request: &Request) -> bool {
@@ -385,6 +420,10 @@ impl ReplicatedState for GroupCoordinatorState {
             }
             Timer::Retention => self.expire_offsets(live, &mut context),
         }
+        if let Timer::Session { group, .. } | Timer::Join { group } | Timer::Sync { group } = &timer {
+            live.resized.note(group);
+        }
+        self.note_resized(live, &context);
     }
 
     fn refuse(&self, request: Request, error: ErrorCode) -> Reply {
@@ -423,8 +462,9 @@ impl LiveGroups {
 
     /// Whether each share group equals its stored state, and no other kind has records with its id; for tests.
     pub fn matches_share_groups(&self, state: &GroupCoordinatorState) -> bool {
-        let has_only_share =
-            |saved: &SavedGroup| *saved == SavedGroup { share: saved.share.clone(), ..SavedGroup::default() };
+        let has_only_share = |saved: &SavedGroup| {
+            *saved == SavedGroup { share: saved.share.clone(), bytes: saved.bytes, ..SavedGroup::default() }
+        };
         let saved = state.groups.iter().filter(|(_, saved)| saved.share.is_some() && has_only_share(saved));
         saved.map(|(id, _)| id.as_str()).eq(self.share_groups.keys().map(|id| &**id))
             && self.share_groups.iter().all(|(id, group)| group.is_consistent_with(state.share_group(id)))
@@ -454,6 +494,13 @@ impl LiveGroups {
                 return joining.refuse("", ErrorCode::InconsistentGroupProtocol, context);
             }
             _ => {}
+        }
+        let (old_bytes, new_bytes) = match self.groups.get(request.group_id.as_str()) {
+            Some(group) => (group.replaced_bytes(&joining), joining.member_bytes()),
+            None => (0, group_bytes(GroupType::Classic, &request.group_id) + joining.member_bytes()),
+        };
+        if !context.take_room(old_bytes, new_bytes) {
+            return joining.refuse(&request.member_id, ErrorCode::GroupMaxSizeReached, context);
         }
         match self.groups.get_mut(request.group_id.as_str()) {
             Some(group) => group.join(joining, context),

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test may stop here")]
 
 mod consumer_groups;
+mod memory;
 mod share_groups;
 mod streams_groups;
 mod support;

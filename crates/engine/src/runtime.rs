@@ -109,6 +109,11 @@ impl<S: ReplicatedState> Runtime<S> {
         self.live.as_ref()
     }
 
+    /// Like [`live`](Self::live), for a shell that collects notes of the decisions.
+    pub fn live_mut(&mut self) -> Option<&mut S::Live> {
+        self.live.as_mut()
+    }
+
     /// Starts to load a new state, after [`Effect::Reload`].
     pub fn reset(&mut self, state: S) {
         self.stop_leading(ErrorCode::CoordinatorLoadInProgress);

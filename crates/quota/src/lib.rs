@@ -2,13 +2,17 @@
 //!
 //! [`Limits`] contains the configured quotas, and finds the [`Quota`] of a client. [`Usage`] measures the rates and returns throttle times.
 //! All times are durations since an arbitrary start of a monotonic clock.
+//!
+//! A [`Ledger`] divides the memory for the state that clients create.
 
 mod generations;
+mod ledger;
 mod limits;
 mod rate;
 mod token_bucket;
 mod usage;
 
+pub use ledger::{Charge, Holder, Ledger, Slot, StateLimit, slot_to_free};
 pub use limits::{Entity, Kind, Limits, Name, Owner, Quota};
 pub use rate::Window;
 pub use usage::{Reading, Usage};

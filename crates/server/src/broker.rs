@@ -24,6 +24,7 @@ use crate::broker_channel::BrokerChannel;
 use crate::certificates::Certificates;
 use crate::changes::ChangeLog;
 use crate::client_metrics::ClientMetrics;
+use crate::client_state::ClientState;
 use crate::controller_channel::ControllerChannel;
 use crate::directories::Directories;
 use crate::fetch_sessions::FetchSessions;
@@ -36,6 +37,7 @@ use crate::moves::Moves;
 use crate::outgoing::{Outgoing, Route};
 use crate::partitions::{Partition, Partitions};
 use crate::producer_ids::ProducerIds;
+use crate::producer_memory::ProducerMemory;
 use crate::quotas::Quotas;
 use crate::replication::Replicas;
 use crate::sampling::Start;
@@ -112,6 +114,8 @@ pub struct Broker {
     pub(crate) broker_channel: BrokerChannel,
     pub(crate) automatic_topics: AutomaticTopics,
     pub(crate) producer_ids: ProducerIds,
+    pub(crate) client_state: ClientState,
+    pub(crate) producer_memory: ProducerMemory,
     pub(crate) fetch_sessions: FetchSessions,
     pub(crate) deliveries: Deliveries,
     pub(crate) client_metrics: ClientMetrics,

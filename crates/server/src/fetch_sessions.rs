@@ -11,8 +11,10 @@ use indexmap::IndexMap;
 use protocol::messages::FetchRequest;
 use protocol::messages::fetch_request::FetchPartition;
 use protocol::{ErrorCode, Principal, Uuid};
+use quota::{Slot, slot_to_free};
 
 pub(crate) use self::parking::{Changes, Subscription};
+use crate::client_state::{Lease, Table};
 
 /// The first version that identifies topics by id.
 pub(crate) const TOPIC_IDS_SINCE: i16 = 13;
@@ -22,6 +24,10 @@ pub(crate) const INITIAL_EPOCH: i32 = 0;
 const FINAL_EPOCH: i32 = -1;
 /// `min.incremental.fetch.session.eviction.ms`: a session that was used more recently is not evicted.
 pub(crate) const UNUSED_MIN_MS: i64 = 120_000;
+/// The memory of a session without its partitions.
+const SESSION_BYTES: usize = 768;
+/// The watch of a partition, and its share of the unused capacity of the maps.
+const PARTITION_OVERHEAD_BYTES: usize = 160;
 
 /// A topic, identified as in the request.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -106,12 +112,15 @@ pub(crate) struct Owner<'a> {
     pub(crate) principal: &'a Principal,
     /// Changes with the ACLs. The session then reads its parked partitions again, so that the broker checks them.
     pub(crate) acl_fingerprint: u128,
+    pub(crate) slot: &'a Slot,
 }
 
 /// A client's fetch session.
 pub(crate) struct Session {
     id: i32,
     principal: Principal,
+    slot: Slot,
+    lease: Lease,
     acl_fingerprint: u128,
     /// The epoch that the next request must contain.
     next_epoch: i32,
@@ -139,13 +148,14 @@ pub(crate) struct Plan {
 /// All fetch sessions of a broker.
 pub(crate) struct FetchSessions {
     sessions_max: usize,
+    table: Arc<Table>,
     sessions: Mutex<HashMap<i32, Arc<Mutex<Session>>>>,
 }
 
 impl FetchSessions {
     /// Creates an empty cache for this many sessions (`max.incremental.fetch.session.cache.slots`).
-    pub(crate) fn new(sessions_max: usize) -> FetchSessions {
-        FetchSessions { sessions_max, sessions: Mutex::default() }
+    pub(crate) fn new(sessions_max: usize, table: Arc<Table>) -> FetchSessions {
+        FetchSessions { sessions_max, table, sessions: Mutex::default() }
     }
 
     /// Finds or creates the session of a request. `draw` is a random number for the id of a new session.
@@ -211,7 +221,14 @@ impl FetchSessions {
         if std::mem::replace(&mut session.acl_fingerprint, owner.acl_fingerprint) != owner.acl_fingerprint {
             session.unpark_all();
         }
+        let count = session.partition_count();
         session.update(request, version);
+        let has_other_partitions = session.partition_count() != count || !request.forgotten_topics_data.is_empty();
+        if has_other_partitions && !session.try_count(owner) {
+            drop(session);
+            self.close(request.session_id);
+            return Err(ErrorCode::FetchSessionIdNotFound);
+        }
         session.next_epoch = epoch_after(session.next_epoch);
         session.last_used_ms = uptime_ms;
         let partitions: Vec<_> = session.partitions.iter().map(|(key, known)| (key.clone(), known.requested)).collect();
@@ -239,10 +256,17 @@ impl FetchSessions {
             // A follower cannot close a session after a restart, or if it missed the response with the id.
             sessions.retain(|_, session| !session.lock().replicates(follower_id, key));
         }
+        let bytes = session_bytes(partitions.iter().map(|(key, _)| key));
+        while self.table.room(&owner.slot.holder) < bytes && evict(&mut sessions, uptime_ms, UNUSED_MIN_MS) {}
+        let mut lease = self.table.lease();
+        if !try_resize(&mut lease, bytes, follower_id, owner) {
+            return None;
+        }
         // A follower fetches far more often than a consumer, so it evicts any session.
         let unused_min_ms = if follower_id.is_some() { -1 } else { UNUSED_MIN_MS };
         if sessions.len() >= self.sessions_max && !evict(&mut sessions, uptime_ms, unused_min_ms) {
-            return None;
+            let displaced = displaced_by(&sessions, owner.slot)?;
+            sessions.remove(&displaced);
         }
         let mut id = (draw as i32 & i32::MAX).max(1);
         while sessions.contains_key(&id) {
@@ -252,6 +276,8 @@ impl FetchSessions {
         let session = Arc::new(Mutex::new(Session {
             id,
             principal: owner.principal.clone(),
+            slot: owner.slot.clone(),
+            lease,
             acl_fingerprint: owner.acl_fingerprint,
             next_epoch: 1,
             uses_topic_ids: version >= TOPIC_IDS_SINCE,
@@ -277,6 +303,27 @@ pub(crate) fn remembered_bytes((topic, _): &PartitionKey) -> usize {
     size_of::<(PartitionKey, Remembered)>() + name_bytes
 }
 
+fn session_bytes<'a>(keys: impl Iterator<Item = &'a PartitionKey>) -> usize {
+    SESSION_BYTES + keys.map(|key| remembered_bytes(key) + PARTITION_OVERHEAD_BYTES).sum::<usize>()
+}
+
+/// The session of a follower counts for the broker, but always has room.
+fn try_resize(lease: &mut Lease, bytes: usize, follower_id: Option<i32>, owner: Owner<'_>) -> bool {
+    if follower_id.is_some() {
+        lease.resize(bytes, None);
+    }
+    lease.try_resize(bytes, &owner.slot.holder)
+}
+
+/// Returns the session of a consumer that has more than its share of the sessions.
+fn displaced_by(sessions: &HashMap<i32, Arc<Mutex<Session>>>, newcomer: &Slot) -> Option<i32> {
+    let of_consumers = sessions.iter().filter_map(|(id, session)| {
+        let session = session.lock();
+        session.follower_id.is_none().then(|| (*id, session.slot.clone()))
+    });
+    slot_to_free(&of_consumers.collect::<Vec<_>>(), newcomer).copied()
+}
+
 /// Evicts the session that has been unused longest, if that is long enough.
 fn evict(sessions: &mut HashMap<i32, Arc<Mutex<Session>>>, uptime_ms: i64, unused_min_ms: i64) -> bool {
     let oldest = sessions.iter().map(|(id, session)| (session.lock().last_used_ms, *id)).min();
@@ -294,6 +341,16 @@ pub(crate) fn epoch_after(epoch: i32) -> i32 {
 }
 
 impl Session {
+    fn partition_count(&self) -> usize {
+        self.partitions.len() + self.parked.len()
+    }
+
+    /// Counts the current partitions. Returns false if they have no room.
+    fn try_count(&mut self, owner: Owner<'_>) -> bool {
+        let bytes = session_bytes(self.partitions.keys().chain(self.parked.keys()));
+        try_resize(&mut self.lease, bytes, self.follower_id, owner)
+    }
+
     /// Whether this follower fetches the partition here. A follower uses a single session for each partition.
     fn replicates(&self, follower_id: i32, key: &PartitionKey) -> bool {
         self.follower_id == Some(follower_id) && (self.partitions.contains_key(key) || self.parked.contains_key(key))

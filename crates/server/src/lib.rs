@@ -12,6 +12,7 @@
 //! | running the coordinators | [`coordinators`], [`groups`], `transactions` |
 //! | delivering records to share groups | `share::deliveries`, `share::driver`, `api::share_fetch` |
 //! | client quotas | `quotas`, `api::throttling` |
+//! | the memory of groups, producers, sessions and tokens | `client_state`, `coordinators::memory`, `producer_memory` |
 //! | the audit trail | [`audit`], `api::auditing` |
 //! | metrics, traces and the HTTP endpoints | `meters`, `metrics`, `traces`, [`http`] |
 //! | the console's access to the broker, and the list of changes | [`inspection`], `api::inspect`, `changes` |
@@ -35,6 +36,7 @@ mod caches;
 mod certificates;
 mod changes;
 mod client_metrics;
+mod client_state;
 mod connection_limits;
 mod connection_pool;
 mod controller_channel;
@@ -61,6 +63,7 @@ mod partitions;
 mod preflight;
 mod producer_expiry;
 mod producer_ids;
+mod producer_memory;
 mod publisher;
 mod quotas;
 mod rejected_batches;

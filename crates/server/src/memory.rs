@@ -1,6 +1,7 @@
 //! Divides the memory that the process may use. Pure.
 //!
-//! The parts together stay well below the total: the program, its threads and the page cache need the rest.
+//! The parts together stay well below the total: the program, its threads and the page cache need the rest. So does the state
+//! that clients create, which `client_state` limits.
 
 const MIB: u64 = 1024 * 1024;
 

@@ -39,7 +39,8 @@ impl Verification {
         request: AddPartitionsToTxnRequest,
     ) -> Result<AddPartitionsToTxnResponse, ErrorCode> {
         let coordinator = self.coordinator(broker).ok_or(ErrorCode::CoordinatorNotAvailable)?;
-        let handle = |request| api::add_partitions_to_txn(broker, AddPartitionsToTxnRequest::MAX_VERSION, request);
+        let handle =
+            |request| api::add_partitions_to_txn(broker, None, AddPartitionsToTxnRequest::MAX_VERSION, request);
         broker.ask_broker_or_self(coordinator, request, handle).await
     }
 

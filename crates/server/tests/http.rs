@@ -1,5 +1,7 @@
 //! The HTTP endpoints of a broker.
 
+#[path = "http/client_state.rs"]
+mod client_state;
 #[path = "http/fetch_work.rs"]
 mod fetch_work;
 #[path = "broker_support/mod.rs"]

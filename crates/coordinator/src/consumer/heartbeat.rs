@@ -8,11 +8,17 @@ use protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatRe
 use protocol::{ErrorCode, Uuid};
 
 use super::members::{check_size, new_member};
+use super::memory::member_bytes;
 use super::reconcile::Assignment;
 use super::record::{Member, Partition, Partitions, by_topic, of_topic, sorted};
 use super::{ConsumerGroup, JOIN_EPOCH, Rejection, STATIC_LEAVE_EPOCH, is_classic};
 use crate::context::Context;
+use crate::kind::AnyGroup;
+use crate::memory::group_bytes;
 use crate::{Caller, Cause, GroupType, LiveGroups, Reply};
+
+/// The decoded subscriptions of classic members can need this many times their memory.
+const CONVERSION_FACTOR: usize = 16;
 
 impl LiveGroups {
     /// Handles a heartbeat that has passed [`validate_heartbeat`](super::validate_heartbeat).
@@ -64,7 +70,12 @@ impl LiveGroups {
             // A member that the group would reject must not create or convert it.
             let (group_id, member) =
                 (request.group_id.as_str().into(), updated(&new_member(), caller, request).into_owned());
+            let converted = self.find(&request.group_id).map_or(0, AnyGroup::live_bytes) * CONVERSION_FACTOR;
+            let bytes = group_bytes(GroupType::Consumer, &request.group_id) + member_bytes(&request.member_id, &member);
             check_size(&group_id, &request.member_id.as_str().into(), &Arc::new(member), context)?;
+            if !context.has_room(bytes + converted) {
+                return Err(Rejection::no_room());
+            }
             self.create_consumer_group(group_id, request.instance_id.as_deref(), context)?;
             self.consumer_group(&request.group_id, "Consumer group")?.resume_rebalance(&request.member_id, context);
         }

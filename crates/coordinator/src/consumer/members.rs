@@ -6,6 +6,7 @@ use std::sync::Arc;
 use protocol::ErrorCode;
 use protocol::messages::ConsumerGroupTargetAssignmentMetadataValue;
 
+use super::memory::member_bytes;
 use super::reconcile::{Assignment, MemberState, Step};
 use super::record::{ConsumerRecord, Member, Partition, Partitions, texts_of};
 use super::{ConsumerGroup, JOIN_EPOCH, Rejection, STATIC_LEAVE_EPOCH, fits, is_classic, regex_of};
@@ -112,6 +113,9 @@ impl ConsumerGroup {
         }
         check_size(&self.id, id, member, context)?;
         let (known_id, known) = self.predecessor(id, member.instance_id.as_deref());
+        if !context.take_room(self.saved.member_bytes(&known_id), member_bytes(id, member)) {
+            return Err(Rejection::no_room());
+        }
         let is_new = !self.saved.members.contains_key(&known_id);
         let (assignor, had_regex_topics) = (self.assignor(context.settings), self.resolved_topics(&known).is_some());
         // The static member takes over an id that is in use, so the partitions of that id need a new owner.

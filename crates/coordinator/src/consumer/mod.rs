@@ -15,6 +15,7 @@ mod describe;
 mod heartbeat;
 mod index;
 mod members;
+mod memory;
 mod offsets;
 mod reconcile;
 mod record;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use protocol::messages::ConsumerGroupRegularExpressionValue;
 
+use super::memory::regex_bytes;
 use super::record::{ConsumerRecord, Member, sorted};
 use super::{ConsumerGroup, fits, regex_of};
 use crate::context::Context;
@@ -80,6 +81,11 @@ impl ConsumerGroup {
         }
         let has_new_topics = old.is_some() || !topics.is_empty();
         let value = ConsumerGroupRegularExpressionValue { topics, version, timestamp: context.now.wall_ms };
+        if !context.take_room(old.map_or(0, |old| regex_bytes(old)), regex_bytes(&value)) {
+            // The group repeats a resolution without a result soon.
+            resolution.duration_ms = None;
+            return;
+        }
         let record = ConsumerRecord::Regex(regex, Some(Arc::new(value)));
         if !fits(&self.id, &record, context) {
             return context.decision.send(Notice::TooLarge(self.id.clone()));

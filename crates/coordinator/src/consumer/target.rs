@@ -11,6 +11,7 @@ use super::assignor::{self, Spec, Subscriber};
 use super::record::{ConsumerRecord, Member, Partitions};
 use super::{ConsumerGroup, fits, regex_of};
 use crate::context::Context;
+use crate::memory::PARTITION_BYTES;
 use crate::{Cause, GroupType, Notice, Rebalance, Settings};
 
 impl ConsumerGroup {
@@ -91,8 +92,12 @@ impl ConsumerGroup {
 
     fn assign(&mut self, context: &mut Context) {
         let assignment_epoch = self.saved.group_epoch();
-        let targets =
-            self.saved.members.keys().zip(assignor::assign(self.assignor(context.settings), &self.spec(context)));
+        let targets = assignor::assign(self.assignor(context.settings), &self.spec(context));
+        let old_sizes = self.saved.targets.values().map(|target| target.len());
+        if !context.take_target_room(old_sizes, targets.iter().map(|target| target.len()), PARTITION_BYTES) {
+            return;
+        }
+        let targets = self.saved.members.keys().zip(targets);
         let changed = targets.filter(|(id, target)| self.saved.targets.get(*id).is_none_or(|old| **old != *target));
         let records: Vec<_> =
             changed.map(|(id, target)| ConsumerRecord::Target(id.clone(), Some(Arc::new(target)))).collect();

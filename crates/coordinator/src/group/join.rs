@@ -156,6 +156,8 @@ impl Group {
 
     fn add_pending(&mut self, member_id: Arc<str>, session_timeout_ms: i64, context: &mut Context) {
         context.set_timer(self.session_timer(&member_id), session_timeout_ms);
+        self.take_pending(&member_id);
+        self.member_bytes += super::memory::pending_bytes(&member_id);
         self.pending_members.insert(member_id, context.now.uptime_ms + session_timeout_ms);
     }
 

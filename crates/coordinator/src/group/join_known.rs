@@ -51,7 +51,9 @@ impl Group {
     fn rejoin(&mut self, joining: &Joining, context: &mut Context) {
         let request = &joining.request;
         let Some(member) = self.members.get_mut(request.member_id.as_str()) else { return };
+        self.member_bytes -= member.bytes();
         let old_protocols = std::mem::replace(&mut member.protocols, joining.protocols());
+        self.member_bytes += member.bytes();
         member.rebalance_timeout_ms = joining.rebalance_timeout_ms();
         member.session_timeout_ms = request.session_timeout_ms;
         let cause = if topics(&old_protocols) == topics(&member.protocols) {

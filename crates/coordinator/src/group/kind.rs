@@ -26,6 +26,10 @@ impl AnyGroup for Group {
         self.phase == Phase::Empty
     }
 
+    fn live_bytes(&self) -> usize {
+        self.member_bytes + self.protocol_type().len()
+    }
+
     fn summary(&self, _: &Catalog) -> GroupSummary {
         self.summarize()
     }

@@ -14,6 +14,7 @@ mod join_known;
 mod kind;
 mod leave;
 mod member;
+mod memory;
 mod rebalance;
 mod session;
 mod stored;
@@ -91,6 +92,8 @@ pub(crate) struct Group {
     static_members: BTreeMap<String, Arc<str>>,
     /// The number of members that support each protocol.
     supporters: BTreeMap<String, usize>,
+    /// The memory of the members and the pending members.
+    member_bytes: usize,
     awaiting_joins: usize,
     missing_syncs: usize,
     join_wait: JoinWait,
@@ -116,6 +119,7 @@ impl Group {
             pending_members: BTreeMap::new(),
             static_members: BTreeMap::new(),
             supporters: BTreeMap::new(),
+            member_bytes: 0,
             awaiting_joins: 0,
             missing_syncs: 0,
             join_wait: JoinWait::Final,
@@ -216,7 +220,8 @@ impl Group {
             self.static_members.insert(instance_id.clone(), member.id.clone());
         }
         self.leader.get_or_insert_with(|| member.id.clone());
-        self.pending_members.remove(&member.id);
+        self.take_pending(&member.id);
+        self.member_bytes += member.bytes();
         self.awaiting_joins += usize::from(member.awaiting_join.is_some());
         self.missing_syncs += usize::from(member.is_sync_missing);
         self.add_supporter(&member.protocols);
@@ -226,6 +231,7 @@ impl Group {
     /// Removes a member from the maps. If it was the leader, another member becomes the leader.
     fn take(&mut self, member_id: &str) -> Option<Member> {
         let member = self.members.swap_remove(member_id)?;
+        self.member_bytes -= member.bytes();
         self.remove_supporter(&member.protocols);
         self.awaiting_joins -= usize::from(member.awaiting_join.is_some());
         self.missing_syncs -= usize::from(member.is_sync_missing);
@@ -250,9 +256,15 @@ impl Group {
         Timer::Session { group: self.id.clone(), member: member_id.clone() }
     }
 
+    fn take_pending(&mut self, member_id: &str) -> Option<Arc<str>> {
+        let (id, _) = self.pending_members.remove_entry(member_id)?;
+        self.member_bytes -= memory::pending_bytes(&id);
+        Some(id)
+    }
+
     fn remove_pending(&mut self, member_id: &str, context: &mut Context) -> bool {
-        let removed = self.pending_members.remove_entry(member_id);
-        if let Some((id, _)) = &removed {
+        let removed = self.take_pending(member_id);
+        if let Some(id) = &removed {
             context.cancel_timer(self.session_timer(id));
         }
         removed.is_some()
@@ -305,6 +317,7 @@ impl Group {
         let joins = count(|member| member.awaiting_join.is_some());
         let supported = self.members.values().flat_map(|member| &member.protocols).count();
         joins == self.awaiting_joins
+            && self.member_bytes == self.count_member_bytes()
             && (joins == 0 || self.phase == Phase::PreparingRebalance)
             && (count(|member| member.awaiting_sync.is_some()) == 0 || self.phase == Phase::CompletingRebalance)
             && count(|member| member.is_sync_missing) == self.missing_syncs

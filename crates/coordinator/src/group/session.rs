@@ -49,7 +49,7 @@ impl Group {
     pub fn session_timer_fired(&mut self, member_id: &Arc<str>, context: &mut Context) {
         if let Some(deadline_ms) = self.pending_members.get(member_id) {
             if *deadline_ms <= context.now.uptime_ms {
-                self.pending_members.remove(member_id);
+                self.take_pending(member_id);
                 self.complete_join_if_all_joined(context);
             }
             return;

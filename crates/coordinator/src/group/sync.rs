@@ -49,6 +49,9 @@ impl Group {
     }
 
     fn await_sync(&mut self, token: Token, request: SyncGroupRequest, context: &mut Context) {
+        if self.is_leader(&request.member_id) && !self.take_assignment_room(&request, context) {
+            return context.reply_sync(token, sync_error(ErrorCode::GroupMaxSizeReached));
+        }
         let Some(member) = self.members.get_mut(request.member_id.as_str()) else { return };
         // An earlier waiting SyncGroup came over a connection that was probably lost.
         if let Some(older) = member.awaiting_sync.replace(token) {

@@ -5,10 +5,12 @@ use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, Of
 use protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
 use protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 
+use super::memory::growth;
 use crate::context::Context;
 use crate::group::Group;
+use crate::memory::group_bytes;
 use crate::transactions::Producer;
-use crate::{CommittedOffset, LiveGroups, Record, Reply};
+use crate::{CommittedOffset, GroupType, LiveGroups, Record, Reply};
 
 /// From this version on, the error for an unknown group is GROUP_ID_NOT_FOUND.
 const GROUP_ID_NOT_FOUND_FROM: i16 = 9;
@@ -38,7 +40,12 @@ impl LiveGroups {
         if records.iter().map(Record::offset_bytes_min).sum::<usize>() > context.settings.batch_bytes_max {
             return Reply::OffsetCommit(commit_error(&request, ErrorCode::InvalidCommitOffsetSize));
         }
-        if !records.is_empty() && self.find(&request.group_id).is_none() {
+        let creates_group = !records.is_empty() && self.find(&request.group_id).is_none();
+        let of_group = if creates_group { group_bytes(GroupType::Classic, &request.group_id) } else { 0 };
+        if !context.has_room(of_group + growth(&request.group_id, &records, context)) {
+            return Reply::OffsetCommit(commit_error(&request, ErrorCode::InvalidCommitOffsetSize));
+        }
+        if creates_group {
             let id: std::sync::Arc<str> = request.group_id.into();
             self.groups.insert(id.clone(), Group::new(id, context.now.wall_ms));
         }

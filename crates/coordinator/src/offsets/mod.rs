@@ -3,6 +3,7 @@
 mod commit;
 mod delete;
 mod fetch;
+mod memory;
 mod pending;
 mod retention;
 mod txn_commit;

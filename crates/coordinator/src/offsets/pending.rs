@@ -8,9 +8,9 @@ use crate::{CommittedOffset, GroupCoordinatorState};
 /// The key of an offset's records.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct OffsetKey {
-    group_id: String,
-    topic: String,
-    partition: i32,
+    pub(crate) group_id: String,
+    pub(super) topic: String,
+    pub(super) partition: i32,
 }
 
 impl OffsetKey {
@@ -24,7 +24,7 @@ impl OffsetKey {
 pub(crate) struct PendingOffset {
     producer_id: i64,
     /// `None` if a later commit has won. The partition stays unstable until the transaction ends, as in Kafka.
-    offset: Option<CommittedOffset>,
+    pub(super) offset: Option<CommittedOffset>,
 }
 
 /// All offsets with one key.
@@ -94,8 +94,10 @@ impl GroupCoordinatorState {
         }
         self.pending_keys.extend(pending.iter().map(|pending| (pending.producer_id, key.clone())));
         let saved = self.entry(&key.group_id);
+        saved.bytes -= saved.offset_bytes_at(key);
         saved.offsets.set(&key.topic, key.partition, committed);
         saved.pending.set(&key.topic, key.partition, Some(pending).filter(|pending| !pending.is_empty()));
+        saved.bytes += saved.offset_bytes_at(key);
         self.remove_if_empty(&key.group_id);
     }
 }

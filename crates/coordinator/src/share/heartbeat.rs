@@ -9,6 +9,7 @@ use protocol::messages::{
     ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, ShareGroupTargetAssignmentMetadataValue,
 };
 
+use super::memory::member_bytes;
 use super::record::{Assignment, Member, texts_of};
 use super::{ShareGroup, ShareRecord};
 use crate::consumer::{Partition, Partitions, by_topic, sorted};
@@ -161,9 +162,13 @@ impl ShareGroup {
         let cause = known.map_or(Some(Cause::MemberJoined), |known| {
             (known.subscribed_topic_names != member.subscribed_topic_names).then_some(Cause::SubscriptionChanged)
         });
+        let bytes = member_bytes(&member);
         let record = ShareRecord::Member(id.clone(), Some(Arc::new(member)));
         if !self.fits(&record, context) {
             return Err(Rejection::large_subscription());
+        }
+        if !self.take_room(&record, bytes, context) {
+            return Err(Rejection::no_room());
         }
         self.write(record, context);
         if let Some(cause) = cause {

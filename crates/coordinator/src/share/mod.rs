@@ -14,6 +14,7 @@
 mod assignor;
 mod describe;
 mod heartbeat;
+mod memory;
 mod offsets;
 mod record;
 mod request;

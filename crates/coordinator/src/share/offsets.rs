@@ -29,6 +29,9 @@ impl LiveGroups {
                 return Err(Rejection::new(ErrorCode::CoordinatorLoadInProgress, message));
             }
             group.start_initialization(token, topics, context).map_err(|_| {
+                if context.lacked_room.get() {
+                    return Rejection::no_room();
+                }
                 let message =
                     "The partitions of the group exceed max.message.bytes of __consumer_offsets. Raise this setting.";
                 Rejection::new(ErrorCode::UnknownServerError, message)

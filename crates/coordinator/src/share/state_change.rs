@@ -9,6 +9,7 @@ use engine::Token;
 use metadata::Topic;
 use protocol::{ErrorCode, Uuid};
 
+use super::memory::state_bytes;
 use super::record::StatePartitions;
 use super::{ShareGroup, ShareRecord};
 use crate::consumer::Partitions;
@@ -144,12 +145,14 @@ impl ShareGroup {
             Ok(change) => context.decision.send(Notice::ShareState(change)),
             Err(change) => {
                 self.attempts.start(&change, context);
-                context.decision.send(Notice::TooLarge(self.id.clone()));
+                if !context.lacked_room.get() {
+                    context.decision.send(Notice::TooLarge(self.id.clone()));
+                }
             }
         }
     }
 
-    /// Stores the intent to initialize partitions. Fails with the change if the record would be too large.
+    /// Stores the intent to initialize partitions. Fails with the change if the record or its memory would be too large.
     pub(super) fn start_initialization(
         &mut self,
         token: Token,
@@ -164,7 +167,8 @@ impl ShareGroup {
         }
         let action = StateAction::Initialize(self.saved.group_epoch());
         let change = StateChange { group_id: self.id.clone(), action, topics, token };
-        if !self.fits(&ShareRecord::StatePartitions(Some(Arc::new(state.clone()))), context) {
+        let record = ShareRecord::StatePartitions(Some(Arc::new(state.clone())));
+        if !self.fits(&record, context) || !self.take_room(&record, state_bytes(&self.id, &state), context) {
             return Err(change);
         }
         self.write_state_partitions(state, context);

@@ -10,6 +10,7 @@ use super::assignor::{self, Subscriber};
 use super::{ShareGroup, ShareRecord};
 use crate::consumer::Partitions;
 use crate::context::Context;
+use crate::memory::PARTITION_BYTES;
 use crate::{Cause, GroupType, Notice, Rebalance};
 
 impl ShareGroup {
@@ -84,7 +85,12 @@ impl ShareGroup {
 
     fn assign(&mut self, context: &mut Context) {
         let assignment_epoch = self.saved.group_epoch();
-        let targets = self.saved.members.keys().zip(self.next_targets(context));
+        let targets = self.next_targets(context);
+        let old_sizes = self.saved.targets.values().map(|target| target.len());
+        if !context.take_target_room(old_sizes, targets.iter().map(|target| target.len()), PARTITION_BYTES) {
+            return;
+        }
+        let targets = self.saved.members.keys().zip(targets);
         let changed = targets.filter(|(id, target)| self.saved.targets.get(*id).is_none_or(|old| **old != *target));
         let records: Vec<_> =
             changed.map(|(id, target)| ShareRecord::Target(id.clone(), Some(Arc::new(target)))).collect();

@@ -53,6 +53,7 @@ impl StreamsGroup {
             return Err(too_large(ErrorCode::InvalidRequest, "The client tags exceed"));
         }
         let topology = self.check_topology(request.topology.take(), context)?;
+        self.take_room([&old_id, &id], &member, &topology, context)?;
         let layout = self.update_plan(&topology, context.catalog)?;
         owned.iter().try_for_each(|owned| check_tasks(owned, &layout, self.saved.assignment(&old_id)))?;
         [&mut request.task_offsets, &mut request.task_end_offsets]

@@ -108,8 +108,8 @@ impl StreamsGroup {
             user_endpoint: (member.user_endpoint.as_ref())
                 .map(|endpoint| Endpoint { host: endpoint.host.clone(), port: endpoint.port }),
             client_tags: tags.collect(),
-            task_offsets: offsets.iter().flat_map(|offsets| &offsets.current).map(describe_offset).collect(),
-            task_end_offsets: offsets.iter().flat_map(|offsets| &offsets.end).map(describe_offset).collect(),
+            task_offsets: offsets.iter().flat_map(|offsets| &offsets.current.list).map(describe_offset).collect(),
+            task_end_offsets: offsets.iter().flat_map(|offsets| &offsets.end.list).map(describe_offset).collect(),
             assignment: describe_tasks(roles(&assignment.assigned)),
             target_assignment: describe_tasks(self.saved.target(id).iter().map(|(task, role)| (task, *role))),
             is_classic: false,

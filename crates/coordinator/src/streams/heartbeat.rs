@@ -131,10 +131,10 @@ impl StreamsGroup {
         let rebalance = self.admit(old_id, id, member.clone(), context);
         self.update_epoch(rebalance, context);
         if let Some(offsets) = request.task_offsets.take() {
-            self.task_offsets.entry(id.clone()).or_default().current = offsets;
+            self.task_offsets.entry(id.clone()).or_default().current.replace(offsets, context);
         }
         if let Some(offsets) = request.task_end_offsets.take() {
-            self.task_offsets.entry(id.clone()).or_default().end = offsets;
+            self.task_offsets.entry(id.clone()).or_default().end.replace(offsets, context);
         }
         if request.shutdown_application {
             self.shutdown_requester.get_or_insert_with(|| id.clone());

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use protocol::ErrorCode;
-use protocol::messages::streams_group_heartbeat_request::TaskOffset;
 
+use super::memory::ReportedOffsets;
 use super::reconcile::{Assignment, Grant, MemberState, Step};
 use super::record::Member;
 use super::settings::GroupSettings;
@@ -18,8 +18,8 @@ use crate::{Cause, LiveGroups, Rebalance, Rejection};
 /// The changelog offsets that a member has last reported, sorted by their tasks.
 #[derive(Debug, Default)]
 pub(super) struct TaskOffsets {
-    pub current: Vec<TaskOffset>,
-    pub end: Vec<TaskOffset>,
+    pub current: ReportedOffsets,
+    pub end: ReportedOffsets,
 }
 
 impl LiveGroups {

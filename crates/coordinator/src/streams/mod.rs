@@ -16,6 +16,7 @@ mod heartbeat;
 mod index;
 mod layout;
 mod members;
+mod memory;
 mod offsets;
 mod reconcile;
 mod record;
@@ -185,6 +186,10 @@ impl AnyGroup for StreamsGroup {
 
     fn is_empty(&self) -> bool {
         self.saved.members.is_empty()
+    }
+
+    fn live_bytes(&self) -> usize {
+        self.task_offsets.values().map(|offsets| offsets.current.bytes + offsets.end.bytes).sum()
     }
 
     fn summary(&self, catalog: &Catalog) -> GroupSummary {

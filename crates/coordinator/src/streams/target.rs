@@ -7,6 +7,7 @@ use protocol::messages::{StreamsGroupMetadataValue, StreamsGroupTargetAssignment
 
 use super::assignor::{self, Worker, Workload};
 use super::layout::Layout;
+use super::memory::TASK_BYTES;
 use super::settings::GroupSettings;
 use super::topology::Topology;
 use super::{StreamsGroup, StreamsRecord};
@@ -125,7 +126,12 @@ impl StreamsGroup {
 
     fn assign(&mut self, context: &mut Context) {
         let replicas = usize::try_from(GroupSettings::of(&self.id, context).standby_replicas()).unwrap_or(0);
-        let targets = self.saved.members.keys().zip(assignor::assign(&self.workloads(), &self.workers(), replicas));
+        let targets = assignor::assign(&self.workloads(), &self.workers(), replicas);
+        let old_sizes = self.saved.targets.values().map(|target| target.len());
+        if !context.take_target_room(old_sizes, targets.iter().map(|target| target.len()), TASK_BYTES) {
+            return;
+        }
+        let targets = self.saved.members.keys().zip(targets);
         let changed = targets.filter(|(id, target)| self.saved.targets.get(*id).is_none_or(|old| **old != *target));
         let records: Vec<_> =
             changed.map(|(id, target)| StreamsRecord::Target(id.clone(), Some(Arc::new(target)))).collect();
@@ -159,7 +165,7 @@ impl StreamsGroup {
             process_id: &member.process_id,
             assigned: &self.saved.assignment(id).assigned,
             target: self.saved.target(id),
-            offsets: self.task_offsets.get(id).map_or(&[], |offsets| &offsets.current),
+            offsets: self.task_offsets.get(id).map_or(&[], |offsets| &offsets.current.list),
         });
         workers.collect()
     }

@@ -59,12 +59,14 @@ impl Leader<'_> {
     fn hold(&mut self, held: HeldRequest) {
         let id = held.request.transactional_id.clone();
         self.set_timer(Timer::Hold(id.clone(), held.token), self.state.settings.hold_ms);
+        self.live.resized.keys.insert(id.clone());
         self.live.held.entry(id).or_default().push(held);
     }
 
     /// Decides on the held requests again after this decision, in the order of their arrival.
     pub fn resume_held(&mut self, id: &Arc<str>) {
         for HeldRequest { token, request, .. } in self.live.held.remove(id).unwrap_or_default() {
+            self.live.resized.keys.insert(id.clone());
             self.decision.cancel_timer(Timer::Hold(id.clone(), token));
             self.decision.resume(token, Request::Producer(request));
         }
@@ -77,6 +79,7 @@ impl Leader<'_> {
         }
         if requests.is_empty() {
             self.live.held.remove(id);
+            self.live.resized.note(id);
         }
     }
 }

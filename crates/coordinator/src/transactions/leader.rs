@@ -23,6 +23,7 @@ impl Leader<'_> {
     /// Starts the timers, and repeats the markers that the previous leader may not have written.
     pub fn start(&mut self) {
         for (id, transaction) in &self.state.transactions {
+            self.live.resized.keys.insert(id.clone());
             if transaction.phase.is_preparing() {
                 self.send_markers(id, transaction);
             }
@@ -32,6 +33,7 @@ impl Leader<'_> {
     }
 
     pub fn store(&mut self, id: &Arc<str>, transaction: impl Into<Arc<Transaction>>) {
+        self.live.resized.keys.insert(id.clone());
         self.decision.append(Record { transactional_id: id.clone(), value: Some(transaction.into()) });
     }
 
@@ -82,6 +84,7 @@ impl Leader<'_> {
 
     fn remove(&mut self, id: &Arc<str>, _: &Transaction) {
         self.live.previous_epochs.remove(id);
+        self.live.resized.keys.insert(id.clone());
         self.decision.append(Record { transactional_id: id.clone(), value: None });
     }
 

@@ -18,6 +18,7 @@ mod describe;
 mod held;
 mod leader;
 mod markers;
+mod memory;
 mod record;
 mod request;
 mod rules;

@@ -33,6 +33,7 @@ fn require(condition: bool, error: ErrorCode) -> Result<()> {
 impl Leader<'_> {
     pub fn answer(&mut self, request: &ProducerRequest) -> Result {
         require((1..=ID_BYTES_MAX).contains(&request.transactional_id.len()), ErrorCode::InvalidRequest)?;
+        self.check_room(request)?;
         let current = self.state.transactions.get(&request.transactional_id);
         let known = current.ok_or(Refusal::Error(ErrorCode::InvalidProducerIdMapping));
         match &request.action {

@@ -10,6 +10,7 @@ use super::held::HeldRequest;
 use super::leader::Leader;
 use super::markers::Delivery;
 use super::{Message, Record, Reply, Request, Settings, Transaction};
+use crate::Resized;
 use crate::state::of_append;
 
 /// The transactional ids of one partition, as stored in the log.
@@ -18,6 +19,8 @@ pub struct TransactionCoordinatorState {
     /// The settings. Change them with [`configure`](engine::Runtime::configure).
     pub settings: Settings,
     pub(super) transactions: BTreeMap<Arc<str>, Arc<Transaction>>,
+    /// The bytes by which a request may enlarge the state.
+    pub(super) room: usize,
 }
 
 /// The state in the leader's memory. The keys are transactional ids.
@@ -29,6 +32,8 @@ pub struct LiveTransactions {
     /// The epoch with which a producer can repeat InitProducerId. Kafka's records have no field for it.
     pub(super) previous_epochs: BTreeMap<Arc<str>, i16>,
     pub(super) unused_producer_id: Option<i64>,
+    /// The broker takes these notes after each input.
+    pub resized: Resized,
 }
 
 /// The timers of a partition.
@@ -47,7 +52,7 @@ pub enum Timer {
 impl TransactionCoordinatorState {
     /// Creates the state of an empty log.
     pub fn new(settings: Settings) -> Self {
-        TransactionCoordinatorState { settings, transactions: BTreeMap::new() }
+        TransactionCoordinatorState { settings, transactions: BTreeMap::new(), room: usize::MAX }
     }
 
     /// Returns the state of each transactional id.

@@ -1,5 +1,5 @@
 //! Share groups (KIP-932): scenarios, and random schedules in which all kinds of groups compete for a few ids.
 
-mod requests;
+pub mod requests;
 mod scenarios;
 mod schedules;

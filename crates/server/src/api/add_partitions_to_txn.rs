@@ -13,32 +13,37 @@ use protocol::messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult,
 };
 use protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
+use quota::Holder;
 
 use super::{Call, Handle};
-use crate::Broker;
 use crate::long_work::join_many;
 use crate::network::Started;
+use crate::{Broker, producer_memory};
 
 /// The first version with several transactions. Only brokers send it.
 pub(super) const TRANSACTIONS_SINCE: i16 = 4;
 
 impl Handle for AddPartitionsToTxnRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        let response = add_partitions_to_txn(broker, call.version, self);
+        let client = (call.version < TRANSACTIONS_SINCE).then(|| call.holder());
+        let response = add_partitions_to_txn(broker, client.as_ref(), call.version, self);
         call.settling(response)
     }
 }
 
-/// Passes each transaction to its coordinator on this broker now. The future returns the response.
+/// Passes each transaction to its coordinator on this broker now. The future returns the response. `client` is `None` if a
+/// broker sends the request.
 pub(crate) fn add_partitions_to_txn(
     broker: &Broker,
+    client: Option<&Holder>,
     version: i16,
     request: AddPartitionsToTxnRequest,
 ) -> impl Future<Output = AddPartitionsToTxnResponse> + use<> {
     let transactions =
         if version >= TRANSACTIONS_SINCE { request.transactions } else { vec![only_transaction(request)] };
     let may_wait = transactions.len() == 1;
-    let results = join_many(transactions.into_iter().map(|transaction| add(broker, version, transaction, may_wait)));
+    let results =
+        join_many(transactions.into_iter().map(|transaction| add(broker, client, version, transaction, may_wait)));
     results.map(move |results| response(version, results))
 }
 
@@ -74,6 +79,7 @@ fn response(version: i16, results: Vec<AddPartitionsToTxnResult>) -> AddPartitio
 /// Sends the request now, unless a partition is unknown. The future returns the result.
 fn add(
     broker: &Broker,
+    client: Option<&Holder>,
     version: i16,
     transaction: AddPartitionsToTxnTransaction,
     may_wait: bool,
@@ -82,12 +88,17 @@ fn add(
     let Some(partitions) = known_partitions(&published.image, &transaction.topics) else {
         return ready(unattempted(&published.image, transaction)).left_future();
     };
+    if let Some(Err(error)) =
+        client.map(|client| producer_memory::admit_markers(broker, &partitions, transaction.producer_id, client))
+    {
+        return ready(result(transaction, |_, _| error)).left_future();
+    }
     let action = match transaction.verify_only {
         true => Action::VerifyPartitions(partitions),
         false => Action::AddPartitions { partitions, may_wait },
     };
     let producer = Producer::new(transaction.producer_id, transaction.producer_epoch);
-    let reply = broker.transactions.act(&transaction.transactional_id, producer, version, action);
+    let reply = broker.transactions.act(client, &transaction.transactional_id, producer, version, action);
     reply.map(|reply| result(transaction, |topic, index| error_of(&reply, topic, index))).right_future()
 }
 

@@ -11,6 +11,7 @@ use protocol::messages::alter_share_group_offsets_response::{
 };
 use protocol::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse};
 use protocol::{ErrorCode, Uuid};
+use quota::Holder;
 
 use super::{Call, Handle};
 use crate::Broker;
@@ -21,9 +22,9 @@ use crate::network::Started;
 
 impl Handle for AlterShareGroupOffsetsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        let (access, broker) = (call.access(broker), Arc::clone(broker));
+        let (access, holder, broker) = (call.access(broker), call.holder(), Arc::clone(broker));
         call.working(async move {
-            match alter(&broker, &access, self).await {
+            match alter(&broker, &access, &holder, self).await {
                 Ok(responses) => AlterShareGroupOffsetsResponse { responses, ..Default::default() },
                 Err(rejection) => AlterShareGroupOffsetsResponse {
                     error_code: rejection.error.code(),
@@ -39,6 +40,7 @@ impl Handle for AlterShareGroupOffsetsRequest {
 async fn alter(
     broker: &Arc<Broker>,
     access: &Access,
+    holder: &Holder,
     mut request: AlterShareGroupOffsetsRequest,
 ) -> Result<Vec<TopicResult>, Rejection> {
     groups::check_share_groups(broker)?;
@@ -51,7 +53,7 @@ async fn alter(
         }
     }
     request.topics = accepted.iter().map(|(_, topic)| topic.clone()).collect();
-    let (change, failures) = share_state::change(broker, ShareRequest::AlterOffsets(request)).await?;
+    let (change, failures) = share_state::change(broker, Some(holder), ShareRequest::AlterOffsets(request)).await?;
     for (topic_id, topic) in accepted {
         results.push(topic_result(topic_id, topic, |number| error_of(&change, &failures, topic_id, number)));
     }

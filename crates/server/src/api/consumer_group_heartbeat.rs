@@ -35,7 +35,8 @@ impl Handle for ConsumerGroupHeartbeatRequest {
         }
         let (group_id, caller) = (self.group_id.clone(), call.caller(broker));
         let newcomer = (self.member_epoch == 0).then(|| Arc::clone(&call.client_id));
-        let reply = broker.groups.request(Request::ConsumerGroupHeartbeat { caller, request: self });
+        let holder = call.holder();
+        let reply = broker.groups.request_for(Some(&holder), Request::ConsumerGroupHeartbeat { caller, request: self });
         let (broker, peer) = (Arc::clone(broker), Arc::clone(&call.peer));
         call.settling(async move {
             match reply.await {
@@ -44,7 +45,7 @@ impl Handle for ConsumerGroupHeartbeatRequest {
                         changes::note_join(&broker, &group_id, &client_id);
                     }
                     if let Some(regex) = regex {
-                        groups::resolve(broker, peer, group_id, regex);
+                        groups::resolve(broker, peer, holder, group_id, regex);
                     }
                     response
                 }

@@ -20,7 +20,7 @@ use protocol::{ErrorCode, Principal, Secret};
 
 use super::forwarding::{Forwardable, forward_change};
 use super::{Call, Handle};
-use crate::delegation_tokens::{find_by_hmac, secret_key};
+use crate::delegation_tokens::{find_by_hmac, has_room, secret_key};
 use crate::network::Started;
 use crate::{Broker, ChangeError, long_work};
 
@@ -54,6 +54,27 @@ async fn commit<R: Send>(
     decided.await
 }
 
+/// Creates a token. If its owner has no room, the controller first removes expired tokens.
+async fn create(broker: &Broker, token: &NewToken) -> Result<Result<DelegationTokenRecord, ErrorCode>, ChangeError> {
+    loop {
+        let decided = commit(broker, |context, now_ms| {
+            if has_room(broker, context.image, token) {
+                let Decision { records, reply } = controller::create_token(context, token, now_ms)?;
+                return Ok(Decision { records, reply: Some(reply) });
+            }
+            let Decision { records, reply: removed } = controller::remove_expired_tokens(context.image, now_ms);
+            if removed == 0 {
+                broker.client_state.delegation_tokens.note_rejection(token.owner.as_str());
+                return Err(ErrorCode::PolicyViolation);
+            }
+            Ok(Decision { records, reply: None })
+        });
+        if let Some(created) = decided.await?.transpose() {
+            return Ok(created);
+        }
+    }
+}
+
 impl Forwardable for CreateDelegationTokenRequest {
     async fn decide(&self, broker: &Broker, call: &Call) -> Result<CreateDelegationTokenResponse, ChangeError> {
         let token = new_token(self, &call.peer.identity.principal);
@@ -61,9 +82,7 @@ impl Forwardable for CreateDelegationTokenRequest {
             return Ok(naming(&token, call, self.refused(call.version, error, None)));
         }
         let created = match enabled_key(broker) {
-            Ok(key) => commit(broker, |context, now_ms| controller::create_token(context, &token, now_ms))
-                .await?
-                .map(|record| created(record, &key)),
+            Ok(key) => create(broker, &token).await?.map(|record| created(record, &key)),
             Err(error) => Err(error),
         };
         let failed =

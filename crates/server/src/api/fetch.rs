@@ -45,7 +45,8 @@ impl Handle for FetchRequest {
         let draw = broker.host.random.next_u64();
         let uptime_ms = broker.host.clock.uptime_ms();
         let access = call.access(broker);
-        let owner = Owner { principal: &call.peer.identity.principal, acl_fingerprint: access.fingerprint() };
+        let slot = &call.slot();
+        let owner = Owner { principal: &call.peer.identity.principal, slot, acl_fingerprint: access.fingerprint() };
         let plan = match broker.fetch_sessions.begin(&self, call.version, owner, uptime_ms, draw) {
             Ok(plan) => plan,
             Err(error) => {

@@ -37,7 +37,7 @@ fn init_transactional(broker: &Broker, call: Call, id: &str, request: &InitProdu
         keep_prepared: request.keep_prepared_txn,
     };
     let producer = Producer::new(request.producer_id, request.producer_epoch);
-    let reply = broker.transactions.act(id, producer, call.version, action);
+    let reply = broker.transactions.act(Some(&call.holder()), id, producer, call.version, action);
     call.settling(async move {
         match reply.await {
             Ok(Reply::Producer(producer)) => assigned(producer),

@@ -21,7 +21,9 @@ impl Handle for JoinGroupRequest {
         }
         let newcomer =
             self.member_id.is_empty().then(|| (Arc::clone(broker), self.group_id.clone(), Arc::clone(&call.client_id)));
-        let reply = broker.groups.request(Request::JoinGroup { version: call.version, caller, request: self });
+        let reply = broker
+            .groups
+            .request_for(Some(&call.holder()), Request::JoinGroup { version: call.version, caller, request: self });
         call.settling(async move {
             match reply.await {
                 Ok(Reply::JoinGroup(response)) => {

@@ -419,6 +419,16 @@ impl Call {
         }
     }
 
+    /// Returns the name under which the state of this client counts.
+    pub(crate) fn holder(&self) -> quota::Holder {
+        crate::client_state::holder(&self.peer.identity.principal, self.peer.address.ip(), &self.client_id)
+    }
+
+    /// Returns the client of a session that this request opens.
+    fn slot(&self) -> quota::Slot {
+        quota::Slot { holder: self.holder(), connection_id: self.peer.connection_id }
+    }
+
     /// Returns the cluster as this client sees it.
     fn view<'a>(&self, broker: &'a Broker, image: &'a ::metadata::Image) -> ClusterView<'a> {
         ClusterView { image, listener_name: broker.listener_name(self.peer.listener) }

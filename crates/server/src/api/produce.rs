@@ -25,6 +25,7 @@ use crate::acknowledgements::Acknowledgements;
 use crate::long_work::{self, TURN_MAX};
 use crate::network::{CloseReason, Done, Replicating, Started};
 use crate::partitions::Partition;
+use crate::producer_memory::{NO_ROOM, NO_ROOM_MESSAGE};
 use crate::verification::Verification;
 
 /// Decodes and starts a request. The log then changes the batches in place, in the memory of the frame.
@@ -136,7 +137,7 @@ impl Work {
         for topic in request.topic_data.into_iter().filter(|topic| !topic.partition_data.is_empty()) {
             let topic_index = topics.len();
             topics.push((topic.name.clone(), topic.topic_id));
-            batches.extend(split(broker, &rules, &topic, topic_index, &mut records));
+            batches.extend(split(broker, call, &rules, &topic, topic_index, &mut records));
         }
         let deadline = Instant::now() + Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
         let verification = rules.verification.unwrap_or_default();
@@ -251,6 +252,7 @@ impl Work {
 /// Returns the batches of a topic, or errors for those that are rejected.
 fn split(
     broker: &Broker,
+    call: &Call,
     rules: &Rules,
     topic: &TopicProduceData,
     topic_index: usize,
@@ -258,7 +260,7 @@ fn split(
 ) -> Vec<PartitionBatch> {
     let batches = topic.partition_data.iter().zip(records).map(|(data, records)| {
         let bytes = records.len();
-        let admitted = rules.admit(broker, topic, data.index, records);
+        let admitted = rules.admit(broker, call, topic, data.index, records);
         let state = admitted.unwrap_or_else(|error| BatchState::Refused(refused(data.index, error)));
         PartitionBatch { topic: topic_index, index: data.index, bytes, state }
     });
@@ -324,7 +326,8 @@ fn accepted(index: i32, appended: &Appended) -> PartitionProduceResponse {
 }
 
 fn refused(index: i32, error: ErrorCode) -> PartitionProduceResponse {
-    PartitionProduceResponse { index, error_code: error.code(), base_offset: -1, ..Default::default() }
+    let error_message = (error == NO_ROOM).then(|| NO_ROOM_MESSAGE.to_owned());
+    PartitionProduceResponse { index, error_code: error.code(), error_message, base_offset: -1, ..Default::default() }
 }
 
 fn append_error(log: &Log, index: i32, error: &AppendError) -> PartitionProduceResponse {

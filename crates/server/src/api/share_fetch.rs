@@ -113,14 +113,7 @@ fn join_session(
     let topics = request.forgotten_topics_data.iter().filter(|_| epoch != INITIAL_EPOCH);
     let forgotten: Vec<_> =
         topics.flat_map(|topic| topic.partitions.iter().map(|number| (topic.topic_id, *number))).collect();
-    let sessions_max = broker.config().share_groups.sessions_max;
-    Deliveries::with_sessions(broker, |sessions| {
-        match epoch {
-            INITIAL_EPOCH => sessions.open(member, call.peer.connection_id, sessions_max)?,
-            _ => sessions.advance(member, epoch)?,
-        }
-        Ok(if epoch == FINAL_EPOCH { Vec::new() } else { sessions.update(member, added, &forgotten) })
-    })
+    Deliveries::join(broker, member, epoch, call.slot(), |sessions| sessions.update(member, added, &forgotten))
 }
 
 /// A partition of the session, and its part of the response.

@@ -30,7 +30,8 @@ impl Handle for ShareGroupHeartbeatRequest {
         }
         let newcomer =
             (self.member_epoch == 0).then(|| (Arc::clone(broker), self.group_id.clone(), Arc::clone(&call.client_id)));
-        let reply = share_state::request(broker, ShareRequest::Heartbeat(call.caller(broker), self));
+        let reply =
+            share_state::request_for(broker, Some(&call.holder()), ShareRequest::Heartbeat(call.caller(broker), self));
         call.settling(async move {
             match reply.await {
                 Ok(ShareReply::Heartbeat(response)) => {

@@ -37,7 +37,8 @@ impl Handle for StreamsGroupHeartbeatRequest {
             caller: call.caller(broker),
             request: Box::new(self),
         };
-        let (reply, broker, sender) = (broker.groups.request(request), Arc::clone(broker), call.clone());
+        let (reply, broker, sender) =
+            (broker.groups.request_for(Some(&call.holder()), request), Arc::clone(broker), call.clone());
         call.settling(async move {
             match reply.await {
                 Ok(Reply::StreamsGroupHeartbeat(mut response, missing)) => {

@@ -12,7 +12,9 @@ use crate::network::Started;
 
 impl Handle for SyncGroupRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        let reply = broker.groups.request(Request::SyncGroup { version: call.version, request: self });
+        let reply = broker
+            .groups
+            .request_for(Some(&call.holder()), Request::SyncGroup { version: call.version, request: self });
         call.settling(async move {
             match reply.await {
                 Ok(Reply::SyncGroup(response)) => response,

@@ -8,15 +8,16 @@ use coordinator::{Reply, Request, txn_offset_commit_request, txn_offset_commit_r
 use protocol::ErrorCode;
 use protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use protocol::records::NO_SEQUENCE;
+use quota::Holder;
 use storage::Log;
 use storage::producers::{ProducerError, TransactionalWrite, VerificationGuard};
 
 use super::{Call, Handle, offset_commit};
-use crate::Broker;
 use crate::coordinators::PartitionLog;
 use crate::internal_topics::CONSUMER_OFFSETS;
 use crate::network::Started;
 use crate::verification::Verification;
+use crate::{Broker, producer_memory};
 
 /// The first version that identifies topics by id.
 const TOPIC_IDS_SINCE: i16 = 6;
@@ -26,8 +27,14 @@ impl Handle for TxnOffsetCommitRequest {
         let (version, producer) = (call.version, Producer::new(self.producer_id, self.producer_epoch));
         let transactional_id = self.transactional_id.as_str().into();
         let verification = Verification { api: TransactionalApi::TxnOffsetCommit(version), transactional_id, producer };
-        let send =
-            |request| commit(Arc::clone(broker), verification, Request::TxnOffsetCommit { version, producer, request });
+        let send = |request| {
+            commit(
+                Arc::clone(broker),
+                call.holder(),
+                verification,
+                Request::TxnOffsetCommit { version, producer, request },
+            )
+        };
         let request = txn_offset_commit_request(self);
         let (access, check) = (call.access(broker), checks::txn_offset_commit::TOPIC);
         let rules = offset_commit::TopicRules { with_ids: version >= TOPIC_IDS_SINCE, access, check };
@@ -41,10 +48,16 @@ pub(super) fn refused(request: TxnOffsetCommitRequest, version: i16, error: Erro
     txn_offset_commit_response(version, offset_commit::refused_request(&txn_offset_commit_request(request), error))
 }
 
-async fn commit(broker: Arc<Broker>, verification: Verification, request: Request) -> Result<Reply, ErrorCode> {
+async fn commit(
+    broker: Arc<Broker>,
+    holder: Holder,
+    verification: Verification,
+    request: Request,
+) -> Result<Reply, ErrorCode> {
     let group_id = request.group_id().filter(|id| !id.is_empty()).ok_or(ErrorCode::InvalidGroupId)?;
     let number = broker.groups.partition_of(group_id).ok_or(ErrorCode::NotCoordinator)?;
     let verified = broker.partition_by_name(CONSUMER_OFFSETS, number).map_err(|_| ErrorCode::NotCoordinator)?;
+    producer_memory::admit(&broker, &verified.log, verification.producer.id, || holder.clone())?;
     let guard = verify(&broker, &verification, &verified.log).await?;
     let Producer { id, epoch } = verification.producer;
     let check = |current: &PartitionLog| {
@@ -54,7 +67,7 @@ async fn commit(broker: Arc<Broker>, verification: Verification, request: Reques
         }
         current.log.check_guard(id, epoch, guard).map_err(ProducerError::code)
     };
-    broker.groups.request_checked(number, request, &check).await
+    broker.groups.request_checked(number, request, Some(&holder), &check).await
 }
 
 /// Asks the transaction coordinator, unless the transaction is already open in the log.

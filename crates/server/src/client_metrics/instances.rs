@@ -11,7 +11,9 @@ use protocol::{ErrorCode, Uuid};
 use super::subscriptions::{MergedSubscription, Subscriptions};
 
 /// The limit for remembered clients. Above it, the oldest entry is evicted.
-const INSTANCES_MAX: usize = 16_384;
+pub(crate) const INSTANCES_MAX: usize = 16_384;
+/// The memory of a remembered client. Only an operator's subscription can enlarge it.
+pub(crate) const INSTANCE_BYTES: usize = 256;
 /// A client is removed if it sends no request for this time and for three push intervals.
 const SILENCE_MIN_MS: i64 = 60_000;
 /// The compression codecs that a push can use, by id.
@@ -147,7 +149,6 @@ impl Instances {
         }
     }
 
-    #[cfg(test)]
     pub(super) fn len(&self) -> usize {
         self.by_id.len()
     }
@@ -164,7 +165,7 @@ impl Instances {
             |known: &Instance| known.subscriptions_version != subscriptions.version() || known.is_silent(uptime_ms);
         if self.by_id.get(&id).is_none_or(stale) {
             self.forget(id);
-            self.make_room();
+            self.make_room(client.connection_id);
             self.by_connection.insert(client.connection_id, id);
         }
         let instance = self.by_id.entry(id).or_insert_with(|| made(subscriptions, client, uptime_ms));
@@ -180,7 +181,12 @@ impl Instances {
         }
     }
 
-    fn make_room(&mut self) {
+    /// A connection with many ids displaces its own previous id, and not the other clients.
+    fn make_room(&mut self, connection_id: u64) {
+        if let Some(own) = self.by_connection.get(&connection_id).copied().filter(|_| self.by_id.len() >= INSTANCES_MAX)
+        {
+            self.forget(own);
+        }
         while self.by_id.len() >= INSTANCES_MAX {
             let Some(first) = self.by_id.keys().next().copied() else { return };
             self.forget(first);

@@ -11,7 +11,7 @@ use protocol::ErrorCode;
 use protocol::compression::{Compression, decompress};
 use protocol::messages::PushTelemetryRequest;
 
-pub(crate) use instances::{Client, Subscribed};
+pub(crate) use instances::{Client, INSTANCE_BYTES, INSTANCES_MAX, Subscribed};
 use instances::{Instances, is_reserved};
 use protocol::Uuid;
 use quorum::CommittedImage;
@@ -62,6 +62,11 @@ impl ClientMetrics {
         let outcome = allowed.and_then(|()| check_payload(request, bytes_max));
         self.state.lock().instances.note_outcome(client.instance_id, outcome);
         outcome
+    }
+
+    /// Returns the number of remembered clients.
+    pub(crate) fn count(&self) -> usize {
+        self.state.lock().instances.len()
     }
 
     /// Removes the client of a closed connection.

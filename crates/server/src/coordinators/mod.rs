@@ -20,6 +20,7 @@
 mod leadership;
 mod load;
 mod mailbox;
+mod memory;
 mod partition;
 mod state;
 mod task;
@@ -33,6 +34,7 @@ use host::threads::{Mutex, RwLock};
 use host::{Clock, Host};
 use metadata::Image;
 use protocol::ErrorCode;
+use quota::Holder;
 use tokio::sync::{Semaphore, oneshot};
 
 use leadership::Leadership;
@@ -41,6 +43,8 @@ pub(crate) use load::read_runs;
 use mailbox::Mailbox;
 use partition::Partition;
 pub use state::CoordinatorState;
+
+use crate::client_state::Table;
 
 /// The limit for partitions of a topic that are read from disk at the same time.
 const LOADS_MAX: usize = 4;
@@ -59,6 +63,8 @@ struct Shared<S: CoordinatorState> {
     /// Limits the partitions that are read from disk at the same time.
     loads: Arc<Semaphore>,
     messages: Mailbox<(Sender, S::Message)>,
+    /// `None` if the state counts in no table.
+    table: Option<Arc<Table>>,
 }
 
 /// The partitions that this broker leads.
@@ -127,12 +133,18 @@ impl<S: CoordinatorState> CoordinatedTopic for Coordinators<S> {
 impl<S: CoordinatorState> Coordinators<S> {
     /// Creates the coordinators without a partition. `partition_count` is 0 if it is unknown.
     pub fn new(host: Host, empty_state: S, partition_count: i32) -> Self {
+        Self::limited(host, empty_state, partition_count, None)
+    }
+
+    /// Like [`new`](Self::new), and counts the state in a table.
+    pub(crate) fn limited(host: Host, empty_state: S, partition_count: i32, table: Option<Arc<Table>>) -> Self {
         Coordinators {
             shared: Arc::new(Shared {
                 clock: host.clock,
                 empty_state: Mutex::new(empty_state),
                 loads: Arc::new(Semaphore::new(LOADS_MAX)),
                 messages: Mailbox::new(),
+                table,
             }),
             leading: RwLock::new(Leading { partition_count, partitions: BTreeMap::new(), has_stopped: false }),
         }
@@ -185,7 +197,7 @@ impl<S: CoordinatorState> Coordinators<S> {
 
     /// Passes the outcome of a message to its sender.
     pub(crate) fn report(&self, sender: Sender, outcome: S::Request) {
-        drop(self.start(sender.partition, outcome));
+        drop(self.start(sender.partition, outcome, None));
     }
 
     /// Sends a request to the coordinator of its key. The request takes effect now, before the future is polled.
@@ -193,8 +205,17 @@ impl<S: CoordinatorState> Coordinators<S> {
     /// The reply contains `NOT_COORDINATOR` if another broker coordinates the key, and `COORDINATOR_NOT_AVAILABLE` if there is no
     /// coordinator. The future itself fails only if the coordinator ended without a reply.
     pub fn request(&self, request: S::Request) -> impl Future<Output = Result<S::Reply, ErrorCode>> + Send + use<S> {
+        self.request_for(None, request)
+    }
+
+    /// Like [`request`](Self::request), for a request that can enlarge the state. The growth counts for `sender`.
+    pub(crate) fn request_for(
+        &self,
+        sender: Option<&Holder>,
+        request: S::Request,
+    ) -> impl Future<Output = Result<S::Reply, ErrorCode>> + Send + use<S> {
         await_reply(match S::key(&request).and_then(|key| self.partition_of(key)) {
-            Some(partition) => self.start(partition, request),
+            Some(partition) => self.start(partition, request, sender),
             None => self.refuse(request, ErrorCode::CoordinatorNotAvailable),
         })
     }
@@ -205,7 +226,7 @@ impl<S: CoordinatorState> Coordinators<S> {
         partition: i32,
         request: S::Request,
     ) -> impl Future<Output = Result<S::Reply, ErrorCode>> + Send + use<S> {
-        await_reply(self.start(partition, request))
+        await_reply(self.start(partition, request, None))
     }
 
     /// Sends a request to all partitions that this broker leads, like [`request`](Self::request).
@@ -224,21 +245,22 @@ impl<S: CoordinatorState> Coordinators<S> {
         &self,
         partition: i32,
         request: S::Request,
+        sender: Option<&Holder>,
         check: &dyn Fn(&PartitionLog) -> Result<(), ErrorCode>,
     ) -> impl Future<Output = Result<S::Reply, ErrorCode>> + Send + use<S> {
         let reply = match self.activate(partition) {
-            Ok(partition) => partition.request_checked(request, check),
+            Ok(partition) => partition.request_checked(request, sender, check),
             Err(error) => Ok(self.refuse(request, error)),
         };
         async { await_reply(reply?).await }
     }
 
-    fn start(&self, partition: i32, request: S::Request) -> oneshot::Receiver<S::Reply> {
+    fn start(&self, partition: i32, request: S::Request, sender: Option<&Holder>) -> oneshot::Receiver<S::Reply> {
         if let Some(reply) = S::reply_if_empty(&request).filter(|_| self.is_empty(partition)) {
             return ready_reply(reply);
         }
         match self.activate(partition) {
-            Ok(partition) => partition.request(request),
+            Ok(partition) => partition.request(request, sender),
             Err(error) => self.refuse(request, error),
         }
     }

@@ -10,10 +10,12 @@ use host::HashMap;
 use host::threads::Mutex;
 use protocol::ErrorCode;
 use protocol::records::BatchError;
+use quota::Holder;
 use storage::{AppendError, AppendInfo, Appended, Log, Origin, Watch};
 use tokio::sync::oneshot;
 
 use super::mailbox::Mailbox;
+use super::memory::Leases;
 use super::{CoordinatorState, PartitionLog, Sender, Shared, ready_reply};
 
 /// The delay before a partition loads again after a first failure, in milliseconds.
@@ -35,6 +37,7 @@ pub(super) struct Partition<S: CoordinatorState> {
 
 struct Inner<S: CoordinatorState> {
     coordinator: Runtime<S>,
+    leases: Leases,
     /// The requests that wait for a reply.
     waiting: HashMap<Token, oneshot::Sender<S::Reply>>,
     last_token: u64,
@@ -86,7 +89,8 @@ impl<S: CoordinatorState> Partition<S> {
         let (log, mailbox) = (partition_log.log.clone(), Arc::new(Mailbox::new()));
         let notify = mailbox.clone();
         let watch = log.watch(Arc::new(move || notify.wake()));
-        let inner = Mutex::new(Inner::new(Runtime::new(shared.empty_state()), partition_log));
+        let leases = Leases::new(shared.table.clone());
+        let inner = Mutex::new(Inner::new(Runtime::new(shared.empty_state()), leases, partition_log));
         Arc::new(Partition { log, shared, mailbox, inner, _watch: watch })
     }
 
@@ -114,30 +118,38 @@ impl<S: CoordinatorState> Partition<S> {
     }
 
     /// Passes a request to the coordinator.
-    pub(super) fn request(&self, request: S::Request) -> oneshot::Receiver<S::Reply> {
-        self.decide(&mut self.inner.lock(), request)
+    pub(super) fn request(&self, request: S::Request, holder: Option<&Holder>) -> oneshot::Receiver<S::Reply> {
+        self.decide(&mut self.inner.lock(), request, holder)
     }
 
     /// Holds the lock from the check until the append of the request's records.
     pub(super) fn request_checked(
         &self,
         request: S::Request,
+        holder: Option<&Holder>,
         check: impl FnOnce(&PartitionLog) -> Result<(), ErrorCode>,
     ) -> Result<oneshot::Receiver<S::Reply>, ErrorCode> {
         let mut inner = self.inner.lock();
         if !inner.has_ended {
             check(&inner.partition_log)?;
         }
-        Ok(self.decide(&mut inner, request))
+        Ok(self.decide(&mut inner, request, holder))
     }
 
-    fn decide(&self, inner: &mut Inner<S>, request: S::Request) -> oneshot::Receiver<S::Reply> {
+    fn decide(
+        &self,
+        inner: &mut Inner<S>,
+        request: S::Request,
+        holder: Option<&Holder>,
+    ) -> oneshot::Receiver<S::Reply> {
         if let Some(error) = inner.refusal(&request) {
             return ready_reply(inner.coordinator.state().refuse(request, error));
         }
         self.turn_with(inner, |inner, now| {
             let (sender, receiver) = oneshot::channel();
+            inner.leases.grant(&mut inner.coordinator, holder);
             let token = inner.request(now, request);
+            inner.leases.settle(&mut inner.coordinator, holder);
             inner.waiting.insert(token, sender);
             receiver
         })
@@ -206,6 +218,7 @@ impl<S: CoordinatorState> Partition<S> {
         self.turn(|inner, now| {
             if inner.load_at_ms.is_none() {
                 inner.coordinator.loaded(now, log_end_offset);
+                inner.leases.forget_lost(&inner.coordinator);
                 std::mem::take(&mut inner.announcements)
                     .into_iter()
                     .for_each(|(_, request)| inner.announce(now, request));
@@ -231,7 +244,9 @@ impl<S: CoordinatorState> Partition<S> {
         self.follow_high_watermark(inner, now);
         // `max.message.bytes` of the topic can change at any time.
         inner.coordinator.configure(|state| state.limit_batches(self.log.config().batch_bytes_max as usize));
+        inner.leases.grant(&mut inner.coordinator, None);
         let output = input(inner, now);
+        inner.leases.settle(&mut inner.coordinator, None);
         self.carry_out(inner, now);
         output
     }
@@ -335,9 +350,10 @@ impl<S: CoordinatorState> Drop for Partition<S> {
 }
 
 impl<S: CoordinatorState> Inner<S> {
-    fn new(coordinator: Runtime<S>, partition_log: PartitionLog) -> Self {
+    fn new(coordinator: Runtime<S>, leases: Leases, partition_log: PartitionLog) -> Self {
         Inner {
             coordinator,
+            leases,
             waiting: HashMap::default(),
             last_token: 0,
             partition_log,

@@ -1,7 +1,7 @@
 //! The differences between the kinds of coordinators.
 
 use bytes::Bytes;
-use coordinator::LogRecord;
+use coordinator::{LogRecord, Resized};
 use engine::ReplicatedState;
 use protocol::EncodeError;
 
@@ -26,6 +26,19 @@ pub trait CoordinatorState:
 
     /// Applies `max.message.bytes` of the topic.
     fn limit_batches(&mut self, batch_bytes_max: usize);
+
+    /// Sets the bytes by which the next decisions may enlarge the state. `None` if no client causes them.
+    fn limit_growth(&mut self, _room: Option<usize>) {}
+
+    /// Returns the keys whose size may have changed since the last call.
+    fn take_resized(_live: &mut Self::Live) -> Resized {
+        Resized::default()
+    }
+
+    /// Returns the estimated memory of a key in bytes. 0 if the key does not exist.
+    fn key_bytes(&self, _live: &Self::Live, _key: &str) -> usize {
+        0
+    }
 
     /// Returns how long replies wait for the followers.
     fn commit_timeout_ms(&self) -> i64;

@@ -10,8 +10,15 @@ const VERSION: i16 = 12;
 
 static ALICE: LazyLock<Principal> = LazyLock::new(|| Principal::user("alice"));
 
+static SLOT: LazyLock<Slot> = LazyLock::new(|| Slot { holder: "User:alice".into(), connection_id: 1 });
+
+fn with_slots(sessions_max: usize) -> FetchSessions {
+    let limit = || quota::StateLimit { bytes_max: 1 << 20, holder_percent: 80 };
+    FetchSessions::new(sessions_max, Table::new("fetch_sessions", host::Host::real().clock, limit))
+}
+
 fn alice() -> Owner<'static> {
-    Owner { principal: &ALICE, acl_fingerprint: 0 }
+    Owner { principal: &ALICE, acl_fingerprint: 0, slot: &SLOT }
 }
 
 fn request(session_id: i32, session_epoch: i32, partitions: &[(i32, i64)]) -> FetchRequest {
@@ -48,7 +55,7 @@ fn refusal(planned: Result<Plan, ErrorCode>) -> Option<ErrorCode> {
 
 #[test]
 fn a_session_adds_the_partitions_that_a_request_omits() {
-    let sessions = FetchSessions::new(10);
+    let sessions = with_slots(10);
     let first = sessions.begin(&request(0, 0, &[(0, 5), (1, 6)]), VERSION, alice(), 0, 77).unwrap();
     assert_eq!((first.session_id, first.is_incremental), (77, false));
     let second = sessions.begin(&request(77, 1, &[(1, 9)]), VERSION, alice(), 0, 0).unwrap();
@@ -62,7 +69,7 @@ fn a_session_adds_the_partitions_that_a_request_omits() {
 
 #[test]
 fn a_new_session_of_a_follower_replaces_only_its_session_with_the_same_partition() {
-    let sessions = FetchSessions::new(10);
+    let sessions = with_slots(10);
     for (id, replica_id, partition) in [(1, 2, 0), (2, 2, 1), (3, 3, 0), (4, -1, 0), (5, -1, 0), (6, 2, 0)] {
         sessions
             .begin(&FetchRequest { replica_id, ..request(0, 0, &[(partition, 5)]) }, VERSION, alice(), 0, id)
@@ -74,14 +81,14 @@ fn a_new_session_of_a_follower_replaces_only_its_session_with_the_same_partition
 
 #[test]
 fn a_session_may_begin_without_partitions() {
-    let sessions = FetchSessions::new(10);
+    let sessions = with_slots(10);
     assert_eq!(sessions.begin(&request(0, 0, &[]), VERSION, alice(), 0, 77).unwrap().session_id, 77);
     assert_eq!(offsets(&sessions.begin(&request(77, 1, &[(0, 5)]), VERSION, alice(), 0, 0).unwrap()), [(0, 5)]);
 }
 
 #[test]
 fn requests_with_a_wrong_session_or_epoch_get_kafkas_errors() {
-    let sessions = FetchSessions::new(10);
+    let sessions = with_slots(10);
     let initial = request(0, 0, &[(0, 5)]);
     sessions.begin(&initial, VERSION, alice(), 0, 77).unwrap();
     let refused = |id, epoch, version| refusal(sessions.begin(&request(id, epoch, &[]), version, alice(), 0, 0));
@@ -95,7 +102,7 @@ fn requests_with_a_wrong_session_or_epoch_get_kafkas_errors() {
 
 #[test]
 fn responses_contain_only_changed_partitions() {
-    let sessions = FetchSessions::new(10);
+    let sessions = with_slots(10);
     let plan = sessions.begin(&request(0, 0, &[(0, 5), (1, 6)]), VERSION, alice(), 0, 77).unwrap();
     let session = plan.session.unwrap();
     let note = |first: SentPartition, second: SentPartition| session.lock().note(&[(key(0), first), (key(1), second)]);
@@ -109,7 +116,7 @@ fn responses_contain_only_changed_partitions() {
 
 #[test]
 fn partitions_that_had_records_are_read_last_next_time() {
-    let sessions = FetchSessions::new(10);
+    let sessions = with_slots(10);
     let plan = sessions.begin(&request(0, 0, &[(0, 0), (1, 0), (2, 0)]), VERSION, alice(), 0, 77).unwrap();
     let records = [(key(0), sent(1, true)), (key(1), sent(1, false)), (key(2), sent(1, false))];
     plan.session.unwrap().lock().note(&records);
@@ -119,7 +126,7 @@ fn partitions_that_had_records_are_read_last_next_time() {
 
 #[test]
 fn the_number_of_sessions_is_limited_and_only_idle_ones_are_evicted() {
-    let sessions = FetchSessions::new(1);
+    let sessions = with_slots(1);
     let initial = request(0, 0, &[(0, 0)]);
     assert_eq!(sessions.begin(&initial, VERSION, alice(), 0, 77).unwrap().session_id, 77);
     assert_eq!(sessions.begin(&initial, VERSION, alice(), UNUSED_MIN_MS, 78).unwrap().session_id, 0);
@@ -141,7 +148,7 @@ fn fetch_idle(sessions: &FetchSessions, request: &FetchRequest, watches: &Arc<()
 
 #[test]
 fn a_session_skips_an_idle_partition_until_it_changes_or_the_request_names_it() {
-    let (sessions, mut epochs, watches) = (FetchSessions::new(10), 0.., Arc::new(()));
+    let (sessions, mut epochs, watches) = (with_slots(10), 0.., Arc::new(()));
     let mut fetch = |partitions| fetch_idle(&sessions, &request(77, epochs.next().unwrap(), partitions), &watches);
     let changes = fetch(&[(0, 5), (1, 5), (2, 5)]).session.unwrap().lock().changes();
     (0..=parking::IDLE_RESPONSES).for_each(|_| assert_eq!(fetch(&[]).partitions.len(), 3));
@@ -153,7 +160,7 @@ fn a_session_skips_an_idle_partition_until_it_changes_or_the_request_names_it() 
 #[test]
 fn an_unused_session_ends_its_watches_and_only_a_consumer_can_continue() {
     for (replica_id, expected) in [(-1, Ok(vec![(0, 5)])), (2, Err(ErrorCode::FetchSessionIdNotFound))] {
-        let (sessions, watches) = (FetchSessions::new(10), Arc::new(()));
+        let (sessions, watches) = (with_slots(10), Arc::new(()));
         fetch_idle(&sessions, &FetchRequest { replica_id, ..request(0, 0, &[(0, 5)]) }, &watches);
         (1..30).for_each(|epoch| drop(fetch_idle(&sessions, &request(77, epoch, &[]), &watches)));
         sessions.release_unused(UNUSED_MIN_MS);
@@ -166,7 +173,7 @@ fn an_unused_session_ends_its_watches_and_only_a_consumer_can_continue() {
 
 #[test]
 fn another_principal_can_neither_use_nor_close_a_session() {
-    let (sessions, bob) = (FetchSessions::new(10), Principal::user("bob"));
+    let (sessions, bob) = (with_slots(10), Principal::user("bob"));
     let bob = Owner { principal: &bob, ..alice() };
     sessions.begin(&request(0, 0, &[(0, 5)]), VERSION, alice(), 0, 77).unwrap();
     assert_eq!(
@@ -179,11 +186,21 @@ fn another_principal_can_neither_use_nor_close_a_session() {
 
 #[test]
 fn a_change_of_the_acls_ends_the_parking() {
-    let (sessions, watches) = (FetchSessions::new(10), Arc::new(()));
+    let (sessions, watches) = (with_slots(10), Arc::new(()));
     fetch_idle(&sessions, &request(0, 0, &[(0, 5)]), &watches);
     let plans: Vec<_> =
         (1..30).map(|epoch| offsets(&fetch_idle(&sessions, &request(77, epoch, &[]), &watches))).collect();
     assert_eq!(plans.last(), Some(&Vec::new()));
     let changed = Owner { acl_fingerprint: 1, ..alice() };
     assert_eq!(offsets(&sessions.begin(&request(77, 30, &[]), VERSION, changed, 0, 0).unwrap()), [(0, 5)]);
+}
+
+#[test]
+fn a_session_that_outgrows_its_room_ends_and_frees_its_bytes() {
+    let (sessions, many) = (with_slots(10), Vec::from_iter((0..5_000).map(|number| (number, 0))));
+    assert_eq!(sessions.begin(&request(0, 0, &many), VERSION, alice(), 0, 77).unwrap().session_id, 0);
+    assert_eq!(sessions.begin(&request(0, 0, &many[..9]), VERSION, alice(), 0, 77).unwrap().session_id, 77);
+    let grown = sessions.begin(&request(77, 1, &many), VERSION, alice(), 0, 0);
+    assert_eq!(refusal(grown), Some(ErrorCode::FetchSessionIdNotFound));
+    assert_eq!(sessions.table.ledger.lock().bytes(), 0);
 }

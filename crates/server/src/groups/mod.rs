@@ -12,7 +12,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use config::BrokerConfig;
 use coordinator::transactions::Producer;
-use coordinator::{GroupCoordinatorState, Record, Rejection, Reply, Request, Settings, ShareRequest};
+use coordinator::{GroupCoordinatorState, Record, Rejection, Reply, Request, Resized, Settings, ShareRequest};
 use futures::FutureExt;
 use metadata::{Delta, Image};
 use protocol::compression::Compression;
@@ -61,7 +61,7 @@ impl Groups {
         let batch = end_txn_marker(0, producer.id, producer.epoch, end.committed, end.coordinator_epoch);
         let is_v2 = marker.transaction_version >= 2;
         let check = |current: &PartitionLog| current.log.check_marker(&batch, is_v2).map_err(|error| error.code());
-        self.request_checked(partition, Request::WriteMarker(producer, end), &check).map(|reply| match reply {
+        self.request_checked(partition, Request::WriteMarker(producer, end), None, &check).map(|reply| match reply {
             Ok(Reply::WriteMarker(error)) => error,
             other => error_code_of(&other).into(),
         })
@@ -77,6 +77,19 @@ impl CoordinatorState for GroupCoordinatorState {
 
     fn limit_batches(&mut self, batch_bytes_max: usize) {
         self.set_batch_bytes_max(batch_bytes_max);
+    }
+
+    /// A timer has no room, so it leaves a larger assignment to the next heartbeat.
+    fn limit_growth(&mut self, room: Option<usize>) {
+        self.set_room(room.unwrap_or(0));
+    }
+
+    fn take_resized(live: &mut Self::Live) -> Resized {
+        std::mem::take(&mut live.resized)
+    }
+
+    fn key_bytes(&self, live: &Self::Live, group_id: &str) -> usize {
+        self.bytes_of(live, group_id)
     }
 
     fn commit_timeout_ms(&self) -> i64 {

@@ -9,6 +9,7 @@ use coordinator::{Request, TopicRegex};
 use host::threads::Mutex;
 use metadata::Image;
 use protocol::ApiKey;
+use quota::Holder;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::Broker;
@@ -72,18 +73,20 @@ impl RegexResolver {
 }
 
 /// Finds the matching topics that the peer may describe, and passes them to the group's coordinator. Does not wait for it.
-pub(crate) fn resolve(broker: Arc<Broker>, peer: Arc<Peer>, group_id: String, regex: Arc<str>) {
+pub(crate) fn resolve(broker: Arc<Broker>, peer: Arc<Peer>, holder: Holder, group_id: String, regex: Arc<str>) {
     tokio::spawn(async move {
         let (worker, connection_id) = (Arc::clone(&broker), peer.connection_id);
         // The work fails only if the runtime stops.
         let work = async {
-            quorum::spawn_blocking(move || resolve_now(&worker, &peer, group_id, regex)).await.unwrap_or_default()
+            quorum::spawn_blocking(move || resolve_now(&worker, &peer, &holder, group_id, regex))
+                .await
+                .unwrap_or_default()
         };
         broker.regex_resolver.in_turn(connection_id, work).await;
     });
 }
 
-fn resolve_now(broker: &Broker, peer: &Arc<Peer>, group_id: String, regex: Arc<str>) {
+fn resolve_now(broker: &Broker, peer: &Arc<Peer>, holder: &Holder, group_id: String, regex: Arc<str>) {
     // This image is at least as new as the image of the coordinator.
     let committed = broker.quorum.image();
     let access = Access::of(broker, peer, ApiKey::CONSUMER_GROUP_HEARTBEAT);
@@ -91,7 +94,11 @@ fn resolve_now(broker: &Broker, peer: &Arc<Peer>, group_id: String, regex: Arc<s
         Ok(mut topics) => {
             topics.retain(|topic| access.allows(checks::consumer_group_heartbeat::TOPIC, topic));
             let metadata_offset = committed.offset - 1;
-            drop(broker.groups.request(Request::RegexResolved { group_id, regex, topics, metadata_offset }));
+            drop(
+                broker
+                    .groups
+                    .request_for(Some(holder), Request::RegexResolved { group_id, regex, topics, metadata_offset }),
+            );
         }
         Err(problem) => tracing::warn!(
             group = group_id,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use coordinator::share_state::{SharePartitionKey, StateError};
 use coordinator::{Rejection, Reply, Request, ShareReply, ShareRequest, StateAction, StateChange};
 use protocol::{ErrorCode, Uuid};
+use quota::Holder;
 
 use crate::Broker;
 use crate::coordinators::error_code_of;
@@ -20,7 +21,16 @@ pub(crate) fn request(
     broker: &Broker,
     request: ShareRequest,
 ) -> impl Future<Output = Result<ShareReply, Rejection>> + Send + use<> {
-    let reply = broker.groups.request(Request::Share(request));
+    request_for(broker, None, request)
+}
+
+/// Like [`request`], for a request that can enlarge the group. The growth counts for `sender`.
+pub(crate) fn request_for(
+    broker: &Broker,
+    sender: Option<&Holder>,
+    request: ShareRequest,
+) -> impl Future<Output = Result<ShareReply, Rejection>> + Send + use<> {
+    let reply = broker.groups.request_for(sender, Request::Share(request));
     async move {
         match reply.await {
             Ok(Reply::Share(reply)) => reply,
@@ -32,9 +42,10 @@ pub(crate) fn request(
 /// Sends a request that changes offsets, and executes its change.
 pub(crate) async fn change(
     broker: &Arc<Broker>,
+    sender: Option<&Holder>,
     change_request: ShareRequest,
 ) -> Result<(StateChange, Failures), Rejection> {
-    let ShareReply::Change(change) = request(broker, change_request).await? else {
+    let ShareReply::Change(change) = request_for(broker, sender, change_request).await? else {
         return Err(ErrorCode::UnknownServerError.into());
     };
     let failures = if change.topics.is_empty() { Failures::new() } else { start(broker, change.clone()).await? };

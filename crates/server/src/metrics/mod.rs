@@ -2,6 +2,7 @@
 
 mod audit;
 mod certificates;
+mod client_state;
 mod cluster;
 mod dead_letters;
 mod directories;
@@ -65,6 +66,7 @@ fn of_serving(
     families.extend(requests::of_connections(broker));
     families.extend(broker.audit.iter().flat_map(|trail| audit::of_trail(trail)));
     families.extend(quotas::of_quotas(broker));
+    families.extend(client_state::of_tables(broker));
     families.extend(requests::of_logins(broker));
     families.extend(certificates::of_listeners(&broker.certificates));
     families.extend(partitions::of_partitions(broker));

@@ -22,6 +22,7 @@ use crate::audit::AuditTrail;
 use crate::certificates::Certificates;
 use crate::changes::ChangeLog;
 use crate::client_metrics::ClientMetrics;
+use crate::client_state::ClientState;
 use crate::directories::Directories;
 use crate::fetch_sessions::FetchSessions;
 use crate::groups::{self, Groups};
@@ -137,6 +138,9 @@ impl Assembly<'_> {
             listeners,
         } = self;
         let (node_id, listeners) = (config.node.id, listeners.kinds());
+        let current_config = Arc::new(ArcSwap::from_pointee(config));
+        let config = current_config.load_full();
+        let client_state = ClientState::new(&current_config, host::memory_bytes(), &host.clock);
         Broker {
             sockets,
             outgoing,
@@ -150,11 +154,17 @@ impl Assembly<'_> {
             replicas: Replicas::new(node_id, Arc::clone(&host.clock)),
             directories,
             moves: Moves::default(),
-            groups: Arc::new(Groups::new(host.clone(), groups::empty_state(&config), config.offsets_topic.partitions)),
-            transactions: Arc::new(Transactions::new(
+            groups: Arc::new(Groups::limited(
+                host.clone(),
+                groups::empty_state(&config),
+                config.offsets_topic.partitions,
+                Some(Arc::clone(&client_state.groups)),
+            )),
+            transactions: Arc::new(Transactions::limited(
                 host.clone(),
                 transactions::empty_state(),
                 config.transaction_topic.partitions,
+                Some(Arc::clone(&client_state.transactional_ids)),
             )),
             share_states: Arc::new(ShareStates::new(
                 host.clone(),
@@ -170,7 +180,12 @@ impl Assembly<'_> {
             broker_channel: Default::default(),
             automatic_topics: Default::default(),
             producer_ids: ProducerIds::default(),
-            fetch_sessions: FetchSessions::new(config.limits.fetch_sessions_max),
+            fetch_sessions: FetchSessions::new(
+                config.limits.fetch_sessions_max,
+                Arc::clone(&client_state.fetch_sessions),
+            ),
+            client_state,
+            producer_memory: Default::default(),
             deliveries: Default::default(),
             client_metrics: ClientMetrics::default(),
             audit,
@@ -182,7 +197,7 @@ impl Assembly<'_> {
             tracer: Tracer::start(&config, &host),
             loggers: options.loggers.clone(),
             published,
-            config: Arc::new(ArcSwap::from_pointee(config)),
+            config: current_config,
             listeners,
             epoch: AtomicI64::new(-1),
             bypass_page_cache: options.destage == DestageMode::Direct,

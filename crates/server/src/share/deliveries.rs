@@ -1,5 +1,6 @@
 //! The share sessions of this broker, and the partitions that it delivers to them.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
@@ -8,16 +9,23 @@ use host::HashMap;
 use host::threads::Mutex;
 use metadata::{ConfigResource, ResourceType};
 use meter::{Histogram, Scale};
-use share::{Departure, Sessions, Settings, TopicPartition};
+use protocol::ErrorCode;
+use quota::{Slot, slot_to_free};
+use share::{Departure, FINAL_EPOCH, INITIAL_EPOCH, Member, Sessions, Settings, TopicPartition};
 use tokio::sync::Semaphore;
 
 use super::delivery::Delivery;
 use super::{dead_letters, driver};
 use crate::Broker;
+use crate::client_state::Lease;
 use crate::partitions::Partition;
 
 /// The number of partitions that can keep a [`Window`](super::window::Window) between two fetches.
 const WINDOWS_MAX: usize = 32;
+/// The memory of a session without its group id and its partitions.
+const SESSION_BYTES: usize = 1_024;
+/// The memory of a partition in a session.
+const PARTITION_BYTES: usize = 64;
 
 /// The state of share delivery on this broker.
 pub(crate) struct Deliveries {
@@ -30,6 +38,8 @@ pub(crate) struct Deliveries {
 #[derive(Default)]
 struct Registry {
     sessions: Sessions,
+    /// The client and the memory of each session.
+    leases: BTreeMap<Member, (Slot, Lease)>,
     groups: HashMap<Arc<str>, HashMap<TopicPartition, Arc<Delivery>>>,
 }
 
@@ -60,9 +70,44 @@ impl Default for Deliveries {
 impl Deliveries {
     /// Reads or changes the sessions. Releases the locks of the sessions that have ended.
     pub(crate) fn with_sessions<R>(broker: &Broker, change: impl FnOnce(&mut Sessions) -> R) -> R {
+        Deliveries::with_registry(broker, |registry| change(&mut registry.sessions))
+    }
+
+    /// Opens or continues a session, and changes its partitions with `update`. Returns the result of `update`.
+    ///
+    /// Fails with SHARE_SESSION_LIMIT_REACHED and ends the session if the client has no room for it.
+    pub(crate) fn join<T>(
+        broker: &Broker,
+        member: &Member,
+        epoch: i32,
+        slot: Slot,
+        update: impl FnOnce(&mut Sessions) -> Vec<T>,
+    ) -> Result<Vec<T>, ErrorCode> {
+        Deliveries::with_registry(broker, |registry| {
+            match epoch {
+                INITIAL_EPOCH => registry.open(broker, member, &slot)?,
+                _ => registry.sessions.advance(member, epoch)?,
+            }
+            if epoch == FINAL_EPOCH {
+                return Ok(Vec::new());
+            }
+            let partitions = update(&mut registry.sessions);
+            let bytes = SESSION_BYTES + 3 * member.group_id.len() + partitions.len() * PARTITION_BYTES;
+            if registry.leases.get_mut(member).is_some_and(|(_, lease)| lease.try_resize(bytes, &slot.holder)) {
+                return Ok(partitions);
+            }
+            registry.sessions.close(member);
+            Err(ErrorCode::ShareSessionLimitReached)
+        })
+    }
+
+    fn with_registry<R>(broker: &Broker, change: impl FnOnce(&mut Registry) -> R) -> R {
         let mut registry = broker.deliveries.registry.lock();
-        let result = change(&mut registry.sessions);
+        let result = change(&mut registry);
         for Departure { group_id, member_id } in registry.sessions.take_departures() {
+            if let Some(member_id) = member_id.clone() {
+                registry.leases.remove(&Member { group_id: Arc::clone(&group_id), member_id });
+            }
             let Some(group) = registry.groups.get(&group_id) else { continue };
             let settings = settings(broker, &group_id);
             for delivery in group.values() {
@@ -111,6 +156,18 @@ impl Deliveries {
 }
 
 impl Registry {
+    /// If the broker has its maximum number of sessions, a client with more than its share loses a session.
+    fn open(&mut self, broker: &Broker, member: &Member, slot: &Slot) -> Result<(), ErrorCode> {
+        let sessions_max = broker.config().share_groups.sessions_max;
+        if self.sessions.count() >= sessions_max && !self.leases.contains_key(member) {
+            let slots: Vec<_> = self.leases.iter().map(|(member, (slot, _))| (member, slot.clone())).collect();
+            self.sessions.close(slot_to_free(&slots, slot).ok_or(ErrorCode::ShareSessionLimitReached)?);
+        }
+        self.sessions.open(member, slot.connection_id, sessions_max)?;
+        self.leases.insert(member.clone(), (slot.clone(), broker.client_state.share_sessions.lease()));
+        Ok(())
+    }
+
     fn get(&self, group_id: &str, partition: &Arc<Partition>) -> Option<Arc<Delivery>> {
         self.groups.get(group_id)?.get(&id_of(partition)).filter(|delivery| delivery.follow(partition)).cloned()
     }

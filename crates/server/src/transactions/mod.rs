@@ -9,12 +9,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use config::BrokerConfig;
+use coordinator::Resized;
 use coordinator::transactions::{
     self, Action, Producer, ProducerRequest, Record, Reply, Request, Settings, TransactionCoordinatorState,
 };
 use futures::FutureExt;
 use metadata::Image;
 use protocol::{EncodeError, ErrorCode};
+use quota::Holder;
 
 pub(crate) use hanging::HangingTransactions;
 
@@ -31,8 +33,16 @@ pub(crate) type Transactions = Coordinators<TransactionCoordinatorState>;
 impl Transactions {
     /// Like [`request`](Coordinators::request), but returns each failure as an error.
     pub(crate) fn ask(&self, request: Request) -> impl Future<Output = Result<Reply, ErrorCode>> + Send + use<> {
+        self.ask_for(None, request)
+    }
+
+    fn ask_for(
+        &self,
+        sender: Option<&Holder>,
+        request: Request,
+    ) -> impl Future<Output = Result<Reply, ErrorCode>> + Send + use<> {
         let has_empty_id = TransactionCoordinatorState::key(&request) == Some("");
-        self.request(request).map(move |reply| match reply? {
+        self.request_for(sender, request).map(move |reply| match reply? {
             // Kafka checks the id before it looks for the coordinator.
             _ if has_empty_id => Err(ErrorCode::InvalidRequest),
             Reply::Failed(error) => Err(error),
@@ -41,19 +51,19 @@ impl Transactions {
     }
 
     /// Passes the action of a producer to its coordinator, like [`ask`](Self::ask). `version` is the version of the action's API.
+    /// New state counts for `sender`.
     pub(crate) fn act(
         &self,
+        sender: Option<&Holder>,
         transactional_id: &str,
         producer: Producer,
         version: i16,
         action: Action,
     ) -> impl Future<Output = Result<Reply, ErrorCode>> + Send + use<> {
-        self.ask(Request::Producer(ProducerRequest {
-            transactional_id: transactional_id.into(),
-            producer,
-            version,
-            action,
-        }))
+        self.ask_for(
+            sender,
+            Request::Producer(ProducerRequest { transactional_id: transactional_id.into(), producer, version, action }),
+        )
     }
 
     /// Applies the current settings and the level of `transaction.version`.
@@ -72,6 +82,19 @@ impl CoordinatorState for TransactionCoordinatorState {
 
     fn limit_batches(&mut self, batch_bytes_max: usize) {
         self.settings.batch_bytes_max = batch_bytes_max;
+    }
+
+    /// A leader adds a partition only for a producer that has room in that partition.
+    fn limit_growth(&mut self, room: Option<usize>) {
+        self.set_room(room.unwrap_or(usize::MAX));
+    }
+
+    fn take_resized(live: &mut Self::Live) -> Resized {
+        std::mem::take(&mut live.resized)
+    }
+
+    fn key_bytes(&self, live: &Self::Live, transactional_id: &str) -> usize {
+        self.bytes_of(live, transactional_id)
     }
 
     fn commit_timeout_ms(&self) -> i64 {

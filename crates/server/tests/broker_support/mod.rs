@@ -104,6 +104,7 @@ pub async fn start_as(
 pub struct Client {
     stream: Box<dyn Duplex>,
     correlation_id: i32,
+    pub client_id: &'static str,
 }
 
 impl Client {
@@ -114,7 +115,7 @@ impl Client {
     }
 
     pub fn on(stream: impl Duplex + 'static) -> Client {
-        Client { stream: Box::new(stream), correlation_id: 0 }
+        Client { stream: Box::new(stream), correlation_id: 0, client_id: "test" }
     }
 
     /// Sends a request and waits for the response.
@@ -134,7 +135,7 @@ impl Client {
 
     async fn try_send<R: Request>(&mut self, request: &R, version: i16) -> Option<()> {
         self.correlation_id += 1;
-        self.stream.write_all(&frame(request, version, self.correlation_id)).await.ok()
+        self.stream.write_all(&frame_of(self.client_id, request, version, self.correlation_id)).await.ok()
     }
 
     /// Receives the next response. None if the connection was closed.
@@ -169,11 +170,15 @@ impl Client {
 
 /// Encodes a request with its header and its length.
 pub fn frame<R: Request>(request: &R, version: i16, correlation_id: i32) -> Vec<u8> {
+    frame_of("test", request, version, correlation_id)
+}
+
+fn frame_of<R: Request>(client_id: &str, request: &R, version: i16, correlation_id: i32) -> Vec<u8> {
     let header = RequestHeader {
         request_api_key: R::API_KEY.0,
         request_api_version: version,
         correlation_id,
-        client_id: Some("test".to_owned()),
+        client_id: Some(client_id.to_owned()),
     };
     let mut writer = Writer::new();
     encode_request_header(&header, &mut writer).expect("a header can be written");

@@ -287,6 +287,16 @@ impl Log {
         self.writer.lock().producers.to_snapshot()
     }
 
+    /// Returns the number of producers and unfinished verifications that the log keeps in memory.
+    pub fn producer_count(&self) -> usize {
+        self.writer.lock().producers.entry_count()
+    }
+
+    /// Returns whether the log keeps a state or an unfinished verification of the producer.
+    pub fn has_producer(&self, producer_id: i64) -> bool {
+        self.writer.lock().producers.has_entry(producer_id)
+    }
+
     /// Returns the producer of the oldest open transaction, which holds back the last stable offset.
     pub fn oldest_open_transaction(&self) -> Option<ProducerEntry> {
         let may_exist = self.first_unstable.load(Ordering::Acquire) != NO_TRANSACTION;

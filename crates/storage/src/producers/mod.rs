@@ -170,6 +170,17 @@ impl Producers {
         self.states.is_empty()
     }
 
+    /// Returns the number of producers and unfinished verifications.
+    pub(crate) fn entry_count(&self) -> usize {
+        self.states.len() + self.verifications.as_ref().map_or(0, |verifications| verifications.count())
+    }
+
+    /// Returns whether the producer has a state or an unfinished verification.
+    pub(crate) fn has_entry(&self, producer_id: i64) -> bool {
+        self.states.contains_key(&producer_id)
+            || self.verifications.as_ref().is_some_and(|verifications| verifications.guard(producer_id).is_some())
+    }
+
     /// Returns whether the producer has an open transaction.
     pub fn has_transaction(&self, producer_id: i64) -> bool {
         self.states.get(&producer_id).is_some_and(|state| state.transaction().is_some())

@@ -57,6 +57,10 @@ impl Verifications {
         *guard
     }
 
+    pub(super) fn count(&self) -> usize {
+        self.0.len()
+    }
+
     pub(super) fn guard(&self, producer_id: i64) -> Option<VerificationGuard> {
         Some(self.0.get(&producer_id)?.guard)
     }

@@ -11,12 +11,12 @@ use protocol::messages::produce_request::TopicProduceData;
 use protocol::records::{BatchError, BatchHeader};
 
 use super::{BatchState, transaction};
-use crate::Broker;
 use crate::access::Access;
 use crate::api::Call;
 use crate::internal_topics::is_internal;
 use crate::partitions::Partition;
 use crate::verification::Verification;
+use crate::{Broker, producer_memory};
 
 pub(super) const ACKS_ALL: i16 = -1;
 const TOPIC_IDS_SINCE: i16 = 13;
@@ -51,12 +51,16 @@ impl Rules {
     pub(super) fn admit(
         &self,
         broker: &Broker,
+        call: &Call,
         topic: &TopicProduceData,
         index: i32,
         records: BytesMut,
     ) -> Result<BatchState, ErrorCode> {
         let verification = self.verification.as_ref().map_err(|error| *error)?;
         let partition = self.find(broker, topic, index, &records)?;
+        if let Some(header) = BatchHeader::parse(&records).ok().filter(BatchHeader::has_producer_id) {
+            producer_memory::admit(broker, &partition.log, header.producer_id, || call.holder())?;
+        }
         let in_sync = if self.acks == ACKS_ALL { partition.check(replica::Replica::check_produce) } else { Ok(()) };
         // The log must also learn of a transaction's first batch that fails here, so that the second batch cannot overtake it.
         let state = BatchState::begin(broker, verification.as_ref(), partition, records);

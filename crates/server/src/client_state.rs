@@ -1,0 +1,173 @@
+//! Limits the memory of the tables that clients fill. [`quota::Ledger`] contains the rules, and `docs/client-state.md` explains them.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use arc_swap::ArcSwap;
+use config::BrokerConfig;
+use host::Clock;
+use host::threads::Mutex;
+use protocol::Principal;
+use quota::{Charge, Holder, Ledger, StateLimit};
+
+use crate::meters::LogLimiter;
+
+const PERCENT_SETTING: &str = "yeoul.state.principal.percent";
+/// The name of a holder contains this many characters of a client id.
+const CLIENT_ID_CHARS_MAX: usize = 64;
+
+/// The tables of a broker.
+pub(crate) struct ClientState {
+    pub(crate) groups: Arc<Table>,
+    pub(crate) transactional_ids: Arc<Table>,
+    pub(crate) producer_ids: Arc<Table>,
+    pub(crate) fetch_sessions: Arc<Table>,
+    pub(crate) share_sessions: Arc<Table>,
+    pub(crate) delegation_tokens: Arc<Table>,
+}
+
+impl ClientState {
+    /// Creates empty tables. Their default limits are fractions of `memory_bytes`.
+    pub(crate) fn new(config: &Arc<ArcSwap<BrokerConfig>>, memory_bytes: u64, clock: &Arc<dyn Clock>) -> ClientState {
+        let table = |name, divisor: u64| {
+            let (config, setting) = (Arc::clone(config), setting_of(name));
+            let default = usize::try_from(memory_bytes / divisor).unwrap_or(usize::MAX);
+            Table::new(name, Arc::clone(clock), move || {
+                let config = config.load();
+                let bytes_max = usize::try_from(config.values().long(&setting)).unwrap_or(default);
+                StateLimit { bytes_max, holder_percent: config.values().size(PERCENT_SETTING) }
+            })
+        };
+        ClientState {
+            groups: table("groups", 4),
+            transactional_ids: table("transactional_ids", 12),
+            producer_ids: table("producer_ids", 16),
+            fetch_sessions: table("fetch_sessions", 32),
+            share_sessions: table("share_sessions", 64),
+            delegation_tokens: table("delegation_tokens", 64),
+        }
+    }
+
+    pub(crate) fn tables(&self) -> [&Table; 6] {
+        let ClientState { groups, transactional_ids, producer_ids, fetch_sessions, share_sessions, delegation_tokens } =
+            self;
+        [groups, transactional_ids, producer_ids, fetch_sessions, share_sessions, delegation_tokens]
+            .map(|table| &**table)
+    }
+}
+
+fn setting_of(table: &str) -> String {
+    format!("yeoul.state.{}.bytes.max", table.replace('_', "."))
+}
+
+/// Returns the name under which a client's state counts.
+///
+/// All clients without a login have the same principal, so their address separates them. On the broker's own machine, their client id does.
+pub(crate) fn holder(principal: &Principal, address: IpAddr, client_id: &str) -> Holder {
+    let address = address.to_canonical();
+    if !principal.is_anonymous() {
+        principal.as_str().into()
+    } else if address.is_loopback() {
+        format!("{principal} with client id {client_id:.CLIENT_ID_CHARS_MAX$}").into()
+    } else {
+        format!("{principal} at {address}").into()
+    }
+}
+
+/// The memory of one kind of state.
+pub(crate) struct Table {
+    /// The name in metrics and in the log.
+    pub(crate) name: &'static str,
+    /// Reads the settings, which can change at run time.
+    limit: Box<dyn Fn() -> StateLimit + Send + Sync>,
+    /// A thread that holds this lock takes no other lock.
+    pub(crate) ledger: Mutex<Ledger>,
+    pub(crate) rejections: AtomicU64,
+    clock: Arc<dyn Clock>,
+    log: LogLimiter,
+}
+
+impl Table {
+    pub(crate) fn new(
+        name: &'static str,
+        clock: Arc<dyn Clock>,
+        limit: impl Fn() -> StateLimit + Send + Sync + 'static,
+    ) -> Arc<Table> {
+        let (ledger, rejections) = Default::default();
+        Arc::new(Table { name, limit: Box::new(limit), ledger, rejections, clock, log: LogLimiter::each_minute() })
+    }
+
+    pub(crate) fn limit(&self) -> StateLimit {
+        (self.limit)()
+    }
+
+    /// Returns the bytes that a holder may add.
+    pub(crate) fn room(&self, holder: &str) -> usize {
+        let limit = self.limit();
+        self.ledger.lock().room(holder, limit)
+    }
+
+    /// Returns an empty lease.
+    pub(crate) fn lease(self: &Arc<Self>) -> Lease {
+        Lease { table: Arc::clone(self), charge: Charge::default() }
+    }
+
+    /// Counts and logs that a holder had no room.
+    pub(crate) fn note_rejection(&self, holder: &str) {
+        self.rejections.fetch_add(1, Ordering::Relaxed);
+        let Some(suppressed) = self.log.admit(self.clock.monotonic()) else { return };
+        let (principal_bytes, bytes, largest) = {
+            let ledger = self.ledger.lock();
+            (ledger.bytes_of(holder), ledger.bytes(), ledger.largest().map(|(largest, _)| Arc::clone(largest)))
+        };
+        let hint = format!("stop the client that creates too much state, or raise {}", setting_of(self.name));
+        tracing::warn!(
+            table = self.name,
+            principal = holder,
+            principal_bytes,
+            largest_principal = largest.as_deref(),
+            bytes,
+            bytes_max = self.limit().bytes_max,
+            suppressed,
+            hint,
+            "the broker rejected new state of a client, because its principal has used up its share of the memory"
+        );
+    }
+}
+
+/// The bytes of an entry in a [`Table`]. Dropping the lease frees them.
+pub(crate) struct Lease {
+    table: Arc<Table>,
+    charge: Charge,
+}
+
+impl Lease {
+    pub(crate) fn bytes(&self) -> usize {
+        self.charge.bytes()
+    }
+
+    /// Notes the size of the entry without a check. Growth counts for `sender`, or else for the previous holder.
+    pub(crate) fn resize(&mut self, bytes: usize, sender: Option<&Holder>) {
+        if bytes != self.bytes() {
+            self.table.ledger.lock().resize(&mut self.charge, bytes, sender);
+        }
+    }
+
+    /// Like [`resize`](Lease::resize), but notes a rejection and returns false if the sender has no room.
+    pub(crate) fn try_resize(&mut self, bytes: usize, sender: &Holder) -> bool {
+        let has_room = bytes <= self.bytes() || bytes - self.bytes() <= self.table.room(sender);
+        if has_room {
+            self.resize(bytes, Some(sender));
+        } else {
+            self.table.note_rejection(sender);
+        }
+        has_room
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        self.resize(0, None);
+    }
+}
