@@ -142,7 +142,7 @@ impl Acceptor {
     }
 
     fn principal(&self, leaf: &[u8]) -> Result<Principal, Failure> {
-        let subject = Certificate::parse(leaf).and_then(|leaf| name::rfc2253(leaf.subject));
+        let subject = Certificate::parse(leaf).and_then(|leaf| name::rfc2253(leaf.subject()));
         let subject = subject.ok_or_else(|| Failure::new("the client certificate has a malformed subject"))?;
         let unmatched =
             || Failure::new(format!("no rule in `{MAPPING_RULES}` matches the client certificate {subject:?}"));

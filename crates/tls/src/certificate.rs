@@ -1,187 +1,118 @@
-//! The fields of an X.509 certificate (RFC 5280), read in place and in linear time.
+//! The facts about an X.509 certificate (RFC 5280) that the rules of trust need. The crate `x509-parser` reads them.
 
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
 
 use rustls::pki_types::SignatureVerificationAlgorithm;
-use x509_cert::der::{Decode, Header, Reader, SliceReader};
-use x509_cert::time::Validity;
+use x509_parser::asn1_rs::{BitString, FromDer, Oid, ToDer};
+use x509_parser::certificate::{X509Certificate, X509CertificateParser};
+use x509_parser::error::X509Error;
+use x509_parser::extensions::{BasicConstraints, ExtendedKeyUsage, GeneralName, KeyUsage, SubjectAlternativeName};
+use x509_parser::nom::Parser;
+use x509_parser::oid_registry::{
+    OID_X509_EXT_BASIC_CONSTRAINTS as BASIC_CONSTRAINTS, OID_X509_EXT_EXTENDED_KEY_USAGE as EXTENDED_KEY_USAGE,
+    OID_X509_EXT_KEY_USAGE as KEY_USAGE, OID_X509_EXT_NAME_CONSTRAINTS as NAME_CONSTRAINTS,
+    OID_X509_EXT_SUBJECT_ALT_NAME as ALTERNATIVE_NAMES,
+};
+use x509_parser::time::ASN1Time;
+use x509_parser::x509::{AlgorithmIdentifier, X509Name, X509Version};
 
-pub(crate) const OID: u8 = 0x06;
-pub(crate) const SEQUENCE: u8 = 0x30;
-pub(crate) const SET: u8 = 0x31;
-const BOOLEAN: u8 = 0x01;
-const INTEGER: u8 = 0x02;
-const BIT_STRING: u8 = 0x03;
-const OCTET_STRING: u8 = 0x04;
-const VERSION: u8 = 0xa0;
-const EXTENSIONS: u8 = 0xa3;
-const DNS_NAME: u8 = 0x82;
-const IP_ADDRESS: u8 = 0x87;
+use crate::store::{OID, wrap};
 
-const KEY_USAGE: &[u8] = &[0x55, 0x1d, 15];
-const ALTERNATIVE_NAMES: &[u8] = &[0x55, 0x1d, 17];
-const BASIC_CONSTRAINTS: &[u8] = &[0x55, 0x1d, 19];
-const NAME_CONSTRAINTS: &[u8] = &[0x55, 0x1d, 30];
-const EXTENDED_KEY_USAGE: &[u8] = &[0x55, 0x1d, 37];
-/// The bit of the key usage that permits signing certificates.
-const KEY_CERT_SIGN: u8 = 0x04;
-
-/// A value in DER.
+/// The side of a connection that presents a certificate.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Element<'a> {
-    pub(crate) tag: u8,
-    pub(crate) content: &'a [u8],
-    /// Tag, length and content.
-    pub(crate) whole: &'a [u8],
-}
-
-impl<'a> Element<'a> {
-    /// Splits bytes into values. None if they are malformed.
-    pub(crate) fn all(mut bytes: &'a [u8]) -> Option<Vec<Element<'a>>> {
-        let mut elements = Vec::new();
-        while let Some(&tag) = bytes.first() {
-            let mut reader = SliceReader::new(bytes).ok()?;
-            let len = usize::try_from(Header::decode(&mut reader).ok()?.length()).ok()?;
-            let start = usize::try_from(reader.position()).ok()?;
-            let (whole, rest) = bytes.split_at_checked(start.checked_add(len)?)?;
-            elements.push(Element { tag, content: &whole[start..], whole });
-            bytes = rest;
-        }
-        Some(elements)
-    }
-
-    /// Returns the values inside this one, if it has this tag.
-    pub(crate) fn children(self, tag: u8) -> Option<Vec<Element<'a>>> {
-        Element::all(self.content_if(tag)?)
-    }
-
-    pub(crate) fn content_if(self, tag: u8) -> Option<&'a [u8]> {
-        (self.tag == tag).then_some(self.content)
-    }
-
-    /// Returns the content of a bit string of whole bytes.
-    fn bits(self) -> Option<&'a [u8]> {
-        self.content_if(BIT_STRING)?.strip_prefix(&[0])
-    }
-}
-
-/// Returns the values of the sequence that these bytes consist of.
-fn sequence(bytes: &[u8]) -> Option<Vec<Element<'_>>> {
-    let [only] = Element::all(bytes)?[..] else { return None };
-    only.children(SEQUENCE)
-}
-
-#[derive(Debug)]
-struct Extension<'a> {
-    id: &'a [u8],
-    is_critical: bool,
-    value: &'a [u8],
-}
-
-impl<'a> Extension<'a> {
-    fn parse(element: Element<'a>) -> Option<Extension<'a>> {
-        let (id, is_critical, value) = match element.children(SEQUENCE)?[..] {
-            [id, value] => (id, false, value),
-            [id, critical, value] => (id, critical.content_if(BOOLEAN)? != [0], value),
-            _ => return None,
-        };
-        Some(Extension { id: id.content_if(OID)?, is_critical, value: value.content_if(OCTET_STRING)? })
-    }
+pub(crate) enum Role {
+    Server,
+    Client,
 }
 
 /// A certificate of any version. Parsing verifies nothing.
 #[derive(Debug)]
-pub(crate) struct Certificate<'a> {
-    /// Whether it has version 1, which has no extensions.
-    pub(crate) is_v1: bool,
-    pub(crate) issuer: Element<'a>,
-    pub(crate) subject: Element<'a>,
-    /// In seconds since 1970.
-    pub(crate) validity: RangeInclusive<u64>,
-    /// The SubjectPublicKeyInfo.
-    pub(crate) public_key: Element<'a>,
-    extensions: Vec<Extension<'a>>,
-    signed: &'a [u8],
-    signature_algorithm: &'a [u8],
-    signature: &'a [u8],
-}
+pub(crate) struct Certificate<'a>(X509Certificate<'a>);
 
 impl<'a> Certificate<'a> {
     pub(crate) fn parse(der: &'a [u8]) -> Option<Certificate<'a>> {
-        let [signed, algorithm, signature] = sequence(der)?[..] else { return None };
-        let fields = signed.children(SEQUENCE)?;
-        let is_v1 = fields.first()?.tag != VERSION;
-        let [serial, inner_algorithm, issuer, validity, subject, public_key, ref rest @ ..] =
-            fields[usize::from(!is_v1)..]
-        else {
-            return None;
-        };
-        if serial.tag != INTEGER || inner_algorithm.whole != algorithm.whole || is_v1 && !rest.is_empty() {
-            return None;
-        }
-        let validity: Validity = Validity::from_der(validity.whole).ok()?;
-        let extensions =
-            rest.iter().find_map(|field| field.content_if(EXTENSIONS)).map_or(Some(Vec::new()), sequence)?;
-        Some(Certificate {
-            is_v1,
-            issuer,
-            subject,
-            validity: validity.not_before.to_unix_duration().as_secs()
-                ..=validity.not_after.to_unix_duration().as_secs(),
-            public_key,
-            extensions: extensions.into_iter().map(Extension::parse).collect::<Option<_>>()?,
-            signed: signed.whole,
-            signature_algorithm: algorithm.content_if(SEQUENCE)?,
-            signature: signature.bits()?,
-        })
+        // Any peer can send a certificate, so the library decodes only the extensions that a rule needs.
+        let (rest, parsed) = X509CertificateParser::new().with_deep_parse_extensions(false).parse(der).ok()?;
+        let is_valid = rest.is_empty()
+            && parsed.signature == parsed.signature_algorithm
+            && (parsed.version != X509Version::V1 || parsed.extensions().is_empty());
+        is_valid.then_some(Certificate(parsed))
     }
 
-    fn extension(&self, id: &[u8]) -> Option<&'a [u8]> {
-        self.extensions.iter().find(|extension| extension.id == id).map(|extension| extension.value)
+    /// Whether it has version 1, which has no extensions.
+    pub(crate) fn is_v1(&self) -> bool {
+        self.0.version == X509Version::V1
+    }
+
+    pub(crate) fn issuer(&self) -> &X509Name<'a> {
+        &self.0.issuer
+    }
+
+    pub(crate) fn subject(&self) -> &X509Name<'a> {
+        &self.0.subject
+    }
+
+    /// In seconds since 1970.
+    pub(crate) fn validity(&self) -> RangeInclusive<u64> {
+        let seconds = |time: ASN1Time| u64::try_from(time.timestamp()).unwrap_or(0);
+        seconds(self.0.validity.not_before)..=seconds(self.0.validity.not_after)
+    }
+
+    /// Returns the SubjectPublicKeyInfo in DER.
+    pub(crate) fn public_key(&self) -> &'a [u8] {
+        self.0.subject_pki.raw
+    }
+
+    fn extension(&self, id: &Oid<'_>) -> Option<&'a [u8]> {
+        self.0.extensions().iter().find(|extension| extension.oid == *id).map(|extension| extension.value)
     }
 
     /// Whether its basic constraints say `CA:TRUE`.
     pub(crate) fn is_authority(&self) -> bool {
-        let constraints = self.extension(BASIC_CONSTRAINTS).and_then(sequence).unwrap_or_default();
-        constraints.first().and_then(|first| first.content_if(BOOLEAN)).is_some_and(|value| value != [0])
+        self.extension(&BASIC_CONSTRAINTS).and_then(decode::<BasicConstraints>).is_some_and(|it| it.ca)
     }
 
     /// Whether it may sign other certificates when it is in a trust store. Java has the same rule.
     pub(crate) fn may_issue(&self) -> bool {
-        let permits = |usage: &[u8]| usage.get(3).is_some_and(|bits| bits & KEY_CERT_SIGN != 0);
-        self.is_v1 || self.is_authority() && self.extension(KEY_USAGE).is_none_or(permits)
+        let permits = |usage| decode::<KeyUsage>(usage).is_some_and(|usage| usage.key_cert_sign());
+        self.is_v1() || self.is_authority() && self.extension(&KEY_USAGE).is_none_or(permits)
     }
 
     pub(crate) fn has_name_constraints(&self) -> bool {
-        self.extension(NAME_CONSTRAINTS).is_some()
+        self.extension(&NAME_CONSTRAINTS).is_some()
     }
 
     pub(crate) fn has_unknown_critical_extension(&self) -> bool {
         let known = [KEY_USAGE, ALTERNATIVE_NAMES, BASIC_CONSTRAINTS, EXTENDED_KEY_USAGE];
-        self.extensions.iter().any(|extension| extension.is_critical && !known.contains(&extension.id))
+        self.0.extensions().iter().any(|extension| extension.critical && !known.contains(&extension.oid))
     }
 
-    /// Whether the extended key usage is absent or contains this object identifier.
-    pub(crate) fn permits(&self, purpose: &[u8]) -> bool {
-        let contains = |usage| sequence(usage).unwrap_or_default().iter().any(|id| id.content_if(OID) == Some(purpose));
-        self.extension(EXTENDED_KEY_USAGE).is_none_or(contains)
+    /// Whether the extended key usage is absent or contains this role.
+    pub(crate) fn permits(&self, role: Role) -> bool {
+        let contains = |usage: ExtendedKeyUsage<'_>| match role {
+            Role::Server => usage.server_auth,
+            Role::Client => usage.client_auth,
+        };
+        self.extension(&EXTENDED_KEY_USAGE).is_none_or(|usage| decode(usage).is_some_and(contains))
     }
 
-    fn alternative_names(&self) -> Vec<Element<'a>> {
-        self.extension(ALTERNATIVE_NAMES).and_then(sequence).unwrap_or_default()
+    fn alternative_names(&self) -> Vec<GeneralName<'a>> {
+        let names = self.extension(&ALTERNATIVE_NAMES).and_then(decode::<SubjectAlternativeName<'a>>);
+        names.map(|names| names.general_names).unwrap_or_default()
     }
 
+    /// An invalid name counts too, because it can be a DNS name.
     pub(crate) fn has_dns_names(&self) -> bool {
-        self.alternative_names().iter().any(|name| name.tag == DNS_NAME)
+        self.alternative_names().iter().any(|name| matches!(name, GeneralName::DNSName(_) | GeneralName::Invalid(..)))
     }
 
     /// Returns the host names and addresses among the subject alternative names.
     pub(crate) fn hosts(&self) -> Vec<String> {
-        let host = |name: Element<'_>| match (name.tag, name.content.len()) {
-            (DNS_NAME, _) => Some(name.content.to_ascii_lowercase().escape_ascii().to_string()),
-            (IP_ADDRESS, 4) => Some(IpAddr::from(<[u8; 4]>::try_from(name.content).ok()?).to_string()),
-            (IP_ADDRESS, _) => Some(IpAddr::from(<[u8; 16]>::try_from(name.content).ok()?).to_string()),
+        let host = |name: GeneralName<'_>| match name {
+            GeneralName::DNSName(name) => Some(name.as_bytes().to_ascii_lowercase().escape_ascii().to_string()),
+            GeneralName::IPAddress(&[a, b, c, d]) => Some(IpAddr::from([a, b, c, d]).to_string()),
+            GeneralName::IPAddress(bytes) => Some(IpAddr::from(<[u8; 16]>::try_from(bytes).ok()?).to_string()),
             _ => None,
         };
         self.alternative_names().into_iter().filter_map(host).collect()
@@ -189,9 +120,10 @@ impl<'a> Certificate<'a> {
 
     /// Whether `issuer` has the name of this certificate's issuer, and its key made the signature.
     pub(crate) fn is_signed_by(&self, issuer: &Certificate<'_>, known: &[&dyn SignatureVerificationAlgorithm]) -> bool {
-        let mut named = known.iter().filter(|known| known.signature_alg_id().as_ref() == self.signature_algorithm);
-        self.issuer.whole == issuer.subject.whole
-            && named.any(|named| issuer.verifies(*named, self.signed, self.signature))
+        let Some(signature) = whole_bytes(&self.0.signature_value) else { return false };
+        let mut named = known.iter().filter(|known| is_named(&self.0.signature, known.signature_alg_id().as_ref()));
+        self.issuer().as_raw() == issuer.subject().as_raw()
+            && named.any(|named| issuer.verifies(*named, self.0.tbs_certificate.as_ref(), signature))
     }
 
     /// Whether the key of this certificate made a signature.
@@ -201,11 +133,25 @@ impl<'a> Certificate<'a> {
         message: &[u8],
         signature: &[u8],
     ) -> bool {
-        let Some([kind, key]) = self.public_key.children(SEQUENCE).and_then(|parts| <[_; 2]>::try_from(parts).ok())
-        else {
-            return false;
-        };
-        kind.content == algorithm.public_key_alg_id().as_ref()
-            && key.bits().is_some_and(|key| algorithm.verify_signature(key, message, signature).is_ok())
+        let key = &self.0.subject_pki;
+        is_named(&key.algorithm, algorithm.public_key_alg_id().as_ref())
+            && whole_bytes(&key.subject_public_key)
+                .is_some_and(|key| algorithm.verify_signature(key, message, signature).is_ok())
     }
+}
+
+/// None if the value of the extension is malformed.
+fn decode<'a, T: FromDer<'a, X509Error>>(value: &'a [u8]) -> Option<T> {
+    let (rest, decoded) = T::from_der(value).ok()?;
+    rest.is_empty().then_some(decoded)
+}
+
+fn whole_bytes<'a>(bits: &'a BitString<'_>) -> Option<&'a [u8]> {
+    (bits.unused_bits == 0).then_some(&bits.data[..])
+}
+
+/// rustls names an algorithm by its object identifier and its parameters, in DER.
+fn is_named(algorithm: &AlgorithmIdentifier<'_>, id: &[u8]) -> bool {
+    let parameters = algorithm.parameters.as_ref().map_or(Ok(Vec::new()), ToDer::to_der_vec);
+    parameters.is_ok_and(|parameters| id == [wrap(OID, &[algorithm.algorithm.as_bytes()]), parameters].concat())
 }

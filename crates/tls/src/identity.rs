@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::ConfigError;
+use pkcs8::der::DateTime;
 use rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use rustls::pki_types::CertificateDer;
 use rustls::sign::{CertifiedKey, SigningKey};
-use x509_cert::der::DateTime;
 
 use crate::certificate::Certificate;
 use crate::name;
@@ -103,13 +103,13 @@ impl Identity {
     fn with_chain(key: Arc<dyn SigningKey>, all: &[CertificateDer<'static>]) -> Option<Identity> {
         let public_key = key.public_key()?;
         let mut unused: Vec<_> = all.iter().filter_map(|der| Some((der, Certificate::parse(der)?))).collect();
-        let (der, leaf) =
-            unused.remove(unused.iter().position(|(_, one)| one.public_key.whole == public_key.as_ref())?);
-        let summary = Summary { subject: name::rfc2253(leaf.subject)?, hosts: leaf.hosts(), validity: leaf.validity };
-        let (mut chain, mut issuers) = (vec![der.clone()], vec![leaf.issuer.whole]);
-        while let Some(index) = unused.iter().position(|(_, one)| issuers.contains(&one.subject.whole)) {
+        let (der, leaf) = unused.remove(unused.iter().position(|(_, one)| one.public_key() == public_key.as_ref())?);
+        let summary =
+            Summary { subject: name::rfc2253(leaf.subject())?, hosts: leaf.hosts(), validity: leaf.validity() };
+        let (mut chain, mut issuers) = (vec![der.clone()], vec![leaf.issuer().as_raw()]);
+        while let Some(index) = unused.iter().position(|(_, one)| issuers.contains(&one.subject().as_raw())) {
             let (der, certificate) = unused.remove(index);
-            issuers.push(certificate.issuer.whole);
+            issuers.push(certificate.issuer().as_raw());
             chain.extend((!chain.contains(der)).then(|| der.clone()));
         }
         Some(Identity { key: Arc::new(CertifiedKey::new(chain, key)), summary })

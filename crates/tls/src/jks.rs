@@ -3,8 +3,8 @@
 //! A store consists of a header, entries, and a SHA-1 digest of the password and all previous bytes.
 
 use aws_lc_rs::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY, SHA1_OUTPUT_LEN};
-
-use crate::certificate::{Element, SEQUENCE};
+use pkcs8::der::Decode;
+use pkcs8::der::asn1::AnyRef;
 
 pub(crate) const MAGIC: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
 const KEY_ENTRY: usize = 1;
@@ -57,8 +57,8 @@ pub(crate) fn verify(store: &[u8], password: &str) -> bool {
 
 /// Returns a key in PKCS#8. None if the password is wrong or the entry is damaged.
 pub(crate) fn decrypt(entry: &[u8], password: &str) -> Option<Vec<u8>> {
-    let [_algorithm, data] = Element::all(entry)?.first()?.children(SEQUENCE)?[..] else { return None };
-    let (salt, rest) = data.content.split_at_checked(SHA1_OUTPUT_LEN)?;
+    let [_algorithm, data] = Vec::<AnyRef<'_>>::from_der(entry).ok()?[..] else { return None };
+    let (salt, rest) = data.value().split_at_checked(SHA1_OUTPUT_LEN)?;
     let (encrypted, digest) = split_digest(rest)?;
     let (mut key, mut pad) = (Vec::with_capacity(encrypted.len()), salt.to_vec());
     for block in encrypted.chunks(SHA1_OUTPUT_LEN) {

@@ -1,9 +1,11 @@
 //! Distinguished names in the form of RFC 2253, exactly as Java prints them. ACLs and `super.users` contain these texts.
 
 use data_encoding::HEXLOWER;
-use x509_cert::der::oid::ObjectIdentifier;
+use pkcs8::ObjectIdentifier;
+use x509_parser::asn1_rs::ToDer;
+use x509_parser::x509::{AttributeTypeAndValue, RelativeDistinguishedName, X509Name};
 
-use crate::certificate::{Element, OID, SEQUENCE, SET};
+use crate::store::{OID, SEQUENCE, SET, wrap};
 
 const COMMON_NAME: &str = "2.5.4.3";
 /// The attributes that Java prints by name.
@@ -26,40 +28,58 @@ const IA5_STRING: u8 = 0x16;
 const GENERAL_STRING: u8 = 0x1b;
 const BMP_STRING: u8 = 0x1e;
 
-/// An object identifier in dotted form, and its value.
-type Attribute<'a> = (String, Element<'a>);
+struct Attribute<'a> {
+    /// The object identifier in dotted form.
+    id: String,
+    /// The value in DER.
+    encoded: Vec<u8>,
+    /// The value without its tag and length.
+    content: &'a [u8],
+}
 
 /// Returns the text of a name, with the most specific part first. None if the name is malformed.
-pub(crate) fn rfc2253(name: Element<'_>) -> Option<String> {
+pub(crate) fn rfc2253(name: &X509Name<'_>) -> Option<String> {
     let part = |attributes: &Vec<Attribute<'_>>| attributes.iter().map(print).collect::<Vec<_>>().join("+");
     Some(parts(name)?.iter().rev().map(part).collect::<Vec<_>>().join(","))
 }
 
 /// Returns the most specific common name.
-pub(crate) fn common_name(name: Element<'_>) -> Option<String> {
-    parts(name)?.into_iter().flatten().rfind(|(id, _)| id == COMMON_NAME).and_then(|(_, value)| text(value))
+pub(crate) fn common_name(name: &X509Name<'_>) -> Option<String> {
+    text(&parts(name)?.into_iter().flatten().rfind(|attribute| attribute.id == COMMON_NAME)?)
 }
 
-fn parts(name: Element<'_>) -> Option<Vec<Vec<Attribute<'_>>>> {
-    name.children(SEQUENCE)?.into_iter().map(|part| part.children(SET)?.into_iter().map(attribute).collect()).collect()
+fn parts<'a>(name: &X509Name<'a>) -> Option<Vec<Vec<Attribute<'a>>>> {
+    // The library skips the malformed end of a name or of a part. The remainder could be the name of another user.
+    let encoded: Vec<Vec<u8>> = name.iter().map(encode).collect::<Option<_>>()?;
+    if wrap(SEQUENCE, &[&encoded.concat()]) != name.as_raw() {
+        return None;
+    }
+    name.iter().map(|part| part.iter().map(attribute).collect()).collect()
 }
 
-fn attribute(element: Element<'_>) -> Option<Attribute<'_>> {
-    let [id, value] = element.children(SEQUENCE)?[..] else { return None };
-    Some((ObjectIdentifier::from_bytes(id.content_if(OID)?).ok()?.to_string(), value))
+fn encode(part: &RelativeDistinguishedName<'_>) -> Option<Vec<u8>> {
+    let pair = |one: &AttributeTypeAndValue<'_>| {
+        Some(wrap(SEQUENCE, &[&wrap(OID, &[one.attr_type().as_bytes()]), &one.attr_value().to_der_vec().ok()?]))
+    };
+    Some(wrap(SET, &[&part.iter().map(pair).collect::<Option<Vec<_>>>()?.concat()]))
 }
 
-fn print((id, value): &Attribute<'_>) -> String {
-    let keyword = KEYWORDS.iter().find(|(known, _)| known == id).map(|(_, keyword)| *keyword);
-    match keyword.zip(text(*value)) {
+fn attribute<'a>(parsed: &AttributeTypeAndValue<'a>) -> Option<Attribute<'a>> {
+    let id = ObjectIdentifier::from_bytes(parsed.attr_type().as_bytes()).ok()?.to_string();
+    Some(Attribute { id, encoded: parsed.attr_value().to_der_vec().ok()?, content: parsed.attr_value().data })
+}
+
+fn print(attribute: &Attribute<'_>) -> String {
+    let keyword = KEYWORDS.iter().find(|(known, _)| *known == attribute.id).map(|(_, keyword)| *keyword);
+    match keyword.zip(text(attribute)) {
         Some((keyword, text)) => format!("{keyword}={}", escape(&text)),
-        None => format!("{}=#{}", keyword.unwrap_or(id), HEXLOWER.encode(value.whole)),
+        None => format!("{}=#{}", keyword.unwrap_or(&attribute.id), HEXLOWER.encode(&attribute.encoded)),
     }
 }
 
 /// Invalid texts give None, because replacement characters would give different certificates the same name.
-fn text(value: Element<'_>) -> Option<String> {
-    match value.tag {
+fn text(value: &Attribute<'_>) -> Option<String> {
+    match *value.encoded.first()? {
         UTF8_STRING | PRINTABLE_STRING | IA5_STRING | GENERAL_STRING => String::from_utf8(value.content.to_vec()).ok(),
         TELETEX_STRING => Some(value.content.iter().copied().map(char::from).collect()),
         BMP_STRING => {
@@ -86,8 +106,9 @@ fn escape(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use x509_parser::asn1_rs::FromDer;
+
     use super::*;
-    use crate::store::wrap;
 
     const CN: &[u8] = &[0x55, 4, 3];
     const OU: &[u8] = &[0x55, 4, 11];
@@ -99,8 +120,20 @@ mod tests {
         wrap(SET, &[&attributes.iter().flat_map(encode).collect::<Vec<u8>>()])
     }
 
+    fn parsed(parts: &[&[u8]]) -> Option<String> {
+        rfc2253(&X509Name::from_der(&wrap(SEQUENCE, parts)).ok()?.1)
+    }
+
     fn printed(parts: &[&[u8]]) -> String {
-        rfc2253(Element::all(&wrap(SEQUENCE, parts)).unwrap()[0]).unwrap()
+        parsed(parts).unwrap()
+    }
+
+    #[test]
+    fn a_name_with_a_malformed_end_is_not_the_name_of_its_start() {
+        let (admin, junk) = (part(&[(CN, UTF8_STRING, b"admin")]), wrap(UTF8_STRING, &[b"x"]));
+        assert_eq!(parsed(&[&admin, &junk]), None);
+        assert_eq!(parsed(&[&wrap(SET, &[&admin[2..], &junk])]), None);
+        assert_eq!(parsed(&[&wrap(SET, &[&wrap(SEQUENCE, &[&admin[4..], &junk])])]), None);
     }
 
     #[test]

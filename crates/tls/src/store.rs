@@ -7,9 +7,13 @@ use p12_keystore::error::Error as Pkcs12Error;
 use pkcs8::EncryptedPrivateKeyInfoRef;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-use crate::certificate::{OID, SEQUENCE};
 use crate::jks;
 use crate::settings::{KEY_PASSWORD, KEY_STORE, KEY_STORE_PASSWORD, Settings, TRUST_STORE_PASSWORD};
+
+// The tags of DER.
+pub(crate) const OID: u8 = 0x06;
+pub(crate) const SEQUENCE: u8 = 0x30;
+pub(crate) const SET: u8 = 0x31;
 
 /// The first bytes of Java's format JCEKS.
 const JCEKS_MAGIC: [u8; 4] = [0xce; 4];

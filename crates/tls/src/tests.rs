@@ -9,7 +9,7 @@ use net::Stream;
 use rcgen::{BasicConstraints, CertificateParams, DnType, GeneralSubtree, IsCa, Issuer, KeyPair, NameConstraints};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::certificate::Certificate;
+use crate::certificate::{Certificate, Role};
 use crate::settings::{CHAIN, CLIENT_AUTH, IDENTIFICATION, KEY, KEY_STORE, MAPPING_RULES, TRUSTED};
 use crate::*;
 
@@ -304,7 +304,7 @@ fn a_damaged_certificate_causes_no_panic() {
         let mut damaged = der.clone();
         damaged[at] = byte;
         if let Some(one) = Certificate::parse(&damaged) {
-            let _ = (one.hosts(), one.may_issue(), one.permits(&[]), name::rfc2253(one.subject));
+            let _ = (one.hosts(), one.may_issue(), one.permits(Role::Client), name::rfc2253(one.subject()));
         }
     }
 }

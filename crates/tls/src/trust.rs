@@ -19,14 +19,12 @@ use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, RootCertStore, SignatureScheme,
 };
 
-use crate::certificate::Certificate;
+use crate::certificate::{Certificate, Role};
 use crate::failure::Failure;
 use crate::name;
 use crate::settings::{Settings, TRUST_STORE, TRUSTED};
 use crate::store::StoreReader;
 
-const SERVER_AUTH: &[u8] = &[0x2b, 6, 1, 5, 5, 7, 3, 1];
-const CLIENT_AUTH: &[u8] = &[0x2b, 6, 1, 5, 5, 7, 3, 2];
 /// The limit for the names of authorities in a certificate request. Java rejects handshake messages above 32 KiB.
 const HINT_BYTES_MAX: usize = 30_000;
 
@@ -52,27 +50,27 @@ impl Trust {
         Ok(Trust { certificates, roots: Arc::new(roots), has_name_constraints, algorithms })
     }
 
-    /// Verifies a certificate for a purpose. `verify_chain` is webpki's check.
+    /// Verifies a certificate for a role. `verify_chain` is webpki's check.
     fn verify(
         &self,
         der: &CertificateDer<'_>,
-        purpose: &[u8],
+        role: Role,
         now: UnixTime,
         verify_chain: impl FnOnce() -> Result<(), Error>,
     ) -> Result<(), Error> {
         let leaf = parse(der)?;
         if !self.certificates.contains(der) {
-            if !leaf.is_v1 && !leaf.is_authority() {
+            if !leaf.is_v1() && !leaf.is_authority() {
                 return verify_chain();
             }
             self.verify_issuer(&leaf)?;
         }
         let at = |seconds: &u64| UnixTime::since_unix_epoch(std::time::Duration::from_secs(*seconds));
-        let (not_before, not_after) = (at(leaf.validity.start()), at(leaf.validity.end()));
+        let (not_before, not_after) = (at(leaf.validity().start()), at(leaf.validity().end()));
         Err(Error::from(match now {
             time if time < not_before => CertificateError::NotValidYetContext { time, not_before },
             time if time > not_after => CertificateError::ExpiredContext { time, not_after },
-            _ if !leaf.permits(purpose) => CertificateError::InvalidPurpose,
+            _ if !leaf.permits(role) => CertificateError::InvalidPurpose,
             _ if leaf.has_unknown_critical_extension() => CertificateError::UnhandledCriticalExtension,
             _ => return Ok(()),
         }))
@@ -85,7 +83,7 @@ impl Trust {
         if issuers.any(|issuer| leaf.is_signed_by(&issuer, self.algorithms.all)) {
             return Ok(());
         }
-        let kind = if leaf.is_v1 { "X.509 version 1" } else { "CA:TRUE" };
+        let kind = if leaf.is_v1() { "X.509 version 1" } else { "CA:TRUE" };
         let failure = Failure::new(format!(
             "the peer's certificate is not trusted. It has {kind}, so `{TRUST_STORE}` must contain it or its direct issuer, \
              and the signature must use SHA-256 or better"
@@ -100,7 +98,7 @@ impl Trust {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), Error> {
-        self.verify(leaf, SERVER_AUTH, now, || {
+        self.verify(leaf, Role::Server, now, || {
             let leaf = ParsedCertificate::try_from(leaf)?;
             verify_server_cert_signed_by_trust_anchor(&leaf, &self.roots, intermediates, now, self.algorithms.all)
         })
@@ -121,7 +119,7 @@ impl Trust {
         let is_constrained =
             |der: &CertificateDer<'_>| Certificate::parse(der).is_none_or(|one| one.has_name_constraints());
         let counts = !leaf.has_dns_names() && !self.has_name_constraints && !chain.iter().any(is_constrained);
-        let common_name = name::common_name(leaf.subject).filter(|_| counts);
+        let common_name = name::common_name(leaf.subject()).filter(|_| counts);
         if let (ServerName::DnsName(host), Some(pattern)) = (host, &common_name)
             && matches_host(pattern, host.as_ref())
         {
@@ -133,7 +131,7 @@ impl Trust {
 
     fn verify_tls12(&self, message: &[u8], der: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> Signature {
         let leaf = parse(der)?;
-        if !leaf.is_v1 {
+        if !leaf.is_v1() {
             return crypto::verify_tls12_signature(message, der, signed, &self.algorithms);
         }
         let of_scheme = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signed.scheme);
@@ -142,12 +140,7 @@ impl Trust {
     }
 
     fn verify_tls13(&self, message: &[u8], der: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> Signature {
-        crypto::verify_tls13_signature_with_raw_key(
-            message,
-            &parse(der)?.public_key.whole.into(),
-            signed,
-            &self.algorithms,
-        )
+        crypto::verify_tls13_signature_with_raw_key(message, &parse(der)?.public_key().into(), signed, &self.algorithms)
     }
 }
 
@@ -247,8 +240,8 @@ impl ClientVerifier {
     pub(crate) fn new(trust: Trust, provider: Arc<CryptoProvider>, is_required: bool) -> ClientVerifier {
         let chains = WebPkiClientVerifier::builder_with_provider(Arc::clone(&trust.roots), provider).build().ok();
         let trusted = trust.certificates.iter().filter_map(|der| Certificate::parse(der));
-        let names = trusted.map(|one| if one.may_issue() { one.subject } else { one.issuer });
-        let mut hints: Vec<DistinguishedName> = names.map(|name| name.whole.to_vec().into()).collect();
+        let names = trusted.map(|one| if one.may_issue() { one.subject().as_raw() } else { one.issuer().as_raw() });
+        let mut hints: Vec<DistinguishedName> = names.map(|name| name.to_vec().into()).collect();
         if hints.iter().map(|name| name.as_ref().len() + 2).sum::<usize>() > HINT_BYTES_MAX {
             hints.clear();
         }
@@ -275,7 +268,7 @@ impl ClientCertVerifier for ClientVerifier {
             Some(chains) => chains.verify_client_cert(leaf, intermediates, now).map(drop),
             None => Err(CertificateError::UnknownIssuer.into()),
         };
-        self.trust.verify(leaf, CLIENT_AUTH, now, verify_chain).map(|()| ClientCertVerified::assertion())
+        self.trust.verify(leaf, Role::Client, now, verify_chain).map(|()| ClientCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
