@@ -57,6 +57,8 @@ def results(broker, admin):
     same(page.page.one("table").rows(), [["<b>", "1500", "2250000", "NULL"], ["서울", "1500", "2248500", "NULL"]])
     csv, parquet = (browser.get(link["href"]).body for link in page.page.all("a") if link.text.startswith("Download"))
     same((csv.decode(), parquet[:4]), ("city,orders,sum(total),note\n<b>,1500,2250000,\n서울,1500,2248500,\n", b"PAR1"))
+    formulas = admin.get("/api/v1/sql/download?" + urlencode({"q": """select '=1+1' as "@a", -1 as b, '+1,2' as c"""}))
+    same(formulas.body.decode(), """'@a,b,c\n'=1+1,-1,"'+1,2"\n""")
     answer = admin.api(path("select _key, _headers[1].value from shop.new-orders order by total"))
     same((len(answer["rows"]), answer["truncated"], answer["rows"][7]), (1000, True, ["k7", "v"]))
     browser.get(path("select nothing from shop.new-orders"), 400).says('Referenced column "nothing" not found')
@@ -153,7 +155,7 @@ def processes(temporary):
 
 def start_endless(broker, user):
     connection = socket.create_connection(("127.0.0.1", broker.http_port))
-    connection.sendall(f"GET /api/v1{path(ENDLESS)} HTTP/1.1\r\nHost: a\r\nAuthorization: {basic(user)['Authorization']}\r\n\r\n".encode())
+    connection.sendall(f"GET /api/v1{path(ENDLESS)} HTTP/1.1\r\nHost: localhost\r\nAuthorization: {basic(user)['Authorization']}\r\n\r\n".encode())
     return connection
 
 

@@ -305,15 +305,9 @@ fn csv(cx: &Locale, changes: &[DescribedChange]) -> String {
     let line = |row: &DescribedChange| {
         let (time, event) = (cx.iso(row.change.time_ms), &row.change.event);
         let fields = [Some(time.as_str()), Some(&row.text), row.user(), event.topic(), event.group()];
-        fields.map(|field| csv_field(field.unwrap_or_default())).join(",") + "\r\n"
+        fields.map(|field| crate::csv::field(field.unwrap_or_default())).join(",") + "\r\n"
     };
     changes.iter().map(line).fold("time,change,by,topic,group\r\n".to_owned(), |file, line| file + &line)
-}
-
-/// Quotes a field (RFC 4180). An apostrophe prevents a spreadsheet from running a name as a formula.
-fn csv_field(text: &str) -> String {
-    let guard = if text.trim_start().starts_with(['=', '+', '-', '@']) { "'" } else { "" };
-    format!("\"{guard}{}\"", visible(text).replace('"', "\"\""))
 }
 
 #[cfg(test)]
@@ -326,10 +320,5 @@ mod tests {
         let values = [Some("259200000"), Some("259200001"), Some("-1"), None];
         assert_eq!(values.map(|value| text("retention.ms", value)), ["3 days", "259200001", "-1", "the default"]);
         assert_eq!(text("retention.bytes", Some("1000")), "1000");
-    }
-
-    #[test]
-    fn a_field_is_never_a_formula() {
-        assert_eq!(["=1+\"a\"", "\t@x", "a,b"].map(csv_field), ["\"'=1+\"\"a\"\"\"", "\"'\t@x\"", "\"a,b\""]);
     }
 }

@@ -7,6 +7,7 @@ mod assets;
 mod brokers;
 mod changes;
 mod context;
+mod csv;
 mod dispatch;
 mod error;
 mod first_run;

@@ -107,7 +107,8 @@ async fn download(cx: Context, input: Download) -> Result<Response> {
         Format::Csv => (Export::Csv, "csv"),
         Format::Parquet => (Export::Parquet, "parquet"),
     };
-    let (content, tables) = execute(&cx, input.q, move |job| job.export(format)).await?;
+    let guarded = move |file: Vec<u8>| if format == Export::Csv { crate::csv::guarded(&file) } else { file };
+    let (content, tables) = execute(&cx, input.q, move |job| job.export(format).map(guarded)).await?;
     // Only the name of the file can say that messages are missing.
     let newest = if tables.iter().all(|table| table.complete) { "" } else { "-of-newest-messages" };
     let small = if tables.iter().all(|table| table.oversized == 0) { "" } else { "-without-large-messages" };
