@@ -155,8 +155,19 @@ fn log_rejection(broker: &Broker, marker: &Marker, (topic, partition): &Partitio
             %topic,
             partition,
             error = error.name(),
+            cause = rejection_cause(error),
+            producer_id = marker.producer.id,
+            producer_epoch = marker.producer.epoch,
             hint = "compare the epochs in `yeoul transactions describe` and `yeoul transactions describe-producers`",
             "a partition rejected a transaction marker; the coordinator retries until its leadership ends"
         );
     }
+}
+
+/// Only the coordinator raises the epoch of a transactional producer, so a higher epoch in a partition has another origin.
+fn rejection_cause(error: ErrorCode) -> Option<&'static str> {
+    (error == ErrorCode::InvalidProducerEpoch).then_some(
+        "the partition has a higher epoch for this producer id than the coordinator has assigned. Another client with Write on the \
+         topic has probably forged it. Give the producer a new transactional.id",
+    )
 }
