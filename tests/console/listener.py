@@ -102,8 +102,9 @@ def a_flood_leaves_room_for_metrics(broker):
         for _ in range(2 * CONSOLE_REQUESTS_MAX):
             stack.enter_context(open_post(broker))
         wait_until(lambda: post_status(broker) == b"503", SECONDS_MAX, "the console rejects further bodies")
-        for path in ("/health/ready", "/metrics", "/login"):
+        for path in ("/health/ready", "/login"):
             browser.get(path)
+        Browser(broker, basic("admin")).get("/metrics")
         check(post_status(broker) == b"503", "the metrics or the page have waited for the end of the flood")
     wait_until(lambda: post_status(broker) != b"503", SECONDS_MAX, "the console recovers")
 
@@ -128,7 +129,8 @@ def a_new_password_ends_sessions(broker):
 
 def failed_logins_look_alike_and_are_counted(broker):
     def failures():
-        return int(re.search(r'failed_authentication_total{listener="USERS"} (\d+)', Browser(broker).get("/metrics").body.decode())[1])
+        metrics = Browser(broker, basic("admin")).get("/metrics").body.decode()
+        return int(re.search(r'failed_authentication_total{listener="USERS"} (\d+)', metrics)[1])
     before = failures()
     answers = [Browser(broker, basic(user, "guess-1234")).api("/changes", status=401) for user in ("alice", "nobody")]
     check(answers[0] == answers[1] and failures() == before + 2, f"{failures() - before} failures: {answers}")

@@ -28,7 +28,7 @@ def nothing_shows_without_a_login(broker):
 
 
 def a_session_lasts_until_its_logout(broker):
-    browser = Browser(broker, {"Host": "kafka.example"})
+    browser = Browser(broker, {"Host": "localhost", "X-Forwarded-Host": "kafka.example"})
     form = browser.get("/search?q=a%26b")
     browser.submit(form, "Sign in", 401, name="admin", password="wrong").says("Wrong name or password")
     page = browser.submit(form, "Sign in", name="admin", password="admin-secret").says("for “a&b”")

@@ -187,7 +187,8 @@ def denied_attempts(broker, trail, _):
         alice.ask("DeleteGroups", 2, {"groups_names": [f"{number}{'x' * 5_000}" for number in range(500)]})
     *denied, gap = trail.take(101)
     check(all(len(entry["resource"]["name"]) < 1_100 for entry in denied) and gap.get("lost_requests") == 1, f"the last line is {gap}")
-    metrics = urllib.request.urlopen(f"http://{broker.extra['yeoul.http.listener']}/metrics").read().decode()
+    login = {"Authorization": "Basic " + base64.b64encode(b"admin:admin-secret").decode()}
+    metrics = urllib.request.urlopen(urllib.request.Request(f"http://{broker.extra['yeoul.http.listener']}/metrics", headers=login)).read().decode()
     check(re.search(r"^yeoul_audit_lost_requests_total 1$", metrics, re.MULTILINE), "the metrics do not report the loss")
 
 

@@ -135,7 +135,8 @@ class SaslBroker(Broker):
         return self.key.token() if mechanism == "OAUTHBEARER" else PASSWORD
 
     def metric(self, name, listener="OUT"):
-        text = urllib.request.urlopen(f"http://127.0.0.1:{self.http}/metrics").read().decode()
+        login = {"Authorization": "Basic " + base64.b64encode(f"ann:{PASSWORD}".encode()).decode()}
+        text = urllib.request.urlopen(urllib.request.Request(f"http://127.0.0.1:{self.http}/metrics", headers=login)).read().decode()
         return int(re.search(rf'^kafka_server_socket_server_metrics_{name}_total{{listener="{listener}"}} (\d+)', text, re.M)[1])
 
     def memory_bytes(self):

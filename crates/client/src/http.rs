@@ -79,6 +79,12 @@ impl Response {
     }
 }
 
+fn sensitive(secret: &Secret) -> io::Result<HeaderValue> {
+    let mut value = HeaderValue::from_bytes(secret.expose()).map_err(io::Error::other)?;
+    value.set_sensitive(true);
+    Ok(value)
+}
+
 /// A server and the trusted certificates for it.
 #[derive(Debug)]
 pub struct Endpoint {
@@ -103,11 +109,15 @@ impl Endpoint {
         self.send(self.url.request("GET").body(Full::default()).map_err(io::Error::other)?).await
     }
 
+    /// Sends a GET request with the header `Authorization`.
+    pub async fn get_as(&self, authorization: &Secret) -> io::Result<Response> {
+        let request = self.url.request("GET").header(header::AUTHORIZATION, sensitive(authorization)?);
+        self.send(request.body(Full::default()).map_err(io::Error::other)?).await
+    }
+
     /// Sends a POST request with a form.
     pub async fn post_form(&self, authorization: &Secret, form: String) -> io::Result<Response> {
-        let mut authorization = HeaderValue::from_bytes(authorization.expose()).map_err(io::Error::other)?;
-        authorization.set_sensitive(true);
-        let request = self.url.request("POST").header(header::AUTHORIZATION, authorization);
+        let request = self.url.request("POST").header(header::AUTHORIZATION, sensitive(authorization)?);
         let request = request.header(header::CONTENT_TYPE, "application/x-www-form-urlencoded");
         self.send(request.body(form.into()).map_err(io::Error::other)?).await
     }

@@ -17,7 +17,7 @@ use crate::locale::Locale;
 use crate::names::name;
 use crate::preferences::Preferences;
 use crate::routes::{Routes, malformed};
-use crate::sessions::{Failures, Sessions, random_secret};
+use crate::sessions::{Sessions, random_secret};
 use crate::texts::t;
 use crate::topics::Searchers;
 use crate::ui::Command;
@@ -31,7 +31,6 @@ pub(crate) struct Console {
     pub(crate) inspector: Inspector,
     pub(crate) routes: Routes,
     pub(crate) sessions: Mutex<Sessions<Credential>>,
-    pub(crate) failures: Mutex<Failures>,
     pub(crate) searchers: Mutex<Searchers>,
     /// The users whose SQL query runs or waits.
     pub(crate) queriers: Mutex<Searchers>,
@@ -46,7 +45,6 @@ impl Console {
             inspector,
             routes,
             sessions: Mutex::default(),
-            failures: Mutex::default(),
             searchers: Mutex::default(),
             queriers: Mutex::default(),
             anonymous_token,

@@ -6,14 +6,14 @@ use axum::body::{Body, HttpBody};
 use axum::extract::Request;
 use axum::http::header;
 use bytes::Bytes;
-use server::inspection::{HttpPeer, LoginMode, NoLogin, State, is_trusted_host};
+use server::inspection::{BASIC_CHALLENGE, HttpPeer, LoginMode, NoLogin, State};
 use subtle::ConstantTimeEq;
 
 use crate::context::Console;
 use crate::prelude::*;
 use crate::responses::{json, response, with_header};
 use crate::routes::{Access, Route, has_body, malformed};
-use crate::safety::{has_media_type, header_text, is_cross_origin, is_embedded, protect};
+use crate::safety::{has_media_type, is_cross_origin, is_embedded, protect};
 use crate::{assets, login};
 
 /// The largest body. A form can need three bytes for each byte of a message.
@@ -44,7 +44,6 @@ pub(crate) async fn answer(console: Arc<Console>, request: Request) -> Response 
 }
 
 async fn serve(cx: &mut Context, body: Body) -> Result<Response> {
-    check_host(cx)?;
     if let Some(response) = not_serving(cx) {
         return Ok(response);
     }
@@ -70,20 +69,6 @@ async fn serve(cx: &mut Context, body: Body) -> Result<Response> {
     let parameters = parameters(cx, route, path).await?;
     cx.set_parameters(parameters);
     (route.call)(cx.clone(), body).await
-}
-
-/// Without a login, any web site could read the console by pointing its own name at 127.0.0.1 (DNS rebinding).
-fn check_host(cx: &Context) -> Result<()> {
-    let config = cx.inspector().config();
-    let listener_host = config.monitoring.http_listener.as_ref().map_or("", |(host, _)| host);
-    if cx.has_login() || header_text(&cx.head().headers, "host").is_none_or(|host| is_trusted_host(host, listener_host))
-    {
-        return Ok(());
-    }
-    Err(Error::forbidden(t!(
-        cx,
-        "A console without a login answers only to `localhost` and to IP addresses. A proxy must send `Host: localhost`."
-    )))
 }
 
 fn check_origin(cx: &Context) -> Result<()> {
@@ -218,9 +203,7 @@ fn failure(cx: &Context, error: &Error) -> Response {
     if cx.is_api() {
         let response = json(error.status, &error.body());
         return match error.status {
-            StatusCode::UNAUTHORIZED => {
-                with_header(response, header::WWW_AUTHENTICATE, "Basic realm=\"Yeoul\", charset=\"UTF-8\"")
-            }
+            StatusCode::UNAUTHORIZED => with_header(response, header::WWW_AUTHENTICATE, BASIC_CHALLENGE),
             StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => {
                 with_header(response, header::RETRY_AFTER, "10")
             }

@@ -80,10 +80,6 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "변경 기능이 꺼져 있습니다(`yeoul.console.readonly=true`). 명령줄을 사용하세요.",
     ),
     (
-        "A console without a login answers only to `localhost` and to IP addresses. A proxy must send `Host: localhost`.",
-        "로그인이 없는 콘솔은 `localhost`와 IP 주소로만 열 수 있습니다. 프록시는 `Host: localhost` 헤더를 보내야 합니다.",
-    ),
-    (
         "The request came from another web site, so nothing was changed. A proxy must send the browser's host in `X-Forwarded-Host`.",
         "다른 웹 사이트에서 온 요청이어서 아무것도 변경하지 않았습니다. 프록시는 브라우저가 요청한 호스트를 `X-Forwarded-Host` 헤더로 보내야 합니다.",
     ),

@@ -1,8 +1,7 @@
 //! Signs users in with the name and password of a Kafka user: browsers with a form, scripts with HTTP Basic.
 
 use axum::http::header;
-use data_encoding::BASE64;
-use server::inspection::{Credential, LoginError, Viewer};
+use server::inspection::{Credential, LoginError, Viewer, basic_login};
 
 use crate::locale::SECOND_MS;
 use crate::prelude::*;
@@ -49,52 +48,24 @@ fn login_needed(cx: &Context) -> Error {
     Error::new(StatusCode::UNAUTHORIZED, message)
 }
 
-/// Reads the name and the password in the header `Authorization` (RFC 7617).
-fn basic_login(value: &str) -> Option<(String, Vec<u8>)> {
-    let (_, encoded) = value.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"))?;
-    let mut user = BASE64.decode(encoded.trim().as_bytes()).ok()?;
-    let password = user.split_off(user.iter().position(|byte| *byte == b':')? + 1);
-    user.pop();
-    Some((String::from_utf8(user).ok()?, password))
-}
-
-/// The time for sessions and limits. A change of the system's clock does not affect it.
+/// The time for sessions. A change of the system's clock does not affect it.
 fn uptime_ms(cx: &Context) -> i64 {
     cx.inspector().host().clock.uptime_ms()
 }
 
 async fn check_password(cx: &Context, user: &str, password: Vec<u8>) -> Result<Credential> {
-    let (failures, address) = (&cx.console().failures, cx.peer().address);
-    let wait_ms = failures.lock().wait_ms(address.ip(), user, uptime_ms(cx));
-    if let Some(wait_ms) = wait_ms {
-        let message =
-            t!(cx, "Too many wrong passwords. Try again in {time}.", time = cx.duration(wait_ms + SECOND_MS - 1));
-        return Err(Error::new(StatusCode::TOO_MANY_REQUESTS, message));
-    }
-    let mut attempt = Attempt { cx, user, is_failure: true };
-    let result = cx.inspector().log_in(user, password.into(), address).await;
-    attempt.is_failure = matches!(result, Err(LoginError::Rejected));
+    let result = cx.inspector().log_in(user, password.into(), cx.peer().address).await;
     result.map_err(|error| match error {
         LoginError::Rejected => Error::new(StatusCode::UNAUTHORIZED, t!(cx, "Wrong name or password. Try again.")),
+        LoginError::TooManyFailures { wait_ms } => {
+            let message =
+                t!(cx, "Too many wrong passwords. Try again in {time}.", time = cx.duration(wait_ms + SECOND_MS - 1));
+            Error::new(StatusCode::TOO_MANY_REQUESTS, message)
+        }
         LoginError::Busy | LoginError::NotServing => {
             Error::unavailable(t!(cx, "The broker cannot check a password now. Try again."))
         }
     })
-}
-
-/// Counts a failure when it is dropped. A client that hangs up during the delay of a failure thus cannot escape the limit.
-struct Attempt<'a> {
-    cx: &'a Context,
-    user: &'a str,
-    is_failure: bool,
-}
-
-impl Drop for Attempt<'_> {
-    fn drop(&mut self) {
-        if self.is_failure {
-            self.cx.console().failures.lock().add(self.cx.peer().address.ip(), self.user, uptime_ms(self.cx));
-        }
-    }
 }
 
 /// Browsers send a cookie to all ports of a host, so each broker has its own name for it.
@@ -179,16 +150,4 @@ fn page(cx: &Context, user: &str, next: &str, error: Option<&Error>) -> Response
     };
     let status = error.map_or(StatusCode::OK, |error| error.status);
     Page::new(Section::Outside, t!(cx, "Sign in"), body).status(status).respond(cx)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_password_of_http_basic_can_contain_colons() {
-        let header = format!("basic {}", BASE64.encode("미나:a:b".as_bytes()));
-        assert_eq!(basic_login(&header), Some(("미나".to_owned(), b"a:b".to_vec())));
-        assert_eq!(["Basic", "Basic !", "Basic YQ==", "Bearer YTpi"].map(basic_login), [None, None, None, None]);
-    }
 }

@@ -84,9 +84,9 @@ impl BrokerStatus {
 
 impl Serving {
     fn problems(&self) -> Vec<String> {
-        let failing = self.log_dirs.iter().filter_map(|dir| {
-            let failure = dir.refusal()?;
-            Some(format!("cannot write to the journal of {}: {failure}", dir.path().display()))
+        // Health checks need no login, and the path in an error can contain the name of a topic.
+        let failing = self.log_dirs.iter().filter(|dir| dir.refusal().is_some()).map(|dir| {
+            format!("cannot write to the journal of {}: the broker's log has the cause", dir.path().display())
         });
         failing.chain(self.registration_problem().map(str::to_owned)).collect()
     }

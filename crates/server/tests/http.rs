@@ -128,16 +128,18 @@ async fn response_to(server: &Server, bytes: &[u8]) -> Vec<u8> {
 async fn invalid_requests_get_an_error_or_no_response() {
     let data = tempfile::tempdir().unwrap();
     let server = start_with_http(data.path(), &[]).await;
-    let long_path = format!("GET /{} HTTP/1.1\r\nHost: x\r\n\r\n", "a".repeat(100_000));
-    let large_header = format!("GET /metrics HTTP/1.1\r\nHost: x\r\nX: {}\r\n\r\n", "a".repeat(100_000));
+    let long_path = format!("GET /{} HTTP/1.1\r\nHost: localhost\r\n\r\n", "a".repeat(100_000));
+    let large_header = format!("GET /metrics HTTP/1.1\r\nHost: localhost\r\nX: {}\r\n\r\n", "a".repeat(100_000));
     let headers: String = (0..1_000).map(|number| format!("X-{number}: y\r\n")).collect();
-    let many_headers = format!("GET /metrics HTTP/1.1\r\nHost: x\r\n{headers}\r\n");
-    let large_body = "GET /metrics HTTP/1.1\r\nHost: x\r\nContent-Length: 18446744073709551616\r\n\r\n".to_owned();
+    let many_headers = format!("GET /metrics HTTP/1.1\r\nHost: localhost\r\n{headers}\r\n");
+    let large_body =
+        "GET /metrics HTTP/1.1\r\nHost: localhost\r\nContent-Length: 18446744073709551616\r\n\r\n".to_owned();
     for hostile in [long_path, large_header, many_headers, large_body, "\0\u{1}\u{2}garbage\r\n\r\n".to_owned()] {
         let response = response_to(&server, hostile.as_bytes()).await;
         assert!(response.is_empty() || response.starts_with(b"HTTP/1.1 4"), "{}", String::from_utf8_lossy(&response));
     }
-    let not_allowed = response_to(&server, b"POST /metrics HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").await;
+    let not_allowed =
+        response_to(&server, b"POST /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").await;
     assert!(not_allowed.starts_with(b"HTTP/1.1 405"), "{}", String::from_utf8_lossy(&not_allowed));
     assert!(text(&server, "/health/ready").await.is_ok());
     server.stop().await.unwrap();

@@ -1,4 +1,4 @@
-//! The HTTP endpoints for operators. Only the console has a login.
+//! The HTTP endpoints for operators. `exposure` decides which requests may see names.
 //!
 //! | path | response |
 //! |---|---|
@@ -15,7 +15,6 @@ mod routes;
 mod serve;
 mod start;
 
-pub use exposure::is_trusted_host;
 pub(crate) use serve::HttpListener;
 pub(crate) use start::start;
 pub use start::{Console, DEFAULT_PORT, configured_address, url};

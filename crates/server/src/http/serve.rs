@@ -24,6 +24,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::connections::{Busy, Connections, Stage};
+use super::exposure::ClientCertificate;
 use crate::inspection::HttpPeer;
 use crate::network::ListenerTls;
 
@@ -102,9 +103,13 @@ async fn accept_all(listener: TcpListener, site: Arc<Site>) {
 }
 
 async fn serve(socket: TcpStream, address: SocketAddr, site: Arc<Site>, stage: Arc<Mutex<Stage>>) {
-    let Some(stream) = site.open(socket).await else { return };
+    let Some((stream, certificate)) = site.open(socket).await else { return };
     let peer = HttpPeer { address, uses_tls: site.tls.is_some() };
-    let service = service_fn(|request| Arc::clone(&site).respond(request, peer, Busy::begin(&stage)));
+    let service = service_fn(|mut request: Request<Incoming>| {
+        request.extensions_mut().insert(peer);
+        request.extensions_mut().insert(certificate.clone());
+        Arc::clone(&site).respond(request, Busy::begin(&stage))
+    });
     let mut connection = pin!(
         http1::Builder::new()
             .timer(TokioTimer::new())
@@ -125,23 +130,16 @@ async fn serve(socket: TcpStream, address: SocketAddr, site: Arc<Site>, stage: A
 
 impl Site {
     /// Returns `None` if the TLS handshake fails.
-    async fn open(&self, socket: TcpStream) -> Option<Stream> {
+    async fn open(&self, socket: TcpStream) -> Option<(Stream, ClientCertificate)> {
         // A streamed page has many small writes.
         let _ = socket.set_nodelay(true);
         let _ = rustix::net::sockopt::set_tcp_user_timeout(&socket, STALL_TIMEOUT_MS);
-        match &self.tls {
-            Some(tls) => timeout(HEADER_TIMEOUT, tls.accept_http(Stream::Tcp(socket))).await.ok()?,
-            None => Some(Stream::Tcp(socket)),
-        }
+        let Some(tls) = &self.tls else { return Some((Stream::Tcp(socket), ClientCertificate(None))) };
+        let accepted = timeout(HEADER_TIMEOUT, tls.accept_http(Stream::Tcp(socket))).await.ok()??;
+        Some((accepted.stream, ClientCertificate(accepted.principal)))
     }
 
-    async fn respond(
-        self: Arc<Self>,
-        mut request: Request<Incoming>,
-        peer: HttpPeer,
-        busy: Busy,
-    ) -> Result<Response, Infallible> {
-        request.extensions_mut().insert(peer);
+    async fn respond(self: Arc<Self>, request: Request<Incoming>, busy: Busy) -> Result<Response, Infallible> {
         let mut response = self.routes.call(request).await?;
         if self.is_crowded.load(Ordering::Relaxed) {
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));

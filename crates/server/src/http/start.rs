@@ -10,11 +10,11 @@ use host::Host;
 use tokio::net::TcpListener;
 
 use super::console_limits::with_console;
-use super::exposure::guarded;
+use super::exposure::{Guard, with_host_check};
 use super::routes::router;
 use super::serve::HttpListener;
 use crate::certificates::Certificates;
-use crate::inspection::{Inspector, LoginMode, tls_listener};
+use crate::inspection::{Inspector, tls_listener};
 use crate::status::BrokerStatus;
 use crate::{BindError, StartError, sampling};
 
@@ -40,14 +40,14 @@ pub(crate) async fn start(
     let tls = tls_listener(config)?.and_then(|listener| certificates.of_listener(&listener.name));
     let Some(listener) = bind(config, name, port).await? else { return Ok(None) };
     let address = listener.local_addr().map_err(|source| BindError::http(name, port, source))?;
-    let mut routes = router(Arc::clone(status));
-    if configured_address(config).is_none() {
-        routes = guarded(routes, &LoginMode::of(config, true)?);
-    }
+    let inspector = Inspector::new(host, config, status, address)?;
+    let mut routes = router(Arc::clone(status), Guard::new(config, status, inspector.clone())?);
     if let Some(console) = console.filter(|_| config.monitoring.has_console) {
-        let inspector = Inspector::new(host, config, status, address)?;
         tokio::spawn(sampling::run(inspector.clone()));
-        routes = with_console(routes, console(inspector));
+        routes = with_console(routes, console(inspector.clone()));
+    }
+    if inspector.is_loopback() {
+        routes = with_host_check(routes, name);
     }
     Ok(Some(HttpListener::start(listener, address, routes, tls)))
 }

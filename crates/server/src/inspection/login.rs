@@ -5,6 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use data_encoding::BASE64;
 use host::Random;
 use host::threads::Mutex;
 use protocol::scram::{ITERATIONS_MIN, ScramMechanism};
@@ -14,10 +15,13 @@ use thiserror::Error;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until, timeout};
 
+use super::failures::Failures;
 use super::{Inspector, LoginMode, Viewer};
 use crate::Broker;
 use crate::logins::{Accounts, Outcome};
 
+/// The value of the header `WWW-Authenticate` in a response that demands a login.
+pub const BASIC_CHALLENGE: &str = "Basic realm=\"Yeoul\", charset=\"UTF-8\"";
 /// Addresses share this many queues, so that their number does not affect the memory.
 const QUEUES: usize = 32;
 /// The checks that a queue runs at once. A failure keeps its place during the delay, which limits the rate of guesses.
@@ -39,12 +43,27 @@ pub enum LoginError {
     /// The name or the password is wrong, or the console has no login.
     #[error("the name or the password is wrong")]
     Rejected,
+    /// The address has sent too many wrong passwords, so the broker has not checked this one.
+    #[error("too many wrong passwords; try again in {} s", wait_ms.unsigned_abs().div_ceil(1000))]
+    TooManyFailures {
+        /// The time until the next attempt.
+        wait_ms: i64,
+    },
     /// Too many checks wait.
     #[error("too many logins are in progress; try again in a few seconds")]
     Busy,
     /// The broker is starting or stopping.
     #[error("the broker does not serve clients at the moment")]
     NotServing,
+}
+
+/// Reads the name and the password in the header `Authorization` (RFC 7617). `None` for any other value.
+pub fn basic_login(value: &str) -> Option<(String, Vec<u8>)> {
+    let (_, encoded) = value.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"))?;
+    let mut user = BASE64.decode(encoded.trim().as_bytes()).ok()?;
+    let password = user.split_off(user.iter().position(|byte| *byte == b':')? + 1);
+    user.pop();
+    Some((String::from_utf8(user).ok()?, password))
 }
 
 /// The proof of a successful login. A session keeps it instead of the password.
@@ -84,6 +103,7 @@ pub(super) struct PasswordChecks {
     key: Secret,
     /// By the digest of name and password.
     verified: Mutex<BTreeMap<Vec<u8>, Credential>>,
+    failures: Mutex<Failures>,
 }
 
 impl PasswordChecks {
@@ -91,7 +111,13 @@ impl PasswordChecks {
         let mut key = vec![0; 32];
         random.fill(&mut key);
         let queues = std::array::from_fn(|_| Semaphore::new(CHECKS_PER_QUEUE));
-        PasswordChecks { queues, hashing: Semaphore::new(1), key: key.into(), verified: Mutex::default() }
+        PasswordChecks {
+            queues,
+            hashing: Semaphore::new(1),
+            key: key.into(),
+            verified: Mutex::default(),
+            failures: Mutex::default(),
+        }
     }
 
     fn digest(&self, name: &str, password: &Secret) -> Vec<u8> {
@@ -127,11 +153,44 @@ struct Attempt {
     address: SocketAddr,
 }
 
+/// Counts a failure when it is dropped. A client that hangs up during the delay of a failure thus cannot escape the limit.
+struct Guess<'a> {
+    inspector: &'a Inspector,
+    address: IpAddr,
+    name: &'a str,
+    is_wrong: bool,
+}
+
+impl Drop for Guess<'_> {
+    fn drop(&mut self) {
+        let shared = &self.inspector.0;
+        if self.is_wrong {
+            shared.password_checks.failures.lock().add(self.address, self.name, shared.host.clock.uptime_ms());
+        }
+    }
+}
+
 impl Inspector {
     /// Checks a name and a password. Failures are delayed, logged and counted like those of Kafka clients.
     ///
     /// An unknown name and a wrong password have the same result and duration. A repeated success takes microseconds.
     pub async fn log_in(&self, name: &str, password: Secret, address: SocketAddr) -> Result<Credential, LoginError> {
+        let wait_ms = self.0.password_checks.failures.lock().wait_ms(address.ip(), name, self.0.host.clock.uptime_ms());
+        if let Some(wait_ms) = wait_ms {
+            return Err(LoginError::TooManyFailures { wait_ms });
+        }
+        let mut guess = Guess { inspector: self, address: address.ip(), name, is_wrong: true };
+        let result = self.check_password(name, password, address).await;
+        guess.is_wrong = matches!(result, Err(LoginError::Rejected));
+        result
+    }
+
+    async fn check_password(
+        &self,
+        name: &str,
+        password: Secret,
+        address: SocketAddr,
+    ) -> Result<Credential, LoginError> {
         let broker = self.broker().ok_or(LoginError::NotServing)?;
         let LoginMode::Password { listener } = self.login_mode() else { return Err(LoginError::Rejected) };
         let listener = broker.listeners.iter().position(|(name, _)| name == listener).ok_or(LoginError::Rejected)?;
@@ -219,7 +278,20 @@ impl Attempt {
     fn log_failure(&self) {
         let Some(suppressed) = self.broker.logins.failure_log.admit(self.broker.host.clock.monotonic()) else { return };
         let user: String = self.name.chars().take(LOGGED_CHARS_MAX).collect();
-        let (listener, cause) = (self.broker.listener_name(self.listener), "wrong name or password in the console");
+        let (listener, cause) =
+            (self.broker.listener_name(self.listener), "wrong name or password in the console or for metrics");
         tracing::warn!(listener, address = %self.address, user, cause, suppressed, "failed authentication");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_password_of_http_basic_can_contain_colons() {
+        let header = format!("basic {}", BASE64.encode("미나:a:b".as_bytes()));
+        assert_eq!(basic_login(&header), Some(("미나".to_owned(), b"a:b".to_vec())));
+        assert_eq!(["Basic", "Basic !", "Basic YQ==", "Bearer YTpi"].map(basic_login), [None, None, None, None]);
     }
 }

@@ -40,6 +40,16 @@ impl LoginMode {
     }
 }
 
+/// Whether the HTTP listener must hide names from requests without a login. A broker follows the console's listener, and a node that is
+/// only a controller follows its controller listeners.
+pub fn is_secured(config: &BrokerConfig) -> bool {
+    match console_listener(config) {
+        Ok(Some(listener)) => authenticates(config, listener),
+        Ok(None) => config.network.controller_listeners.iter().any(|listener| authenticates(config, listener)),
+        Err(_) => true,
+    }
+}
+
 /// Returns the listener in `yeoul.console.listener.name`, or else the most protected one. `None` if the node is not a broker.
 pub(super) fn console_listener(config: &BrokerConfig) -> Result<Option<&Listener>, ConfigError> {
     let listeners = &config.network.listeners;

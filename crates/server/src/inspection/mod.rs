@@ -3,6 +3,7 @@
 //! The console reads the metadata and the sample directly, and filters them with [`Permissions`]. Everything else is a Kafka request that
 //! [`Inspector::send`] passes to the normal handlers. ACLs, quotas and the audit trail therefore apply as to any other client.
 
+mod failures;
 mod login;
 mod login_mode;
 mod send;
@@ -18,9 +19,8 @@ use metadata::Image;
 use protocol::{ApiKey, Principal};
 
 pub use crate::changes::{Change, Changes, Event, SettingOwner};
-pub use crate::http::is_trusted_host;
-pub use login::{Credential, LoginError};
-pub use login_mode::{LoginMode, NoLogin};
+pub use login::{BASIC_CHALLENGE, Credential, LoginError, basic_login};
+pub use login_mode::{LoginMode, NoLogin, is_secured};
 pub use send::{CLIENT_ID, SendError};
 
 use crate::Broker;

@@ -11,6 +11,25 @@ use prometheus_client::registry::Registry;
 /// Labels with their values, in output order.
 pub(super) type Labels = Vec<(&'static str, String)>;
 
+/// The labels whose values no client can choose. Any other label counts as a name, so a new label cannot reveal one.
+const PUBLIC_LABELS: [&str; 15] = [
+    "ackType",
+    "cause",
+    "delayedOperation",
+    "error",
+    "fate",
+    "listener",
+    "logDirectory",
+    "protocol",
+    "quota",
+    "reason",
+    "request",
+    "result",
+    "source",
+    "state",
+    "version",
+];
+
 /// The metrics with one name.
 #[derive(Debug)]
 pub(super) struct Family {
@@ -52,6 +71,11 @@ impl Family {
 
     pub(super) fn add(&mut self, labels: Labels, value: Value) {
         self.samples.push((labels, value));
+    }
+
+    /// Removes the samples with the name of a topic, a group, a user or a client.
+    pub(super) fn remove_names(&mut self) {
+        self.samples.retain(|(labels, _)| labels.iter().all(|(label, _)| PUBLIC_LABELS.contains(label)));
     }
 
     fn encode(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {

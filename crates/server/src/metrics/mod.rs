@@ -27,8 +27,15 @@ use remote_ends::RemoteEnds;
 /// The limit for partitions with their own series, and for partitions of groups. Sums include the others.
 const SERIES_MAX: usize = 10_000;
 
+/// Whether a response may contain the names of topics, groups, users and clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Names {
+    Shown,
+    Hidden,
+}
+
 /// Returns all metrics as text. Scrapes run one at a time.
-pub(crate) async fn scrape(status: &Arc<BrokerStatus>) -> Result<String, fmt::Error> {
+pub(crate) async fn scrape(status: &Arc<BrokerStatus>, names: Names) -> Result<String, fmt::Error> {
     let mut next_records = status.next_records.lock().await;
     let mut families = cluster::of_process(status);
     if let Stage::Serving(serving) = status.stage() {
@@ -50,6 +57,9 @@ pub(crate) async fn scrape(status: &Arc<BrokerStatus>) -> Result<String, fmt::Er
         let (more, known) = gathered.await.unwrap_or_default();
         *next_records = known;
         families.extend(more);
+    }
+    if names == Names::Hidden {
+        families.iter_mut().for_each(Family::remove_names);
     }
     family::text(families)
 }

@@ -43,10 +43,10 @@ impl ListenerTls {
     }
 
     /// Performs the handshake of an HTTPS connection. Browsers abort it for an unknown authority, so a failure is no warning.
-    pub(crate) async fn accept_http(&self, stream: Stream) -> Option<Stream> {
+    pub(crate) async fn accept_http(&self, stream: Stream) -> Option<tls::Accepted> {
         let handshakes = self.http_handshakes.get_or_init(|| self.handshakes.sibling());
         let accepted = self.acceptor.load_full().accept(stream, handshakes).await;
-        Some(accepted.inspect_err(|error| tracing::debug!(%error, "an HTTPS handshake failed")).ok()??.stream)
+        accepted.inspect_err(|error| tracing::debug!(%error, "an HTTPS handshake failed")).ok()?
     }
 
     /// Performs the handshake, and gives the peer the principal of its certificate.

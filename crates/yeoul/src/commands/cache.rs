@@ -6,7 +6,10 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use client::http::{Endpoint, Response, Url};
-use config::{HostPort, parse_host_port};
+use config::{HostPort, Properties, is_loopback, parse_host_port};
+use data_encoding::BASE64;
+use protocol::Secret;
+use sasl::LoginModule;
 use serde_json::Value;
 
 use super::cluster::{read_properties, resolve_references};
@@ -29,7 +32,7 @@ pub struct CacheArgs {
     /// Address of the broker's `yeoul.http.listener`; begin with `https://` if it uses TLS
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9095")]
     http: String,
-    /// Properties file with the `ssl.*` settings for HTTPS
+    /// Properties file with `sasl.jaas.config` for the login, and the `ssl.*` settings for HTTPS
     #[arg(long, value_name = "FILE")]
     command_config: Option<PathBuf>,
     /// Only partitions of this topic
@@ -41,9 +44,16 @@ pub struct CacheArgs {
 
 /// Requests the data from the broker and prints it.
 pub fn run(args: &CacheArgs) -> Result<(), Failure> {
-    let endpoint = endpoint(args)?;
+    let (endpoint, authorization) = endpoint(args)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let response = runtime.block_on(endpoint.get()).and_then(Response::success);
+    let response = match &authorization {
+        Some(authorization) => runtime.block_on(endpoint.get_as(authorization)),
+        None => runtime.block_on(endpoint.get()),
+    };
+    if let Some(refusal) = response.as_ref().ok().and_then(refusal) {
+        return Err(Failure::failed(format_args!("yeoul cache: {}: {refusal}", args.http)));
+    }
+    let response = response.and_then(Response::success);
     let response = response.map_err(|error| request_failed(&args.http, &error))?;
     let mut view: Value = serde_json::from_slice(&response).map_err(|error| invalid_response(&error))?;
     if let Some(topic) = &args.topic {
@@ -57,7 +67,8 @@ pub fn run(args: &CacheArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-fn endpoint(args: &CacheArgs) -> Result<Endpoint, Failure> {
+/// Returns the endpoint and the value of the header `Authorization`.
+fn endpoint(args: &CacheArgs) -> Result<(Endpoint, Option<Secret>), Failure> {
     let invalid = || Failure::Usage(format!("--http {}: expected host:port", args.http));
     let (scheme, address) = args.http.split_once("://").unwrap_or(("http", &args.http));
     let (host, port) = parse_host_port(address.trim_end_matches('/')).ok_or_else(invalid)?;
@@ -67,7 +78,32 @@ fn endpoint(args: &CacheArgs) -> Result<Endpoint, Failure> {
     let settings = resolve_references(&settings).map_err(Failure::Failed)?;
     let tls = url.is_https().then(|| tls::Connector::new(|key| settings.get(key).map(str::to_owned)));
     let tls = tls.transpose().map_err(Failure::failed)?;
-    Ok(Endpoint { tls, response_bytes_max: RESPONSE_BYTES_MAX, ..Endpoint::new(url) })
+    // Other machines must not see the password.
+    let authorization = if url.is_https() || is_loopback(host) { authorization(&settings)? } else { None };
+    Ok((Endpoint { tls, response_bytes_max: RESPONSE_BYTES_MAX, ..Endpoint::new(url) }, authorization))
+}
+
+/// Returns the user of SCRAM or PLAIN in the form of HTTP Basic. `None` if the settings have no such user.
+fn authorization(settings: &Properties) -> Result<Option<Secret>, Failure> {
+    let Some(text) = settings.get("sasl.jaas.config") else { return Ok(None) };
+    let module =
+        LoginModule::parse(text).map_err(|error| Failure::failed(format_args!("sasl.jaas.config: {error}")))?;
+    Ok(module.option("username").zip(module.option("password")).map(|(name, password)| {
+        format!("Basic {}", BASE64.encode(&[name.expose(), b":", password.expose()].concat())).into()
+    }))
+}
+
+/// Explains a response that rejects the login or its permissions.
+fn refusal(response: &Response) -> Option<String> {
+    match response.status.as_u16() {
+        401 => Some(
+            "the broker needs the name and password of a Kafka user. Set `sasl.jaas.config` in --command-config FILE. The command \
+             sends the password only with `https://`, or to a loopback address"
+                .to_owned(),
+        ),
+        403 | 429 => Some(String::from_utf8_lossy(&response.body).lines().next()?.escape_debug().to_string()),
+        _ => None,
+    }
 }
 
 fn request_failed(address: &str, error: &io::Error) -> Failure {

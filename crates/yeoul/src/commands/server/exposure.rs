@@ -2,7 +2,7 @@
 
 use config::{BrokerConfig, HostPort, Listener, SecurityProtocol};
 use server::http::configured_address;
-use server::inspection::LoginMode;
+use server::inspection::{LoginMode, is_secured};
 
 /// Logs one line for Kafka's listeners, one for the HTTP listener, and one for the console.
 pub fn warn(config: &BrokerConfig) {
@@ -39,7 +39,8 @@ fn authenticates(config: &BrokerConfig, listener: &Listener) -> bool {
 }
 
 fn open_http_listener(config: &BrokerConfig) -> Option<String> {
-    let (host, port) = configured_address(config).filter(|(host, _)| !config::is_loopback(host))?;
+    let (host, port) =
+        configured_address(config).filter(|(host, _)| !config::is_loopback(host) && !is_secured(config))?;
     Some(format!(
         "the HTTP listener has no authentication for metrics: everyone who can connect to {} can read them, with the names of topics, \
          groups and clients. Allow only trusted hosts in the firewall, or set yeoul.http.listener=127.0.0.1:{port}",
@@ -100,6 +101,8 @@ mod tests {
         assert!(open_http_listener(&config(&["yeoul.http.listener=:9095"])).is_some());
         assert_eq!(open_http_listener(&config(&["yeoul.http.listener=[::1]:9095"])), None);
         assert_eq!(open_http_listener(&config(&[])), None);
+        let sasl = "listener.security.protocol.map=PLAINTEXT:SASL_SSL,CONTROLLER:PLAINTEXT";
+        assert_eq!(open_http_listener(&config(&["yeoul.http.listener=:9095", sasl])), None);
     }
 
     #[test]
