@@ -15,7 +15,7 @@ EXPOSE 9092
 HEALTHCHECK --interval=10s --start-period=30s CMD ["yeoul", "cluster", "cluster-id", "--bootstrap-server", "127.0.0.1:9092"]
 ENTRYPOINT ["yeoul"]
 # Environment variables are settings, as in Apache Kafka's image. Clients of other machines need their own address of the broker in
-# KAFKA_ADVERTISED_LISTENERS.
-ENV KAFKA_LISTENERS=PLAINTEXT://:9092,CONTROLLER://127.0.0.1:9093 \
-    KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092
+# KAFKA_ADVERTISED_LISTENERS. The defaults have their own prefix, so that they never replace a setting of the user.
+ENV YEOUL_DEFAULT_LISTENERS=PLAINTEXT://:9092,CONTROLLER://127.0.0.1:9093 \
+    YEOUL_DEFAULT_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092
 CMD ["server", "--data", "/data", "--environment"]

@@ -137,6 +137,7 @@ class Tables:
             self.lake.complete("t-damaged")
             if number == 0:
                 (file,) = Path(self.lake.location, "topics", "t-damaged", "data").iterdir()
+                check(file.stat().st_mode & 0o007 == 0, "other users can read the file")
                 file.write_bytes(file.read_bytes().replace(b"PAR1", b"PAR2", 1))
         wait_until(lambda: summary(self.lake.metadata("t-damaged"))["total-data-files"] == "2", PATIENCE_SECONDS, "the other files are merged")
         check(file.name in self.lake.log.read_text(), self.lake.last_words())

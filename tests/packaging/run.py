@@ -85,7 +85,7 @@ class Packages:
         def here(words):
             return [word.replace("9092", str(port)).replace("9093", str(controller_port)) for word in words]
 
-        variables = [variable for variable in config["Env"] if variable.startswith("KAFKA_")]
+        variables = [variable for variable in config["Env"] if variable.startswith("YEOUL_DEFAULT_")]
         with Container(image, here(config["Entrypoint"] + config["Cmd"]), here(variables)) as container:
             wait_until(lambda: lists_a_broker(port), START_SECONDS_MAX, "the broker in the container responds")
             container.call(here(config["Healthcheck"]["Test"][1:]))

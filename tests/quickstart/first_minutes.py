@@ -240,7 +240,7 @@ def daemon(home):
     start, stop = home / "bin" / "kafka-server-start.sh", home / "bin" / "kafka-server-stop.sh"
     broker = Broker(home / "daemon")
     broker.extra = {"node.id": str(NODE_ID), "controller.quorum.voters": f"{NODE_ID}@127.0.0.1:{broker.controller_port}"}
-    environment = {"LOG_DIR": str(home / "logs"), "KAFKA_OPTS": "-Dx=y", "JMX_PORT": "9999"}
+    environment = {"LOG_DIR": str(home / "logs"), "KAFKA_OPTS": "-Dx=y", "JMX_PORT": "9999", "TMPDIR": str(home / "absent")}
     broker.write_properties()
     done = run(start, "-daemon", "server.properties", cwd=broker.home, environment=environment)
     check(done.returncode == 1 and done.stderr.count("storage format") == 1, f"it said {done.stdout}{done.stderr}")

@@ -12,6 +12,7 @@ permissions
 quotas
 tokens
 audit
+exposure
 logins
 tls
 tools

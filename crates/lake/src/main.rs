@@ -22,6 +22,8 @@ use std::time::Duration;
 use clap::Parser;
 use clap::error::ErrorKind;
 use client::{ClientOptions, Cluster};
+use rustix::fs::Mode;
+use rustix::process::umask;
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing::{info, warn};
@@ -41,6 +43,8 @@ fn main() -> ExitCode {
     let refuse = |why| clap::Error::raw(ErrorKind::ValueValidation, format!("{why}\n")).exit();
     let selection = arguments.flags.selection().unwrap_or_else(refuse);
     arguments.start_logging();
+    // Other users get no access to new files. The umask still decides about the group, through which other readers get access.
+    umask(umask(Mode::RWXO) | Mode::RWXO);
     // The count includes the broker's core, so that a backfill on a small machine does not take the only conversion permit.
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     priority::yield_to_broker(&arguments.flags.bootstrap_server);

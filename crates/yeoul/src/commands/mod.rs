@@ -115,6 +115,12 @@ pub fn is_kafka_tool(name: &str) -> bool {
     KAFKA_TOOLS.contains(&name)
 }
 
+/// Removes the permissions of other users from all new files. The umask still decides about the group, which containers often need.
+fn hide_new_files() {
+    use rustix::fs::Mode;
+    rustix::process::umask(rustix::process::umask(Mode::RWXO) | Mode::RWXO);
+}
+
 /// Returns the words that follow the command's name on the command line.
 fn words_of(command: &str) -> Vec<String> {
     let words: Vec<String> = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
@@ -241,6 +247,9 @@ impl Command {
 
     /// Runs the command.
     pub fn run(self, loggers: Loggers) -> Result<(), Failure> {
+        if matches!(self, Command::Server(_) | Command::LocalCluster(_) | Command::Security(_) | Command::Storage(_)) {
+            hide_new_files();
+        }
         match self {
             Command::Server(args) => server::run(&args, loggers),
             Command::Stop(args) => stop::run(&args),

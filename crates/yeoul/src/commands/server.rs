@@ -177,7 +177,6 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
                 Some(reason)
             }
         };
-        // With `--daemon`, the receiver has ended after the start.
         let _ = systemd::notify(&[NotifyState::Stopping]);
         tokio::spawn(signals.explain());
         let stopped = stop_within(STOP_MAX, server.stop()).await;
@@ -281,11 +280,7 @@ fn report_ready() -> std::io::Result<()> {
     if !HAS_WAITED.load(Ordering::Relaxed) {
         return systemd::notify(&[NotifyState::Ready]);
     }
-    match systemd::notify(&[NotifyState::Ready, NotifyState::Status("")]) {
-        // `--daemon` has returned and removed its socket.
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
-        result => result,
-    }
+    systemd::notify(&[NotifyState::Ready, NotifyState::Status("")])
 }
 
 /// Tells systemd or `--daemon` that the node waits for other nodes. systemd would otherwise end the start after 90 s.
@@ -345,19 +340,33 @@ fn properties(args: &ServerArgs) -> Result<Properties, String> {
     }
     if args.file.is_none() {
         let data = args.data.clone().map_or_else(default_data, Ok)?;
+        if args.environment {
+            add_defaults(&mut properties, &environment::defaults());
+        }
         add_defaults(&mut properties, &BrokerConfig::standalone_on(args.port, &data));
     }
     Ok(properties)
 }
 
+/// The default of the first setting would replace the second setting, or contradict it.
+const DISPLACING_DEFAULTS: [(&str, &str); 4] = [
+    ("advertised.listeners", "listeners"),
+    ("controller.quorum.voters", "controller.quorum.bootstrap.servers"),
+    ("log.dirs", "log.dir"),
+    ("node.id", "broker.id"),
+];
+
 /// Adds the settings of a node without a properties file. A node of a cluster keeps Kafka's defaults for the quorum and for replication.
-fn add_defaults(properties: &mut Properties, standalone: &Properties) {
+fn add_defaults(properties: &mut Properties, defaults: &Properties) {
     let is_list = |key| properties.get(key).map(|value| value.contains(','));
     let is_in_cluster = is_list("process.roles") == Some(false)
         || ["controller.quorum.voters", "controller.quorum.bootstrap.servers"].map(is_list).contains(&Some(true));
-    for (key, value) in standalone.iter() {
+    let given = properties.clone();
+    for (key, value) in defaults.iter() {
         let needs_single_node = [".voters", ".replication.factor", ".min.isr"].iter().any(|end| key.ends_with(end));
-        if properties.get(key).is_none() && !(is_in_cluster && needs_single_node) {
+        let displaces =
+            DISPLACING_DEFAULTS.iter().any(|(default, other)| *default == key && given.get(other).is_some());
+        if given.get(key).is_none() && !displaces && !(is_in_cluster && needs_single_node) {
             properties.set(key, value);
         }
     }
@@ -566,6 +575,23 @@ mod tests {
             read_config(&properties).unwrap().0.offsets_topic.replication_factor
         };
         assert_eq!(["1@a:9093", "1@a:9093,2@b:9093,3@c:9093"].map(replication_factor), [1, 3]);
+    }
+
+    #[test]
+    fn a_default_replaces_no_setting_of_the_user_under_any_name() {
+        let with_defaults = |pair: &str| {
+            let mut properties = Properties::new();
+            properties.set_pair(pair).unwrap();
+            let of_image = [("listeners", "PLAINTEXT://:9092"), ("advertised.listeners", "PLAINTEXT://localhost:9092")];
+            add_defaults(&mut properties, &Properties::from_iter(of_image));
+            add_defaults(&mut properties, &BrokerConfig::standalone(Path::new("/data")));
+            properties
+        };
+        assert_eq!(with_defaults("listeners=SASL_SSL://:9092").get("listeners"), Some("SASL_SSL://:9092"));
+        for (default, other) in DISPLACING_DEFAULTS {
+            assert_eq!(with_defaults(&format!("{other}=x")).get(default), None);
+            assert!(with_defaults("num.partitions=1").get(default).is_some(), "{default}");
+        }
     }
 
     #[test]

@@ -2,13 +2,10 @@
 
 use std::ffi::OsString;
 use std::fs::{self, File};
-use std::io::{self, Write};
-use std::os::unix::net::UnixDatagram;
+use std::io::{self, Read, Write};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{self, Child, Command, ExitStatus, Stdio};
-use std::sync::mpsc;
-use std::thread;
+use std::process::{Command, ExitStatus};
 
 use super::ERROR;
 use crate::command_line;
@@ -16,6 +13,8 @@ use crate::failure::Failure;
 
 /// The name that Kafka's script gives the file.
 const LOG: &str = "kafkaServer.out";
+/// This variable tells the broker that its standard input is the writing end of a pipe.
+const REPORTS_TO_STDIN: &str = "YEOUL_REPORTS_TO_STDIN";
 
 /// Starts this program again without `--daemon`, and waits until the broker serves clients. Fails if the broker ends before.
 ///
@@ -28,61 +27,33 @@ pub fn start() -> Result<(), Failure> {
     let (log, begin) = open(&path).map_err(|error| {
         Failure::failed(format_args!("cannot write the log {}: {error}. Set LOG_DIR to another folder", path.display()))
     })?;
-    let readiness = ReadinessSocket::bind()?;
-    let broker = Command::new(std::env::current_exe()?)
+    // No other process can open a pipe without a name, so only the broker can report.
+    let (mut reports, reporter) = io::pipe()?;
+    let mut broker = Command::new(std::env::current_exe()?)
         .arg0(name)
         .args(words)
-        .env("NOTIFY_SOCKET", &readiness.path)
-        .stdin(Stdio::null())
+        .env(REPORTS_TO_STDIN, "true")
+        .stdin(reporter)
         .stdout(log.try_clone()?)
         .stderr(log)
         // The shell ends its own groups when the terminal is closed.
         .process_group(0)
         .spawn()?;
+    if reports.read_exact(&mut [0]).is_err() {
+        return Err(failed_start(&path, begin, broker.wait()?));
+    }
     let id = broker.id();
-    match readiness.wait(broker)? {
-        Start::Ready => {
-            Ok(writeln!(io::stdout(), "Yeoul runs in the background as process {id}. Its log is {}.", path.display())?)
-        }
-        Start::Ended(status) => Err(failed_start(&path, begin, status)),
-    }
+    Ok(writeln!(io::stdout(), "Yeoul runs in the background as process {id}. Its log is {}.", path.display())?)
 }
 
-/// The result of a start.
-enum Start {
-    Ready,
-    Ended(ExitStatus),
-}
-
-/// A socket on which the broker reports that it is ready, with the protocol of systemd.
-struct ReadinessSocket {
-    path: PathBuf,
-    socket: UnixDatagram,
-}
-
-impl ReadinessSocket {
-    fn bind() -> io::Result<ReadinessSocket> {
-        let path = std::env::temp_dir().join(format!("yeoul-start-{}", process::id()));
-        // A killed process with the same ID may have left its socket.
-        let _ = fs::remove_file(&path);
-        Ok(ReadinessSocket { socket: UnixDatagram::bind(&path)?, path })
+/// Lets [`start`] return, if it has started this process. Returns false otherwise.
+pub fn report() -> bool {
+    let is_awaited = std::env::var_os(REPORTS_TO_STDIN).is_some();
+    if is_awaited {
+        // The pipe has no reader after the first report.
+        let _ = rustix::io::write(io::stdin(), b"\n");
     }
-
-    /// Waits until the broker is ready or has ended.
-    fn wait(&self, mut broker: Child) -> io::Result<Start> {
-        let (ended, result) = mpsc::channel();
-        let ready = ended.clone();
-        let socket = self.socket.try_clone()?;
-        thread::spawn(move || ended.send(broker.wait().map(Start::Ended)));
-        thread::spawn(move || ready.send(socket.recv(&mut [0; 64]).map(|_| Start::Ready)));
-        result.recv().map_err(io::Error::other)?
-    }
-}
-
-impl Drop for ReadinessSocket {
-    fn drop(&mut self) {
-        let _ = fs::remove_file(&self.path);
-    }
+    is_awaited
 }
 
 /// Prints the error with which the broker ended. It is at the end of the log.

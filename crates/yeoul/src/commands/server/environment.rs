@@ -1,5 +1,6 @@
 //! Settings in environment variables: `KAFKA_ADVERTISED_LISTENERS` for `advertised.listeners`, as in Apache Kafka's container image.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use config::{Properties, Scope};
@@ -35,20 +36,54 @@ fn variables() -> impl Iterator<Item = (String, String)> {
     std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
 }
 
-/// Sets all settings that are in environment variables.
+/// Sets all settings that are in environment variables. Fails if two variables give one setting different values.
 pub fn apply(properties: &mut Properties) -> Result<(), String> {
-    let mut found = Properties::new();
-    for (name, value) in variables() {
-        let Some(key) = setting_of(&name) else { continue };
-        found.set(key, unescaped(&value).ok_or_else(|| format!("{name} has a malformed \\uxxxx encoding"))?);
+    settings(&variables().collect())?.into_iter().for_each(|(key, (_, value))| properties.set(key, value));
+    Ok(())
+}
+
+/// Returns the variable and the value of each setting.
+fn settings(variables: &BTreeMap<String, String>) -> Result<BTreeMap<String, (&str, String)>, String> {
+    let mut found = BTreeMap::<String, (&str, String)>::new();
+    for (name, text) in variables {
+        let Some(key) = setting_of(name) else { continue };
+        let value = unescaped(text).ok_or_else(|| format!("{name} has a malformed \\uxxxx encoding"))?;
+        add(&mut found, key, name, value)?;
     }
     for (name, key) in FILE_VARIABLES {
-        let is_needed = |file: &String| !file.is_empty() && found.get(key).is_none();
-        let Some(file) = std::env::var(name).ok().filter(is_needed) else { continue };
-        found.set(key, of_file(name, &Path::new(SECRETS).join(file))?);
+        let Some(file) = variables.get(name).filter(|file| !file.is_empty()) else { continue };
+        match of_file(name, &Path::new(SECRETS).join(file)) {
+            // Without its file, this variable gives the setting no second value.
+            Err(_) if found.contains_key(key) => {}
+            value => add(&mut found, key.to_owned(), name, value?)?,
+        }
     }
-    found.iter().for_each(|(key, value)| properties.set(key, value));
+    Ok(found)
+}
+
+fn add<'a>(
+    found: &mut BTreeMap<String, (&'a str, String)>,
+    key: String,
+    variable: &'a str,
+    value: String,
+) -> Result<(), String> {
+    // The error omits the values, because they can be passwords.
+    if let Some((other, _)) = found.get(&key).filter(|(_, known)| known.trim() != value.trim()) {
+        return Err(format!("{other} and {variable} give `{key}` different values. Remove one of these variables"));
+    }
+    found.entry(key).or_insert((variable, value));
     Ok(())
+}
+
+/// Returns the defaults of a container image: `YEOUL_DEFAULT_LISTENERS` for `listeners`. Each setting of the user takes precedence.
+pub fn defaults() -> Properties {
+    let mut defaults = Properties::new();
+    for (name, value) in variables() {
+        if let Some(key) = name.strip_prefix("YEOUL_DEFAULT_").and_then(|name| setting_of(&format!("KAFKA_{name}"))) {
+            defaults.set(key, value);
+        }
+    }
+    defaults
 }
 
 /// Other images copy the value into a properties file, so its backslashes are escapes or continue a line.
@@ -116,6 +151,20 @@ mod tests {
         ] {
             assert_eq!(setting_of(variable).as_deref(), expected, "{variable}");
         }
+    }
+
+    #[test]
+    fn two_variables_must_give_a_setting_the_same_value() {
+        let error = |pairs: [(&str, &str); 2]| {
+            settings(&pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).into()).err().unwrap_or_default()
+        };
+        assert_eq!(error([("KAFKA_NODE_ID", "1"), ("KAFKA_CFG_NODE_ID", "1")]), "");
+        let said = error([("KAFKA_SSL_KEY_PASSWORD", "secret"), ("KAFKA_CFG_SSL_KEY_PASSWORD", "other")]);
+        assert!(said.starts_with("KAFKA_CFG_SSL_KEY_PASSWORD and KAFKA_SSL_KEY_PASSWORD") && !said.contains("secret"));
+        let with_store =
+            |path| error([("KAFKA_SSL_KEYSTORE_FILENAME", "a.jks"), ("KAFKA_SSL_KEYSTORE_LOCATION", path)]);
+        assert_eq!(with_store("/etc/kafka/secrets/a.jks"), "");
+        assert!(with_store("/b.jks").contains("`ssl.keystore.location` different values"));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Messages to systemd, or to another receiver that `NOTIFY_SOCKET` names.
+//! Messages to systemd, to another receiver that `NOTIFY_SOCKET` names, or to the command that has started a broker with `--daemon`.
 
 use std::io;
 use std::os::linux::net::SocketAddrExt;
@@ -7,10 +7,13 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 
 use sd_notify::NotifyState;
 
-/// Sends the states in one message. Does nothing without `NOTIFY_SOCKET`.
+/// Sends the states in one message. Does nothing without a receiver.
 ///
 /// A leading `@` names an abstract socket, which the crate `sd_notify` mistakes for a path.
 pub fn notify(states: &[NotifyState]) -> io::Result<()> {
+    if super::background::report() {
+        return Ok(());
+    }
     let Some(socket) = std::env::var_os("NOTIFY_SOCKET") else { return Ok(()) };
     let address = match socket.as_bytes().strip_prefix(b"@") {
         Some(name) => SocketAddr::from_abstract_name(name)?,
