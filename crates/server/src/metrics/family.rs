@@ -12,7 +12,7 @@ use prometheus_client::registry::Registry;
 pub(super) type Labels = Vec<(&'static str, String)>;
 
 /// The labels whose values no client can choose. Any other label counts as a name, so a new label cannot reveal one.
-const PUBLIC_LABELS: [&str; 15] = [
+const PUBLIC_LABELS: [&str; 16] = [
     "ackType",
     "cause",
     "delayedOperation",
@@ -27,6 +27,7 @@ const PUBLIC_LABELS: [&str; 15] = [
     "result",
     "source",
     "state",
+    "table",
     "version",
 ];
 
