@@ -110,7 +110,12 @@ impl fmt::Display for LostRecords {
             ),
             of("the logs were truncated, and acknowledged records are lost", &self.missing),
         ];
-        f.write_str(&sentences.into_iter().flatten().collect::<Vec<_>>().join(". Also, "))
+        f.write_str(&sentences.into_iter().flatten().collect::<Vec<_>>().join(". Also, "))?;
+        let mut lost = [&self.unreadable, &self.replaced, &self.missing].into_iter().flat_map(LostOffsets::iter);
+        if lost.any(|(partition, _)| partition.to_string() == names::METADATA_DIR) {
+            f.write_str(". The metadata log then ends at its first lost record, so newer topics vanish. Their folders get the suffix -stray")?;
+        }
+        Ok(())
     }
 }
 

@@ -330,7 +330,7 @@ fn end_and_expire(running: &RunningLog) {
     running.log.expire_producers(NOW_MS + 10, 1);
     for step in 1..5 {
         fill(&running.log, step * ROUNDS..(step + 1) * ROUNDS);
-        running.dir.checkpoint().unwrap();
+        running.dir.checkpoint().expect("the disk works");
         running.clean_all();
     }
 }

@@ -85,7 +85,8 @@ impl Fetched {
     }
 
     fn corrupt(&self, error: &BatchError) -> ClientError {
-        ClientError::Corrupt { topic: self.partition.0.clone(), partition: self.partition.1, why: error.to_string() }
+        let why = format!("at offset {}, {error}", self.next);
+        ClientError::Corrupt { topic: self.partition.0.clone(), partition: self.partition.1, why }
     }
 
     fn read(&mut self, found: &mut Vec<ConsumerRecord>, count_max: usize) -> Result<bool, BatchError> {

@@ -239,8 +239,8 @@ impl Destager {
         if !self.failing {
             tracing::error!(
                 %error,
-                "the disk is full: the broker rejects appends until there is free space, but still serves reads. Delete topics \
-                 or records, shorten retention.ms or retention.bytes, or free space on the disk"
+                "the disk is full: the broker rejects appends until there is free space, but still serves reads. Free space on \
+                 the disk, or delete topics. Deleted records and a shorter retention free only the segments before the last one"
             );
         }
         self.failing = true;

@@ -49,7 +49,8 @@ impl LogDir {
         tracing::error!(
             log = %log.id(), dir = %stray.display(),
             "recovery found valid batches after a damaged or incomplete one, and saved them in this directory. If the disk damaged \
-             the log, they can contain acknowledged records. To read a file, remove its suffix .saved and run `yeoul dump-log`"
+             the log, they can contain acknowledged records. To read them, run `yeoul dump-log --print-data-log --files FILE` \
+             for each .saved file"
         );
         Ok(stray)
     }

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use decoder::Coordinator;
+use protocol::records::{BatchHeader, verify};
 use storage::files::{names, snapshot};
 
 use crate::failure::{Failure, say};
@@ -141,6 +142,9 @@ fn dump(args: &DumpLogArgs, contents: &Contents, file: &Path, out: &mut impl Wri
         let bytes = read(file)?;
         return segment::dump(file, &bytes, args.max_bytes, contents, out);
     }
+    if is(names::SAVED) {
+        return segment::dump(file, &intact_batches(&read(file)?), args.max_bytes, contents, out);
+    }
     if is(names::TIME_INDEX) || is(names::OFFSET_INDEX) {
         let checks = indexes::IndexChecks {
             sanity_only: args.index_sanity_check,
@@ -158,6 +162,18 @@ fn dump(args: &DumpLogArgs, contents: &Contents, file: &Path, out: &mut impl Wri
     out.flush()?;
     say(format_args!("Ignoring unknown file {}", file.display()));
     Ok(Vec::new())
+}
+
+/// Returns the valid batches of a file that recovery has saved. It starts with damaged bytes, and can have more of them.
+fn intact_batches(mut bytes: &[u8]) -> Vec<u8> {
+    let mut intact = Vec::new();
+    while !bytes.is_empty() {
+        let header = BatchHeader::parse(bytes).ok().filter(|header| !header.is_legacy());
+        let batch = header.and_then(|header| bytes.get(..header.size_in_bytes())).filter(|batch| verify(batch).is_ok());
+        intact.extend(batch.unwrap_or_default());
+        bytes = &bytes[batch.map_or(1, <[u8]>::len)..];
+    }
+    intact
 }
 
 /// Returns the first line about a segment or snapshot, which follows from its name.
@@ -211,5 +227,12 @@ mod tests {
         assert_eq!(line("bootstrap.checkpoint"), "KRaft bootstrap snapshot");
         assert_eq!(line("00000000000000008229-0000000002.checkpoint"), "Snapshot end offset: 8229, epoch: 2");
         assert!(first_line("x.log").is_err() && first_line("8229.checkpoint").is_err());
+    }
+
+    #[test]
+    fn a_saved_file_gives_the_batches_after_each_damage() {
+        let batch = protocol::records::end_txn_marker(1, 1, 0, true, 0);
+        let saved = [&batch[..70], &batch, &[0; 100], &batch, &batch[..5]].concat();
+        assert_eq!(intact_batches(&saved), [&batch[..], &batch].concat());
     }
 }

@@ -14,13 +14,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use config::{BrokerConfig, ConfigError, HostPort, Listener, Notice, Properties, SecurityProtocol};
-use host::{DeniedDirectory, Host};
+use host::{DeniedDirectory, DirEntry, Disk, Host};
 use net::TcpSockets;
 use protocol::Uuid;
 use quorum::{Formatting, VerifyError};
 use sd_notify::NotifyState;
 use server::{Loggers, Replacement, Server, ServerOptions, StartError};
 use storage::StorageError;
+use storage::files::{meta_properties, names};
 use tokio::task::JoinHandle;
 
 pub use self::arenas::limit_arenas;
@@ -428,6 +429,23 @@ fn log_open_files_limit(limit: u64) {
     }
 }
 
+/// Fails for a directory that has records, but no valid `meta.properties`. With a new directory id, its partitions would stay offline.
+fn refuse_lost_identity(disk: &dyn Disk, dir: &Path) -> Result<(), String> {
+    let list = |dir: &Path| disk.list(dir).unwrap_or_default().into_iter();
+    let is_segment = |file: DirEntry| file.name.ends_with(names::LOG) && file.len > 0;
+    let has_records = list(dir)
+        .any(|folder| names::partition_in(&folder.name).is_some() && list(&dir.join(folder.name)).any(is_segment));
+    let path = dir.join(meta_properties::NAME);
+    if !has_records || matches!(meta_properties::load(disk, &path), Ok(Some(_))) {
+        return Ok(());
+    }
+    Err(format!(
+        "the directory has records, but {} is missing or unreadable. Nothing was changed. Restore this file, or write it again: \
+         see \"A lost meta.properties\" in docs/durability.md",
+        path.display()
+    ))
+}
+
 /// Formats the log directories of a broker without a properties file, if they are not formatted yet.
 fn format_standalone(host: &Host, config: &BrokerConfig, cluster_id: Option<String>) -> Result<(), String> {
     let node = &config.node;
@@ -435,6 +453,7 @@ fn format_standalone(host: &Host, config: &BrokerConfig, cluster_id: Option<Stri
     if is_formatted() {
         return Ok(());
     }
+    node.log_dirs.iter().try_for_each(|dir| refuse_lost_identity(&*host.disk, dir))?;
     let cluster_id = cluster_id.map_or_else(|| new_cluster_id(host, config), Ok)?;
     // Another broker may format the directories at the same time.
     let locks: Result<Vec<_>, _> = node.log_dirs.iter().map(|dir| storage::lock(host, dir)).collect();
@@ -635,6 +654,17 @@ mod tests {
             text.contains("=SASL_SSL can connect")
                 && text.contains("topics --command-config client.properties --create")
         );
+    }
+
+    #[test]
+    fn only_a_directory_without_records_may_lack_its_identity() {
+        let dir = tempfile::tempdir().unwrap();
+        let segment = dir.path().join("t-0").join(names::of_offset(0, names::LOG));
+        std::fs::create_dir(dir.path().join("t-0")).unwrap();
+        for (bytes, is_refused) in [("", false), ("a batch", true)] {
+            std::fs::write(&segment, bytes).unwrap();
+            assert_eq!(refuse_lost_identity(&host::RealDisk, dir.path()).is_err(), is_refused);
+        }
     }
 
     #[tokio::test]
