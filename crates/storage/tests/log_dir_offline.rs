@@ -151,16 +151,39 @@ fn a_full_disk_does_not_take_the_directory_offline() {
 
 #[sim::test]
 fn a_start_without_a_reboot_does_not_trust_the_pages_of_a_failed_flush() {
+    for kind in [io::ErrorKind::Other, io::ErrorKind::StorageFull] {
+        let disk = SimDisk::new();
+        let (dir, _) = open(&disk, 1).unwrap();
+        let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
+        log.append(batch(1, 1, 100), info()).unwrap().position.wait().unwrap();
+        disk.fail_next_flush(".log", kind);
+        dir.checkpoint().unwrap_err();
+        disk.kill();
+        drop((log, dir));
+        open(&disk, 2).unwrap().0.checkpoint().unwrap();
+        disk.lose_power(&SeededRandom::new(1));
+        let (dir, _) = open(&disk, 3).unwrap();
+        assert_eq!(read_all(&dir.logs()[0], 0).len(), 1, "{kind}");
+    }
+}
+
+#[sim::test]
+fn the_records_below_a_truncation_are_written_again_if_its_flush_fails() {
     let disk = SimDisk::new();
-    let (dir, _) = open(&disk, 1).unwrap();
+    let (dir, _) = LogDir::open(host(&disk, 1), DIR.as_ref(), journal_options()).unwrap();
     let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
     log.append(batch(1, 1, 100), info()).unwrap().position.wait().unwrap();
-    disk.fail_next_flush(".log", io::ErrorKind::Other);
+    dir.checkpoint().unwrap();
+    (2..4).for_each(|number| log.append(batch(number, 1, 500), info()).unwrap().position.wait().unwrap());
+    // This checkpoint writes the records to the segment, and fails before it flushes them.
+    disk.fail_writes("index", io::ErrorKind::StorageFull);
     dir.checkpoint().unwrap_err();
-    disk.kill();
-    drop((log, dir));
-    open(&disk, 2).unwrap().0.checkpoint().unwrap();
+    disk.heal();
+    disk.fail_next_flush(".log", io::ErrorKind::StorageFull);
+    truncate(&log, 2).unwrap_err();
+    wait_until("the truncation succeeds", || truncate(&log, 2).is_ok());
+    dir.checkpoint().unwrap();
     disk.lose_power(&SeededRandom::new(1));
-    let (dir, _) = open(&disk, 3).unwrap();
-    assert_eq!(read_all(&dir.logs()[0], 0).len(), 1);
+    drop((log, dir));
+    assert_eq!(read_all(&open(&disk, 2).unwrap().0.logs()[0], 0).len(), 2);
 }

@@ -4,6 +4,7 @@
 //! whole, it also contains `load` and `store`. Integers in binary files are big-endian.
 
 pub mod clean_shutdown;
+pub(crate) mod failed_flush;
 pub mod leader_epochs;
 mod line_file;
 pub mod meta_properties;
@@ -43,16 +44,6 @@ impl Malformed {
 /// Returns whether the disk is full.
 pub(crate) fn is_full(kind: io::ErrorKind) -> bool {
     matches!(kind, io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
-}
-
-/// Flushes a file whose content a later start can trust. If the disk fails, Linux keeps the unwritten pages in its cache, and no later flush
-/// writes them. So this evicts them: a start without a reboot then reads the disk, and restores the records from the journal.
-pub(crate) fn sync_or_evict(file: &dyn host::File) -> io::Result<()> {
-    let synced = file.sync_data();
-    if synced.as_ref().is_err_and(is_failure) {
-        file.evict_pages(0..i64::MAX.unsigned_abs());
-    }
-    synced
 }
 
 /// The error codes for too many open files (ENFILE and EMFILE), which are no disk failures.

@@ -10,7 +10,7 @@ use super::destage::DestageState;
 use super::space_ahead::Growth;
 use super::{DESTAGE_BYTES, Log, SegmentWriter};
 use crate::StorageError;
-use crate::files::{leader_epochs, names, partition_metadata, sync_or_evict};
+use crate::files::{leader_epochs, names, partition_metadata};
 use crate::segment::Segment;
 
 impl Log {
@@ -92,7 +92,7 @@ impl Log {
             return sync_segment(state, segment);
         }
         let file = segment.log_file()?;
-        let synced = unlocked(state, || sync_or_evict(&*file));
+        let synced = unlocked(state, || self.partition_dir.sync(&*file));
         note_synced(state, segment, synced)
     }
 
@@ -246,7 +246,7 @@ impl Log {
 
 /// Flushes a segment while no other thread can write to the log.
 pub(super) fn sync_segment(state: &mut DestageState, segment: &Segment) -> Result<(), StorageError> {
-    let synced = sync_or_evict(&*segment.log_file()?);
+    let synced = segment.partition_dir().sync(&*segment.log_file()?);
     note_synced(state, segment, synced)
 }
 

@@ -10,7 +10,7 @@ use super::Log;
 use super::flush::{sync_segment, trim};
 use super::producer_files::{PendingSnapshot, snapshot_path};
 use crate::StorageError;
-use crate::files::{names, sync_or_evict};
+use crate::files::names;
 use crate::journal::Lsn;
 use crate::retention::{Expired, LogBounds, SegmentExtent, expired};
 use crate::segment::{FileState, Segment};
@@ -208,7 +208,7 @@ impl Log {
         let path = snapshot_path(&self.partition_dir, first.base_offset());
         let synced = match self.partition_dir.disk.open(&path, host::OpenMode::Existing) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-            opened => opened.and_then(|file| sync_or_evict(&*file)),
+            opened => opened.and_then(|file| self.partition_dir.sync(&*file)),
         };
         synced.map_err(|source| StorageError::io(&path, source))
     }

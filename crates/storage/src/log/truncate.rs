@@ -341,7 +341,8 @@ impl Log {
             last = Arc::new(Segment::open(self.partition_dir.clone(), base_offset, now_ms, index_interval_bytes)?);
         }
         if last.next_offset() > offset {
-            last.truncate(offset, index_interval_bytes)?;
+            // The truncation also flushes the remaining records.
+            last.truncate(offset, index_interval_bytes).inspect_err(|_| state.must_rewind = true)?;
         }
         state.allocated_end = 0;
         state.unsynced.retain(|segment| segment.base_offset() < base_offset);

@@ -39,9 +39,8 @@ pub use read::{FoundTimestamp, Located, ReadEnd, SegmentRange};
 pub use recover::{OnDisk, SegmentRecovery};
 pub use roll::{Incoming, RollReason, RollRules, SegmentFacts, must_roll};
 
-use crate::files::names;
 use crate::files::offset_index::OffsetEntry;
-use crate::files::remove_if_there;
+use crate::files::{failed_flush, names, remove_if_there};
 use crate::files::time_index::TimeEntry;
 use crate::files::transaction_proof::LastBatch;
 use aborted::TransactionIndex;
@@ -61,6 +60,11 @@ pub struct PartitionDir {
 impl PartitionDir {
     fn file(&self, base_offset: i64, suffix: &str) -> PathBuf {
         self.path.join(names::of_offset(base_offset, suffix))
+    }
+
+    /// Flushes a file whose content a later start can trust.
+    pub(crate) fn sync(&self, file: &dyn File) -> io::Result<()> {
+        failed_flush::sync(&*self.disk, &self.path, file)
     }
 }
 
@@ -265,6 +269,11 @@ impl Segment {
         let opened = self.open_file(names::LOG, mode);
         let file = opened.map_err(|source| self.io_error(names::LOG, source))?;
         Ok(self.state.write().log_file.get_or_insert(file).clone())
+    }
+
+    /// Returns the directory of the files.
+    pub(crate) fn partition_dir(&self) -> &PartitionDir {
+        &self.partition_dir
     }
 
     /// Returns the largest timestamp if it is in memory. Unlike [`max_timestamp`](Segment::max_timestamp), it never reads a file.

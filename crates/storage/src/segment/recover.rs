@@ -14,7 +14,7 @@ use super::scan::{Headers, Verified};
 use super::{PartitionDir, Segment, SegmentError, State};
 use crate::files::offset_index::{self, OffsetEntry};
 use crate::files::time_index::{self, TimeEntry};
-use crate::files::{load_whole, names, sync_or_evict};
+use crate::files::{load_whole, names};
 
 /// If this many zeros follow the last batch, recovery takes the rest of the file for reserved space, and does not search it.
 const RESERVED_BYTES_MIN: usize = 64 * 1024;
@@ -269,7 +269,7 @@ impl Segment {
     fn truncate_log(&self, len: u64) -> Result<(), SegmentError> {
         let file = self.log_file()?;
         self.resume.forget();
-        let cut = file.set_len(len).and_then(|()| sync_or_evict(&*file));
+        let cut = file.set_len(len).and_then(|()| self.partition_dir.sync(&*file));
         cut.map_err(|source| self.io_error(names::LOG, source))
     }
 

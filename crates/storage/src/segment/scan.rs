@@ -8,7 +8,7 @@ use protocol::records::{BatchError, BatchHeader, HEADER_BYTES, LENGTH_END, verif
 use super::neighbors::Neighbors;
 use super::{Segment, SegmentError};
 use crate::files::leader_epochs::{EpochStart, LeaderEpochs};
-use crate::files::{names, sync_or_evict};
+use crate::files::names;
 
 /// Bytes per read when only headers are needed.
 const HEADERS_BYTES: usize = 4 * 1024;
@@ -208,8 +208,8 @@ impl<'a> Verified<'a> {
     /// Replaces damaged bytes in the file, at a byte index of the next batch. They are on disk when this returns.
     pub(super) fn overwrite(&mut self, index: usize, correct: &[u8]) -> Result<(), SegmentError> {
         let Window { file, segment, bytes, .. } = &mut self.window;
-        let written = file.write_all_at(correct, self.position + index as u64).and_then(|()| sync_or_evict(&**file));
-        written.map_err(|source| segment.io_error(names::LOG, source))?;
+        let written = file.write_all_at(correct, self.position + index as u64);
+        written.and_then(|()| segment.partition_dir.sync(&**file)).map_err(|source| segment.io_error(names::LOG, source))?;
         bytes.clear();
         let (path, position) = (segment.path(names::LOG), self.position);
         tracing::warn!(path = %path.display(), position, "repaired a flipped bit in a batch: check the disk");
