@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use protocol::compression::Compression;
 use protocol::records::{BatchBuilder, BatchHeader};
 use storage::files::names;
-use storage::segment::{PartitionDir, ReadEnd, Segment};
+use storage::segment::{PartitionDir, Segment};
 use tempfile::TempDir;
 
 const INTERVAL: u32 = 1_000;
@@ -135,8 +135,7 @@ impl TestSegment {
     fn check_range(&self, offset: i64, max_bytes: usize, min_one: bool, end_batch: usize) {
         let end_batch = end_batch.min(self.batches.len());
         let end_offset = self.batches.get(end_batch).map_or(i64::MAX, |(header, _)| header.base_offset);
-        let end = ReadEnd { offset: end_offset, position: self.size() };
-        let range = self.segment.range(offset, max_bytes, min_one, end).expect("the disk works");
+        let range = self.segment.range(offset, max_bytes, min_one, end_offset).expect("the disk works");
         let mut expected = Vec::new();
         let wanted = |(header, _): &&(BatchHeader, Bytes)| header.last_offset() >= offset;
         for (_, batch) in self.batches[..end_batch].iter().filter(wanted) {

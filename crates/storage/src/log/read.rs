@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 
 use super::{Log, LogSlice, ReadLimit, ReadRequest, SliceData};
-use crate::segment::{ReadEnd, Segment, SegmentRange};
+use crate::segment::{Segment, SegmentRange};
 use crate::{ReadError, StorageError};
 
 /// Bytes per read when batches are only inspected.
@@ -87,14 +87,13 @@ impl Log {
     fn read_file(&self, request: &ReadRequest, limit: i64) -> Result<SliceData, StorageError> {
         let mut segment = self.segment_holding(request.offset);
         while let Some(current) = segment {
-            let end = ReadEnd { offset: limit, position: current.size() };
-            let range = current.range(request.offset, request.max_bytes, request.min_one_batch, end)?;
+            let range = current.range(request.offset, request.max_bytes, request.min_one_batch, limit)?;
             if let Some(range) = range {
                 let SegmentRange { position, len, end_offset, .. } = range;
                 let (file, cold_reads) = (current.log_file()?, Arc::clone(&self.context.cold_reads));
                 return Ok(SliceData::File { file, position, len, end_offset, cold_reads });
             }
-            if current.locate(request.offset, end.position)?.is_some() {
+            if current.locate(request.offset, current.size())?.is_some() {
                 break;
             }
             segment = self.segment_after(&current);

@@ -1,11 +1,10 @@
 //! A segment: the records of a partition from a base offset on, in a log file with index files.
 //!
-//! A segment grows in three steps. [`append`](Segment::append) adds a batch and returns its position. The log then writes the batch to the
-//! [file](Segment::log_file). [`flush_indexes`](Segment::flush_indexes) writes the new index entries. Entries on disk are not kept in
+//! A segment grows in three steps. The log writes a batch to the [file](Segment::log_file). [`append`](Segment::append) then shows it to
+//! readers. [`flush_indexes`](Segment::flush_indexes) writes the new index entries. Entries on disk are not kept in
 //! memory. So a segment of any size needs only a few hundred bytes of memory, and is opened with a few reads.
 //!
-//! Readers hold a lock only briefly, and never during disk I/O. A reader passes the end of the readable bytes, because later batches may
-//! still be in memory.
+//! Readers hold a lock only briefly, and never during disk I/O.
 
 mod aborted;
 mod file_state;
@@ -35,7 +34,7 @@ use thiserror::Error;
 pub(crate) use aborted::Trust;
 pub use file_state::FileState;
 pub(crate) use markers::MarkerScan;
-pub use read::{FoundTimestamp, Located, ReadEnd, SegmentRange};
+pub use read::{FoundTimestamp, Located, SegmentRange};
 pub use recover::{OnDisk, SegmentRecovery};
 pub use roll::{Incoming, RollReason, RollRules, SegmentFacts, must_roll};
 
@@ -132,7 +131,7 @@ pub struct Segment {
 }
 
 struct State {
-    /// Size of the appended batches, including those not yet written to the file.
+    /// Size of the appended batches.
     size: u64,
     next_offset: i64,
     bytes_since_index: u64,
@@ -248,7 +247,7 @@ impl Segment {
         self.state.read().next_offset
     }
 
-    /// Returns the size of the appended batches, including those not yet written to the file.
+    /// Returns the size of the appended batches.
     pub fn size(&self) -> u64 {
         self.state.read().size
     }

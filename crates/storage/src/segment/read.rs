@@ -23,15 +23,6 @@ pub struct Located {
     pub header: BatchHeader,
 }
 
-/// Where a read must stop. Both limits are exclusive.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ReadEnd {
-    /// The first offset that the reader cannot see, such as the high watermark. It is the start of a batch, or after all batches.
-    pub offset: i64,
-    /// End of the batches that are written to the file.
-    pub position: u64,
-}
-
 /// A range of whole batches in the log file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentRange {
@@ -117,26 +108,30 @@ impl Segment {
     /// Returns a range of batches with at most `max_bytes`, starting with the batch that contains `offset`. If `min_one` is set, the first
     /// batch can be larger. Returns `None` if there is nothing to read. The range ends before a batch with damaged offsets, and a read of
     /// that batch fails.
+    ///
+    /// `limit` is the first offset that the reader cannot see, such as the high watermark. It is the start of a batch, or after all batches.
     pub fn range(
         &self,
         offset: i64,
         max_bytes: usize,
         min_one: bool,
-        end: ReadEnd,
+        limit: i64,
     ) -> Result<Option<SegmentRange>, SegmentError> {
         let truncations = self.resume.truncations();
-        let Some((position, base_offset)) = self.begin(offset, end.position)? else { return Ok(None) };
-        if base_offset >= end.offset {
+        // Read both only once, because an append or a truncation can change them during the read.
+        let (size, next_offset) = self.extent();
+        let Some((position, base_offset)) = self.begin(offset, size)?.filter(|(_, first)| *first < limit) else {
             return Ok(None);
-        }
-        let end_position = self.end_position(end)?;
+        };
+        let hidden = if limit < next_offset { self.locate(limit, size)? } else { None };
+        let end_position = hidden.map_or(size, |hidden| hidden.position);
         let stop = self.whole_batches(position, base_offset, max_bytes as u64, end_position)?;
         if let Some(next_offset) = stop.next_offset.filter(|_| !stop.is_damaged) {
             self.resume.note(truncations, next_offset, stop.position);
         }
         if stop.position > position {
             let len = (stop.position - position) as usize;
-            let end_offset = stop.next_offset.unwrap_or_else(|| end.offset.min(self.next_offset()));
+            let end_offset = stop.next_offset.unwrap_or(limit.min(next_offset));
             return Ok(Some(SegmentRange { position, len, base_offset, end_offset }));
         }
         if !min_one {
@@ -160,14 +155,6 @@ impl Segment {
         }
         let located = self.locate(offset, end_position)?;
         Ok(located.map(|first| (first.position, first.header.base_offset)))
-    }
-
-    /// Returns the end position of the batches below the end offset.
-    fn end_position(&self, end: ReadEnd) -> Result<u64, SegmentError> {
-        if end.offset >= self.next_offset() {
-            return Ok(end.position);
-        }
-        Ok(self.locate(end.offset, end.position)?.map_or(end.position, |located| located.position))
     }
 
     /// Returns the end of the whole batches that fit into `max_bytes`. `position` is the start of the batch at `offset`.

@@ -77,10 +77,6 @@ fn offsets(segment: &Segment, range: Option<SegmentRange>) -> Vec<i64> {
     Batches::new(&bytes).map(|batch| batch.expect("whole batches").0.base_offset).collect()
 }
 
-fn everything(segment: &Segment) -> ReadEnd {
-    ReadEnd { offset: i64::MAX, position: segment.size() }
-}
-
 #[test]
 fn appends_and_recovery_create_the_same_indexes_as_kafka() {
     for base_offset in [0, 15, 75] {
@@ -114,7 +110,7 @@ fn a_segment_of_kafka_can_be_read() {
             assert_eq!(located.header.base_offset, offset - offset % 3, "offset {offset}");
         }
         assert_eq!(segment.locate(30, len).unwrap(), None);
-        assert_eq!(offsets(&segment, segment.range(0, CAP, true, everything(&segment)).unwrap()), [15, 18, 21, 24, 27]);
+        assert_eq!(offsets(&segment, segment.range(0, CAP, true, i64::MAX).unwrap()), [15, 18, 21, 24, 27]);
         let max = TimestampOffset { timestamp: 1_790_000_008_002, offset: 26 };
         assert_eq!(segment.max_timestamp().unwrap(), Some(max));
     }
@@ -129,7 +125,7 @@ fn a_range_contains_whole_batches_within_its_limits() {
     fill(&segment, &all);
     segment.flush_indexes(false).unwrap();
     fill(&segment, &batches(220, 40, 900));
-    let end = everything(&segment);
+    let end = i64::MAX;
     let bases = |first: i64, count: i64| (0..count).map(|n| first + n * 3).collect::<Vec<_>>();
     let got =
         |offset, max_bytes, min_one, end| offsets(&segment, segment.range(offset, max_bytes, min_one, end).unwrap());
@@ -140,9 +136,8 @@ fn a_range_contains_whole_batches_within_its_limits() {
     assert_eq!(got(130, 0, true, end), bases(130, 1));
     assert_eq!(got(130, 30 * size + 5, true, end), bases(130, 30));
     assert_eq!(got(130, CAP, true, end), bases(130, 70));
-    assert_eq!(got(130, CAP, true, ReadEnd { offset: 136, ..end }), bases(130, 2));
-    assert_eq!(got(130, CAP, true, ReadEnd { offset: 130, ..end }), bases(0, 0));
-    assert_eq!(got(130, CAP, true, ReadEnd { position: 12 * size as u64, ..end }), bases(130, 2));
+    assert_eq!(got(130, CAP, true, 136), bases(130, 2));
+    assert_eq!(got(130, CAP, true, 130), bases(0, 0));
     assert_eq!(got(340, CAP, true, end), bases(0, 0));
 }
 
@@ -501,8 +496,7 @@ fn a_flipped_bit_in_an_offset_index_hides_no_record() {
         for offset in (0..180).step_by(25) {
             let located = sealed.locate(offset, size).unwrap().expect("it exists");
             assert_eq!(located.header.base_offset, offset / 3 * 3, "bit {bit}");
-            let end = ReadEnd { offset: 180, position: size };
-            let range = sealed.range(offset, 3_000, true, end).unwrap().expect("it exists");
+            let range = sealed.range(offset, 3_000, true, 180).unwrap().expect("it exists");
             assert_eq!(range.base_offset, offset / 3 * 3, "bit {bit}");
         }
     }
