@@ -17,7 +17,7 @@ use sim::Schedule;
 use storage::{AppendError, AppendInfo, Log, LogDir, LogDirOptions, Origin, Position};
 use support::*;
 
-/// Who appends to the log.
+/// The source of the appends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Source {
     Producer,

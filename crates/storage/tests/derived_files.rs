@@ -34,7 +34,7 @@ enum Damage {
     ShortWrites,
 }
 
-/// What clients and other replicas learn from a log.
+/// The answers of a log to clients and other replicas.
 #[derive(Debug, PartialEq)]
 struct Answers {
     /// The first batch of a read at each offset.

@@ -5,7 +5,6 @@ mod compaction;
 #[path = "log_dir_support/mod.rs"]
 mod support;
 
-use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,7 +18,7 @@ use protocol::records::{BatchBuilder, Batches, end_txn_marker};
 use storage::files::transaction_index::ENTRY_BYTES;
 use storage::files::transaction_proof::{self, TransactionProof};
 use storage::files::{load_whole, names, store_whole};
-use storage::{AppendInfo, Log, Origin, ReadError, ReadLimit, ReadRequest, SliceData};
+use storage::{AppendInfo, Log, Origin, ReadError, ReadLimit, ReadRequest};
 use support::*;
 
 /// Rounds of four offsets. They fill several segments, and some transactions cross their boundaries.
@@ -59,27 +58,13 @@ fn fill_and_close(disk: &SimDisk) {
 /// Fetches once as a `read_committed` consumer. Returns the offsets of the delivered records, and the next offset.
 fn fetch(log: &Log, offset: i64, max_bytes: usize) -> Result<(Vec<i64>, i64), ReadError> {
     let request = ReadRequest { offset, max_bytes, min_one_batch: true, up_to: ReadLimit::LastStable };
-    let (slice, mut aborted) = log.read_with_aborted(request)?;
-    let bytes = match &slice.data {
-        SliceData::Empty => Vec::new(),
-        SliceData::Memory(batches) => batches.concat(),
-        SliceData::File { file, position, len, .. } => {
-            let mut bytes = vec![0; *len];
-            file.read_exact_at(&mut bytes, *position).expect("the disk works");
-            bytes
-        }
-    };
-    let (mut aborting, mut delivered) = (BTreeSet::new(), Vec::new());
-    for (header, _) in Batches::new(&bytes).flatten() {
-        let begun = aborted.extract_if(.., |entry| entry.first_offset <= header.last_offset());
-        aborting.extend(begun.map(|entry| entry.producer_id));
-        if header.is_control() {
-            aborting.remove(&header.producer_id);
-        } else if !aborting.contains(&header.producer_id) {
-            delivered.push(header.base_offset);
-        }
-    }
-    Ok((delivered, slice.end_offset().expect("there are batches")))
+    let (slice, aborted) = log.read_with_aborted(request)?;
+    let end_offset = slice.end_offset().expect("there are batches");
+    let bytes = bytes_of(slice.data).expect("the disk works");
+    let batches: Vec<_> = Batches::new(&bytes).flatten().map(|(_, batch)| bytes.slice_ref(batch)).collect();
+    let hidden = aborted::hidden_by(aborted, &batches);
+    let records = batches.iter().map(|batch| header(batch)).filter(|header| !header.is_control());
+    Ok((records.map(|header| header.base_offset).filter(|offset| !hidden.contains(offset)).collect(), end_offset))
 }
 
 /// Checks that a consumer receives exactly the committed records, from each offset on.

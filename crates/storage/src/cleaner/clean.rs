@@ -19,6 +19,7 @@ use super::transactions::CleanedTransactions;
 use super::{CleanError, CleanerSettings};
 use crate::files::names;
 use crate::log::{INFLATED_BYTES_MAX, Inactive, Log};
+use crate::log_dir::LogDir;
 use crate::segment::{Segment, SegmentError};
 use crate::{StorageError, TopicIdPartition};
 
@@ -68,6 +69,7 @@ impl UnreadableBatches {
 
 /// One cleaning of a log.
 pub(super) struct Cleaning<'a> {
+    pub(super) dir: &'a LogDir,
     pub(super) log: &'a Arc<Log>,
     pub(super) dirty_part: DirtyPart,
     /// Number of truncations of the log before its dirty part was determined.
@@ -95,11 +97,7 @@ type Skipped = BTreeSet<i64>;
 impl Cleaning<'_> {
     /// Cleans the log as far as the memory for keys allows. Keeps segments that cannot be read to their end.
     pub(super) fn run(&self) -> Result<Cleaned, CleanError> {
-        self.log.persist_recovery_point()?;
-        for segment in self.log.segments_from(0) {
-            (self.pace)(0)?;
-            self.log.prove_index(&segment)?;
-        }
+        self.prepare()?;
         let (mut skipped, mut unreadable) = (Skipped::new(), None);
         loop {
             match self.run_without(&skipped) {
@@ -115,6 +113,19 @@ impl Cleaning<'_> {
                 }
             }
         }
+    }
+
+    /// Stores the offsets that a start needs after this cleaning, and rebuilds the transaction indexes that have no proof.
+    fn prepare(&self) -> Result<(), CleanError> {
+        // After a crash, `Log::truncation_loses_keys` must know that the records of this cleaning were committed.
+        self.dir.store_high_watermarks()?;
+        self.log.persist_recovery_point()?;
+        for segment in self.log.segments_from(0) {
+            // A cancellation takes effect between two segments.
+            (self.pace)(0)?;
+            self.log.prove_index(&segment, &|bytes| _ = (self.pace)(bytes))?;
+        }
+        Ok(())
     }
 
     fn run_without(&self, skipped: &Skipped) -> Result<Cleaned, CleanError> {

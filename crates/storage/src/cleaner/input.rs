@@ -9,7 +9,7 @@ use protocol::records::{BatchError, BatchHeader, HEADER_BYTES, verify};
 use super::CleanError;
 use crate::StorageError;
 use crate::files::names;
-use crate::segment::Segment;
+use crate::segment::{Segment, check_within};
 
 /// Smallest size of a read.
 const READ_BYTES_MIN: usize = 64 * 1024;
@@ -103,8 +103,9 @@ impl SegmentReader {
             let fault = verify(bytes).err();
             // The CRC does not cover the offset. After compaction, a damaged offset would look like a gap.
             let next = window.bytes().get(size..).and_then(|next| BatchHeader::parse(next).ok());
-            let overlaps = header.last_offset() >= next.map_or(segment.next_offset(), |next| next.base_offset);
-            if fault.is_some() || header.base_offset < offset || (header.base_offset > offset && overlaps) {
+            let next_offset = next.map_or(segment.next_offset(), |next| next.base_offset);
+            if fault.is_some() || (header.base_offset != offset && check_within(&header, offset..next_offset).is_err())
+            {
                 check_offsets(segment, &header, offset, next_position)?
                     .map_err(|place| unreadable(fault.clone().unwrap_or(place)))?;
             }
@@ -133,14 +134,7 @@ fn check_offsets(
             Err(error) => return Ok(Err(error)),
         }
     };
-    let ascends = offset <= header.base_offset
-        && header.base_offset <= header.last_offset()
-        && header.last_offset() < next_offset;
-    Ok(if ascends {
-        Ok(())
-    } else {
-        Err(BatchError::InvalidRecord("the offsets of the batch do not match the adjacent batches"))
-    })
+    Ok(check_within(header, offset..next_offset))
 }
 
 impl<'a> Window<'a> {

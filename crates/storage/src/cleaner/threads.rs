@@ -159,6 +159,7 @@ impl Cleaner {
         self.host.random.fill(&mut secret);
         let pace = |bytes| self.pace(&chosen.log, bytes, &settings);
         let cleaning = Cleaning {
+            dir: chosen.dir,
             log: &chosen.log,
             dirty_part: chosen.dirty_part,
             truncation_count: chosen.truncation_count,
@@ -167,8 +168,6 @@ impl Cleaner {
             secret,
             pace: &pace,
         };
-        // After a crash, `Log::truncation_loses_keys` must know that the records of this cleaning were committed.
-        chosen.dir.store_high_watermarks()?;
         let mut cleaned = cleaning.run()?;
         chosen.dir.set_cleaned_offset(&chosen.log, cleaned.end_offset, chosen.truncation_count)?;
         cleaned.took = self.host.clock.monotonic().saturating_sub(started);

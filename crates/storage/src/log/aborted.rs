@@ -2,7 +2,6 @@
 //!
 //! If an index has no proof, a reader scans its own batches up to their markers. So it never waits for a rebuild of the index.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use host::threads::RwLock;
@@ -98,12 +97,6 @@ impl Log {
         found.entries.sort_unstable_by_key(|entry| (entry.last_offset, entry.first_offset));
         found.entries.dedup_by_key(|entry| entry.last_offset);
         Ok(found)
-    }
-
-    /// Returns the segment that contains an offset, and the later ones. Ignores their end offsets, which a truncation resets for a moment.
-    pub(crate) fn segments_from(&self, offset: i64) -> Vec<Arc<Segment>> {
-        let segments = self.segments.read();
-        segments[segments.partition_point(|segment| segment.base_offset() <= offset).saturating_sub(1)..].to_vec()
     }
 
     /// Returns `None` if one of the necessary indexes has no proof.

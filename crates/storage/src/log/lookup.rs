@@ -4,10 +4,8 @@ use protocol::records::{NO_TIMESTAMP, records};
 
 use super::config::INFLATED_BYTES_MAX;
 use super::{Log, OffsetSpec, TimestampOffset};
-use crate::segment::Segment;
 use crate::tail::TailBatch;
 use crate::{ReadError, StorageError};
-use std::sync::Arc;
 
 impl Log {
     /// Returns the requested offset (ListOffsets), or `None` if there is no such record. `Latest` is the high watermark. Can block on disk
@@ -53,7 +51,7 @@ impl Log {
     fn first_from(&self, from: i64, timestamp: i64) -> Result<Option<TimestampOffset>, StorageError> {
         // Read the tail first: batches evicted after this point are already in segments.
         let in_tail = self.in_tail(|batch| batch.max_timestamp >= timestamp);
-        for segment in self.segments_ending_after(from) {
+        for segment in self.segments_from(from) {
             if segment.max_timestamp()?.map_or(NO_TIMESTAMP, |max| max.timestamp) < timestamp {
                 continue;
             }
@@ -77,11 +75,6 @@ impl Log {
         self.tail.read().since(i64::MIN).filter(|batch| wanted(batch)).cloned().collect()
     }
 
-    /// Returns the segments with records at or after an offset.
-    fn segments_ending_after(&self, offset: i64) -> Vec<Arc<Segment>> {
-        self.segments.read().iter().filter(|segment| segment.next_offset() > offset).cloned().collect()
-    }
-
     fn with_epoch(&self, found: TimestampOffset) -> TimestampOffset {
         let leader_epoch = self.epochs.read().epoch_at(found.offset).unwrap_or(-1);
         TimestampOffset { leader_epoch, ..found }
@@ -96,7 +89,7 @@ impl Log {
         let from = self.segment_holding(start).map_or(0, |segment| segment.base_offset());
         let in_tail = self.in_tail(|batch| batch.last_offset >= from);
         let mut max = in_tail.iter().map(|batch| batch.max_timestamp).max();
-        for segment in self.segments_ending_after(from) {
+        for segment in self.segments_from(from) {
             max = max.max(segment.max_timestamp()?.map(|known| known.timestamp));
         }
         self.first_from(from, max.unwrap_or(NO_TIMESTAMP))

@@ -104,8 +104,13 @@ impl Log {
     /// Returns the segment that contains an offset.
     pub(super) fn segment_holding(&self, offset: i64) -> Option<Arc<Segment>> {
         let segments = self.segments.read();
-        let after = segments.partition_point(|segment| segment.base_offset() <= offset);
-        segments.get(after.saturating_sub(1)).cloned()
+        segments.get(index_holding(&segments, offset)).cloned()
+    }
+
+    /// Returns the segment that contains an offset, and the later ones.
+    pub(crate) fn segments_from(&self, offset: i64) -> Vec<Arc<Segment>> {
+        let segments = self.segments.read();
+        segments[index_holding(&segments, offset)..].to_vec()
     }
 
     pub(super) fn segment_after(&self, segment: &Segment) -> Option<Arc<Segment>> {
@@ -154,4 +159,9 @@ impl Log {
             }
         }
     }
+}
+
+/// Returns the index of the segment that contains an offset. Ignores the end offsets, which a truncation resets for a moment.
+fn index_holding(segments: &[Arc<Segment>], offset: i64) -> usize {
+    segments.partition_point(|segment| segment.base_offset() <= offset).saturating_sub(1)
 }

@@ -11,6 +11,9 @@ use crate::segment::{MarkerScan, Segment, SegmentError, Trust};
 /// Writes to the active segment wait while a rebuild reads its last bytes.
 const LOCKED_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
+/// Receives the number of bytes that a rebuild has read, and can wait for a rate limit.
+type Pace<'a> = &'a dyn Fn(usize);
+
 impl Log {
     /// Lets the thread of the log directory rebuild an index without a proof.
     pub(super) fn queue_rebuild(&self, segment: &Arc<Segment>) {
@@ -34,10 +37,10 @@ impl Log {
 
     /// Rebuilds the index of a segment unless it has a proof. Does nothing if the segment is deleted or truncated meanwhile. Logs an error if
     /// a damaged batch prevents the rebuild. Blocks on disk I/O.
-    pub(crate) fn prove_index(&self, segment: &Arc<Segment>) -> Result<(), StorageError> {
+    pub(crate) fn prove_index(&self, segment: &Arc<Segment>, pace: Pace<'_>) -> Result<(), StorageError> {
         let truncation_count = self.destage.lock().truncation_count;
         let rebuilt = segment.needs_rebuild().and_then(|is_needed| match is_needed {
-            true => segment.borrow_file(|| self.rebuild_index(segment, truncation_count)),
+            true => segment.borrow_file(|| self.rebuild_index(segment, truncation_count, pace)),
             false => Ok(()),
         });
         segment.change_trust(&[Trust::Queued], Trust::Unproven);
@@ -54,16 +57,17 @@ impl Log {
         Ok(())
     }
 
-    fn rebuild_index(&self, segment: &Arc<Segment>, truncation_count: u64) -> Result<(), SegmentError> {
-        let is_canceled = |_: &MarkerScan| self.is_canceling_rebuilds();
-        let (mut scan, mut position) = (self.scan_up_to(segment)?, 0);
-        while segment.size().saturating_sub(position) > LOCKED_BYTES_MAX && !is_canceled(&scan) {
-            position = segment.scan_markers(&mut scan, position, &is_canceled)?;
+    fn rebuild_index(&self, segment: &Arc<Segment>, truncation_count: u64, pace: Pace<'_>) -> Result<(), SegmentError> {
+        let (mut scan, mut position) = (self.scan_up_to(segment, pace)?, 0);
+        while segment.size().saturating_sub(position) > LOCKED_BYTES_MAX && !self.is_canceling_rebuilds() {
+            position = self.scan_at_pace(segment, &mut scan, position, pace)?;
         }
+        // Wait for the last bytes now, because writes must not wait for the rate limit.
+        pace(segment.size().saturating_sub(position) as usize);
         // Appends to the segment, its truncation and its deletion need this lock.
         let state = self.destage.lock();
         let is_in_log = self.segments.read().iter().any(|known| Arc::ptr_eq(known, segment));
-        if state.truncation_count != truncation_count || !is_in_log || is_canceled(&scan) {
+        if state.truncation_count != truncation_count || !is_in_log || self.is_canceling_rebuilds() {
             return Ok(());
         }
         segment.scan_markers(&mut scan, position, &|_| false)?;
@@ -81,7 +85,7 @@ impl Log {
 
     /// Returns a scan that knows the open transactions at the start of a segment. Reads earlier segments only if producer snapshots are
     /// missing.
-    fn scan_up_to(&self, segment: &Segment) -> Result<MarkerScan, SegmentError> {
+    fn scan_up_to(&self, segment: &Segment, pace: Pace<'_>) -> Result<MarkerScan, SegmentError> {
         let mut segments = self.segments.read().clone();
         segments.retain(|earlier| earlier.base_offset() <= segment.base_offset());
         // No record precedes the first segment.
@@ -89,7 +93,7 @@ impl Log {
         let (first, mut open) = known.find_map(|(at, known)| Some((at, known.open_at_start()?))).unwrap_or_default();
         for pair in segments[first..].windows(2) {
             let mut scan = MarkerScan::after(&open);
-            pair[0].borrow_file(|| pair[0].scan_markers(&mut scan, 0, &|_| self.is_canceling_rebuilds()))?;
+            pair[0].borrow_file(|| self.scan_at_pace(&pair[0], &mut scan, 0, pace))?;
             if self.is_canceling_rebuilds() {
                 break;
             }
@@ -97,6 +101,20 @@ impl Log {
             pair[1].set_open_at_start(open.clone());
         }
         Ok(MarkerScan::after(&open))
+    }
+
+    /// Scans a segment from a position on, until its end or a cancellation. Returns the next position.
+    fn scan_at_pace(
+        &self,
+        segment: &Segment,
+        scan: &mut MarkerScan,
+        position: u64,
+        pace: Pace<'_>,
+    ) -> Result<u64, SegmentError> {
+        segment.scan_markers(scan, position, &|scan| {
+            pace(scan.last_batch.map_or(0, |last| last.end_position - last.position) as usize);
+            self.is_canceling_rebuilds()
+        })
     }
 
     /// Once true, this stays true.

@@ -50,7 +50,7 @@ impl Context {
         while let Some((partition, segment)) = self.rebuilds.next() {
             let log = self.logs.read().get(&partition).cloned();
             let Some((log, segment)) = log.zip(segment.upgrade()) else { continue };
-            if let Err(error) = log.prove_index(&segment) {
+            if let Err(error) = log.prove_index(&segment, &|_| {}) {
                 tracing::warn!(log = %log.id(), %error, "the broker cannot rebuild a transaction index now");
                 log.handle_disk_error(&error);
             }

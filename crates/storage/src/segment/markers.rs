@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use protocol::records::{BatchError, BatchHeader, EndTxn, read_end_txn};
+use protocol::records::{BatchHeader, EndTxn, read_end_txn};
 
 use super::scan::Verified;
-use super::{Segment, SegmentError};
+use super::{Segment, SegmentError, check_within};
 use crate::files::names;
 use crate::files::producer_snapshot::{self, ProducerEntry};
 use crate::files::transaction_index::AbortedTransaction;
@@ -90,10 +90,7 @@ impl Segment {
                 },
             };
             // The CRC does not cover the offsets.
-            if header.base_offset < scan.end_offset() || header.last_offset() >= segment_end {
-                let fault = BatchError::InvalidRecord("the offsets of the batch do not match the adjacent batches");
-                return Err(self.corrupt(position, fault));
-            }
+            check_within(&header, scan.end_offset()..segment_end).map_err(|fault| self.corrupt(position, fault))?;
             scan.add(position, &header, marker);
             position += header.size_in_bytes() as u64;
         }

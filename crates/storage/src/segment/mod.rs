@@ -34,14 +34,15 @@ use thiserror::Error;
 pub(crate) use aborted::Trust;
 pub use file_state::FileState;
 pub(crate) use markers::MarkerScan;
+pub(crate) use neighbors::check_within;
 pub use read::{FoundTimestamp, Located, SegmentRange};
 pub use recover::{OnDisk, SegmentRecovery};
 pub use roll::{Incoming, RollReason, RollRules, SegmentFacts, must_roll};
 
 use crate::files::offset_index::OffsetEntry;
-use crate::files::{failed_flush, names, remove_if_there};
 use crate::files::time_index::TimeEntry;
 use crate::files::transaction_proof::LastBatch;
+use crate::files::{failed_flush, names, remove_if_there};
 use aborted::TransactionIndex;
 use index::SparseIndex;
 use markers::OpenTransactions;

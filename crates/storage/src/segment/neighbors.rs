@@ -2,12 +2,15 @@
 
 use std::ops::Range;
 
-use protocol::records::BatchHeader;
+use protocol::records::{BatchError, BatchHeader};
 
+/// The error of a batch whose offsets contradict its neighbors.
+pub(crate) const MISPLACED: BatchError =
+    BatchError::InvalidRecord("the offsets of the batch do not match the adjacent batches");
 /// A partition does not have this many elections between two batches, unless later batches confirm that.
 const EPOCH_STEP_MAX: i32 = 65_535;
 
-/// What surrounds a batch in its log.
+/// The batches and the known offsets around a batch in its log.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Neighbors {
     /// The offset after the previous batch, or the base offset of the segment.
@@ -23,6 +26,12 @@ pub(super) struct Neighbors {
     pub(super) complete_below: i64,
     /// A leader epoch in which this broker was the leader, so that its batches follow without gaps.
     pub(super) led_epoch: Option<i32>,
+}
+
+/// Checks that all offsets of a batch are in the range that its neighbors leave.
+pub(crate) fn check_within(batch: &BatchHeader, range: Range<i64>) -> Result<(), BatchError> {
+    let (first, last) = (batch.base_offset, batch.last_offset());
+    if range.start <= first && first <= last && last < range.end { Ok(()) } else { Err(MISPLACED) }
 }
 
 fn offset_count(batch: &BatchHeader) -> i64 {

@@ -4,13 +4,11 @@ use std::ops::Range;
 
 use protocol::records::{BatchError, BatchHeader};
 
+use super::neighbors::check_within;
 use super::scan::Headers;
 use super::{Segment, SegmentError};
 use crate::files::offset_index::OffsetEntry;
 
-/// The error of a batch whose offsets contradict its neighbors.
-pub(super) const MISPLACED: BatchError =
-    BatchError::InvalidRecord("the offsets of the batch do not match the adjacent batches");
 /// A segment remembers at most this many ranges.
 const RANGES_MAX: usize = 64;
 
@@ -65,31 +63,27 @@ impl<'a> Ordered<'a> {
             let fault = BatchError::InvalidRecord("the batch extends beyond the end of the segment");
             return if position == self.end { Ok(None) } else { Err(self.segment.corrupt(position, fault)) };
         };
-        if !self.is_in_place(&header)? {
-            return Err(self.segment.corrupt(position, MISPLACED));
-        }
+        let offsets = self.next_offset..self.offset_limit(&header)?;
+        check_within(&header, offsets).map_err(|fault| self.segment.corrupt(position, fault))?;
         self.next_offset = header.next_offset();
         Ok(Some((position, header)))
     }
 
-    fn is_in_place(&mut self, header: &BatchHeader) -> Result<bool, SegmentError> {
-        let (first, last) = (header.base_offset, header.last_offset());
+    /// Returns an offset that the batch, which was just read, must not reach.
+    fn offset_limit(&mut self, header: &BatchHeader) -> Result<i64, SegmentError> {
         // An index entry of Apache Kafka can cover several batches.
-        let indexed_offset = self.indexed_offset.take();
-        if first < self.next_offset || last < first || indexed_offset.is_some_and(|indexed| last > indexed) {
-            return Ok(false);
-        }
-        if first == self.next_offset || indexed_offset == Some(last) {
-            return Ok(true);
+        let indexed_end = self.indexed_offset.take().map(|indexed| indexed + 1);
+        if header.base_offset <= self.next_offset || indexed_end.is_some_and(|end| header.next_offset() >= end) {
+            return Ok(indexed_end.unwrap_or(i64::MAX));
         }
         // A gap is real only if the rest of the log follows it too.
         let (size, end_offset) = self.segment.extent();
         if self.position() == size {
-            return Ok(last < end_offset);
+            return Ok(end_offset);
         }
         let is_last = self.position() == self.end && self.end < size;
         let next = if is_last { self.segment.header_at(self.end)?.ok() } else { self.headers.peek()? };
-        Ok(next.is_none_or(|next| last < next.base_offset))
+        Ok(next.map_or(i64::MAX, |next| next.base_offset))
     }
 }
 

@@ -8,8 +8,8 @@ use host::OpenMode;
 use protocol::records::{BatchError, BatchHeader, verify};
 
 use super::index::{Entry, SparseIndex};
-use super::neighbors::Neighbors;
-use super::ordered::{MISPLACED, Unchecked};
+use super::neighbors::{MISPLACED, Neighbors, check_within};
+use super::ordered::Unchecked;
 use super::scan::{Headers, Verified};
 use super::{PartitionDir, Segment, SegmentError, State};
 use crate::files::offset_index::{self, OffsetEntry};
@@ -156,16 +156,49 @@ impl Segment {
         Ok(headers.position())
     }
 
+    /// Verifies the batches after the trusted ones, and truncates the file after the last one that it keeps.
     fn verify_rest(
         &self,
         len: u64,
+        on_disk @ OnDisk { flushed_below, journalled, .. }: OnDisk<'_>,
+        index_interval_bytes: u32,
+        sink: &mut dyn FnMut(&BatchHeader, &[u8]),
+    ) -> Result<SegmentRecovery, SegmentError> {
+        let mut batches = Verified::new(self, self.size(), len)?;
+        let mut recovery = self.add_verified(&mut batches, on_disk, index_interval_bytes, sink)?;
+        let end = self.size();
+        if end < len {
+            // Zeros in place of flushed batches are damage.
+            let is_reserved = self.next_offset() >= flushed_below && self.has_zeros_at(end, len)?;
+            recovery.truncated_bytes = if is_reserved { 0 } else { len - end };
+            if !is_reserved || batches.bytes(RESERVED_BYTES_MIN)?.iter().any(|byte| *byte != 0) {
+                recovery.saved_bytes = self.save_rest(end, len, journalled)?;
+            }
+            self.truncate_log(end)?;
+        }
+        Ok(recovery)
+    }
+
+    /// Repairs batches in a completely flushed file, whose records may be known to end at an offset. Returns whether the file has changed.
+    pub(super) fn repair(&self, len: u64, known_end: Option<i64>) -> Result<bool, SegmentError> {
+        let mut batches = Verified::new(self, 0, len)?;
+        // The state of this segment stays unchanged.
+        let scratch = Segment::with(self.partition_dir.clone(), self.base_offset, 0, State::new(0, self.base_offset));
+        let on_disk = OnDisk { flushed_below: i64::MAX, known_end, ..OnDisk::from(0) };
+        scratch.add_verified(&mut batches, on_disk, u32::MAX, &mut |_, _| {})?;
+        Ok(batches.has_repaired())
+    }
+
+    /// Repairs and adds batches, up to the first one that the segment cannot keep.
+    fn add_verified(
+        &self,
+        batches: &mut Verified<'_>,
         OnDisk { flushed_below, journalled, known_end, next_base, complete_below, previous_epoch, led_epoch, .. }: OnDisk<'_>,
         index_interval_bytes: u32,
         sink: &mut dyn FnMut(&BatchHeader, &[u8]),
     ) -> Result<SegmentRecovery, SegmentError> {
         let start = self.size();
         let mut recovery = SegmentRecovery::default();
-        let mut batches = Verified::new(self, start, len)?;
         let previous_end = self.next_offset();
         let mut neighbors = Neighbors {
             previous_end,
@@ -179,7 +212,7 @@ impl Segment {
         loop {
             let copy = journalled.binary_search_by_key(&self.next_offset(), |(header, _)| header.base_offset);
             let equals_copy = copy.map_or(Ok(false), |index| batches.repair_header(&journalled[index].1))?;
-            let is_placed = equals_copy || batches.repair_place(neighbors)?.is_some();
+            let is_placed = equals_copy || batches.repair_place(neighbors)?;
             // The end of the log does not depend on a flushed batch of an older segment.
             let is_old = next_base.is_some() && self.next_offset() < complete_below;
             if !is_placed && !is_old {
@@ -217,27 +250,12 @@ impl Segment {
             recovery.damaged_batches += u64::from(is_damaged);
         }
         recovery.verified_bytes = self.size() - start;
-        let end = self.size();
-        if end < len {
-            // Zeros in place of flushed batches are damage.
-            let is_reserved = self.next_offset() >= flushed_below && self.has_zeros_at(end, len)?;
-            recovery.truncated_bytes = if is_reserved { 0 } else { len - end };
-            if !is_reserved || batches.bytes(RESERVED_BYTES_MIN)?.iter().any(|byte| *byte != 0) {
-                recovery.saved_bytes = self.save_rest(end, len, journalled)?;
-            }
-            self.truncate_log(end)?;
-        }
         Ok(recovery)
     }
 
     /// Checks that offsets ascend and that the indexes can store them.
     pub(super) fn check_order(&self, batch: &BatchHeader) -> Result<(), BatchError> {
-        let relative = batch.last_offset().checked_sub(self.base_offset);
-        let close = relative.is_some_and(|relative| relative <= i64::from(i32::MAX));
-        if batch.base_offset >= self.next_offset() && close {
-            return Ok(());
-        }
-        Err(MISPLACED)
+        check_within(batch, self.next_offset()..self.base_offset.saturating_add(1 << 31))
     }
 
     /// Removes all batches from the one that contains `offset` on, and returns their size. All batches must be in the file, and no other

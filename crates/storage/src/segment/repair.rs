@@ -2,9 +2,9 @@
 
 use protocol::records::{BatchError, BatchHeader, HEADER_BYTES, verify};
 
+use super::SegmentError;
 use super::neighbors::Neighbors;
 use super::scan::Verified;
-use super::{Segment, SegmentError};
 use crate::flipped_bit::{FlippedBit, flipped_bit};
 
 /// Header bytes that the checksum does not cover but that determine the end of the batch: length and format.
@@ -71,18 +71,18 @@ impl Verified<'_> {
         Ok(!sectors.contains(&[0; SECTOR_BYTES]) && self.valid_at(position + size as u64)? != [None])
     }
 
-    /// Corrects the base offset and the leader epoch of the next batch in the file, if the batch is otherwise valid. Returns whether the file
-    /// has changed, or `None` if the offset is damaged beyond repair.
-    pub(super) fn repair_place(&mut self, neighbors: Neighbors) -> Result<Option<bool>, SegmentError> {
+    /// Corrects the base offset and the leader epoch of the next batch in the file, if the batch is otherwise valid. Returns `false` if
+    /// the offset is damaged beyond repair.
+    pub(super) fn repair_place(&mut self, neighbors: Neighbors) -> Result<bool, SegmentError> {
         let continues = |next: BatchHeader| {
             next.base_offset == neighbors.previous_end && Some(next.partition_leader_epoch) == neighbors.previous_epoch
         };
         if BatchHeader::parse(self.bytes(HEADER_BYTES)?).is_ok_and(continues) {
-            return Ok(Some(false));
+            return Ok(true);
         }
-        let [Some(batch), next, after] = self.valid_at(self.position())? else { return Ok(Some(false)) };
+        let [Some(batch), next, after] = self.valid_at(self.position())? else { return Ok(true) };
         let neighbors = Neighbors { next: [next, after], ..neighbors };
-        let Some(base_offset) = neighbors.base_offset(&batch) else { return Ok(None) };
+        let Some(base_offset) = neighbors.base_offset(&batch) else { return Ok(false) };
         let leader_epoch = neighbors.leader_epoch(&batch);
         if base_offset != batch.base_offset {
             self.overwrite(0, &base_offset.to_be_bytes())?;
@@ -90,7 +90,7 @@ impl Verified<'_> {
         if leader_epoch != batch.partition_leader_epoch {
             self.overwrite(EPOCH_AT, &leader_epoch.to_be_bytes())?;
         }
-        Ok(Some((base_offset, leader_epoch) != (batch.base_offset, batch.partition_leader_epoch)))
+        Ok(true)
     }
 
     fn find_flip(&mut self, header: &[u8]) -> Result<Option<Flip>, SegmentError> {
@@ -114,29 +114,5 @@ impl Verified<'_> {
         };
         let is_possible = self.is_followed(&header, header.base_offset)? || self.precedes_zeros(&header)?;
         Ok(if is_possible { Some(self.bytes(header.size_in_bytes())?.to_vec()) } else { None })
-    }
-}
-
-impl Segment {
-    /// Repairs batches in a completely flushed file, whose records may be known to end at an offset. Returns whether the file has changed.
-    pub(super) fn repair(&self, len: u64, known_end: Option<i64>) -> Result<bool, SegmentError> {
-        let mut batches = Verified::new(self, 0, len)?;
-        let mut neighbors = Neighbors { previous_end: self.base_offset, known_end, ..Neighbors::default() };
-        let mut has_changed = false;
-        while let Some(is_repaired) = batches.repair_place(neighbors)? {
-            has_changed |= is_repaired;
-            let Some(batch) = batches.next()? else { break };
-            let header = match batch.map(|(header, _)| header) {
-                Ok(header) => Some(header),
-                Err(_) if batches.repair(i64::MAX)? => {
-                    has_changed = true;
-                    continue;
-                }
-                Err(_) => batches.skip_damaged(i64::MAX)?.map(|(header, _)| header),
-            };
-            let Some(header) = header else { break };
-            neighbors.pass(&header);
-        }
-        Ok(has_changed)
     }
 }

@@ -112,17 +112,18 @@ impl<'a> Headers<'a> {
 pub(super) struct Verified<'a> {
     window: Window<'a>,
     position: u64,
+    has_repaired: bool,
 }
 
 impl<'a> Verified<'a> {
     pub(super) fn new(segment: &'a Segment, position: u64, end: u64) -> Result<Verified<'a>, SegmentError> {
         let window = Window { bypasses_cache: false, ..Window::new(segment, end, BATCHES_BYTES)? };
-        Ok(Verified { window, position })
+        Ok(Verified { window, position, has_repaired: false })
     }
 
     /// Does the same, and bypasses the page cache.
     pub(super) fn uncached(segment: &'a Segment, position: u64, end: u64) -> Result<Verified<'a>, SegmentError> {
-        Ok(Verified { window: Window::new(segment, end, BATCHES_BYTES)?, position })
+        Ok(Verified { window: Window::new(segment, end, BATCHES_BYTES)?, position, has_repaired: false })
     }
 
     /// Like [`next`](Verified::next), but reads a large batch only if another one follows. A damaged length then costs no memory.
@@ -209,11 +210,19 @@ impl<'a> Verified<'a> {
     pub(super) fn overwrite(&mut self, index: usize, correct: &[u8]) -> Result<(), SegmentError> {
         let Window { file, segment, bytes, .. } = &mut self.window;
         let written = file.write_all_at(correct, self.position + index as u64);
-        written.and_then(|()| segment.partition_dir.sync(&**file)).map_err(|source| segment.io_error(names::LOG, source))?;
+        written
+            .and_then(|()| segment.partition_dir.sync(&**file))
+            .map_err(|source| segment.io_error(names::LOG, source))?;
         bytes.clear();
+        self.has_repaired = true;
         let (path, position) = (segment.path(names::LOG), self.position);
         tracing::warn!(path = %path.display(), position, "repaired a flipped bit in a batch: check the disk");
         Ok(())
+    }
+
+    /// Returns whether a repair has changed the file.
+    pub(super) fn has_repaired(&self) -> bool {
+        self.has_repaired
     }
 
     /// Repairs the header of the next batch if one bit differs from a correct copy. The CRC covers neither the offset nor the leader epoch.
