@@ -457,8 +457,7 @@ fn a_metadata_log_that_kafka_formatted_gets_its_reserved_topic_id() {
 #[sim::test]
 fn a_checkpoint_of_hundreds_of_logs_evicts_the_quiet_logs() {
     for (count, evicts) in [(5, false), (600, true)] {
-        let options =
-            storage::LogDirOptions { checkpoint_interval: std::time::Duration::from_secs(3600), ..Default::default() };
+        let options = LogDirOptions { checkpoint_interval: std::time::Duration::from_secs(3600), ..Default::default() };
         let (dir, _) = storage::LogDir::open(host(&SimDisk::new(), 1), Path::new(DIR), options).unwrap();
         let logs: Vec<_> =
             (0..count).map(|number| dir.lead_log(&id("t", number), Default::default()).unwrap()).collect();
@@ -476,8 +475,8 @@ fn a_read_reports_the_end_of_its_own_batches_while_the_segment_grows() {
     for seed in 0..20 {
         sim::Schedule::run(seed, 2, || {
             let options = storage::LogDirOptions { tail_bytes_max: 0, large_write_bytes: Some(1), ..small_options() };
-            let (dir, _) = storage::LogDir::open(scheduled_host(&SimDisk::new(), 1), DIR.as_ref(), options).unwrap();
-            let log = dir.lead_log(&id("t", 0), storage::LogConfig::default()).unwrap();
+            let (dir, _) = LogDir::open(scheduled_host(&SimDisk::new(), 1), DIR.as_ref(), options).unwrap();
+            let log = dir.lead_log(&id("t", 0), LogConfig::default()).unwrap();
             let request =
                 ReadRequest { offset: 0, max_bytes: usize::MAX, min_one_batch: true, up_to: ReadLimit::LogEnd };
             for number in 0..30 {

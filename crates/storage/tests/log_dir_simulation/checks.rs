@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 
 use bytes::Bytes;
-use protocol::records::{Batches, Record, verify};
+use protocol::records::{BatchHeader, Batches, Record, verify};
 use storage::files::leader_epochs::LeaderEpochs;
 use storage::{AbortedTransaction, Log, OffsetSpec, ReadLimit, ReadRequest};
 
-use crate::model::{Batch, records_of};
-use crate::partition::Partition;
+use crate::model::{Batch, Damaged, records_of};
+use crate::partition::{Partition, now_ms};
 use crate::support::{aborted, bytes_of, header};
 
 /// The result of a read of the whole log.
@@ -86,9 +86,10 @@ impl Partition {
         let acknowledged_end = if self.config.ack_from_memory { model.flushed_end } else { model.acknowledged_end() };
         let end_min = acknowledged_end.min(model.truncating_to.take().unwrap_or(i64::MAX));
         for lost in model.batches.iter().filter(|batch| (end..end_min).contains(&batch.header.base_offset)) {
-            // A damaged batch at the end looks like a torn write.
-            let (offset, is_damaged) = (lost.header.base_offset, model.damaged.contains(&lost.header.base_offset));
-            let is_excused = is_damaged || (!model.damaged.is_empty() && is_saved(lost));
+            // A damaged batch at the end looks like a torn write. Recovery cannot always tell which of two batches is misplaced.
+            let offset = lost.header.base_offset;
+            let is_cause = |damaged: &Damaged| (end..=lost.header.next_offset()).contains(&damaged.base_offset);
+            let is_excused = model.is_damaged(offset) || (model.damaged.iter().any(is_cause) && is_saved(lost));
             assert!(is_excused, "{}: the log ends at {end}, and has lost the acknowledged batch at {offset}", self.id);
         }
         model.truncate(end);
@@ -99,17 +100,19 @@ impl Partition {
     }
 
     /// Checks all records of the log, and the state that follows from them.
-    pub fn check_content(&self, log: &Log) {
-        let (model, start) = (&self.model, log.log_start_offset());
-        let expires = self.config.retention.ms.is_some() || self.config.retention.bytes.is_some();
-        let start_max = if expires { log.high_watermark() } else { model.start_max };
-        assert!((model.start_min..=start_max).contains(&start), "{}: the log starts at {start}", self.id);
-        let found = self.read_all(log);
+    pub fn check_content(&mut self, log: &Log, segment_bases: &[i64]) {
+        let start = log.log_start_offset();
+        let start_max = self.model.start_max.max(log.high_watermark());
+        assert!((self.model.start_min..=start_max).contains(&start), "{}: the log starts at {start}", self.id);
+        let found = self.read_all(log, segment_bases);
         found.batches.iter().for_each(|batch| self.check_batch(batch));
         self.check_complete(&found, start);
+        // The start has repaired the damaged batches that are readable.
+        let is_readable = |offset| found.batches.iter().any(|batch| header(batch).base_offset == offset);
+        self.model.damaged.retain(|damaged| !is_readable(damaged.base_offset));
         let consumed = std::iter::successors(Some(start), |offset| self.consume(log, *offset)).last();
         self.check_epochs(log, &found);
-        if model.damaged.is_empty() {
+        if self.model.damaged.is_empty() {
             aborted::check_hidden_records(log, &self.id.to_string());
             self.check_stable_offset(log, &found, consumed.unwrap_or(start));
             self.check_producers(log);
@@ -117,7 +120,7 @@ impl Partition {
         }
     }
 
-    fn read_all(&self, log: &Log) -> Found {
+    fn read_all(&self, log: &Log, segment_bases: &[i64]) -> Found {
         let (mut found, mut offset) = (Found::default(), log.log_start_offset());
         while offset < self.model.end() {
             match fetch(log, offset, ReadLimit::LogEnd) {
@@ -126,9 +129,10 @@ impl Partition {
                     found.batches.extend(batches);
                 }
                 Err(error) => {
-                    assert!(!self.model.damaged.is_empty(), "{}: cannot read at {offset}: {error}", self.id);
                     let batch = self.model.batches.iter().find(|batch| batch.header.last_offset() >= offset);
                     let header = batch.expect("the offset is below the end").header;
+                    let is_excused = self.model.may_hide(header.base_offset, segment_bases);
+                    assert!(is_excused, "{}: cannot read at {offset}: {error}", self.id);
                     found.unreadable.insert(header.base_offset);
                     offset = header.next_offset();
                 }
@@ -137,7 +141,14 @@ impl Partition {
         found
     }
 
-    /// Checks that only compaction has removed records, and only those that it may remove.
+    /// Returns whether DeleteRecords or retention may have deleted a record of this batch.
+    fn may_delete(&self, header: &BatchHeader, offset: i64) -> bool {
+        // The damage can be in the timestamp.
+        let is_old = |ms| now_ms() - header.max_timestamp > ms || self.model.is_damaged(header.base_offset);
+        offset < self.model.start_max.max(self.model.surplus_end) || self.config.retention.ms.is_some_and(is_old)
+    }
+
+    /// Checks that only deletions and compaction have removed records, and only those that they may remove.
     fn check_complete(&self, found: &Found, start: i64) {
         let present: BTreeSet<i64> = found.batches.iter().flat_map(records_of).map(|record| record.offset).collect();
         let outcomes = self.model.outcomes();
@@ -145,12 +156,14 @@ impl Partition {
         let mut has_last = BTreeMap::new();
         for Batch { header, records, .. } in self.model.batches.iter().rev() {
             let committed = if header.is_transactional() { outcomes.get(&header.base_offset) } else { Some(&true) };
-            for Record { offset, key, value, .. } in records.iter().rev().filter(|record| record.offset >= start) {
-                let is_present = present.contains(offset);
+            for Record { offset, key, value, .. } in records.iter().rev() {
+                let is_present = *offset >= start && present.contains(offset);
                 let is_kept = is_present || found.unreadable.contains(&header.base_offset);
                 let is_removable = header.is_control()
                     || committed.is_some_and(|committed| !committed || value.is_none() || has_last.contains_key(key));
-                assert!(is_kept || (self.config.compacted && is_removable), "{}: record {offset} is lost", self.id);
+                let is_deleted = *offset < start && self.may_delete(header, *offset);
+                let is_compacted = self.config.compacted && is_removable;
+                assert!(is_kept || is_deleted || is_compacted, "{}: record {offset} is lost", self.id);
                 if committed == Some(&true) && !header.is_control() {
                     let has_last = *has_last.entry(key).or_insert(is_kept);
                     assert!(

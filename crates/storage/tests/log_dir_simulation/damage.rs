@@ -8,6 +8,7 @@ use host::{Disk, OpenMode};
 use protocol::records::Batches;
 use storage::files::{leader_epochs, names, offset_checkpoint, partition_metadata};
 
+use crate::model::Damaged;
 use crate::partition::Partition;
 use crate::settings::Choose;
 use crate::support::DIR;
@@ -15,6 +16,8 @@ use crate::support::DIR;
 /// The bytes of a batch with its offset and with its leader epoch. No checksum covers them.
 const OFFSET: Range<u64> = 0..8;
 const LEADER_EPOCH: Range<u64> = 12..16;
+/// The bytes that determine the place of a batch: offset and length, format, and the delta of its last offset.
+const PLACE: [Range<u64>; 3] = [0..12, 16..17, 23..27];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Damage {
@@ -37,22 +40,29 @@ impl Damage {
         all.into_iter().filter(|_| random.one_in(4)).collect()
     }
 
-    /// Damages a file of the directory or of this partition. Returns `None` if there is no such file.
-    pub fn apply(self, disk: &SimDisk, partition: &mut Partition, random: &SeededRandom) -> Option<()> {
+    /// Damages a file of the directory or of this partition. Returns the file if the directory cannot rebuild it, unless it is a segment.
+    pub fn apply(self, disk: &SimDisk, partition: &mut Partition, random: &SeededRandom) -> Option<PathBuf> {
         let dir = partition.id.dir_name();
+        let flip = |path_part: &str| disk.flip_flushed_bit(path_part, random).map(|(path, _)| path);
         match self {
-            Damage::Index => damage_index(disk, &dir, random),
+            Damage::Index => _ = damage_index(disk, &dir, random),
             Damage::Checkpoint if random.one_in(3) => {
-                partition.model.has_damaged_epochs = true;
-                disk.flip_flushed_bit(&format!("{dir}/{}", leader_epochs::NAME), random).map(drop)
+                partition.model.has_damaged_epochs |= flip(&format!("{dir}/{}", leader_epochs::NAME)).is_some();
             }
-            Damage::Checkpoint => disk.flip_flushed_bit("offset-checkpoint", random).map(drop),
-            Damage::Journal if random.one_in(8) => disk.flip_flushed_bit(partition_metadata::NAME, random).map(drop),
-            Damage::Journal => disk.flip_flushed_bit(names::JOURNAL_DIR, random).map(drop),
-            Damage::Batch => damage_batch(disk, partition, u64::MAX, random),
-            Damage::BatchHeader => damage_batch(disk, partition, 16, random),
+            Damage::Checkpoint => _ = flip("offset-checkpoint"),
+            Damage::Journal if random.one_in(8) => return flip(partition_metadata::NAME),
+            Damage::Journal => return flip(names::JOURNAL_DIR),
+            Damage::Batch => _ = damage_batch(disk, partition, u64::MAX, random),
+            Damage::BatchHeader => _ = damage_batch(disk, partition, 16, random),
         }
+        None
     }
+}
+
+/// Returns the base offsets of the segments of a partition, in ascending order.
+pub fn segment_bases(disk: &SimDisk, partition: &Partition) -> Vec<i64> {
+    let files = disk.files(&format!("{}/", partition.id.dir_name()));
+    files.iter().filter_map(|path| names::offset_in(path.file_name()?.to_str()?, names::LOG)).collect()
 }
 
 fn has_suffix(path: &Path, suffix: &str) -> bool {
@@ -113,7 +123,8 @@ fn damage_batch(disk: &SimDisk, partition: &mut Partition, bytes_max: u64, rando
         return None;
     }
     tracing::info!(?path, position, header.base_offset, byte, "a bit of a batch is flipped");
-    partition.model.damaged.push(header.base_offset);
+    let is_misplaced = PLACE.iter().any(|bytes| bytes.contains(&byte));
+    partition.model.damaged.push(Damaged { base_offset: header.base_offset, is_misplaced });
     disk.flip_bit(path, 8 * (position + byte) + random.below(8)).ok()
 }
 

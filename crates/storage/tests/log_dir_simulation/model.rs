@@ -32,6 +32,14 @@ pub fn records_of(batch: &Bytes) -> Vec<Record> {
     records(batch, usize::MAX).and_then(Iterator::collect).expect("the batch is valid")
 }
 
+/// A batch with a flipped bit.
+#[derive(Clone, Copy, Debug)]
+pub struct Damaged {
+    pub base_offset: i64,
+    /// The bit determines the place of the batch: its offsets, its length or its format. A search for other batches can then fail too.
+    pub is_misplaced: bool,
+}
+
 /// The history of a log, without the effects of compaction and retention.
 #[derive(Default)]
 pub struct Model {
@@ -46,8 +54,10 @@ pub struct Model {
     /// The bounds of the log start offset: the completed deletions, and the requested ones.
     pub start_min: i64,
     pub start_max: i64,
-    /// The base offsets of the batches with a flipped bit.
-    pub damaged: Vec<i64>,
+    /// `retention.bytes` has allowed the deletion of the batches below this offset.
+    pub surplus_end: i64,
+    /// The damaged batches that were neither repaired nor truncated.
+    pub damaged: Vec<Damaged>,
     pub has_damaged_epochs: bool,
 }
 
@@ -69,6 +79,30 @@ impl Model {
     pub fn truncate(&mut self, offset: i64) {
         self.batches.retain(|batch| batch.header.last_offset() < offset);
         self.flushed_end = self.flushed_end.min(self.end());
+        self.damaged.retain(|damaged| damaged.base_offset < offset);
+    }
+
+    /// Adds a batch, and notes the batches without which the log still has `retention_bytes`.
+    pub fn push(&mut self, batch: Batch, retention_bytes: Option<u64>) {
+        self.batches.push(batch);
+        let mut later_bytes = 0;
+        let surplus = self.batches.iter().rfind(|batch| {
+            let is_surplus = retention_bytes.is_some_and(|bytes| later_bytes >= bytes);
+            later_bytes += batch.bytes.len() as u64;
+            is_surplus
+        });
+        self.surplus_end = self.surplus_end.max(surplus.map_or(0, |batch| batch.header.next_offset()));
+    }
+
+    pub fn is_damaged(&self, base_offset: i64) -> bool {
+        self.damaged.iter().any(|damaged| damaged.base_offset == base_offset)
+    }
+
+    /// Returns whether damage can hide the batch at an offset. A misplaced batch hides only batches of its segment.
+    pub fn may_hide(&self, base_offset: i64, segment_bases: &[i64]) -> bool {
+        let segment = |offset| segment_bases.partition_point(|base| *base <= offset);
+        let hides = |damaged: &Damaged| damaged.is_misplaced && segment(damaged.base_offset) == segment(base_offset);
+        self.is_damaged(base_offset) || self.damaged.iter().any(hides)
     }
 
     /// Returns whether each transactional batch with a marker was committed, by base offset.

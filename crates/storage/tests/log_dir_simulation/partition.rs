@@ -16,6 +16,11 @@ use crate::support::{NOW_MS, id, wait_until};
 
 const TRANSACTIONAL_PRODUCERS: u64 = 3;
 
+/// Returns the simulated time in milliseconds since 1970.
+pub fn now_ms() -> i64 {
+    NOW_MS + uptime().as_millis() as i64
+}
+
 pub struct Partition {
     pub id: TopicIdPartition,
     pub config: LogConfig,
@@ -72,7 +77,7 @@ impl Partition {
 
     /// Appends a random batch, and returns whether the log accepted it.
     pub fn append(&mut self, log: &Arc<Log>, random: &SeededRandom) -> bool {
-        let now_ms = NOW_MS + uptime().as_millis() as i64;
+        let now_ms = now_ms();
         let (bytes, origin) = self.next_batch(log, now_ms, random);
         let appended = match log.append(bytes.clone(), AppendInfo { leader_epoch: self.leader_epoch, now_ms, origin }) {
             Ok(appended) => appended,
@@ -90,7 +95,7 @@ impl Partition {
         let batch = Batch::new(bytes.freeze());
         let outcome = batch.outcome.clone();
         appended.position.when_acknowledged(Box::new(move |result| _ = outcome.set(result.is_ok())));
-        self.model.batches.push(batch);
+        self.model.push(batch, self.config.retention.bytes);
         true
     }
 

@@ -1,17 +1,19 @@
 //! The life of a log directory: starts, changes, faults and crashes.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use host::sim::{SeededRandom, SimDisk};
 use host::threads::{JoinHandle, Receiver, Sender, channel, sleep, spawn};
-use host::{Host, Random};
+use host::{Disk, Host, Random};
+use storage::files::names;
 use storage::{Cleaner, Log, LogDir, LogDirOptions, StorageError};
 
-use crate::damage::{Damage, content_of};
+use crate::damage::{Damage, content_of, segment_bases};
 use crate::faults::{Fault, heal, pause};
 use crate::model::Batch;
-use crate::partition::Partition;
+use crate::partition::{Partition, now_ms};
 use crate::settings::{self, Choose};
 use crate::support::{DIR, content, scheduled_host, wait_until};
 
@@ -25,8 +27,8 @@ pub struct World {
     faults: Vec<Fault>,
     damages: Vec<Damage>,
     partitions: Vec<Partition>,
-    /// Damage has reached a file that the directory cannot rebuild.
-    may_refuse_start: bool,
+    /// The journal and the files with topic ids, if they have a flipped bit.
+    damaged_files: Vec<PathBuf>,
 }
 
 /// An open log directory.
@@ -50,7 +52,7 @@ impl World {
         let options = settings::log_dir_options(&random);
         tracing::info!(?faults, ?damages, ?options, "a log directory");
         let partitions = (0..=random.below(3) as i32).map(|number| Partition::new(number, &random)).collect();
-        World { disk, random, options, faults, damages, partitions, may_refuse_start: false }
+        World { disk, random, options, faults, damages, partitions, damaged_files: Vec::new() }
     }
 
     /// Returns the trace of the disk.
@@ -77,7 +79,7 @@ impl World {
     /// Opens the directory on a working disk, and checks its logs. Returns `None` if it reports damage instead.
     fn start(&mut self) -> Option<Process> {
         let opened = self.open().inspect_err(|error| tracing::info!(%error, "the run ends"));
-        let process = opened.inspect_err(|error| assert!(self.may_refuse_start, "the start fails: {error}")).ok()?;
+        let process = opened.inspect_err(|error| assert!(self.explains(error), "the start fails: {error}")).ok()?;
         let strays: Vec<_> = self.disk.files("-stray").iter().map(|path| content_of(&self.disk, path)).collect();
         let is_saved = |batch: &Batch| {
             let wanted = content(&batch.bytes);
@@ -86,9 +88,22 @@ impl World {
         for (partition, log) in self.partitions.iter_mut().zip(&process.logs) {
             partition.check_start(log, is_saved);
             partition.lead(log);
-            partition.check_content(log);
+            let segment_bases = segment_bases(&self.disk, partition);
+            partition.check_content(log, &segment_bases);
         }
         Some(process)
+    }
+
+    /// Returns whether a start has failed because of a file or a log that is damaged.
+    fn explains(&self, error: &StorageError) -> bool {
+        let is_damaged = |part: &str| self.damaged_files.iter().any(|path| path.to_string_lossy().contains(part));
+        let text = error.to_string();
+        let mut named = self.partitions.iter().filter(|partition| text.contains(&partition.id.dir_name()));
+        match error {
+            StorageError::LostRecords { .. } if is_damaged(names::JOURNAL_DIR) => true,
+            StorageError::OtherTopic(_) => named.any(|partition| is_damaged(&partition.id.dir_name())),
+            _ => named.any(|partition| !partition.model.damaged.is_empty()),
+        }
     }
 
     /// Changes and reads the logs during faults. Afterwards, a directory that is still online must accept appends again.
@@ -115,7 +130,10 @@ impl World {
         drop(senders);
         threads.into_iter().for_each(|thread| thread.join().expect("no thread panics"));
         for (partition, log) in self.partitions.iter_mut().zip(&process.logs).filter(|_| !is_sudden) {
-            wait_until("an append succeeds", || !is_online(&self.disk) || try_append(partition, log, &self.random));
+            wait_until("an append succeeds", || {
+                self.disk.set_now_ms(now_ms());
+                !is_online(&self.disk) || try_append(partition, log, &self.random)
+            });
             if is_online(&self.disk) {
                 partition.check_outcomes();
             }
@@ -125,6 +143,8 @@ impl World {
     fn step(&mut self, process: &Process) {
         let (random, number) = (&self.random, self.random.below(self.partitions.len() as u64) as usize);
         let (partition, log) = (&mut self.partitions[number], &process.logs[number]);
+        // Retention uses the modification time of a segment with a damaged batch.
+        self.disk.set_now_ms(now_ms());
         match random.below(10) {
             0 => _ = partition.consume(log, random.below(partition.model.end() as u64) as i64),
             1..4 => sleep(Duration::from_micros(random.below(random.one_of(&[1_000, 20_000, 200_000])))),
@@ -162,6 +182,7 @@ impl World {
     fn stop(&mut self, process: Process) {
         if self.random.one_in(3) && process.dir.close().is_ok() {
             tracing::info!("the directory is closed");
+            self.damaged_files.retain(|path| self.disk.exists(path));
             self.partitions.iter_mut().for_each(|it| it.model.flushed_end = it.model.acknowledged_end());
         }
         self.crash();
@@ -170,7 +191,7 @@ impl World {
     /// Lets a start meet a fault or a crash. It can also succeed, and end soon afterwards.
     fn interrupt_start(&mut self) {
         self.cut_power_within(60);
-        let faults = self.faults.iter().filter(|fault| **fault != Fault::Stall && self.random.one_in(3));
+        let faults = self.faults.iter().filter(|fault| !fault.stalls() && self.random.one_in(3));
         faults.for_each(|fault| drop(fault.start(&self.disk, &self.random)));
         match self.open() {
             Ok(process) => {
@@ -206,8 +227,7 @@ impl World {
     fn damage_files(&mut self) {
         for damage in self.damages.iter().filter(|_| self.random.one_in(2)) {
             let number = self.random.below(self.partitions.len() as u64) as usize;
-            let is_applied = damage.apply(&self.disk, &mut self.partitions[number], &self.random).is_some();
-            self.may_refuse_start |= is_applied && !matches!(damage, Damage::Index | Damage::Checkpoint);
+            self.damaged_files.extend(damage.apply(&self.disk, &mut self.partitions[number], &self.random));
         }
     }
 }
