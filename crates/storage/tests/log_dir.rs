@@ -469,25 +469,3 @@ fn a_checkpoint_of_hundreds_of_logs_evicts_the_quiet_logs() {
         assert!(logs[1..].iter().all(|log| log.is_cold(0) == evicts && read_all(log, 0).len() == 1));
     }
 }
-
-#[test]
-fn a_read_reports_the_end_of_its_own_batches_while_the_segment_grows() {
-    for seed in 0..20 {
-        sim::Schedule::run(seed, 2, || {
-            let options = storage::LogDirOptions { tail_bytes_max: 0, large_write_bytes: Some(1), ..small_options() };
-            let (dir, _) = LogDir::open(scheduled_host(&SimDisk::new(), 1), DIR.as_ref(), options).unwrap();
-            let log = dir.lead_log(&id("t", 0), LogConfig::default()).unwrap();
-            let request =
-                ReadRequest { offset: 0, max_bytes: usize::MAX, min_one_batch: true, up_to: ReadLimit::LogEnd };
-            for number in 0..30 {
-                let appended = log.append(batch(number, 1, 10), info()).unwrap();
-                for _ in 0..3 {
-                    let slice = log.read(request).unwrap();
-                    let (end_offset, bytes) = (slice.end_offset(), bytes_of(slice.data).unwrap());
-                    assert_eq!(end_offset, Some(protocol::records::Batches::new(&bytes).count() as i64));
-                }
-                appended.position.wait().unwrap();
-            }
-        });
-    }
-}

@@ -142,6 +142,22 @@ fn a_range_contains_whole_batches_within_its_limits() {
 }
 
 #[test]
+fn a_range_reports_the_end_of_its_own_batches_while_the_segment_grows() {
+    sim::Schedule::run(1, 2, || {
+        let (bench, all) = (Bench::new(), batches(0, 100, 30));
+        let segment = Arc::new(Segment::create(bench.partition_dir.clone(), 0, 0).unwrap());
+        segment.log_file().unwrap().write_all_at(&all.concat(), 0).unwrap();
+        let growing = segment.clone();
+        let writer = host::threads::spawn("writer", move || fill(&growing, &all)).unwrap();
+        while segment.next_offset() < 300 {
+            let range = segment.range(0, CAP, true, i64::MAX).unwrap();
+            assert_eq!(range.map(|range| range.end_offset), offsets(&segment, range).last().map(|last| last + 3));
+        }
+        writer.join().unwrap();
+    });
+}
+
+#[test]
 fn records_are_found_by_timestamp_in_files_and_in_memory() {
     let bench = Bench::new();
     let segment = Segment::create(bench.partition_dir.clone(), 0, 0).unwrap();

@@ -131,9 +131,17 @@ impl Partition {
                 Err(error) => {
                     let batch = self.model.batches.iter().find(|batch| batch.header.last_offset() >= offset);
                     let header = batch.expect("the offset is below the end").header;
-                    let is_excused = self.model.may_hide(header.base_offset, segment_bases);
-                    assert!(is_excused, "{}: cannot read at {offset}: {error}", self.id);
-                    found.unreadable.insert(header.base_offset);
+                    if self.model.may_hide(header.base_offset, segment_bases) {
+                        found.unreadable.insert(header.base_offset);
+                    } else {
+                        // A read in a gap fails at the damaged batch after it. `check_complete` verifies the gap.
+                        let precedes_damage = self.model.damaged.iter().any(|damaged| damaged.base_offset > offset);
+                        assert!(
+                            self.config.compacted && precedes_damage,
+                            "{}: cannot read at {offset}: {error}",
+                            self.id
+                        );
+                    }
                     offset = header.next_offset();
                 }
             }

@@ -81,6 +81,10 @@ pub fn content_of(disk: &SimDisk, path: &Path) -> Vec<u8> {
 fn damage_index(disk: &SimDisk, dir: &str, random: &SeededRandom) -> Option<()> {
     let mut files = disk.files(&format!("{dir}/0"));
     files.retain(|path| !has_suffix(path, names::LOG) && !path.to_string_lossy().contains(".log."));
+    // Only this index decides which records a consumer receives.
+    if random.one_in(3) {
+        files.retain(|path| has_suffix(path, names::TRANSACTION_INDEX));
+    }
     let path: PathBuf = (!files.is_empty()).then(|| random.one_of(&files))?;
     let file = disk.open(&path, OpenMode::Existing).expect("the file exists");
     let len = random.below(file.len().expect("the disk works"));
