@@ -187,3 +187,21 @@ fn the_records_below_a_truncation_are_written_again_if_its_flush_fails() {
     drop((log, dir));
     assert_eq!(read_all(&open(&disk, 2).unwrap().0.logs()[0], 0).len(), 2);
 }
+
+#[sim::test]
+fn a_truncation_of_an_older_segment_can_be_repeated_after_a_failed_flush() {
+    for (seed, path_part) in (0..4).flat_map(|seed| [(seed, ".log"), (seed, ".index")]) {
+        let disk = SimDisk::new();
+        let (dir, _) = open(&disk, 1).unwrap();
+        let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
+        (0..5).for_each(|number| log.append(batch(number, 1, 2_500), info()).unwrap().position.wait().unwrap());
+        dir.checkpoint().unwrap();
+        disk.fail_next_flush(path_part, io::ErrorKind::StorageFull);
+        truncate(&log, 2).unwrap_err();
+        truncate(&log, 2).unwrap();
+        dir.checkpoint().unwrap();
+        disk.lose_power(&SeededRandom::new(seed));
+        drop((log, dir));
+        assert_eq!(read_all(&open(&disk, 2).unwrap().0.logs()[0], 0).len(), 2, "seed {seed}, {path_part}");
+    }
+}

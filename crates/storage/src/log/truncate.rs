@@ -326,7 +326,7 @@ impl Log {
         Ok(removed)
     }
 
-    /// Truncates the last segment. `reopen` is set if it may have been opened for reading only.
+    /// Truncates the last segment. `reopen` is set if it was complete. After an error, the next rewind finishes the truncation.
     fn truncate_last_segment(&self, state: &mut DestageState, offset: i64, reopen: bool) -> Result<(), StorageError> {
         let Some(mut last) = self.segments.read().last().cloned() else { return Ok(()) };
         let (base_offset, now_ms) = (last.base_offset(), self.context.host.clock.now_ms());
@@ -336,20 +336,20 @@ impl Log {
             sync_segment(state, &last)?;
             // The segment also shows where the log starts.
             self.sync_partition_dir()?;
-        } else if reopen {
+        } else if reopen || !last.is_writable() {
             last.flush_indexes(false)?;
             last = Arc::new(Segment::open(self.partition_dir.clone(), base_offset, now_ms, index_interval_bytes)?);
-        }
-        if last.next_offset() > offset {
-            // The truncation also flushes the remaining records.
-            last.truncate(offset, index_interval_bytes).inspect_err(|_| state.must_rewind = true)?;
         }
         state.allocated_end = 0;
         state.unsynced.retain(|segment| segment.base_offset() < base_offset);
         // If the segment ended at the offset, it was not truncated, and not flushed either.
         state.unsynced.push(last.clone());
         if let Some(slot) = self.segments.write().last_mut() {
-            *slot = last;
+            *slot = last.clone();
+        }
+        if last.next_offset() > offset {
+            // The truncation also flushes the remaining records.
+            last.truncate(offset, index_interval_bytes).inspect_err(|_| state.must_rewind = true)?;
         }
         Ok(())
     }
@@ -379,7 +379,10 @@ impl Log {
         }
         self.truncate_segments(state, flushed_end)?;
         self.tail.write().undestage_from(flushed_end);
-        Ok(())
+        // The failed flush can have been that of a truncation.
+        state.allocated_end = 0;
+        let last = self.segments.read().last().cloned();
+        Ok(last.map_or(Ok(()), |last| last.finish_truncation())?)
     }
 
     /// Evicts batches below `offset` that are flushed in segments.

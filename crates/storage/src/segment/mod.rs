@@ -281,6 +281,11 @@ impl Segment {
         self.state.read().max_timestamp.map(|max| max.timestamp)
     }
 
+    /// Returns whether batches can be appended or removed.
+    pub(crate) fn is_writable(&self) -> bool {
+        self.writable
+    }
+
     /// Returns whether the log file is open.
     pub fn has_open_file(&self) -> bool {
         self.state.read().log_file.is_some()

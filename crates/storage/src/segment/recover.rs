@@ -267,14 +267,19 @@ impl Segment {
         self.flush_guarded(false)?;
         self.truncate_aborted(located.header.base_offset)?;
         self.trust_below(located.header.base_offset, before, index_interval_bytes)?;
-        self.truncate_log(located.position)?;
-        self.sync_indexes()?;
+        self.truncate_files(located.position)?;
         Ok(before - located.position)
     }
 
-    /// Flushes the truncated index files. Otherwise, removed entries could return after a power failure, and a later recovery would trust
-    /// them.
-    fn sync_indexes(&self) -> Result<(), SegmentError> {
+    /// Removes all bytes after the last batch, and flushes the files. No other thread may append.
+    pub(crate) fn finish_truncation(&self) -> Result<(), SegmentError> {
+        self.truncate_files(self.size())
+    }
+
+    /// Truncates the log file, and flushes it and the truncated indexes. Otherwise, removed entries could return after a power failure, and a
+    /// later recovery would trust them.
+    fn truncate_files(&self, len: u64) -> Result<(), SegmentError> {
+        self.truncate_log(len)?;
         for suffix in [names::OFFSET_INDEX, names::TIME_INDEX] {
             match self.open_file(suffix, OpenMode::Existing).and_then(|file| file.sync_data()) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}

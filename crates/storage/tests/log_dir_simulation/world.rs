@@ -1,13 +1,13 @@
 //! The life of a log directory: starts, changes, faults and crashes.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use host::sim::{SeededRandom, SimDisk};
 use host::threads::{JoinHandle, Receiver, Sender, channel, sleep, spawn};
 use host::{Disk, Host, Random};
-use storage::files::names;
+use storage::files::{names, offset_checkpoint};
 use storage::{Cleaner, Log, LogDir, LogDirOptions, StorageError};
 
 use crate::damage::{Damage, content_of, segment_bases};
@@ -228,6 +228,10 @@ impl World {
         for damage in self.damages.iter().filter(|_| self.random.one_in(2)) {
             let number = self.random.below(self.partitions.len() as u64) as usize;
             self.damaged_files.extend(damage.apply(&self.disk, &mut self.partitions[number], &self.random));
+        }
+        // The broker corrects only one flipped bit. `docs/known-issues.md` says that deleted records then return.
+        if offset_checkpoint::load(&self.disk, &Path::new(DIR).join(offset_checkpoint::LOG_START)).is_err() {
+            self.partitions.iter_mut().for_each(|partition| partition.model.start_min = 0);
         }
     }
 }
