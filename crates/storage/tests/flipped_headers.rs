@@ -286,6 +286,38 @@ fn recovery_keeps_the_gap_before_the_last_batch_of_a_compacted_segment() {
     stopped.check_repaired("no damage");
 }
 
+#[sim::test]
+fn recovery_keeps_the_gaps_between_compacted_segments_without_any_checkpoint_file() {
+    let mut stopped = Stopped::after(id("t", 0), |dir, log| {
+        append(log, 0..9, LARGE_BYTES);
+        dir.checkpoint().unwrap();
+    });
+    // Compaction removes the last batch of the first segment.
+    stopped.batches.remove(3);
+    let compacted: Vec<u8> = stopped.batches[..3].iter().flat_map(|(_, batch)| batch.to_vec()).collect();
+    store_whole(&stopped.disk, &stopped.log_files(names::LOG)[0], &compacted).unwrap();
+    stopped.files(DIR.as_ref(), "-checkpoint").iter().for_each(|path| stopped.disk.remove_file(path).unwrap());
+    stopped.check_repaired("no damage");
+}
+
+#[sim::test]
+fn recovery_without_a_recovery_point_saves_the_batches_after_a_hole_of_zeros() {
+    let stopped = Stopped::after(id("t", 0), |dir, log| {
+        log.update_config(storage::LogConfig::default());
+        append(log, 0..6, 10_000);
+        dir.close().unwrap();
+    });
+    let file = stopped.disk.open(&stopped.log_files(names::LOG)[0], OpenMode::Existing).unwrap();
+    file.write_all_at(&vec![0; 64 * 1024], 0).unwrap();
+    for name in [clean_shutdown::NAME, offset_checkpoint::RECOVERY_POINT] {
+        stopped.disk.remove_file(&Path::new(DIR).join(name)).unwrap();
+    }
+    let (_dir, _, report) = stopped.start();
+    assert_eq!(report.saved_dirs.len(), 1);
+    let saved = stopped.file_bytes(&stopped.files(&report.saved_dirs[0], names::SAVED)[0]);
+    assert!(saved.ends_with(&[&stopped.batches[4].1[..], &stopped.batches[5].1[..]].concat()));
+}
+
 #[test]
 fn the_verification_of_a_whole_compacted_log_never_truncates_it() {
     let write = || {

@@ -146,7 +146,11 @@ impl LogDir {
         let is_stored = |log: &Arc<Log>| {
             log.recovery_point() <= opening.recovery_points.get(&log.id().topic_partition()).copied().unwrap_or(0)
         };
-        if has_lost_recovery_points || (end.clean && !self.logs().iter().all(is_stored)) {
+        let is_new = self.context.unopened.read().is_empty()
+            && self.context.all_logs().iter().all(|log| log.log_end_offset() == 0);
+        if has_lost_recovery_points && is_new {
+            self.context.store_offset_file(&self.path().join(offset_checkpoint::RECOVERY_POINT), &[])?;
+        } else if has_lost_recovery_points || (end.clean && !self.logs().iter().all(is_stored)) {
             // The next start needs the recovery points to recognize the gaps of compacted logs.
             self.context.work.checkpoint_is_due();
         }
@@ -166,14 +170,10 @@ impl LogDir {
         evicted.map_err(|source| StorageError::io(self.path(), source))
     }
 
-    /// Returns whether the file with the recovery points is damaged or was removed. The cleaner stores that file before its own.
+    /// Returns whether the file with the recovery points is damaged or missing. A directory gets this file before its first record.
     fn has_lost_recovery_points(&self) -> bool {
-        let (disk, dir) = (&*self.context.host.disk, &self.context.dir);
-        let path = dir.join(offset_checkpoint::RECOVERY_POINT);
-        if disk.exists(&path) {
-            return offset_checkpoint::load(disk, &path).is_err();
-        }
-        disk.exists(&dir.join(offset_checkpoint::CLEANER))
+        let (disk, path) = (&*self.context.host.disk, self.path().join(offset_checkpoint::RECOVERY_POINT));
+        !disk.exists(&path) || offset_checkpoint::load(disk, &path).is_err()
     }
 
     /// Removes deleted logs from the checkpoint files, so that a new log of the same name does not start with old offsets.

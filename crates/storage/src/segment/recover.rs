@@ -160,7 +160,7 @@ impl Segment {
     fn verify_rest(
         &self,
         len: u64,
-        on_disk @ OnDisk { flushed_below, journalled, .. }: OnDisk<'_>,
+        on_disk @ OnDisk { flushed_below, journalled, complete_below, .. }: OnDisk<'_>,
         index_interval_bytes: u32,
         sink: &mut dyn FnMut(&BatchHeader, &[u8]),
     ) -> Result<SegmentRecovery, SegmentError> {
@@ -171,7 +171,9 @@ impl Segment {
             // Zeros in place of flushed batches are damage.
             let is_reserved = self.next_offset() >= flushed_below && self.has_zeros_at(end, len)?;
             recovery.truncated_bytes = if is_reserved { 0 } else { len - end };
-            if !is_reserved || batches.bytes(RESERVED_BYTES_MIN)?.iter().any(|byte| *byte != 0) {
+            // Without a recovery point, the zeros can also be a hole in flushed batches.
+            let may_be_hole = !is_reserved || self.next_offset() < complete_below;
+            if may_be_hole || batches.bytes(RESERVED_BYTES_MIN)?.iter().any(|byte| *byte != 0) {
                 recovery.saved_bytes = self.save_rest(end, len, journalled)?;
             }
             self.truncate_log(end)?;
