@@ -199,9 +199,9 @@ fn a_truncation_of_an_older_segment_can_be_repeated_after_a_failed_flush() {
         disk.fail_next_flush(path_part, io::ErrorKind::StorageFull);
         truncate(&log, 2).unwrap_err();
         truncate(&log, 2).unwrap();
-        dir.checkpoint().unwrap();
+        log.append(batch(5, 1, 10), info()).unwrap().position.wait().unwrap();
         disk.lose_power(&SeededRandom::new(seed));
         drop((log, dir));
-        assert_eq!(read_all(&open(&disk, 2).unwrap().0.logs()[0], 0).len(), 2, "seed {seed}, {path_part}");
+        assert_eq!(read_all(&open(&disk, 2).unwrap().0.logs()[0], 0).len(), 3, "seed {seed}, {path_part}");
     }
 }

@@ -201,6 +201,8 @@ impl Log {
             state.truncation_count += 1;
             state.dir_unsynced |= self.truncate_snapshots(offset)?;
             self.truncate_segments(&mut state, offset)?;
+            // An earlier attempt can have failed in its flush. Its removed records must not return beside new ones in the journal.
+            self.rewind_if_necessary(&mut state)?;
         }
         self.truncate_memory(writer, offset)
     }
