@@ -318,6 +318,19 @@ fn recovery_without_a_recovery_point_saves_the_batches_after_a_hole_of_zeros() {
     assert!(saved.ends_with(&[&stopped.batches[4].1[..], &stopped.batches[5].1[..]].concat()));
 }
 
+#[sim::test]
+fn recovery_without_a_recovery_point_repairs_the_last_batch_of_an_old_segment() {
+    let stopped = Stopped::after(id("t", 0), |dir, log| {
+        append(log, 0..9, LARGE_BYTES);
+        dir.close().unwrap();
+    });
+    stopped.flip(3, (100, 0));
+    for name in [clean_shutdown::NAME, offset_checkpoint::RECOVERY_POINT] {
+        stopped.disk.remove_file(&Path::new(DIR).join(name)).unwrap();
+    }
+    stopped.check_repaired("a flipped bit in a record");
+}
+
 #[test]
 fn the_verification_of_a_whole_compacted_log_never_truncates_it() {
     let write = || {

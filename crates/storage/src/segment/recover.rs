@@ -201,6 +201,8 @@ impl Segment {
     ) -> Result<SegmentRecovery, SegmentError> {
         let start = self.size();
         let mut recovery = SegmentRecovery::default();
+        // Without a recovery point, each segment except the last counts as flushed.
+        let flushed_below = flushed_below.max(next_base.filter(|base| *base <= complete_below).unwrap_or(0));
         let previous_end = self.next_offset();
         let mut neighbors = Neighbors {
             previous_end,

@@ -126,6 +126,9 @@ fn damage_batch(disk: &SimDisk, partition: &mut Partition, bytes_max: u64, rando
     if (LEADER_EPOCH.contains(&byte) && !has_known_epoch) || (OFFSET.contains(&byte) && !has_known_offset) {
         return None;
     }
+    if partition.model.is_damaged(header.base_offset) {
+        return None;
+    }
     tracing::info!(?path, position, header.base_offset, byte, "a bit of a batch is flipped");
     let is_misplaced = PLACE.iter().any(|bytes| bytes.contains(&byte));
     partition.model.damaged.push(Damaged { base_offset: header.base_offset, is_misplaced });
