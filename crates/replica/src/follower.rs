@@ -74,7 +74,9 @@ impl Follower {
     pub(crate) fn answered(&mut self, log: &LogOffsets, answer: FetchAnswer) -> Option<Effect> {
         match answer {
             _ if !answer.is_possible() => self.continue_fetching(log, true),
-            FetchAnswer::Records { log_start, .. } | FetchAnswer::OutOfRange { log_start, .. }
+            FetchAnswer::Records { log_start, .. }
+            | FetchAnswer::OverlappingRecords { log_start }
+            | FetchAnswer::OutOfRange { log_start, .. }
                 if self.asks_for_start(log) =>
             {
                 self.follow_start(log, log_start)

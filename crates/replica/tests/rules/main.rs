@@ -418,7 +418,11 @@ fn empty_follower(partition: &PartitionState) -> (Replica, Now) {
 #[test]
 fn an_empty_follower_that_may_have_missed_an_unclean_election_starts_where_its_leader_starts() {
     let records = FetchAnswer::Records { empty: false, high_watermark: 9, log_start: 0 };
-    for (answer, offset) in [(records, 0), (FetchAnswer::OutOfRange { log_start: 3, log_end: 9 }, 3)] {
+    for (answer, offset) in [
+        (records, 0),
+        (FetchAnswer::OverlappingRecords { log_start: 0 }, 0),
+        (FetchAnswer::OutOfRange { log_start: 3, log_end: 9 }, 3),
+    ] {
         let (mut follower, now) = empty_follower(&partition(&[1]));
         let first = position(&effects(&mut follower));
         assert_eq!(first.offset, 0);
