@@ -351,7 +351,9 @@ impl Log {
         }
         if last.next_offset() > offset {
             // The truncation also flushes the remaining records.
-            last.truncate(offset, index_interval_bytes).inspect_err(|_| state.must_rewind = true)?;
+            let truncated = last.truncate(offset, index_interval_bytes).map_err(StorageError::from);
+            // A rewind would only fail again at a damaged batch.
+            truncated.inspect_err(|error| state.must_rewind |= error.disk_error().is_some())?;
         }
         Ok(())
     }

@@ -266,11 +266,15 @@ impl Segment {
     /// thread may append.
     pub fn truncate(&self, offset: i64, index_interval_bytes: u32) -> Result<u64, SegmentError> {
         let _guard = self.flushing.lock();
-        let before = self.size();
+        let extent @ (before, _) = self.extent();
         let Some(located) = self.locate(offset, before)? else { return Ok(0) };
         self.flush_guarded(false)?;
         self.truncate_aborted(located.header.base_offset)?;
-        self.trust_below(located.header.base_offset, before, index_interval_bytes)?;
+        // This reads the remaining headers again. If it stops early, the segment must not end there.
+        self.trust_below(located.header.base_offset, before, index_interval_bytes).inspect_err(|_| {
+            let mut state = self.state.write();
+            (state.size, state.next_offset) = extent;
+        })?;
         self.truncate_files(located.position)?;
         Ok(before - located.position)
     }
