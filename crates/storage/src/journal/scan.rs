@@ -71,6 +71,9 @@ pub(super) fn recover(disk: &dyn Disk, path: &Path) -> Result<Option<(Superblock
     if version > FORMAT_VERSION {
         return Err(Unreadable::Newer(version));
     }
+    // If an outdated superblock points at the end of the ring, later frames overwrite its first frame at the start.
+    let is_wrapped = |superblock: &Superblock| is_doubtful && superblock.tail_position >= end;
+    let newest = newest.filter(is_wrapped).map(|found| Superblock { tail_position: RING_START, ..found }).or(newest);
     let start =
         if is_doubtful { lost_superblock::restore(lost_superblock::find_frames(&mut blocks)?, newest) } else { newest };
     let Some(superblock) = start else { return Ok(None) };
