@@ -10,7 +10,7 @@ pub struct History {
     readable: Vec<Option<Record>>,
     /// The records that producers know to be committed, with their offsets.
     acknowledged: Vec<(i64, Record)>,
-    /// The records that a leader was asked to delete, with their offsets.
+    /// The records that a leader has deleted, with their offsets.
     deleted: BTreeSet<(i64, Record)>,
     /// The leader of each leader epoch.
     leaders: Vec<Option<i32>>,
