@@ -229,7 +229,7 @@ mod tests {
                 assert_eq!(setting(scope, row.name), Some(row));
             }
         }
-        assert_eq!(settings(Scope::Broker).len(), 397);
+        assert_eq!(settings(Scope::Broker).len(), 404);
         assert_eq!(settings(Scope::Topic).len(), 43);
     }
 

@@ -30,22 +30,22 @@ pub(crate) struct ClientState {
 impl ClientState {
     /// Creates empty tables. Their default limits are fractions of `memory_bytes`.
     pub(crate) fn new(config: &Arc<ArcSwap<BrokerConfig>>, memory_bytes: u64, clock: &Arc<dyn Clock>) -> ClientState {
-        let table = |name, divisor: u64| {
-            let (config, setting) = (Arc::clone(config), setting_of(name));
+        let table = |name, setting: &'static str, divisor: u64| {
+            let config = Arc::clone(config);
             let default = usize::try_from(memory_bytes / divisor).unwrap_or(usize::MAX);
-            Table::new(name, Arc::clone(clock), move || {
+            Table::new(name, setting, Arc::clone(clock), move || {
                 let config = config.load();
-                let bytes_max = usize::try_from(config.values().long(&setting)).unwrap_or(default);
+                let bytes_max = usize::try_from(config.values().long(setting)).unwrap_or(default);
                 StateLimit { bytes_max, holder_percent: config.values().size(PERCENT_SETTING) }
             })
         };
         ClientState {
-            groups: table("groups", 4),
-            transactional_ids: table("transactional_ids", 12),
-            producer_ids: table("producer_ids", 16),
-            fetch_sessions: table("fetch_sessions", 32),
-            share_sessions: table("share_sessions", 64),
-            delegation_tokens: table("delegation_tokens", 64),
+            groups: table("groups", "yeoul.state.groups.bytes.max", 4),
+            transactional_ids: table("transactional_ids", "yeoul.state.transactional.ids.bytes.max", 12),
+            producer_ids: table("producer_ids", "yeoul.state.producer.ids.bytes.max", 16),
+            fetch_sessions: table("fetch_sessions", "yeoul.state.fetch.sessions.bytes.max", 32),
+            share_sessions: table("share_sessions", "yeoul.state.share.sessions.bytes.max", 64),
+            delegation_tokens: table("delegation_tokens", "yeoul.state.delegation.tokens.bytes.max", 64),
         }
     }
 
@@ -55,10 +55,6 @@ impl ClientState {
         [groups, transactional_ids, producer_ids, fetch_sessions, share_sessions, delegation_tokens]
             .map(|table| &**table)
     }
-}
-
-fn setting_of(table: &str) -> String {
-    format!("yeoul.state.{}.bytes.max", table.replace('_', "."))
 }
 
 /// Returns the name under which a client's state counts.
@@ -79,6 +75,8 @@ pub(crate) fn holder(principal: &Principal, address: IpAddr, client_id: &str) ->
 pub(crate) struct Table {
     /// The name in metrics and in the log.
     pub(crate) name: &'static str,
+    /// The setting with the limit in bytes.
+    setting: &'static str,
     /// Reads the settings, which can change at run time.
     limit: Box<dyn Fn() -> StateLimit + Send + Sync>,
     /// A thread that holds this lock takes no other lock.
@@ -91,11 +89,20 @@ pub(crate) struct Table {
 impl Table {
     pub(crate) fn new(
         name: &'static str,
+        setting: &'static str,
         clock: Arc<dyn Clock>,
         limit: impl Fn() -> StateLimit + Send + Sync + 'static,
     ) -> Arc<Table> {
         let (ledger, rejections) = Default::default();
-        Arc::new(Table { name, limit: Box::new(limit), ledger, rejections, clock, log: LogLimiter::each_minute() })
+        Arc::new(Table {
+            name,
+            setting,
+            limit: Box::new(limit),
+            ledger,
+            rejections,
+            clock,
+            log: LogLimiter::each_minute(),
+        })
     }
 
     pub(crate) fn limit(&self) -> StateLimit {
@@ -121,7 +128,7 @@ impl Table {
             let ledger = self.ledger.lock();
             (ledger.bytes_of(holder), ledger.bytes(), ledger.largest().map(|(largest, _)| Arc::clone(largest)))
         };
-        let hint = format!("stop the client that creates too much state, or raise {}", setting_of(self.name));
+        let hint = format!("stop the client that creates too much state, or raise {}", self.setting);
         tracing::warn!(
             table = self.name,
             principal = holder,

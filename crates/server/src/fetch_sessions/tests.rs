@@ -14,7 +14,10 @@ static SLOT: LazyLock<Slot> = LazyLock::new(|| Slot { holder: "User:alice".into(
 
 fn with_slots(sessions_max: usize) -> FetchSessions {
     let limit = || quota::StateLimit { bytes_max: 1 << 20, holder_percent: 80 };
-    FetchSessions::new(sessions_max, Table::new("fetch_sessions", host::Host::real().clock, limit))
+    FetchSessions::new(
+        sessions_max,
+        Table::new("fetch_sessions", "yeoul.state.fetch.sessions.bytes.max", host::Host::real().clock, limit),
+    )
 }
 
 fn alice() -> Owner<'static> {
