@@ -340,13 +340,32 @@ fn properties(args: &ServerArgs) -> Result<Properties, String> {
         properties.set_pair(pair).map_err(|error| format!("--override {pair}: {error}"))?;
     }
     if args.file.is_none() {
+        check_data(args, &properties)?;
         let data = args.data.clone().map_or_else(default_data, Ok)?;
         if args.environment {
-            add_defaults(&mut properties, &environment::defaults());
+            add_defaults(&mut properties, &environment::defaults(args.port));
         }
         add_defaults(&mut properties, &BrokerConfig::standalone_on(args.port, &data));
     }
     Ok(properties)
+}
+
+/// Fails if a setting puts the log directories outside of `--data`.
+///
+/// The image always passes `--data`, so a variable may replace it. The data is then outside of the image's volume, which needs a warning.
+fn check_data(args: &ServerArgs, properties: &Properties) -> Result<(), String> {
+    let setting = ["log.dirs", "log.dir"].into_iter().find_map(|key| Some((key, properties.get(key)?)));
+    let Some((data, (key, dirs))) = args.data.as_ref().zip(setting) else { return Ok(()) };
+    if dirs.split(',').all(|dir| Path::new(dir.trim()).starts_with(data)) {
+        return Ok(());
+    }
+    let data = data.display();
+    if !args.environment {
+        return Err(format!("`--data {data}` and `{key}={dirs}` name different directories. Remove one of them"));
+    }
+    let hint = "in a container, mount a volume there. Otherwise the records are lost with the container";
+    tracing::warn!(hint, "the broker stores its data in `{key}={dirs}`, and not in `--data {data}`");
+    Ok(())
 }
 
 /// The default of the first setting would replace the second setting, or contradict it.
@@ -368,8 +387,16 @@ fn add_defaults(properties: &mut Properties, defaults: &Properties) {
         let displaces =
             DISPLACING_DEFAULTS.iter().any(|(default, other)| *default == key && given.get(other).is_some());
         if given.get(key).is_none() && !displaces && !(is_in_cluster && needs_single_node) {
-            properties.set(key, value);
+            properties.set(key, with_own_id(key, value, &given));
         }
+    }
+}
+
+/// The default voter is the node itself, so it gets the id that the user has chosen.
+fn with_own_id(key: &str, default: &str, given: &Properties) -> String {
+    match given.get("node.id").or_else(|| given.get("broker.id")).zip(default.strip_prefix("1@")) {
+        Some((id, address)) if key == "controller.quorum.voters" => format!("{}@{address}", id.trim()),
+        _ => default.to_owned(),
     }
 }
 
@@ -610,6 +637,29 @@ mod tests {
         for (default, other) in DISPLACING_DEFAULTS {
             assert_eq!(with_defaults(&format!("{other}=x")).get(default), None);
             assert!(with_defaults("num.partitions=1").get(default).is_some(), "{default}");
+        }
+    }
+
+    fn config_of(words: &str) -> Result<BrokerConfig, String> {
+        use clap::{Args, FromArgMatches};
+        let matches = ServerArgs::augment_args(clap::Command::new("server")).get_matches_from(words.split(' '));
+        Ok(read_config(&properties(&ServerArgs::from_arg_matches(&matches).unwrap())?)?.0)
+    }
+
+    #[test]
+    fn the_default_voter_has_the_id_of_the_node() {
+        for key in ["node.id", "broker.id"] {
+            let node = config_of(&format!("server --data /data --override {key}=7")).unwrap().node;
+            assert_eq!((node.id, node.voters.iter().map(|voter| voter.id).collect()), (7, vec![7]));
+        }
+    }
+
+    #[test]
+    fn a_log_directory_outside_of_the_data_directory_is_an_error() {
+        for key in ["log.dir", "log.dirs"] {
+            let with_dir = |dir| config_of(&format!("server --data /data --override {key}={dir}"));
+            assert_eq!(with_dir("/data/logs").unwrap().node.log_dirs, [Path::new("/data/logs")]);
+            assert!(with_dir("/other").is_err_and(|reason| reason.contains("`--data /data` and")));
         }
     }
 

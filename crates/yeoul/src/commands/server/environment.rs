@@ -76,14 +76,26 @@ fn add<'a>(
 }
 
 /// Returns the defaults of a container image: `YEOUL_DEFAULT_LISTENERS` for `listeners`. Each setting of the user takes precedence.
-pub fn defaults() -> Properties {
+///
+/// Their ports follow `port`, which is the value of `--port`.
+pub fn defaults(port: u16) -> Properties {
     let mut defaults = Properties::new();
     for (name, value) in variables() {
         if let Some(key) = name.strip_prefix("YEOUL_DEFAULT_").and_then(|name| setting_of(&format!("KAFKA_{name}"))) {
-            defaults.set(key, value);
+            defaults.set(key, on_port(&value, port));
         }
     }
     defaults
+}
+
+/// Replaces the default ports of clients and of the controller in a list of listeners.
+fn on_port(listeners: &str, port: u16) -> String {
+    let moved = listeners.split(',').map(|listener| match listener.rsplit_once(':') {
+        Some((start, "9092")) => format!("{start}:{port}"),
+        Some((start, "9093")) => format!("{start}:{}", port + 1),
+        _ => listener.to_owned(),
+    });
+    moved.collect::<Vec<_>>().join(",")
 }
 
 /// Other images copy the value into a properties file, so its backslashes are escapes or continue a line.
@@ -165,6 +177,11 @@ mod tests {
             |path| error([("KAFKA_SSL_KEYSTORE_FILENAME", "a.jks"), ("KAFKA_SSL_KEYSTORE_LOCATION", path)]);
         assert_eq!(with_store("/etc/kafka/secrets/a.jks"), "");
         assert!(with_store("/b.jks").contains("`ssl.keystore.location` different values"));
+    }
+
+    #[test]
+    fn the_default_listeners_of_an_image_use_the_port_of_the_user() {
+        assert_eq!(on_port("A://:9092,B://127.0.0.1:9093,C://:80", 9093), "A://:9093,B://127.0.0.1:9094,C://:80");
     }
 
     #[test]
