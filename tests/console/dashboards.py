@@ -2,16 +2,18 @@
 
 import json
 import re
+import shlex
 import subprocess
 import tempfile
 import urllib.parse
 import urllib.request
 from collections import defaultdict
-from contextlib import closing
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 from broker import NIGHTLY, REPOSITORY, Broker, check, free_ports, wait_until
 from confluent_kafka import Consumer, Producer
+from listener import consecutive_ports, server, yeoul
 from prometheus_client.openmetrics.parser import text_string_to_metric_families
 
 FOLDER = REPOSITORY / "examples" / "monitoring"
@@ -160,17 +162,38 @@ def check_results(broker, port):
     check(active == ["YeoulCertificateExpires"], f"the certificate is valid for 2 days, and the active alerts are {active}")
 
 
-def prometheus_evaluates(broker):
+@contextmanager
+def running_prometheus(home, settings):
+    """Yields the port of a Prometheus with these settings."""
     (port,) = free_ports(1)
-    settings = (FOLDER / "prometheus.yml").read_text().replace("9095", str(broker.http_port)).replace("[alerts.yml]", f"[{FOLDER}/alerts.yml]")
-    path = broker.home / "prometheus.yml"
-    path.write_text(settings.replace("15s", "1s\n  evaluation_interval: 1s"))
-    command = ["prometheus", f"--config.file={path}", f"--storage.tsdb.path={broker.home}/series", f"--web.listen-address=127.0.0.1:{port}"]
+    path = home / "prometheus.yml"
+    path.write_text(settings)
+    command = ["prometheus", f"--config.file={path}", f"--storage.tsdb.path={home}/series", f"--web.listen-address=127.0.0.1:{port}"]
     with subprocess.Popen([*command, "--log.level=warn"]) as prometheus:
         try:
-            check_results(broker, port)
+            yield port
         finally:
             prometheus.kill()
+
+
+def prometheus_evaluates(broker):
+    settings = (FOLDER / "prometheus.yml").read_text().replace("9095", str(broker.http_port)).replace("[alerts.yml]", f"[{FOLDER}/alerts.yml]")
+    with running_prometheus(broker.home, settings.replace("15s", "1s\n  evaluation_interval: 1s")) as port:
+        check_results(broker, port)
+
+
+def prometheus_logs_in(home):
+    """Follows docs/metrics.md, with other ports and paths."""
+    port, folder, page = consecutive_ports(4), home / "secure", (REPOSITORY / "docs" / "metrics.md").read_text()
+    commands, job = re.search(r"To let Prometheus log in.*?```\n(.*?)```.*?```yaml\n(.*?)```", page, re.DOTALL).groups()
+    yeoul("security", "init", folder, "--port", port)
+    (folder / "yeoul.password").write_text("CHOOSE-ONE\n")
+    settings = "global: {scrape_interval: 1s}\n" + job.replace("9095", str(port + 3)).replace("/etc/prometheus", str(folder))
+    with server(folder / "log", "serving the console", folder / "server.properties"), running_prometheus(folder, settings) as api:
+        for command in [*re.findall(r"^yeoul (.*)", commands, re.MULTILINE), "topics --command-config secure/client.properties --create --topic orders"]:
+            yeoul(*shlex.split(command.replace("secure/", f"{folder}/")), "--bootstrap-server", f"localhost:{port}")
+        wait_until(lambda: (ask_prometheus(api, "query", query='kafka_log_log_size{topic="orders"}') or {}).get("result"), SECONDS_MAX,
+                   "Prometheus has a series with the name of the topic", 0.5)
 
 
 def run(suite):
@@ -178,5 +201,6 @@ def run(suite):
         suite.step("the alert rules pass their unit tests", rules_pass_their_tests)
         suite.step("promtool parses each query of the dashboard", queries_parse, broker.home)
         suite.step("the broker has each metric and label of the dashboard and the alerts", names_exist, broker)
+        suite.step("Prometheus logs in to a secured broker as the documents say", prometheus_logs_in, broker.home)
         if NIGHTLY:
             suite.step("Prometheus finds data for each query, and evaluates each alert", prometheus_evaluates, broker)
