@@ -168,6 +168,23 @@ def tokens_need_a_secret_key(home):
             expect(alice.ask(f"{api}DelegationToken", 2, {}), "DELEGATION_TOKEN_AUTH_DISABLED")
 
 
+def an_owner_fills_only_its_share_of_the_memory(home):
+    settings = {**SETTINGS, "yeoul.state.delegation.tokens.bytes.max": 10_000, "delegation.token.expiry.check.interval.ms": HOUR_MS}
+    with add_logins(Broker(home, properties=settings)) as broker, Client(broker.login_port, "alice") as alice, Client(broker.login_port, "bob") as bob:
+        # Alice's share is 7,440 bytes, and each of her tokens needs 500.
+        tokens = [create(alice) for _ in range(14)]
+        expect(alice.ask("CreateDelegationToken", 2, {}), "POLICY_VIOLATION")
+        wait_until(lambda: "principal_bytes=7000" in broker.log.read_text(), SECONDS_MAX, "the log names the size of her tokens")
+        for token in tokens:
+            expect(renew(alice, token, -1))
+        # A deleted token and an expired token both make room.
+        for token, period_ms in zip(tokens, (-1, 0)):
+            expect(expire(alice, token, period_ms))
+            alice.retry("CreateDelegationToken", 2, {})
+            expect(alice.ask("CreateDelegationToken", 2, {}), "POLICY_VIOLATION")
+        create(bob)
+
+
 CHECKS = [settings_limit_the_times, only_owner_and_renewers_change_a_token, anonymous_clients_have_no_tokens, tokens_of_others_need_acls,
           another_owner_type_evades_no_denial, renewers_cannot_fill_the_metadata, controller_removes_expired_tokens]
 
@@ -190,3 +207,5 @@ def run(suite):
                     suite.step("kafka-delegation-tokens.sh: prints the same text", tool_prints_kafkas_text, broker,
                                lambda words: tools.call(KAFKA_TOOL, words, ""))
         suite.step("tokens: without a secret key, tokens are disabled", tokens_need_a_secret_key, f"{home}/disabled")
+        if default_kind() == "yeoul":
+            suite.step("tokens: an owner fills only its share of the memory", an_owner_fills_only_its_share_of_the_memory, f"{home}/limited")

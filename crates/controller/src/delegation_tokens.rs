@@ -67,12 +67,12 @@ pub fn create_token(
 
 /// Returns the removals of expired tokens that a new token needs. Expired tokens count, because they stay until the next check.
 fn make_room(image: &Image, owner: &Principal, now_ms: i64) -> Result<Vec<MetadataRecord>, ErrorCode> {
-    let tokens = || image.security.tokens();
-    let is_owner_full = tokens().filter(|token| token.owner == owner.as_str()).count() >= OWNED_TOKENS_MAX;
-    if !is_owner_full && tokens().count() < TOKENS_MAX {
+    let security = &image.security;
+    let is_owner_full = security.token_usage_of(owner.as_str()).count >= OWNED_TOKENS_MAX;
+    if !is_owner_full && security.token_usage().count < TOKENS_MAX {
         return Ok(Vec::new());
     }
-    let candidates = tokens().filter(|token| !is_owner_full || token.owner == owner.as_str());
+    let candidates = security.tokens().filter(|token| !is_owner_full || token.owner == owner.as_str());
     let expired = candidates.filter(|token| check_unexpired(token, now_ms).is_err());
     let removals: Vec<_> = expired.take(REMOVALS_MAX).map(|token| removal(token)).collect();
     if removals.is_empty() { Err(ErrorCode::PolicyViolation) } else { Ok(removals) }

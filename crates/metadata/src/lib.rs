@@ -29,7 +29,7 @@ pub use features::{ELIGIBLE_LEADER_REPLICAS, Features, METADATA_VERSION, Metadat
 pub use image::{Image, ProducerIds};
 pub use indexes::Index;
 pub use loader::Loader;
-pub use security::{ClientQuotas, QuotaEntity, Security};
+pub use security::{ClientQuotas, QuotaEntity, Security, TokenUsage, token_bytes};
 pub use supported::{
     KRAFT_VERSION, bootstrap_features, check_readable, default_levels, needed_metadata_version, readable_features,
 };

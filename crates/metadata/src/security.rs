@@ -12,6 +12,29 @@ use rpds::RedBlackTreeMapSync;
 
 use crate::ApplyError;
 
+/// The memory of a token without its principals.
+const TOKEN_BYTES: usize = 384;
+/// The memory of a principal in a token, without its text.
+const PRINCIPAL_BYTES: usize = 48;
+
+/// The number and the size of some delegation tokens.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct TokenUsage {
+    /// The number of tokens, including the expired tokens that the controller has not removed yet.
+    pub count: usize,
+    /// Their estimated memory.
+    pub bytes: usize,
+}
+
+/// Returns the estimated memory of a token in bytes. `principals` are its owner, its requester and its renewers.
+pub fn token_bytes<'a>(principals: impl Iterator<Item = &'a str>) -> usize {
+    TOKEN_BYTES + principals.map(|principal| PRINCIPAL_BYTES + principal.len()).sum::<usize>()
+}
+
+fn record_bytes(token: &DelegationTokenRecord) -> usize {
+    token_bytes(token.renewers.iter().chain([&token.owner, &token.requester]).map(String::as_str))
+}
+
 /// ACLs, SCRAM credentials and delegation tokens, each stored as the record that created it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Security {
@@ -21,6 +44,9 @@ pub struct Security {
     acl_fingerprint: u128,
     scram: RedBlackTreeMapSync<(i8, String), Arc<UserScramCredentialRecord>>,
     tokens: RedBlackTreeMapSync<String, Arc<DelegationTokenRecord>>,
+    /// Contains only owners with tokens.
+    token_owners: RedBlackTreeMapSync<String, TokenUsage>,
+    token_bytes: usize,
 }
 
 impl Security {
@@ -59,6 +85,21 @@ impl Security {
         self.tokens.values()
     }
 
+    /// Returns the usage of all delegation tokens.
+    pub fn token_usage(&self) -> TokenUsage {
+        TokenUsage { count: self.tokens.size(), bytes: self.token_bytes }
+    }
+
+    /// Returns the usage of an owner's delegation tokens.
+    pub fn token_usage_of(&self, owner: &str) -> TokenUsage {
+        self.token_owners.get(owner).copied().unwrap_or_default()
+    }
+
+    /// Returns the owners of delegation tokens, each with its usage.
+    pub fn token_owners(&self) -> impl Iterator<Item = (&str, TokenUsage)> {
+        self.token_owners.iter().map(|(owner, usage)| (owner.as_str(), *usage))
+    }
+
     pub(crate) fn add_acl(&mut self, record: &AccessControlEntryRecord) {
         // A record with a known id replaces that ACL.
         let _ = self.remove_acl(record.id);
@@ -85,10 +126,26 @@ impl Security {
     }
 
     pub(crate) fn add_token(&mut self, record: &DelegationTokenRecord) {
+        // A renewal replaces its token.
+        let _ = self.remove_token(&record.token_id);
         self.tokens.insert_mut(record.token_id.clone(), Arc::new(record.clone()));
+        let (old, bytes) = (self.token_usage_of(&record.owner), record_bytes(record));
+        self.token_owners
+            .insert_mut(record.owner.clone(), TokenUsage { count: old.count + 1, bytes: old.bytes + bytes });
+        self.token_bytes += bytes;
     }
 
     pub(crate) fn remove_token(&mut self, id: &str) -> Result<(), ApplyError> {
+        if let Some(token) = self.tokens.get(id) {
+            let (old, bytes) = (self.token_usage_of(&token.owner), record_bytes(token));
+            if old.count > 1 {
+                let usage = TokenUsage { count: old.count - 1, bytes: old.bytes - bytes };
+                self.token_owners.insert_mut(token.owner.clone(), usage);
+            } else {
+                self.token_owners.remove_mut(&token.owner);
+            }
+            self.token_bytes -= bytes;
+        }
         removed("RemoveDelegationTokenRecord", self.tokens.remove_mut(id))
     }
 

@@ -12,7 +12,7 @@ mod rate;
 mod token_bucket;
 mod usage;
 
-pub use ledger::{Charge, Holder, Ledger, Slot, StateLimit, slot_to_free};
+pub use ledger::{Charge, Holder, Ledger, OTHER_BROKERS, Slot, StateLimit, local_holder, slot_to_free};
 pub use limits::{Entity, Kind, Limits, Name, Owner, Quota};
 pub use rate::Window;
 pub use usage::{Reading, Usage};

@@ -14,8 +14,6 @@ use quota::{Charge, Holder, Ledger, StateLimit};
 use crate::meters::LogLimiter;
 
 const PERCENT_SETTING: &str = "yeoul.state.principal.percent";
-/// The name of a holder contains this many characters of a client id.
-const CLIENT_ID_CHARS_MAX: usize = 64;
 
 /// The tables of a broker.
 pub(crate) struct ClientState {
@@ -65,7 +63,7 @@ pub(crate) fn holder(principal: &Principal, address: IpAddr, client_id: &str) ->
     if !principal.is_anonymous() {
         principal.as_str().into()
     } else if address.is_loopback() {
-        format!("{principal} with client id {client_id:.CLIENT_ID_CHARS_MAX$}").into()
+        quota::local_holder(client_id)
     } else {
         format!("{principal} at {address}").into()
     }
@@ -109,7 +107,7 @@ impl Table {
         (self.limit)()
     }
 
-    /// Returns the bytes that a holder may add.
+    /// Returns the bytes that a holder may add with a new entry.
     pub(crate) fn room(&self, holder: &str) -> usize {
         let limit = self.limit();
         self.ledger.lock().room(holder, limit)
@@ -154,16 +152,32 @@ impl Lease {
         self.charge.bytes()
     }
 
-    /// Notes the size of the entry without a check. Growth counts for `sender`, or else for the previous holder.
+    /// Returns the bytes that a sender may add to the entry. An empty lease stands for a new entry.
+    pub(crate) fn room(&self, sender: &str) -> usize {
+        if self.bytes() == 0 {
+            return self.table.room(sender);
+        }
+        let limit = self.table.limit();
+        self.table.ledger.lock().room_with_overdraft(sender, limit)
+    }
+
+    /// Notes the size of the entry without a check. Growth counts for `sender`, or else for the previous sender.
     pub(crate) fn resize(&mut self, bytes: usize, sender: Option<&Holder>) {
-        if bytes != self.bytes() {
-            self.table.ledger.lock().resize(&mut self.charge, bytes, sender);
+        let old_bytes = self.bytes();
+        if bytes == old_bytes {
+            return;
+        }
+        let enlarger = sender.filter(|_| (1..bytes).contains(&old_bytes)).map(|sender| (sender, self.table.limit()));
+        let mut ledger = self.table.ledger.lock();
+        ledger.resize(&mut self.charge, bytes, sender);
+        if let Some((sender, limit)) = enlarger {
+            ledger.note_overdraft(sender, bytes - old_bytes, limit);
         }
     }
 
     /// Like [`resize`](Lease::resize), but notes a rejection and returns false if the sender has no room.
     pub(crate) fn try_resize(&mut self, bytes: usize, sender: &Holder) -> bool {
-        let has_room = bytes <= self.bytes() || bytes - self.bytes() <= self.table.room(sender);
+        let has_room = bytes <= self.bytes() || bytes - self.bytes() <= self.room(sender);
         if has_room {
             self.resize(bytes, Some(sender));
         } else {

@@ -5,16 +5,11 @@ use std::time::Duration;
 
 use config::BrokerConfig;
 use controller::NewToken;
-use metadata::Image;
+use metadata::{Image, token_bytes};
 use protocol::{Principal, Secret};
 use quota::{Charge, Ledger};
 
 use crate::Broker;
-
-/// The memory of a token without its principals.
-const TOKEN_BYTES: usize = 384;
-/// The memory of a principal in a token, without its text.
-const PRINCIPAL_BYTES: usize = 48;
 
 /// Returns `delegation.token.secret.key`. Without it, tokens are disabled.
 pub(crate) fn secret_key(config: &BrokerConfig) -> Option<Secret> {
@@ -27,25 +22,21 @@ pub(crate) fn find_by_hmac<'a>(image: &'a Image, secret_key: &Secret, hmac: &[u8
     ids.find(|id| sasl::token_hmac(secret_key, id).matches(hmac))
 }
 
-fn token_bytes<'a>(principals: impl Iterator<Item = &'a str>) -> usize {
-    TOKEN_BYTES + principals.map(|principal| PRINCIPAL_BYTES + principal.len()).sum::<usize>()
-}
-
-/// Counts the tokens of an image in their table, each for its owner.
+/// Copies the usage of each owner to the table of tokens, for the metrics and the log.
 pub(crate) fn recount(broker: &Broker, image: &Image) {
     let mut ledger = Ledger::default();
-    for token in image.security.tokens() {
-        let principals = token.renewers.iter().chain([&token.owner, &token.requester]).map(String::as_str);
-        ledger.resize(&mut Charge::default(), token_bytes(principals), Some(&token.owner.as_str().into()));
+    for (owner, usage) in image.security.token_owners() {
+        ledger.resize(&mut Charge::default(), usage.bytes, Some(&owner.into()));
     }
     *broker.client_state.delegation_tokens.ledger.lock() = ledger;
 }
 
 /// Whether the owner of a new token has room for it. Expired tokens count until the controller removes them.
 pub(crate) fn has_room(broker: &Broker, image: &Image, token: &NewToken) -> bool {
-    recount(broker, image);
+    let own_bytes = image.security.token_usage_of(token.owner.as_str()).bytes;
+    let other_bytes = image.security.token_usage().bytes - own_bytes;
     let principals = token.renewers.iter().chain([&token.owner, &token.requester]).map(Principal::as_str);
-    token_bytes(principals) <= broker.client_state.delegation_tokens.room(token.owner.as_str())
+    token_bytes(principals) <= broker.client_state.delegation_tokens.limit().room(own_bytes, other_bytes)
 }
 
 /// Removes expired tokens from the metadata while this node is the active controller. Logins check the expiry themselves.

@@ -34,5 +34,6 @@ fn expire(broker: &Broker) {
     let expired: usize = logs.map(|log| log.expire_producers(now_ms, expiration_ms)).sum();
     if expired > 0 {
         tracing::debug!(expired, "expired inactive producer ids");
+        crate::producer_memory::recount(broker);
     }
 }

@@ -1,46 +1,43 @@
 //! Limits the producer ids in the logs of this broker.
 //!
 //! The broker rejects the first batch of a producer, and never evicts a producer, because it could then append a retry again.
-//! Replication, recovery and markers add producers without a check. A recount finds them, and frees the producers that have expired.
+//! Replication, recovery and markers add producers without a check. A background task counts them, and frees the leases of expired producers.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use coordinator::transactions::Partitions;
-use host::HashMap;
 use host::threads::Mutex;
+use host::{HashMap, HashSet};
 use protocol::ErrorCode;
-use quota::Holder;
+use quota::{Holder, OTHER_BROKERS};
 use storage::Log;
+use tokio::time::timeout;
 
 use crate::Broker;
 use crate::client_state::Lease;
 
 /// The state of a producer in a partition, with its lease.
 const PRODUCER_BYTES: usize = 320;
-/// The shortest pause between two recounts.
-const RECOUNT_PAUSE_MS: i64 = 1_000;
+/// The pause between two recounts.
+const RECOUNT_PAUSE: Duration = Duration::from_secs(5);
+/// The time for which a lease waits for the first batch of its producer.
+const APPEND_WAIT_MS: i64 = 1_000;
 /// Clients do not retry after this error. After a retriable error, a later batch could overtake the rejected one.
 pub(crate) const NO_ROOM: ErrorCode = ErrorCode::PolicyViolation;
 /// The message for [`NO_ROOM`].
 pub(crate) const NO_ROOM_MESSAGE: &str = "the producers of this principal have used up their memory on the broker: reuse producers, or raise yeoul.state.producer.ids.bytes.max";
 
-/// The leases of all producers.
+/// The leases of all producers, by topic and partition. A thread that holds this lock does not lock a log.
 #[derive(Default)]
-pub(crate) struct ProducerMemory(Mutex<Leases>);
-
-#[derive(Default)]
-struct Leases {
-    by_partition: HashMap<(Arc<str>, i32), LogLeases>,
-    /// The uptime before which no recount starts.
-    recount_at_ms: i64,
-}
+pub(crate) struct ProducerMemory(Mutex<HashMap<(Arc<str>, i32), LogLeases>>);
 
 #[derive(Default)]
 struct LogLeases {
     /// Each lease lasts at least until its uptime, even if the log does not know the producer.
     admitted: HashMap<i64, (Lease, i64)>,
     /// The producers without a known principal.
-    loaded: Option<Lease>,
+    others: Option<Lease>,
 }
 
 /// Fails with [`NO_ROOM`] if the producer is new in the log, and its holder has no room.
@@ -50,7 +47,7 @@ pub(crate) fn admit(
     producer_id: i64,
     holder: impl FnOnce() -> Holder,
 ) -> Result<(), ErrorCode> {
-    if log.has_producer(producer_id) { Ok(()) } else { lease(broker, log, producer_id, &holder(), RECOUNT_PAUSE_MS) }
+    if log.has_producer(producer_id) { Ok(()) } else { lease(broker, log, producer_id, &holder(), APPEND_WAIT_MS) }
 }
 
 /// Like [`admit`], for the partitions of a transaction that this broker leads. Its markers add the producer even without a batch.
@@ -66,15 +63,9 @@ pub(crate) fn admit_markers(
         .try_for_each(|partition| lease(broker, &partition.log, producer_id, holder, timeout_ms))
 }
 
-/// Brings the table up to date, unless that has just happened.
-pub(crate) fn recount(broker: &Broker) {
-    broker.producer_memory.0.lock().recount(broker);
-}
-
 fn lease(broker: &Broker, log: &Log, producer_id: i64, holder: &Holder, for_ms: i64) -> Result<(), ErrorCode> {
     let mut leases = broker.producer_memory.0.lock();
-    leases.recount(broker);
-    let admitted = &mut leases.by_partition.entry(key_of(log)).or_default().admitted;
+    let admitted = &mut leases.entry(key_of(log)).or_default().admitted;
     if admitted.contains_key(&producer_id) {
         return Ok(());
     }
@@ -90,37 +81,64 @@ fn key_of(log: &Log) -> (Arc<str>, i32) {
     (Arc::clone(&log.id().topic), log.id().partition)
 }
 
-impl Leases {
-    fn recount(&mut self, broker: &Broker) {
-        let uptime_ms = broker.host.clock.uptime_ms();
-        if uptime_ms < self.recount_at_ms {
-            return;
+/// Counts the loaded producers now, and then recounts periodically until the broker stops.
+pub(crate) fn start(broker: &Arc<Broker>) {
+    recount(broker);
+    let (broker, mut stopping) = (Arc::downgrade(broker), broker.stopping.clone());
+    tokio::spawn(async move {
+        while timeout(RECOUNT_PAUSE, stopping.wait_for(|stopping| *stopping)).await.is_err()
+            && let Some(broker) = broker.upgrade()
+        {
+            recount(&broker);
         }
-        self.recount_at_ms = uptime_ms + RECOUNT_PAUSE_MS;
-        // The leases of deleted logs remain in the old map.
-        let mut old = std::mem::take(&mut self.by_partition);
-        for log in broker.directories.online().flat_map(|opened| opened.dir.logs()) {
-            let mut leases = old.remove(&key_of(&log)).unwrap_or_default();
-            leases.recount(broker, &log, uptime_ms);
-            if leases.loaded.is_some() || !leases.admitted.is_empty() {
-                self.by_partition.insert(key_of(&log), leases);
-            }
-        }
+    });
+}
+
+/// Brings the table up to date. Each log blocks new producers only for its own update.
+pub(crate) fn recount(broker: &Broker) {
+    let logs = broker.directories.online().flat_map(|opened| opened.dir.logs());
+    let counted: HashSet<_> = logs.filter(|log| recount_log(broker, log)).map(|log| key_of(&log)).collect();
+    // The other logs are deleted or have no producers, unless a batch is on its way.
+    let uptime_ms = broker.host.clock.uptime_ms();
+    broker.producer_memory.0.lock().retain(|key, leases| {
+        counted.contains(key) || leases.admitted.values().any(|(_, until_ms)| uptime_ms < *until_ms)
+    });
+}
+
+/// Returns whether the log has producers.
+fn recount_log(broker: &Broker, log: &Log) -> bool {
+    let (count, key, memory) = (log.producer_count(), key_of(log), &broker.producer_memory.0);
+    if count == 0 && !memory.lock().contains_key(&key) {
+        return false;
     }
+    let mut gone = memory.lock().entry(key.clone()).or_default().doubtful(count, broker.host.clock.uptime_ms());
+    gone.retain(|id| !log.has_producer(*id));
+    let holder = has_other_leader(broker, log).then(|| OTHER_BROKERS.into());
+    let mut others = broker.client_state.producer_ids.lease();
+    let mut all = memory.lock();
+    let leases = all.entry(key).or_default();
+    gone.iter().for_each(|id| drop(leases.admitted.remove(id)));
+    leases.admitted.shrink_to(2 * leases.admitted.len());
+    // A new lease follows a change of the leader.
+    leases.others = None;
+    others.resize(count.saturating_sub(leases.admitted.len()) * PRODUCER_BYTES, holder.as_ref());
+    leases.others = Some(others);
+    count > 0
+}
+
+fn has_other_leader(broker: &Broker, log: &Log) -> bool {
+    let published = broker.published();
+    let partition =
+        published.image.topics.by_name(&log.id().topic).and_then(|topic| topic.partition(log.id().partition));
+    partition.is_some_and(|partition| partition.leader >= 0 && partition.leader != broker.node_id)
 }
 
 impl LogLeases {
-    fn recount(&mut self, broker: &Broker, log: &Log, uptime_ms: i64) {
-        let count = log.producer_count();
-        if count == self.admitted.len() + self.loaded.as_ref().map_or(0, Lease::bytes) / PRODUCER_BYTES {
-            return;
+    /// Returns the producers that may have left a log that now has `count` producers.
+    fn doubtful(&self, count: usize, uptime_ms: i64) -> Vec<i64> {
+        if count == self.admitted.len() + self.others.as_ref().map_or(0, Lease::bytes) / PRODUCER_BYTES {
+            return Vec::new();
         }
-        self.admitted.retain(|id, (_, until_ms)| uptime_ms < *until_ms || log.has_producer(*id));
-        self.admitted.shrink_to(2 * self.admitted.len());
-        self.loaded = (count > self.admitted.len()).then(|| {
-            let mut lease = broker.client_state.producer_ids.lease();
-            lease.resize((count - self.admitted.len()) * PRODUCER_BYTES, None);
-            lease
-        });
+        self.admitted.iter().filter(|(_, (_, until_ms))| *until_ms <= uptime_ms).map(|(id, _)| *id).collect()
     }
 }

@@ -20,7 +20,7 @@ use protocol::{ErrorCode, Principal, Secret};
 
 use super::forwarding::{Forwardable, forward_change};
 use super::{Call, Handle};
-use crate::delegation_tokens::{find_by_hmac, has_room, secret_key};
+use crate::delegation_tokens::{find_by_hmac, has_room, recount, secret_key};
 use crate::network::Started;
 use crate::{Broker, ChangeError, long_work};
 
@@ -64,6 +64,7 @@ async fn create(broker: &Broker, token: &NewToken) -> Result<Result<DelegationTo
             }
             let Decision { records, reply: removed } = controller::remove_expired_tokens(context.image, now_ms);
             if removed == 0 {
+                recount(broker, context.image);
                 broker.client_state.delegation_tokens.note_rejection(token.owner.as_str());
                 return Err(ErrorCode::PolicyViolation);
             }

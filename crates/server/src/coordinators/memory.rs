@@ -21,10 +21,23 @@ impl Leases {
         Leases { table, by_key: BTreeMap::new() }
     }
 
-    /// Gives the next decisions the room of their sender.
-    pub(super) fn grant<S: CoordinatorState>(&self, coordinator: &mut Runtime<S>, sender: Option<&Holder>) {
-        if let Some(table) = &self.table {
-            coordinator.configure(|state| state.limit_growth(sender.map(|sender| table.room(sender))));
+    /// Gives the next decision the room of its sender. The sender has more room in an existing key, so that its clients continue.
+    pub(super) fn grant<S: CoordinatorState>(
+        &self,
+        coordinator: &mut Runtime<S>,
+        request: &S::Request,
+        sender: Option<&Holder>,
+    ) {
+        let Some((table, sender)) = self.table.as_ref().zip(sender) else { return };
+        let lease = S::key(request).and_then(|key| self.by_key.get(key));
+        let room = lease.map_or_else(|| table.room(sender), |lease| lease.room(sender));
+        coordinator.configure(|state| state.limit_growth(Some(room)));
+    }
+
+    /// Ends the room of the previous sender.
+    pub(super) fn revoke<S: CoordinatorState>(&self, coordinator: &mut Runtime<S>) {
+        if self.table.is_some() {
+            coordinator.configure(|state| state.limit_growth(None));
         }
     }
 

@@ -147,7 +147,7 @@ impl<S: CoordinatorState> Partition<S> {
         }
         self.turn_with(inner, |inner, now| {
             let (sender, receiver) = oneshot::channel();
-            inner.leases.grant(&mut inner.coordinator, holder);
+            inner.leases.grant(&mut inner.coordinator, &request, holder);
             let token = inner.request(now, request);
             inner.leases.settle(&mut inner.coordinator, holder);
             inner.waiting.insert(token, sender);
@@ -244,7 +244,7 @@ impl<S: CoordinatorState> Partition<S> {
         self.follow_high_watermark(inner, now);
         // `max.message.bytes` of the topic can change at any time.
         inner.coordinator.configure(|state| state.limit_batches(self.log.config().batch_bytes_max as usize));
-        inner.leases.grant(&mut inner.coordinator, None);
+        inner.leases.revoke(&mut inner.coordinator);
         let output = input(inner, now);
         inner.leases.settle(&mut inner.coordinator, None);
         self.carry_out(inner, now);

@@ -4,10 +4,9 @@ use std::sync::atomic::Ordering;
 
 use super::family::{Family, Value};
 use crate::client_metrics::{INSTANCE_BYTES, INSTANCES_MAX};
-use crate::{Broker, delegation_tokens, producer_memory};
+use crate::{Broker, delegation_tokens};
 
 pub(super) fn of_tables(broker: &Broker) -> [Family; 4] {
-    producer_memory::recount(broker);
     delegation_tokens::recount(broker, &broker.quorum.image().image);
     let labels = |table: &str| vec![("table", table.to_owned())];
     let mut used = Family::gauge("yeoul_state_used_bytes", "Estimated memory of the state that clients have created")

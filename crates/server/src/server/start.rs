@@ -28,7 +28,7 @@ use crate::replacement::{self, Preparation};
 use crate::status::{BrokerStatus, Serving, Stage};
 use crate::{
     access, connection_limits, delegation_tokens, fetch_session_expiry, group_replicas, journal_watch, log_settings,
-    producer_expiry, replication, retention, transactions,
+    producer_expiry, producer_memory, replication, retention, transactions,
 };
 
 /// The time for which clients can wait in the listen backlog while the node waits for the quorum.
@@ -187,6 +187,7 @@ impl Server {
         self.movers = Mover::start(&broker)?;
         self.retention = Some(retention::spawn(self.log_dirs(), &broker.config().logs, broker.stopping.clone()));
         producer_expiry::start(&broker);
+        producer_memory::start(&broker);
         fetch_session_expiry::start(&broker);
         replication::start(&broker);
         crate::groups::start(&broker);

@@ -2,9 +2,10 @@
 
 use protocol::ErrorCode;
 use protocol::compression::Compression;
+use protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::messages::{
-    DeleteGroupsRequest, FetchRequest, FindCoordinatorRequest, OffsetCommitRequest, ShareFetchRequest,
+    DeleteGroupsRequest, FetchRequest, FindCoordinatorRequest, JoinGroupRequest, OffsetCommitRequest, ShareFetchRequest,
 };
 use protocol::records::BatchBuilder;
 use server::Server;
@@ -14,13 +15,14 @@ use crate::support::{self, Client, fetch, produce};
 use crate::{text, value};
 
 const BYTES_MAX: f64 = 100_000.0;
-const SETTINGS: [(&str, &str); 8] = [
+const SETTINGS: [(&str, &str); 9] = [
     ("yeoul.state.groups.bytes.max", "100000"),
     ("yeoul.state.producer.ids.bytes.max", "100000"),
     ("yeoul.state.transactional.ids.bytes.max", "100000"),
     ("yeoul.state.fetch.sessions.bytes.max", "100000"),
     ("max.incremental.fetch.session.cache.slots", "4"),
     ("group.share.max.share.sessions", "4"),
+    ("group.initial.rebalance.delay.ms", "0"),
     ("offsets.topic.num.partitions", "1"),
     ("transaction.state.log.num.partitions", "1"),
 ];
@@ -66,9 +68,47 @@ async fn groups_count_until_their_deletion_and_after_a_restart() {
     assert!((BYTES_MAX / 2.0..BYTES_MAX).contains(&bytes), "{bytes}");
     server.stop().await.unwrap();
 
-    let (server, _, mut honest) = start(&data).await;
+    let (server, mut hostile, mut honest) = start(&data).await;
     assert_eq!(commit(&mut honest, "honest").await, ErrorCode::None);
+    assert_eq!(commit(&mut hostile, "new").await, ErrorCode::InvalidCommitOffsetSize);
     assert_eq!(used_bytes(&server, "groups").await, bytes);
+}
+
+/// Returns the member id. The member's metadata has the given size.
+async fn join(client: &mut Client, member_id: String, metadata_bytes: usize) -> Result<String, ErrorCode> {
+    let metadata = vec![0; metadata_bytes].into();
+    let request = JoinGroupRequest {
+        group_id: "members".to_owned(),
+        session_timeout_ms: 300_000,
+        rebalance_timeout_ms: 300_000,
+        member_id,
+        protocol_type: "any".to_owned(),
+        protocols: vec![JoinGroupRequestProtocol { name: "any".to_owned(), metadata }],
+        ..Default::default()
+    };
+    Ok(client.ask(&request, 3).await?.member_id)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn existing_groups_continue_after_many_client_ids_have_filled_the_table() {
+    let data = tempfile::tempdir().unwrap();
+    let (server, mut hostile, mut honest) = start(&data).await;
+    assert_eq!(commit(&mut honest, "honest").await, ErrorCode::None);
+    let member_id = join(&mut honest, String::new(), 26_000).await.unwrap();
+    for number in 0..50 {
+        hostile.client_id = number.to_string().leak();
+        commit(&mut hostile, number).await;
+    }
+    assert!(used_bytes(&server, "groups").await < 0.82 * BYTES_MAX);
+    assert_eq!(commit(&mut honest, "new").await, ErrorCode::InvalidCommitOffsetSize);
+
+    let mut transactor = Transactor::init(honest, "honest").await.unwrap();
+    for offset in 0..10 {
+        assert_eq!([transactor.commit_offset("t", offset).await, transactor.commit().await], [Ok(()); 2]);
+    }
+    transactor.wait_for_state("CompleteCommit").await.unwrap();
+    assert_eq!(join(&mut transactor.client, member_id.clone(), 28_000).await, Ok(member_id.clone()));
+    assert_eq!(join(&mut transactor.client, member_id, 50_000).await, Err(ErrorCode::GroupMaxSizeReached));
 }
 
 /// Returns the error code and the offset of a producer's batch.
@@ -92,7 +132,24 @@ async fn a_full_table_rejects_only_new_producers_and_still_recognizes_retries() 
     assert_eq!([write(&mut hostile, 0, 1).await.0, write(&mut honest, 500, 0).await.0], [ErrorCode::None; 2]);
     let bytes = used_bytes(&server, "producer_ids").await;
     server.stop().await.unwrap();
-    assert_eq!(used_bytes(&start(&data).await.0, "producer_ids").await, bytes);
+
+    let (server, mut hostile, _) = start(&data).await;
+    assert_eq!(used_bytes(&server, "producer_ids").await, bytes);
+    write(&mut hostile, 600, 0).await;
+    assert_eq!(write(&mut hostile, 601, 0).await.0, ErrorCode::PolicyViolation);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn expired_producers_free_their_bytes_without_a_request() {
+    let data = tempfile::tempdir().unwrap();
+    let expiry = [("producer.id.expiration.ms", "1"), ("producer.id.expiration.check.interval.ms", "100")];
+    let server = support::start_with_http(data.path(), &expiry).await;
+    let mut client = connect(&server, "honest").await;
+    client.create_topic("t", 1).await;
+    assert_eq!(write(&mut client, 1, 0).await.0, ErrorCode::None);
+    while used_bytes(&server, "producer_ids").await > 0.0 {
+        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
