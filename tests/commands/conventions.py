@@ -18,7 +18,7 @@ from broker import CLUSTER_ID, KAFKA_VERSION, check, wait_until, yeoul_binary
 PAGE = Path(__file__).resolve().parent.parent.parent / "docs" / "commands.md"
 SECONDS_MAX = 60
 # Commands without a counterpart in Kafka.
-OWN = ["server", "stop", "local-cluster", "security", "rebalance", "migrate", "cache", "sql", "lake", "install-tools", "completion"]
+OWN = ["server", "stop", "local-cluster", "security", "rebalance", "migrate", "cache", "plan", "sql", "lake", "install-tools", "completion"]
 ESCAPE = b"\x1b"
 # Commands that accept the flags for a cluster but do not connect. The settings file of the last one is primarily that of a controller.
 OFFLINE = {("features", "version-mapping"), ("features", "feature-dependencies"), ("metadata-quorum", "add-controller")}
@@ -127,6 +127,8 @@ class Conventions:
                     continue
                 # A dry run may not need the cluster.
                 line = re.sub(r" --dry-run| --command-config \S+", "", self.example(path)) + f" --command-config {file}"
+                if path == ("plan",):  # its first example needs no cluster
+                    line += " --bootstrap-server localhost:9092"
                 # `sql` looks for DuckDB first, which is in the Python environment.
                 line = f"PATH={Path(sys.executable).parent}:$PATH; {line}"
                 done = subprocess.run(["bash", "-c", f"yeoul() {{ '{yeoul_binary()}' \"$@\"; }}; {line}"], cwd=home, capture_output=True,
@@ -221,8 +223,8 @@ OF_TRANSACTIONS = {f"transactions {command}" for command in ("list", "describe",
 # `tests/run security` reads the JSON of `acls` and `delegation-tokens`, which need an authorizer or a login.
 # `tests/run quickstart` reads the JSON of `local-cluster status`, and `tests/run cluster` that of `rebalance`.
 # `group_kinds.py` reads the JSON of `share-groups` and `streams-groups`. `tests/run sql` reads that of `sql`.
-# `tests/run migration` reads the JSON of `migrate check`.
-ELSEWHERE = {"sql", "share-groups", "streams-groups", "acls", "cache", "delegation-tokens", "rebalance", "migrate check", "local-cluster status", *OF_TRANSACTIONS}
+# `tests/run migration` reads the JSON of `migrate check`, and `tests/run console` that of `plan`.
+ELSEWHERE = {"sql", "share-groups", "streams-groups", "acls", "cache", "plan", "delegation-tokens", "rebalance", "migrate check", "local-cluster status", *OF_TRANSACTIONS}
 # Fields that the calls of this file do not print. They can be missing.
 ELSEWHERE_FIELDS = {"configs": {"entity", "quotas", "credentials", "mechanism", "iterations"}}
 # Fields whose names are settings.

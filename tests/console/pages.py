@@ -16,7 +16,7 @@ from guarded import Client
 from members import commit
 from web import SECONDS_MAX, Browser, add_console, console_broker, wait_for_console
 
-PAGES = ["/", "/brokers", "/changes", "/problems", "/search?q=or", "/preferences", "/connect", "/sql"]
+PAGES = ["/", "/brokers", "/changes", "/problems", "/search?q=or", "/preferences", "/connect", "/sql", "/plan"]
 HANGUL = re.compile("[가-힣]")
 
 

@@ -22,6 +22,7 @@ changes
 cluster
 topics
 queries
+planning
 figures
 dashboards
 browsers

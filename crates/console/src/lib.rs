@@ -7,6 +7,7 @@ mod assets;
 mod brokers;
 mod changes;
 mod context;
+mod costs;
 mod csv;
 mod dispatch;
 mod error;
@@ -61,6 +62,7 @@ fn routes() -> Routes {
         brokers::routes,
         changes::routes,
         queries::routes,
+        costs::routes,
         search::routes,
         preferences::routes,
         login::routes,

@@ -26,6 +26,7 @@ pub(crate) enum Section {
     Brokers,
     Changes,
     Sql,
+    Costs,
     /// The navigation has no link to the page.
     Other,
     /// The page has no navigation.
@@ -144,6 +145,7 @@ fn navigation(cx: &Context, current: Section) -> Markup {
         (Section::Brokers, urls::brokers(), t!(cx, "Brokers"), Some(Subject::Brokers)),
         (Section::Changes, urls::changes(), t!(cx, "Changes"), None),
         (Section::Sql, urls::sql(), html! { "SQL" }, None),
+        (Section::Costs, urls::plan(), t!(cx, "Plan"), None),
     ];
     html! {
         nav #navigation aria-label=(t!(cx, "Main")) data-live {

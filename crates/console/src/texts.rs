@@ -35,8 +35,13 @@ pub(crate) use {t, tn};
 
 type Arguments<'a> = [(&'a str, &'a dyn Render)];
 
-const TABLES: [&[(&str, &str)]; 4] =
-    [crate::queries::korean::TEXTS, crate::topics::korean::TEXTS, crate::groups::korean::TEXTS, crate::korean::TEXTS];
+const TABLES: [&[(&str, &str)]; 5] = [
+    crate::costs::korean::TEXTS,
+    crate::queries::korean::TEXTS,
+    crate::topics::korean::TEXTS,
+    crate::groups::korean::TEXTS,
+    crate::korean::TEXTS,
+];
 
 static KOREAN: LazyLock<HashMap<&str, &str>> = LazyLock::new(|| TABLES.into_iter().flatten().copied().collect());
 

@@ -155,6 +155,10 @@ pub(crate) fn sql() -> Url {
     Url::new("/sql")
 }
 
+pub(crate) fn plan() -> Url {
+    Url::new("/plan")
+}
+
 pub(crate) fn changes() -> Url {
     Url::new("/changes")
 }

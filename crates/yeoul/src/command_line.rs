@@ -13,8 +13,9 @@ pub const DEFAULT_BROKER: &str = "127.0.0.1:9092";
 /// Short forms of commands.
 const SHORT_FORMS: [(&str, &str); 2] = [("produce", "console-producer"), ("consume", "console-consumer")];
 
-/// The command that also accepts `bootstrap.servers` in its settings, and so applies the default address itself.
-const FINDS_BROKER_IN_SETTINGS: &str = "producer-perf-test";
+/// The first command also accepts `bootstrap.servers` in its settings, and so applies the default address itself.
+/// The second command works without a cluster.
+const WITHOUT_DEFAULT_BROKER: [&str; 2] = ["producer-perf-test", "plan"];
 
 /// Flags of the program that take a value and may precede the command.
 const LOG_FLAGS: [&str; 2] = ["--log-level", "--log-format"];
@@ -92,7 +93,7 @@ fn with_full_name(mut line: Vec<OsString>) -> Vec<OsString> {
 /// Adds the default address where a command connects to a cluster and the line has no address.
 fn with_default_broker(mut line: Vec<OsString>) -> Vec<OsString> {
     if let Some(at) = command_at(&line)
-        && line[at] != FINDS_BROKER_IN_SETTINGS
+        && !WITHOUT_DEFAULT_BROKER.iter().any(|name| line[at] == *name)
         && !line[at..].iter().any(|word| names_broker(word))
         && deprecated_flags::with_flags(&line[at..]).is_none()
         && connects(&line[at], line.len() == at + 1)
@@ -152,6 +153,7 @@ mod tests {
             "yeoul cluster cluster-id -b a:1",
             "yeoul metadata-quorum --bootstrap-controller a:1 describe --status",
             "yeoul producer-perf-test --producer-props bootstrap.servers=a:1",
+            "yeoul plan --write 10MiB/s",
             "yeoul e2e-latency",
             "yeoul e2e-latency a:1 t 3 1 8",
             "yeoul storage random-uuid",

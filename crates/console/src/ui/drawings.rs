@@ -104,6 +104,74 @@ pub(crate) fn chart(chart: &Chart, locale: &Locale) -> Markup {
     }
 }
 
+/// A line of [`curves`].
+pub(crate) struct Curve {
+    pub(crate) label: Markup,
+    /// Selects the color and the dashes, from 0 to 4.
+    pub(crate) style: usize,
+    /// Positive values of x and y, ordered by x.
+    pub(crate) points: Vec<(f64, f64)>,
+}
+
+/// A logarithmic axis between two powers of ten.
+struct Decades(i32, i32);
+
+impl Decades {
+    fn around(values: impl Iterator<Item = f64> + Clone) -> Decades {
+        let low = values.clone().fold(f64::MAX, f64::min).log10().floor() as i32;
+        Decades(low, (values.fold(f64::MIN_POSITIVE, f64::max).log10().ceil() as i32).max(low + 1))
+    }
+
+    /// Returns the distance of a value from the start, in percent.
+    fn position(&self, value: f64) -> f64 {
+        100.0 * (value.log10() - f64::from(self.0)) / f64::from(self.1 - self.0)
+    }
+
+    fn ticks(&self) -> impl Iterator<Item = f64> {
+        (self.0..=self.1).map(|power| 10_f64.powi(power))
+    }
+}
+
+/// Draws lines on two logarithmic axes, with a legend and a vertical line at `mark`. `texts` format the values of x and y.
+pub(crate) fn curves(
+    curves: &[Curve],
+    mark: Option<f64>,
+    label: &Markup,
+    texts: [&dyn Fn(f64) -> String; 2],
+) -> Markup {
+    let points = || curves.iter().flat_map(|curve| &curve.points);
+    if points().next().is_none() {
+        return html! {};
+    }
+    let (across, up) = (Decades::around(points().map(|it| it.0)), Decades::around(points().map(|it| it.1)));
+    let (x, y) =
+        (|value| format!("{:.1}%", across.position(value)), |value| format!("{:.1}%", 100.0 - up.position(value)));
+    let point = |(x, y): &(f64, f64)| format!("{:.1},{:.1} ", across.position(*x), 100.0 - up.position(*y));
+    let class = |curve: &Curve| format!("curve-{}", curve.style);
+    html! {
+        svg.chart.curves role="img" aria-label=(plain(label)) {
+            @for tick in up.ticks() { line x1="0" x2="100%" y1=(y(tick)) y2=(y(tick)) {} }
+            @for tick in across.ticks() {
+                line x1=(x(tick)) x2=(x(tick)) y1="0" y2="100%" {}
+                @let anchor = match across.position(tick) { ..1.0 => None, 99.0.. => Some("end"), _ => Some("mid") };
+                text class=[anchor] x=(x(tick)) y="100%" dy="18" { (texts[0](tick)) }
+            }
+            @if let Some(mark) = mark { line.mark x1=(x(mark)) x2=(x(mark)) y1="0" y2="100%" {} }
+            svg viewBox="0 0 100 100" preserveAspectRatio="none" {
+                @for curve in curves {
+                    polyline class=(class(curve)) points=(curve.points.iter().map(point).collect::<String>().trim_end()) {}
+                }
+            }
+            @for tick in up.ticks() { text x="4" y=(y(tick)) dy="-4" { (texts[1](tick)) } }
+        }
+        ul.legend.row {
+            @for curve in curves {
+                li { svg aria-hidden="true" { polyline class=(class(curve)) points="0,4 32,4" {} } " " (curve.label) }
+            }
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

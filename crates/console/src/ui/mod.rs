@@ -8,7 +8,7 @@ mod tables;
 use maud::{Markup, Render, html};
 
 pub(crate) use commands::{Command, code};
-pub(crate) use drawings::{Chart, bar, chart, line};
+pub(crate) use drawings::{Chart, Curve, bar, chart, curves, line};
 pub(crate) use forms::{change, error_text, form_error, input, obstacle, post_form, select};
 pub(crate) use tables::{Column, Order, Paging, Sorting, pages, row_id, table};
 

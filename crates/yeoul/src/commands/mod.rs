@@ -38,6 +38,7 @@ mod log_dirs;
 mod metadata_quorum;
 mod migrate;
 mod perf;
+mod plan;
 mod reassign_partitions;
 mod rebalance;
 mod running_brokers;
@@ -147,6 +148,8 @@ pub enum Command {
     Sql(sql::SqlArgs),
     /// Show how much of each partition is in memory, and where consumers read
     Cache(cache::CacheArgs),
+    /// Size and price a cluster, on premises and in a cloud
+    Plan(plan::PlanArgs),
     /// Write topics to Apache Iceberg tables, and serve them through a REST catalog
     Lake(lake::LakeArgs),
     /// Create links to this program with the names of Kafka's scripts
@@ -239,6 +242,7 @@ impl Command {
                 | Command::Migrate(_)
                 | Command::Sql(_)
                 | Command::Cache(_)
+                | Command::Plan(_)
                 | Command::InstallTools(_)
                 | Command::Lake(_)
                 | Command::Completion(_)
@@ -259,6 +263,7 @@ impl Command {
             Command::Migrate(args) => migrate::run(&args),
             Command::Sql(args) => sql::run(&args),
             Command::Cache(args) => cache::run(&args),
+            Command::Plan(args) => plan::run(&args),
             Command::InstallTools(args) => install_tools::run(&args),
             Command::Lake(_) => lake::run(),
             Command::Completion(args) => completion::run(&args),

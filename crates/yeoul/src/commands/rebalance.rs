@@ -7,7 +7,7 @@ mod plan;
 mod report;
 mod schedule;
 mod state_file;
-mod survey;
+pub(super) mod survey;
 #[cfg(test)]
 mod tests;
 mod throttles;

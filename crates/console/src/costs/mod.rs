@@ -1,0 +1,227 @@
+//! The page Plan: the monthly cost of a workload on premises and in a cloud, against the write rate. The crate `plan` has the model.
+
+pub(crate) mod korean;
+
+use plan::{BreakEven, Choice, DEFAULT_REGION, MIB, Offer, OutOfRange, Plan, Prices, Resource, Workload};
+
+use crate::prelude::*;
+use crate::ui::Curve;
+
+const POINTS_PER_DECADE: i32 = 24;
+/// The powers of ten of the write rate that the chart spans.
+const DECADES: i32 = 4;
+
+pub(crate) fn routes(routes: &mut Routes) {
+    routes.page("/plan", show);
+}
+
+/// The fields have the names of the flags of `yeoul plan`. Rates are MiB/s, and the retention is in hours.
+#[derive(Deserialize)]
+struct Form {
+    write: Option<f64>,
+    read: Option<f64>,
+    retention: Option<f64>,
+    replicas: Option<u32>,
+    zones: Option<u32>,
+    region: Option<String>,
+}
+
+impl Form {
+    fn workload(&self) -> Workload {
+        let default = Workload::new(self.write.unwrap_or(10.0));
+        Workload {
+            read: self.read.unwrap_or(default.read),
+            retention_hours: self.retention.unwrap_or(default.retention_hours),
+            replicas: self.replicas.unwrap_or(default.replicas),
+            zones: self.zones.unwrap_or(default.zones),
+            ..default
+        }
+    }
+}
+
+async fn show(cx: Context, input: Form) -> Result<Response> {
+    let (prices, workload) = (Prices::built_in(), input.workload());
+    let market = prices.market(input.region.as_deref().unwrap_or(DEFAULT_REGION));
+    let plan = match market {
+        Some(market) => Plan::new(workload, market).map_err(|range| out_of_range(&cx, range)),
+        None => Err(Error::invalid(t!(cx, "There are no prices for this region. Select another region."))),
+    };
+    let (title, error) = (t!(cx, "On premises or in a cloud?"), plan.as_ref().err());
+    let traffic = cx.sample().await.ok().and_then(|sample| sample.totals.traffic);
+    let body = html! {
+        h1 { (title) }
+        section {
+            (form(&cx, &workload, &prices, market.map_or(DEFAULT_REGION, |market| market.region), error))
+            (ui::form_error(error))
+            @if let Some(traffic) = traffic.filter(|traffic| traffic.produced_bytes_per_second >= 2.0) {
+                @let [write, read] = [traffic.produced_bytes_per_second, traffic.consumed_bytes_per_second].map(|rate| format!("{:.6}", rate / MIB));
+                p { a href=(cx.here().with("write", write).with("read", read)) { (t!(cx, "Use the current traffic of this cluster")) } }
+            }
+        }
+        @if let Ok(plan) = &plan { (offers(&cx, plan)) (chart(&cx, plan)) (sources(&cx, plan)) }
+    };
+    Ok(Page::new(Section::Costs, title, body).status(error.map_or(StatusCode::OK, |error| error.status)).respond(&cx))
+}
+
+fn out_of_range(cx: &Context, OutOfRange { input, min, max }: OutOfRange) -> Error {
+    let text = t!(cx, "Enter a number from {min} to {max} in the marked field.", min = min, max = cx.count(max as u64));
+    Error::invalid(text).field(input.name())
+}
+
+fn form(cx: &Context, workload: &Workload, prices: &Prices, region: &str, error: Option<&Error>) -> Markup {
+    let number = |label: Markup, name: &str, value: f64, step: &str| {
+        ui::input(label, name, value, error).kind("number").attribute("min", 0).attribute("step", step)
+    };
+    let seoul = prices.market("seoul").map(|market| market.region);
+    let label = |region: &str| html! { (region) @if seoul == Some(region) { " (" (t!(cx, "Seoul")) ")" } };
+    html! {
+        form.fields.numbers action=(urls::plan()) {
+            (number(t!(cx, "Write, MiB/s"), "write", workload.write, "any"))
+            (number(t!(cx, "Read, MiB/s"), "read", workload.read, "any"))
+            (number(t!(cx, "Retention, hours"), "retention", workload.retention_hours, "any"))
+            (number(t!(cx, "Replicas"), "replicas", workload.replicas.into(), "1"))
+            (number(t!(cx, "Zones"), "zones", workload.zones.into(), "1"))
+            (ui::select(t!(cx, "Region"), "region", region, prices.regions().into_iter().map(|region| (region, label(region)))))
+            button.main { (t!(cx, "Compare costs")) }
+        }
+    }
+}
+
+fn dollars(cx: &Context, amount: f64) -> String {
+    format!("${}", cx.count(amount.round() as i128))
+}
+
+fn title(cx: &Context, offer: &Offer) -> Markup {
+    match offer.choice {
+        Choice::Cloud | Choice::CloudOneZone => {
+            tn!(cx, offer.workload.zones, "Yeoul on AWS in {n} zone", "Yeoul on AWS in {n} zones")
+        }
+        Choice::MskStandard => html! { "Amazon MSK Standard" },
+        Choice::MskExpress => html! { "Amazon MSK Express" },
+        Choice::OwnServers => t!(cx, "Yeoul on own servers"),
+    }
+}
+
+fn resource(cx: &Context, resource: Resource) -> Markup {
+    match resource {
+        Resource::DiskWrites => t!(cx, "disk writes"),
+        Resource::DiskSpace => t!(cx, "disk space"),
+        Resource::NetworkIn => t!(cx, "network in"),
+        Resource::NetworkOut => t!(cx, "network out"),
+        Resource::Cpu => html! { "CPU" },
+        Resource::Memory => t!(cx, "memory"),
+        Resource::Partitions => t!(cx, "partitions"),
+    }
+}
+
+fn offers(cx: &Context, plan: &Plan) -> Markup {
+    let columns = [
+        Column::text(t!(cx, "Choice")),
+        Column::text(t!(cx, "Brokers")),
+        Column::number(t!(cx, "Disks")).wide_only(),
+        Column::text(t!(cx, "First limit")).wide_only(),
+        Column::number(t!(cx, "Monthly cost")),
+    ];
+    let rows = html! {
+        @for offer in &plan.offers {
+            tr {
+                th scope="row" { (title(cx, offer)) }
+                td { (cx.count(offer.size.brokers)) " × " (offer.size.machine) }
+                td.n.lo { @if offer.disk_gib > 0.0 { (cx.bytes((offer.disk_gib * 1024.0 * MIB) as i128)) } @else { "–" } }
+                td.lo { (resource(cx, offer.size.limit)) ", " (cx.percent(offer.size.load)) }
+                td.n { (cx.known(offer.total().map(|total| dollars(cx, total)))) }
+            }
+        }
+    };
+    html! {
+        section {
+            @if let Some(offer) = plan.cheapest() { h2 { (t!(cx, "Lowest total: {choice}", choice = title(cx, offer))) } }
+            (ui::table("choices", &columns, None, rows))
+            ul.effects {
+                @for text in plan.break_evens().iter().filter_map(|it| break_even(cx, plan, it)) { li { (text) } }
+                @for offer in plan.offers.iter().filter(|offer| offer.total().is_none()) {
+                    @let items = Vec::from_iter(offer.missing().map(|charge| charge.item.as_str())).join(", ");
+                    li { (t!(cx, "{choice} has no total, because these prices are missing: {items}.", choice = title(cx, offer), items = items)) }
+                }
+                li { (t!(cx, "Neither one zone nor own servers at one site survive the loss of a building. Amazon MSK always has 3 replicas in 3 zones here.")) }
+            }
+        }
+    }
+}
+
+fn break_even(cx: &Context, plan: &Plan, it: &BreakEven) -> Option<Markup> {
+    let title_of = |choice| plan.offers.iter().find(|offer| offer.choice == choice).map(|offer| title(cx, offer));
+    let (choice, against) = (title_of(it.choice)?, title_of(it.against)?);
+    let rate = it.write?;
+    Some(html! {
+        @if it.choice.is_managed() && it.saving > 0.0 {
+            b { (t!(cx, "A managed service is cheaper, by {amount} a month.", amount = dollars(cx, it.saving))) } " "
+        }
+        (t!(cx, "{choice} costs less than {against} from a write rate of {rate} MiB/s.", choice = choice, against = against, rate = cx.rate(rate)))
+    })
+}
+
+fn chart(cx: &Context, plan: &Plan) -> Markup {
+    let write = plan.workload.write;
+    // The usual range is 0.1 to 1,000 MiB/s. It moves to include a higher rate.
+    let first = (write.log10().ceil() as i32 - DECADES).max(-1);
+    let rate = |step: i32| 10_f64.powf(f64::from(first) + f64::from(step) / f64::from(POINTS_PER_DECADE));
+    let mark = Some(write).filter(|write| *write >= rate(0));
+    let curve = |offer: &Offer| {
+        let points =
+            (0..=DECADES * POINTS_PER_DECADE).map(rate).map(|rate| Some((rate, plan.total_at(offer.choice, rate)?)));
+        Some(Curve { label: title(cx, offer), style: offer.choice as usize, points: points.collect::<Option<_>>()? })
+    };
+    let (curves, label) =
+        (Vec::from_iter(plan.offers.iter().filter_map(curve)), t!(cx, "Monthly cost by write rate, in MiB/s"));
+    let tick = |rate: f64| if rate < 1.0 { format!("{rate:.1}") } else { cx.rate(rate) };
+    html! {
+        section {
+            h2 { (label) }
+            (ui::curves(&curves, mark, &label, [&tick, &|amount| dollars(cx, amount)]))
+            p.more {
+                (t!(cx, "Both axes are logarithmic. Reads grow with the writes."))
+                @if mark.is_some() { " " (t!(cx, "The strong vertical line is your write rate.")) }
+            }
+        }
+    }
+}
+
+fn sources(cx: &Context, plan: &Plan) -> Markup {
+    let Workload { write, read, retention_hours, replicas, zones, .. } = plan.workload;
+    let command = format!(
+        "yeoul plan --write {write}MiB/s --read {}MiB/s --retention {retention_hours}h --replicas {replicas} --zones {zones} --region {}",
+        read.abs(),
+        plan.market.region
+    );
+    let columns = [
+        Column::text(t!(cx, "Price")),
+        Column::number("USD"),
+        Column::text(t!(cx, "Date")),
+        Column::text(t!(cx, "Source")).wide_only(),
+    ];
+    let today = cx.iso(cx.now_ms);
+    let rows = html! {
+        @for price in plan.prices() {
+            tr {
+                th scope="row" { (price.item) " " small lang="en" { (price.unit) } }
+                td.n { (price.dollars) }
+                td {
+                    (price.date)
+                    @if price.is_assumption() { " " b { (t!(cx, "assumption")) } }
+                    @if price.is_old(today.get(..10).unwrap_or_default()) { " " b { (t!(cx, "older than a year")) } }
+                }
+                td.lo.wrap lang="en" { (price.source) }
+            }
+        }
+    };
+    html! {
+        section {
+            h2 { (t!(cx, "Prices and assumptions")) }
+            p { (t!(cx, "The plan assumes peaks of twice the average, large batches, reads in the consumer's zone, and no discounts. It has no price for the location of clients, regulations, the staff who operate Yeoul, and growth.")) }
+            p { (t!(cx, "This command lists all assumptions and the inputs that matter most. With `--prices`, it uses your own quotes.")) }
+            (ui::code(cx, command))
+            (ui::table("prices", &columns, None, rows))
+        }
+    }
+}

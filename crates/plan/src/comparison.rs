@@ -1,0 +1,147 @@
+//! All choices side by side: the cheapest, the break-even rates, and the inputs that matter most.
+
+use crate::{Choice, Input, Market, Offer, OutOfRange, Price, Workload};
+
+/// [`Plan::sensitivities`] raises each input by this part.
+pub const SENSITIVITY_STEP: f64 = 0.2;
+/// The search for a break-even rate ends at this write rate, in MiB/s.
+pub const WRITE_SEARCHED_MAX: f64 = 10_240.0;
+const WRITE_SEARCHED_MIN: f64 = 0.000_001;
+const SEARCH_STEP: f64 = 1.05;
+
+/// The offers for a workload.
+#[derive(Clone, Debug)]
+pub struct Plan<'a> {
+    /// The inputs.
+    pub workload: Workload,
+    /// The prices.
+    pub market: Market<'a>,
+    /// An offer for each choice.
+    pub offers: Vec<Offer<'a>>,
+}
+
+/// The write rate from which a choice costs less than another. Reads grow with the writes.
+///
+/// Machines come in steps, so two costs can cross several times. This is the next crossing below the workload's rate if the choice
+/// saves money now, and otherwise the next crossing above it.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct BreakEven {
+    /// The choice that costs less from that rate.
+    pub choice: Choice,
+    /// The other choice.
+    pub against: Choice,
+    /// The dollars a month that the choice saves at the workload's rate. Negative if it costs more.
+    pub saving: f64,
+    /// MiB/s. It is 0 if the choice also costs less at all lower rates, and `None` if it does not up to [`WRITE_SEARCHED_MAX`].
+    pub write: Option<f64>,
+}
+
+/// The effect of an input or a price on a total.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Sensitivity {
+    /// The name of an [`Input`], or the item of a price.
+    pub name: String,
+    /// Whether the name is the item of a price.
+    pub is_price: bool,
+    /// The additional dollars a month.
+    pub dollars: f64,
+}
+
+impl<'a> Plan<'a> {
+    /// Sizes and prices all choices.
+    ///
+    /// # Errors
+    /// If an input is out of its range.
+    pub fn new(workload: Workload, market: Market<'a>) -> Result<Plan<'a>, OutOfRange> {
+        workload.check()?;
+        let choices =
+            [Choice::Cloud, Choice::CloudOneZone, Choice::MskStandard, Choice::MskExpress, Choice::OwnServers];
+        let distinct = choices.into_iter().filter(|choice| *choice != Choice::CloudOneZone || workload.zones > 1);
+        Ok(Plan { workload, market, offers: distinct.map(|choice| choice.offer(&workload, market)).collect() })
+    }
+
+    /// Returns the offer with the lowest total. Offers without a total do not compete.
+    pub fn cheapest(&self) -> Option<&Offer<'a>> {
+        let priced = self.offers.iter().filter_map(|offer| Some((offer, offer.total()?)));
+        priced.min_by(|a, b| a.1.total_cmp(&b.1)).map(|(offer, _)| offer)
+    }
+
+    /// Returns the total of a choice at another write rate.
+    pub fn total_at(&self, choice: Choice, write: f64) -> Option<f64> {
+        choice.offer(&self.workload.at(write), self.market).total()
+    }
+
+    /// Compares own servers and the managed services with Yeoul in the cloud. Omits pairs with a missing price.
+    /// MSK Standard costs about as much as Yeoul, and the two cross often. So it appears only if it saves money.
+    pub fn break_evens(&self) -> Vec<BreakEven> {
+        let pairs = [
+            (Choice::OwnServers, Choice::Cloud),
+            (Choice::OwnServers, Choice::CloudOneZone),
+            (Choice::MskExpress, Choice::Cloud),
+            (Choice::MskStandard, Choice::Cloud),
+        ];
+        let offered = pairs.into_iter().filter(|(_, against)| self.offers.iter().any(|offer| offer.choice == *against));
+        let found = offered.filter_map(|(choice, against)| self.break_even(choice, against));
+        found.filter(|it| it.choice != Choice::MskStandard || it.saving > 0.0).collect()
+    }
+
+    fn break_even(&self, choice: Choice, against: Choice) -> Option<BreakEven> {
+        let saving_at = |write| Some(self.total_at(against, write)? - self.total_at(choice, write)?);
+        let saving = saving_at(self.workload.write)?;
+        let is_unchanged = |write| Some((saving_at(write)? > 0.0) == (saving > 0.0));
+        let step = if saving > 0.0 { 1.0 / SEARCH_STEP } else { SEARCH_STEP };
+        let (mut near, mut far) = (self.workload.write, self.workload.write * step);
+        while is_unchanged(far)? {
+            if far < WRITE_SEARCHED_MIN || (saving <= 0.0 && far > WRITE_SEARCHED_MAX) {
+                return Some(BreakEven { choice, against, saving, write: (saving > 0.0).then_some(0.0) });
+            }
+            (near, far) = (far, far * step);
+        }
+        for _ in 0..12 {
+            let middle = near.midpoint(far);
+            (near, far) = if is_unchanged(middle)? { (middle, far) } else { (near, middle) };
+        }
+        Some(BreakEven { choice, against, saving, write: Some(near.max(far)) })
+    }
+
+    /// Returns the three inputs or prices that raise a total most if they grow by [`SENSITIVITY_STEP`]. Empty without a total.
+    pub fn sensitivities(&self, offer: &Offer) -> Vec<Sensitivity> {
+        let Some(total) = offer.total() else { return Vec::new() };
+        let (now, more) = (self.workload, 1.0 + SENSITIVITY_STEP);
+        let local_retention_hours = now.local_retention_hours.map(|hours| hours * more);
+        let changes = [
+            (Input::Write, Workload { write: now.write * more, ..now }),
+            (Input::Read, Workload { read: now.read * more, ..now }),
+            (Input::Peak, Workload { peak: now.peak * more, ..now }),
+            (Input::Retention, Workload { retention_hours: now.retention_hours * more, ..now }),
+            (Input::LocalRetention, Workload { local_retention_hours, ..now }),
+        ];
+        let inputs = changes.iter().filter_map(|(input, workload)| {
+            let dollars = offer.choice.offer(workload, self.market).total()? - total;
+            Some(Sensitivity { name: input.name().to_owned(), is_price: false, dollars })
+        });
+        let prices = offer.charges.iter().filter_map(|charge| {
+            Some(Sensitivity {
+                name: charge.item.clone(),
+                is_price: true,
+                dollars: charge.dollars()? * SENSITIVITY_STEP,
+            })
+        });
+        let mut all: Vec<_> = inputs.chain(prices).filter(|it| it.dollars > 0.0).collect();
+        // Whole cents, so that rounding errors do not decide between equal effects.
+        all.sort_by_key(|it| std::cmp::Reverse((it.dollars * 100.0).round() as u64));
+        all.truncate(3);
+        all
+    }
+
+    /// Returns each price of the offers once.
+    pub fn prices(&self) -> Vec<&'a Price> {
+        let mut prices = Vec::new();
+        for price in self.offers.iter().flat_map(|offer| &offer.charges).filter_map(|charge| charge.price) {
+            if !prices.contains(&price) {
+                prices.push(price);
+            }
+        }
+        prices
+    }
+}

@@ -1,0 +1,25 @@
+//! Sizes and prices a cluster, on premises and in a cloud (pure). `docs/planning.md` explains the formulas.
+//!
+//! Rates are MiB/s after compression, sizes are GiB, and costs are US dollars a month.
+
+mod comparison;
+mod offer;
+mod prices;
+mod size;
+mod workload;
+
+pub use comparison::{BreakEven, Plan, SENSITIVITY_STEP, Sensitivity, WRITE_SEARCHED_MAX};
+pub use offer::{Charge, Choice, Offer, Part};
+pub use prices::{BUILT_IN_PRICES, DEFAULT_REGION, Market, Price, Prices};
+pub use size::{Resource, Size};
+pub use workload::{Demand, Input, OutOfRange, Workload, ZoneTraffic};
+
+/// The bytes of a MiB.
+pub const MIB: f64 = 1_048_576.0;
+/// The hours of a month, as cloud providers count them.
+pub const MONTH_HOURS: f64 = 730.0;
+
+/// Returns the GiB that a rate in MiB/s moves in this time.
+pub fn gib(rate: f64, hours: f64) -> f64 {
+    rate * hours * 3600.0 / 1024.0
+}

@@ -1,0 +1,131 @@
+//! Machines, and how many of them a workload needs.
+
+use crate::Workload;
+
+/// With this part of each limit in use, two of three zones can carry the peak.
+pub(crate) const USABLE: f64 = 0.6;
+/// The part of Yeoul's disks that records fill.
+pub(crate) const DISK_FILL: f64 = 0.7;
+/// The same for MSK Standard. All rules for Amazon MSK are those of AWS's `msk_sizing.py`.
+pub(crate) const MSK_DISK_FILL: f64 = 0.5;
+
+/// The sustained limits of a machine. Rates are MiB/s.
+#[derive(Clone, Copy)]
+pub(crate) struct Machine {
+    pub(crate) name: &'static str,
+    cpus: f64,
+    memory_gib: f64,
+    disk: f64,
+    network: f64,
+    disk_gib_max: f64,
+}
+
+const fn m7g(name: &'static str, cpus: f64, disk: f64, network: f64) -> Machine {
+    Machine { name, cpus, memory_gib: 4.0 * cpus, disk, network, disk_gib_max: 65_536.0 }
+}
+
+pub(crate) const CLOUD_MACHINES: [Machine; 4] = [
+    m7g("m7g.large", 2.0, 79.0, 117.0),
+    m7g("m7g.xlarge", 4.0, 156.0, 234.0),
+    m7g("m7g.2xlarge", 8.0, 312.0, 469.0),
+    m7g("m7g.4xlarge", 16.0, 625.0, 937.0),
+];
+
+/// An assumption: 25 Gbit/s, and 24 NVMe drives of 7.68 TB.
+pub(crate) const SERVER: Machine =
+    Machine { name: "server", cpus: 16.0, memory_gib: 64.0, disk: 2000.0, network: 2980.0, disk_gib_max: 171_661.0 };
+
+/// A resource of a broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the names describe them")]
+pub enum Resource {
+    DiskWrites,
+    DiskSpace,
+    NetworkIn,
+    NetworkOut,
+    Cpu,
+    Memory,
+    Partitions,
+}
+
+impl Resource {
+    /// Returns the name in English.
+    pub fn name(self) -> &'static str {
+        match self {
+            Resource::DiskWrites => "disk writes",
+            Resource::DiskSpace => "disk space",
+            Resource::NetworkIn => "network in",
+            Resource::NetworkOut => "network out",
+            Resource::Cpu => "CPU",
+            Resource::Memory => "memory",
+            Resource::Partitions => "partitions",
+        }
+    }
+}
+
+/// The brokers of a cluster.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Size {
+    /// The type of their machines, such as `m7g.large`.
+    pub machine: &'static str,
+    /// Their number.
+    pub brokers: u64,
+    /// The resource that runs out first.
+    pub limit: Resource,
+    /// The used part of that resource at the peak, without the reserve. Above 1, the cluster would need more brokers.
+    pub load: f64,
+}
+
+impl Machine {
+    /// Sizes a cluster of Yeoul.
+    pub(crate) fn for_yeoul(&self, workload: &Workload) -> Size {
+        let demand = workload.demand();
+        let needs = [
+            (Resource::DiskSpace, demand.stored_gib / DISK_FILL / self.disk_gib_max),
+            (Resource::NetworkIn, demand.network_in / USABLE / self.network),
+            (Resource::NetworkOut, demand.network_out / USABLE / self.network),
+            (Resource::Cpu, demand.cpus / USABLE / self.cpus),
+            (Resource::Memory, demand.memory_gib / USABLE / self.memory_gib),
+            (Resource::DiskWrites, demand.disk_writes / USABLE / self.disk),
+        ];
+        self.size(workload, &needs)
+    }
+
+    /// Sizes MSK Standard. AWS's factors include replication, a lost zone and a rebalance, and it uses half of each limit.
+    pub(crate) fn for_msk_standard(&self, workload: &Workload) -> Size {
+        let (write, read) = (workload.write * workload.peak, workload.read * workload.peak);
+        let tier = workload.local_retention_hours.map_or(0.0, |_| 1.5);
+        let needs = [
+            (Resource::DiskSpace, workload.demand().stored_gib / MSK_DISK_FILL / 16_384.0),
+            (Resource::Partitions, self.needed_for_msk_partitions(workload)),
+            (Resource::NetworkOut, (write * (5.7 + tier) + read * 1.5) / 0.5 / self.network),
+            // A faster volume costs extra.
+            (Resource::DiskWrites, write * (6.5 + tier) / 0.5 / self.disk.min(250.0)),
+        ];
+        self.size(workload, &needs)
+    }
+
+    /// Sizes MSK Express. AWS publishes the rates of its brokers, and uses three quarters of them.
+    pub(crate) fn for_msk_express(&self, workload: &Workload) -> Size {
+        let usable_in = 0.75 * 7.8125 * self.cpus;
+        let needs = [
+            (Resource::Partitions, self.needed_for_msk_partitions(workload)),
+            (Resource::NetworkOut, workload.read * workload.peak / (2.5 * usable_in)),
+            (Resource::NetworkIn, workload.write * workload.peak / usable_in),
+        ];
+        self.size(workload, &needs)
+    }
+
+    /// Uses the recommendation for Standard brokers. Large Express brokers permit more.
+    fn needed_for_msk_partitions(&self, workload: &Workload) -> f64 {
+        f64::from(workload.partitions) * f64::from(workload.replicas) / (250.0 * self.cpus).max(1000.0)
+    }
+
+    /// `needs` has the brokers that each resource needs. All zones get equally many. In a single zone, each replica has its own rack.
+    fn size(&self, workload: &Workload, needs: &[(Resource, f64)]) -> Size {
+        let (limit, needed) = needs.iter().copied().max_by(|a, b| a.1.total_cmp(&b.1)).unwrap_or((Resource::Cpu, 0.0));
+        let step = f64::from(if workload.zones > 1 { workload.zones } else { workload.replicas });
+        let brokers = (needed.max(workload.replicas.into()) / step).ceil() * step;
+        Size { machine: self.name, brokers: brokers as u64, limit, load: needed / brokers }
+    }
+}

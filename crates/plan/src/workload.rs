@@ -1,0 +1,193 @@
+//! The inputs of a plan, and the resources that a Yeoul cluster needs for them.
+
+use crate::{MIB, gib};
+
+// These four figures come from `bench/README.md`. The unit of CPU time is seconds for each GB.
+const DISK_BYTES_PER_BYTE: f64 = 1.02;
+const WRITE_CPU: f64 = 1.7;
+const READ_CPU: f64 = 0.26;
+const TLS_WRITE_AND_READ_CPU: (f64, f64) = (0.8, 0.5);
+/// From `docs/large-clusters.md`.
+const REPLICA_BYTES: f64 = 4000.0;
+/// Consumers that are at most this far behind read from memory.
+const CACHED_SECONDS: f64 = 30.0;
+
+/// The traffic of clients, and the protection of their records.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Workload {
+    /// The average MiB/s that producers write.
+    pub write: f64,
+    /// The average MiB/s that all consumers read.
+    pub read: f64,
+    /// The peak rates as a multiple of the averages.
+    pub peak: f64,
+    /// How long the cluster keeps a record.
+    pub retention_hours: f64,
+    /// With a tier in object storage: how long the brokers' disks keep a record.
+    pub local_retention_hours: Option<f64>,
+    /// The copies of each record.
+    pub replicas: u32,
+    /// The availability zones in the cloud.
+    pub zones: u32,
+    /// The partitions of all topics, without their replicas.
+    pub partitions: u32,
+    /// Whether clients and brokers use TLS.
+    pub has_tls: bool,
+    /// Whether batches pass through the journal, and so reach the disk twice.
+    pub has_small_batches: bool,
+    /// Whether consumers read from a replica in their own zone (KIP-392).
+    pub reads_from_followers: bool,
+    /// Whether the clients run outside the cloud's region or the own site.
+    pub has_remote_clients: bool,
+}
+
+/// A number of a [`Workload`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the fields of `Workload` describe them")]
+pub enum Input {
+    Write,
+    Read,
+    Peak,
+    Retention,
+    LocalRetention,
+    Replicas,
+    Zones,
+    Partitions,
+}
+
+impl Input {
+    /// Returns the name of the flag, without its hyphens.
+    pub fn name(self) -> &'static str {
+        match self {
+            Input::Write => "write",
+            Input::Read => "read",
+            Input::Peak => "peak",
+            Input::Retention => "retention",
+            Input::LocalRetention => "local-retention",
+            Input::Replicas => "replicas",
+            Input::Zones => "zones",
+            Input::Partitions => "partitions",
+        }
+    }
+}
+
+/// An input that the model does not accept. The limits have the unit of its field.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct OutOfRange {
+    /// The input.
+    pub input: Input,
+    /// Its smallest value.
+    pub min: f64,
+    /// Its largest value.
+    pub max: f64,
+}
+
+/// The resources that all Yeoul brokers together need at the peak, without reserves.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Demand {
+    /// MiB/s written to disks.
+    pub disk_writes: f64,
+    /// MiB/s received from producers and leaders.
+    pub network_in: f64,
+    /// MiB/s sent to consumers, followers and the tier.
+    pub network_out: f64,
+    /// Busy cores.
+    pub cpus: f64,
+    /// Memory for replicas and for the newest records.
+    pub memory_gib: f64,
+    /// The records on disks, with all replicas.
+    pub stored_gib: f64,
+}
+
+/// The average MiB/s between zones, if clients and leaders are spread evenly.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct ZoneTraffic {
+    /// From producers, and to consumers.
+    pub clients: f64,
+    /// From leaders to followers.
+    pub replication: f64,
+}
+
+impl ZoneTraffic {
+    /// Returns the sum.
+    pub fn total(self) -> f64 {
+        self.clients + self.replication
+    }
+}
+
+impl Workload {
+    /// Returns the defaults for a write rate: two readers, Kafka's retention of 7 days, and three replicas in three zones.
+    pub fn new(write: f64) -> Workload {
+        Workload {
+            write,
+            read: 2.0 * write,
+            peak: 2.0,
+            retention_hours: 168.0,
+            local_retention_hours: None,
+            replicas: 3,
+            zones: 3,
+            partitions: 100,
+            has_tls: false,
+            has_small_batches: false,
+            reads_from_followers: true,
+            has_remote_clients: false,
+        }
+    }
+
+    /// Returns the same workload at another write rate. The read rate changes in proportion.
+    pub fn at(&self, write: f64) -> Workload {
+        Workload { write, read: self.read / self.write * write, ..*self }
+    }
+
+    /// Returns the first input that is out of its range, or is not a number.
+    pub(crate) fn check(&self) -> Result<(), OutOfRange> {
+        let ranges = [
+            (Input::Write, self.write, 0.000_001, 102_400.0),
+            (Input::Read, self.read, 0.0, 1_024_000.0),
+            (Input::Peak, self.peak, 1.0, 100.0),
+            (Input::Retention, self.retention_hours, 0.01, 876_000.0),
+            (Input::LocalRetention, self.disk_hours(), 0.01, self.retention_hours),
+            (Input::Replicas, self.replicas.into(), 1.0, 9.0),
+            (Input::Zones, self.zones.into(), 1.0, 6.0),
+            (Input::Partitions, self.partitions.into(), 1.0, 1_000_000.0),
+        ];
+        let wrong = ranges.into_iter().find(|(_, value, min, max)| !(min..=max).contains(&value));
+        wrong.map_or(Ok(()), |(input, _, min, max)| Err(OutOfRange { input, min, max }))
+    }
+
+    fn disk_hours(&self) -> f64 {
+        self.local_retention_hours.unwrap_or(self.retention_hours)
+    }
+
+    /// Returns the GiB in object storage.
+    pub(crate) fn tiered_gib(&self) -> f64 {
+        self.local_retention_hours.map_or(0.0, |_| gib(self.write, self.retention_hours))
+    }
+
+    /// Returns the resources that Yeoul needs.
+    pub fn demand(&self) -> Demand {
+        let (write, read, replicas) = (self.write * self.peak, self.read * self.peak, f64::from(self.replicas));
+        let copies = write * replicas;
+        let (tls_write, tls_read) = if self.has_tls { TLS_WRITE_AND_READ_CPU } else { (0.0, 0.0) };
+        Demand {
+            disk_writes: copies * DISK_BYTES_PER_BYTE * if self.has_small_batches { 2.0 } else { 1.0 },
+            network_in: copies,
+            network_out: copies - write + read + self.local_retention_hours.map_or(0.0, |_| write),
+            cpus: (copies * (WRITE_CPU + tls_write) + read * (READ_CPU + tls_read)) * MIB / 1e9,
+            memory_gib: (f64::from(self.partitions) * replicas * REPLICA_BYTES / MIB + copies * CACHED_SECONDS)
+                / 1024.0,
+            stored_gib: gib(self.write, self.disk_hours()) * replicas,
+        }
+    }
+
+    /// Returns the traffic that a cloud charges for.
+    pub fn zone_traffic(&self) -> ZoneTraffic {
+        let elsewhere = 1.0 - 1.0 / f64::from(self.zones);
+        let has_near_replica = self.reads_from_followers && self.replicas >= self.zones;
+        let clients = self.write + if has_near_replica { 0.0 } else { self.read };
+        ZoneTraffic {
+            clients: if self.has_remote_clients { 0.0 } else { clients * elsewhere },
+            replication: if self.zones > 1 { self.write * (f64::from(self.replicas) - 1.0) } else { 0.0 },
+        }
+    }
+}

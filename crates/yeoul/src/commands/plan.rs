@@ -1,0 +1,159 @@
+//! `yeoul plan`: sizes and prices a cluster, on premises and in a cloud. The crate `plan` has the model.
+
+mod json;
+mod measure;
+mod text;
+
+use std::fs::File;
+use std::io::{self, Read, Write};
+use std::path::{Path, PathBuf};
+
+use clap::{Args, value_parser};
+use plan::{BUILT_IN_PRICES, DEFAULT_REGION, Input, MIB, OutOfRange, Plan, Prices, Workload};
+
+use super::cluster::{Brokers, block_on};
+use super::table::{Form, Output};
+use super::units::{parse_hours, parse_rate};
+use crate::failure::Failure;
+
+const PRICES_BYTES_MAX: u64 = 1 << 20;
+
+const EXAMPLES: &str = "\
+  yeoul plan --write 10MiB/s --read 20MiB/s --retention 72h
+  yeoul plan --write 500KiB/s --retention 30d --region seoul --output json
+  yeoul plan --bootstrap-server localhost:9092
+  yeoul plan --print-prices > prices.tsv
+  yeoul plan --write 10MiB/s --prices prices.tsv";
+
+/// Sizes and prices a cluster. With `--bootstrap-server`, it measures the inputs that no flag sets.
+#[derive(Args, Debug)]
+#[command(help_template = super::HELP, before_help = EXAMPLES)]
+pub struct PlanArgs {
+    /// Average rate of all producers after compression, such as 10MiB/s; --bootstrap-server measures it and other inputs
+    #[arg(long, value_name = "RATE", value_parser = parse_rate, allow_hyphen_values = true)]
+    write: Option<f64>,
+    /// Average rate of all consumers together [default: twice the write rate]
+    #[arg(long, value_name = "RATE", value_parser = parse_rate, allow_hyphen_values = true)]
+    read: Option<f64>,
+    /// How long the cluster keeps a record, such as 72h or 30d [default: 7d]
+    #[arg(long, value_name = "TIME", value_parser = parse_hours, allow_hyphen_values = true)]
+    retention: Option<f64>,
+    /// Copies of each record [default: 3]
+    #[arg(long, value_name = "COUNT", allow_negative_numbers = true)]
+    replicas: Option<u32>,
+    /// Availability zones in the cloud [default: 3]
+    #[arg(long, value_name = "COUNT", allow_negative_numbers = true)]
+    zones: Option<u32>,
+    /// Region of AWS: us-east-1, ap-northeast-2 (or seoul), or a region of --prices
+    #[arg(long, value_name = "REGION", default_value = DEFAULT_REGION)]
+    region: String,
+    /// Peak rates as a multiple of the averages [default: 2]
+    #[arg(long, value_name = "FACTOR", allow_negative_numbers = true)]
+    peak: Option<f64>,
+    /// Partitions of all topics, without their replicas [default: 100]
+    #[arg(long, value_name = "COUNT", allow_negative_numbers = true)]
+    partitions: Option<u32>,
+    /// Price a tier in object storage, with this retention on the brokers' disks; Yeoul has no tier yet
+    #[arg(long, value_name = "TIME", value_parser = parse_hours, allow_hyphen_values = true)]
+    local_retention: Option<f64>,
+    /// Clients and brokers use TLS
+    #[arg(long)]
+    tls: bool,
+    /// Producers send small batches, which reach the disk twice; the Java client does so by default
+    #[arg(long)]
+    small_batches: bool,
+    /// Consumers read from the leader, not from a replica in their own zone
+    #[arg(long)]
+    leader_reads: bool,
+    /// Clients connect over the internet
+    #[arg(long)]
+    remote_clients: bool,
+    /// Replace all built-in prices with this file, in the format of --print-prices
+    #[arg(long, value_name = "FILE")]
+    prices: Option<PathBuf>,
+    /// Print the built-in prices with their dates and sources, separated by tabs
+    #[arg(long, conflicts_with_all = ["write", "prices", "output"])]
+    print_prices: bool,
+    /// Duration of the measurement with --bootstrap-server
+    #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = value_parser!(u16).range(1..))]
+    sample_seconds: u16,
+    #[command(flatten)]
+    form: Form,
+    #[command(flatten)]
+    brokers: Brokers,
+}
+
+impl PlanArgs {
+    /// Overrides the defaults or the measurements with the flags.
+    fn workload(&self, base: Workload) -> Workload {
+        let base = self.write.map_or(base, |bytes| base.at(bytes / MIB));
+        Workload {
+            read: self.read.map_or(base.read, |bytes| bytes / MIB),
+            peak: self.peak.unwrap_or(base.peak),
+            retention_hours: self.retention.unwrap_or(base.retention_hours),
+            local_retention_hours: self.local_retention,
+            replicas: self.replicas.unwrap_or(base.replicas),
+            zones: self.zones.unwrap_or(base.zones),
+            partitions: self.partitions.unwrap_or(base.partitions),
+            has_tls: self.tls || base.has_tls,
+            has_small_batches: self.small_batches,
+            reads_from_followers: !self.leader_reads,
+            has_remote_clients: self.remote_clients,
+            ..base
+        }
+    }
+}
+
+/// Runs the command.
+pub fn run(args: &PlanArgs) -> Result<(), Failure> {
+    if args.print_prices {
+        return Ok(io::stdout().write_all(BUILT_IN_PRICES.as_bytes())?);
+    }
+    let prices = args.prices.as_deref().map_or_else(|| Ok(Prices::built_in()), read_prices)?;
+    let market = prices.market(&args.region).ok_or_else(|| unknown_region(&args.region, &prices))?;
+    let base = if !args.brokers.bootstrap_server.is_empty() {
+        block_on(measure::workload(args))?
+    } else if args.write.is_some() {
+        Workload::new(1.0)
+    } else {
+        let advice =
+            "Give the write rate, such as --write 10MiB/s, or measure a cluster with --bootstrap-server HOST:PORT.";
+        return Err(Failure::Usage(advice.to_owned()));
+    };
+    let plan = Plan::new(args.workload(base), market).map_err(out_of_range)?;
+    let today = chrono::Utc::now().format("%Y-%m-%d").to_string();
+    let report = match args.form.output {
+        Output::Text => text::report(&plan, &today),
+        Output::Json => format!("{}\n", json::report(&plan, &today)),
+    };
+    Ok(io::stdout().write_all(report.as_bytes())?)
+}
+
+fn read_prices(file: &Path) -> Result<Prices, Failure> {
+    let mut text = String::new();
+    let prices = match File::open(file).and_then(|file| file.take(PRICES_BYTES_MAX + 1).read_to_string(&mut text)) {
+        Ok(bytes) if bytes as u64 > PRICES_BYTES_MAX => Err("the file is larger than 1 MiB".to_owned()),
+        Ok(_) => Prices::parse(&text),
+        Err(error) => Err(error.to_string()),
+    };
+    let advice = "`yeoul plan --print-prices` prints a valid file";
+    prices.map_err(|reason| Failure::failed(format_args!("--prices {}: {reason}. {advice}.", file.display())))
+}
+
+fn unknown_region(region: &str, prices: &Prices) -> Failure {
+    let known = Vec::from_iter(prices.regions()).join(", ");
+    Failure::Usage(format!(
+        "There are no prices for the region `{region}`. Choose one of {known}. \
+         Or add its prices to the output of `yeoul plan --print-prices`, and use --prices FILE."
+    ))
+}
+
+fn out_of_range(OutOfRange { input, min, max }: OutOfRange) -> Failure {
+    let unit = match input {
+        Input::Write | Input::Read => "MiB/s",
+        Input::Retention | Input::LocalRetention => "h",
+        Input::Peak | Input::Replicas | Input::Zones | Input::Partitions => "",
+    };
+    let reason = if input == Input::LocalRetention { ", which is the whole retention" } else { "" };
+    Failure::Usage(format!("--{} must be from {min}{unit} to {max}{unit}{reason}.", input.name()))
+}

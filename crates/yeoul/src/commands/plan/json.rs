@@ -1,0 +1,64 @@
+//! A plan as JSON. Pure.
+
+use plan::{BreakEven, Charge, Offer, Plan, Price, Sensitivity};
+use serde_json::{Value, json};
+
+use super::text::{UNPRICED, assumptions, warnings};
+
+/// Returns the object that `docs/planning.md` describes. `today` has the form `2026-12-26`.
+pub fn report(plan: &Plan, today: &str) -> Value {
+    let (workload, demand) = (&plan.workload, plan.workload.demand());
+    json!({
+        "region": plan.market.region,
+        "workload": {
+            "writeMibPerSecond": workload.write, "readMibPerSecond": workload.read, "peak": workload.peak,
+            "retentionHours": workload.retention_hours, "localRetentionHours": workload.local_retention_hours,
+            "replicas": workload.replicas, "zones": workload.zones, "partitions": workload.partitions,
+            "tls": workload.has_tls, "smallBatches": workload.has_small_batches,
+            "leaderReads": !workload.reads_from_followers, "remoteClients": workload.has_remote_clients,
+        },
+        "demand": {
+            "diskWritesMibPerSecond": demand.disk_writes, "networkInMibPerSecond": demand.network_in,
+            "networkOutMibPerSecond": demand.network_out, "cpus": demand.cpus, "memoryGib": demand.memory_gib,
+            "storedGib": demand.stored_gib,
+        },
+        "choices": Vec::from_iter(plan.offers.iter().map(|offer| choice(plan, offer))),
+        "cheapest": plan.cheapest().map(|offer| offer.choice.id()),
+        "breakEven": Vec::from_iter(plan.break_evens().iter().map(break_even)),
+        "prices": Vec::from_iter(plan.prices().into_iter().map(|it| price(it, today))),
+        "warnings": warnings(plan),
+        "assumptions": assumptions(plan),
+        "unpriced": UNPRICED,
+    })
+}
+
+fn cents(dollars: f64) -> f64 {
+    (dollars * 100.0).round() / 100.0
+}
+
+fn choice(plan: &Plan, offer: &Offer) -> Value {
+    let charge = |it: &Charge| json!({ "item": it.item, "quantity": it.quantity, "dollars": it.dollars().map(cents) });
+    let sensitivity =
+        |it: &Sensitivity| json!({ "name": it.name, "isPrice": it.is_price, "dollars": cents(it.dollars) });
+    json!({
+        "choice": offer.choice.id(), "zones": offer.workload.zones, "replicas": offer.workload.replicas,
+        "machine": offer.size.machine, "brokers": offer.size.brokers, "diskGib": offer.disk_gib,
+        "betweenZonesMibPerSecond": offer.workload.zone_traffic().total(),
+        "limit": offer.size.limit.name(), "load": offer.size.load,
+        "charges": Vec::from_iter(offer.charges.iter().map(charge)),
+        "total": offer.total().map(cents),
+        "missingPrices": Vec::from_iter(offer.missing().map(|it| &it.item)),
+        "sensitivities": Vec::from_iter(plan.sensitivities(offer).iter().map(sensitivity)),
+    })
+}
+
+fn break_even(it: &BreakEven) -> Value {
+    json!({ "choice": it.choice.id(), "against": it.against.id(), "saving": cents(it.saving), "writeMibPerSecond": it.write })
+}
+
+fn price(it: &Price, today: &str) -> Value {
+    json!({
+        "item": it.item, "provider": it.provider, "region": it.region, "unit": it.unit, "dollars": it.dollars,
+        "date": it.date, "source": it.source, "isAssumption": it.is_assumption(), "isOld": it.is_old(today),
+    })
+}

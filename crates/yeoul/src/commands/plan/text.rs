@@ -1,0 +1,207 @@
+//! A plan as tables and sentences. Pure.
+
+use plan::{BreakEven, Choice, MIB, Offer, Part, Plan, Price, SENSITIVITY_STEP, Sensitivity, WRITE_SEARCHED_MAX};
+
+use crate::commands::columns::{MISSING, aligned};
+use crate::commands::units::{counted, size, span};
+
+/// The factors that the model cannot price.
+pub const UNPRICED: [&str; 4] = [
+    "The location of your clients: brokers belong beside them. --remote-clients adds the traffic over the internet.",
+    "Regulations, which can demand a country, a second site or your own machines.",
+    "The staff who operate Yeoul. A managed service does a part of that work.",
+    "Growth: a cloud adds a machine in minutes, but a purchase takes weeks and lasts for years.",
+];
+
+/// Returns the whole report. `today` has the form `2026-12-26`.
+pub fn report(plan: &Plan, today: &str) -> String {
+    let step = format!("Dollars a month more if an input or a price grows by {:.0} %:", SENSITIVITY_STEP * 100.0);
+    let sections = [
+        inputs(plan),
+        aligned(["CHOICE", "BROKERS", "DISKS", "BETWEEN-ZONES", "FIRST-LIMIT"], plan.offers.iter().map(size_row)),
+        aligned(
+            ["DOLLARS A MONTH", "MACHINES", " STORAGE", " TRAFFIC", "    SITE", "   TOTAL"],
+            plan.offers.iter().map(cost_row),
+        ),
+        verdicts(plan).into_iter().chain(warnings(plan)).map(|line| line + "\n").collect(),
+        list(&step, plan.offers.iter().filter_map(|offer| sensitivities(plan, offer))),
+        aligned(
+            ["PRICE", "DOLLARS", "FOR", "DATE", "SOURCE"],
+            plan.prices().into_iter().map(|it| price_row(it, today)),
+        ) + "An old price is older than a year, or has no date. To use your own quotes, see --print-prices and --prices.\n",
+        list("Assumptions:", assumptions(plan).into_iter().map(str::to_owned)),
+        list("Without a price:", UNPRICED.into_iter().map(str::to_owned)),
+    ];
+    Vec::from_iter(sections.into_iter().filter(|section| !section.is_empty())).join("\n")
+}
+
+fn list(title: &str, items: impl Iterator<Item = String>) -> String {
+    let lines: String = items.map(|item| format!("- {item}\n")).collect();
+    if lines.is_empty() { lines } else { format!("{title}\n{lines}") }
+}
+
+fn rate(mib: f64) -> String {
+    size((mib * MIB).round() as u64) + "/s"
+}
+
+/// Formats whole dollars: `23,260`.
+fn dollars(amount: f64) -> String {
+    let mut digits = format!("{amount:.0}");
+    (1..digits.len()).rev().skip(2).step_by(3).for_each(|at| digits.insert(at, ','));
+    digits
+}
+
+fn name(offer: &Offer) -> String {
+    match offer.choice {
+        Choice::Cloud | Choice::CloudOneZone => {
+            format!("Yeoul on AWS in {}", counted(offer.workload.zones as usize, "zone"))
+        }
+        Choice::MskStandard => "Amazon MSK Standard".to_owned(),
+        Choice::MskExpress => "Amazon MSK Express".to_owned(),
+        Choice::OwnServers => "Yeoul on own servers".to_owned(),
+    }
+}
+
+fn inputs(plan: &Plan) -> String {
+    let (it, demand) = (&plan.workload, plan.workload.demand());
+    format!(
+        "Write {}, read {}, peak factor {}, retention {}, {}, {}, region {}.\n\
+         At the peak, Yeoul writes {} to disks, receives {}, sends {} and uses {:.2} cores.\n",
+        rate(it.write),
+        rate(it.read),
+        it.peak,
+        span(it.retention_hours * 3600.0),
+        counted(it.replicas as usize, "replica"),
+        counted(it.partitions as usize, "partition"),
+        plan.market.region,
+        rate(demand.disk_writes),
+        rate(demand.network_in),
+        rate(demand.network_out),
+        demand.cpus,
+    )
+}
+
+fn size_row(offer: &Offer) -> Vec<String> {
+    let brokers = offer.size.brokers;
+    let disk = size((offer.disk_gib / brokers as f64 * 1024.0 * MIB) as u64);
+    vec![
+        name(offer),
+        format!("{brokers} x {}", offer.size.machine),
+        if offer.disk_gib > 0.0 { format!("{brokers} x {disk}") } else { MISSING.to_owned() },
+        if offer.workload.zones > 1 { rate(offer.workload.zone_traffic().total()) } else { MISSING.to_owned() },
+        format!("{}, {:.0} % used", offer.size.limit.name(), offer.size.load * 100.0),
+    ]
+}
+
+fn cost_row(offer: &Offer) -> Vec<String> {
+    let parts = [Part::Machines, Part::Storage, Part::Traffic, Part::Site].map(|part| offer.subtotal(part));
+    let cell = |amount: Option<f64>| format!("{:>8}", amount.map_or_else(|| "no price".to_owned(), dollars));
+    [name(offer)].into_iter().chain(parts.into_iter().chain([offer.total()]).map(cell)).collect()
+}
+
+fn verdicts(plan: &Plan) -> Vec<String> {
+    let cheapest = plan.cheapest().map(|offer| format!("The lowest total is that of {}.", name(offer)));
+    cheapest.into_iter().chain(plan.break_evens().iter().filter_map(|it| break_even(plan, it))).collect()
+}
+
+fn break_even(plan: &Plan, it: &BreakEven) -> Option<String> {
+    let name_of = |choice| plan.offers.iter().find(|offer| offer.choice == choice).map(name);
+    let (choice, against) = (name_of(it.choice)?, name_of(it.against)?);
+    let comparison = match it.write {
+        Some(0.0) => format!("{choice} costs less than {against}, also at all lower write rates."),
+        Some(write) => format!("{choice} costs less than {against} from a write rate of {}.", rate(write)),
+        None => format!(
+            "{choice} saves nothing against {against}, also at higher write rates up to {}.",
+            rate(WRITE_SEARCHED_MAX.max(plan.workload.write))
+        ),
+    };
+    if it.choice.is_managed() && it.saving > 0.0 {
+        return Some(format!("A managed service is cheaper, by ${} a month: {comparison}", dollars(it.saving)));
+    }
+    Some(comparison)
+}
+
+/// Returns the missing prices, and the reasons why the choices are not equal.
+pub fn warnings(plan: &Plan) -> Vec<String> {
+    let missing = plan.offers.iter().flat_map(|offer| {
+        offer.missing().map(|it| {
+            let (choice, region, unit) = (name(offer), plan.market.region, it.unit());
+            format!(
+                "{choice} has no total. Add {} to --prices: provider {}, region {region}, unit `{unit}`.",
+                it.item, it.provider
+            )
+        })
+    });
+    let it = &plan.workload;
+    let risks = [
+        (
+            it.zones > 1 && it.replicas > 1,
+            "The protection differs: neither one zone nor own servers at one site survive the loss of a building.",
+        ),
+        (it.zones == 2, "The controllers need a third zone to survive the loss of any zone. No total includes it."),
+        (it.replicas < 3, "With fewer than 3 replicas, a failed broker stops writes or puts records at risk."),
+        ((it.zones, it.replicas) != (3, 3), "Amazon MSK always has 3 replicas in 3 zones in this plan."),
+        (
+            it.local_retention_hours.is_some(),
+            "Yeoul has no tiered storage yet, so you cannot run its choices on AWS as priced.",
+        ),
+    ];
+    missing.chain(applying(&risks).map(str::to_owned)).collect()
+}
+
+fn applying<'a>(texts: &'a [(bool, &'static str)]) -> impl Iterator<Item = &'static str> + 'a {
+    texts.iter().filter(|(applies, _)| *applies).map(|(_, text)| *text)
+}
+
+fn sensitivities(plan: &Plan, offer: &Offer) -> Option<String> {
+    let effect = |it: &Sensitivity| {
+        format!("{}{} +{}", if it.is_price { "price of " } else { "--" }, it.name, dollars(it.dollars))
+    };
+    let effects = Vec::from_iter(plan.sensitivities(offer).iter().map(effect));
+    (!effects.is_empty()).then(|| format!("{}: {}", name(offer), effects.join(", ")))
+}
+
+fn price_row(price: &Price, today: &str) -> Vec<String> {
+    let date = format!("{}{}", price.date, if price.is_old(today) { " (old)" } else { "" });
+    let unit = price.measure().to_owned();
+    vec![price.item.clone(), price.dollars.to_string(), unit, date, price.source.clone()]
+}
+
+/// Returns the assumptions of the model that apply to this plan.
+pub fn assumptions(plan: &Plan) -> Vec<&'static str> {
+    let it = &plan.workload;
+    let texts = [
+        (true, "A month has 730 hours. Prices have no discounts and no taxes. Brokers also run the controllers."),
+        (
+            true,
+            "Yeoul uses at most 60 % of a machine's sustained limits and 70 % of its disks. FIRST-LIMIT counts from these.",
+        ),
+        (true, "Amazon MSK has the larger reserves of AWS's own sizing rules, and does not charge for replication."),
+        (
+            true,
+            "An own server has 16 cores, 64 GiB, 25 Gbit/s and 24 NVMe drives that write 2,000 MiB/s. It draws 0.3 kW.",
+        ),
+        (true, "Purchases last 60 months, plus 10 % for spares. The hardware needs 16 hours of work a month."),
+        (
+            !it.has_small_batches,
+            "Batches are large. With the default settings of the Java client, add --small-batches.",
+        ),
+        (
+            it.has_small_batches,
+            "Each batch reaches the disk twice. Single records need more CPU time than this plan has.",
+        ),
+        (
+            it.reads_from_followers && it.zones > 1 && it.replicas >= it.zones && !it.has_remote_clients,
+            "Consumers set client.rack and read in their own zone. Otherwise add --leader-reads.",
+        ),
+        (
+            it.has_remote_clients,
+            "All traffic to the internet has the price of the first 10 TB. Larger volumes cost less.",
+        ),
+        (
+            it.local_retention_hours.is_some(),
+            "The tier has the price of the first 50 TB, and free requests. Own servers have no tier.",
+        ),
+    ];
+    applying(&texts).collect()
+}
