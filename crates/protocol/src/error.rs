@@ -16,6 +16,9 @@ pub enum DecodeError {
     /// A length or count is invalid for its type.
     #[error("invalid length: {0}")]
     InvalidLength(i64),
+    /// A string is not UTF-8, and its replacement characters make it too long.
+    #[error("a string is not UTF-8, and has {0} bytes after its invalid bytes are replaced")]
+    InvalidString(usize),
     /// A field is null, but is not nullable in this version.
     #[error("null in a field that is not nullable")]
     UnexpectedNull,

@@ -30,7 +30,7 @@ pub use header::{
 };
 pub use message::{Message, Record, Request, Struct};
 pub use principal::Principal;
-pub use reader::{Element, Reader};
+pub use reader::{Element, Reader, Weights};
 pub use record_set::Records;
 pub use secret::Secret;
 pub use uuid::{ParseUuidError, Uuid};

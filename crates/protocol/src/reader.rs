@@ -2,7 +2,7 @@
 
 use bytes::{Buf, Bytes};
 
-use crate::{DecodeError, Records, Struct, Uuid};
+use crate::{DecodeError, Message, Records, Struct, Uuid};
 
 /// Minimum memory budget of a reader in bytes, even for short input.
 const BUDGET_MIN: usize = 1 << 20;
@@ -12,6 +12,37 @@ const BUDGET_MIN: usize = 1 << 20;
 const BUDGET_PER_BYTE: usize = 16;
 /// Maximum length of a string in bytes, as in Kafka.
 const STRING_LEN_MAX: usize = i16::MAX as usize;
+/// The decoded request, the response and its encoding can each have a copy of a string.
+const STRING_COPIES: usize = 3;
+/// An element that is smaller than this in memory is a number, and has this part of the full weight.
+const FULL_WEIGHT_BYTES: usize = 8;
+
+/// The memory in bytes that an array element needs until its request is answered: decoded, at work, and as a result.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Weights {
+    /// For an element of an array that is in no other array.
+    pub outer: usize,
+    /// For the other elements.
+    pub inner: usize,
+}
+
+/// The position of a reader that only counts.
+#[derive(Clone, Copy, Debug)]
+struct Counting {
+    weights: Weights,
+    /// The strings of the enclosing structs. Each element can get a copy, as an offset gets one of its group id.
+    name_bytes: usize,
+}
+
+impl Counting {
+    fn element_bytes<T>(self) -> usize {
+        self.weights.outer * size_of::<T>().min(FULL_WEIGHT_BYTES) / FULL_WEIGHT_BYTES + self.name_bytes
+    }
+
+    fn inside_array(self) -> Counting {
+        Counting { weights: Weights { outer: self.weights.inner, ..self.weights }, ..self }
+    }
+}
 
 /// Decodes values from a frame.
 ///
@@ -24,6 +55,8 @@ const STRING_LEN_MAX: usize = i16::MAX as usize;
 pub struct Reader {
     buf: Bytes,
     budget: usize,
+    /// Set during [`estimate`](Reader::estimate), when all strings and arrays stay empty.
+    counting: Option<Counting>,
 }
 
 /// A value in an array, other than a struct.
@@ -36,12 +69,21 @@ impl Reader {
     /// Creates a reader with a memory budget of 16 times the input size, and at least 1 MiB.
     pub fn new(buf: Bytes) -> Reader {
         let budget = buf.len().saturating_mul(BUDGET_PER_BYTE).max(BUDGET_MIN);
-        Reader { buf, budget }
+        Reader::with_budget(buf, budget)
     }
 
     /// Creates a reader with this memory budget in bytes, for strings and array elements.
     pub fn with_budget(buf: Bytes, budget: usize) -> Reader {
-        Reader { buf, budget }
+        Reader { buf, budget, counting: None }
+    }
+
+    /// Returns the memory in bytes that the handling of a message can need, beside its frame. Keeps no element. An invalid message counts
+    /// up to its error. `None` if the message needs more than `bytes_max`.
+    pub fn estimate<M: Message>(&self, version: i16, weights: Weights, bytes_max: usize) -> Option<usize> {
+        let counting = Some(Counting { weights, name_bytes: 0 });
+        let mut reader = Reader { buf: self.buf.clone(), budget: bytes_max, counting };
+        let is_too_large = matches!(M::decode(&mut reader, version), Err(DecodeError::BudgetExceeded));
+        (!is_too_large).then_some(bytes_max - reader.budget)
     }
 
     /// Returns the number of remaining bytes.
@@ -63,7 +105,7 @@ impl Reader {
     /// Returns a reader for the next `len` bytes, without advancing this one.
     pub fn peek(&self, len: usize) -> Result<Reader, DecodeError> {
         self.need(len)?;
-        Ok(Reader { buf: self.buf.slice(..len), budget: self.budget })
+        Ok(Reader::with_budget(self.buf.slice(..len), self.budget))
     }
 
     /// Skips `len` bytes.
@@ -134,7 +176,7 @@ impl Reader {
         Err(DecodeError::InvalidVarint)
     }
 
-    /// Reads a string. Replaces invalid UTF-8 by U+FFFD, as Kafka does.
+    /// Reads a string. Replaces invalid UTF-8 by U+FFFD, as Kafka does. Fails if the result is too long to be encoded again.
     pub fn string(&mut self, flexible: bool) -> Result<String, DecodeError> {
         self.opt_string(flexible)?.ok_or(DecodeError::UnexpectedNull)
     }
@@ -146,10 +188,18 @@ impl Reader {
         if len > STRING_LEN_MAX {
             return Err(DecodeError::InvalidLength(len as i64));
         }
-        let bytes = self.take(len)?;
-        // Each invalid byte is replaced by three.
-        self.charge(len.saturating_mul(3))?;
-        Ok(Some(String::from_utf8_lossy(&bytes).into_owned()))
+        self.need(len)?;
+        let text = String::from_utf8_lossy(&self.buf[..len]);
+        // Three bytes replace each invalid one.
+        let text_len = text.len();
+        if text_len > STRING_LEN_MAX {
+            return Err(DecodeError::InvalidString(text_len));
+        }
+        let text = if self.counting.is_some() { String::new() } else { text.into_owned() };
+        self.charge(text_len * STRING_COPIES)?;
+        self.counting.iter_mut().for_each(|counting| counting.name_bytes += text_len);
+        self.buf.advance(len);
+        Ok(Some(text))
     }
 
     /// Reads a byte field as a slice of the frame. The slice keeps the whole frame in memory.
@@ -183,12 +233,7 @@ impl Reader {
 
     /// Reads a nullable array of values.
     pub fn opt_array<T: Element>(&mut self, flexible: bool) -> Result<Option<Vec<T>>, DecodeError> {
-        let Some(count) = self.count::<T>(flexible)? else { return Ok(None) };
-        let mut elements = Vec::with_capacity(count);
-        for _ in 0..count {
-            elements.push(T::read(self, flexible)?);
-        }
-        Ok(Some(elements))
+        self.elements(flexible, |reader| T::read(reader, flexible))
     }
 
     /// Reads an array of structs.
@@ -198,12 +243,7 @@ impl Reader {
 
     /// Reads a nullable array of structs.
     pub fn opt_structs<T: Struct>(&mut self, flexible: bool, version: i16) -> Result<Option<Vec<T>>, DecodeError> {
-        let Some(count) = self.count::<T>(flexible)? else { return Ok(None) };
-        let mut elements = Vec::with_capacity(count);
-        for _ in 0..count {
-            elements.push(T::read(self, version)?);
-        }
-        Ok(Some(elements))
+        self.elements(flexible, |reader| T::read(reader, version))
     }
 
     /// Reads a nullable struct: a byte, which is negative for null, followed by the struct (KIP-893).
@@ -252,13 +292,27 @@ impl Reader {
         Ok(())
     }
 
-    /// Reads the element count of an array. Checks it against the remaining bytes and the memory budget.
-    fn count<T>(&mut self, flexible: bool) -> Result<Option<usize>, DecodeError> {
+    /// Reads an array. Checks its length against the remaining bytes and the memory budget.
+    fn elements<T>(
+        &mut self,
+        flexible: bool,
+        read: impl Fn(&mut Reader) -> Result<T, DecodeError>,
+    ) -> Result<Option<Vec<T>>, DecodeError> {
         let Some(count) = self.len(flexible)? else { return Ok(None) };
         // Each element has at least one byte.
         self.need(count)?;
-        self.charge(count.saturating_mul(size_of::<T>()))?;
-        Ok(Some(count))
+        let counting = self.counting;
+        self.charge(count.saturating_mul(counting.map_or(size_of::<T>(), Counting::element_bytes::<T>)))?;
+        let mut elements = Vec::with_capacity(if counting.is_some() { 0 } else { count });
+        for _ in 0..count {
+            self.counting = counting.map(Counting::inside_array);
+            let element = read(self)?;
+            if counting.is_none() {
+                elements.push(element);
+            }
+        }
+        self.counting = counting;
+        Ok(Some(elements))
     }
 
     fn len(&mut self, flexible: bool) -> Result<Option<usize>, DecodeError> {
@@ -313,6 +367,27 @@ mod tests {
     fn bytes_that_are_not_utf_8_are_replaced_as_in_kafka() {
         let mut reader = Reader::new(Bytes::from_static(b"\0\x03a\xffb"));
         assert_eq!(reader.string(false), Ok("a\u{fffd}b".to_owned()));
+    }
+
+    #[test]
+    fn a_string_that_its_replacements_make_too_long_is_rejected() {
+        let read =
+            |len: u16| Reader::new([&len.to_be_bytes(), &vec![0xff; len.into()][..]].concat().into()).string(false);
+        assert_eq!(read(10_922).map(|text| text.len()), Ok(32_766));
+        assert_eq!(read(10_923), Err(DecodeError::InvalidString(32_769)));
+    }
+
+    #[test]
+    fn an_estimate_counts_each_element_with_the_names_around_it() {
+        use crate::messages::{OffsetFetchRequest, offset_fetch_request::OffsetFetchRequestTopic};
+        let topic = OffsetFetchRequestTopic { name: "topic".into(), partition_indexes: vec![0; 10] };
+        let request = OffsetFetchRequest { group_id: "g".into(), topics: Some(vec![topic; 2]), ..Default::default() };
+        let mut writer = crate::Writer::new();
+        request.encode(&mut writer, 7).unwrap();
+        let (reader, weights) = (Reader::new(writer.into_bytes()), Weights { outer: 1_000, inner: 100 });
+        let bytes = 3 * 11 + 2 * (1_000 + 1) + 20 * (100 / 2 + 6);
+        assert_eq!(reader.estimate::<OffsetFetchRequest>(7, weights, bytes), Some(bytes));
+        assert_eq!(reader.estimate::<OffsetFetchRequest>(7, weights, bytes - 1), None);
     }
 
     #[test]

@@ -71,6 +71,12 @@ impl Writer {
         self.len_before + self.buf.len()
     }
 
+    /// Returns the number of bytes that were copied. They exclude the records that became separate parts.
+    pub fn copied_len(&self) -> usize {
+        let copied = |piece: &Piece| if let Piece::Written(bytes) = piece { bytes.len() } else { 0 };
+        self.buf.len() + self.pieces.iter().map(copied).sum::<usize>()
+    }
+
     /// Whether nothing has been written.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
