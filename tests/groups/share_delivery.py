@@ -198,7 +198,7 @@ def reset_with_the_same_epoch(broker):
 
 def many_forgotten_partitions(broker):
     queue = Queue(broker, "forgotten")
-    forgotten = [{"topic_id": queue.id, "partitions": [0] * 600_000}]
+    forgotten = [{"topic_id": queue.id, "partitions": [0] * 1_100_000}]
     try:
         response = queue.ask("ShareFetch", 2, {"group_id": queue.name, "member_id": "member", "forgotten_topics_data": forgotten})
     except Closed:

@@ -168,6 +168,26 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ("{group} lost {n} unread messages", "{group} 그룹이 읽지 않은 메시지 {n}개를 잃었습니다"),
     ("Broker {id} is down since {time}", "{id}번 브로커가 {time}부터 중단되어 있습니다"),
     ("Broker {id} is down", "{id}번 브로커가 중단되어 있습니다"),
+    (
+        "Clients exhausted the budget `{budget}` of broker {id}",
+        "클라이언트가 {id}번 브로커의 `{budget}` 한도를 모두 썼습니다",
+    ),
+    (
+        "During the last 5 minutes, client {client} ({principal}, {address}) held the largest part: {held} of {max}.",
+        "최근 5분 사이에 {client} 클라이언트({principal}, {address})가 가장 많이 차지했습니다: {max} 중 {held}.",
+    ),
+    (
+        "Check that the client reads its responses, or give the broker more memory.",
+        "클라이언트가 응답을 읽는지 확인하거나 브로커의 메모리를 늘리세요.",
+    ),
+    (
+        "Check the client, or raise `queued.max.requests`.",
+        "클라이언트를 확인하거나 `queued.max.requests` 값을 늘리세요.",
+    ),
+    (
+        "Check the client, or raise `queued.max.request.bytes`.",
+        "클라이언트를 확인하거나 `queued.max.request.bytes` 값을 늘리세요.",
+    ),
     ("Two applications share group {group}", "두 애플리케이션이 {group} 그룹을 함께 씁니다"),
     (
         "Only {n} replicas of topic {topic} are in sync, and `min.insync.replicas` is {min}.",

@@ -1,6 +1,6 @@
 //! The texts of problems. A title says what is wrong; the detail gives the cause and the next step.
 
-use sample::{GrowingTopic, Lag, Problem, Severity};
+use sample::{GrowingTopic, Lag, Problem, Severity, Shortage};
 
 use crate::prelude::*;
 
@@ -53,6 +53,9 @@ pub(crate) fn title(cx: &Locale, problem: &Problem) -> Markup {
             t!(cx, "Broker {id} is down since {time}", id = broker, time = cx.time(*ms, Precision::Minute))
         }
         Problem::BrokerDown { broker, .. } => t!(cx, "Broker {id} is down", id = broker),
+        Problem::BudgetExhausted { broker, shortage } => {
+            t!(cx, "Clients exhausted the budget `{budget}` of broker {id}", budget = shortage.budget, id = broker)
+        }
         Problem::SharedGroup { group, .. } => t!(cx, "Two applications share group {group}", group = name(group)),
     }
 }
@@ -134,6 +137,7 @@ pub(crate) fn detail(cx: &Locale, problem: &Problem) -> Markup {
             let missing = missing_replicas(cx, *partitions, *in_sync, *replicas);
             missing.into_iter().chain(works).chain([restart(cx, &[*broker])]).collect()
         }
+        Problem::BudgetExhausted { shortage, .. } => vec![holder(cx, shortage), relieve(cx, &shortage.budget)],
         Problem::SharedGroup { first, second, .. } => vec![t!(
             cx,
             "{first} and {second} each get a part of the messages. Give each its own `group.id`.",
@@ -142,6 +146,27 @@ pub(crate) fn detail(cx: &Locale, problem: &Problem) -> Markup {
         )],
     };
     html! { @for (index, sentence) in sentences.iter().enumerate() { @if index > 0 { " " } (sentence) } }
+}
+
+fn holder(cx: &Locale, shortage: &Shortage) -> Markup {
+    let amount = |units: u64| if shortage.budget == "requests" { cx.count(units) } else { cx.bytes(units) };
+    t!(
+        cx,
+        "During the last 5 minutes, client {client} ({principal}, {address}) held the largest part: {held} of {max}.",
+        client = name(&shortage.client_id),
+        principal = name(&shortage.principal),
+        address = shortage.address,
+        held = amount(shortage.holder_used),
+        max = amount(shortage.max)
+    )
+}
+
+fn relieve(cx: &Locale, budget: &str) -> Markup {
+    match budget {
+        "response_bytes" => t!(cx, "Check that the client reads its responses, or give the broker more memory."),
+        "requests" => t!(cx, "Check the client, or raise `queued.max.requests`."),
+        _ => t!(cx, "Check the client, or raise `queued.max.request.bytes`."),
+    }
 }
 
 fn failing_clients(cx: &Locale, topic: &str, more_topics: usize) -> Markup {
@@ -216,7 +241,7 @@ fn prevent_loss(cx: &Locale, is_abandoned: bool) -> Markup {
 pub(crate) fn url(problem: &Problem) -> Url {
     match problem {
         Problem::NoLeader { topic, .. } | Problem::ProducersFail { topic, .. } => urls::topic(topic).join("partitions"),
-        Problem::BrokerDown { .. } => urls::brokers(),
+        Problem::BrokerDown { .. } | Problem::BudgetExhausted { .. } => urls::brokers(),
         _ => problem.group().map_or_else(|| urls::brokers().fragment("disks"), urls::group),
     }
 }

@@ -1,7 +1,7 @@
 //! A limit over all connections: bytes in memory, or requests in progress.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicIsize, AtomicUsize, Ordering};
 use std::task::{Context, Poll, Waker};
 
 use host::threads::Mutex;
@@ -9,6 +9,8 @@ use tokio::sync::Notify;
 
 /// Small requests can use this fraction of the limit in addition, so that large requests cannot block them.
 const RESERVE_SHARE: usize = 4;
+/// A client that holds less than this fraction of the limit does not wait for the others.
+const GUARANTEED_SHARE: usize = 16;
 
 /// Counts units in use. A connection reads on only while units are available.
 ///
@@ -17,9 +19,13 @@ const RESERVE_SHARE: usize = 4;
 pub struct Budget {
     max: usize,
     used: AtomicUsize,
+    /// The part of `used` that lies within the guaranteed parts of shares. Two threads can make it negative for a moment.
+    guaranteed: AtomicIsize,
     waiting: Mutex<Waiting>,
-    /// Notified each time that the usage reaches one of the two limits.
+    /// Notified each time that the usage reaches a limit, or that a charge does not fit.
     exhausted: Notify,
+    /// The budget of all clients, if this is the [share](Budget::share) of one.
+    whole: Option<Arc<Budget>>,
 }
 
 /// The connections to wake when units are available again.
@@ -53,8 +59,38 @@ pub struct Charge {
 impl Budget {
     /// Creates a budget of this many units.
     pub fn new(max: usize) -> Arc<Budget> {
-        let (used, waiting) = (AtomicUsize::new(0), Mutex::default());
-        Arc::new(Budget { max, used, waiting, exhausted: Notify::new() })
+        Budget::within(None, max)
+    }
+
+    /// Creates the share of one client. Its units also count in this budget. The client can use all that is free. While it holds less than
+    /// 1/16 of the limit, it can also exceed the limit, unless such guaranteed parts together have reached the limit.
+    pub fn share(self: &Arc<Budget>) -> Arc<Budget> {
+        Budget::within(Some(Arc::clone(self)), self.max / GUARANTEED_SHARE)
+    }
+
+    fn within(whole: Option<Arc<Budget>>, max: usize) -> Arc<Budget> {
+        let (used, guaranteed, waiting) = Default::default();
+        Arc::new(Budget { max, used, guaranteed, waiting, exhausted: Notify::new(), whole })
+    }
+
+    /// Returns the budget of all clients.
+    pub fn whole(&self) -> &Budget {
+        self.whole.as_deref().unwrap_or(self)
+    }
+
+    /// Whether this is a share whose guaranteed part has room for these units.
+    fn guarantees(&self, units: usize) -> bool {
+        let has_room = |whole: &Arc<Budget>| whole.can_guarantee_beside(whole.guaranteed.load(Ordering::Acquire));
+        self.used().saturating_add(units) <= self.max && self.whole.as_ref().is_some_and(has_room)
+    }
+
+    fn can_guarantee_beside(&self, guaranteed: isize) -> bool {
+        guaranteed.max(0).cast_unsigned() < self.max
+    }
+
+    /// Returns the units above [`max`](Budget::max).
+    pub fn excess(&self) -> usize {
+        self.used().saturating_sub(self.max)
     }
 
     /// Returns the number of units in use.
@@ -62,7 +98,7 @@ impl Budget {
         self.used.load(Ordering::Acquire)
     }
 
-    /// Returns the limit without the reserve.
+    /// Returns the limit without the reserve. For a share, that is its guaranteed part.
     pub fn max(&self) -> usize {
         self.max
     }
@@ -73,11 +109,12 @@ impl Budget {
     }
 
     fn has_capacity(&self, need: Need) -> bool {
-        self.used()
-            < match need {
-                Need::Small => self.max_with_reserve(),
-                Need::Large => self.max,
-            }
+        let whole = self.whole();
+        let max = match need {
+            Need::Small => whole.max_with_reserve(),
+            Need::Large => whole.max,
+        };
+        whole.used() < max || self.guarantees(1)
     }
 
     /// Ready when the connection can read on. Each task has its own `round`.
@@ -85,7 +122,7 @@ impl Budget {
         if self.has_capacity(need) {
             return Poll::Ready(());
         }
-        let mut waiting = self.waiting.lock();
+        let mut waiting = self.whole().waiting.lock();
         if round.0 != waiting.rounds + 1 {
             round.0 = waiting.rounds + 1;
             waiting.wakers.push(cx.waker().clone());
@@ -95,27 +132,44 @@ impl Budget {
         if self.has_capacity(need) { Poll::Ready(()) } else { Poll::Pending }
     }
 
-    /// Waits until the usage reaches a limit.
+    /// Waits until the usage reaches a limit, or until a charge does not fit.
     pub async fn exhausted(&self) {
         self.exhausted.notified().await;
     }
 
     fn take(&self, units: usize) {
         let before = self.used.fetch_add(units, Ordering::AcqRel);
-        if self.crosses_limit(before, before + units) {
-            self.exhausted.notify_one();
+        match &self.whole {
+            Some(whole) => {
+                whole.guaranteed.fetch_add(self.guaranteed_between(before, before + units), Ordering::AcqRel);
+                whole.take(units);
+            }
+            None if self.crosses_limit(before, before + units) => self.exhausted.notify_one(),
+            None => {}
         }
     }
 
     fn give_back(&self, units: usize) {
         let before = self.used.fetch_sub(units, Ordering::AcqRel);
-        if self.crosses_limit(before - units, before) {
-            let mut waiting = self.waiting.lock();
+        let mut has_room_again = self.crosses_limit(before - units, before);
+        if let Some(whole) = &self.whole {
+            let freed = self.guaranteed_between(before - units, before);
+            let guaranteed = whole.guaranteed.fetch_sub(freed, Ordering::AcqRel);
+            has_room_again |= !whole.can_guarantee_beside(guaranteed) && whole.can_guarantee_beside(guaranteed - freed);
+            whole.give_back(units);
+        }
+        if has_room_again {
+            let mut waiting = self.whole().waiting.lock();
             waiting.rounds += 1;
             let wakers = std::mem::take(&mut waiting.wakers);
             drop(waiting);
             wakers.into_iter().for_each(Waker::wake);
         }
+    }
+
+    /// Returns how many of the units between a lower and a higher usage lie within the guaranteed part of a share.
+    fn guaranteed_between(&self, lower: usize, higher: usize) -> isize {
+        (higher.min(self.max) - lower.min(self.max)).cast_signed()
     }
 
     /// Whether one of the limits lies between a lower and a higher usage.
@@ -135,6 +189,24 @@ impl Charge {
         let mut charge = Charge::none(budget);
         charge.add(units);
         charge
+    }
+
+    /// Takes units if they fit. Any number fits while at most a quarter of the budget is in use.
+    pub fn try_of(budget: &Arc<Budget>, units: usize) -> Option<Charge> {
+        let whole = budget.whole();
+        // The lock keeps two threads from taking the same free units.
+        let _alone = whole.waiting.lock();
+        let used = whole.used();
+        if used <= whole.max / RESERVE_SHARE || used.saturating_add(units) <= whole.max || budget.guarantees(units) {
+            return Some(Charge::of(budget, units));
+        }
+        whole.exhausted.notify_one();
+        None
+    }
+
+    /// Takes or returns units until the charge has this many, even above the limit.
+    pub fn resize(&mut self, units: usize) {
+        if units > self.units { self.add(units - self.units) } else { self.reduce(self.units - units) }
     }
 
     /// Takes more units, even above the limit.
@@ -185,6 +257,37 @@ mod tests {
         }
         assert!(budget.poll_capacity(&mut cx, &mut round, Need::Large).is_ready());
         assert_eq!(budget.used(), 0);
+    }
+
+    #[test]
+    fn a_client_below_its_guaranteed_part_does_not_wait_for_another_client() {
+        let budget = Budget::new(160);
+        let (greedy, modest) = (budget.share(), budget.share());
+        let mut cx = Context::from_waker(Waker::noop());
+        let mut reads_on =
+            |share: &Budget| share.poll_capacity(&mut cx, &mut WaitRound::default(), Need::Small).is_ready();
+        let _held = Charge::of(&greedy, 200);
+        assert!(!reads_on(&greedy) && reads_on(&modest));
+        assert!(Charge::try_of(&modest, 11).is_none());
+        let guaranteed = Charge::try_of(&modest, 10).unwrap();
+        assert!(!reads_on(&modest) && budget.used() == 210);
+        drop(guaranteed);
+        assert!(budget.waiting.lock().wakers.is_empty());
+        let _far_more = Charge::of(&greedy, 1_000);
+        assert!(reads_on(&modest));
+        let mut crowd: Vec<_> = (0..15).map(|_| Charge::of(&budget.share(), 10)).collect();
+        assert!(!reads_on(&modest));
+        crowd.pop();
+        assert!(budget.waiting.lock().wakers.is_empty() && reads_on(&modest));
+    }
+
+    #[test]
+    fn a_charge_above_the_limit_fits_into_a_budget_that_is_nearly_free() {
+        let budget = Budget::new(100);
+        let mut held = Charge::of(&budget, 26);
+        assert!(Charge::try_of(&budget, 74).is_some() && Charge::try_of(&budget, 75).is_none());
+        held.resize(25);
+        assert!(Charge::try_of(&budget, 500).is_some());
     }
 
     #[test]

@@ -15,6 +15,8 @@ use crate::{Budget, Charge};
 const LENGTH_BYTES: usize = 4;
 /// The smallest allocation for a partially received frame.
 const ALLOCATION_BYTES_MIN: usize = 256;
+/// The memory of a frame beside its bytes. A single read can complete thousands of tiny frames.
+const OVERHEAD_BYTES: usize = 96;
 /// The most memory that is allocated ahead of the received bytes.
 const AHEAD_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// A connection that has sent a frame of up to this size gets memory for another frame of that size early.
@@ -192,7 +194,7 @@ impl Partial {
         }
         let wanted = capacity_for(arrived + least, trusted).min(self.size);
         self.bytes.reserve(wanted - arrived);
-        self.charge.add(self.bytes.capacity() - capacity);
+        self.charge.resize(OVERHEAD_BYTES + self.bytes.capacity());
     }
 }
 
@@ -253,7 +255,11 @@ mod tests {
         for bytes in [10, 1_000, 100_000, 100, 1_000_000] {
             frame_reader.push(&vec![1; bytes], &mut frames).unwrap();
             arrived += bytes;
-            assert!(budget.used() <= 2 * arrived + ALLOCATION_BYTES_MIN, "{} for {arrived}", budget.used());
+            assert!(
+                budget.used() <= 2 * arrived + ALLOCATION_BYTES_MIN + OVERHEAD_BYTES,
+                "{} for {arrived}",
+                budget.used()
+            );
         }
     }
 
@@ -264,9 +270,9 @@ mod tests {
         frame_reader.push(&framed(&[1; TRUST_BYTES_MAX]), &mut frames).unwrap();
         frames.clear();
         frame_reader.push(&framed(&[1; TRUST_BYTES_MAX])[..1_004], &mut frames).unwrap();
-        assert!(budget.used() <= 2_000, "{}", budget.used());
+        assert!(budget.used() <= 2_000 + OVERHEAD_BYTES, "{}", budget.used());
         frame_reader.push(&vec![1; TRUST_BYTES_MAX / TRUST_FACTOR], &mut frames).unwrap();
-        assert_eq!(budget.used(), TRUST_BYTES_MAX);
+        assert_eq!(budget.used(), TRUST_BYTES_MAX + OVERHEAD_BYTES);
     }
 
     #[test]

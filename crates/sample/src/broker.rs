@@ -48,6 +48,27 @@ pub struct Process {
     pub version: String,
     /// Open connections, on all listeners.
     pub connections: u64,
+    /// The latest exhausted budget of the last 5 minutes.
+    pub shortage: Option<Shortage>,
+}
+
+/// An exhausted budget of a broker, with the client that held most of it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct Shortage {
+    /// `request_bytes`, `result_bytes` and `response_bytes` count bytes. `requests` counts requests in progress.
+    pub budget: String,
+    /// The amount that all clients held.
+    pub used: u64,
+    /// The size of the budget.
+    pub max: u64,
+    /// The amount of the largest holder: a principal, or an address if the client is anonymous.
+    pub holder_used: u64,
+    /// The principal of the holder, such as `User:shop`.
+    pub principal: String,
+    /// The IP address of the holder's largest connection.
+    pub address: String,
+    /// The first 64 characters of the client id of that connection. Empty if it is unknown.
+    pub client_id: String,
 }
 
 /// A log directory of a broker.

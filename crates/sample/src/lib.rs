@@ -20,7 +20,7 @@ mod topic;
 mod wire;
 
 pub use application::application_name;
-pub use broker::{Broker, BrokerState, Disk, DiskState, GrowingTopic, Process};
+pub use broker::{Broker, BrokerState, Disk, DiskState, GrowingTopic, Process, Shortage};
 pub use cluster::{Permissions, Sample, SilentBroker, Totals};
 pub use group::{Application, Diagnosis, Group, GroupPartition, GroupTopic, GroupType, Member, Progress};
 pub use history::Point;

@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use crate::{
     Broker, BrokerState, DAY_MS, Disk, DiskState, Forecast, Group, GroupTopic, GrowingTopic, Lag, Partition, Sample,
-    Topic,
+    Shortage, Topic,
 };
 
 /// A risk that is further away than this is no problem yet.
@@ -159,6 +159,13 @@ pub enum Problem {
         /// Whether all these partitions still have a leader and accept producers.
         clients_work: bool,
     },
+    /// Clients exhausted a budget of a broker during the last 5 minutes.
+    BudgetExhausted {
+        /// The id of the broker.
+        broker: i32,
+        /// The budget and its largest holder.
+        shortage: Shortage,
+    },
     /// Two applications use the same `group.id`, so each gets a part of the messages.
     SharedGroup {
         /// The group id.
@@ -175,6 +182,7 @@ impl Problem {
     pub fn severity(&self) -> Severity {
         match self {
             Problem::BrokerDown { .. }
+            | Problem::BudgetExhausted { .. }
             | Problem::DiskNearlyFull { .. }
             | Problem::SharedGroup { .. }
             | Problem::LosesMessages { is_abandoned: true, .. }
@@ -214,10 +222,11 @@ impl Problem {
             Problem::DiskFailed { .. } => (2, 0),
             Problem::DiskFull { .. } | Problem::DiskNearlyFull { .. } => (3, 0),
             Problem::BrokerDown { .. } => (4, 0),
-            Problem::SharedGroup { .. } => (5, 0),
-            Problem::DiskFills { in_ms, .. } => (6, *in_ms),
-            Problem::LosesMessages { in_ms, .. } => (7, *in_ms),
-            Problem::LostMessages { .. } => (8, 0),
+            Problem::BudgetExhausted { .. } => (5, 0),
+            Problem::SharedGroup { .. } => (6, 0),
+            Problem::DiskFills { in_ms, .. } => (7, *in_ms),
+            Problem::LosesMessages { in_ms, .. } => (8, *in_ms),
+            Problem::LostMessages { .. } => (9, 0),
         };
         (severity, kind, in_ms)
     }
@@ -228,6 +237,7 @@ pub(crate) fn of_sample(sample: &Sample) -> Vec<Problem> {
     let mut problems: Vec<_> = no_leader(&sample.topics).into_iter().chain(producers_fail(&sample.topics)).collect();
     for broker in &sample.brokers {
         problems.extend(broker_down(broker, &sample.topics));
+        problems.extend(budget_exhausted(broker));
         problems.extend(broker.disks.iter().filter_map(|disk| of_disk(disk, broker).or_else(|| nearly_full(disk))));
     }
     problems.extend(sample.groups.iter().filter_map(|group| of_group(group, sample.at_ms)));
@@ -288,6 +298,11 @@ fn broker_down(broker: &Broker, topics: &[Arc<Topic>]) -> Option<Problem> {
         replicas,
         clients_work,
     })
+}
+
+fn budget_exhausted(broker: &Broker) -> Option<Problem> {
+    let shortage = broker.process.as_ref()?.shortage.clone()?;
+    Some(Problem::BudgetExhausted { broker: broker.id, shortage })
 }
 
 fn of_disk(disk: &Disk, owner: &Broker) -> Option<Problem> {

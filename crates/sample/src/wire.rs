@@ -9,11 +9,11 @@ use protocol::Uuid;
 
 use crate::{
     Commit, Counters, DiskReading, DiskState, GroupReading, GroupType, LogExtent, LogReading, Lookup, Member,
-    MemberReading, Position, Process, Reading, Retention, ShareOffset, TopicReading,
+    MemberReading, Position, Process, Reading, Retention, ShareOffset, Shortage, TopicReading,
 };
 
 /// Raise this with each change of the encoding. A broker with another version counts as silent.
-const VERSION: u8 = 2;
+const VERSION: u8 = 3;
 
 /// A value that brokers exchange.
 pub trait Wire: Sized {
@@ -236,7 +236,8 @@ macro_rules! structures {
 
 structures! {
     Reading { process, uptime_ms, produce_latency, disks, topics, groups, is_loading_groups }
-    Process { started_ms, version, connections }
+    Process { started_ms, version, connections, shortage }
+    Shortage { budget, used, max, holder_used, principal, address, client_id }
     DiskReading { path, state, partitions, space, largest_topics }
     TopicReading { id, retention, logs }
     Retention { ms, bytes, compacted }

@@ -32,6 +32,7 @@ use crate::groups::{Groups, RegexResolver};
 use crate::loggers::Loggers;
 use crate::logins::Logins;
 use crate::membership::Membership;
+use crate::memory::MemoryShares;
 use crate::meters::Meters;
 use crate::moves::Moves;
 use crate::outgoing::{Outgoing, Route};
@@ -115,6 +116,7 @@ pub struct Broker {
     pub(crate) automatic_topics: AutomaticTopics,
     pub(crate) producer_ids: ProducerIds,
     pub(crate) client_state: ClientState,
+    pub(crate) memory: MemoryShares,
     pub(crate) producer_memory: ProducerMemory,
     pub(crate) fetch_sessions: FetchSessions,
     pub(crate) deliveries: Deliveries,

@@ -3,6 +3,8 @@
 //! The parts together stay well below the total: the program, its threads and the page cache need the rest. So does the state
 //! that clients create, which `client_state` limits.
 
+use config::BrokerConfig;
+
 const MIB: u64 = 1024 * 1024;
 
 /// One connection is allowed for this many bytes. An idle connection uses a small part of them.
@@ -17,6 +19,8 @@ pub(crate) struct MemoryShares {
     pub(crate) journal_queue_bytes: usize,
     /// Requests that are being received or handled.
     pub(crate) request_bytes: usize,
+    /// The decoded lists of requests, and their results.
+    pub(crate) result_bytes: usize,
     /// Responses that clients have not read yet.
     pub(crate) response_bytes: usize,
     /// Old records that are read from disk for clients.
@@ -37,12 +41,18 @@ impl MemoryShares {
             tail_bytes: (memory_bytes / 8).max(4 * MIB),
             journal_queue_bytes: share(16, 4, 32),
             request_bytes: share(8, 8, 256),
+            result_bytes: share(16, 8, 256),
             response_bytes: share(8, 8, 256),
             cold_read_bytes: share(16, 4, 64),
             compaction_bytes: share(16, 4, 4096),
             connections: usize::try_from(memory_bytes / CONNECTION_SHARE).unwrap_or(usize::MAX),
         }
     }
+}
+
+/// Returns the budget for the results of requests. A higher `queued.max.request.bytes` raises it.
+pub(crate) fn result_bytes_max(config: &BrokerConfig, memory: MemoryShares) -> usize {
+    config.limits.queued_request_bytes_max.unwrap_or(0).max(memory.result_bytes)
 }
 
 #[cfg(test)]
@@ -56,12 +66,14 @@ mod tests {
                 tail_bytes,
                 journal_queue_bytes,
                 request_bytes,
+                result_bytes,
                 response_bytes,
                 cold_read_bytes,
                 compaction_bytes,
                 connections: _,
             } = MemoryShares::of(memory * MIB);
-            let parts = [journal_queue_bytes, request_bytes, response_bytes, cold_read_bytes, compaction_bytes];
+            let parts =
+                [journal_queue_bytes, request_bytes, result_bytes, response_bytes, cold_read_bytes, compaction_bytes];
             let sum = tail_bytes + parts.iter().sum::<usize>() as u64;
             assert!(sum <= memory * MIB * 5 / 8, "{memory} MiB: {sum}");
         }

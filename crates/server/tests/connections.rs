@@ -10,17 +10,19 @@ use host::threads::Mutex;
 use net::{Acceptor, Budget, Stream};
 use server::network::{
     Bounds, CloseReason, ConnectionLimits, Done, Limits, ListenerLimits, Network, Peer, Piece, Replicating, Response,
-    Role, Service, Started,
+    Role, Service, Shortage, Started,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::sync::{mpsc, oneshot};
 
-/// Responds to a frame with the same frame. Frames that start with `s` settle, `w` works, `r` waits for followers, and `o` waits for others,
-/// until the test releases them.
+/// Responds to a frame with the same frame. Frames that start with `s` settle, `w` works, `r` waits for followers, `g` gathers, and `o` waits for
+/// others, until the test releases them. An `o` also ends when it is hurried. Each `+` in a frame needs 1 KiB for its result.
 #[derive(Default)]
 struct Echo {
     started: Mutex<Vec<Bytes>>,
     held: Mutex<VecDeque<oneshot::Sender<()>>>,
+    /// The budget and the address of the largest holder.
+    shortages: Mutex<Vec<(&'static str, SocketAddr)>>,
 }
 
 impl Echo {
@@ -44,28 +46,45 @@ fn echoed(frame: &Bytes) -> Done {
 impl Service for Echo {
     type Ticket = ();
 
-    fn start(&self, _peer: &Arc<Peer>, frame: Bytes) -> ((), Started) {
+    fn estimate(&self, _peer: &Peer, frame: &Bytes) -> Result<usize, CloseReason> {
+        Ok(frame.iter().skip(1).take_while(|byte| **byte == b'+').count() * 1024)
+    }
+
+    fn is_trusted(&self, peer: &Arc<Peer>) -> bool {
+        peer.listener == BROKERS
+    }
+
+    fn exhausted(&self, shortage: &Shortage) {
+        self.shortages.lock().push((shortage.budget, shortage.peer.address));
+    }
+
+    fn start(&self, peer: &Arc<Peer>, frame: Bytes) -> ((), Started) {
         self.started.lock().push(frame.clone());
-        ((), self.begin(&frame))
+        ((), self.begin(peer, &frame))
     }
 }
 
 impl Echo {
-    fn begin(&self, frame: &Bytes) -> Started {
+    fn begin(&self, peer: &Arc<Peer>, frame: &Bytes) -> Started {
         match frame[0] {
-            b's' | b'w' | b'o' | b'r' => {
+            b's' | b'w' | b'o' | b'r' | b'g' => {
                 let (sender, receiver) = oneshot::channel();
                 self.held.lock().push_back(sender);
-                let echo = frame.clone();
+                let (echo, peer) = (frame.clone(), Arc::clone(peer));
                 let pending = Box::pin(async move {
-                    let _ = receiver.await;
+                    tokio::select! {
+                        _ = receiver => {}
+                        () = peer.hurried(), if echo[0] == b'o' => {}
+                    }
                     echoed(&echo)
                 });
                 match frame[0] {
                     b's' => Started::Settling(pending),
+                    b'g' => Started::Gathering(pending),
                     b'w' => Started::Working(pending),
                     b'r' => {
-                        let replicating = Replicating { response: pending, appended_bytes: frame.len() };
+                        let replicating =
+                            Replicating { response: pending, appended_bytes: frame.len(), result_bytes: 0 };
                         Started::Working(Box::pin(async { Done::Replicating(replicating) }))
                     }
                     _ => Started::Waiting(pending),
@@ -84,6 +103,7 @@ struct Running {
     /// For clients, and for brokers.
     streams: [mpsc::Sender<(Stream, SocketAddr)>; 2],
     bytes: Arc<Budget>,
+    results: Arc<Budget>,
 }
 
 fn run(bytes_max: usize) -> Running {
@@ -97,18 +117,21 @@ fn run_bounded(bytes_max: usize, requests_max: usize) -> Running {
         idle_max: Duration::from_secs(600),
         bytes: Arc::clone(&bytes),
         requests: Budget::new(requests_max),
+        results: Budget::new(RESULT_BYTES_MAX),
         responses: Budget::new(RESPONSE_BYTES_MAX),
+        trusted: None,
     };
     let mut network = Network::new(Arc::clone(&echo));
-    let limits = Arc::new(limits);
+    let limits = Arc::new(Limits { trusted: Some(Arc::new(limits.separate())), ..limits });
     let streams = [CLIENTS, BROKERS].map(|listener| {
         let (sender, streams) = mpsc::channel(1);
         network.listen(Acceptor::Simulated { address: address(), streams }, listener, &limits);
         sender
     });
-    Running { network, echo, streams, bytes }
+    Running { network, echo, streams, bytes, results: Arc::clone(&limits.results) }
 }
 
+const RESULT_BYTES_MAX: usize = 1 << 20;
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
 /// The listener indexes.
 const CLIENTS: usize = 0;
@@ -124,8 +147,12 @@ impl Running {
     }
 
     async fn connect_to(&self, listener: usize) -> DuplexStream {
+        self.connect_from(address(), listener).await
+    }
+
+    async fn connect_from(&self, address: SocketAddr, listener: usize) -> DuplexStream {
         let (ours, theirs) = tokio::io::duplex(64 * 1024);
-        assert!(self.streams[listener].send((Stream::Simulated(Box::new(theirs)), address())).await.is_ok());
+        assert!(self.streams[listener].send((Stream::Simulated(Box::new(theirs)), address)).await.is_ok());
         ours
     }
 }
@@ -426,4 +453,90 @@ async fn requests_that_wait_for_followers_leave_the_budgets_and_the_cpu_to_their
     assert_eq!(receive(&mut follower).await.as_deref(), Some(&b"fetch"[..]));
     running.echo.release_one();
     assert_eq!(receive(&mut producer).await.map(|body| body.len()), Some(5_000));
+}
+
+/// Returns a frame of this kind whose results need this many KiB.
+fn listing(kind: u8, result_kib: usize) -> Vec<u8> {
+    [vec![kind], vec![b'+'; result_kib]].concat()
+}
+
+/// Lets all tasks run until they wait. The paused clock advances only while no task is busy.
+async fn settle() {
+    tokio::time::sleep(Duration::from_millis(1)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_request_behind_a_waiting_one_ends_the_wait() {
+    let running = run(64 << 20);
+    let mut client = running.connect().await;
+    send(&mut client, b"o").await;
+    send(&mut client, b"a").await;
+    assert!(tokio::time::timeout(Duration::from_secs(5), receive(&mut client)).await.is_err());
+    send(&mut client, &[b'q'; 1 << 20]).await;
+    assert_eq!(receive(&mut client).await.unwrap(), b"o");
+    assert_eq!(receive(&mut client).await.unwrap(), b"a");
+    send(&mut client, b"o").await;
+    assert!(tokio::time::timeout(Duration::from_secs(5), receive(&mut client)).await.is_err());
+    assert_eq!(running.bytes.used(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_that_leaves_frees_everything_at_once_and_its_last_requests_still_run() {
+    let running = run(1 << 20);
+    for (kind, count) in [(b'o', 3), (b'g', 1), (b'g', 100)] {
+        let (mut client, before) = (running.connect().await, running.echo.started.lock().len());
+        for _ in 0..count {
+            send(&mut client, &listing(kind, 1)).await;
+        }
+        send(&mut client, b"q").await;
+        settle().await;
+        assert!(running.results.used() > 0);
+        client.shutdown().await.unwrap();
+        settle().await;
+        assert_eq!((running.network.open_connections(), running.bytes.used(), running.results.used()), (0, 0, 0));
+        assert_eq!(running.echo.started.lock().len(), before + count + 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_largest_parked_connections_give_way_and_a_small_one_keeps_waiting() {
+    let running = run(1 << 20);
+    let mut clients = Vec::new();
+    for body in [listing(b'g', 1), listing(b'o', 300), listing(b'g', 400), listing(b'a', 900)] {
+        clients.push(running.connect().await);
+        send(clients.last_mut().unwrap(), &body).await;
+        settle().await;
+    }
+    assert_eq!(running.echo.started.lock().len(), 3);
+    let start = tokio::time::Instant::now();
+    assert_eq!(receive(&mut clients[3]).await, Some(listing(b'a', 900)));
+    assert!(start.elapsed() < Duration::from_secs(2));
+    assert_eq!(receive(&mut clients[2]).await, None);
+    assert_eq!(receive(&mut clients[1]).await, Some(listing(b'o', 300)));
+    running.echo.release_one();
+    assert_eq!(receive(&mut clients[0]).await, Some(listing(b'g', 1)));
+    assert_eq!(running.echo.shortages.lock()[0], ("result_bytes", address()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_that_exhausts_a_budget_is_reported_and_stops_neither_other_clients_nor_brokers() {
+    let running = run(100_000);
+    let (mut greedy, mut same) = (running.connect().await, running.connect().await);
+    send(&mut greedy, &[b'w'; 60_000]).await;
+    send(&mut same, &[b'w'; 60_000]).await;
+    running.echo.has_started(2).await;
+    send(&mut greedy, &[b'w'; 10_000]).await;
+    settle().await;
+    let mut late = running.connect().await;
+    send(&mut late, b"a").await;
+    assert!(tokio::time::timeout(Duration::from_secs(5), receive(&mut late)).await.is_err());
+    let mut other = running.connect_from("192.0.2.2:9092".parse().unwrap(), CLIENTS).await;
+    let mut broker = running.connect_to(BROKERS).await;
+    for (client, size) in [(&mut other, 1_000), (&mut broker, 50_000)] {
+        send(client, &vec![b'a'; size]).await;
+        assert_eq!(receive(client).await.map(|body| body.len()), Some(size));
+    }
+    assert_eq!(running.echo.shortages.lock()[0], ("request_bytes", address()));
+    // Requests that wait for the broker are never shed: they could be records with acks=0.
+    assert_eq!(running.network.open_connections(), 5);
 }

@@ -114,8 +114,8 @@ async fn a_small_request_cannot_request_thousands_of_large_results() {
         amplification(&server, configs(2, 4, |_| "1".into()), 4).await,
         amplification(&server, configs(200, 4, |_| "1".into()), 4).await,
         amplification(&server, configs(40_000, 32, |number| number.to_string()), 4).await,
-        amplification(&server, groups(101), 5).await,
-        amplification(&server, groups(102), 5).await,
+        amplification(&server, groups(4), 5).await,
+        amplification(&server, groups(5), 5).await,
     ];
     assert_eq!(found.map(|(_, is_answered)| is_answered), [true, false, false, true, false]);
     server.stop().await.unwrap();

@@ -17,6 +17,9 @@ use crate::Broker;
 use crate::meters::LogLimiter;
 use crate::network::Peer;
 
+/// The log has this much of a denied name, because a client without permissions chooses it.
+const LOGGED_NAME_BYTES_MAX: usize = 255;
+
 /// The state of a node that checks permissions.
 pub(crate) struct Authorizer {
     settings: Authorization,
@@ -173,6 +176,7 @@ impl Restricted {
 
     fn log(&self, check: Check, name: &str, verdict: Verdict) {
         let Some(suppressed) = self.authorizer.denials.admit(self.authorizer.clock.monotonic()) else { return };
+        let name = &name[..name.floor_char_boundary(LOGGED_NAME_BYTES_MAX)];
         let denial = Denial { principal: self.peer.identity.principal.as_str(), check, name, verdict };
         let (address, hint) = (self.peer.address.ip().to_canonical(), denial.hint());
         tracing::warn!(api = %self.api, %address, suppressed, hint, "{denial}");

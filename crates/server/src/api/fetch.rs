@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use authorizer::checks;
@@ -45,6 +46,9 @@ impl Handle for FetchRequest {
         let draw = broker.host.random.next_u64();
         let uptime_ms = broker.host.clock.uptime_ms();
         let access = call.access(broker);
+        if follower_id(&self).is_some() && !access.is_restricted() {
+            call.peer.is_follower.store(true, Ordering::Relaxed);
+        }
         let slot = &call.slot();
         let owner = Owner { principal: &call.peer.identity.principal, slot, acl_fingerprint: access.fingerprint() };
         let plan = match broker.fetch_sessions.begin(&self, call.version, owner, uptime_ms, draw) {
@@ -187,7 +191,7 @@ struct Fetch {
 /// The reason why a waiting fetch continues.
 #[derive(PartialEq, Eq)]
 enum Wakeup {
-    /// The fetch has enough records, its time has passed, or the broker is stopping.
+    /// The fetch has enough records, its time has passed, it is hurried, or the broker is stopping.
     Respond,
     /// An idle partition of the session has changed.
     IdlePartition,
@@ -259,7 +263,7 @@ impl Fetch {
             acl_fingerprint: access.fingerprint(),
             bounds: Bounds { bytes_max, up_to },
             bytes_min: size(request.min_bytes).min(bytes_max),
-            wait_max: Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)).min(delay),
+            wait_max: super::wait_max(broker, request.max_wait_ms).min(delay),
             stopping: broker.stopping.clone(),
             awaited: Duration::ZERO,
             broker: Arc::clone(broker),
@@ -365,6 +369,7 @@ impl Fetch {
             biased;
             () = delayed.completed() => Wakeup::Respond,
             () = tokio::time::sleep_until(deadline) => Wakeup::Respond,
+            () = self.call.peer.hurried() => Wakeup::Respond,
             _ = self.stopping.wait_for(|stopping| *stopping) => Wakeup::Respond,
             Some(()) = OptionFuture::from(changes.as_ref().map(|changes| changes.filled())) => Wakeup::IdlePartition,
         };

@@ -24,7 +24,7 @@ impl Handle for JoinGroupRequest {
         let reply = broker
             .groups
             .request_for(Some(&call.holder()), Request::JoinGroup { version: call.version, caller, request: self });
-        call.settling(async move {
+        call.gathering(async move {
             match reply.await {
                 Ok(Reply::JoinGroup(response)) => {
                     let is_admitted =

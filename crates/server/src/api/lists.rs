@@ -1,44 +1,65 @@
-//! Limits for requests that list resources. An entry can have two bytes, while its result needs hundreds or thousands.
+//! The memory that requests need for their lists. An entry can have two bytes, while its result needs hundreds or thousands.
 
-use protocol::messages as m;
+use protocol::{ApiKey, Reader, Weights, messages as m};
 
+use super::Row;
 use crate::Broker;
-use crate::memory::MemoryShares;
+use crate::long_work;
+use crate::memory::result_bytes_max;
 use crate::network::CloseReason;
 
-/// The estimated memory for the result of an entry, in bytes.
-pub(super) const ENTRY_BYTES: usize = 512;
-/// Each machine has the memory for this many entries.
-const FREE_ENTRIES: usize = 16_000;
-/// The limit for entries that repeat an earlier entry. Each of them can request a large result again.
-const REPETITIONS_MAX: usize = 100;
+/// The weights of most APIs.
+pub(super) const WEIGHTS: Weights = Weights { outer: 512, inner: 512 };
+/// An offset becomes a record, its inverse, and an entry of the coordinator's state.
+pub(super) const OFFSET_WEIGHTS: Weights = Weights { outer: 1024, inner: 3072 };
+/// The settings of a topic or a group with their sources.
+pub(super) const SETTINGS_BYTES: usize = 8 * 1024;
+/// How often a request may name the same entry. Each time, the broker copies its state again.
+const REPETITIONS_MAX: usize = 4;
+/// The estimate of a larger request, in bytes, could block the other connections of its worker thread.
+const LONG_ESTIMATE_BYTES: usize = 4 << 20;
 
-/// A request with a result for each entry of a list.
-pub(super) trait Listing {
-    /// Returns the number of entries. An entry with a large result counts several times.
-    fn entries(&self) -> usize;
+/// [`Reader::estimate`] for the request of an API.
+pub(super) type Estimator = fn(&Reader, i16, Weights, usize) -> Option<usize>;
 
-    /// Returns the number of repeated entries. 0 if the handler ignores them, or if their results are small.
-    fn repetitions(&self) -> usize {
-        0
+/// Returns the memory that a request needs beside its frame. Fails if that is more than the whole budget, but a request can always name
+/// all partitions of the cluster.
+pub(super) fn estimate(broker: &Broker, row: &Row, body: &Reader, version: i16) -> Result<usize, CloseReason> {
+    let bytes_max = result_bytes_max(&broker.config.load(), broker.memory);
+    let within = |bytes_max| (row.estimate)(body, version, row.weights, bytes_max);
+    let with_partitions = || {
+        let partitions: usize = broker.quorum.image().image.topics.iter().map(|topic| topic.partition_count()).sum();
+        // Twice the weights leave room for names and replicas.
+        within(bytes_max.saturating_add(partitions * 2 * (row.weights.outer + row.weights.inner)))
+    };
+    let estimate = || within(bytes_max).or_else(with_partitions);
+    let bytes = if body.remaining() > LONG_ESTIMATE_BYTES { long_work::run_blocking(estimate) } else { estimate() };
+    let advice = "split the request, or raise queued.max.request.bytes";
+    let too_large =
+        || CloseReason(format!("the results of {} may need more than {bytes_max} bytes: {advice}", row.key));
+    Ok(bytes.ok_or_else(too_large)? + listed_state_bytes(broker, row.key).min(bytes_max / 2))
+}
+
+/// Returns the size of the table that a request lists completely, which is an upper bound for its result.
+fn listed_state_bytes(broker: &Broker, key: ApiKey) -> usize {
+    match key {
+        ApiKey::LIST_GROUPS => broker.client_state.groups.ledger.lock().bytes(),
+        ApiKey::LIST_TRANSACTIONS => broker.client_state.transactional_ids.ledger.lock().bytes(),
+        _ => 0,
     }
 }
 
-/// Fails if the results of a request could exhaust the memory. A request can always name all existing topics.
-pub(super) fn check(request: &impl Listing, broker: &Broker) -> Result<(), CloseReason> {
-    let entries = request.entries();
-    if entries > FREE_ENTRIES {
-        let configured = broker.config().limits.queued_request_bytes_max.unwrap_or(0);
-        let bytes_max = configured.max(MemoryShares::of(host::memory_bytes()).request_bytes);
-        if entries > bytes_max / ENTRY_BYTES + broker.published().image.topics.len() {
-            return Err(CloseReason(format!(
-                "the results of a request may need more than {bytes_max} bytes: split the request, or raise queued.max.request.bytes"
-            )));
-        }
-    }
+/// A request whose results are copies of the broker's state, so that the request does not limit their size.
+pub(super) trait Listing {
+    /// Returns how often the most frequent entry occurs.
+    fn repetitions(&self) -> usize;
+}
+
+/// Fails if a request could multiply the broker's state.
+pub(super) fn check(request: &impl Listing) -> Result<(), CloseReason> {
     if request.repetitions() > REPETITIONS_MAX {
         return Err(CloseReason(format!(
-            "a request repeats more than {REPETITIONS_MAX} entries: name each resource once"
+            "a request repeats an entry more than {REPETITIONS_MAX} times: name each resource once"
         )));
     }
     Ok(())
@@ -47,97 +68,40 @@ pub(super) fn check(request: &impl Listing, broker: &Broker) -> Result<(), Close
 pub(super) fn repetitions<K: Ord>(keys: impl Iterator<Item = K>) -> usize {
     let mut keys: Vec<K> = keys.collect();
     keys.sort_unstable();
-    keys.windows(2).filter(|pair| pair[0] == pair[1]).count()
-}
-
-macro_rules! with_small_results {
-    ($($request:ident: $($list:ident)+,)*) => {$(
-        impl Listing for m::$request {
-            fn entries(&self) -> usize {
-                0 $(+ self.$list.len())+
-            }
-        }
-    )*};
-}
-
-with_small_results! {
-    DeleteGroupsRequest: groups_names,
-    DeleteShareGroupOffsetsRequest: topics,
-    DeleteTopicsRequest: topic_names topics,
-    DescribeTopicPartitionsRequest: topics,
-    DescribeTransactionsRequest: transactional_ids,
-    FindCoordinatorRequest: coordinator_keys,
-}
-
-impl Listing for m::MetadataRequest {
-    fn entries(&self) -> usize {
-        self.topics.as_ref().map_or(0, Vec::len)
-    }
+    keys.chunk_by(|a, b| a == b).map(<[K]>::len).max().unwrap_or(0)
 }
 
 impl Listing for m::DescribeGroupsRequest {
-    fn entries(&self) -> usize {
-        self.groups.len()
-    }
-
     fn repetitions(&self) -> usize {
         repetitions(self.groups.iter())
     }
 }
 
 impl Listing for m::ConsumerGroupDescribeRequest {
-    fn entries(&self) -> usize {
-        self.group_ids.len()
-    }
-
     fn repetitions(&self) -> usize {
         repetitions(self.group_ids.iter())
     }
 }
 
 impl Listing for m::StreamsGroupDescribeRequest {
-    fn entries(&self) -> usize {
-        self.group_ids.len()
-    }
-
     fn repetitions(&self) -> usize {
         repetitions(self.group_ids.iter())
     }
 }
 
 impl Listing for m::ShareGroupDescribeRequest {
-    fn entries(&self) -> usize {
-        self.group_ids.len()
-    }
-
     fn repetitions(&self) -> usize {
         repetitions(self.group_ids.iter())
     }
 }
 
 impl Listing for m::DescribeShareGroupOffsetsRequest {
-    /// Each partition waits for its share coordinator, which needs more memory than a result.
-    fn entries(&self) -> usize {
-        let topics = self.groups.iter().flat_map(|group| group.topics.iter().flatten());
-        4 * self.groups.len() + topics.map(|topic| 1 + 4 * topic.partitions.len()).sum::<usize>()
-    }
-
     fn repetitions(&self) -> usize {
         repetitions(self.groups.iter().map(|group| &group.group_id))
     }
 }
 
-impl Listing for m::AlterShareGroupOffsetsRequest {
-    fn entries(&self) -> usize {
-        self.topics.iter().map(|topic| 1 + topic.partitions.len()).sum()
-    }
-}
-
 impl Listing for m::OffsetFetchRequest {
-    fn entries(&self) -> usize {
-        self.groups.len()
-    }
-
     /// The result of a partition contains its metadata, which can have 4 KiB.
     fn repetitions(&self) -> usize {
         let of_groups = self.groups.iter().map(|group| {
@@ -146,17 +110,12 @@ impl Listing for m::OffsetFetchRequest {
             )
         });
         let of_old_versions = self.topics.iter().flatten().map(|topic| (&topic.name, &topic.partition_indexes));
-        repetitions(self.groups.iter().map(|group| &group.group_id))
-            + of_groups.sum::<usize>()
-            + repeated_partitions(of_old_versions)
+        let groups = repetitions(self.groups.iter().map(|group| &group.group_id));
+        of_groups.fold(groups.max(repeated_partitions(of_old_versions)), usize::max)
     }
 }
 
 impl Listing for m::DescribeProducersRequest {
-    fn entries(&self) -> usize {
-        self.topics.len()
-    }
-
     fn repetitions(&self) -> usize {
         repeated_partitions(self.topics.iter().map(|topic| (&topic.name, &topic.partition_indexes)))
     }
@@ -168,22 +127,17 @@ fn repeated_partitions<'a, K: Ord>(topics: impl Iterator<Item = (K, &'a Vec<i32>
     topics.sort_unstable_by(|a, b| a.0.cmp(&b.0));
     let of_topic =
         |lists: &[(K, &Vec<i32>)]| repetitions(lists.iter().flat_map(|(_, numbers)| numbers.iter().copied()));
-    topics.chunk_by(|a, b| a.0 == b.0).map(of_topic).sum()
+    topics.chunk_by(|a, b| a.0 == b.0).map(of_topic).max().unwrap_or(0)
 }
 
 impl Listing for m::DescribeConfigsRequest {
-    /// Only a topic must exist to have settings, so other resources count for the size of their results.
-    fn entries(&self) -> usize {
-        let weight = |kind| match metadata::ResourceType(kind) {
-            metadata::ResourceType::BROKER => 512,
-            metadata::ResourceType::TOPIC => 1,
-            _ => 16,
-        };
-        self.resources.iter().map(|resource| weight(resource.resource_type)).sum()
-    }
-
+    /// The id of a broker has many spellings, such as `01`.
     fn repetitions(&self) -> usize {
-        repetitions(self.resources.iter().map(|resource| (resource.resource_type, &resource.resource_name)))
+        repetitions(self.resources.iter().map(|resource| {
+            let is_named = metadata::ResourceType(resource.resource_type) != metadata::ResourceType::BROKER;
+            let id = resource.resource_name.parse::<i32>().ok().filter(|_| !is_named);
+            (resource.resource_type, id.ok_or(&resource.resource_name))
+        }))
     }
 }
 
@@ -193,7 +147,7 @@ mod tests {
 
     #[test]
     fn a_partition_is_repeated_also_in_another_list_of_its_topic() {
-        let lists = [("a", vec![0, 1, 1]), ("b", vec![0, 1]), ("a", vec![0, 2])];
-        assert_eq!(repeated_partitions(lists.iter().map(|(topic, numbers)| (topic, numbers))), 2);
+        let lists = [("a", vec![0, 1, 1]), ("b", vec![0, 1]), ("a", vec![1, 2])];
+        assert_eq!(repeated_partitions(lists.iter().map(|(topic, numbers)| (topic, numbers))), 3);
     }
 }

@@ -90,7 +90,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use authorizer::checks;
+use authorizer::{Operation, ResourceType, checks};
 use bytes::Bytes;
 use protocol::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, AddRaftVoterRequest, AllocateProducerIdsRequest,
@@ -122,7 +122,7 @@ use protocol::messages::{
     ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
 };
 use protocol::{
-    ApiKey, Listener, Message, Reader, Request, Uuid, VersionRange, Writer, decode_request_header,
+    ApiKey, Listener, Message, Reader, Request, Uuid, VersionRange, Weights, Writer, decode_request_header,
     encode_response_header,
 };
 use tokio::time::Instant;
@@ -135,7 +135,7 @@ pub(crate) use describe_transactions::describe_transactions;
 use finished::{RequestInfo, Ticket};
 use guards::Guard;
 pub(crate) use list_transactions::list_transactions;
-use lists::Listing;
+use lists::{Estimator, Listing, OFFSET_WEIGHTS, SETTINGS_BYTES, WEIGHTS};
 use throttling::Throttle;
 pub(crate) use write_txn_markers::write_marker;
 
@@ -146,7 +146,7 @@ use crate::inspection::wire::INSPECT;
 use crate::long_work::{self, LARGE_REQUEST_BYTES};
 use crate::membership::active_controller;
 use crate::network::{
-    CloseReason, Done, FileSlice, Finish, Notes, Peer, Refusal, Response, Service, Software, Started,
+    CloseReason, Done, FileSlice, Finish, Notes, Peer, Refusal, Response, Service, Shortage, Software, Started,
 };
 use crate::share::deliveries::Deliveries;
 
@@ -160,18 +160,20 @@ pub(crate) struct Row {
     /// Whether the ApiVersions response contains it.
     advertised: bool,
     start: fn(&Arc<Broker>, Call, Reader) -> Started,
+    estimate: Estimator,
+    weights: Weights,
 }
 
 /// All supported APIs, ordered by API key.
 const ROWS: &[Row] = &[
-    Row::new(ProduceRequest::API_KEY, produce::start),
+    Row::new::<ProduceRequest>(produce::start),
     row::<FetchRequest>(),
-    Row::new(FetchRequest::API_KEY, metadata_quorum::start_fetch).only_on_controllers(),
+    Row::new::<FetchRequest>(metadata_quorum::start_fetch).only_on_controllers(),
     row::<ListOffsetsRequest>(),
-    listing::<MetadataRequest>(),
-    row::<OffsetCommitRequest>(),
+    row::<MetadataRequest>(),
+    row::<OffsetCommitRequest>().weighing(OFFSET_WEIGHTS),
     listing::<OffsetFetchRequest>(),
-    listing::<FindCoordinatorRequest>(),
+    row::<FindCoordinatorRequest>(),
     row::<JoinGroupRequest>(),
     row::<HeartbeatRequest>(),
     row::<LeaveGroupRequest>(),
@@ -181,7 +183,7 @@ const ROWS: &[Row] = &[
     row::<SaslHandshakeRequest>().on_controllers(),
     row::<ApiVersionsRequest>().on_controllers(),
     row::<CreateTopicsRequest>().on_controllers(),
-    listing::<DeleteTopicsRequest>().on_controllers(),
+    row::<DeleteTopicsRequest>().on_controllers(),
     row::<DeleteRecordsRequest>(),
     row::<InitProducerIdRequest>(),
     row::<OffsetForLeaderEpochRequest>(),
@@ -189,11 +191,11 @@ const ROWS: &[Row] = &[
     row::<AddOffsetsToTxnRequest>(),
     row::<EndTxnRequest>(),
     row::<WriteTxnMarkersRequest>(),
-    row::<TxnOffsetCommitRequest>(),
+    row::<TxnOffsetCommitRequest>().weighing(OFFSET_WEIGHTS),
     row::<DescribeAclsRequest>().on_controllers(),
     row::<CreateAclsRequest>().on_controllers(),
     row::<DeleteAclsRequest>().on_controllers(),
-    listing::<DescribeConfigsRequest>().on_controllers(),
+    listing::<DescribeConfigsRequest>().weighing(Weights { outer: SETTINGS_BYTES, ..WEIGHTS }).on_controllers(),
     row::<AlterConfigsRequest>().on_controllers(),
     row::<AlterReplicaLogDirsRequest>(),
     row::<DescribeLogDirsRequest>(),
@@ -203,7 +205,7 @@ const ROWS: &[Row] = &[
     row::<RenewDelegationTokenRequest>().on_controllers(),
     row::<ExpireDelegationTokenRequest>().on_controllers(),
     row::<DescribeDelegationTokenRequest>().on_controllers(),
-    listing::<DeleteGroupsRequest>(),
+    row::<DeleteGroupsRequest>(),
     row::<ElectLeadersRequest>().on_controllers(),
     row::<IncrementalAlterConfigsRequest>().on_controllers(),
     row::<AlterPartitionReassignmentsRequest>().on_controllers(),
@@ -226,7 +228,7 @@ const ROWS: &[Row] = &[
     row::<BrokerRegistrationRequest>().only_on_controllers(),
     row::<BrokerHeartbeatRequest>().only_on_controllers(),
     row::<UnregisterBrokerRequest>().on_controllers(),
-    listing::<DescribeTransactionsRequest>(),
+    row::<DescribeTransactionsRequest>(),
     row::<ListTransactionsRequest>(),
     row::<AllocateProducerIdsRequest>().only_on_controllers(),
     row::<ConsumerGroupHeartbeatRequest>(),
@@ -236,11 +238,11 @@ const ROWS: &[Row] = &[
     row::<PushTelemetryRequest>().unadvertised(),
     row::<AssignReplicasToDirsRequest>().only_on_controllers(),
     row::<ListConfigResourcesRequest>(),
-    listing::<DescribeTopicPartitionsRequest>(),
+    row::<DescribeTopicPartitionsRequest>(),
     row::<ShareGroupHeartbeatRequest>(),
     listing::<ShareGroupDescribeRequest>(),
-    listing::<ShareFetchRequest>(),
-    listing::<ShareAcknowledgeRequest>(),
+    row::<ShareFetchRequest>(),
+    row::<ShareAcknowledgeRequest>(),
     row::<AddRaftVoterRequest>().on_controllers(),
     row::<RemoveRaftVoterRequest>().on_controllers(),
     row::<UpdateRaftVoterRequest>().only_on_controllers(),
@@ -251,15 +253,16 @@ const ROWS: &[Row] = &[
     listing::<ReadShareGroupStateSummaryRequest>(),
     row::<StreamsGroupHeartbeatRequest>(),
     listing::<StreamsGroupDescribeRequest>(),
-    listing::<DescribeShareGroupOffsetsRequest>(),
-    listing::<AlterShareGroupOffsetsRequest>(),
-    listing::<DeleteShareGroupOffsetsRequest>(),
+    // Each partition waits for its share coordinator, which needs more memory than a result.
+    listing::<DescribeShareGroupOffsetsRequest>().weighing(Weights { outer: 2048, inner: 4096 }),
+    row::<AlterShareGroupOffsetsRequest>(),
+    row::<DeleteShareGroupOffsetsRequest>(),
     row::<StreamsGroupTopologyDescriptionUpdateRequest>(),
     row::<UnregisterControllerRequest>().on_controllers(),
 ];
 
 const fn row<R: Handle + Guard>() -> Row {
-    Row::new(R::API_KEY, start::<R>)
+    Row::new::<R>(start::<R>)
 }
 
 fn start<R: Handle + Guard>(broker: &Arc<Broker>, call: Call, reader: Reader) -> Started {
@@ -269,10 +272,10 @@ fn start<R: Handle + Guard>(broker: &Arc<Broker>, call: Call, reader: Reader) ->
     }
 }
 
-/// Like [`row`], and closes the connection if the request lists too many resources.
+/// Like [`row`], and closes the connection if the request repeats too many entries.
 const fn listing<R: Handle + Guard + Listing>() -> Row {
-    Row::new(R::API_KEY, |broker, call, reader| match call.admit::<R>(broker, reader) {
-        ControlFlow::Continue(request) => match lists::check(&request, broker) {
+    Row::new::<R>(|broker, call, reader| match call.admit::<R>(broker, reader) {
+        ControlFlow::Continue(request) => match lists::check(&request) {
             Ok(()) => request.start(broker, call),
             Err(reason) => Started::Done(Done::Close(reason)),
         },
@@ -281,9 +284,14 @@ const fn listing<R: Handle + Guard + Listing>() -> Row {
 }
 
 impl Row {
-    const fn new(key: ApiKey, start: fn(&Arc<Broker>, Call, Reader) -> Started) -> Row {
+    const fn new<R: Request>(start: fn(&Arc<Broker>, Call, Reader) -> Started) -> Row {
+        let (key, estimate) = (R::API_KEY, Reader::estimate::<R>);
         assert!(checks::needs_permission(key).is_some(), "add the checks of this API to schemas/permissions.tsv");
-        Row { key, on_brokers: true, on_controllers: false, advertised: true, start }
+        Row { key, on_brokers: true, on_controllers: false, advertised: true, start, estimate, weights: WEIGHTS }
+    }
+
+    const fn weighing(self, weights: Weights) -> Row {
+        Row { weights, ..self }
     }
 
     const fn on_controllers(self) -> Row {
@@ -333,6 +341,12 @@ impl Row {
 /// Returns the APIs that a kind of listener supports.
 fn rows_on(listener: Listener) -> impl Iterator<Item = &'static Row> {
     ROWS.iter().filter(move |row| if listener == Listener::Broker { row.on_brokers } else { row.on_controllers })
+}
+
+/// Returns how long a fetch can wait. The idle limit also applies, because a client can vanish without closing its connection.
+fn wait_max(broker: &Broker, max_wait_ms: i32) -> Duration {
+    let idle_max_ms = broker.config.load().limits.connection_idle_max_ms.filter(|ms| *ms >= 0);
+    Duration::from_millis(u64::try_from(i64::from(max_wait_ms).min(idle_max_ms.unwrap_or(i64::MAX))).unwrap_or(0))
 }
 
 /// Handles the requests of one API.
@@ -457,6 +471,24 @@ impl Call {
         Started::Settling(Box::pin(async move { self.respond(&response.await) }))
     }
 
+    /// Completes a request whose response copies the state of coordinators. The requests behind it wait, so a connection has one copy.
+    fn copying<R, F>(self, response: F) -> Started
+    where
+        R: Message + Send + Sync,
+        F: Future<Output = R> + Send + 'static,
+    {
+        Started::Asking(Box::pin(async move { self.respond(&response.await) }))
+    }
+
+    /// Like [`settling`](Call::settling), for a request that waits for the other members of a group.
+    fn gathering<R, F>(self, response: F) -> Started
+    where
+        R: Message + Send + Sync,
+        F: Future<Output = R> + Send + 'static,
+    {
+        Started::Gathering(Box::pin(async move { self.respond(&response.await) }))
+    }
+
     /// Completes a request that may wait for the active controller. The requests behind it wait.
     ///
     /// A wait for another node does not count as work, so that a lost quorum cannot block producers. Large requests count for their memory.
@@ -485,11 +517,12 @@ impl Call {
         let throttled = self.throttled(response);
         let response = throttled.as_ref().unwrap_or(response);
         let mut writer = Writer::new();
-        let parts = encode_response_header(self.correlation_id, &mut writer, self.key, version)
-            .and_then(|()| response.encode(&mut writer, version))
-            .and_then(|()| writer.finish_frame());
-        match parts {
-            Ok(parts) => Done::Response(Response::new(parts, files)).noting(|notes| note_outcome(response, notes)),
+        let encoded = encode_response_header(self.correlation_id, &mut writer, self.key, version)
+            .and_then(|()| response.encode(&mut writer, version));
+        let own_bytes = writer.copied_len();
+        match encoded.and_then(|()| writer.finish_frame()) {
+            Ok(parts) => Done::Response(Response { own_bytes, ..Response::new(parts, files) })
+                .noting(|notes| note_outcome(response, notes)),
             Err(error) => Done::Close(error.into()),
         }
     }
@@ -519,6 +552,7 @@ impl Requests {
         let header = decode_request_header(&mut reader)?;
         let mut call = Call::new(header, Arc::clone(peer), self.broker.listener_kind(peer.listener), request_bytes);
         tracing::trace!(api = %call.key, version = call.version, client = &*call.client_id, "request");
+        peer.client_id.get_or_init(|| Arc::clone(&call.client_id));
         if let Some(software) = peer.software.get() {
             software.round_trip.get_or_init(|| self.broker.host.clock.monotonic().saturating_sub(software.named_at));
         }
@@ -551,6 +585,32 @@ impl Requests {
 
 impl Service for Requests {
     type Ticket = Ticket;
+
+    /// A frame without a known API needs nothing: it belongs to a login, or it closes the connection.
+    fn estimate(&self, peer: &Peer, frame: &Bytes) -> Result<usize, CloseReason> {
+        let mut body = Reader::new(frame.clone());
+        let Ok(header) = decode_request_header(&mut body) else { return Ok(0) };
+        let mut rows = rows_on(self.broker.listener_kind(peer.listener));
+        let Some(row) = rows.find(|row| row.key.0 == header.request_api_key) else { return Ok(0) };
+        let of_call = WEIGHTS.outer + header.client_id.as_ref().map_or(0, String::len);
+        Ok(of_call + lists::estimate(&self.broker, row, &body, header.request_api_version)?)
+    }
+
+    fn is_trusted(&self, peer: &Arc<Peer>) -> bool {
+        if self.broker.authorizer.is_none() {
+            let has_clients = |index| self.broker.listener_kind(index) == Listener::Broker && index != peer.listener;
+            return self.broker.inter_broker_listener() == Some(peer.listener)
+                && (0..self.broker.listeners.len()).any(has_clients);
+        }
+        let access = Access::of(&self.broker, peer, ApiKey::ENVELOPE);
+        [Operation::ClusterAction, Operation::Alter]
+            .into_iter()
+            .any(|operation| access.allows_operation(operation, ResourceType::Cluster, ""))
+    }
+
+    fn exhausted(&self, shortage: &Shortage) {
+        self.broker.meters.shortages.note(shortage, self.broker.host.clock.monotonic());
+    }
 
     fn start(&self, peer: &Arc<Peer>, frame: Bytes) -> (Ticket, Started) {
         if let Some(login) = sasl::intercept(&self.broker, peer, &frame) {

@@ -419,7 +419,9 @@ impl Outcome {
 
     fn replicate(self, call: Call) -> Done {
         let appended_bytes = self.uncommitted.iter().map(|batch| batch.bytes).sum();
-        Done::Replicating(Replicating { appended_bytes, response: Box::pin(self.settle(call)) })
+        let listed: usize = self.response.responses.iter().map(|topic| topic.partition_responses.len()).sum();
+        let result_bytes = (listed - self.uncommitted.len()) * size_of::<PartitionProduceResponse>();
+        Done::Replicating(Replicating { appended_bytes, result_bytes, response: Box::pin(self.settle(call)) })
     }
 
     /// Sends the response after all records were acknowledged or lost.

@@ -11,7 +11,6 @@ use protocol::{ErrorCode, Uuid};
 use share::{AcknowledgementBatch, Acknowledgements, FINAL_EPOCH, Member, Settings, TopicPartition};
 
 use super::guards::Guard;
-use super::lists::Listing;
 use super::{Call, Handle, new_leaders};
 use crate::Broker;
 use crate::access::Access;
@@ -29,12 +28,6 @@ const NOT_FETCHED: &str = "This server does not host this topic-partition.";
 impl Guard for ShareAcknowledgeRequest {
     fn denial(&self, access: &Access, _: &Call) -> Option<ShareAcknowledgeResponse> {
         access.check(checks::share_acknowledge::GROUP, self.group_id.as_ref()?).err().map(refused)
-    }
-}
-
-impl Listing for ShareAcknowledgeRequest {
-    fn entries(&self) -> usize {
-        self.topics.iter().map(|topic| topic.partitions.len()).sum()
     }
 }
 

@@ -17,7 +17,6 @@ use share::{
 use tokio::time::{Instant, timeout_at};
 
 use super::guards::Guard;
-use super::lists::Listing;
 use super::share_acknowledge::{Acknowledger, Applied, Requested, by_topic, code_and_message, find, member};
 use super::{Call, Handle, new_leaders};
 use crate::Broker;
@@ -42,23 +41,20 @@ impl Guard for ShareFetchRequest {
     }
 }
 
-impl Listing for ShareFetchRequest {
-    fn entries(&self) -> usize {
-        let forgotten = self.forgotten_topics_data.iter().map(|topic| topic.partitions.len());
-        self.topics.iter().map(|topic| topic.partitions.len()).chain(forgotten).sum()
-    }
-}
-
 impl Handle for ShareFetchRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        let deadline = Instant::now() + Duration::from_millis(u64::try_from(self.max_wait_ms).unwrap_or(0));
+        let deadline = Instant::now() + super::wait_max(broker, self.max_wait_ms);
         match ShareFetch::begin(broker, &call, self, deadline) {
             Ok((fetch, applied)) => Started::Waiting(Box::pin(fetch.run(applied))),
             // Clients repeat the request at once.
             Err(error @ ErrorCode::ShareSessionLimitReached) => {
                 let mut stopping = broker.stopping.clone();
                 Started::Waiting(Box::pin(async move {
-                    let _ = timeout_at(deadline, stopping.wait_for(|stopping| *stopping)).await;
+                    tokio::select! {
+                        biased;
+                        _ = timeout_at(deadline, stopping.wait_for(|stopping| *stopping)) => {}
+                        () = call.peer.hurried() => {}
+                    }
                     call.respond(&refused(error))
                 }))
             }
@@ -337,8 +333,16 @@ impl ShareFetch {
                 return;
             }
             let (_waiting, begun) = (Counted::new(&self.broker.meters.waiting_fetches), Instant::now());
-            let _ = timeout_at(self.deadline, select_all(changes)).await;
+            let is_hurried = tokio::select! {
+                biased;
+                () = self.call.peer.hurried() => true,
+                _ = timeout_at(self.deadline, select_all(changes)) => false,
+            };
             self.awaited += begun.elapsed();
+            // The member may have left, and a lock would count as a delivery.
+            if is_hurried {
+                return;
+            }
             self.settings = deliveries::settings(&self.broker, &self.member.group_id);
         }
     }

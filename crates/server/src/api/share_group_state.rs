@@ -9,7 +9,7 @@ use coordinator::share_state::{Operation, SharePartitionKey};
 use protocol::{ErrorCode, Uuid, messages as m};
 
 use super::guards::Guard;
-use super::lists::{ENTRY_BYTES, Listing, repetitions};
+use super::lists::{Listing, repetitions};
 use super::{Call, Handle};
 use crate::Broker;
 use crate::access::Access;
@@ -31,11 +31,6 @@ macro_rules! handlers {
         }
 
         impl Listing for m::$request {
-            /// Each record repeats the group id.
-            fn entries(&self) -> usize {
-                self.partitions().count().saturating_mul(1 + self.group_id.len() / ENTRY_BYTES)
-            }
-
             fn repetitions(&self) -> usize {
                 repetitions(self.partitions())
             }

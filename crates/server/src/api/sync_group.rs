@@ -15,7 +15,7 @@ impl Handle for SyncGroupRequest {
         let reply = broker
             .groups
             .request_for(Some(&call.holder()), Request::SyncGroup { version: call.version, request: self });
-        call.settling(async move {
+        call.gathering(async move {
             match reply.await {
                 Ok(Reply::SyncGroup(response)) => response,
                 other => SyncGroupResponse { error_code: error_code_of(&other), ..Default::default() },

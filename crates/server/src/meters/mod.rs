@@ -5,11 +5,11 @@ mod log_limiter;
 mod partition;
 mod readers;
 mod refusals;
+mod shortages;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
-use net::Budget;
 use protocol::ApiKey;
 
 pub(crate) use api::ApiMeter;
@@ -17,8 +17,10 @@ pub(crate) use log_limiter::LogLimiter;
 pub(crate) use partition::{PartitionCounts, PartitionMeter};
 pub(crate) use readers::{PartitionReading, Reader, Readers, SliceReads, SourcesReading};
 pub(crate) use refusals::Refusals;
+pub(crate) use shortages::Shortages;
 
 use crate::groups::RebalanceCounts;
+use crate::network::Limits;
 use api::ApiMeters;
 
 /// The counters of a broker, except those of its partitions.
@@ -29,8 +31,10 @@ pub(crate) struct Meters {
     connections: Vec<AtomicI64>,
     /// Refused, delayed and closed connections.
     pub(crate) refusals: Refusals,
-    /// The budget of `queued.max.requests`: client requests in progress.
-    pub(crate) at_work: Arc<Budget>,
+    /// Exhausted budgets, with the clients that hold them.
+    pub(crate) shortages: Shortages,
+    /// The budgets of the connections of clients. Unset on a node that is only a controller.
+    pub(crate) client_limits: OnceLock<Arc<Limits>>,
     /// Fetches that wait for records.
     pub(crate) waiting_fetches: AtomicI64,
     /// Limits how many slow requests are logged.
@@ -52,14 +56,15 @@ pub(crate) struct Meters {
 }
 
 impl Meters {
-    /// Creates the counters for this many listeners and requests in progress.
-    pub(crate) fn new(listeners: usize, requests_max: usize) -> Meters {
+    /// Creates the counters for this many listeners.
+    pub(crate) fn new(listeners: usize) -> Meters {
         Meters {
             apis: ApiMeters::default(),
             readers: Readers::default(),
             connections: (0..listeners).map(|_| AtomicI64::new(0)).collect(),
             refusals: Refusals::default(),
-            at_work: Budget::new(requests_max),
+            shortages: Shortages::default(),
+            client_limits: OnceLock::new(),
             waiting_fetches: AtomicI64::new(0),
             slow: LogLimiter::default(),
             transaction_incidents: LogLimiter::default(),

@@ -13,7 +13,7 @@ use crate::network::Refusal;
 const SAME_REASON_AFTER: Duration = Duration::from_secs(60);
 
 /// The reasons, named after the setting to check or the cause. They are also the values of a metric label.
-const REASONS: [&str; 10] = [
+const REASONS: [&str; 11] = [
     "max.connections",
     "max.connections.per.ip",
     "max.connection.creation.rate",
@@ -24,6 +24,7 @@ const REASONS: [&str; 10] = [
     "yeoul.login.timeout.ms",
     "connection_creation_rate",
     "TLS handshake",
+    "waiting with memory",
 ];
 
 /// A counter and a log limiter for each reason.
@@ -49,6 +50,7 @@ impl Refusals {
             Refusal::SlowLogin => 7,
             Refusal::TooFastFromAddress => 8,
             Refusal::Handshake(_) => 9,
+            Refusal::Parked => 10,
         };
         self.counts[index].fetch_add(1, Ordering::Relaxed);
         if let Refusal::Invalid(reason) | Refusal::Handshake(reason) = refusal
@@ -69,6 +71,10 @@ impl Refusals {
             Refusal::SlowRequest | Refusal::SlowReader => {
                 let advice = "the memory for requests and responses is used up: see queued.max.request.bytes";
                 tracing::warn!(listener, address, reason, suppressed, "a slow connection was closed; {advice}")
+            }
+            Refusal::Parked => {
+                let advice = "it held memory that other clients need: see queued.max.request.bytes";
+                tracing::warn!(listener, address, reason, suppressed, "a waiting connection was closed; {advice}")
             }
             Refusal::TooMany | Refusal::TooFast => {
                 tracing::warn!(listener, address, reason, suppressed, "new connections are delayed")

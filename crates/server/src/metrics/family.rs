@@ -12,8 +12,9 @@ use prometheus_client::registry::Registry;
 pub(super) type Labels = Vec<(&'static str, String)>;
 
 /// The labels whose values no client can choose. Any other label counts as a name, so a new label cannot reveal one.
-const PUBLIC_LABELS: [&str; 16] = [
+const PUBLIC_LABELS: [&str; 17] = [
     "ackType",
+    "budget",
     "cause",
     "delayedOperation",
     "error",

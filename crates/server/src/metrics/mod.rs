@@ -1,6 +1,7 @@
 //! Metrics as OpenMetrics text, collected when they are requested. `docs/metrics.md` describes the names, which are Kafka's.
 
 mod audit;
+mod budgets;
 mod certificates;
 mod client_state;
 mod cluster;
@@ -74,6 +75,7 @@ fn of_serving(
     let broker = &serving.broker;
     let mut families = requests::of_apis(&broker.meters);
     families.extend(requests::of_connections(broker));
+    families.extend(budgets::of_budgets(broker));
     families.extend(broker.audit.iter().flat_map(|trail| audit::of_trail(trail)));
     families.extend(quotas::of_quotas(broker));
     families.extend(client_state::of_tables(broker));

@@ -1,5 +1,6 @@
 //! Metrics of requests and connections.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use meter::{Histogram, HistogramReading};
@@ -8,6 +9,7 @@ use super::family::{Family, Labels, Value};
 use crate::Broker;
 use crate::logins::Outcome;
 use crate::meters::{ApiMeter, Meters};
+use crate::network::Limits;
 
 /// A phase of requests: metric name, help text and histogram.
 type Phase = (&'static str, &'static str, fn(&ApiMeter) -> &Histogram);
@@ -126,6 +128,9 @@ pub(super) fn of_connections(broker: &Broker) -> Vec<Family> {
     let purgatory =
         Family::gauge("kafka_server_delayedoperationpurgatory_purgatorysize", "Requests that wait for new records");
     let at_work = Family::gauge("kafka_network_requestchannel_requestqueuesize", "Requests in progress");
+    let with_trusted =
+        |limits: &Arc<Limits>| limits.requests.used() + limits.trusted.as_ref().map_or(0, |set| set.requests.used());
+    let in_progress = broker.meters.client_limits.get().map_or(0, with_trusted);
     let slow = Family::counter("yeoul_slow_requests", "Requests that took at least yeoul.slow.request.ms");
     let mut spans = Family::counter("yeoul_spans", "Request spans, sent or dropped");
     if let Some(tracer) = &broker.tracer {
@@ -138,7 +143,7 @@ pub(super) fn of_connections(broker: &Broker) -> Vec<Family> {
         spans,
         connections,
         refused,
-        at_work.with(Vec::new(), Value::whole(broker.meters.at_work.used())),
+        at_work.with(Vec::new(), Value::whole(in_progress)),
         purgatory.with(vec![("delayedOperation", "Fetch".to_owned())], Value::whole(waiting)),
         slow.with(Vec::new(), Value::Counter(broker.meters.slow_requests.load(Ordering::Relaxed))),
     ]

@@ -9,10 +9,11 @@ use std::future::Future;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use net::{Budget, Charge, Frame, FrameReader, Need, ReadError, Stream, WaitRound};
+use net::{Charge, Frame, FrameReader, Need, ReadError, Stream, WaitRound};
 use quorum::watch;
 use thiserror::Error;
 use tokio::io::AsyncWrite;
@@ -21,9 +22,11 @@ use tracing::debug;
 
 use super::connection_state::{ConnectionState, Eviction};
 use super::frame_error::FrameError;
+use super::limits::Limits;
 use super::outbox::Outbox;
+use super::request::Request;
 use super::response::Notes;
-use super::service::{CloseReason, Done, Peer, Pending, Refusal, Service, Started};
+use super::service::{CloseReason, Done, Peer, Refusal, Service};
 use super::timing::{Finish, Timing, Unsent};
 
 /// The size of a read, unless a large frame is being received.
@@ -34,6 +37,14 @@ const IN_FLIGHT_MAX: usize = 64;
 const UNSENT_BYTES_MAX: usize = 1024 * 1024;
 /// A request that holds less memory than this can use the reserve for small requests.
 const SMALL_BYTES_MAX: usize = 64 * 1024;
+/// While its client blocks a connection, it reads this far ahead, so that it notices when the client leaves.
+const READ_AHEAD_BYTES_MAX: usize = 64 * 1024;
+/// A request whose results need less memory than this can use their reserve.
+const SMALL_RESULT_BYTES_MAX: usize = 4 * 1024;
+/// Results are huge above this fraction of their budget.
+const HUGE_SHARE: usize = 8;
+/// A request with huge results checks in this interval whether their memory is free.
+const RESULTS_PAUSE: Duration = Duration::from_millis(10);
 /// A connection is closed if a started frame receives no bytes for this long.
 const STALL: Duration = Duration::from_secs(60);
 /// During shutdown, a connection is closed if the client reads none of its responses for this long.
@@ -43,21 +54,6 @@ const ROUNDS_MAX: usize = 32;
 
 thread_local! {
     static SCRATCH: RefCell<Box<[u8]>> = RefCell::new(vec![0; SCRATCH_BYTES].into());
-}
-
-/// The limits of a connection.
-#[derive(Clone, Debug)]
-pub struct Limits {
-    /// `socket.request.max.bytes`
-    pub request_bytes_max: usize,
-    /// `connections.max.idle.ms`
-    pub idle_max: Duration,
-    /// `queued.max.request.bytes`, shared by all connections.
-    pub bytes: Arc<Budget>,
-    /// `queued.max.requests`: requests in progress, shared by all connections.
-    pub requests: Arc<Budget>,
-    /// Bytes of responses in memory, shared by all connections. Above the limit, clients that do not read their responses are disconnected.
-    pub responses: Arc<Budget>,
 }
 
 /// The reason why the broker closed a connection.
@@ -84,23 +80,6 @@ impl From<ReadError> for Ended {
     }
 }
 
-/// The state of a started request.
-enum InFlight {
-    Done(Done),
-    Settling(Pending),
-    Working(Pending),
-}
-
-struct Request<T> {
-    state: InFlight,
-    ticket: T,
-    timing: Timing,
-    /// The request's share of the budget for requests in progress. Returned when the response is known.
-    work: Option<Charge>,
-    /// The request's share of the memory budget. Returned when the response is queued, or at once if the request waits for other clients.
-    bytes: Option<Charge>,
-}
-
 struct Connection<S: Service> {
     stream: Stream,
     service: Arc<S>,
@@ -112,12 +91,14 @@ struct Connection<S: Service> {
     requests: VecDeque<Request<S::Ticket>>,
     outbox: Outbox,
     unsent: VecDeque<Unsent<S::Ticket>>,
-    /// For the memory budget and for the request budget.
-    wait_rounds: [WaitRound; 2],
+    /// For the budgets of frames, of requests in progress and of results.
+    wait_rounds: [WaitRound; 3],
+    /// The estimate of the first frame, while it waits for the budget of results.
+    awaited_result_bytes: Option<usize>,
     /// The number of bytes sent when the client stopped reading. None while it reads.
     blocked_at: Option<u64>,
     read_closed: bool,
-    /// The end of a throttle time. Until then, the connection neither reads nor starts requests.
+    /// The end of a throttle time, or of a pause for memory. Until then, the connection neither reads nor starts requests.
     muted: Option<Pin<Box<Sleep>>>,
     /// During shutdown, also the time of the last send.
     last_read: Instant,
@@ -163,6 +144,7 @@ impl<S: Service> Connection<S> {
             outbox: Outbox::default(),
             unsent: VecDeque::new(),
             wait_rounds: Default::default(),
+            awaited_result_bytes: None,
             blocked_at: None,
             read_closed: false,
             muted: None,
@@ -194,13 +176,14 @@ impl<S: Service> Connection<S> {
         }
         for _ in 0..ROUNDS_MAX {
             let mut progress = self.poll_requests(cx)?;
-            progress |= self.start_requests();
+            progress |= self.start_requests(cx);
             progress |= self.poll_send(cx)?;
             if self.is_finished() {
                 return Pin::new(&mut self.stream).poll_shutdown(cx).map_err(Ended::Stream);
             }
-            progress |= self.poll_stop(cx) | self.poll_unmute(cx) | self.poll_read(cx)?;
+            progress |= self.poll_stop(cx) | self.poll_unmute(cx) | self.poll_read(cx)? | self.hurry();
             if !progress {
+                self.note_parked();
                 return self.poll_idle(cx);
             }
         }
@@ -240,37 +223,109 @@ impl<S: Service> Connection<S> {
         has_ended
     }
 
-    /// Starts requests. A working request blocks the requests behind it; a settling one does not.
-    fn start_requests(&mut self) -> bool {
+    /// Starts requests. A working or waiting request blocks the requests behind it; a settling one does not.
+    fn start_requests(&mut self, cx: &mut Context<'_>) -> bool {
         let mut progress = false;
         let mut unsent_bytes = self.outbox.len() + self.requests.iter().map(Request::response_bytes).sum::<usize>();
         while self.requests.len() < IN_FLIGHT_MAX
             && unsent_bytes < UNSENT_BYTES_MAX
             && self.muted.is_none()
-            && !matches!(self.requests.back(), Some(Request { state: InFlight::Working(_), .. }))
-            && let Some(frame) = self.frames.pop_front()
+            && !self.requests.back().is_some_and(Request::blocks_others)
+            && let Some((frame, results)) = self.next_frame(cx)
         {
             let begun = Instant::now();
             let (ticket, started) = self.service.start(&self.peer, frame.bytes);
             self.mute_for(&ticket);
-            let work = matches!(started, Started::Working(_)).then(|| Charge::of(&self.limits.requests, 1));
-            let bytes = (!matches!(started, Started::Waiting(_))).then_some(frame.charge);
-            let state = match started {
-                Started::Done(done) => InFlight::Done(done),
-                Started::Settling(pending) => InFlight::Settling(pending),
-                Started::Working(pending) | Started::Asking(pending) | Started::Waiting(pending) => {
-                    InFlight::Working(pending)
-                }
-            };
             // All waiting frames arrived with the last read.
             let timing = Timing::started(self.last_read, begun, Instant::now());
-            let mut request = Request { state, ticket, timing, work, bytes };
-            request.await_followers();
+            let mut request = Request::new(started, ticket, timing, frame.charge, results, &self.limits);
+            // A result that is ready must count before the next request starts.
+            request.poll(cx);
             unsent_bytes += request.response_bytes();
             self.requests.push_back(request);
             progress = true;
         }
         progress
+    }
+
+    /// Returns the next frame with the memory for its results. None while that memory is not free.
+    fn next_frame(&mut self, cx: &mut Context<'_>) -> Option<(Frame, Charge)> {
+        let frame = self.frames.front()?;
+        let bytes = match self.awaited_result_bytes.map_or_else(|| self.service.estimate(&self.peer, &frame.bytes), Ok)
+        {
+            Ok(bytes) => bytes,
+            Err(reason) => {
+                self.log(&Ended::Request(reason));
+                self.close_after_responses();
+                return None;
+            }
+        };
+        let results = self.charge_results(cx, bytes);
+        self.awaited_result_bytes = results.is_none().then_some(bytes);
+        let results = results?;
+        Some((self.frames.pop_front()?, results))
+    }
+
+    fn close_after_responses(&mut self) {
+        self.read_closed = true;
+        self.frames.clear();
+    }
+
+    fn charge_results(&mut self, cx: &mut Context<'_>, bytes: usize) -> Option<Charge> {
+        let (results, is_follower) = (&self.limits.results, self.peer.is_follower.load(Ordering::Relaxed));
+        if !is_follower && self.is_huge(bytes) {
+            let charge = Charge::try_of(results, bytes);
+            self.muted = charge.is_none().then(|| Box::pin(tokio::time::sleep(RESULTS_PAUSE)));
+            return charge;
+        }
+        let need = if is_follower || bytes < SMALL_RESULT_BYTES_MAX { Need::Small } else { Need::Large };
+        results.poll_capacity(cx, &mut self.wait_rounds[2], need).is_ready().then(|| Charge::of(results, bytes))
+    }
+
+    /// Whether results would use up the reserve if they exceeded the limit. They must fit completely.
+    fn is_huge(&self, result_bytes: usize) -> bool {
+        result_bytes > self.limits.results.whole().max() / HUGE_SHARE
+    }
+
+    /// Whether the client decides when the next request can start: it has chosen a wait, or must read its responses.
+    fn is_blocked_by_client(&self) -> bool {
+        self.outbox.len() >= UNSENT_BYTES_MAX
+            || self.requests.back().is_some_and(Request::is_waiting)
+            || (self.requests.len() == IN_FLIGHT_MAX && self.requests.front().is_some_and(Request::is_gathering))
+    }
+
+    /// Returns the memory of the requests that have not started.
+    fn queued_bytes(&self) -> usize {
+        self.frame_reader.unfinished().0 + self.frames.iter().map(|frame| frame.charge.units()).sum::<usize>()
+    }
+
+    /// Ends waits that the client has given up, or that keep memory from others.
+    fn hurry(&mut self) -> bool {
+        let is_hurried = self.requests.back().is_some_and(Request::is_waiting)
+            && (self.read_closed || self.state.take_hurry() || self.queued_bytes() >= READ_AHEAD_BYTES_MAX);
+        let was_hurried = self.peer.is_hurried.swap(is_hurried, Ordering::Relaxed);
+        let is_abandoned = self.read_closed && self.requests.front_mut().is_some_and(Request::abandon_gathering);
+        is_abandoned || (is_hurried && !was_hurried)
+    }
+
+    /// Publishes the memory that the connection holds at its client's pace.
+    fn note_parked(&self) {
+        let is_stuck = self.requests.front().is_some_and(Request::is_gathering)
+            || self.awaited_result_bytes.is_some_and(|bytes| self.is_huge(bytes));
+        let mut held_bytes = self.unsent.iter().map(|unsent| unsent.results.units()).sum();
+        if is_stuck || self.is_blocked_by_client() {
+            held_bytes += self.queued_bytes() + self.requests.iter().map(Request::held_bytes).sum::<usize>();
+        }
+        // A waiting request that does not respond when it is hurried waits for the disk or for another node.
+        if !is_stuck && self.unsent.is_empty() {
+            self.state.note_compliance();
+        }
+        if held_bytes == 0 && self.state.parked.held_bytes() == 0 {
+            return;
+        }
+        let now_us = self.state.us(Instant::now());
+        self.state.parked.note(held_bytes, self.blocked_at.map_or(0, |at| self.outbox.sent() - at), now_us);
+        self.state.parked.set_awaiting(!self.outbox.awaits_disk(), || now_us);
     }
 
     /// Polls the first request, whose response is sent next, and the last one, which may block the requests behind it.
@@ -279,15 +334,13 @@ impl<S: Service> Connection<S> {
         if self.requests.len() > 1
             && let Some(last) = self.requests.back_mut()
             // Otherwise the task would spin while the first request waits.
-            && !matches!(last.state, InFlight::Done(_))
+            && !last.is_done()
         {
             progress |= last.poll(cx);
         }
         while self.requests.front_mut().is_some_and(|first| first.poll(cx)) {
-            let Some(Request { state: InFlight::Done(done), ticket, timing, .. }) = self.requests.pop_front() else {
-                break;
-            };
-            self.respond(done, ticket, timing)?;
+            let Some(first) = self.requests.pop_front() else { break };
+            self.respond(first)?;
             progress = true;
         }
         if self.requests.is_empty() && self.requests.capacity() > 0 && self.frames.is_empty() {
@@ -296,21 +349,21 @@ impl<S: Service> Connection<S> {
         Ok(progress)
     }
 
-    fn respond(&mut self, done: Done, ticket: S::Ticket, mut timing: Timing) -> Result<(), Ended> {
+    fn respond(&mut self, request: Request<S::Ticket>) -> Result<(), Ended> {
+        let (done, ticket, mut timing, results) = request.into_parts();
         timing.turn = Instant::now();
         self.mute_for(&ticket);
         match done {
             Done::Response(mut response) => {
                 let notes = std::mem::take(&mut response.notes);
                 if notes.ends_connection {
-                    self.read_closed = true;
-                    self.frames.clear();
+                    self.close_after_responses();
                 }
                 let bytes = response.len();
                 let memory = Charge::of(&self.limits.responses, response.memory_bytes());
                 self.outbox.push(response);
                 let end = self.outbox.added();
-                self.unsent.push_back(Unsent { ticket, timing, notes, bytes, end, memory });
+                self.unsent.push_back(Unsent { ticket, timing, notes, bytes, end, memory, results });
             }
             Done::NoResponse => {
                 timing.sent = timing.turn;
@@ -377,30 +430,30 @@ impl<S: Service> Connection<S> {
 
     /// Reads more data, unless requests are waiting already.
     fn poll_read(&mut self, cx: &mut Context<'_>) -> Result<bool, Ended> {
-        let reads_on = !self.read_closed
-            && !self.stopping
-            && self.muted.is_none()
-            && self.frames.is_empty()
-            && self.requests.len() < IN_FLIGHT_MAX
-            && self.has_capacity(cx);
+        let has_room = match self.is_blocked_by_client() {
+            true => self.queued_bytes() < READ_AHEAD_BYTES_MAX,
+            false => self.frames.is_empty() && self.requests.len() < IN_FLIGHT_MAX,
+        };
+        let reads_on = !self.read_closed && !self.stopping && self.muted.is_none() && has_room && self.has_capacity(cx);
         self.state.request.set_awaiting(reads_on, || self.state.us(Instant::now()));
         if !reads_on {
             return Ok(false);
         }
         let Connection { stream, frame_reader, frames, .. } = self;
+        let queued = frames.len();
         let read = SCRATCH.with_borrow_mut(|scratch| frame_reader.poll_read(stream, cx, scratch, frames));
         let Poll::Ready(bytes) = read else { return Ok(false) };
         self.read_closed = bytes? == 0;
         self.last_read = Instant::now();
         self.state.used(self.last_read);
-        self.note_request();
+        self.note_request(self.frames.len() > queued);
         Ok(true)
     }
 
     /// Publishes the progress of a partially received request.
-    fn note_request(&self) {
+    fn note_request(&self, has_completed_frame: bool) {
         let now_us = self.state.us(self.last_read);
-        if !self.frames.is_empty() {
+        if has_completed_frame {
             self.state.request.note(0, 0, now_us);
         }
         let (held_bytes, arrived_bytes) = self.frame_reader.unfinished();
@@ -414,7 +467,7 @@ impl<S: Service> Connection<S> {
         }
         let (held_bytes, _) = self.frame_reader.unfinished();
         let need = if held_bytes < SMALL_BYTES_MAX { Need::Small } else { Need::Large };
-        let [bytes, requests] = &mut self.wait_rounds;
+        let [bytes, requests, _] = &mut self.wait_rounds;
         self.limits.bytes.poll_capacity(cx, bytes, need).is_ready()
             && self.limits.requests.poll_capacity(cx, requests, Need::Large).is_ready()
     }
@@ -428,7 +481,8 @@ impl<S: Service> Connection<S> {
         if !self.requests.is_empty() {
             return Poll::Pending;
         }
-        let allowed = match self.frame_reader.is_inside_frame() && self.muted.is_none() {
+        let allowed = match self.frame_reader.is_inside_frame() && self.muted.is_none() && !self.is_blocked_by_client()
+        {
             _ if self.stopping => STOP_STALL,
             true => STALL,
             false => self.limits.idle_max,
@@ -442,44 +496,5 @@ impl<S: Service> Connection<S> {
             self.idle.as_mut().reset(deadline);
         }
         self.idle.as_mut().poll(cx).map(|()| Err(Ended::Idle))
-    }
-}
-
-impl<T> Request<T> {
-    /// Returns the size of the response, or 0 while it is unknown.
-    fn response_bytes(&self) -> usize {
-        match &self.state {
-            InFlight::Done(Done::Response(response)) => response.len(),
-            _ => 0,
-        }
-    }
-
-    /// Continues a request whose work ended with [`Done::Replicating`].
-    fn await_followers(&mut self) {
-        self.state = match std::mem::replace(&mut self.state, InFlight::Done(Done::NoResponse)) {
-            InFlight::Done(Done::Replicating(replicating)) => {
-                self.bytes.iter_mut().for_each(|charge| charge.reduce(replicating.appended_bytes));
-                InFlight::Settling(replicating.response)
-            }
-            state => state,
-        };
-    }
-
-    /// Returns true when the request is done.
-    fn poll(&mut self, cx: &mut Context<'_>) -> bool {
-        let pending = match &mut self.state {
-            InFlight::Done(_) => return true,
-            InFlight::Settling(pending) | InFlight::Working(pending) => pending,
-        };
-        match pending.as_mut().poll(cx) {
-            Poll::Ready(done) => {
-                self.state = InFlight::Done(done);
-                self.work = None;
-                self.timing.done = Instant::now();
-                self.await_followers();
-                self.poll(cx)
-            }
-            Poll::Pending => false,
-        }
     }
 }

@@ -1,6 +1,6 @@
 //! The state of a connection that the network reads: its last use, and the progress of its client.
 
-use std::sync::atomic::{AtomicU8, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -20,6 +20,8 @@ pub(super) enum Eviction {
     SlowRequest = 2,
     /// Others need the memory of the responses that its client does not read.
     SlowReader = 3,
+    /// Others need the memory that it holds while it waits, and it did not return the memory when it was hurried.
+    Parked = 4,
 }
 
 impl Eviction {
@@ -29,11 +31,12 @@ impl Eviction {
             Eviction::TooManyConnections => Refusal::Evicted,
             Eviction::SlowRequest => Refusal::SlowRequest,
             Eviction::SlowReader => Refusal::SlowReader,
+            Eviction::Parked => Refusal::Parked,
         }
     }
 }
 
-/// The shared state of a connection. Only the connection itself writes to it, except for the eviction.
+/// The shared state of a connection. Only the connection itself writes to it, except to hurry or evict it.
 #[derive(Debug)]
 pub(super) struct ConnectionState {
     /// The origin of all times, the same for all connections.
@@ -41,11 +44,17 @@ pub(super) struct ConnectionState {
     used_us: AtomicU64,
     /// 0, or an [`Eviction`].
     evict: AtomicU8,
+    /// Whether a waiting request must respond.
+    is_hurried: AtomicBool,
+    /// The time at which the connection was first asked for the memory that it still holds. 0 if nobody has asked.
+    hurried_us: AtomicU64,
     waker: AtomicWaker,
     /// The partially received request.
     pub(super) request: Progress,
     /// The responses that the client has not read yet.
     pub(super) responses: Progress,
+    /// The requests and results, while the client decides how long they stay.
+    pub(super) parked: Progress,
 }
 
 /// The progress of a transfer.
@@ -67,9 +76,12 @@ impl ConnectionState {
             since,
             used_us: AtomicU64::new(0),
             evict: AtomicU8::new(0),
+            is_hurried: AtomicBool::new(false),
+            hurried_us: AtomicU64::new(0),
             waker: AtomicWaker::new(),
             request: Progress::default(),
             responses: Progress::default(),
+            parked: Progress::default(),
         };
         state.used(now);
         state
@@ -97,6 +109,29 @@ impl ConnectionState {
         self.waker.wake();
     }
 
+    /// Requests the waiting requests to respond. Returns the time since the first such request that the connection has not met.
+    pub(super) fn hurry(&self, now_us: u64) -> Duration {
+        let first = self.hurried_us.compare_exchange(0, now_us, Ordering::Relaxed, Ordering::Relaxed);
+        self.is_hurried.store(true, Ordering::Relaxed);
+        self.waker.wake();
+        Duration::from_micros(first.err().map_or(0, |first_us| now_us.saturating_sub(first_us)))
+    }
+
+    /// Whether the connection was hurried since the last call.
+    pub(super) fn take_hurry(&self) -> bool {
+        self.is_hurried.swap(false, Ordering::Relaxed)
+    }
+
+    /// Records that the connection holds nothing that only its closing could free.
+    pub(super) fn note_compliance(&self) {
+        self.hurried_us.store(0, Ordering::Relaxed);
+    }
+
+    /// Returns the memory that the connection holds at its client's pace.
+    pub(super) fn held_bytes(&self) -> usize {
+        [&self.request, &self.responses, &self.parked].into_iter().map(Progress::held_bytes).sum()
+    }
+
     /// Ready when the connection must close.
     pub(super) fn poll_evicted(&self, cx: &mut Context<'_>) -> Poll<Eviction> {
         self.waker.register(cx.waker());
@@ -104,15 +139,21 @@ impl ConnectionState {
             0 => Poll::Pending,
             2 => Poll::Ready(Eviction::SlowRequest),
             3 => Poll::Ready(Eviction::SlowReader),
+            4 => Poll::Ready(Eviction::Parked),
             _ => Poll::Ready(Eviction::TooManyConnections),
         }
     }
 }
 
 impl Progress {
+    /// Returns the memory that the transfer holds.
+    pub(super) fn held_bytes(&self) -> usize {
+        self.held_bytes.load(Ordering::Relaxed)
+    }
+
     /// Updates the held memory and the number of bytes transferred since the start. Holding no memory ends the transfer.
     pub(super) fn note(&self, held_bytes: usize, moved_bytes: u64, now_us: u64) {
-        if self.held_bytes.load(Ordering::Relaxed) == 0 {
+        if self.held_bytes() == 0 {
             if held_bytes == 0 {
                 return;
             }
@@ -127,7 +168,7 @@ impl Progress {
     /// Sets whether the broker now waits for the client, not the client for the broker.
     pub(super) fn set_awaiting(&self, is_awaiting: bool, now_us: impl FnOnce() -> u64) {
         let since = self.awaiting_since_us.load(Ordering::Relaxed);
-        if self.held_bytes.load(Ordering::Relaxed) == 0 || (since > 0) == is_awaiting {
+        if self.held_bytes() == 0 || (since > 0) == is_awaiting {
             return;
         }
         let now_us = now_us();
@@ -138,13 +179,14 @@ impl Progress {
     }
 
     /// Returns the current progress.
-    pub(super) fn transfer(&self, connection: u64, now_us: u64) -> Transfer {
+    pub(super) fn transfer(&self, connection: u64, excess_bytes: usize, now_us: u64) -> Transfer {
         let since = self.awaiting_since_us.load(Ordering::Relaxed);
         let awaiting_us = if since > 0 { now_us.saturating_sub(since) } else { 0 };
         let age_us = now_us.saturating_sub(self.begun_us.load(Ordering::Relaxed));
         Transfer {
             connection,
-            held_bytes: self.held_bytes.load(Ordering::Relaxed),
+            excess_bytes,
+            held_bytes: self.held_bytes(),
             moved_bytes: self.moved_bytes.load(Ordering::Relaxed),
             age: Duration::from_micros(age_us),
             awaited: Duration::from_micros(self.awaited_us.load(Ordering::Relaxed) + awaiting_us),
@@ -163,10 +205,10 @@ mod tests {
         progress.set_awaiting(false, || 1_500);
         progress.set_awaiting(false, || 1_900);
         progress.set_awaiting(true, || 3_000);
-        let transfer = progress.transfer(7, 4_000);
+        let transfer = progress.transfer(7, 0, 4_000);
         assert_eq!((transfer.age.as_micros(), transfer.awaited.as_micros()), (3_000, 1_500));
         progress.note(0, 0, 5_000);
         progress.note(10, 5, 6_000);
-        assert_eq!(progress.transfer(7, 6_000).age, Duration::ZERO);
+        assert_eq!(progress.transfer(7, 0, 6_000).age, Duration::ZERO);
     }
 }

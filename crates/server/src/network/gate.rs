@@ -8,9 +8,9 @@ use std::time::Duration;
 use net::Stream;
 use quorum::watch;
 
-use super::connection::Limits;
 use super::connection_state::{ConnectionState, Eviction};
 use super::handshake::ListenerTls;
+use super::limits::Limits;
 use super::login::log_in;
 use super::service::{Peer, Refusal, Service};
 
@@ -48,7 +48,7 @@ fn refusal_of(eviction: Eviction) -> Refusal {
         Eviction::SlowRequest => Refusal::Invalid(
             "a large request before the login arrives too slowly, and other logins need its memory".into(),
         ),
-        Eviction::TooManyConnections | Eviction::SlowReader => eviction.refusal(),
+        Eviction::TooManyConnections | Eviction::SlowReader | Eviction::Parked => eviction.refusal(),
     }
 }
 

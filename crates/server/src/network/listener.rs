@@ -2,13 +2,13 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use host::HashMap;
 use host::threads::Mutex;
-use net::{Acceptor, Budget, Stream};
+use net::{Acceptor, Stream};
 use quorum::watch;
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
@@ -16,16 +16,15 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use super::admission::{Admission, ConnectionLimits, Verdict};
-use super::connection::{self, Limits};
-use super::connection_state::{ConnectionState, Eviction};
+use super::connection;
+use super::connection_state::ConnectionState;
 use super::gate::Gate;
+use super::limits::Limits;
+use super::pool::Pool;
 use super::service::{Identity, Peer, Refusal, Service};
-use super::shedding::{EvictionPolicy, slowest};
 
 /// The pause after a failed accept. Usually the process has no free file descriptors, and some are released soon.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-/// The interval of checks for slow connections while memory is short.
-const SHED_PAUSE: Duration = Duration::from_millis(100);
 /// The limit for connections of a listener that wait for their close. Further connections above a quota close at once.
 const DELAYED_CLOSES_MAX: usize = 128;
 
@@ -34,8 +33,8 @@ pub struct Network<S> {
     service: Arc<S>,
     connections: Arc<Connections>,
     listeners: Vec<ServedListener>,
-    /// The tasks that keep memory free, each with the limits that it enforces.
-    shedders: Vec<(Arc<Limits>, JoinHandle<()>)>,
+    /// The pools, each with the task that keeps its memory free.
+    shedders: Vec<(Arc<Pool>, JoinHandle<()>)>,
 }
 
 /// A served listener. Dropping it ends the accepting, and lets its connections close after their pending requests.
@@ -59,17 +58,9 @@ struct Connections {
     open: AtomicUsize,
     changed: tokio::sync::Notify,
     admission: Mutex<Admission>,
-    /// All served connections by id.
-    served: Mutex<HashMap<u64, ServedConnection>>,
+    /// The listener of each served connection, by its id.
+    served: Mutex<HashMap<u64, usize>>,
     started: Instant,
-}
-
-/// A served connection and its shared limits.
-#[derive(Debug)]
-struct ServedConnection {
-    listener: usize,
-    limits: Arc<Limits>,
-    state: Arc<ConnectionState>,
 }
 
 impl Connections {
@@ -85,61 +76,6 @@ impl Connections {
                 on_wait();
             }
             changed.await;
-        }
-    }
-
-    /// Closes the slowest connections that share these limits, until partially received requests hold at most half of the memory for
-    /// requests. Connections with complete requests stay open, because these requests return their memory when they finish.
-    fn close_slow_requests(&self, limits: &Arc<Limits>) {
-        let budget = &limits.bytes;
-        let policy = EvictionPolicy::for_requests(budget.used(), budget.max_with_reserve());
-        self.close_slowest(limits, budget, policy, Eviction::SlowRequest);
-    }
-
-    /// Closes connections that share these limits and whose clients do not read their responses.
-    fn close_slow_readers(&self, limits: &Arc<Limits>) {
-        let policy = EvictionPolicy::for_responses(limits.responses.used(), limits.responses.max());
-        self.close_slowest(limits, &limits.responses, policy, Eviction::SlowReader);
-    }
-
-    fn close_slowest(&self, limits: &Arc<Limits>, budget: &Budget, policy: EvictionPolicy, eviction: Eviction) {
-        let served = self.served.lock();
-        let mut transfers = Vec::new();
-        for (id, served) in served.iter().filter(|(_, served)| Arc::ptr_eq(&served.limits, limits)) {
-            let progress = match eviction {
-                Eviction::SlowReader => &served.state.responses,
-                Eviction::TooManyConnections | Eviction::SlowRequest => &served.state.request,
-            };
-            transfers.push(progress.transfer(*id, served.state.us(Instant::now())));
-        }
-        for id in slowest(transfers, budget.max() / 2, policy) {
-            served.get(&id).iter().for_each(|served| served.state.evict(eviction));
-        }
-    }
-
-    /// Closes slow connections whenever memory is short.
-    async fn keep_memory_free(self: Arc<Connections>, limits: Arc<Limits>) {
-        loop {
-            tokio::select! {
-                biased;
-                () = limits.bytes.exhausted() => {}
-                () = limits.responses.exhausted() => {}
-            }
-            loop {
-                let is_short = |budget: &Budget| budget.used() >= budget.max();
-                let (requests, responses) = (is_short(&limits.bytes), is_short(&limits.responses));
-                if requests {
-                    self.close_slow_requests(&limits);
-                }
-                if responses {
-                    self.close_slow_readers(&limits);
-                }
-                if !requests && !responses {
-                    break;
-                }
-                // Check earlier if the reserve is also used up.
-                let _ = tokio::time::timeout(SHED_PAUSE, limits.bytes.exhausted()).await;
-            }
         }
     }
 }
@@ -170,12 +106,6 @@ struct Open {
 }
 
 impl Open {
-    /// Makes the connection subject to these limits.
-    fn share(&self, limits: &Arc<Limits>) {
-        let (limits, state) = (Arc::clone(limits), Arc::clone(&self.state));
-        self.connections.served.lock().insert(self.id, ServedConnection { listener: self.listener, limits, state });
-    }
-
     /// Counts the connection as a client that has logged in. This can close others.
     fn pass_gate(&mut self) {
         self.is_at_gate = false;
@@ -226,16 +156,20 @@ impl<S: Service> Network<S> {
 
     /// Like [`listen`](Network::listen), but each connection must first pass the gate, if there is one.
     pub fn listen_behind(&mut self, gate: Option<Gate>, acceptor: Acceptor, listener: usize, limits: &Arc<Limits>) {
-        self.keep_memory_free(limits);
-        gate.iter().for_each(|gate| self.keep_memory_free(&gate.limits));
+        let trusted = limits.trusted.as_ref().map(|trusted| self.pool_of(trusted));
+        let pools = Pools { clients: self.pool_of(limits), trusted };
+        let gate = gate.map(|gate| {
+            let before_login = self.pool_of(&gate.limits);
+            (Arc::new(gate), before_login)
+        });
         let (stop, stopped) = watch::channel(false);
         let spawner = Spawner {
             service: Arc::clone(&self.service),
-            limits: Arc::clone(limits),
+            pools,
             connections: Arc::clone(&self.connections),
             stop: stopped,
             listener,
-            gate: gate.map(Arc::new),
+            gate,
             delayed_closes: Arc::new(Semaphore::new(DELAYED_CLOSES_MAX)),
         };
         self.listeners.push(ServedListener {
@@ -245,11 +179,14 @@ impl<S: Service> Network<S> {
         });
     }
 
-    fn keep_memory_free(&mut self, limits: &Arc<Limits>) {
-        if !self.shedders.iter().any(|(known, _)| Arc::ptr_eq(known, limits)) {
-            let shedder = Arc::clone(&self.connections).keep_memory_free(Arc::clone(limits));
-            self.shedders.push((Arc::clone(limits), tokio::spawn(shedder)));
+    fn pool_of(&mut self, limits: &Arc<Limits>) -> Arc<Pool> {
+        if let Some((known, _)) = self.shedders.iter().find(|(known, _)| Arc::ptr_eq(&known.limits, limits)) {
+            return Arc::clone(known);
         }
+        let pool = Pool::new(limits);
+        let shedder = Arc::clone(&pool).keep_memory_free(Arc::clone(&self.service));
+        self.shedders.push((Arc::clone(&pool), tokio::spawn(shedder)));
+        pool
     }
 
     /// Returns the number of open connections.
@@ -269,7 +206,7 @@ impl<S: Service> Network<S> {
         let all_closed = async {
             loop {
                 let changed = self.connections.changed.notified();
-                if !self.connections.served.lock().values().any(|served| stopped.contains(&served.listener)) {
+                if !self.connections.served.lock().values().any(|listener| stopped.contains(listener)) {
                     return;
                 }
                 changed.await;
@@ -287,14 +224,21 @@ impl<S> Drop for Network<S> {
     }
 }
 
+/// The pools of a listener for connections that have logged in.
+#[derive(Clone)]
+struct Pools {
+    clients: Arc<Pool>,
+    trusted: Option<Arc<Pool>>,
+}
+
 struct Spawner<S> {
     service: Arc<S>,
-    limits: Arc<Limits>,
+    pools: Pools,
     connections: Arc<Connections>,
     stop: watch::Receiver<bool>,
     listener: usize,
-    /// None for PLAINTEXT.
-    gate: Option<Arc<Gate>>,
+    /// With the pool of the connections before their login. None for PLAINTEXT.
+    gate: Option<(Arc<Gate>, Arc<Pool>)>,
     delayed_closes: Arc<Semaphore>,
 }
 
@@ -375,50 +319,44 @@ impl<S: Service> Spawner<S> {
     }
 
     fn serve(&self, stream: Stream, address: SocketAddr, open: Open) {
-        let (listener, connection_id) = (self.listener, open.id);
-        let peer = Peer {
-            address,
-            listener,
-            connection_id,
-            identity: Identity::anonymous(),
-            software: OnceLock::new(),
-            session: None,
-            rejected_batches: Default::default(),
-            forward_commits: Default::default(),
+        let peer =
+            Peer { connection_id: open.id, ..Peer::without_connection(address, self.listener, Identity::anonymous()) };
+        self.connections.served.lock().insert(open.id, self.listener);
+        let (service, pools, stop) = (Arc::clone(&self.service), self.pools.clone(), self.stop.clone());
+        match self.gate.clone() {
+            Some(gate) => tokio::spawn(serve_behind(gate, stream, peer, open, service, pools, stop)),
+            None => tokio::spawn(serve_requests(stream, Arc::new(peer), open, service, pools, stop)),
         };
-        match &self.gate {
-            Some(gate) => self.serve_behind(Arc::clone(gate), stream, peer, open),
-            None => self.serve_at_once(stream, peer, open),
-        }
     }
+}
 
-    fn serve_behind(&self, gate: Arc<Gate>, stream: Stream, peer: Peer, mut open: Open) {
-        open.share(&gate.limits);
-        let (service, limits, stop) = (Arc::clone(&self.service), Arc::clone(&self.limits), self.stop.clone());
-        tokio::spawn(async move {
-            // Each stage has its own allocation, so that a connection needs only the memory of its current stage.
-            let passed = Box::pin(gate.pass(stream, peer, &*service, &open.state, stop.clone())).await;
-            let Some((stream, peer)) = passed else { return };
-            open.pass_gate();
-            open.share(&limits);
-            Box::pin(connection::run(stream, service, Arc::new(peer), Arc::clone(&open.state), limits, stop)).await;
-            drop(open);
-        });
-    }
+async fn serve_behind<S: Service>(
+    (gate, before_login): (Arc<Gate>, Arc<Pool>),
+    stream: Stream,
+    peer: Peer,
+    mut open: Open,
+    service: Arc<S>,
+    pools: Pools,
+    stop: watch::Receiver<bool>,
+) {
+    let membership = before_login.join(open.id, None, &open.state);
+    // Each stage has its own allocation, so that a connection needs only the memory of its current stage.
+    let passed = Box::pin(gate.pass(stream, peer, &*service, &open.state, stop.clone())).await;
+    drop(membership);
+    let Some((stream, peer)) = passed else { return };
+    open.pass_gate();
+    Box::pin(serve_requests(stream, Arc::new(peer), open, service, pools, stop)).await;
+}
 
-    fn serve_at_once(&self, stream: Stream, peer: Peer, open: Open) {
-        open.share(&self.limits);
-        let run = connection::run(
-            stream,
-            Arc::clone(&self.service),
-            Arc::new(peer),
-            Arc::clone(&open.state),
-            Arc::clone(&self.limits),
-            self.stop.clone(),
-        );
-        tokio::spawn(async move {
-            run.await;
-            drop(open);
-        });
-    }
+async fn serve_requests<S: Service>(
+    stream: Stream,
+    peer: Arc<Peer>,
+    open: Open,
+    service: Arc<S>,
+    pools: Pools,
+    stop: watch::Receiver<bool>,
+) {
+    let pool = pools.trusted.filter(|_| service.is_trusted(&peer)).unwrap_or(pools.clients);
+    let membership = pool.join(open.id, Some(&peer), &open.state);
+    connection::run(stream, service, peer, Arc::clone(&open.state), Arc::clone(&membership.share), stop).await;
 }

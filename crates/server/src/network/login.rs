@@ -11,10 +11,10 @@ use sasl::server::Session;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::Instant;
 
-use super::connection::Limits;
 use super::connection_state::ConnectionState;
 use super::frame_error::FrameError;
 use super::gate::Stopped;
+use super::limits::Limits;
 use super::response::Response;
 use super::service::{Done, Identity, Peer, Refusal, Service, Started};
 
@@ -43,8 +43,8 @@ pub(super) async fn log_in<S: Service>(
         if let Some(login) = session.lock().login() {
             let identity = Identity { principal: login.principal.clone(), is_from_token: login.is_from_token };
             let (software, session) = (OnceLock::clone(&peer.software), peer.session.clone());
-            let (rejected_batches, forward_commits) = Default::default();
-            return Ok(Peer { identity, software, session, rejected_batches, forward_commits, ..*peer });
+            let logged_in = Peer::without_connection(peer.address, peer.listener, identity);
+            return Ok(Peer { connection_id: peer.connection_id, software, session, ..logged_in });
         }
     }
 }

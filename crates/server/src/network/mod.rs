@@ -10,10 +10,13 @@ mod connection_state;
 mod frame_error;
 mod gate;
 mod handshake;
+mod limits;
 mod listener;
 mod loading;
 mod login;
 mod outbox;
+mod pool;
+mod request;
 mod response;
 mod service;
 mod shedding;
@@ -21,10 +24,12 @@ mod timing;
 mod warm;
 
 pub use admission::{ConnectionLimits, ListenerLimits, Role};
-pub use connection::Limits;
 pub use gate::Gate;
 pub use handshake::ListenerTls;
+pub use limits::Limits;
 pub use listener::{Bounds, Network};
 pub use response::{FileSlice, Notes, Piece, ReadObserver, Response};
-pub use service::{CloseReason, Done, Identity, Peer, Pending, Refusal, Replicating, Service, Software, Started};
+pub use service::{
+    CloseReason, Done, Identity, Peer, Pending, Refusal, Replicating, Service, Shortage, Software, Started,
+};
 pub use timing::{Finish, Timing};

@@ -70,6 +70,8 @@ impl Piece {
 pub struct Response {
     /// The pieces in order.
     pub pieces: Vec<Piece>,
+    /// The bytes of the pieces that are in memory only for this response. Large batches are shared with their log.
+    pub own_bytes: usize,
     /// Details for metrics and logs.
     pub notes: Notes,
 }
@@ -102,7 +104,7 @@ impl Response {
             Part::Bytes(bytes) => Some(Piece::Bytes(bytes)),
             Part::External { id, .. } => files.get(id as usize).cloned().map(Piece::File),
         };
-        Response { pieces: parts.into_iter().filter_map(piece).collect(), notes: Notes::default() }
+        Response { pieces: parts.into_iter().filter_map(piece).collect(), ..Response::default() }
     }
 
     /// Returns the size in bytes.

@@ -5,8 +5,9 @@ use std::future::Future;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
-use std::sync::atomic::AtomicU8;
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -41,6 +42,8 @@ pub struct Replicating {
     pub response: Pending,
     /// The bytes of the frame that the logs have taken over.
     pub appended_bytes: usize,
+    /// The part of the [estimate](Service::estimate) that the request keeps, in bytes.
+    pub result_bytes: usize,
 }
 
 impl fmt::Debug for Replicating {
@@ -65,12 +68,15 @@ pub enum Started {
     Done(Done),
     /// The request has taken effect and waits, for example for a flush. The requests behind it can start.
     Settling(Pending),
+    /// Like `Settling`, but the request waits for the other members of a group, perhaps for long. It ends when its client leaves.
+    Gathering(Pending),
     /// The requests behind it wait until it is done.
     Working(Pending),
     /// Like `Working`, but the request waits for other brokers. It keeps its memory. It does not count as in progress, because those
     /// brokers can need this broker to read their requests.
     Asking(Pending),
-    /// Like `Working`, but the request waits for other clients, perhaps for long. It does not count as in progress.
+    /// Like `Working`, but the request waits for other clients, perhaps for long. It does not count as in progress, and keeps no part of
+    /// its frame. A wait for records must end with [`Peer::hurried`].
     Waiting(Pending),
 }
 
@@ -80,6 +86,7 @@ impl Started {
         match self {
             Started::Done(done) => done,
             Started::Settling(pending)
+            | Started::Gathering(pending)
             | Started::Working(pending)
             | Started::Asking(pending)
             | Started::Waiting(pending) => pending.await,
@@ -91,6 +98,7 @@ impl Started {
         match self {
             Started::Done(done) => Started::Done(done),
             Started::Settling(pending) => Started::Settling(map(pending)),
+            Started::Gathering(pending) => Started::Gathering(map(pending)),
             Started::Working(pending) => Started::Working(map(pending)),
             Started::Asking(pending) => Started::Asking(map(pending)),
             Started::Waiting(pending) => Started::Waiting(map(pending)),
@@ -126,6 +134,12 @@ pub struct Peer {
     pub identity: Identity,
     /// The name and version of the client software, once the client has sent them (KIP-511).
     pub software: OnceLock<Software>,
+    /// The client id of the first request.
+    pub client_id: OnceLock<Arc<str>>,
+    /// Whether the connection has fetched as a follower. Other requests wait for it, so it can use the reserve for results.
+    pub(crate) is_follower: AtomicBool,
+    /// See [`hurried`](Peer::hurried).
+    pub(crate) is_hurried: AtomicBool,
     /// None on a listener without SASL.
     pub(crate) session: Option<Arc<Mutex<Session>>>,
     pub(crate) rejected_batches: RejectedBatches,
@@ -142,10 +156,21 @@ impl Peer {
             connection_id: u64::MAX,
             identity,
             software: OnceLock::new(),
+            client_id: OnceLock::new(),
+            is_follower: AtomicBool::new(false),
+            is_hurried: AtomicBool::new(false),
             session: None,
             rejected_batches: RejectedBatches::default(),
             forward_commits: AtomicU8::new(0),
         }
+    }
+
+    /// Ready when a waiting request must respond at once: its client has left or has sent much behind it, or others need its memory.
+    ///
+    /// It needs no waker, because the task of the connection sets the flag and then polls the request.
+    pub async fn hurried(&self) {
+        let is_hurried = || self.is_hurried.load(Ordering::Relaxed);
+        std::future::poll_fn(|_| if is_hurried() { Poll::Ready(()) } else { Poll::Pending }).await;
     }
 }
 
@@ -202,6 +227,8 @@ pub enum Refusal {
     SlowRequest,
     /// The client does not read its responses while others need the memory: the connection is closed.
     SlowReader,
+    /// The connection holds memory while it waits, and others need the memory: the connection is closed.
+    Parked,
     /// The client sent an invalid or unsupported request, for this reason: the connection is closed.
     Invalid(String),
     /// The TLS handshake failed, for this reason: the connection is closed.
@@ -212,10 +239,37 @@ pub enum Refusal {
     AcceptFailed(io::Error),
 }
 
+/// An exhausted budget, and the client that holds most of it.
+pub struct Shortage {
+    /// The name in [`Limits::budgets`](super::Limits::budgets).
+    pub budget: &'static str,
+    /// The units that all clients hold.
+    pub used: usize,
+    /// The limit.
+    pub max: usize,
+    /// The units that the client holds.
+    pub holder_used: usize,
+    /// The client's connection with the most memory.
+    pub peer: Arc<Peer>,
+}
+
 /// Handles requests.
 pub trait Service: Send + Sync + 'static {
     /// The data that the service keeps for a request until the response is sent.
     type Ticket: Send + 'static;
+
+    /// Returns the memory that a request can need beside its frame. The request starts when the budget for results has it.
+    fn estimate(&self, _peer: &Peer, _frame: &Bytes) -> Result<usize, CloseReason> {
+        Ok(0)
+    }
+
+    /// Whether a client that has logged in is another node or an administrator. They have their own budgets.
+    fn is_trusted(&self, _peer: &Arc<Peer>) -> bool {
+        false
+    }
+
+    /// Called several times a second while a budget is exhausted.
+    fn exhausted(&self, _shortage: &Shortage) {}
 
     /// Starts a request. Called in the order of arrival. Must not block.
     fn start(&self, peer: &Arc<Peer>, frame: Bytes) -> (Self::Ticket, Started);

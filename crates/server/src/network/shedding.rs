@@ -1,14 +1,17 @@
-//! Chooses the connections to close when the memory for partial requests or unread responses runs short. Pure.
+//! Chooses the connections to close when the memory for requests, results or unread responses runs short. Pure.
 //!
 //! A client that holds memory must make progress: it must send the rest of its request, or read its responses. The slowest clients are
-//! disconnected first.
+//! disconnected first, and of those the largest. A client within its guaranteed share gives way only to many such clients.
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
-/// A partially received request, or the responses that a client has not read yet.
+/// A partially received request, the responses that a client has not read yet, or the requests of a parked connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Transfer {
     pub(super) connection: u64,
+    /// The bytes by which all connections of the client together exceed its guaranteed share.
+    pub(super) excess_bytes: usize,
     /// Memory that the broker holds for it.
     pub(super) held_bytes: usize,
     /// Bytes that the client has sent or read so far.
@@ -38,7 +41,7 @@ impl Transfer {
 pub(super) struct EvictionPolicy {
     /// Younger transfers are kept.
     pub(super) age_min: Duration,
-    /// Faster transfers are kept. In bytes per second.
+    /// Faster transfers are kept, if they also end within [`TRANSFER_SECONDS_MAX`]. In bytes per second.
     pub(super) rate_max: u64,
     /// Whether the fastest transfer is always kept. A single request can need the whole memory for requests.
     pub(super) keeps_fastest: bool,
@@ -50,8 +53,14 @@ const REQUEST_AGE_MIN: Duration = Duration::from_secs(1);
 const RESPONSE_RATE_MIN: u64 = 16 * 1024;
 /// The age from which such a client is disconnected when the limit is just reached.
 const RESPONSE_AGE_MIN: Duration = Duration::from_secs(10);
+/// Twice the default `request.timeout.ms` of clients, which would have given up such a transfer.
+const TRANSFER_SECONDS_MAX: u64 = 60;
 
 impl EvictionPolicy {
+    /// The rule for parked connections. It keeps those that read their results.
+    pub(super) const PARKED: EvictionPolicy =
+        EvictionPolicy { age_min: Duration::ZERO, rate_max: RESPONSE_RATE_MIN, keeps_fastest: false };
+
     /// Returns the rule for partial requests. The minimum age is zero once small requests have to wait too.
     pub(super) fn for_requests(used: usize, max_with_reserve: usize) -> EvictionPolicy {
         let age_min = if used < max_with_reserve { REQUEST_AGE_MIN } else { Duration::ZERO };
@@ -60,22 +69,29 @@ impl EvictionPolicy {
 
     /// Returns the rule for clients that do not read their responses. The minimum age shrinks as the responses use more memory.
     ///
-    /// Responses with the same records share memory but are counted separately, so clients that keep reading are never disconnected.
+    /// Responses with the same records share memory but are counted separately, so clients that read fast enough are never disconnected.
     pub(super) fn for_responses(used: usize, max: usize) -> EvictionPolicy {
         let times = u32::try_from(used / max.max(1)).unwrap_or(u32::MAX).max(1);
         EvictionPolicy { age_min: RESPONSE_AGE_MIN / times, rate_max: RESPONSE_RATE_MIN, keeps_fastest: false }
     }
 }
 
-/// Returns the connections to close, the slowest first, so that the remaining transfers hold at most `held_max` bytes.
+/// Returns the connections to close, the slowest first, so that the remaining slow transfers hold at most `held_max` bytes.
 pub(super) fn slowest(mut transfers: Vec<Transfer>, held_max: usize, policy: EvictionPolicy) -> Vec<u64> {
-    let mut held: usize = transfers.iter().map(|transfer| transfer.held_bytes).sum();
     transfers.retain(|transfer| {
-        transfer.held_bytes > 0 && transfer.age >= policy.age_min && transfer.rate() <= policy.rate_max
+        let rate_max = policy.rate_max.max(transfer.held_bytes as u64 / TRANSFER_SECONDS_MAX);
+        transfer.held_bytes > 0 && transfer.age >= policy.age_min && transfer.rate() <= rate_max
     });
-    transfers.sort_by_key(|transfer| (transfer.rate(), std::cmp::Reverse(transfer.age)));
+    let mut held: usize = transfers.iter().map(|transfer| transfer.held_bytes).sum();
+    transfers
+        .sort_by_key(|transfer| (transfer.rate(), Reverse((transfer.excess_bytes, transfer.held_bytes, transfer.age))));
     if policy.keeps_fastest {
         transfers.pop();
+    }
+    let (guaranteed, mut transfers): (Vec<_>, Vec<_>) =
+        transfers.into_iter().partition(|transfer| transfer.excess_bytes == 0);
+    if guaranteed.iter().map(|transfer| transfer.held_bytes).sum::<usize>() > held_max {
+        transfers.extend(guaranteed);
     }
     let ended = transfers.into_iter().take_while(|transfer| {
         let is_too_much = held > held_max;
@@ -96,7 +112,7 @@ mod tests {
     /// A transfer for which the broker waited all the time.
     fn transfer(connection: u64, held_bytes: usize, age_ms: u64) -> Transfer {
         let age = Duration::from_millis(age_ms);
-        Transfer { connection, held_bytes, moved_bytes: held_bytes as u64, age, awaited: age }
+        Transfer { connection, excess_bytes: 1, held_bytes, moved_bytes: held_bytes as u64, age, awaited: age }
     }
 
     #[test]
@@ -137,14 +153,28 @@ mod tests {
     #[test]
     fn the_fastest_request_gets_the_memory_that_it_needs() {
         let large = Transfer { awaited: Duration::from_millis(900), ..transfer(1, 90_000 * KIB, 2_000) };
-        assert_eq!(slowest(vec![large, transfer(2, 20_000 * KIB, 2_000)], 50_000 * KIB, PATIENT), [2]);
+        let guaranteed = Transfer { excess_bytes: 0, ..transfer(3, KIB, 2_000) };
+        assert_eq!(slowest(vec![large, transfer(2, 20_000 * KIB, 2_000), guaranteed], 50_000 * KIB, PATIENT), [2]);
     }
 
     #[test]
-    fn a_client_that_reads_its_responses_is_kept_however_large_they_are() {
-        let reading = Transfer { moved_bytes: 10_000_000, ..transfer(1, 50_000 * KIB, 60_000) };
-        let deaf = Transfer { moved_bytes: 0, ..transfer(2, 50_000 * KIB, 60_000) };
-        assert_eq!(slowest(vec![reading, deaf], 0, EvictionPolicy::for_responses(100, 100)), [2]);
+    fn a_client_that_reads_its_responses_within_a_minute_is_kept() {
+        let reading = |connection, moved_bytes| Transfer { moved_bytes, ..transfer(connection, 50_000 * KIB, 10_000) };
+        let transfers = vec![reading(1, 10_000_000), reading(2, 0), reading(3, 1_000_000)];
+        assert_eq!(slowest(transfers, 0, EvictionPolicy::for_responses(100, 100)), [2, 3]);
+    }
+
+    #[test]
+    fn the_largest_parked_connections_are_first_and_those_within_their_share_last() {
+        let parked = |connection, kib| Transfer { moved_bytes: 0, ..transfer(connection, kib * KIB, 200) };
+        let transfers = vec![Transfer { excess_bytes: 0, ..parked(1, 50) }, parked(2, 1), parked(3, 40)];
+        assert_eq!(slowest(transfers.clone(), 51 * KIB, EvictionPolicy::PARKED), [3]);
+        assert_eq!(slowest(transfers.clone(), 0, EvictionPolicy::PARKED), [3, 2, 1]);
+        // Nobody gives way for a client that reads its results, and a larger client is first.
+        let reading = transfer(4, 9_000 * KIB, 200);
+        let of_larger_client = Transfer { excess_bytes: 2, ..parked(5, 1) };
+        let transfers = [transfers, vec![reading, of_larger_client]].concat();
+        assert_eq!(slowest(transfers, 51 * KIB, EvictionPolicy::PARKED), [5, 3]);
     }
 
     #[test]

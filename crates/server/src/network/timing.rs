@@ -81,4 +81,6 @@ pub(super) struct Unsent<T> {
     pub(super) end: u64,
     /// The response's share of the budget for responses.
     pub(super) memory: Charge,
+    /// The share of the budget for results that its own bytes have.
+    pub(super) results: Charge,
 }

@@ -39,6 +39,7 @@ pub(super) async fn take(broker: &Arc<Broker>) -> Reading {
             started_ms: broker.start.wall_ms,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             connections: broker.meters.connections().map(|open| u64::try_from(open).unwrap_or(0)).sum(),
+            shortage: broker.meters.shortages.recent(broker.host.clock.monotonic()).pop(),
         },
         uptime_ms: uptime.as_millis().try_into().unwrap_or(u64::MAX),
         produce_latency: produce_latency(broker),

@@ -30,6 +30,7 @@ use crate::http::HttpListener;
 use crate::listeners::Listeners;
 use crate::logins::Logins;
 use crate::membership::{Incarnation, Membership};
+use crate::memory::MemoryShares;
 use crate::meters::Meters;
 use crate::moves::Moves;
 use crate::network::Network;
@@ -185,6 +186,7 @@ impl Assembly<'_> {
                 Arc::clone(&client_state.fetch_sessions),
             ),
             client_state,
+            memory: MemoryShares::of(host::memory_bytes()),
             producer_memory: Default::default(),
             deliveries: Default::default(),
             client_metrics: ClientMetrics::default(),
@@ -193,7 +195,7 @@ impl Assembly<'_> {
             start: Start::now(&*host.clock),
             quotas: Arc::new(Quotas::new(&config, Arc::clone(&host.clock))),
             logins,
-            meters: Meters::new(listeners.len(), config.limits.queued_requests_max),
+            meters: Meters::new(listeners.len()),
             tracer: Tracer::start(&config, &host),
             loggers: options.loggers.clone(),
             published,

@@ -20,7 +20,7 @@ use crate::listeners::{Bound, Listeners};
 use crate::logins::Logins;
 use crate::membership::heartbeats::Heartbeats;
 use crate::membership::{active_controller, registration, single_node, stored_epoch, voters};
-use crate::memory::MemoryShares;
+use crate::memory::{MemoryShares, result_bytes_max};
 use crate::moves::Mover;
 use crate::network::{Gate, Limits};
 use crate::outgoing::{Outgoing, Route};
@@ -173,8 +173,7 @@ impl Server {
         self.membership_tasks.spawn(voters::warn_while_observer(Arc::clone(&self.broker)));
         self.membership_tasks.spawn(delegation_tokens::remove_expired(Arc::clone(&self.broker)));
         // Changes wait for the fetches of the voters, so a limit on requests would block their commit. The memory budget still applies.
-        let requests = Budget::new(usize::MAX);
-        self.listen(listeners, self.addresses.len(), requests);
+        self.listen(listeners, self.addresses.len(), usize::MAX);
     }
 
     fn start_broker(&mut self, listeners: Vec<Bound>, destage: DestageMode) -> std::io::Result<()> {
@@ -193,18 +192,20 @@ impl Server {
         crate::groups::start(&broker);
         transactions::start(&broker);
         crate::share::coordinators::start(&broker);
-        self.listen(listeners, 0, Arc::clone(&broker.meters.at_work));
+        let limits = self.listen(listeners, 0, broker.config().limits.queued_requests_max);
+        broker.meters.client_limits.get_or_init(|| limits);
         // Compaction needs the topic configurations, which are known only now.
         self.cleaner = start_cleaner(self, destage)?;
         Ok(())
     }
 
-    fn listen(&mut self, listeners: Vec<Bound>, first_index: usize, requests: Arc<Budget>) {
-        let limits = Arc::new(limits(&self.broker.config(), requests));
+    fn listen(&mut self, listeners: Vec<Bound>, first_index: usize, requests_max: usize) -> Arc<Limits> {
+        let limits = Arc::new(limits(&self.broker.config(), self.broker.memory, requests_max));
         for (index, bound) in (first_index..).zip(listeners) {
             let gate = self.gate(&bound.listener, &limits);
             self.network.listen_behind(gate, bound.acceptor, index, &limits);
         }
+        limits
     }
 
     /// Returns the steps before the first request of a connection. None for PLAINTEXT.
@@ -220,7 +221,7 @@ impl Server {
             has_sasl: matches!(listener.protocol, SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl),
             tls: self.broker.certificates.of_listener(&listener.name),
             timeout: Duration::from_millis(timeout_ms),
-            limits: Arc::new(Limits { request_bytes_max, bytes, responses: Budget::new(usize::MAX), ..limits.clone() }),
+            limits: Arc::new(Limits { request_bytes_max, bytes, ..limits.separate() }),
         })
     }
 }
@@ -240,24 +241,26 @@ fn start_cleaner(server: &Server, destage: DestageMode) -> std::io::Result<Optio
         return Ok(None);
     }
     let dirs = broker.directories.online().map(|opened| Arc::clone(&opened.dir)).collect();
-    let memory = MemoryShares::of(host::memory_bytes());
+    let memory = broker.memory;
     let settings = move || log_settings::of_cleaner(&config.load(), destage, memory);
     let cleaner = Cleaner::new(broker.host.clone(), dirs, settings);
     cleaner.start()?;
     Ok(Some(cleaner))
 }
 
-fn limits(config: &BrokerConfig, requests: Arc<Budget>) -> Limits {
+fn limits(config: &BrokerConfig, memory: MemoryShares, requests_max: usize) -> Limits {
     let limits = &config.limits;
-    let memory = MemoryShares::of(host::memory_bytes());
     let queued_bytes_max = limits.queued_request_bytes_max.unwrap_or(memory.request_bytes);
     let idle_max = limits.connection_idle_max_ms.and_then(|ms| u64::try_from(ms).ok());
-    Limits {
+    let of_clients = Limits {
         request_bytes_max: limits.request_bytes_max.min(queued_bytes_max),
         // Without an idle timeout: a year, because timers cannot wait for ever.
         idle_max: idle_max.map_or(Duration::from_secs(60 * 60 * 24 * 365), Duration::from_millis),
         bytes: Budget::new(queued_bytes_max),
+        results: Budget::new(result_bytes_max(config, memory)),
         responses: Budget::new(memory.response_bytes),
-        requests,
-    }
+        requests: Budget::new(requests_max),
+        trusted: None,
+    };
+    Limits { trusted: Some(Arc::new(of_clients.separate())), ..of_clients }
 }

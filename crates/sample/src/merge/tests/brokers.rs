@@ -63,6 +63,21 @@ fn a_nearly_full_disk_is_a_warning_without_any_growth() {
 }
 
 #[test]
+fn an_exhausted_budget_is_a_warning_for_viewers_who_may_describe_the_cluster() {
+    let mut cluster = Cluster::new();
+    let shortage = Shortage { budget: "requests".to_owned(), client_id: "app".to_owned(), ..Shortage::default() };
+    cluster.broker(2).process.shortage = Some(shortage.clone());
+    let expected = [Problem::BudgetExhausted { broker: 2, shortage }];
+    assert_eq!(expected[0].severity(), Severity::Warning);
+    let sample = cluster.sample();
+    assert_eq!(sample.problems, expected);
+    let restricted = sample.visible_to(Permissions { topic: &|_| true, group: &|_| true, cluster: false });
+    assert!(restricted.problems.is_empty() && restricted.brokers.iter().all(|broker| broker.process.is_none()));
+    cluster.broker(2).process.shortage = None;
+    assert!(cluster.after(5).problems.is_empty());
+}
+
+#[test]
 fn a_broker_that_is_down_is_a_warning_while_clients_work() {
     let mut cluster = Cluster::new().with_topic("a", &[1]);
     cluster.sample();

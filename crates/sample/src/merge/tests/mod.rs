@@ -52,7 +52,8 @@ struct Cluster {
 impl Cluster {
     /// The brokers have run for a day.
     fn new() -> Cluster {
-        let process = Process { started_ms: START_MS - DAY_MS, version: "1.0.0".to_owned(), connections: 10 };
+        let process =
+            Process { started_ms: START_MS - DAY_MS, version: "1.0.0".to_owned(), connections: 10, shortage: None };
         let broker = Reading { process, ..Reading::default() };
         Cluster {
             now_ms: START_MS,

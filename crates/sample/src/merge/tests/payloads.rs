@@ -10,6 +10,7 @@ fn cluster() -> Cluster {
     let disk = DiskReading { path: "/data".to_owned(), space: Some((9 * GB, GB)), ..DiskReading::default() };
     cluster.broker(1).disks = vec![DiskReading { largest_topics: vec![(cluster.topic("a").id, GB)], ..disk }];
     cluster.broker(1).produce_latency = vec![(1, 2)];
+    cluster.broker(1).process.shortage = Some(Shortage { max: 9, client_id: "app".to_owned(), ..Shortage::default() });
     cluster
 }
 
