@@ -12,16 +12,19 @@ use std::sync::Arc;
 use compaction_support::*;
 use host::sim::{SeededRandom, SimDisk};
 use protocol::compression::Compression;
+use storage::files::names;
 use storage::{Log, LogConfig, LogDir};
 use support::{DIR, NOW_MS, id, info, read_all, small_options};
 
 /// The records 20 to 29 replace the records 0 to 9.
+fn append(running: &RunningLog, offset: i64) {
+    let key = if (20..30).contains(&offset) { offset - 20 } else { offset };
+    let row = (format!("key-{key}"), Some(format!("{offset:0>200}")));
+    running.append(&mut Keys::default(), Compression::None, &[row]);
+}
+
 fn fill(running: &RunningLog, offsets: Range<i64>) {
-    for offset in offsets {
-        let key = if (20..30).contains(&offset) { offset - 20 } else { offset };
-        let row = (format!("key-{key}"), Some(format!("{offset:0>200}")));
-        running.append(&mut Keys::default(), Compression::None, &[row]);
-    }
+    offsets.for_each(|offset| append(running, offset));
     running.dir.checkpoint().expect("the disk works");
 }
 
@@ -149,4 +152,23 @@ fn a_failed_read_is_no_reason_to_empty_a_log() {
     let running = cleaned(&disk);
     disk.fail_reads(".log", std::io::ErrorKind::Other);
     assert!(running.log.truncation_loses_keys(20).is_err());
+}
+
+#[sim::test]
+fn a_crash_does_not_undo_a_cleaning_that_follows_a_truncation() {
+    let disk = SimDisk::new();
+    let running = RunningLog::open(&disk, 1, NOW_MS, settings(false));
+    fill(&running, 0..6);
+    support::truncate(&running.log, 5).unwrap();
+    // The checkpoint raises the recovery point, but the journal keeps the truncation.
+    (5..45).for_each(|offset| append(&running, offset));
+    disk.fail_writes(names::JOURNAL_DIR, std::io::ErrorKind::StorageFull);
+    running.dir.checkpoint().unwrap_err();
+    disk.heal();
+    running.clean_all();
+    let cleaned = read_records(&running.log);
+    assert_eq!(cleaned[0].0, 10);
+    disk.kill();
+    drop(running);
+    assert_eq!(read_records(&open_at(&disk, DIR).1), cleaned);
 }

@@ -287,6 +287,22 @@ fn recovery_keeps_the_gap_before_the_last_batch_of_a_compacted_segment() {
 }
 
 #[sim::test]
+fn a_read_in_a_gap_at_the_end_of_the_segments_continues_in_memory() {
+    let stopped = Stopped::after(id("t", 0), |dir, log| {
+        append(log, 0..5, LARGE_BYTES);
+        truncate(log, 8).unwrap();
+        dir.close().unwrap();
+    });
+    // Compaction removes the last batch of the first segment. The second segment is empty.
+    let compacted: Vec<u8> = stopped.batches[..3].iter().flat_map(|(_, batch)| batch.to_vec()).collect();
+    store_whole(&stopped.disk, &stopped.log_files(names::LOG)[0], &compacted).unwrap();
+    let (_dir, log, _) = stopped.start();
+    log.become_leader(info().leader_epoch).unwrap();
+    append(&log, 5..6, 10);
+    assert_eq!(read_all(&log, 0).iter().map(|(offset, _)| *offset).collect::<Vec<_>>(), [0, 2, 4, 8]);
+}
+
+#[sim::test]
 fn recovery_keeps_the_gaps_between_compacted_segments_without_any_checkpoint_file() {
     let mut stopped = Stopped::after(id("t", 0), |dir, log| {
         append(log, 0..9, LARGE_BYTES);

@@ -119,7 +119,9 @@ impl Log {
     /// Stores the recovery point. After a crash, the journal is then not searched for records below it.
     pub(crate) fn persist_recovery_point(&self) -> Result<(), StorageError> {
         // The cleaner relies on the markers above the recovery point too. If they are only in memory, a crash reopens their transactions.
-        if self.acknowledged_end() > self.durable_end_offset() {
+        let has_volatile_records = self.acknowledged_end() > self.durable_end_offset();
+        // A start repeats each truncation in the journal, and appends the later batches again. That would undo a part of the cleaning.
+        if has_volatile_records || self.must_use_journal() {
             return self.context.work.checkpoint_and_wait();
         }
         self.context.store_recovery_points()

@@ -1,11 +1,13 @@
 //! Reads records from a log.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::{Bytes, BytesMut};
 
 use super::{Log, LogSlice, ReadLimit, ReadRequest, SliceData};
 use crate::segment::{Segment, SegmentRange};
+use crate::tail::Tail;
 use crate::{ReadError, StorageError};
 
 /// Bytes per read when batches are only inspected.
@@ -72,33 +74,54 @@ impl Log {
     }
 
     pub(super) fn read_below(&self, request: &ReadRequest, limit: i64) -> Result<SliceData, StorageError> {
-        let ReadRequest { offset, max_bytes, min_one_batch, .. } = *request;
         {
             let tail = self.tail.read();
-            if offset >= tail.start_offset() {
-                let batches = tail.read(offset, limit, max_bytes, min_one_batch);
-                return Ok(if batches.is_empty() { SliceData::Empty } else { SliceData::Memory(batches) });
+            if request.offset >= tail.start_offset() {
+                return Ok(read_tail(&tail, request, limit));
             }
         }
-        self.in_segments(|| self.read_file(request, limit))
+        match self.in_segments(|| self.read_file(request, limit))? {
+            Some(data) => Ok(data),
+            // A running truncation can hide batches too, and the read must not skip them.
+            None => self.in_unchanged_segments(|| self.read_across_gap(request, limit)),
+        }
     }
 
-    /// Finds the range in a segment file, because the records are no longer in the tail.
-    fn read_file(&self, request: &ReadRequest, limit: i64) -> Result<SliceData, StorageError> {
+    /// Continues in the tail if the segments end with a gap from compaction.
+    fn read_across_gap(&self, request: &ReadRequest, limit: i64) -> Result<SliceData, StorageError> {
+        loop {
+            let tail_start = self.tail.read().start_offset();
+            if let Some(data) = self.read_file(request, limit)? {
+                return Ok(data);
+            }
+            // A failed restart has removed segments, but not the tail.
+            if self.truncating_to.load(Ordering::Acquire) < 0 {
+                return Ok(SliceData::Empty);
+            }
+            // Otherwise batches have left the tail after the search in the segments.
+            let tail = self.tail.read();
+            if tail.start_offset() <= tail_start {
+                return Ok(read_tail(&tail, request, limit));
+            }
+        }
+    }
+
+    /// Finds the range in a segment file. Returns `None` if no segment has a batch at or after the offset.
+    fn read_file(&self, request: &ReadRequest, limit: i64) -> Result<Option<SliceData>, StorageError> {
         let mut segment = self.segment_holding(request.offset);
         while let Some(current) = segment {
             let range = current.range(request.offset, request.max_bytes, request.min_one_batch, limit)?;
             if let Some(range) = range {
                 let SegmentRange { position, len, end_offset, .. } = range;
                 let (file, cold_reads) = (current.log_file()?, Arc::clone(&self.context.cold_reads));
-                return Ok(SliceData::File { file, position, len, end_offset, cold_reads });
+                return Ok(Some(SliceData::File { file, position, len, end_offset, cold_reads }));
             }
             if current.locate(request.offset, current.size())?.is_some() {
-                break;
+                return Ok(Some(SliceData::Empty));
             }
             segment = self.segment_after(&current);
         }
-        Ok(SliceData::Empty)
+        Ok(None)
     }
 
     /// Returns the segment that contains an offset.
@@ -159,6 +182,11 @@ impl Log {
             }
         }
     }
+}
+
+fn read_tail(tail: &Tail, request: &ReadRequest, limit: i64) -> SliceData {
+    let batches = tail.read(request.offset, limit, request.max_bytes, request.min_one_batch);
+    if batches.is_empty() { SliceData::Empty } else { SliceData::Memory(batches) }
 }
 
 /// Returns the index of the segment that contains an offset. Ignores the end offsets, which a truncation resets for a moment.

@@ -115,7 +115,6 @@ fn read(log: &Log) -> Result<(i64, Bytes), Box<dyn Error>> {
                 file.read_exact_at(&mut bytes[at..], position)?;
             }
         }
-        // The end offset of a slice can be too high while its segment grows.
         let next = Batches::new(&bytes[at..]).map_while(Result::ok).last().map(|(header, _)| header.next_offset());
         offset = next
             .filter(|next| *next > offset)
