@@ -271,6 +271,24 @@ fn a_reader_of_an_old_segment_fails_at_a_damaged_batch_and_skips_nothing() {
     });
 }
 
+#[test]
+fn a_read_fails_at_a_damaged_offset_also_if_further_damage_hides_the_next_batch() {
+    // The length of the same batch, or the format or the offset of the next one.
+    for (number, bit) in [(5, (11, 0)), (6, (16, 2)), (6, (2, 0))] {
+        Schedule::run(1, 0, || {
+            let stopped = Stopped::after(id("t", 0), |dir, log| {
+                append(log, 0..10, LARGE_BYTES);
+                dir.close().unwrap();
+            });
+            stopped.flip(5, (5, 4));
+            stopped.flip(number, bit);
+            let (_dir, log, _) = stopped.start();
+            let (found, is_complete) = consume(&log, 0, 1 << 20);
+            assert_eq!((found.len(), is_complete), (5, false), "batch {number}, byte and bit {bit:?}");
+        });
+    }
+}
+
 #[sim::test]
 fn recovery_keeps_the_gap_before_the_last_batch_of_a_compacted_segment() {
     let mut stopped = Stopped::after(id("t", 0), |dir, log| {

@@ -17,6 +17,8 @@ pub(super) struct Ordered<'a> {
     segment: &'a Segment,
     headers: Headers<'a>,
     end: u64,
+    /// The end offset of the segment, or [`i64::MAX`] while its headers are still being read.
+    end_offset: i64,
     /// The offset after the previous batch, as far as it is known.
     next_offset: i64,
     /// The offset of the index entry that points at the next batch.
@@ -30,9 +32,9 @@ impl<'a> Ordered<'a> {
         entry: Option<OffsetEntry>,
         end: u64,
     ) -> Result<Ordered<'a>, SegmentError> {
-        let headers = Headers::new(segment, entry.map_or(0, |entry| u64::from(entry.position)), end)?;
+        let position = entry.map_or(0, |entry| u64::from(entry.position));
         let indexed_offset = entry.map(|entry| segment.offset_of(&entry));
-        Ok(Ordered { segment, headers, end, next_offset: segment.base_offset, indexed_offset })
+        Ok(Ordered { indexed_offset, ..Ordered::at_batch(segment, position, segment.base_offset, end)? })
     }
 
     /// Starts at a batch with a checked offset.
@@ -43,7 +45,9 @@ impl<'a> Ordered<'a> {
         end: u64,
     ) -> Result<Ordered<'a>, SegmentError> {
         let headers = Headers::new(segment, position, end)?;
-        Ok(Ordered { segment, headers, end, next_offset: offset, indexed_offset: None })
+        let (size, end_offset) = segment.extent();
+        let end_offset = if end <= size && end_offset > segment.base_offset { end_offset } else { i64::MAX };
+        Ok(Ordered { segment, headers, end, end_offset, next_offset: offset, indexed_offset: None })
     }
 
     /// Reads larger pieces while the batches are small.
@@ -63,7 +67,8 @@ impl<'a> Ordered<'a> {
             let fault = BatchError::InvalidRecord("the batch extends beyond the end of the segment");
             return if position == self.end { Ok(None) } else { Err(self.segment.corrupt(position, fault)) };
         };
-        let offsets = self.next_offset..self.offset_limit(&header)?;
+        // Further damage can hide the next batch. A batch beyond the end would look as if readers had to wait for it.
+        let offsets = self.next_offset..self.offset_limit(&header)?.min(self.end_offset);
         check_within(&header, offsets).map_err(|fault| self.segment.corrupt(position, fault))?;
         self.next_offset = header.next_offset();
         Ok(Some((position, header)))

@@ -393,6 +393,19 @@ fn truncation_removes_batches_and_their_index_entries() {
 }
 
 #[test]
+fn a_truncation_that_meets_a_damaged_header_keeps_the_end_of_the_segment() {
+    let (bench, batches) = (Bench::new(), batches(0, 9, 1_500));
+    let segment = Segment::create(bench.partition_dir.clone(), 0, 0).unwrap();
+    fill(&segment, &batches);
+    let extent = segment.extent();
+    // The seventh batch has an index entry, so the truncation finds it before it reads the sixth.
+    segment.log_file().unwrap().write_all_at(&[0; 8], 5 * batches[0].len() as u64).unwrap();
+    assert!(matches!(segment.truncate(20, INTERVAL), Err(SegmentError::Corrupt { .. })));
+    segment.finish_truncation().unwrap();
+    assert_eq!((segment.extent(), bench.bytes(0, names::LOG).len() as u64), (extent, extent.0));
+}
+
+#[test]
 fn aborted_transactions_survive_flushes_and_are_truncated_with_the_log() {
     let bench = Bench::new();
     let entry = |n: i64| AbortedTransaction {
