@@ -52,7 +52,8 @@ struct TestSegment {
 impl TestSegment {
     fn create() -> TestSegment {
         let dir = TempDir::new().expect("a temporary directory");
-        let partition_dir = Arc::new(PartitionDir { disk: Arc::new(RealDisk), path: dir.path().to_owned() });
+        let partition_dir =
+            Arc::new(PartitionDir { disk: Arc::new(RealDisk), path: dir.path().to_owned(), stamp: Default::default() });
         let segment = Segment::create(partition_dir.clone(), BASE, 0).expect("a segment");
         TestSegment { _dir: dir, partition_dir, segment, batches: Vec::new() }
     }

@@ -17,7 +17,7 @@ use protocol::compression::Compression;
 use protocol::records::{BatchBuilder, Batches, end_txn_marker};
 use storage::files::transaction_index::ENTRY_BYTES;
 use storage::files::transaction_proof::{self, TransactionProof};
-use storage::files::{load_whole, names, store_whole};
+use storage::files::{Stamp, load_whole, names, store_whole};
 use storage::{AppendInfo, Log, Origin, ReadError, ReadLimit, ReadRequest};
 use support::*;
 
@@ -184,6 +184,31 @@ fn a_proof_fails_after_another_broker_has_replaced_the_last_batch() {
 }
 
 #[test]
+fn the_files_of_another_partition_expose_no_record() {
+    let all = [names::PRODUCER_SNAPSHOT, names::TRANSACTION_PROOF, names::TRANSACTION_INDEX];
+    for copied in [&all[..1], &all[1..], &all] {
+        let copied = copied.to_vec();
+        scheduled(move |disk| {
+            let running = start(disk);
+            fill(&running.log, 0..ROUNDS);
+            // The other partition has the same batches, but the records of producer 2 are not in transactions.
+            let other = running.dir.lead_log(&id("t", 1), compaction::compacted()).unwrap();
+            for (offset, batch) in read_all(&running.log, 0) {
+                let plain =
+                    BatchBuilder::new(0, Compression::None).append(NOW_MS, Some(&[0; 4]), Some(b"aborted"), &[]);
+                append(&other, if offset % 4 == 1 { plain.build() } else { batch });
+            }
+            running.dir.close().unwrap();
+            for path in copied.iter().flat_map(|suffix| files(disk, suffix)) {
+                let foreign = other.dir().join(path.file_name().unwrap());
+                store_whole(disk, &path, &load(disk, &foreign)).unwrap();
+            }
+            check_consumers(&start(disk).log, &format!("{copied:?}"));
+        });
+    }
+}
+
+#[test]
 fn a_start_removes_the_proofs_of_segments_that_another_broker_has_deleted() {
     scheduled(|disk| {
         fill_and_close(disk);
@@ -293,9 +318,10 @@ fn compaction_stops_at_a_marker_that_contradicts_a_proof() {
     scheduled(|disk| {
         fill_and_close(disk);
         damage_all(disk, names::TRANSACTION_PROOF, |disk, path| {
-            let proof = transaction_proof::decode(&load(disk, path)).unwrap();
+            let stamp = Stamp::of(&id("t", 0));
+            let proof = transaction_proof::decode(&load(disk, path), stamp).unwrap();
             let wrong = TransactionProof { entries: Default::default(), ..proof };
-            store_whole(disk, path, &transaction_proof::encode(wrong)).unwrap();
+            store_whole(disk, path, &transaction_proof::encode(wrong, stamp)).unwrap();
         });
         let running = start(disk);
         assert!(running.cleaner.clean_filthiest().is_none());

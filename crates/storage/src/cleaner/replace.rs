@@ -42,7 +42,8 @@ pub(crate) fn finish_replacement(disk: &Arc<dyn Disk>, dir: &Path, entries: &[Di
     if found.is_none() {
         return Ok(false);
     }
-    let partition_dir = Arc::new(PartitionDir { disk: disk.clone(), path: dir.to_owned() });
+    // This only renames and removes files, so it needs no stamp.
+    let partition_dir = Arc::new(PartitionDir { disk: disk.clone(), path: dir.to_owned(), stamp: Default::default() });
     finish_replacements(&partition_dir, found, entries)?;
     Ok(true)
 }

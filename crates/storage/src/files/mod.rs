@@ -27,7 +27,19 @@ use std::path::PathBuf;
 
 use thiserror::Error;
 
+use crate::TopicIdPartition;
 pub use whole::{load_whole, remove_if_there, store_whole};
+
+/// Shows to which partition a derived file belongs: the CRC-32C of the topic id and the partition number (i32).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Stamp(u32);
+
+impl Stamp {
+    /// Returns the stamp of a partition.
+    pub fn of(id: &TopicIdPartition) -> Stamp {
+        Stamp(crc32c::crc32c_append(crc32c::crc32c(&id.topic_id.0), &id.partition.to_be_bytes()))
+    }
+}
 
 /// The contents of a file are invalid.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

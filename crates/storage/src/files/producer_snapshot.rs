@@ -2,6 +2,8 @@
 //!
 //! The file contains version 1 (i16), the CRC-32C of all later bytes (u32), the number of entries (i32), and entries of 46 bytes. Only the
 //! last batch of each producer is stored.
+//!
+//! A log adds the [`Stamp`] of its partition (u32). Apache Kafka includes these bytes in the CRC, and otherwise ignores them.
 
 use std::path::Path;
 
@@ -11,26 +13,32 @@ use protocol::messages::ProducerSnapshot;
 pub use protocol::messages::producer_snapshot::ProducerEntry;
 use protocol::{Message, Reader, Writer};
 
-use super::{FileError, Malformed, whole};
+use super::{FileError, Malformed, Stamp, whole};
 
 const VERSION: i16 = 1;
 const CRC_AT: usize = 2;
 const CRC_END: usize = 6;
 
-/// Encodes the file.
-pub fn encode(entries: Vec<ProducerEntry>) -> Vec<u8> {
+/// Encodes the file. Without a stamp, it has the same bytes as in Apache Kafka.
+pub fn encode(entries: Vec<ProducerEntry>, stamp: Option<Stamp>) -> Vec<u8> {
     let mut writer = Writer::new();
     writer.i16(VERSION);
     let snapshot = ProducerSnapshot { crc: 0, producer_entries: entries };
     snapshot.encode(&mut writer, VERSION).expect("every version can encode integers");
     let mut bytes = Vec::from(writer.into_bytes());
+    bytes.extend(stamp.iter().flat_map(|stamp| stamp.0.to_be_bytes()));
     let crc = crc32c::crc32c(&bytes[CRC_END..]);
     bytes[CRC_AT..CRC_END].copy_from_slice(&crc.to_be_bytes());
     bytes
 }
 
-/// Decodes the file.
+/// Decodes the file of any partition.
 pub fn decode(bytes: &[u8]) -> Result<Vec<ProducerEntry>, Malformed> {
+    decode_stamped(bytes).map(|(entries, _)| entries)
+}
+
+/// Decodes the file, and returns its stamp if it has one.
+pub(crate) fn decode_stamped(bytes: &[u8]) -> Result<(Vec<ProducerEntry>, Option<Stamp>), Malformed> {
     let mut reader = Reader::new(Bytes::copy_from_slice(bytes));
     let malformed = |error: protocol::DecodeError| Malformed(error.to_string().into());
     if reader.i16().map_err(malformed)? != VERSION {
@@ -40,10 +48,12 @@ pub fn decode(bytes: &[u8]) -> Result<Vec<ProducerEntry>, Malformed> {
     if crc32c::crc32c(&bytes[CRC_END..]) != snapshot.crc {
         return Err(Malformed::because("the CRC of the producer snapshot is wrong"));
     }
-    if reader.remaining() > 0 {
-        return Err(Malformed::because("bytes follow the last entry of the producer snapshot"));
-    }
-    Ok(snapshot.producer_entries)
+    let stamp = match bytes[bytes.len() - reader.remaining()..] {
+        [] => None,
+        [a, b, c, d] => Some(Stamp(u32::from_be_bytes([a, b, c, d]))),
+        _ => return Err(Malformed::because("unknown bytes follow the last entry of the producer snapshot")),
+    };
+    Ok((snapshot.producer_entries, stamp))
 }
 
 /// Reads the file, if it exists.
@@ -52,9 +62,9 @@ pub fn load(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<ProducerEntry>>, 
     decode(&bytes).map(Some).map_err(|source| FileError::Malformed { path: path.to_owned(), source })
 }
 
-/// Replaces the file. It is on disk when this returns.
+/// Replaces the file with one that has no stamp. It is on disk when this returns.
 pub fn store(disk: &dyn Disk, path: &Path, entries: Vec<ProducerEntry>) -> Result<(), FileError> {
-    whole::store_whole(disk, path, &encode(entries))
+    whole::store_whole(disk, path, &encode(entries, None))
 }
 
 #[cfg(test)]
@@ -71,9 +81,9 @@ mod tests {
         let open = entries.iter().find(|entry| entry.producer_id == 9).unwrap();
         assert_eq!((open.epoch, open.last_sequence, open.last_offset), (1, 0, 8));
         assert_eq!(open.current_txn_first_offset, 8);
-        assert_eq!(encode(entries), SNAPSHOT);
+        assert_eq!(encode(entries, None), SNAPSHOT);
         assert_eq!(decode(EMPTY), Ok(vec![]));
-        assert_eq!(encode(vec![]), EMPTY);
+        assert_eq!(encode(vec![], None), EMPTY);
     }
 
     #[test]

@@ -1,12 +1,13 @@
 //! `N.txnproof`: shows that the transaction index of a segment is complete. Only Yeoul has this file, and Apache Kafka ignores it.
 //!
 //! The file has 45 bytes: version 0 (u8), the fields of [`LastBatch`] and of [`Digest`] in their order, and the CRC-32C of these bytes (u32).
+//! The CRC continues the [`Stamp`] of the partition, because two partitions can have the same marker at the same position.
 
 use bytes::{Buf, BufMut};
 use protocol::records::BatchHeader;
 
-use super::Malformed;
 use super::transaction_index::ENTRY_BYTES;
+use super::{Malformed, Stamp};
 
 const VERSION: u8 = 0;
 const CRC_AT: usize = 41;
@@ -76,7 +77,7 @@ impl Digest {
 }
 
 /// Encodes the file.
-pub fn encode(TransactionProof { last_batch, entries }: TransactionProof) -> Vec<u8> {
+pub fn encode(TransactionProof { last_batch, entries }: TransactionProof, stamp: Stamp) -> Vec<u8> {
     let mut bytes = vec![VERSION];
     bytes.put_u64(last_batch.position);
     bytes.put_u64(last_batch.end_position);
@@ -85,14 +86,14 @@ pub fn encode(TransactionProof { last_batch, entries }: TransactionProof) -> Vec
     bytes.put_u32(last_batch.crc);
     bytes.put_u32(entries.count);
     bytes.put_u32(entries.crc);
-    bytes.put_u32(crc32c::crc32c(&bytes));
+    bytes.put_u32(crc32c::crc32c_append(stamp.0, &bytes));
     bytes
 }
 
 /// Decodes the file. Ignores bytes after the checksum, because the broker overwrites the file in place.
-pub fn decode(bytes: &[u8]) -> Result<TransactionProof, Malformed> {
+pub fn decode(bytes: &[u8], stamp: Stamp) -> Result<TransactionProof, Malformed> {
     let (mut fields, crc) = bytes.split_at_checked(CRC_AT).ok_or(Malformed::because("the proof is too short"))?;
-    if !crc.starts_with(&crc32c::crc32c(fields).to_be_bytes()) || fields.get_u8() != VERSION {
+    if !crc.starts_with(&crc32c::crc32c_append(stamp.0, fields).to_be_bytes()) || fields.get_u8() != VERSION {
         return Err(Malformed::because("the CRC or the version of the proof is wrong"));
     }
     let last_batch = LastBatch {
@@ -120,13 +121,14 @@ mod tests {
     }
 
     #[test]
-    fn a_shortened_or_changed_proof_is_rejected() {
+    fn a_foreign_shortened_or_changed_proof_is_rejected() {
         let last_batch = LastBatch { position: 1, end_position: 2, end_offset: 3, leader_epoch: 4, crc: 5 };
         let proof = TransactionProof { last_batch, entries: Digest::default().extended(&INDEX) };
-        let bytes = encode(proof);
-        assert_eq!((bytes.len(), decode(&bytes)), (45, Ok(proof)));
-        assert!((0..bytes.len()).all(|len| decode(&bytes[..len]).is_err()));
-        assert!(flipped(&bytes).all(|changed| decode(&changed).is_err()));
+        let bytes = encode(proof, Stamp(1));
+        assert!(decode(&bytes, Stamp(2)).is_err());
+        assert_eq!((bytes.len(), decode(&bytes, Stamp(1))), (45, Ok(proof)));
+        assert!((0..bytes.len()).all(|len| decode(&bytes[..len], Stamp(1)).is_err()));
+        assert!(flipped(&bytes).all(|changed| decode(&changed, Stamp(1)).is_err()));
     }
 
     #[test]

@@ -20,7 +20,7 @@ use super::route::Routing;
 use super::watch::Watchers;
 use super::{FOLLOWS_DISK, Log, LogConfig, NO_TRANSACTION, NO_TRUNCATION, Writer};
 use crate::files::leader_epochs::{self, LeaderEpochs};
-use crate::files::{FileError, names};
+use crate::files::{FileError, Stamp, names};
 use crate::log_dir::Context;
 use crate::producers::Producers;
 use crate::segment::{OnDisk, PartitionDir, Segment, SegmentError};
@@ -287,7 +287,7 @@ impl Opener<'_> {
     /// Removes the segments after a truncated one, from the last one on. Another power failure does not bring them back, which matters if new
     /// records end where one of them starts. Saves those with valid batches, and returns their size.
     fn remove_from(&self, bases: &[(i64, u64)]) -> Result<u64, StorageError> {
-        let PartitionDir { disk, path } = &**self.partition_dir;
+        let PartitionDir { disk, path, .. } = &**self.partition_dir;
         let mut saved_bytes = 0;
         for (base, size) in bases.iter().rev() {
             let segment = Segment::sealed(self.partition_dir.clone(), *base, *size, *base);
@@ -307,7 +307,8 @@ impl Log {
         config: LogConfig,
         start_offset: i64,
     ) -> Arc<Log> {
-        let partition_dir = Arc::new(PartitionDir { disk: context.host.disk.clone(), path: dir });
+        let partition_dir =
+            Arc::new(PartitionDir { disk: context.host.disk.clone(), path: dir, stamp: Stamp::of(&id) });
         let last_deletion = context.last_deletion.load(Ordering::Acquire);
         let loaded = Loaded {
             segments: Vec::new(),
@@ -346,7 +347,8 @@ impl Log {
     ) -> Result<(Arc<Log>, LogRecovery), StorageError> {
         files.recovery_point = files.flushed_end();
         files.log_start = files.log_start.min(files.replay.truncated_to.unwrap_or(i64::MAX));
-        let partition_dir = Arc::new(PartitionDir { disk: context.host.disk.clone(), path: files.dir.clone() });
+        let (disk, stamp) = (context.host.disk.clone(), Stamp::of(&files.id));
+        let partition_dir = Arc::new(PartitionDir { disk, path: files.dir.clone(), stamp });
         let now_ms = context.host.clock.now_ms();
         // They do no harm if this fails.
         files.leftovers().for_each(|path| _ = partition_dir.disk.remove_file(&path));

@@ -8,7 +8,7 @@ use protocol::records::{BatchHeader, Batches, EndTxn, read_end_txn, verify};
 
 use super::{Log, Writer};
 use crate::StorageError;
-use crate::files::{names, producer_snapshot};
+use crate::files::{names, producer_snapshot, store_whole};
 use crate::producers::Producers;
 use crate::segment::PartitionDir;
 
@@ -41,7 +41,7 @@ impl PendingSnapshot {
             if !file.is_empty()? {
                 file.set_len(0)?;
             }
-            file.write_all_at(&producer_snapshot::encode(self.entries.clone()), 0)
+            file.write_all_at(&producer_snapshot::encode(self.entries.clone(), Some(partition_dir.stamp)), 0)
         };
         write().map_err(|source| StorageError::io(&path, source))
     }
@@ -145,7 +145,8 @@ impl Log {
         if end_offset == 0 {
             return Ok(());
         }
-        producer_snapshot::store(&*self.partition_dir.disk, &snapshot_path(&self.partition_dir, end_offset), entries)?;
+        let bytes = producer_snapshot::encode(entries, Some(self.partition_dir.stamp));
+        store_whole(&*self.partition_dir.disk, &snapshot_path(&self.partition_dir, end_offset), &bytes)?;
         let before = std::mem::replace(&mut *self.kept_snapshots.lock(), [-1, end_offset]);
         before.into_iter().filter(|offset| *offset != end_offset).for_each(|offset| self.remove_snapshot(offset));
         Ok(())
@@ -211,7 +212,7 @@ pub(super) fn newest_snapshot(
     now_ms: i64,
 ) -> Option<(i64, Producers)> {
     offsets.iter().rev().filter(|offset| within.contains(offset)).find_map(|offset| {
-        let entries = producer_snapshot::load(&*partition_dir.disk, &snapshot_path(partition_dir, *offset)).ok()??;
+        let entries = partition_dir.load_snapshot(*offset)?;
         Some((*offset, Producers::from_snapshot(&entries, now_ms, EXPIRATION_MS)))
     })
 }

@@ -164,11 +164,11 @@ fn replaying_kafkas_log_gives_kafkas_snapshot_and_transaction_index() {
     };
     let mut producers = Producers::default();
     assert_eq!(replay(&mut producers, FIRST), []);
-    assert_eq!(producer_snapshot::encode(producers.to_snapshot()), AT_4);
+    assert_eq!(producer_snapshot::encode(producers.to_snapshot(), None), AT_4);
     let mut loaded = Producers::from_snapshot(&producer_snapshot::decode(AT_4).unwrap(), 0, DAY_MS);
     for producers in [&mut producers, &mut loaded] {
         assert_eq!(transaction_index::encode(&replay(producers, SECOND)), ABORTED);
-        assert_eq!(producer_snapshot::encode(producers.to_snapshot()), AT_9);
+        assert_eq!(producer_snapshot::encode(producers.to_snapshot(), None), AT_9);
         producers.high_watermark_moved(9);
         assert_eq!(producers.first_unstable_offset(), Some(8));
     }

@@ -138,7 +138,8 @@ impl Segment {
 
     /// Returns the proof if its last batch is in the log file.
     fn load_proof(&self) -> Result<Option<TransactionProof>, SegmentError> {
-        let Ok(proof) = transaction_proof::decode(&self.load(names::TRANSACTION_PROOF)?) else { return Ok(None) };
+        let file = self.load(names::TRANSACTION_PROOF)?;
+        let Ok(proof) = transaction_proof::decode(&file, self.partition_dir.stamp) else { return Ok(None) };
         let LastBatch { position, end_position, .. } = proof.last_batch;
         if end_position <= self.size()
             && self.header_at(position)?.is_ok_and(|header| LastBatch::at(position, &header) == proof.last_batch)
@@ -197,8 +198,9 @@ impl Segment {
     pub(super) fn flush_aborted(&self) -> Result<(), SegmentError> {
         self.flush_entries()?;
         let Some(proof) = self.proof() else { return Ok(()) };
+        let bytes = transaction_proof::encode(proof, self.partition_dir.stamp);
         // The proof needs no flush, and no space on a full disk: without it, the broker rebuilds the index.
-        match self.write_index(names::TRANSACTION_PROOF, 0, &transaction_proof::encode(proof), false) {
+        match self.write_index(names::TRANSACTION_PROOF, 0, &bytes, false) {
             Err(source) if !is_full(source.kind()) => Err(self.io_error(names::TRANSACTION_PROOF, source)),
             _ => Ok(()),
         }

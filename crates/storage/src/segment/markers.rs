@@ -6,8 +6,7 @@ use protocol::records::{BatchHeader, EndTxn, read_end_txn};
 
 use super::scan::Verified;
 use super::{Segment, SegmentError, check_within};
-use crate::files::names;
-use crate::files::producer_snapshot::{self, ProducerEntry};
+use crate::files::producer_snapshot::ProducerEntry;
 use crate::files::transaction_index::AbortedTransaction;
 use crate::files::transaction_proof::LastBatch;
 use crate::producers::Producers;
@@ -102,8 +101,7 @@ impl Segment {
         if let Some(open) = &self.state.read().open_at_start {
             return Some(open.clone());
         }
-        let path = self.partition_dir.file(self.base_offset, names::PRODUCER_SNAPSHOT);
-        let open = only_open(producer_snapshot::load(&*self.partition_dir.disk, &path).ok()??);
+        let open = only_open(self.partition_dir.load_snapshot(self.base_offset)?);
         Some(self.state.write().open_at_start.get_or_insert(open).clone())
     }
 

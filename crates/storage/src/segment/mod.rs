@@ -40,9 +40,10 @@ pub use recover::{OnDisk, SegmentRecovery};
 pub use roll::{Incoming, RollReason, RollRules, SegmentFacts, must_roll};
 
 use crate::files::offset_index::OffsetEntry;
+use crate::files::producer_snapshot::{self, ProducerEntry};
 use crate::files::time_index::TimeEntry;
 use crate::files::transaction_proof::LastBatch;
-use crate::files::{failed_flush, names, remove_if_there};
+use crate::files::{Stamp, failed_flush, load_whole, names, remove_if_there};
 use aborted::TransactionIndex;
 use index::SparseIndex;
 use markers::OpenTransactions;
@@ -55,11 +56,20 @@ pub struct PartitionDir {
     pub disk: Arc<dyn Disk>,
     /// Path of the directory.
     pub path: PathBuf,
+    /// The stamp of the partition's proofs and producer snapshots.
+    pub stamp: Stamp,
 }
 
 impl PartitionDir {
     fn file(&self, base_offset: i64, suffix: &str) -> PathBuf {
         self.path.join(names::of_offset(base_offset, suffix))
+    }
+
+    /// Returns the producer snapshot at an offset, unless it is missing, unreadable or from another partition.
+    pub(crate) fn load_snapshot(&self, offset: i64) -> Option<Vec<ProducerEntry>> {
+        let bytes = load_whole(&*self.disk, &self.file(offset, names::PRODUCER_SNAPSHOT)).ok()??;
+        let (entries, stamp) = producer_snapshot::decode_stamped(&bytes).ok()?;
+        stamp.is_none_or(|stamp| stamp == self.stamp).then_some(entries)
     }
 
     /// Flushes a file whose content a later start can trust.

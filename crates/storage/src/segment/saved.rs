@@ -47,7 +47,7 @@ impl Segment {
     }
 
     fn copy_to(&self, path: &Path, Range { start, end }: Range<u64>) -> Result<(), SegmentError> {
-        let PartitionDir { disk, path: dir } = &*self.partition_dir;
+        let PartitionDir { disk, path: dir, .. } = &*self.partition_dir;
         let io_error = |source| SegmentError::Io { path: path.to_owned(), source };
         let file = disk.open(path, OpenMode::ReadWrite).map_err(io_error)?;
         for position in (start..end).step_by(COPY_BYTES as usize) {

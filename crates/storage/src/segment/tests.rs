@@ -23,7 +23,8 @@ struct Bench {
 impl Bench {
     fn new() -> Bench {
         let dir = TempDir::new().expect("a temporary directory");
-        let partition_dir = Arc::new(PartitionDir { disk: Arc::new(RealDisk), path: dir.path().to_owned() });
+        let partition_dir =
+            Arc::new(PartitionDir { disk: Arc::new(RealDisk), path: dir.path().to_owned(), stamp: Default::default() });
         Bench { dir, partition_dir }
     }
 
