@@ -126,7 +126,8 @@ fn damage_batch(disk: &SimDisk, partition: &mut Partition, bytes_max: u64, rando
     if (LEADER_EPOCH.contains(&byte) && !has_known_epoch) || (OFFSET.contains(&byte) && !has_known_offset) {
         return None;
     }
-    if partition.model.is_damaged(header.base_offset) {
+    // At the end of the log, no later segment contradicts an offset with two flipped bits.
+    if partition.model.is_damaged(header.base_offset) && batches.last()?.0 == *path {
         return None;
     }
     tracing::info!(?path, position, header.base_offset, byte, "a bit of a batch is flipped");
