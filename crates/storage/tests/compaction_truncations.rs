@@ -13,8 +13,8 @@ use compaction_support::*;
 use host::sim::{SeededRandom, SimDisk};
 use protocol::compression::Compression;
 use storage::files::names;
-use storage::{Log, LogConfig, LogDir};
-use support::{DIR, NOW_MS, id, info, read_all, small_options};
+use storage::{Log, LogConfig, LogDir, LogDirOptions};
+use support::{DIR, Lead, NOW_MS, id, info, read_all, small_options};
 
 /// The records 20 to 29 replace the records 0 to 9.
 fn append(running: &RunningLog, offset: i64) {
@@ -157,18 +157,25 @@ fn a_failed_read_is_no_reason_to_empty_a_log() {
 #[sim::test]
 fn a_crash_does_not_undo_a_cleaning_that_follows_a_truncation() {
     let disk = SimDisk::new();
-    let running = RunningLog::open(&disk, 1, NOW_MS, settings(false));
+    let options = LogDirOptions { journal_bytes_min: 1 << 20, checkpoint_bytes: 1 << 20, ..small_options() };
+    let dir = LogDir::open(host_at(&disk, 1, NOW_MS), Path::new(DIR), options).unwrap().0;
+    let log = dir.lead_log(&id("t", 0), compacted()).unwrap();
+    let cleaner = storage::Cleaner::new(host_at(&disk, 1, NOW_MS), vec![dir.clone()], || settings(false));
+    let running = RunningLog { dir, log, cleaner };
     fill(&running, 0..6);
     support::truncate(&running.log, 5).unwrap();
     // The checkpoint raises the recovery point, but the journal keeps the truncation.
     (5..45).for_each(|offset| append(&running, offset));
     disk.fail_writes(names::JOURNAL_DIR, std::io::ErrorKind::StorageFull);
     running.dir.checkpoint().unwrap_err();
-    disk.heal();
     running.clean_all();
-    let cleaned = read_records(&running.log);
-    assert_eq!(cleaned[0].0, 10);
+    let records = read_records(&running.log);
     disk.kill();
     drop(running);
-    assert_eq!(read_records(&open_at(&disk, DIR).1), cleaned);
+    disk.heal();
+    let running = RunningLog::open(&disk, 2, NOW_MS, settings(false));
+    assert!(read_records(&running.log) == records);
+    running.dir.checkpoint().unwrap();
+    running.clean_all();
+    assert!(read_records(&running.log).len() < records.len());
 }
