@@ -335,6 +335,22 @@ fn records_acknowledged_from_memory_survive_a_kill_and_need_no_flush() {
 }
 
 #[sim::test]
+fn the_journal_does_not_continue_after_records_that_a_failed_flush_has_lost() {
+    let disk = SimDisk::new();
+    let options = LogDirOptions { tail_bytes_max: 0, ..small_options() };
+    let (dir, _) = LogDir::open(host(&disk, 1), Path::new(DIR), options).unwrap();
+    let log = from_memory(&dir);
+    append(&log, 0, 10).unwrap();
+    disk.fail_writes(".log", io::ErrorKind::StorageFull);
+    disk.fail_next_flush(".log", io::ErrorKind::StorageFull);
+    assert!(append(&log, 1, 10).is_err());
+    disk.lose_power(&SeededRandom::new(1));
+    drop((dir, log));
+    disk.heal();
+    assert!(expected(&[(0, 10)]).starts_with(&contents(&from_memory(&open(&disk, 2).0))));
+}
+
+#[sim::test]
 fn a_power_failure_removes_only_the_last_records_that_were_acknowledged_from_memory() {
     for seed in 0..40 {
         let disk = SimDisk::new();

@@ -187,13 +187,16 @@ impl Log {
         let mut writer = self.writer.lock();
         self.note_flushed_end_if_due(&mut writer);
         let routing = &mut writer.routing;
-        let rest: usize =
-            self.tail.read().since(self.destaged_end.load(Ordering::Acquire)).map(|batch| batch.bytes.len()).sum();
+        let tail = self.tail.read();
+        let rest: usize = tail.since(self.destaged_end.load(Ordering::Acquire)).map(|batch| batch.bytes.len()).sum();
+        // After a change of the settings, earlier records can still be only in the page cache. The journal cannot continue after them.
+        let follows_cache = tail.start_offset() > self.durable_end_offset();
+        drop(tail);
         let rest_queued = rest.min(routing.queued_bytes);
         self.waiting_bytes.store(rest, Ordering::Release);
         let is_lost = routing.has_ended || self.is_deleted() || self.broken.load(Ordering::Acquire);
         let has_rest = rest_queued > 0 && !is_lost;
-        let acks_from_memory = self.config.load().ack_from_memory;
+        let acks_from_memory = self.config.load().ack_from_memory || follows_cache;
         let is_large = acks_from_memory || rest >= self.context.large_writes.threshold_bytes();
         let continues = has_rest && !has_failed && is_large && !self.must_use_journal();
         let still_queued = if continues { rest_queued } else { 0 };

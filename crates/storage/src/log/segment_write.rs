@@ -44,7 +44,13 @@ impl Log {
         let flushes = !self.config.load().ack_from_memory;
         let written = self.write_run(&mut state, &run, flushes);
         if written.is_err() && !self.is_deleted() {
-            self.discard_failed_write(&mut state)?;
+            self.discard_failed_write(&mut state).or_else(|error| {
+                // The journal would continue after records that the disk may have lost, and a start would take the hole for a gap.
+                if self.durable_end_offset() < self.acknowledged_end() {
+                    self.check_in_memory(self.durable_end_offset())?;
+                }
+                Err(error)
+            })?;
         }
         written
     }

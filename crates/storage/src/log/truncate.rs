@@ -376,17 +376,23 @@ impl Log {
 
     fn rewind(&self, state: &mut DestageState) -> Result<(), StorageError> {
         let flushed_end = self.flushed_end.load(Ordering::Acquire);
-        if self.tail.read().start_offset() > flushed_end {
-            // The next start reads them from the journal.
-            let reason = "a flush failed, and its records are no longer in memory";
-            return Err(StorageError::Offline { dir: self.context.dir.clone(), reason: reason.into() });
-        }
+        // Otherwise the next start reads them from the journal.
+        self.check_in_memory(flushed_end)?;
         self.truncate_segments(state, flushed_end)?;
         self.tail.write().undestage_from(flushed_end);
         // The failed flush can have been that of a truncation.
         state.allocated_end = 0;
         let last = self.segments.read().last().cloned();
         Ok(last.map_or(Ok(()), |last| last.finish_truncation())?)
+    }
+
+    /// Fails for good unless the tail has all records from an offset on, so that they can be written again after a failed flush.
+    pub(super) fn check_in_memory(&self, offset: i64) -> Result<(), StorageError> {
+        if self.tail.read().start_offset() > offset {
+            let reason = "a flush failed, and its records are no longer in memory";
+            return Err(StorageError::Offline { dir: self.context.dir.clone(), reason: reason.into() });
+        }
+        Ok(())
     }
 
     /// Evicts batches below `offset` that are flushed in segments.

@@ -121,7 +121,9 @@ fn damage_batch(disk: &SimDisk, partition: &mut Partition, bytes_max: u64, rando
         })
     };
     let has_known_epoch = is_verified && has_same_epoch(index.wrapping_sub(1)) && has_same_epoch(index + 1);
-    let may_follow_gap = partition.config.ack_from_memory && index + 1 == batches.len();
+    // The journal shows that the broker was the leader only after the first flush since the checkpoint.
+    let may_lack_note = partition.config.ack_from_memory || header.base_offset == recovery_point;
+    let may_follow_gap = may_lack_note && index + 1 == batches.len();
     let has_known_offset = if is_verified { !may_follow_gap } else { !partition.config.compacted };
     if (LEADER_EPOCH.contains(&byte) && !has_known_epoch) || (OFFSET.contains(&byte) && !has_known_offset) {
         return None;
