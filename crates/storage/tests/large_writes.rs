@@ -411,3 +411,25 @@ fn a_segment_write_that_ends_during_a_deletion_does_not_revive_the_log() {
         assert!(open(&disk, 2).0.log(&partition).is_none());
     });
 }
+
+#[sim::test]
+fn a_truncation_removes_the_batches_that_a_failed_write_has_left() {
+    let disk = SimDisk::new();
+    let (dir, _) = open(&disk, 1);
+    let log = create(&dir);
+    append(&log, 0, 10).unwrap();
+    dir.checkpoint().unwrap();
+    append(&log, 1, 10).unwrap();
+    // The write stores this batch before it reports a full disk.
+    let batches = read_all(&log, 0);
+    let segment = disk.open(&log.dir().join("00000000000000000000.log"), OpenMode::Existing).unwrap();
+    segment.write_all_at(&batches[1].1, batches[0].1.len() as u64).unwrap();
+    disk.fail_writes(".log", io::ErrorKind::StorageFull);
+    dir.checkpoint().unwrap_err();
+    disk.heal();
+    truncate(&log, 1).unwrap();
+    wait_until("a checkpoint succeeds", || dir.checkpoint().is_ok());
+    disk.kill();
+    drop((dir, log));
+    assert_eq!(create(&open(&disk, 2).0).log_end_offset(), 1);
+}

@@ -300,3 +300,17 @@ fn an_assertion_protects_the_high_watermark_of_a_leader() {
     append(&leader, 0);
     copy(&empty, &leader);
 }
+
+#[sim::test]
+fn an_empty_copy_whose_start_offset_is_not_stored_has_lost_no_records() {
+    let disk = SimDisk::new();
+    let (dir, _) = support::open(&disk, 1).unwrap();
+    let future = dir.create_future_log(&id("t", 0), small_segments(), 51).unwrap();
+    dir.checkpoint().unwrap();
+    let builder = BatchBuilder::new(51, Compression::None).leader_epoch(3);
+    future.append_copy(&builder.append(NOW_MS, None, None, &[]).build()).unwrap().wait().unwrap();
+    disk.kill();
+    drop((dir, future));
+    disk.remove_file(&Path::new(DIR).join("log-start-offset-checkpoint")).unwrap();
+    assert_eq!(support::open(&disk, 2).unwrap().0.future_logs()[0].log_end_offset(), 52);
+}

@@ -41,6 +41,8 @@ pub(super) struct DestageState {
     pub(super) finished: bool,
     /// A flush has failed. The kernel drops data that it could not write, and a second flush would succeed although the data is lost.
     pub(super) must_rewind: bool,
+    /// A failed write can have left whole batches after the end of the active segment.
+    pub(super) has_failed_write: bool,
     /// Number of truncations.
     pub(super) truncation_count: u64,
 }
@@ -193,7 +195,7 @@ impl Log {
         run: &[TailBatch],
     ) -> Result<(), StorageError> {
         let segment = self.begin_write(state, &run[0])?;
-        writer.write(self, &segment, run, state)?;
+        writer.write(self, &segment, run, state).inspect_err(|_| state.has_failed_write = true)?;
         self.note_written(state, &segment, run)
     }
 

@@ -110,7 +110,7 @@ impl Log {
 
     /// Removes what a failed write has left after the last batch. Otherwise, a start after a crash could find these records instead of later
     /// ones with the same offsets. After this, all records in the segments are flushed.
-    fn discard_failed_write(&self, state: &mut DestageState) -> Result<(), StorageError> {
+    pub(super) fn discard_failed_write(&self, state: &mut DestageState) -> Result<(), StorageError> {
         self.rewind_if_necessary(state)?;
         let Some(active) = self.segments.read().last().cloned() else { return Ok(()) };
         state.allocated_end = 0;
@@ -119,6 +119,7 @@ impl Log {
         sync_segment(state, &active)?;
         self.flush_dirs(state)?;
         self.note_flushed(self.destaged_end.load(Ordering::Acquire));
+        state.has_failed_write = false;
         Ok(())
     }
 }

@@ -203,6 +203,9 @@ impl Log {
             self.truncate_segments(&mut state, offset)?;
             // An earlier attempt can have failed in its flush. Its removed records must not return beside new ones in the journal.
             self.rewind_if_necessary(&mut state)?;
+            if state.has_failed_write {
+                self.discard_failed_write(&mut state)?;
+            }
         }
         self.truncate_memory(writer, offset)
     }

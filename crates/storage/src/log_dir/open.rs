@@ -258,7 +258,12 @@ impl LogDir {
             // The broker creates the partition again, with the topic id from the cluster metadata.
             return self.rename_and_remove(&dir, Duration::ZERO);
         }
-        let recovery_point = opening.recovery_points.get(&partition).copied().unwrap_or(0);
+        let log_start = opening.log_starts.get(&partition).copied().unwrap_or(0);
+        let mut recovery_point = opening.recovery_points.get(&partition).copied().unwrap_or(0);
+        if !dir.ends_with(name) && is_unused(&entries) {
+            // A new copy can start above 0, and a crash can separate its recovery point from its log start offset.
+            recovery_point = recovery_point.min(log_start);
+        }
         let is_outdated = opening.cleaned_offsets.get(&partition).is_some_and(|cleaned| *cleaned > recovery_point);
         let files = LogFiles {
             id: TopicIdPartition::new(partition.topic.clone(), topic_id, number),
@@ -266,7 +271,7 @@ impl LogDir {
             entries,
             recovery_point,
             has_lost_recovery_point: opening.has_lost_recovery_points || is_outdated,
-            log_start: opening.log_starts.get(&partition).copied().unwrap_or(0),
+            log_start,
             clean: opening.clean,
             replay,
         };
