@@ -1,0 +1,165 @@
+"""Ten hostile clients, each with its own user. A round of an attacker does a little work, so that the attack needs memory, not CPU time."""
+
+import contextlib
+import itertools
+import socket
+import struct
+
+from batch import batch, record
+from shapes import Many, request_bytes
+from texts import INVALID
+from wire import Closed, whole_request
+
+FOR_DAYS = 2**31 - 1
+UNKNOWN_TAG = 99
+MB = 1_000_000
+
+
+def waiting_fetch(topic, partitions=1):
+    """A Fetch that waits for 24 days."""
+    return request_bytes("Fetch", 12, {"max_wait_ms": FOR_DAYS, "min_bytes": FOR_DAYS, "topics": [
+        {"topic": topic, "partitions": Many({"partition_max_bytes": 1000}, partitions)}]})
+
+
+def ballast(size):
+    """A valid request of about this size, which needs no permission."""
+    return whole_request("ApiVersions", 3, {"client_software_name": "a", "client_software_version": "1", "_tags": {UNKNOWN_TAG: bytes(size)}}, 1)
+
+
+def joining(group, member, metadata_bytes=0):
+    """The fields of a JoinGroup. After the first member, each further member waits until the first one joins again."""
+    return {"group_id": group, "group_instance_id": member, "session_timeout_ms": 1_800_000, "rebalance_timeout_ms": FOR_DAYS,
+            "protocol_type": "hostile", "protocols": [{"name": "any", "metadata": bytes(metadata_bytes)}]}
+
+
+def committing(group, topic, offset=0, metadata=""):
+    """The fields of an OffsetCommit without a member."""
+    return {"group_id": group, "topics": [{"name": topic, "partitions": [{"committed_offset": offset, "committed_metadata": metadata}]}]}
+
+
+class Holder:
+    """Keeps `count` connections that send as much of their bytes as the broker takes, and read nothing. A round opens `opened_max` of them."""
+
+    def __init__(self, broker, user, count, payloads, opened_max=2):
+        self.broker, self.user, self.count, self.payloads, self.opened_max = broker, user, count, iter(payloads), opened_max
+        self.unsent = {}
+
+    def __call__(self):
+        for _ in range(min(self.opened_max, self.count - len(self.unsent))):
+            connection = self.broker.client(self.user).socket
+            connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+            connection.setblocking(False)
+            self.unsent[connection] = memoryview(next(self.payloads))
+        for connection in list(self.unsent):
+            if not self.push(connection):
+                del self.unsent[connection]
+                connection.close()
+
+    def push(self, connection):
+        """Returns whether the connection is still open. Its state tells, because a response must stay unread."""
+        with contextlib.suppress(OSError):
+            while self.unsent[connection]:
+                self.unsent[connection] = self.unsent[connection][connection.send(self.unsent[connection]):]
+        established = b"\1"
+        return connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1) == established
+
+    def close(self):
+        for connection in self.unsent:
+            connection.close()
+
+
+class Trickler(Holder):
+    """Adds a byte to each incomplete frame in each round."""
+
+    def push(self, connection):
+        self.unsent[connection] = self.unsent[connection] or memoryview(b"\0")
+        return super().push(connection)
+
+
+class Asker:
+    """Sends `count` requests in each round, and ignores their responses."""
+
+    def __init__(self, broker, user, count, requests):
+        self.broker, self.user, self.count, self.requests = broker, user, count, iter(requests)
+        self.connection = None
+
+    def __call__(self):
+        connection, self.connection = self.connection or self.broker.client(self.user), None
+        with contextlib.suppress(Closed):
+            for data in itertools.islice(self.requests, self.count):
+                connection.send_bytes(data)
+                connection.receive_frame()
+            self.connection = connection
+
+
+def parker(broker):
+    """Large frames behind a Fetch that waits."""
+    return Holder(broker, "parker", 6, itertools.repeat(waiting_fetch("parker") + ballast(30 * MB)))
+
+
+def crowd(broker):
+    """The same with many connections, whose frames are small enough for the reserve."""
+    return Holder(broker, "crowd", 1500, itertools.repeat(waiting_fetch("crowd") + ballast(60_000)), opened_max=100)
+
+
+def deaf(broker):
+    """Large responses that stay unread, with a large frame behind them. It needs no permission."""
+    find = whole_request("FindCoordinator", 4, {"coordinator_keys": [f"{number:032000}" for number in range(250)]}, 1)
+    return Holder(broker, "nobody", 20, itertools.repeat(find + ballast(5 * MB)))
+
+
+def joiner(broker):
+    """Large JoinGroup requests that wait for a member."""
+    with broker.client("joiner") as first:
+        first.succeed("JoinGroup", 9, joining("joiner", "first"))
+    joins = ({**joining("joiner", str(number), 500_000), "_tags": {UNKNOWN_TAG: bytes(4 * MB)}} for number in itertools.count())
+    return Holder(broker, "joiner", 40, (whole_request("JoinGroup", 9, fields, 1) for fields in joins))
+
+
+def trickler(broker):
+    """Frames that never end."""
+    return Trickler(broker, "trickler", 200, itertools.repeat(struct.pack(">i", 5 * MB) + bytes(MB // 2)), opened_max=10)
+
+
+def lister(broker):
+    """Lists with up to millions of the smallest elements, for resources of others."""
+    lists = [request_bytes(api, version, fields) for count in (4_000_000, 500_000, 50_000) for api, version, fields in (
+        ("Produce", 9, {"acks": 1, "topic_data": [{"name": "honest", "partition_data": Many({}, count)}]}),
+        ("DeleteGroups", 2, {"groups_names": Many("", count)}))]
+    return Asker(broker, "lister", 1, itertools.cycle(lists))
+
+
+def garbler(broker):
+    """Texts that grow beyond the limit of a string when their invalid bytes are replaced."""
+    name = b"garbler" + INVALID
+    return Asker(broker, "garbler", 1, itertools.cycle([
+        whole_request("OffsetCommit", 8, committing(name, "garbler"), 1),
+        whole_request("InitProducerId", 4, {"transactional_id": name, "transaction_timeout_ms": 60_000}, 1),
+        whole_request("ConsumerGroupHeartbeat", 1, {
+            "group_id": "garbler", "member_id": name, "rebalance_timeout_ms": 1000, "subscribed_topic_names": [], "topic_partitions": []}, 1)]))
+
+
+def grouper(broker):
+    """Ever more groups, with long names."""
+    commits = (committing(f"grouper{number:030000}", "grouper", metadata="m" * 4000) for number in itertools.count())
+    return Asker(broker, "grouper", 50, (whole_request("OffsetCommit", 8, fields, 1) for fields in commits))
+
+
+def starter(broker):
+    """Ever more transactional ids and producer ids."""
+    def requests():
+        for number in itertools.count():
+            yield whole_request("InitProducerId", 4, {"transactional_id": f"starter{number:030000}", "transaction_timeout_ms": 60_000}, 1)
+            first = {"records": batch(record(b""), producer=(MB + number, 0, 0))}
+            yield whole_request("Produce", 9, {"acks": -1, "timeout_ms": 30_000, "topic_data": [{"name": "starter", "partition_data": [first]}]}, 1)
+    return Asker(broker, "starter", 60, requests())
+
+
+def fetcher(broker):
+    """Ever more fetch sessions, small and large."""
+    sessions = [request_bytes("Fetch", 12, {"session_epoch": 0, "topics": [{"topic": "fetcher", "partitions": Many({}, count, key="partition")}]})
+                for count in (2000, *[1] * 49)]
+    return Asker(broker, "fetcher", 50, itertools.cycle(sessions))
+
+
+ATTACKERS = [parker, crowd, deaf, joiner, trickler, lister, garbler, grouper, starter, fetcher]
