@@ -4,6 +4,7 @@ The broker may close the connection instead. So each array grows until that happ
 """
 
 import functools
+import itertools
 import re
 import struct
 import tempfile
@@ -20,7 +21,7 @@ from wire import KEYS, framed
 
 MIB = 1 << 20
 MEMORY_MB = 64
-# The share of that memory for requests.
+# The budget for the results of requests on such a machine.
 BUDGET_BYTES = 8 * MIB
 CONSTANT_BYTES = 8 * MIB
 TIMES = 10
@@ -272,7 +273,7 @@ def bounded(home, kind, user):
 
 
 def run(suite):
-    for kind in (Shape, Repeated, Distinct, BelowLongTexts):
-        for user in ("nobody", "admin"):
-            with tempfile.TemporaryDirectory(prefix="yeoul-shapes-") as home:
-                suite.step(f"the memory for each array is bounded: {kind.title}, as {user}", bounded, home, kind, user)
+    passes = itertools.product((Shape, Repeated, Distinct, BelowLongTexts), ("nobody", "admin")) if NIGHTLY else [(Shape, "nobody"), (Repeated, "admin")]
+    for kind, user in passes:
+        with tempfile.TemporaryDirectory(prefix="yeoul-shapes-") as home:
+            suite.step(f"the memory for each array is bounded: {kind.title}, as {user}", bounded, home, kind, user)
