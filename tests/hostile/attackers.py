@@ -1,4 +1,4 @@
-"""Ten hostile clients, each with its own user. A round of an attacker does a little work, so that the attack needs memory, not CPU time."""
+"""Hostile clients, each with its own user. A round of an attacker does a little work, so that the attack needs memory, not CPU time."""
 
 import contextlib
 import itertools
@@ -40,6 +40,8 @@ def committing(group, topic, offset=0, metadata=""):
 class Holder:
     """Keeps `count` connections that send as much of their bytes as the broker takes, and read nothing. A round opens `opened_max` of them."""
 
+    RECEIVE_BUFFER_BYTES = 4096
+
     def __init__(self, broker, user, count, payloads, opened_max=2):
         self.broker, self.user, self.count, self.payloads, self.opened_max = broker, user, count, iter(payloads), opened_max
         self.unsent = {}
@@ -47,7 +49,7 @@ class Holder:
     def __call__(self):
         for _ in range(min(self.opened_max, self.count - len(self.unsent))):
             connection = self.broker.client(self.user).socket
-            connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+            connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, self.RECEIVE_BUFFER_BYTES)
             connection.setblocking(False)
             self.unsent[connection] = memoryview(next(self.payloads))
         for connection in list(self.unsent):
@@ -73,6 +75,17 @@ class Trickler(Holder):
 
     def push(self, connection):
         self.unsent[connection] = self.unsent[connection] or memoryview(b"\0")
+        return super().push(connection)
+
+
+class Sipper(Holder):
+    """Reads about 2 MB each second, which is fast enough to count as progress."""
+
+    RECEIVE_BUFFER_BYTES = MB
+
+    def push(self, connection):
+        with contextlib.suppress(OSError):
+            connection.recv(MB // 2)
         return super().push(connection)
 
 
@@ -162,4 +175,25 @@ def fetcher(broker):
     return Asker(broker, "fetcher", 50, itertools.cycle(sessions))
 
 
-ATTACKERS = [parker, crowd, deaf, joiner, trickler, lister, garbler, grouper, starter, fetcher]
+def describer(broker):
+    """Small requests that repeat a large group, with a slow reader."""
+    with broker.client("describer") as member:
+        joined = member.succeed("JoinGroup", 9, joining("describer", "only", 900_000))
+        member.succeed("SyncGroup", 3, {"group_id": "describer", "member_id": joined["member_id"], "generation_id": joined["generation_id"]})
+    describe = whole_request("DescribeGroups", 5, {"groups": ["describer"] * 100}, 1)
+    return Sipper(broker, "describer", 10, itertools.repeat(describe * 5), opened_max=10)
+
+
+def copier(broker):
+    """Many connections request a copy of 20 MB of group ids at the same time."""
+    with broker.client("copier") as client:
+        for number in range(700):
+            client.send("OffsetCommit", 8, committing(f"copier{number:030000}", "copier"))
+        while client.asked:
+            client.receive()
+    return Holder(broker, "copier", 60, itertools.repeat(whole_request("ListGroups", 4, {}, 1)), opened_max=60)
+
+
+TEN_KINDS = [parker, crowd, deaf, joiner, trickler, lister, garbler, grouper, starter, fetcher]
+# Their requests are small, and their results are copies of the broker's state.
+LARGE_RESULTS = [describer, copier]

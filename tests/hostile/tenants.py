@@ -1,4 +1,4 @@
-"""Ten hostile clients attack a broker with 512 MB. Meanwhile no request of an honest tenant or of an administrator may fail."""
+"""Hostile clients attack a broker with 512 MB. Meanwhile no request of an honest tenant or of an administrator may fail."""
 
 import contextlib
 import itertools
@@ -9,7 +9,7 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from attackers import ATTACKERS, committing, joining
+from attackers import LARGE_RESULTS, TEN_KINDS, committing, joining
 from broker import NIGHTLY, check, wait_until
 from confluent_kafka import Consumer, Producer
 from guarded import expect
@@ -17,7 +17,9 @@ from small import Shared, within
 from wire import Closed
 
 MEMORY_MB = 512
-QUIET_SECONDS, ATTACK_SECONDS = (10, 60) if NIGHTLY else (2, 12)
+QUIET_SECONDS = 10 if NIGHTLY else 2
+# The title, the attackers, and the seconds of each attack.
+ATTACKS = [("ten hostile clients", TEN_KINDS, 60 if NIGHTLY else 12), ("requests for large results", LARGE_RESULTS, 20 if NIGHTLY else 3)]
 # On a busy machine, the attack lasts until the tenant and each attacker have made this many rounds.
 ROUNDS_MIN = 5
 ATTACK_PAUSE_SECONDS, TENANT_PAUSE_SECONDS = 0.25, 0.02
@@ -30,16 +32,18 @@ FAILURES = ("txerrs", "txretries", "rxerrs", "req_timeouts", "disconnects")
 
 
 class Attack:
-    """Runs the attackers in another process, where they cannot delay the tenant's Python. Create it before any thread."""
+    """Runs the attackers in another process, where they cannot delay the tenant's Python. Create it before the tenant, which has threads."""
 
-    def __init__(self, broker):
+    def __init__(self, broker, attackers):
         context = multiprocessing.get_context("fork")
-        self.begun, self.rounds = context.Event(), context.Array("i", len(ATTACKERS), lock=False)
-        self.process = context.Process(target=self.run, args=(broker,))
+        self.ready, self.begun, self.rounds = context.Event(), context.Event(), context.Array("i", len(attackers), lock=False)
+        self.process = context.Process(target=self.run, args=(broker, attackers), daemon=True)
         self.process.start()
+        check(self.ready.wait(2 * ANSWER_SECONDS), "the attackers cannot prepare their state")
 
-    def run(self, broker):
-        threads = [threading.Thread(target=self.repeat, args=(index, attacker(broker))) for index, attacker in enumerate(ATTACKERS)]
+    def run(self, broker, attackers):
+        threads = [threading.Thread(target=self.repeat, args=(index, attacker(broker))) for index, attacker in enumerate(attackers)]
+        self.ready.set()
         self.begun.wait()
         for thread in threads:
             thread.start()
@@ -107,7 +111,7 @@ class Tenant:
 def visit(broker, number):
     """New connections, which never retry: an administrator looks at the cluster, and the tenant starts another application."""
     with broker.client("admin") as admin:
-        check(len(admin.succeed("Metadata", 12, {"topics": None})["topics"]) > len(ATTACKERS), "the administrator misses topics")
+        check(len(admin.succeed("Metadata", 12, {"topics": None})["topics"]) >= len(broker.owners), "the administrator misses topics")
         admin.succeed("DescribeGroups", 5, {"groups": [HONEST]})
     with broker.client(HONEST) as application:
         application.succeed("InitProducerId", 4, {"transactional_id": f"{HONEST}-{number}", "transaction_timeout_ms": 60_000})
@@ -159,11 +163,11 @@ def quiet(broker, tenant):
     return work(broker, tenant, QUIET_SECONDS)
 
 
-def attacked(broker, tenant, attack):
+def attacked(broker, tenant, attack, seconds):
     before = tenant.failures()
     with contextlib.closing(attack), rebalancing(broker):
         attack.begun.set()
-        durations = work(broker, tenant, ATTACK_SECONDS, lambda: min(attack.rounds) >= ROUNDS_MIN)
+        durations = work(broker, tenant, seconds, lambda: min(attack.rounds) >= ROUNDS_MIN)
         after = tenant.failures()
     check(after == before, f"the tenant's clients count failures: {after}, before the attack: {before}")
     return durations
@@ -179,11 +183,12 @@ def is_complete(broker, tenant):
 
 
 def run(suite):
-    with (tempfile.TemporaryDirectory(prefix="yeoul-tenants-") as home,
-          Shared(home, MEMORY_MB, [HONEST, *(attacker.__name__ for attacker in ATTACKERS)]) as broker,
-          contextlib.closing(Attack(broker)) as attack, contextlib.closing(Tenant(broker)) as tenant):
-        suite.step("512 MB: a tenant produces, consumes and commits", quiet, broker, tenant)
-        if suite.step("512 MB: no honest request fails beside ten hostile clients", attacked, broker, tenant, attack):
-            suite.step("512 MB: the tenant's records and offsets are complete", is_complete, broker, tenant)
-        suite.step("512 MB: the broker's peak memory", within, broker)
-        suite.last_words_of(broker)
+    for title, attackers, seconds in ATTACKS:
+        with (tempfile.TemporaryDirectory(prefix="yeoul-tenants-") as home,
+              Shared(home, MEMORY_MB, [HONEST, *(attacker.__name__ for attacker in attackers)]) as broker,
+              contextlib.closing(Attack(broker, attackers)) as attack, contextlib.closing(Tenant(broker)) as tenant):
+            suite.step(f"{title}: before the attack, a tenant produces, consumes and commits", quiet, broker, tenant)
+            if suite.step(f"{title}: no honest request fails", attacked, broker, tenant, attack, seconds):
+                suite.step(f"{title}: the tenant's records and offsets are complete", is_complete, broker, tenant)
+            suite.step(f"{title}: the peak memory stays below {MEMORY_MB} MB", within, broker)
+            suite.last_words_of(broker)
