@@ -176,12 +176,13 @@ def fetcher(broker):
 
 
 def describer(broker):
-    """Small requests that repeat a large group, with a slow reader."""
+    """A slow reader of descriptions that have 90 MB each, nearly three times the budget for results."""
+    groups = [f"describer{number}" for number in range(25)]
     with broker.client("describer") as member:
-        joined = member.succeed("JoinGroup", 9, joining("describer", "only", 900_000))
-        member.succeed("SyncGroup", 3, {"group_id": "describer", "member_id": joined["member_id"], "generation_id": joined["generation_id"]})
-    describe = whole_request("DescribeGroups", 5, {"groups": ["describer"] * 100}, 1)
-    return Sipper(broker, "describer", 10, itertools.repeat(describe * 5), opened_max=10)
+        for group in groups:
+            joined = member.succeed("JoinGroup", 9, joining(group, "only", 900_000))
+            member.succeed("SyncGroup", 3, {"group_id": group, "member_id": joined["member_id"], "generation_id": joined["generation_id"]})
+    return Sipper(broker, "describer", 1, itertools.repeat(whole_request("DescribeGroups", 5, {"groups": groups * 4}, 1) * 5))
 
 
 def copier(broker):

@@ -27,7 +27,7 @@ CONSTANT_BYTES = 8 * MIB
 TIMES = 10
 # Larger requests would only repeat the ratio.
 REQUEST_BYTES_MAX = MIB
-COUNT_MIN, STEP = 100, 2 if NIGHTLY else 4
+COUNT_MIN, STEP = 4, 2 if NIGHTLY else 6
 # Freed memory must return to the system, or it would hide the growth for the next request.
 ALLOCATOR = ["MALLOC_MMAP_THRESHOLD_=131072", "MALLOC_TRIM_THRESHOLD_=131072"]
 TOPIC = GROUP = "large"
