@@ -4,6 +4,8 @@ use regex_automata::meta::Regex;
 
 /// Memory limit for a compiled pattern: enough for a few character classes, too little for nested repetitions.
 const PATTERN_BYTES_MAX: usize = 128 * 1024;
+/// The compiler can need milliseconds for a class, because it visits each of its characters to ignore their case.
+const FOLDED_CLASSES_MAX: usize = 32;
 
 /// A regular expression that must match a whole text. It has no look-around and no back-references, so matching takes linear time.
 #[derive(Clone, Debug)]
@@ -12,6 +14,9 @@ pub struct Pattern(Regex);
 impl Pattern {
     /// Compiles a pattern. Returns `None` if it is invalid or too large.
     pub fn new(pattern: &str) -> Option<Pattern> {
+        if folded_classes(pattern) > FOLDED_CLASSES_MAX {
+            return None;
+        }
         let bounded = Regex::config().nfa_size_limit(Some(PATTERN_BYTES_MAX));
         Regex::builder().configure(bounded).build(&format!(r"\A(?:{pattern})\z")).ok().map(Pattern)
     }
@@ -19,5 +24,25 @@ impl Pattern {
     /// Whether the pattern matches the whole text.
     pub fn is_match(&self, text: &str) -> bool {
         self.0.is_match(text)
+    }
+}
+
+/// Returns an upper bound for the classes of a pattern that ignore the case.
+fn folded_classes(pattern: &str) -> usize {
+    let has_flag = |group: &str| {
+        group.chars().take_while(|next| next.is_ascii_alphabetic() || *next == '-').any(|flag| flag == 'i')
+    };
+    let ignores_case = pattern.split("(?").skip(1).any(has_flag);
+    if ignores_case { ["[", r"\p", r"\P"].iter().map(|start| pattern.matches(start).count()).sum() } else { 0 }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pattern_with_many_classes_that_ignore_the_case_is_rejected() {
+        let is_valid = |flags: &str, classes| Pattern::new(&format!("{flags}{}", "[a-c]".repeat(classes))).is_some();
+        assert!(is_valid("(?i)", 32) && is_valid("(?s)", 33) && !is_valid("(?si)", 33));
     }
 }

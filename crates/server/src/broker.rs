@@ -111,6 +111,8 @@ pub struct Broker {
     pub(crate) regex_resolver: RegexResolver,
     /// Requests with a regular expression take turns, so that they use at most one core.
     pub(crate) pattern_turn: tokio::sync::Mutex<()>,
+    /// The permits of requests that search records by their timestamp.
+    pub(crate) timestamp_lookups: Arc<tokio::sync::Semaphore>,
     pub(crate) controller_channel: ControllerChannel,
     pub(crate) broker_channel: BrokerChannel,
     pub(crate) automatic_topics: AutomaticTopics,

@@ -56,6 +56,7 @@ fn of(topic: &TopicConfig) -> LogConfig {
         index_bytes: topic.segment_index_bytes,
         index_interval_bytes: topic.index_interval_bytes,
         batch_bytes_max: topic.max_message_bytes,
+        inflated_bytes_max: LogConfig::default().inflated_bytes_max,
         compacted: topic.cleanup_policy.compact,
         compaction: CompactionRules {
             delete_retention_ms: topic.delete_retention_ms,

@@ -55,6 +55,11 @@ pub(crate) fn result_bytes_max(config: &BrokerConfig, memory: MemoryShares) -> u
     config.limits.queued_request_bytes_max.unwrap_or(0).max(memory.result_bytes)
 }
 
+/// Returns the largest decompressed size of a new batch. Each core can recompress one, and so hold it about three times.
+pub(crate) fn inflated_bytes_max(memory_bytes: u64, cores: usize) -> usize {
+    (memory_bytes / 8 / cores.max(2) as u64).clamp(8 * MIB, 256 * MIB) as usize
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -88,6 +88,8 @@ impl MetadataListener for Queue {
 
 /// The thread that applies committed metadata.
 pub(crate) struct Publisher {
+    /// The largest decompressed size of a new batch.
+    pub(crate) inflated_bytes_max: usize,
     pub(crate) node_id: i32,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) incarnation: Incarnation,
@@ -442,7 +444,9 @@ impl Publisher {
     /// Returns the log of a partition. Creates it if it does not exist.
     fn log_of(&self, replica: &Assigned<'_>) -> Result<LocatedLog, StorageError> {
         let Assigned { topic, settings, number, known, .. } = *replica;
-        let (assigned, config) = (known.directory_of(self.node_id), log_settings::of_topic(&topic.name, settings));
+        let assigned = known.directory_of(self.node_id);
+        let mut config = log_settings::of_topic(&topic.name, settings);
+        config.inflated_bytes_max = self.inflated_bytes_max;
         let id = TopicIdPartition::new(Arc::clone(&topic.name), topic.id, number);
         let partition = id.topic_partition();
         let mut former = None;

@@ -540,3 +540,16 @@ async fn a_client_that_exhausts_a_budget_is_reported_and_stops_neither_other_cli
     // Requests that wait for the broker are never shed: they could be records with acks=0.
     assert_eq!(running.network.open_connections(), 5);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_connection_that_could_not_notice_the_end_of_its_client_behind_a_gathering_request_is_closed() {
+    let running = run(64 << 20);
+    let mut client = running.connect().await;
+    send(&mut client, b"g").await;
+    for _ in 0..63 {
+        send(&mut client, b"a").await;
+    }
+    send(&mut client, &[b'a'; 70_000]).await;
+    settle().await;
+    assert_eq!(running.network.open_connections(), 0);
+}

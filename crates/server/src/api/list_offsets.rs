@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use authorizer::checks;
+use futures::future::OptionFuture;
 use host::{HashMap, HashSet};
 use protocol::ErrorCode;
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -20,6 +21,8 @@ const READ_COMMITTED: i8 = 1;
 const LEADER_EPOCH_SINCE: i16 = 4;
 /// The first version with OFFSET_NOT_AVAILABLE (KIP-207).
 const OFFSET_NOT_AVAILABLE_SINCE: i16 = 5;
+/// The record with the largest timestamp (KIP-734).
+const MAX_TIMESTAMP: i64 = -3;
 /// The first offset that is not yet in tiered storage. There is no tiered storage.
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
@@ -31,14 +34,25 @@ impl Handle for ListOffsetsRequest {
         let (broker, version) = (Arc::clone(broker), call.version);
         call.working(async move {
             let (topics, shared) = (self.topics.clone(), Arc::clone(&broker));
-            // Looking up a timestamp can wait for the disk.
-            let topics_found = quorum::spawn_blocking(move || list(&shared, &self, version)).await;
+            let searches = topics.iter().flat_map(|topic| &topic.partitions).any(searches_records);
+            let permit =
+                OptionFuture::from(searches.then(|| Arc::clone(&broker.timestamp_lookups).acquire_owned())).await;
+            // Looking up a timestamp can wait for the disk. The thread keeps the permit, because it continues if the client leaves.
+            let look_up = move || {
+                let _permit = permit;
+                list(&shared, &self, version)
+            };
+            let topics_found = quorum::spawn_blocking(look_up).await;
             let all_failed = |_| topics.iter().map(|topic| failed(topic, ErrorCode::UnknownServerError)).collect();
             let mut topics = topics_found.unwrap_or_else(all_failed);
             topics.extend(denied);
             ListOffsetsResponse { topics, ..Default::default() }
         })
     }
+}
+
+fn searches_records(requested: &ListOffsetsPartition) -> bool {
+    requested.timestamp >= 0 || requested.timestamp == MAX_TIMESTAMP
 }
 
 fn failed(topic: &ListOffsetsTopic, error: ErrorCode) -> ListOffsetsTopicResponse {

@@ -16,6 +16,10 @@ pub(super) const OFFSET_WEIGHTS: Weights = Weights { outer: 1024, inner: 3072 };
 pub(super) const SETTINGS_BYTES: usize = 8 * 1024;
 /// How often a request may name the same entry. Each time, the broker copies its state again.
 const REPETITIONS_MAX: usize = 4;
+/// The parser of regular expressions needs up to this many bytes for each byte.
+const REGEX_FACTOR: usize = 512;
+/// A regular expression in a shorter heartbeat needs little memory.
+const SHORT_HEARTBEAT_BYTES: usize = 2048;
 /// The estimate of a larger request, in bytes, could block the other connections of its worker thread.
 const LONG_ESTIMATE_BYTES: usize = 4 << 20;
 
@@ -37,14 +41,17 @@ pub(super) fn estimate(broker: &Broker, row: &Row, body: &Reader, version: i16) 
     let advice = "split the request, or raise queued.max.request.bytes";
     let too_large =
         || CloseReason(format!("the results of {} may need more than {bytes_max} bytes: {advice}", row.key));
-    Ok(bytes.ok_or_else(too_large)? + listed_state_bytes(broker, row.key).min(bytes_max / 2))
+    Ok(bytes.ok_or_else(too_large)? + further_bytes(broker, row.key, body).min(bytes_max / 2))
 }
 
-/// Returns the size of the table that a request lists completely, which is an upper bound for its result.
-fn listed_state_bytes(broker: &Broker, key: ApiKey) -> usize {
+/// Returns an upper bound for the memory that does not depend on lists: for a complete table, or for a regular expression.
+fn further_bytes(broker: &Broker, key: ApiKey, body: &Reader) -> usize {
     match key {
         ApiKey::LIST_GROUPS => broker.client_state.groups.ledger.lock().bytes(),
         ApiKey::LIST_TRANSACTIONS => broker.client_state.transactional_ids.ledger.lock().bytes(),
+        ApiKey::CONSUMER_GROUP_HEARTBEAT if body.remaining() > SHORT_HEARTBEAT_BYTES => {
+            body.remaining().min(i16::MAX as usize) * REGEX_FACTOR
+        }
         _ => 0,
     }
 }

@@ -181,7 +181,7 @@ impl<S: Service> Connection<S> {
             if self.is_finished() {
                 return Pin::new(&mut self.stream).poll_shutdown(cx).map_err(Ended::Stream);
             }
-            progress |= self.poll_stop(cx) | self.poll_unmute(cx) | self.poll_read(cx)? | self.hurry();
+            progress |= self.poll_stop(cx) | self.poll_unmute(cx) | self.poll_read(cx)? | self.hurry()?;
             if !progress {
                 self.note_parked();
                 return self.poll_idle(cx);
@@ -226,7 +226,7 @@ impl<S: Service> Connection<S> {
     /// Starts requests. A working or waiting request blocks the requests behind it; a settling one does not.
     fn start_requests(&mut self, cx: &mut Context<'_>) -> bool {
         let mut progress = false;
-        let mut unsent_bytes = self.outbox.len() + self.requests.iter().map(Request::response_bytes).sum::<usize>();
+        let mut unsent_bytes = self.unsent_bytes();
         while self.requests.len() < IN_FLIGHT_MAX
             && unsent_bytes < UNSENT_BYTES_MAX
             && self.muted.is_none()
@@ -246,6 +246,10 @@ impl<S: Service> Connection<S> {
             progress = true;
         }
         progress
+    }
+
+    fn unsent_bytes(&self) -> usize {
+        self.outbox.len() + self.requests.iter().map(Request::response_bytes).sum::<usize>()
     }
 
     /// Returns the next frame with the memory for its results. None while that memory is not free.
@@ -291,7 +295,12 @@ impl<S: Service> Connection<S> {
     fn is_blocked_by_client(&self) -> bool {
         self.outbox.len() >= UNSENT_BYTES_MAX
             || self.requests.back().is_some_and(Request::is_waiting)
-            || (self.requests.len() == IN_FLIGHT_MAX && self.requests.front().is_some_and(Request::is_gathering))
+            || self.is_blocked_by_group()
+    }
+
+    fn is_blocked_by_group(&self) -> bool {
+        self.requests.front().is_some_and(Request::is_gathering)
+            && (self.requests.len() == IN_FLIGHT_MAX || self.unsent_bytes() >= UNSENT_BYTES_MAX)
     }
 
     /// Returns the memory of the requests that have not started.
@@ -300,12 +309,18 @@ impl<S: Service> Connection<S> {
     }
 
     /// Ends waits that the client has given up, or that keep memory from others.
-    fn hurry(&mut self) -> bool {
+    fn hurry(&mut self) -> Result<bool, Ended> {
+        // A group cannot respond early, and the connection would not notice if its client left.
+        if self.is_blocked_by_group() && !self.read_closed && self.queued_bytes() >= READ_AHEAD_BYTES_MAX {
+            return Err(Ended::Request(CloseReason(
+                "too many requests wait behind a JoinGroup or SyncGroup".to_owned(),
+            )));
+        }
         let is_hurried = self.requests.back().is_some_and(Request::is_waiting)
             && (self.read_closed || self.state.take_hurry() || self.queued_bytes() >= READ_AHEAD_BYTES_MAX);
         let was_hurried = self.peer.is_hurried.swap(is_hurried, Ordering::Relaxed);
         let is_abandoned = self.read_closed && self.requests.front_mut().is_some_and(Request::abandon_gathering);
-        is_abandoned || (is_hurried && !was_hurried)
+        Ok(is_abandoned || (is_hurried && !was_hurried))
     }
 
     /// Publishes the memory that the connection holds at its client's pace.

@@ -30,7 +30,7 @@ use crate::http::HttpListener;
 use crate::listeners::Listeners;
 use crate::logins::Logins;
 use crate::membership::{Incarnation, Membership};
-use crate::memory::MemoryShares;
+use crate::memory::{MemoryShares, inflated_bytes_max};
 use crate::meters::Meters;
 use crate::moves::Moves;
 use crate::network::Network;
@@ -45,6 +45,9 @@ use crate::status::BrokerStatus;
 use crate::traces::Tracer;
 use crate::transactions::{self, Transactions};
 use crate::{Broker, api};
+
+/// Each lookup can decompress a whole batch.
+const TIMESTAMP_LOOKUPS_MAX: usize = 4;
 
 /// The resources of a node.
 pub(super) struct Assembly<'a> {
@@ -177,6 +180,7 @@ impl Assembly<'_> {
             hanging_transactions: Default::default(),
             regex_resolver: groups::RegexResolver::default(),
             pattern_turn: Default::default(),
+            timestamp_lookups: Arc::new(tokio::sync::Semaphore::new(TIMESTAMP_LOOKUPS_MAX)),
             controller_channel: Default::default(),
             broker_channel: Default::default(),
             automatic_topics: Default::default(),
@@ -214,7 +218,9 @@ fn publisher(
     published: watch::Sender<Arc<CommittedImage>>,
     events: UnboundedSender<Event>,
 ) -> Publisher {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
     Publisher {
+        inflated_bytes_max: inflated_bytes_max(host::memory_bytes(), cores),
         node_id: broker.node_id,
         clock: Arc::clone(&broker.host.clock),
         incarnation: broker.membership.incarnation,

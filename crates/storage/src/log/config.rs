@@ -25,6 +25,8 @@ pub struct LogConfig {
     pub index_interval_bytes: u32,
     /// `max.message.bytes`.
     pub batch_bytes_max: u32,
+    /// The largest decompressed size of a new batch from a client, in bytes. Reads accept 256 MiB, because another broker may have written it.
+    pub inflated_bytes_max: usize,
     /// Whether `cleanup.policy` contains `compact`.
     pub compacted: bool,
     /// Settings of log compaction.
@@ -55,6 +57,7 @@ impl Default for LogConfig {
             index_bytes: 10 * 1024 * 1024,
             index_interval_bytes: 4096,
             batch_bytes_max: 1_048_588,
+            inflated_bytes_max: INFLATED_BYTES_MAX,
             compacted: false,
             compaction: CompactionRules::default(),
             retention: RetentionRules { delete: true, ms: Some(7 * 24 * 60 * 60 * 1000), bytes: None },
@@ -78,7 +81,7 @@ impl LogConfig {
             timestamp_after_max_ms: self.timestamp_after_max_ms,
             // Decompress every batch, so that only readable records are accepted.
             open_compressed: true,
-            inflated_bytes_max: INFLATED_BYTES_MAX,
+            inflated_bytes_max: self.inflated_bytes_max.min(INFLATED_BYTES_MAX),
         }
     }
 
