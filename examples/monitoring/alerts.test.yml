@@ -226,3 +226,29 @@ tests:
             exp_annotations:
               summary: "a:9095 uses more than 80 % of its file descriptors"
               description: "Raise the limit (LimitNOFILE in systemd), or find the client that leaks connections."
+
+  - interval: 1m
+    input_series:
+      - {series: 'yeoul_budget_exhaustions_total{job="shop",instance="a:9095",budget="request_bytes"}', values: 0x9 3x50}
+    alert_rule_test:
+      - {alertname: YeoulBudgetExhausted, eval_time: 9m}
+      - alertname: YeoulBudgetExhausted
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: shop, instance: "a:9095", budget: request_bytes}
+            exp_annotations:
+              summary: "Clients have exhausted the budget request_bytes of a:9095"
+              description: "The log and the console name the client that holds most of it."
+
+  - interval: 1m
+    input_series:
+      - {series: 'yeoul_state_rejections_total{job="shop",instance="a:9095",table="groups"}', values: 0x9 3x50}
+    alert_rule_test:
+      - {alertname: YeoulStateRejected, eval_time: 9m}
+      - alertname: YeoulStateRejected
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: shop, instance: "a:9095", table: groups}
+            exp_annotations:
+              summary: "The table groups of a:9095 rejects new state of a client"
+              description: "The log names the principal, and the setting that raises the limit."

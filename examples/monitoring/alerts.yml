@@ -135,3 +135,17 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} uses more than 80 % of its file descriptors"
           description: "Raise the limit (LimitNOFILE in systemd), or find the client that leaks connections."
+
+      - alert: YeoulBudgetExhausted
+        expr: increase(yeoul_budget_exhaustions_total[5m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Clients have exhausted the budget {{ $labels.budget }} of {{ $labels.instance }}"
+          description: "The log and the console name the client that holds most of it."
+
+      - alert: YeoulStateRejected
+        expr: increase(yeoul_state_rejections_total[5m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The table {{ $labels.table }} of {{ $labels.instance }} rejects new state of a client"
+          description: "The log names the principal, and the setting that raises the limit."

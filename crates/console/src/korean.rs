@@ -181,12 +181,12 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "클라이언트가 응답을 읽는지 확인하거나 브로커의 메모리를 늘리세요.",
     ),
     (
-        "Check the client, or raise `queued.max.requests`.",
-        "클라이언트를 확인하거나 `queued.max.requests` 값을 늘리세요.",
+        "Check the client, or raise `queued.max.requests` in server.properties and restart the broker.",
+        "클라이언트를 확인하거나, server.properties에서 `queued.max.requests` 값을 늘리고 브로커를 다시 시작하세요.",
     ),
     (
-        "Check the client, or raise `queued.max.request.bytes`.",
-        "클라이언트를 확인하거나 `queued.max.request.bytes` 값을 늘리세요.",
+        "Check the client, or raise `queued.max.request.bytes` in server.properties and restart the broker.",
+        "클라이언트를 확인하거나, server.properties에서 `queued.max.request.bytes` 값을 늘리고 브로커를 다시 시작하세요.",
     ),
     ("Two applications share group {group}", "두 애플리케이션이 {group} 그룹을 함께 씁니다"),
     (

@@ -156,7 +156,7 @@ fn holder(cx: &Locale, shortage: &Shortage) -> Markup {
         client = name(&shortage.client_id),
         principal = name(&shortage.principal),
         address = shortage.address,
-        held = amount(shortage.holder_used),
+        held = amount(shortage.holder_used.min(shortage.max)),
         max = amount(shortage.max)
     )
 }
@@ -164,8 +164,12 @@ fn holder(cx: &Locale, shortage: &Shortage) -> Markup {
 fn relieve(cx: &Locale, budget: &str) -> Markup {
     match budget {
         "response_bytes" => t!(cx, "Check that the client reads its responses, or give the broker more memory."),
-        "requests" => t!(cx, "Check the client, or raise `queued.max.requests`."),
-        _ => t!(cx, "Check the client, or raise `queued.max.request.bytes`."),
+        "requests" => {
+            t!(cx, "Check the client, or raise `queued.max.requests` in server.properties and restart the broker.")
+        }
+        _ => {
+            t!(cx, "Check the client, or raise `queued.max.request.bytes` in server.properties and restart the broker.")
+        }
     }
 }
 

@@ -6,7 +6,7 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes};
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 
@@ -17,8 +17,6 @@ const LENGTH_BYTES: usize = 4;
 const ALLOCATION_BYTES_MIN: usize = 256;
 /// The memory of a frame beside its bytes. A single read can complete thousands of tiny frames.
 const OVERHEAD_BYTES: usize = 96;
-/// The most memory that is allocated ahead of the received bytes.
-const AHEAD_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// A connection that has sent a frame of up to this size gets memory for another frame of that size early.
 const TRUST_BYTES_MAX: usize = 1024 * 1024;
 /// This memory is at most this many times the received part of the new frame.
@@ -59,7 +57,7 @@ pub struct Frame {
 /// A partially received frame.
 struct Partial {
     size: usize,
-    bytes: BytesMut,
+    bytes: Vec<u8>,
     charge: Charge,
 }
 
@@ -134,7 +132,7 @@ impl FrameReader {
         }
         let size = self.check(self.length)?;
         let charge = Charge::none(&self.budget);
-        self.partial = Some(Partial { size, bytes: BytesMut::new(), charge });
+        self.partial = Some(Partial { size, bytes: Vec::new(), charge });
         Ok(true)
     }
 
@@ -160,7 +158,7 @@ impl FrameReader {
 
     /// Returns the buffer to read into and the number of bytes to read. None unless much of the frame has arrived and at least `worthwhile`
     /// bytes are missing.
-    fn direct(&mut self, worthwhile: usize) -> Option<(&mut BytesMut, usize)> {
+    fn direct(&mut self, worthwhile: usize) -> Option<(&mut Vec<u8>, usize)> {
         let partial = self.partial.as_mut().filter(|partial| partial.is_direct(worthwhile))?;
         partial.make_room(1, self.trusted_bytes);
         let room = partial.bytes.capacity() - partial.bytes.len();
@@ -173,7 +171,7 @@ impl FrameReader {
         let Some(partial) = self.partial.take_if(|partial| partial.missing() == 0) else { return };
         self.trusted_bytes = self.trusted_bytes.max(partial.size.min(TRUST_BYTES_MAX));
         self.length_bytes = 0;
-        frames.push_back(Frame { bytes: partial.bytes.freeze(), charge: partial.charge });
+        frames.push_back(Frame { bytes: partial.bytes.into(), charge: partial.charge });
     }
 }
 
@@ -193,7 +191,7 @@ impl Partial {
             return;
         }
         let wanted = capacity_for(arrived + least, trusted).min(self.size);
-        self.bytes.reserve(wanted - arrived);
+        self.bytes.reserve_exact(wanted - arrived);
         self.charge.resize(OVERHEAD_BYTES + self.bytes.capacity());
     }
 }
@@ -201,7 +199,7 @@ impl Partial {
 /// Returns the memory for a frame with this many received bytes: twice that, or more if the connection has already sent a frame of
 /// `trusted` bytes.
 fn capacity_for(arrived: usize, trusted: usize) -> usize {
-    let ahead = arrived.clamp(ALLOCATION_BYTES_MIN, AHEAD_BYTES_MAX);
+    let ahead = arrived.max(ALLOCATION_BYTES_MIN);
     let trusted = if trusted <= arrived.saturating_mul(TRUST_FACTOR) { trusted } else { 0 };
     (arrived + ahead).max(trusted)
 }
@@ -234,6 +232,15 @@ mod tests {
             drop(frames);
             assert_eq!(budget.used(), 0);
         }
+    }
+
+    #[test]
+    fn a_frame_needs_no_more_memory_than_its_size_and_can_be_changed_in_place() {
+        let (mut frame_reader, budget) = frame_reader();
+        let mut frames = VecDeque::new();
+        framed(&[1; 70_000]).chunks(16_384).for_each(|piece| frame_reader.push(piece, &mut frames).unwrap());
+        assert_eq!(budget.used(), 70_000 + OVERHEAD_BYTES);
+        assert!(frames[0].bytes.is_unique());
     }
 
     #[test]

@@ -129,7 +129,7 @@ fn spec_of(timestamp: i64, version: i16) -> Result<Option<OffsetSpec>, ErrorCode
     let (spec, since) = match timestamp {
         -1 => (Some(OffsetSpec::Latest), 1),
         -2 => (Some(OffsetSpec::Earliest), 1),
-        -3 => (Some(OffsetSpec::MaxTimestamp), 7),
+        MAX_TIMESTAMP => (Some(OffsetSpec::MaxTimestamp), 7),
         -4 => (Some(OffsetSpec::EarliestLocal), 8),
         -5 => (Some(OffsetSpec::LatestTiered), 9),
         EARLIEST_PENDING_UPLOAD => (None, 11),

@@ -38,7 +38,7 @@ pub(super) fn estimate(broker: &Broker, row: &Row, body: &Reader, version: i16) 
     };
     let estimate = || within(bytes_max).or_else(with_partitions);
     let bytes = if body.remaining() > LONG_ESTIMATE_BYTES { long_work::run_blocking(estimate) } else { estimate() };
-    let advice = "split the request, or raise queued.max.request.bytes";
+    let advice = "split the request, or set queued.max.request.bytes above that and restart the broker";
     let too_large =
         || CloseReason(format!("the results of {} may need more than {bytes_max} bytes: {advice}", row.key));
     Ok(bytes.ok_or_else(too_large)? + further_bytes(broker, row.key, body).min(bytes_max / 2))

@@ -552,7 +552,6 @@ impl Requests {
         let header = decode_request_header(&mut reader)?;
         let mut call = Call::new(header, Arc::clone(peer), self.broker.listener_kind(peer.listener), request_bytes);
         tracing::trace!(api = %call.key, version = call.version, client = &*call.client_id, "request");
-        peer.client_id.get_or_init(|| Arc::clone(&call.client_id));
         if let Some(software) = peer.software.get() {
             software.round_trip.get_or_init(|| self.broker.host.clock.monotonic().saturating_sub(software.named_at));
         }
@@ -592,7 +591,9 @@ impl Service for Requests {
         let Ok(header) = decode_request_header(&mut body) else { return Ok(0) };
         let mut rows = rows_on(self.broker.listener_kind(peer.listener));
         let Some(row) = rows.find(|row| row.key.0 == header.request_api_key) else { return Ok(0) };
-        let of_call = WEIGHTS.outer + header.client_id.as_ref().map_or(0, String::len);
+        let client_id = header.client_id.unwrap_or_default();
+        peer.client_id.get_or_init(|| client_id.as_str().into());
+        let of_call = WEIGHTS.outer + client_id.len();
         Ok(of_call + lists::estimate(&self.broker, row, &body, header.request_api_version)?)
     }
 

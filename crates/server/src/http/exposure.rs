@@ -109,8 +109,8 @@ impl IntoResponse for Refusal {
             Refusal::Denied(principal) => (
                 StatusCode::FORBIDDEN,
                 format!(
-                    "{principal} lacks Describe on the cluster. Grant it with `yeoul acls --add --cluster --operation Describe \
-                     --allow-principal PRINCIPAL`"
+                    "{principal} lacks Describe on the cluster. Grant it with `yeoul acls --bootstrap-server HOST:PORT --command-config \
+                     ADMIN.properties --add --cluster --operation Describe --allow-principal {principal}`"
                 ),
             ),
         };

@@ -68,8 +68,12 @@ impl Refusals {
             Refusal::TooManyFromAddress | Refusal::TooFastFromAddress | Refusal::Evicted | Refusal::SlowLogin => {
                 tracing::warn!(listener, address, reason, suppressed, "a connection was closed")
             }
-            Refusal::SlowRequest | Refusal::SlowReader => {
-                let advice = "the memory for requests and responses is used up: see queued.max.request.bytes";
+            Refusal::SlowReader => {
+                let advice = "it does not read its responses, and their memory is used up";
+                tracing::warn!(listener, address, reason, suppressed, "a slow connection was closed; {advice}")
+            }
+            Refusal::SlowRequest => {
+                let advice = "the memory for requests is used up: see queued.max.request.bytes";
                 tracing::warn!(listener, address, reason, suppressed, "a slow connection was closed; {advice}")
             }
             Refusal::Parked => {

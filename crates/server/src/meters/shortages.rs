@@ -86,15 +86,19 @@ fn described(shortage: &Shortage) -> sample::Shortage {
         principal: peer.identity.principal.to_string(),
         // With the port, each new connection would start a series in the metrics.
         address: peer.address.ip().to_string(),
-        client_id: peer.client_id.get().map(|id| id.chars().take(CLIENT_ID_CHARS_MAX).collect()).unwrap_or_default(),
+        client_id: peer.client_id.get().map(|id| printable(id)).unwrap_or_default(),
     }
+}
+
+fn printable(client_id: &str) -> String {
+    client_id.chars().take(CLIENT_ID_CHARS_MAX).map(|next| if next.is_control() { '?' } else { next }).collect()
 }
 
 fn advice(budget: &str) -> &'static str {
     match budget {
-        "requests" => "check the client, or raise queued.max.requests",
+        "requests" => "check the client, or set queued.max.requests above `max` and restart the broker",
         "response_bytes" => "check that the client reads its responses, or give the broker more memory",
-        _ => "check the client, or raise queued.max.request.bytes",
+        _ => "check the client, or set queued.max.request.bytes above `max` and restart the broker",
     }
 }
 

@@ -9,9 +9,9 @@ use protocol::messages::ListGroupsRequest;
 use protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use storage::{Log, NextMessage, TopicPartition};
 
-use super::SERIES_MAX;
 use super::family::{Family, Labels, Value};
 use super::remote_ends::RemoteEnds;
+use super::{GROUP_ID_BYTES_MAX, SERIES_MAX};
 use crate::Broker;
 use crate::groups::share_progress;
 use crate::replica_log::ReplicaLog;
@@ -211,7 +211,8 @@ fn lags(
         "yeoul_consumergroup_lag_seconds",
         "Age of the next record that the group has to read, in seconds",
     );
-    let committed = groups.iter().flat_map(|group| group.committed.iter().map(move |committed| (&group.id, committed)));
+    let groups = groups.iter().filter(|group| group.id.len() <= GROUP_ID_BYTES_MAX);
+    let committed = groups.flat_map(|group| group.committed.iter().map(move |committed| (&group.id, committed)));
     for (group, (topic, number, offset)) in committed.take(SERIES_MAX) {
         let labels = || -> Labels {
             let (topic, partition) = (topic.clone(), number.to_string());

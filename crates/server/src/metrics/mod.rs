@@ -27,6 +27,8 @@ use remote_ends::RemoteEnds;
 
 /// The limit for partitions with their own series, and for partitions of groups. Sums include the others.
 const SERIES_MAX: usize = 10_000;
+/// A group with a longer id has no series, because each of them would copy the id.
+const GROUP_ID_BYTES_MAX: usize = 512;
 
 /// Whether a response may contain the names of topics, groups, users and clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,9 +4,9 @@ use std::sync::atomic::Ordering;
 
 use share::{AcknowledgeType, SharePartition};
 
-use super::SERIES_MAX;
 use super::family::{Family, Value};
 use super::partitions::labels;
+use super::{GROUP_ID_BYTES_MAX, SERIES_MAX};
 use crate::Broker;
 use crate::share::deliveries::Deliveries;
 
@@ -68,7 +68,10 @@ fn of_partitions(broker: &Broker) -> [Family; 3] {
             Value::Counter(records.expired_locks()),
         ]
     };
-    for delivery in broker.deliveries.all().iter().take(SERIES_MAX) {
+    let deliveries = broker.deliveries.all();
+    for delivery in
+        deliveries.iter().filter(|delivery| delivery.key.group_id.len() <= GROUP_ID_BYTES_MAX).take(SERIES_MAX)
+    {
         let labels = [vec![("group", delivery.key.group_id.to_string())], labels(&delivery.partition().log)].concat();
         for (family, value) in families.iter_mut().zip(delivery.inspect(values).into_iter().flatten()) {
             family.add(labels.clone(), value);
