@@ -46,7 +46,7 @@ pub(super) struct ConnectionState {
     evict: AtomicU8,
     /// Whether a waiting request must respond.
     is_hurried: AtomicBool,
-    /// The time at which the connection was first asked for the memory that it still holds. 0 if nobody has asked.
+    /// The time at which the connection was first asked for the memory that it still holds. 0 before that.
     hurried_us: AtomicU64,
     waker: AtomicWaker,
     /// The partially received request.
@@ -122,7 +122,7 @@ impl ConnectionState {
         self.is_hurried.swap(false, Ordering::Relaxed)
     }
 
-    /// Records that the connection holds nothing that only its closing could free.
+    /// Records that the connection can return its memory without being closed.
     pub(super) fn note_compliance(&self) {
         self.hurried_us.store(0, Ordering::Relaxed);
     }
