@@ -11,7 +11,7 @@ use super::index::{Entry, SparseIndex};
 use super::neighbors::{MISPLACED, Neighbors, check_within};
 use super::ordered::Unchecked;
 use super::scan::{Headers, Verified};
-use super::{PartitionDir, Segment, SegmentError, State};
+use super::{Located, PartitionDir, Segment, SegmentError, State};
 use crate::files::offset_index::{self, OffsetEntry};
 use crate::files::time_index::{self, TimeEntry};
 use crate::files::{load_whole, names};
@@ -135,7 +135,9 @@ impl Segment {
         if size == 0 || size == len {
             return Ok(None);
         }
-        let last = self.locate(end_offset - 1, size)?.ok_or_else(|| self.corrupt(size, MISPLACED))?;
+        // A damaged index entry can point at bytes that only look like headers.
+        let is_last = |batch: &Located| batch.position + batch.header.size_in_bytes() as u64 == size;
+        let last = self.locate(end_offset - 1, size)?.filter(is_last).ok_or_else(|| self.corrupt(size, MISPLACED))?;
         let verified = verify(&self.read(last.position, last.header.size_in_bytes())?);
         Ok(Some(verified.map_err(|source| self.corrupt(last.position, source))?.partition_leader_epoch))
     }

@@ -307,6 +307,22 @@ fn recovery_skips_no_batch_because_of_an_index_entry_with_too_low_an_offset() {
 }
 
 #[test]
+fn recovery_truncates_nothing_because_of_an_index_entry_that_points_into_a_record() {
+    // The value looks like the first batch, followed by the start of the second one.
+    let value = [&batches(0, 1, 30)[0][..], &batches(3, 1, 60_000)[0][..100]].concat();
+    let last = BatchBuilder::new(21, Compression::None).leader_epoch(4).append(2_000, None, Some(&value), &[]).build();
+    let bench = Bench::new();
+    let segment = Segment::create(bench.partition_dir.clone(), 0, 0).unwrap();
+    fill(&segment, &[batches(0, 7, 1_500), vec![last]].concat());
+    segment.flush_indexes(false).unwrap();
+    let position = bench.bytes(0, names::LOG).windows(value.len()).position(|bytes| bytes == value).unwrap() as u32;
+    let entry = OffsetEntry { relative_offset: 21, position }.to_bytes();
+    let index = [&bench.bytes(0, names::OFFSET_INDEX)[..], &entry].concat();
+    fs::write(segment.path(names::OFFSET_INDEX), index).unwrap();
+    assert_eq!(bench.recover(0, 22).0.extent(), segment.extent());
+}
+
+#[test]
 fn invalid_indexes_are_rebuilt() {
     let all = batches(0, 40, 900);
     let bench = Bench::new();
