@@ -446,7 +446,8 @@ impl Publisher {
         let Assigned { topic, settings, number, known, .. } = *replica;
         let assigned = known.directory_of(self.node_id);
         let mut config = log_settings::of_topic(&topic.name, settings);
-        config.inflated_bytes_max = self.inflated_bytes_max;
+        // Compression must not keep out a record that the topic accepts without it.
+        config.inflated_bytes_max = self.inflated_bytes_max.max(config.batch_bytes_max as usize);
         let id = TopicIdPartition::new(Arc::clone(&topic.name), topic.id, number);
         let partition = id.topic_partition();
         let mut former = None;

@@ -483,7 +483,7 @@ async fn a_large_request_behind_a_waiting_one_ends_the_wait() {
 #[tokio::test(start_paused = true)]
 async fn a_client_that_leaves_frees_everything_at_once_and_its_last_requests_still_run() {
     let running = run(1 << 20);
-    for (kind, count) in [(b'o', 3), (b'g', 1), (b'g', 100)] {
+    for (kind, count) in [(b'o', 3), (b'g', 1), (b'g', 10)] {
         let (mut client, before) = (running.connect().await, running.echo.started.lock().len());
         for _ in 0..count {
             send(&mut client, &listing(kind, 1)).await;

@@ -23,7 +23,7 @@ impl Handle for ConsumerGroupDescribeRequest {
         let access = call.access(broker);
         let described: Vec<_> =
             self.group_ids.iter().map(|group_id| describe(broker, &access, &self, group_id.clone())).collect();
-        call.copying(async move {
+        call.asking(async move {
             ConsumerGroupDescribeResponse { groups: join_many(described).await, ..Default::default() }
         })
     }

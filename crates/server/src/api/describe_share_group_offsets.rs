@@ -21,7 +21,7 @@ use crate::network::Started;
 impl Handle for DescribeShareGroupOffsetsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
         let (access, broker) = (call.access(broker), Arc::clone(broker));
-        call.copying(async move {
+        call.asking(async move {
             let described: Vec<_> = self.groups.into_iter().map(|group| describe(&broker, &access, group)).collect();
             DescribeShareGroupOffsetsResponse { groups: join_many(described).await, ..Default::default() }
         })

@@ -19,7 +19,7 @@ use crate::network::Started;
 impl Handle for DescribeTransactionsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
         let response = describe_transactions(broker, &call.access(broker), &self);
-        call.copying(response)
+        call.asking(response)
     }
 }
 

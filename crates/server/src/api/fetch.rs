@@ -46,7 +46,7 @@ impl Handle for FetchRequest {
         let draw = broker.host.random.next_u64();
         let uptime_ms = broker.host.clock.uptime_ms();
         let access = call.access(broker);
-        if follower_id(&self).is_some() && !access.is_restricted() {
+        if follower_id(&self).is_some() && access.allows(checks::fetch::FOLLOWER, "") {
             call.peer.is_follower.store(true, Ordering::Relaxed);
         }
         let slot = &call.slot();

@@ -32,9 +32,9 @@ impl Handle for ListOffsetsRequest {
         let denied = self.topics.extract_if(.., |topic| access.check(check, &topic.name).is_err());
         let denied: Vec<_> = denied.map(|topic| failed(&topic, check.error)).collect();
         let (broker, version) = (Arc::clone(broker), call.version);
-        call.working(async move {
+        let searches = self.topics.iter().flat_map(|topic| &topic.partitions).any(searches_records);
+        let response = async move {
             let (topics, shared) = (self.topics.clone(), Arc::clone(&broker));
-            let searches = topics.iter().flat_map(|topic| &topic.partitions).any(searches_records);
             let permit =
                 OptionFuture::from(searches.then(|| Arc::clone(&broker.timestamp_lookups).acquire_owned())).await;
             // Looking up a timestamp can wait for the disk. The thread keeps the permit, because it continues if the client leaves.
@@ -47,7 +47,8 @@ impl Handle for ListOffsetsRequest {
             let mut topics = topics_found.unwrap_or_else(all_failed);
             topics.extend(denied);
             ListOffsetsResponse { topics, ..Default::default() }
-        })
+        };
+        if searches { call.asking(response) } else { call.working(response) }
     }
 }
 

@@ -88,6 +88,7 @@ use std::future::Future;
 use std::net::{IpAddr, SocketAddr};
 use std::ops::ControlFlow;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use authorizer::{Operation, ResourceType, checks};
@@ -471,8 +472,9 @@ impl Call {
         Started::Settling(Box::pin(async move { self.respond(&response.await) }))
     }
 
-    /// Completes a request whose response copies the state of coordinators. The requests behind it wait, so a connection has one copy.
-    fn copying<R, F>(self, response: F) -> Started
+    /// Like [`working`](Call::working), but the request does not count as in progress. For a response that copies the state of
+    /// coordinators, so that a connection has one copy at a time, and for a request that waits for its turn.
+    fn asking<R, F>(self, response: F) -> Started
     where
         R: Message + Send + Sync,
         F: Future<Output = R> + Send + 'static,
@@ -591,6 +593,7 @@ impl Service for Requests {
         let Ok(header) = decode_request_header(&mut body) else { return Ok(0) };
         let mut rows = rows_on(self.broker.listener_kind(peer.listener));
         let Some(row) = rows.find(|row| row.key.0 == header.request_api_key) else { return Ok(0) };
+        peer.is_follower.fetch_and(row.key == ApiKey::FETCH, Ordering::Relaxed);
         let client_id = header.client_id.unwrap_or_default();
         peer.client_id.get_or_init(|| client_id.as_str().into());
         let of_call = WEIGHTS.outer + client_id.len();

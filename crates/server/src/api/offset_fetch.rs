@@ -34,7 +34,7 @@ impl Handle for OffsetFetchRequest {
             Err(error) => ready(refused_group(group, error)).right_future(),
         });
         let fetched: Vec<_> = fetched.collect();
-        call.copying(async move {
+        call.asking(async move {
             let groups: Vec<OffsetFetchResponseGroup> = join_many(fetched).await;
             let response: OffsetFetchResponse = offset_fetch_response(version, groups);
             response

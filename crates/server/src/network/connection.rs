@@ -236,7 +236,7 @@ impl<S: Service> Connection<S> {
             let begun = Instant::now();
             let (ticket, started) = self.service.start(&self.peer, frame.bytes);
             self.mute_for(&ticket);
-            // All waiting frames arrived with the last read.
+            // The frame arrived with the last read, unless the connection has read ahead.
             let timing = Timing::started(self.last_read, begun, Instant::now());
             let mut request = Request::new(started, ticket, timing, frame.charge, results, &self.limits);
             // A result that is ready must count before the next request starts.
@@ -310,8 +310,13 @@ impl<S: Service> Connection<S> {
 
     /// Ends waits that the client has given up, or that keep memory from others.
     fn hurry(&mut self) -> Result<bool, Ended> {
-        // A group cannot respond early, and the connection would not notice if its client left.
-        if self.is_blocked_by_group() && !self.read_closed && self.queued_bytes() >= READ_AHEAD_BYTES_MAX {
+        // A group cannot respond early. The requests that have started behind it have taken effect, unless the last one is still at work.
+        let is_gathering = self.requests.front().is_some_and(Request::is_gathering);
+        if is_gathering && self.read_closed && !self.requests.back().is_some_and(Request::blocks_others) {
+            return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
+        }
+        // The connection could not notice if its client left.
+        if self.is_blocked_by_group() && self.queued_bytes() >= READ_AHEAD_BYTES_MAX {
             return Err(Ended::Request(CloseReason(
                 "too many requests wait behind a JoinGroup or SyncGroup".to_owned(),
             )));
@@ -319,8 +324,7 @@ impl<S: Service> Connection<S> {
         let is_hurried = self.requests.back().is_some_and(Request::is_waiting)
             && (self.read_closed || self.state.take_hurry() || self.queued_bytes() >= READ_AHEAD_BYTES_MAX);
         let was_hurried = self.peer.is_hurried.swap(is_hurried, Ordering::Relaxed);
-        let is_abandoned = self.read_closed && self.requests.front_mut().is_some_and(Request::abandon_gathering);
-        Ok(is_abandoned || (is_hurried && !was_hurried))
+        Ok(is_hurried && !was_hurried)
     }
 
     /// Publishes the memory that the connection holds at its client's pace.

@@ -88,15 +88,6 @@ impl<T> Request<T> {
         };
     }
 
-    /// Ends the wait for a group without a response, because the client has left. Returns whether the request was waiting.
-    pub(super) fn abandon_gathering(&mut self) -> bool {
-        let was_gathering = self.is_gathering();
-        if was_gathering {
-            self.stage = Stage::Done(Done::NoResponse);
-        }
-        was_gathering
-    }
-
     pub(super) fn is_done(&self) -> bool {
         matches!(self.stage, Stage::Done(_))
     }

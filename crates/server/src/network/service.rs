@@ -136,7 +136,7 @@ pub struct Peer {
     pub software: OnceLock<Software>,
     /// The client id of the first request.
     pub client_id: OnceLock<Arc<str>>,
-    /// Whether the connection has fetched as a follower. Other requests wait for it, so it can use the reserve for results.
+    /// Whether the last request was the Fetch of a follower. Other requests wait for it, so it can use the reserve for results.
     pub(crate) is_follower: AtomicBool,
     /// See [`hurried`](Peer::hurried).
     pub(crate) is_hurried: AtomicBool,
