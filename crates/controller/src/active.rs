@@ -86,12 +86,18 @@ impl ActiveController {
             return Decision::unchanged((response, Some(refusal)));
         }
         let is_repeated = known.is_some_and(|known| known.incarnation_id == request.incarnation_id);
-        let mut records = if is_repeated { Vec::new() } else { departures::end_incarnation(context, request) };
+        let is_clean = known.is_some_and(|known| self.sessions.is_clean_restart(known, request.previous_broker_epoch));
+        let mut records =
+            if is_repeated { Vec::new() } else { departures::end_incarnation(context, request, is_clean) };
         let record = registration(image, request, arrival.next_offset);
         let broker_epoch = record.broker_epoch;
         records.push(record.into());
         self.sessions.forget_unregistered(image);
-        self.sessions.of(request.broker_id, broker_epoch).registration_offset = arrival.last_offset(records.len());
+        let session = self.sessions.of(request.broker_id, broker_epoch);
+        session.registration_offset = arrival.last_offset(records.len());
+        if !is_repeated {
+            session.previous_epoch = is_clean.then_some(request.previous_broker_epoch);
+        }
         Decision { records, reply: (BrokerRegistrationResponse { broker_epoch, ..Default::default() }, None) }
     }
 

@@ -31,11 +31,13 @@ pub(crate) fn leads_followers(image: &Image, broker_id: i32) -> bool {
     partitions.any(|(_, _, partition)| partition.leader == broker_id && is_replicated(partition))
 }
 
-/// Removes the previous incarnation from its partitions. Its replicas stay eligible only if the request names its epoch.
-pub(crate) fn end_incarnation(context: &Context<'_>, request: &BrokerRegistrationRequest) -> Vec<MetadataRecord> {
+/// Removes the previous incarnation from its partitions. Its replicas stay eligible only after a clean restart.
+pub(crate) fn end_incarnation(
+    context: &Context<'_>,
+    request: &BrokerRegistrationRequest,
+    is_clean: bool,
+) -> Vec<MetadataRecord> {
     let id = request.broker_id;
-    let is_clean =
-        context.image.cluster.broker(id).is_some_and(|known| known.broker_epoch == request.previous_broker_epoch);
     let changes = change_partitions(context, Index::Broker(id), |_, partition| {
         let lacks_directory = is_offline(partition.directory_of(id), &request.log_dirs);
         // A broker does not create an eligible replica again, so the ISR could stay below its minimum.

@@ -126,7 +126,10 @@ impl World {
         exchange(&mut self.shell, &mut lifecycle, metadata_lag);
         let stored_epoch = self.process(id).stored_epoch;
         if self.shell.epoch(id) != epoch && stored_epoch != epoch {
-            self.truth.complete.remove(&id);
+            // A process that has missed the response to its registration names an older epoch, but has its records.
+            if stored_epoch < 0 {
+                self.truth.complete.remove(&id);
+            }
             self.truth.candidates_min = self.truth.candidates_min.saturating_sub(1);
         }
         match lifecycle.state() {
