@@ -36,7 +36,7 @@ impl Cluster<'_> {
     /// The node may stop, or serve a batch that fails its checksum. It counts as the one disk that a run may lose.
     pub(super) fn damage_segment(&mut self, index: usize, duration: Duration) {
         let id = self.nodes[index].id;
-        if !self.has_lost_disk
+        if self.can_lose_disk()
             && self.layout.is_replaceable(id, false)
             && self.flip_bit(index, names::LOG, Event::DamagedSegment)
         {

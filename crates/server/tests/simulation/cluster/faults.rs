@@ -119,7 +119,7 @@ impl Cluster<'_> {
                 self.clients.history.skew_ms_max.update(|known| known.max(skew_ms));
                 self.clients.events.add(Event::ClockSkew);
             }
-            Fault::FailingDisk(fault) => self.nodes[index].fail_disk(fault, until),
+            Fault::FailingDisk(fault) => self.fail_disk(index, fault, until),
             Fault::DamagedDerivedFile => self.damage_derived_file(index),
             Fault::DamagedJournal => self.damage_journal(index),
             Fault::DamagedSegment => self.damage_segment(index, duration),
@@ -174,13 +174,30 @@ impl Cluster<'_> {
         self.run_until("a restarted node serves", |cluster| cluster.nodes[index].serves_or_is_retired());
     }
 
+    /// A broker that registers with an offline log directory has no eligible replicas, as after the loss of its disks. So a run has either
+    /// I/O errors on brokers with several directories, or a replacement.
+    fn fail_disk(&mut self, index: usize, fault: DiskFault, until: Duration) {
+        let fails_directory = fault != DiskFault::ShortWrite && self.nodes[index].config.node.log_dirs.len() > 1;
+        if fails_directory && self.has_lost_disk {
+            return info!("the disk does not fail, because the cluster has already lost one");
+        }
+        self.has_failed_directory |= fails_directory;
+        self.nodes[index].fail_disk(fault, until);
+    }
+
     /// With `min.insync.replicas=2`, a cluster promises to survive the loss of only one disk.
+    pub(super) fn can_lose_disk(&self) -> bool {
+        !self.has_lost_disk && !self.has_failed_directory
+    }
+
     pub(super) fn replace(&mut self, index: usize, until: Duration) {
         self.lose_power(index, until);
+        let can_lose_disk = self.can_lose_disk();
         let (layout, node) = (self.layout, &mut self.nodes[index]);
         // `--replace` rejects a node that the cluster does not know, and it would make a leaving node a voter again.
         let formats_itself = node.has_served && layout.changes.leaving != Some(node.id) && self.random.below(2) == 0;
-        if layout.is_replaceable(node.id, formats_itself) && !std::mem::replace(&mut self.has_lost_disk, true) {
+        if layout.is_replaceable(node.id, formats_itself) && can_lose_disk {
+            self.has_lost_disk = true;
             info!(node = node.id, formats_itself, "a machine with an empty disk replaces the node");
             let voters = (!formats_itself).then(|| layout.voters(node.id, false));
             *node = Node::new(self.clients, node.config.clone(), voters, &self.network, self.random.next_u64());

@@ -79,6 +79,8 @@ struct Cluster<'a> {
     /// The longest turn of a process. A message can wait for one turn.
     turn_ms_max: u64,
     has_lost_disk: bool,
+    /// Whether I/O errors have hit a broker that can run without one of its log directories.
+    has_failed_directory: bool,
 }
 
 impl<'a> Cluster<'a> {
@@ -98,7 +100,18 @@ impl<'a> Cluster<'a> {
         }
         let client_process = Process::start("clients", clients.run(network.clone()));
         let cuts = BTreeMap::new();
-        Cluster { layout, random, nodes, clients, client_process, network, cuts, turn_ms_max, has_lost_disk: false }
+        Cluster {
+            layout,
+            random,
+            nodes,
+            clients,
+            client_process,
+            network,
+            cuts,
+            turn_ms_max,
+            has_lost_disk: false,
+            has_failed_directory: false,
+        }
     }
 
     fn below(&self, bound: usize) -> usize {
