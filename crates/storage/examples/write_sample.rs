@@ -97,7 +97,7 @@ impl Writing {
 
 fn write_partition(disk: &Arc<dyn Disk>, dir: &Path, topic_id: Uuid) -> Result<i64, Failure> {
     disk.create_dir_all(dir)?;
-    let partition_dir = Arc::new(PartitionDir { disk: disk.clone(), path: dir.to_owned(), stamp: Default::default() });
+    let partition_dir = PartitionDir::without_topic(disk.clone(), dir.to_owned());
     let segment = Segment::create(partition_dir.clone(), 0, T0)?;
     let mut writing =
         Writing { partition_dir, segment, producers: Producers::default(), epochs: LeaderEpochs::default() };

@@ -466,3 +466,33 @@ fn one_flipped_epoch_does_not_replace_the_leader_epoch_file() {
         assert_eq!(stopped.start().1.latest_epoch(), Some(info().leader_epoch), "{context}");
     });
 }
+
+#[sim::test]
+fn the_journal_shows_that_a_start_has_flushed_the_recovered_batches() {
+    let mut stopped = Stopped::after(id("t", 0), |_, log| {
+        log.update_config(storage::LogConfig { ack_from_memory: true, ..small_segments() });
+        append(log, 0..1, LARGE_BYTES);
+    });
+    let hold = stopped.disk.hold_writes(offset_checkpoint::RECOVERY_POINT);
+    let (dir, log, _) = stopped.start();
+    log.become_leader(info().leader_epoch).unwrap();
+    append(&log, 1..2, 10);
+    stopped.batches = read_all(&log, 0);
+    stopped.disk.kill();
+    drop((hold, log, dir));
+    stopped.flip(0, (100, 0));
+    stopped.check_repaired("the journal continues after the damaged batch");
+}
+
+#[sim::test]
+fn a_start_repairs_a_checkpoint_before_a_second_bit_flips() {
+    let stopped = Stopped::after(id("t", 0), |dir, log| {
+        append(log, 0..2, LARGE_BYTES);
+        dir.checkpoint().unwrap();
+    });
+    let path = Path::new(DIR).join(offset_checkpoint::RECOVERY_POINT);
+    let intact = stopped.file_bytes(&path);
+    stopped.disk.flip_bit(&path, 8).unwrap();
+    let _running = stopped.start();
+    assert_eq!(stopped.file_bytes(&path), intact);
+}

@@ -433,3 +433,36 @@ fn a_truncation_removes_the_batches_that_a_failed_write_has_left() {
     drop((dir, log));
     assert_eq!(create(&open(&disk, 2).0).log_end_offset(), 1);
 }
+
+/// Lets the next large write fail as if its batch had reached the segment. The disk also refuses to shorten the file.
+fn leave_failed_write(disk: &SimDisk, log: &Arc<Log>) {
+    let mut left = bytes::BytesMut::from(batch(1, 1, LARGE_BYTES));
+    protocol::records::set_base_offset_and_epoch(&mut left, 1, info().leader_epoch);
+    let segment = disk.open(&log.dir().join("00000000000000000000.log"), OpenMode::Existing).expect("it exists");
+    segment.write_all_at(&left, read_all(log, 0)[0].1.len() as u64).expect("the disk works");
+    disk.fail_writes(".log", io::ErrorKind::StorageFull);
+}
+
+#[sim::test]
+fn a_failed_large_write_does_not_return_although_its_first_removal_fails() {
+    for journal_fails in [false, true] {
+        let disk = SimDisk::new();
+        let (dir, _) = open(&disk, 1);
+        let log = create(&dir);
+        append(&log, 0, LARGE_BYTES).unwrap();
+        dir.checkpoint().unwrap();
+        leave_failed_write(&disk, &log);
+        if journal_fails {
+            disk.fail_writes("yeoul.journal", io::ErrorKind::StorageFull);
+        }
+        assert_eq!(append(&log, 1, LARGE_BYTES).is_err(), journal_fails);
+        disk.heal();
+        if !journal_fails {
+            truncate(&log, 1).unwrap();
+        }
+        wait_until("the append is removed", || dir.checkpoint().is_ok() && log.log_end_offset() == 1);
+        disk.kill();
+        drop((dir, log));
+        assert_eq!(create(&open(&disk, 2).0).log_end_offset(), 1, "the journal fails: {journal_fails}");
+    }
+}

@@ -158,8 +158,7 @@ fn a_segment_recovers_all_flushed_batches_after_a_power_failure() {
         let mut done = false;
         for seed in 0..8 {
             let disk = disk(changes, seed as usize * 61);
-            let partition_dir =
-                Arc::new(PartitionDir { disk: Arc::new(disk.clone()), path: DIR.into(), stamp: Default::default() });
+            let partition_dir = PartitionDir::without_topic(Arc::new(disk.clone()), DIR.into());
             let mut progress = Progress::default();
             done = write(&partition_dir, &mut progress).is_ok();
             disk.lose_power(&SeededRandom::new(seed));
@@ -177,8 +176,7 @@ fn a_segment_recovers_all_flushed_batches_after_a_power_failure() {
 #[sim::test]
 fn a_full_disk_causes_an_error_and_damages_nothing() {
     let disk = disk(u64::MAX, 0);
-    let partition_dir =
-        Arc::new(PartitionDir { disk: Arc::new(disk.clone()), path: DIR.into(), stamp: Default::default() });
+    let partition_dir = PartitionDir::without_topic(Arc::new(disk.clone()), DIR.into());
     let segment = Segment::create(partition_dir.clone(), 0, 0).expect("the disk works");
     let file = segment.log_file().expect("the disk works");
     for n in 0..12 {

@@ -52,8 +52,7 @@ struct TestSegment {
 impl TestSegment {
     fn create() -> TestSegment {
         let dir = TempDir::new().expect("a temporary directory");
-        let partition_dir =
-            Arc::new(PartitionDir { disk: Arc::new(RealDisk), path: dir.path().to_owned(), stamp: Default::default() });
+        let partition_dir = PartitionDir::without_topic(Arc::new(RealDisk), dir.path().to_owned());
         let segment = Segment::create(partition_dir.clone(), BASE, 0).expect("a segment");
         TestSegment { _dir: dir, partition_dir, segment, batches: Vec::new() }
     }

@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 
 use host::sim::SimDisk;
 use host::{Disk, OpenMode};
+use protocol::compression::Compression;
+use protocol::records::BatchBuilder;
 use storage::files::partition_metadata;
 use support::*;
 
@@ -77,4 +79,28 @@ fn a_deleted_log_without_a_topic_id_stays_deleted_despite_its_log_start_offset()
     let log_starts = disk.open(&Path::new(DIR).join("log-start-offset-checkpoint"), OpenMode::ReadWrite).unwrap();
     log_starts.write_all_at(b"0\n1\nt 0 4\n", 0).unwrap();
     assert!(open(&disk, 2).unwrap().0.log(&partition).is_none());
+}
+
+#[sim::test]
+fn a_log_keeps_its_producers_while_its_topic_id_is_missing_and_afterwards() {
+    let disk = SimDisk::new();
+    let (dir, _) = open(&disk, 1).unwrap();
+    let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
+    let builder = BatchBuilder::new(0, Compression::None).producer(5, 0, 0);
+    log.append(builder.append(NOW_MS, None, None, &[]).build(), info()).unwrap().position.wait().unwrap();
+    log.append(batch(1, 1, 10), info()).unwrap().position.wait().unwrap();
+    // Only the snapshots know the producer after this.
+    dir.journal().wait_durable(log.delete_records(1).unwrap().unwrap()).unwrap();
+    dir.close().unwrap();
+    drop((log, dir));
+    disk.remove_file(&path()).unwrap();
+    for seed in 2..4 {
+        let (dir, _) = open(&disk, seed).unwrap();
+        let log = dir.log(&id("t", 0).topic_partition()).unwrap();
+        assert_eq!(log.producers().len(), 1, "start {seed}");
+        log.become_leader(info().leader_epoch).unwrap();
+        log.append(batch(seed, 1, 10), info()).unwrap().position.wait().unwrap();
+        dir.close().unwrap();
+        partition_metadata::store(&disk, &path(), id("t", 0).topic_id).unwrap();
+    }
 }

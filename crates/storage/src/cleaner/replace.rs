@@ -43,7 +43,7 @@ pub(crate) fn finish_replacement(disk: &Arc<dyn Disk>, dir: &Path, entries: &[Di
         return Ok(false);
     }
     // This only renames and removes files, so it needs no stamp.
-    let partition_dir = Arc::new(PartitionDir { disk: disk.clone(), path: dir.to_owned(), stamp: Default::default() });
+    let partition_dir = PartitionDir::without_topic(disk.clone(), dir.to_owned());
     finish_replacements(&partition_dir, found, entries)?;
     Ok(true)
 }

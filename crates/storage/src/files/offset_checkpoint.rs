@@ -110,6 +110,13 @@ pub fn load(disk: &dyn Disk, path: &Path) -> Result<Vec<PartitionOffset>, FileEr
     decode_checked(path, &bytes).map_err(|source| FileError::Malformed { path: path.to_owned(), source })
 }
 
+/// Corrects a flipped bit in the file itself. A second one would make the file unreadable.
+pub(crate) fn repair(disk: &dyn Disk, path: &Path) -> Result<(), FileError> {
+    let stored = whole::load_whole(disk, path)?.unwrap_or_default();
+    let mut bytes = stored.clone();
+    if correct(&mut bytes).is_ok() && bytes != stored { whole::store_whole(disk, path, &bytes) } else { Ok(()) }
+}
+
 /// Replaces the file. It is on disk when this returns.
 pub fn store<'a>(
     disk: &dyn Disk,

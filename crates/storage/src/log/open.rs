@@ -20,7 +20,7 @@ use super::route::Routing;
 use super::watch::Watchers;
 use super::{FOLLOWS_DISK, Log, LogConfig, NO_TRANSACTION, NO_TRUNCATION, Writer};
 use crate::files::leader_epochs::{self, LeaderEpochs};
-use crate::files::{FileError, Stamp, names};
+use crate::files::{FileError, names};
 use crate::log_dir::Context;
 use crate::producers::Producers;
 use crate::segment::{OnDisk, PartitionDir, Segment, SegmentError};
@@ -307,8 +307,7 @@ impl Log {
         config: LogConfig,
         start_offset: i64,
     ) -> Arc<Log> {
-        let partition_dir =
-            Arc::new(PartitionDir { disk: context.host.disk.clone(), path: dir, stamp: Stamp::of(&id) });
+        let partition_dir = PartitionDir::of(&id, context.host.disk.clone(), dir);
         let last_deletion = context.last_deletion.load(Ordering::Acquire);
         let loaded = Loaded {
             segments: Vec::new(),
@@ -347,8 +346,7 @@ impl Log {
     ) -> Result<(Arc<Log>, LogRecovery), StorageError> {
         files.recovery_point = files.flushed_end();
         files.log_start = files.log_start.min(files.replay.truncated_to.unwrap_or(i64::MAX));
-        let (disk, stamp) = (context.host.disk.clone(), Stamp::of(&files.id));
-        let partition_dir = Arc::new(PartitionDir { disk, path: files.dir.clone(), stamp });
+        let partition_dir = PartitionDir::of(&files.id, context.host.disk.clone(), files.dir.clone());
         let now_ms = context.host.clock.now_ms();
         // They do no harm if this fails.
         files.leftovers().for_each(|path| _ = partition_dir.disk.remove_file(&path));
@@ -414,6 +412,7 @@ impl Log {
         let mut epochs = loaded.epochs;
         epochs.truncate_from_end(end);
         epochs.truncate_from_start(log_start);
+        let recovery_point = if loaded.finished { end } else { recovery_point.min(end) };
         let writer = Writer {
             leadership: Leadership::default(),
             producers: loaded.producers,
@@ -421,7 +420,7 @@ impl Log {
             rolls_next: false,
             expects_retries: false,
             last_start: None,
-            routing: Routing::starting_at(end),
+            routing: Routing::starting_at(end, recovery_point),
             snapshots: Vec::new(),
         };
         // A crash, or the clean shutdown of an empty log, leaves directory entries that are not flushed.
@@ -434,7 +433,6 @@ impl Log {
             finished: loaded.finished,
             ..DestageState::default()
         };
-        let recovery_point = if loaded.finished { end } else { recovery_point.min(end) };
         Arc::new(Log {
             id,
             partition_dir,

@@ -41,7 +41,7 @@ impl PendingSnapshot {
             if !file.is_empty()? {
                 file.set_len(0)?;
             }
-            file.write_all_at(&producer_snapshot::encode(self.entries.clone(), Some(partition_dir.stamp)), 0)
+            file.write_all_at(&producer_snapshot::encode(self.entries.clone(), partition_dir.snapshot_stamp()), 0)
         };
         write().map_err(|source| StorageError::io(&path, source))
     }
@@ -145,7 +145,7 @@ impl Log {
         if end_offset == 0 {
             return Ok(());
         }
-        let bytes = producer_snapshot::encode(entries, Some(self.partition_dir.stamp));
+        let bytes = producer_snapshot::encode(entries, self.partition_dir.snapshot_stamp());
         store_whole(&*self.partition_dir.disk, &snapshot_path(&self.partition_dir, end_offset), &bytes)?;
         let before = std::mem::replace(&mut *self.kept_snapshots.lock(), [-1, end_offset]);
         before.into_iter().filter(|offset| *offset != end_offset).for_each(|offset| self.remove_snapshot(offset));

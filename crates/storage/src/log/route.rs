@@ -70,8 +70,15 @@ pub(super) struct Routing {
 }
 
 impl Routing {
-    pub(super) fn starting_at(end_offset: i64) -> Routing {
-        Routing { journaled_end: end_offset, noted_end: end_offset, noted_at: None, queued_bytes: 0, has_ended: false }
+    /// A start flushes the records above the recovery point. Until a checkpoint, only a note can tell the next start so.
+    pub(super) fn starting_at(end_offset: i64, recovery_point: i64) -> Routing {
+        Routing {
+            journaled_end: end_offset,
+            noted_end: recovery_point,
+            noted_at: None,
+            queued_bytes: 0,
+            has_ended: false,
+        }
     }
 
     /// Makes the next segment write add a note to the journal.
@@ -196,9 +203,9 @@ impl Log {
         self.waiting_bytes.store(rest, Ordering::Release);
         let is_lost = routing.has_ended || self.is_deleted() || self.broken.load(Ordering::Acquire);
         let has_rest = rest_queued > 0 && !is_lost;
-        let acks_from_memory = self.config.load().ack_from_memory || follows_cache;
-        let is_large = acks_from_memory || rest >= self.context.large_writes.threshold_bytes();
-        let continues = has_rest && !has_failed && is_large && !self.must_use_journal();
+        let is_large = rest >= self.context.large_writes.threshold_bytes();
+        let needs_segment = is_large || follows_cache || self.config.load().ack_from_memory;
+        let continues = has_rest && !has_failed && needs_segment && !self.must_use_journal();
         let still_queued = if continues { rest_queued } else { 0 };
         let written = std::mem::replace(&mut routing.queued_bytes, still_queued) - still_queued;
         self.context.journal.subtract_segment_bytes(written);

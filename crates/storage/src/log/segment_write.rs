@@ -44,6 +44,7 @@ impl Log {
         let flushes = !self.config.load().ack_from_memory;
         let written = self.write_run(&mut state, &run, flushes);
         if written.is_err() && !self.is_deleted() {
+            state.has_failed_write = true;
             self.discard_failed_write(&mut state).or_else(|error| {
                 // The journal would continue after records that the disk may have lost, and a start would take the hole for a gap.
                 if self.durable_end_offset() < self.acknowledged_end() {

@@ -244,7 +244,7 @@ impl Log {
             self.id
         );
         // A segment writer that does not know about the loss yet can still write some of the appends. Wait until it has finished.
-        self.truncate_segments(&mut self.destage.lock(), i64::MAX).or_else(|error| self.unless_deleted(error))?;
+        self.remove_unacknowledged_writes().or_else(|error| self.unless_deleted(error))?;
         self.end_positions();
         self.truncate_memory(&mut writer, self.acknowledged_end()).or_else(|error| self.unless_deleted(error))?;
         // Records that were acknowledged from memory remain, but the journal may have dropped them.
@@ -254,6 +254,13 @@ impl Log {
         }
         self.broken.store(false, Ordering::Release);
         Ok(())
+    }
+
+    /// Removes the bytes of lost appends from the segments, because new records will have the same offsets.
+    fn remove_unacknowledged_writes(&self) -> Result<(), StorageError> {
+        let mut state = self.destage.lock();
+        self.truncate_segments(&mut state, i64::MAX)?;
+        if state.has_failed_write { self.discard_failed_write(&mut state) } else { Ok(()) }
     }
 
     /// Deletion renames the directory, so the files are missing. That is no disk failure.

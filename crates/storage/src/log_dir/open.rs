@@ -352,6 +352,8 @@ impl LogDir {
             }
             loaded => loaded?,
         };
+        // A full disk must not prevent the start. The next checkpoint also replaces the file.
+        let _ = offset_checkpoint::repair(&*self.context.host.disk, &path);
         let of = |PartitionOffset { topic, partition, offset }| (TopicPartition::new(topic, partition), offset);
         Ok(entries.into_iter().map(of).collect())
     }

@@ -39,6 +39,7 @@ pub use read::{FoundTimestamp, Located, SegmentRange};
 pub use recover::{OnDisk, SegmentRecovery};
 pub use roll::{Incoming, RollReason, RollRules, SegmentFacts, must_roll};
 
+use crate::TopicIdPartition;
 use crate::files::offset_index::OffsetEntry;
 use crate::files::producer_snapshot::{self, ProducerEntry};
 use crate::files::time_index::TimeEntry;
@@ -58,9 +59,26 @@ pub struct PartitionDir {
     pub path: PathBuf,
     /// The stamp of the partition's proofs and producer snapshots.
     pub stamp: Stamp,
+    /// Whether the stamp comes from the real topic id. That is unknown if `partition.metadata` is missing.
+    pub has_topic_id: bool,
 }
 
 impl PartitionDir {
+    /// Returns the directory of a log.
+    pub(crate) fn of(id: &TopicIdPartition, disk: Arc<dyn Disk>, path: PathBuf) -> Arc<PartitionDir> {
+        Arc::new(PartitionDir { disk, path, stamp: Stamp::of(id), has_topic_id: !id.topic_id.is_zero() })
+    }
+
+    /// Returns a directory whose topic is unknown.
+    pub fn without_topic(disk: Arc<dyn Disk>, path: PathBuf) -> Arc<PartitionDir> {
+        Arc::new(PartitionDir { disk, path, stamp: Stamp::default(), has_topic_id: false })
+    }
+
+    /// Returns the stamp of the producer snapshots. Unlike a proof, a snapshot can hold state that no batch restores.
+    pub(crate) fn snapshot_stamp(&self) -> Option<Stamp> {
+        self.has_topic_id.then_some(self.stamp)
+    }
+
     fn file(&self, base_offset: i64, suffix: &str) -> PathBuf {
         self.path.join(names::of_offset(base_offset, suffix))
     }
@@ -69,7 +87,7 @@ impl PartitionDir {
     pub(crate) fn load_snapshot(&self, offset: i64) -> Option<Vec<ProducerEntry>> {
         let bytes = load_whole(&*self.disk, &self.file(offset, names::PRODUCER_SNAPSHOT)).ok()??;
         let (entries, stamp) = producer_snapshot::decode_stamped(&bytes).ok()?;
-        stamp.is_none_or(|stamp| stamp == self.stamp).then_some(entries)
+        stamp.zip(self.snapshot_stamp()).is_none_or(|(stored, own)| stored == own).then_some(entries)
     }
 
     /// Flushes a file whose content a later start can trust.

@@ -23,8 +23,7 @@ struct Bench {
 impl Bench {
     fn new() -> Bench {
         let dir = TempDir::new().expect("a temporary directory");
-        let partition_dir =
-            Arc::new(PartitionDir { disk: Arc::new(RealDisk), path: dir.path().to_owned(), stamp: Default::default() });
+        let partition_dir = PartitionDir::without_topic(Arc::new(RealDisk), dir.path().to_owned());
         Bench { dir, partition_dir }
     }
 

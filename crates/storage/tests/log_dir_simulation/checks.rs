@@ -159,7 +159,9 @@ impl Partition {
     /// Checks that only deletions and compaction have removed records, and only those that they may remove.
     fn check_complete(&self, found: &Found, start: i64) {
         let present: BTreeSet<i64> = found.batches.iter().flat_map(records_of).map(|record| record.offset).collect();
-        let outcomes = self.model.outcomes();
+        // After a start, compaction can rely on a marker above the high watermark, because snapshots omit ended transactions, as in Kafka.
+        let mut outcomes = self.model.decided.clone();
+        outcomes.extend(self.model.outcomes());
         // For each key, whether the log still has its last committed record.
         let mut has_last = BTreeMap::new();
         for Batch { header, records, .. } in self.model.batches.iter().rev() {

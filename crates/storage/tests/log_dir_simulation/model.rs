@@ -59,6 +59,9 @@ pub struct Model {
     /// The damaged batches that were neither repaired nor truncated.
     pub damaged: Vec<Damaged>,
     pub has_damaged_epochs: bool,
+    /// The outcomes of batches whose markers a truncation may have removed. A coordinator stores its decision before it writes a marker,
+    /// and repeats the marker until all in-sync replicas have it.
+    pub decided: BTreeMap<i64, bool>,
 }
 
 impl Model {
@@ -80,6 +83,8 @@ impl Model {
         self.batches.retain(|batch| batch.header.last_offset() < offset);
         self.flushed_end = self.flushed_end.min(self.end());
         self.damaged.retain(|damaged| damaged.base_offset < offset);
+        let end = self.end();
+        self.decided.retain(|base_offset, _| *base_offset < end);
     }
 
     /// Adds a batch, and notes the batches without which the log still has `retention_bytes`.
@@ -103,6 +108,13 @@ impl Model {
         let segment = |offset| segment_bases.partition_point(|base| *base <= offset);
         let hides = |damaged: &Damaged| damaged.is_misplaced && segment(damaged.base_offset) == segment(base_offset);
         self.is_damaged(base_offset) || self.damaged.iter().any(hides)
+    }
+
+    /// Returns whether the open transaction of a producer must commit, if a truncation has removed its marker.
+    pub fn decision_for(&self, producer_id: i64) -> Option<bool> {
+        let own = self.batches.iter().rev().filter(|batch| batch.header.producer_id == producer_id);
+        let mut open = own.take_while(|batch| !batch.header.is_control());
+        open.find_map(|batch| self.decided.get(&batch.header.base_offset).copied())
     }
 
     /// Returns whether each transactional batch with a marker was committed, by base offset.

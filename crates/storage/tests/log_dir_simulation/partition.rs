@@ -105,7 +105,8 @@ impl Partition {
         let producer = log.producers().into_iter().find(|producer| producer.producer_id == producer_id);
         let is_open = producer.as_ref().is_some_and(|producer| producer.current_txn_first_offset >= 0);
         if random.one_in(if is_open { 2 } else { 20 }) {
-            return (end_txn_marker(now_ms, producer_id, 0, random.one_in(2), 1), Origin::Coordinator);
+            let commits = self.model.decision_for(producer_id).unwrap_or(random.one_in(2));
+            return (end_txn_marker(now_ms, producer_id, 0, commits, 1), Origin::Coordinator);
         }
         let mut builder = BatchBuilder::new(0, random.one_of(&[Compression::None, Compression::Snappy]));
         if !random.one_in(4) {
@@ -129,6 +130,7 @@ impl Partition {
     /// Truncates the log as a follower, and then leads it again. After an error, the next change repeats this.
     pub fn truncate(&mut self, log: &Arc<Log>, offset: i64) {
         self.model.truncating_to = Some(offset);
+        self.model.decided.extend(self.model.outcomes());
         self.leader_epoch += 1;
         log.become_follower(self.leader_epoch).expect("the leader epoch is new");
         let truncated = log.truncate(offset, self.leader_epoch);
