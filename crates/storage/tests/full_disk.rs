@@ -147,6 +147,30 @@ fn deleting_a_log_frees_space_on_a_full_disk() {
     });
 }
 
+/// The journal cannot store the deletion, and still holds the last records of the log.
+#[sim::test]
+fn a_log_that_was_deleted_on_a_full_disk_has_not_lost_records() {
+    for file_delete_delay_ms in [0, 60_000] {
+        let (disk, old) = (SimDisk::new(), id("old", 0));
+        let options = LogDirOptions { large_write_bytes: Some(4_000), ..small_options() };
+        let open = |seed| LogDir::open(host(&disk, seed), Path::new(DIR), options.clone()).expect("nothing is lost").0;
+        let dir = open(1);
+        let log = dir.lead_log(&old, LogConfig { file_delete_delay_ms, ..small_segments() }).expect("there is space");
+        assert!(append(&log, batch(0, 1, 5_000)) && append(&log, batch(1, 1, 10)));
+        disk.fail_writes("yeoul.journal", std::io::ErrorKind::StorageFull);
+        assert!(dir.delete_log(&old.topic_partition()).expect("it works on a full disk"));
+        disk.kill();
+        disk.heal();
+        let dir = open(3);
+        assert!(dir.log(&old.topic_partition()).is_none());
+        let log = dir.lead_log(&old, small_segments()).expect("there is space");
+        assert!(append(&log, batch(2, 1, 10)));
+        disk.kill();
+        let dir = open(4);
+        assert_eq!(dir.log(&old.topic_partition()).map(|log| log.log_end_offset()), Some(1));
+    }
+}
+
 #[sim::test]
 fn shorter_retention_frees_space_on_a_full_disk() {
     relieve(|full| full.old.update_config(keeping(None, Some(10_000))));

@@ -106,6 +106,18 @@ impl Replay {
         end >= offsets.end
     }
 
+    /// Returns the offsets between the end of the log and the first batch in the journal, if the log was longer before.
+    pub(crate) fn missing(&self, log_end: i64, stored_recovery_point: i64) -> Option<Range<i64>> {
+        // Records below the log start offset were deleted, not lost.
+        let end = log_end.max(self.start.unwrap_or_default());
+        let first = self.appends.iter().find(|(header, _)| header.last_offset() >= end);
+        let next = first.map_or(self.flushed_end, |(header, _)| header.following(end).base_offset);
+        // The replay has just removed the records after a truncation, and the first batch after it can follow a gap.
+        let flushed_end = self.flushed_end.min(self.truncated_to.unwrap_or(i64::MAX));
+        let was_cut = end < stored_recovery_point.max(flushed_end) && end < next;
+        was_cut.then_some(end..next)
+    }
+
     /// Returns the batches in the journal that start at or after an offset.
     pub(super) fn appends_from(&self, offset: i64) -> &[(BatchHeader, Bytes)] {
         &self.appends[self.appends.partition_point(|(header, _)| header.base_offset < offset)..]
@@ -166,7 +178,9 @@ impl Log {
             } else if let Some(end) = end {
                 self.truncate_to(&mut writer, end, lsn)?;
             }
-            recovery.conflicts.extend(self.missing(&replay, stored_recovery_point).map(Conflict::Missing));
+            recovery
+                .conflicts
+                .extend(replay.missing(self.log_end_offset(), stored_recovery_point).map(Conflict::Missing));
             for (header, bytes) in replay.appends {
                 self.replay_batch(&mut writer, &header, bytes, recovery);
             }
@@ -213,18 +227,6 @@ impl Log {
             segment = next;
         }
         Ok(None)
-    }
-
-    /// Returns the offsets between the end of the log and the first batch in the journal, if the log was longer before.
-    fn missing(&self, replay: &Replay, stored_recovery_point: i64) -> Option<Range<i64>> {
-        // Records below the log start offset were deleted, not lost.
-        let end = self.log_end_offset().max(replay.start.unwrap_or_default());
-        let first = replay.appends.iter().find(|(header, _)| header.last_offset() >= end);
-        let next = first.map_or(replay.flushed_end, |(header, _)| header.following(end).base_offset);
-        // The replay has just removed the records after a truncation, and the first batch after it can follow a gap.
-        let flushed_end = replay.flushed_end.min(replay.truncated_to.unwrap_or(i64::MAX));
-        let was_cut = end < stored_recovery_point.max(flushed_end) && end < next;
-        was_cut.then_some(end..next)
     }
 
     fn replay_batch(&self, writer: &mut Writer, header: &BatchHeader, bytes: Bytes, recovery: &mut LogRecovery) {

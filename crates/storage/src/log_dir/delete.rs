@@ -31,13 +31,7 @@ impl LogDir {
     pub fn delete_logs(&self, partitions: &[TopicPartition]) -> Result<usize, StorageError> {
         self.delete_unopened(partitions)?;
         let deleted: Vec<Arc<Log>> = partitions.iter().filter_map(|partition| self.log(partition)).collect();
-        match self.log_deletions(&deleted) {
-            // Deleting the logs frees space. After a crash, a start ignores their entries in the journal.
-            Err(error @ StorageError::Failing(_)) => {
-                tracing::warn!(%error, "the disk is full: logs are deleted without a journal entry");
-            }
-            logged => logged?,
-        }
+        self.try_to_log_deletions(&deleted)?;
         for log in &deleted {
             self.context.logs.write().remove(&log.id().topic_partition());
             let delay_ms = u64::try_from(log.config().file_delete_delay_ms).unwrap_or(0);
@@ -50,6 +44,18 @@ impl LogDir {
             self.context.remove_deleted_cleaned_offsets()?;
         }
         Ok(deleted.len())
+    }
+
+    /// Writes the deletions to the journal, unless the disk is full: deleting the logs frees space.
+    pub(super) fn try_to_log_deletions(&self, deleted: &[Arc<Log>]) -> Result<(), StorageError> {
+        match self.log_deletions(deleted) {
+            // After a crash, `create_missing_logs` recognizes these logs.
+            Err(error @ StorageError::Failing(_)) => {
+                tracing::warn!(%error, "the disk is full: logs are deleted without a journal entry");
+                Ok(())
+            }
+            logged => logged,
+        }
     }
 
     /// Writes the deletions to the journal and waits for the flush.
@@ -135,6 +141,11 @@ pub(super) fn unique_name(dir: &Path, bits: &[u8; 16], suffix: &str) -> PathBuf 
 /// Returns whether the directory belongs to a deleted log.
 pub(super) fn is_deleted(name: &str) -> bool {
     name.ends_with(DELETED)
+}
+
+/// Returns the partition name in the directory name of a deleted log.
+pub(super) fn deleted_partition(name: &str) -> Option<&str> {
+    Some(name.strip_suffix(DELETED)?.rsplit_once('.')?.0)
 }
 
 /// Returns whether the directory belongs to a stray partition.
