@@ -101,6 +101,11 @@ impl Server {
         self.broker.directories.online().flat_map(|opened| opened.dir.logs()).collect()
     }
 
+    /// Returns whether a directory of `log.dirs` is offline. It stays so until the next start.
+    pub fn has_offline_directory(&self) -> bool {
+        self.broker.directories.online().count() < self.broker.directories.all().len()
+    }
+
     /// Waits until a failure requires the node to stop, and returns the reason with advice. The caller must then stop the node.
     pub async fn failed(&self) -> String {
         tokio::select! {

@@ -54,6 +54,8 @@ struct Status {
     is_serving: Cell<bool>,
     /// Only a process whose disk has failed may end with an error.
     may_fail: Cell<bool>,
+    /// Whether a disk fault kept the start from opening a log directory.
+    lacks_directory: Cell<bool>,
 }
 
 pub struct Node {
@@ -135,6 +137,10 @@ impl Node {
         self.has_served |= self.status.is_serving.get();
         if self.disk_fault_until.is_some_and(|until| until <= now) {
             self.repair_disk();
+        }
+        if !self.has_disk_errors && self.status.lacks_directory.take() {
+            info!(node = self.id, "the operator restarts a server that has started without a log directory");
+            self.terminate();
         }
         match &mut self.process {
             Some(process) if process.has_ended() => {
@@ -265,6 +271,7 @@ async fn serve(
     let started = Server::start(host, sockets, config, options).await;
     let server = started.map_err(|error| error.to_string())?;
     status.is_serving.set(true);
+    status.lacks_directory.set(status.may_fail.get() && server.has_offline_directory());
     let served = tokio::select! {
         biased;
         reason = server.failed() => Err(reason),
