@@ -235,8 +235,7 @@ impl Mover {
                 }
                 Err(error) => {
                     tracing::error!(partition = %current.partition, %error, "cancelled moving the replica to another log directory");
-                    self.delete_copies(&current.partition, None);
-                    moves.finish(&current);
+                    moves.requeue(Move { to: None, ..current });
                 }
             }
         }
@@ -265,18 +264,19 @@ impl Mover {
         if ReplicaLog::find(&self.broker, name).is_some_and(|original| self.awaits_publisher(&original)) {
             return Err(StorageError::Closed.into());
         }
-        self.delete_copies(name, *to);
-        let published = self.broker.published();
-        let known = published.image.topics.by_id(*topic_id).and_then(|topic| topic.partition(name.partition));
-        let is_known = known.is_some_and(|known| known.replicas.contains(&self.broker.node_id));
-        let to = to.and_then(|id| self.broker.directories.online().find(|opened| opened.id == id));
-        let (true, Some(to)) = (is_known, to) else {
-            self.delete_copies(name, None);
+        self.delete_copies(name, *to)?;
+        // Search first, so that the metadata is new enough to explain a missing original.
+        let original = ReplicaLog::find(&self.broker, name).filter(|found| found.log.id().topic_id == *topic_id);
+        let directories = &self.broker.directories;
+        let to = to.and_then(|id| directories.online().find(|opened| opened.id == id));
+        let Some(to) = to.filter(|_| self.is_replica(current)) else {
+            self.delete_copies(name, None)?;
             return Ok(None);
         };
-        let Some(original) = ReplicaLog::find(&self.broker, name).filter(|found| found.log.id().topic_id == *topic_id)
-        else {
-            return Ok(None);
+        let Some(original) = original else {
+            // The publisher will create the log, unless it is in an offline directory. Then the next start resumes the move.
+            let is_expected = directories.online().count() == directories.all().len();
+            return if is_expected { Err(StorageError::Closed.into()) } else { Ok(None) };
         };
         if original.directory == to.id {
             return Ok(None);
@@ -284,8 +284,16 @@ impl Mover {
         let copy = self.copy_of(&original.log, to)?;
         match original.log.copy_to(&copy)? {
             copied @ FINAL_COPY_BYTES_MAX.. => Ok(Some(copied)),
-            _ => self.switch(&original.log, &copy, to).map(|()| None),
+            // A further step deletes the copy if the replica leaves this broker before the publisher uses it.
+            _ => self.switch(&original.log, &copy, to).map(|()| Some(0)),
         }
+    }
+
+    /// Whether the committed metadata assigns the partition to this broker.
+    fn is_replica(&self, Move { partition, topic_id, .. }: &Move) -> bool {
+        let committed = self.broker.quorum.image();
+        let known = committed.image.topics.by_id(*topic_id).and_then(|topic| topic.partition(partition.partition));
+        known.is_some_and(|known| known.replicas.contains(&self.broker.node_id))
     }
 
     /// Whether the publisher may replace the original with a copy. After a restart, only the metadata shows this.
@@ -296,11 +304,11 @@ impl Mover {
             || others.any(|opened| opened.id == original.assigned && opened.dir.future_log(&name).is_some())
     }
 
-    /// Returns the copy. Starts a new copy if the old one ends before the original's first record.
+    /// Returns the copy. Starts a new copy if the old one ends before the original's first record, or its deletion has begun.
     fn copy_of(&self, original: &Log, to: &OpenDirectory) -> Result<Arc<Log>, StorageError> {
         let name = original.id().topic_partition();
         let known = to.dir.future_log(&name);
-        let fits = |copy: &Arc<Log>| copy.log_end_offset() >= original.log_start_offset();
+        let fits = |copy: &Arc<Log>| !copy.has_ended() && copy.log_end_offset() >= original.log_start_offset();
         match known.filter(fits) {
             Some(copy) => Ok(copy),
             None => {
@@ -364,13 +372,16 @@ impl Mover {
         output.recv().map_err(|_| ChangeError::Stopping)
     }
 
-    /// Deletes the copies of a partition in all directories except one.
-    fn delete_copies(&self, partition: &TopicPartition, except: Option<Uuid>) {
+    /// Deletes the copies of a partition in all directories except one. Returns only the errors that a retry can overcome.
+    fn delete_copies(&self, partition: &TopicPartition, except: Option<Uuid>) -> Result<(), MoveError> {
         for opened in self.broker.directories.online().filter(|opened| Some(opened.id) != except) {
-            if let Err(error) = opened.dir.delete_future_log(partition) {
-                tracing::warn!(%partition, %error, "cannot delete the copy of a cancelled move");
+            match opened.dir.delete_future_log(partition).map_err(MoveError::from) {
+                Err(error) if error.is_retriable() => return Err(error),
+                Err(error) => tracing::warn!(%partition, %error, "cannot delete the copy of a cancelled move"),
+                Ok(_) => {}
             }
         }
+        Ok(())
     }
 }
 

@@ -270,14 +270,14 @@ impl Publisher {
             self.groups.topics_deleted(&names);
             self.share_states.topics_deleted(delta.deleted_topics.keys().copied().collect());
         }
-        self.delete_copies(delta);
         self.delete_logs(&deleted);
     }
 
-    /// Ends the role of a replica that this broker no longer has. Returns the log to delete.
+    /// Ends the role of a replica that this broker no longer has, and deletes its copies. Returns the log to delete.
     fn remove_replica(&mut self, topic: &Topic, number: i32) -> Option<Arc<Log>> {
         self.unusable.remove(&(topic.id, number));
         let name = TopicPartition::new(Arc::clone(&topic.name), number);
+        self.delete_copies(&name, topic.id);
         let mut stored = self.directories.online().filter_map(|opened| opened.dir.log(&name));
         self.end_role(topic, number).or_else(|| stored.find(|log| log.id().topic_id == topic.id))
     }
@@ -295,14 +295,13 @@ impl Publisher {
         }
     }
 
-    /// Deletes unfinished copies of the logs of deleted topics.
-    fn delete_copies(&self, delta: &Delta) {
+    /// Deletes the unfinished copies of a log. If this fails, the thread that moves the replica tries again.
+    fn delete_copies(&self, partition: &TopicPartition, topic_id: Uuid) {
         for OpenDirectory { dir, .. } in self.directories.online() {
-            let copies = dir.future_logs().into_iter().map(|log| log.id().clone());
-            for id in copies.filter(|id| delta.deleted_topics.contains_key(&id.topic_id)) {
-                if let Err(error) = dir.delete_future_log(&id.topic_partition()) {
-                    tracing::error!(%error, "cannot delete the copy of a deleted topic's log");
-                }
+            if dir.future_log(partition).is_some_and(|copy| copy.id().topic_id == topic_id)
+                && let Err(error) = dir.delete_future_log(partition)
+            {
+                tracing::warn!(%partition, %error, "cannot delete the copy of a removed replica");
             }
         }
     }
@@ -458,7 +457,12 @@ impl Publisher {
             replica.missing_records(self.node_id),
             &cordoned,
         )? {
-            LogLocation::Found(directory) | LogLocation::New(directory) => directory,
+            LogLocation::Found(directory) => directory,
+            LogLocation::New(directory) => {
+                // The journal cannot tell a log from the copy of a former replica.
+                directory.dir.delete_future_log(&partition)?;
+                directory
+            }
             LogLocation::Copied(copy, original) => {
                 copy.dir.promote_future_log(&partition)?;
                 tracing::info!(%partition, dir = %copy.dir.path().display(), "moved the replica to another log directory");

@@ -1,12 +1,13 @@
 //! The topic `t` has a partition with replicas on the brokers 2 and 3. Node 1 is the controller.
 
 use protocol::compression::Compression;
+use protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use protocol::messages::elect_leaders_request::TopicPartitions;
 use protocol::messages::{
-    AlterReplicaLogDirsRequest, CreateTopicsRequest, DescribeLogDirsRequest, ElectLeadersRequest, FetchRequest,
-    FetchResponse, ProduceRequest,
+    AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, CreateTopicsRequest, DescribeLogDirsRequest,
+    ElectLeadersRequest, FetchRequest, FetchResponse, ProduceRequest,
 };
 use protocol::records::{BatchBuilder, Batches};
 use protocol::{ErrorCode, Records};
@@ -74,12 +75,18 @@ async fn log_dirs(client: &mut Client) -> Vec<String> {
     dirs.filter(|dir| dir.topics.iter().any(|topic| topic.name == "t")).map(|dir| dir.log_dir).collect()
 }
 
-async fn move_to_other_dir(machine: &Machine) {
-    let mut client = machine.client().await;
-    let to = DIRS[usize::from(log_dirs(&mut client).await == [DIRS[0]])];
+/// Returns the target directory.
+async fn begin_move(client: &mut Client) -> &'static str {
+    let to = DIRS[usize::from(log_dirs(client).await == [DIRS[0]])];
     let topics = vec![AlterReplicaLogDirTopic { name: "t".to_owned(), partitions: vec![0] }];
     let request = AlterReplicaLogDirsRequest { dirs: vec![AlterReplicaLogDir { path: to.to_owned(), topics }] };
     client.ask(&request, 2).await.expect("the move begins");
+    to
+}
+
+async fn move_to_other_dir(machine: &Machine) {
+    let mut client = machine.client().await;
+    let to = begin_move(&mut client).await;
     while log_dirs(&mut client).await != [to] {
         sleep(SECOND / 20).await;
     }
@@ -118,6 +125,30 @@ fn requests_that_wait_for_a_follower_succeed_after_the_leader_has_moved_to_anoth
         move_to_other_dir(follower).await;
         producer.ask(&produce("t", 0, batch("next", None)), 9).await.unwrap();
         assert_eq!(offsets(&mut consumer).await, [0, 1]);
+        stop_all(servers).await;
+    });
+}
+
+#[test]
+fn a_replica_that_leaves_its_broker_during_a_move_leaves_no_copy() {
+    simulate(async |network| {
+        let throttle = ("replica.alter.log.dirs.io.max.bytes.per.second", "1");
+        let machines = machines(network, &[("log.dirs", &DIRS.join(",")), throttle]);
+        let servers = start_with_topic(&machines).await;
+        let mut client = machines[1].client().await;
+        client.ask(&produce("t", 0, batch(&"x".repeat(200_000), None)), 9).await.unwrap();
+        begin_move(&mut client).await;
+        assert_eq!(log_dirs(&mut client).await, DIRS);
+
+        let partitions = vec![ReassignablePartition { partition_index: 0, replicas: Some(vec![3]) }];
+        let topics = vec![ReassignableTopic { name: "t".to_owned(), partitions }];
+        let request = AlterPartitionReassignmentsRequest { topics, timeout_ms: 10_000, ..Default::default() };
+        client.ask(&request, 0).await.unwrap();
+        let deadline = tokio::time::Instant::now() + 30 * SECOND;
+        while !log_dirs(&mut client).await.is_empty() {
+            assert!(tokio::time::Instant::now() < deadline, "the copy stays");
+            sleep(SECOND / 20).await;
+        }
         stop_all(servers).await;
     });
 }

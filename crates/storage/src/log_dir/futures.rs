@@ -76,8 +76,11 @@ impl LogDir {
         Ok(unfinished)
     }
 
-    /// Deletes a copy, and returns whether it existed. A crash does not bring it back. Blocks on disk I/O.
+    /// Deletes a copy, and returns whether it existed. A crash does not bring it back. On a full disk, this fails and leaves a copy that
+    /// [has ended](Log::has_ended). Blocks on disk I/O.
     pub fn delete_future_log(&self, partition: &TopicPartition) -> Result<bool, StorageError> {
+        // Most calls find no copy, and must not wait for the disk.
+        let _alone = self.future_log(partition).map(|_| self.creating_copy.lock());
         let Some(log) = self.future_log(partition) else { return Ok(false) };
         log.begin_deletion();
         let deleted = self.context.journal.submit(deletion(&log))?;

@@ -70,7 +70,7 @@ pub struct LogDir {
     context: Arc<Context>,
     threads: Mutex<Vec<JoinHandle<()>>>,
     broker_epoch: Mutex<broker_epoch::BrokerEpoch>,
-    /// Held while a copy is created, because a client can repeat its request in that time.
+    /// Held while a copy is created or deleted: a client can repeat its request, and two threads can delete the same copy.
     creating_copy: Mutex<()>,
     /// Released after everything else is closed.
     lock: Mutex<Option<Box<dyn FileLock>>>,
