@@ -549,7 +549,8 @@ async fn a_connection_that_could_not_notice_the_end_of_its_client_behind_a_gathe
     for _ in 0..63 {
         send(&mut client, b"a").await;
     }
-    send(&mut client, &[b'a'; 70_000]).await;
+    client.write_i32(1_000_000).await.unwrap();
+    client.write_all(&[b'a'; 60_000]).await.unwrap();
     settle().await;
     assert_eq!(running.network.open_connections(), 0);
 }
