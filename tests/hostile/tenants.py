@@ -23,6 +23,7 @@ ATTACKS = [("ten hostile clients", TEN_KINDS, 60 if NIGHTLY else 12), ("requests
 # On a busy machine, the attack lasts until the tenant and each attacker have made this many rounds.
 ROUNDS_MIN = 5
 ATTACK_PAUSE_SECONDS, TENANT_PAUSE_SECONDS = 0.25, 0.02
+COORDINATOR_LOAD_IN_PROGRESS = 14
 ANSWER_SECONDS = 30
 HONEST = "honest"
 # The sizes of the tenant's records, in turn.
@@ -109,12 +110,17 @@ class Tenant:
 
 
 def visit(broker, number):
-    """New connections, which never retry: an administrator looks at the cluster, and the tenant starts another application."""
+    """New connections, which never connect again: an administrator looks at the cluster, and the tenant starts another application."""
     with broker.client("admin") as admin:
         check(len(admin.succeed("Metadata", 12, {"topics": None})["topics"]) >= len(broker.owners), "the administrator misses topics")
         admin.succeed("DescribeGroups", 5, {"groups": [HONEST]})
     with broker.client(HONEST) as application:
-        application.succeed("InitProducerId", 4, {"transactional_id": f"{HONEST}-{number}", "transaction_timeout_ms": 60_000})
+        def is_initialized():
+            """A coordinator waits 100 ms for a new producer id. Then it asks the client to retry, as Kafka does."""
+            response = application.ask("InitProducerId", 4, {"transactional_id": f"{HONEST}-{number}", "transaction_timeout_ms": 60_000})
+            check(response["error_code"] in (0, COORDINATOR_LOAD_IN_PROGRESS), f"InitProducerId failed: {response}")
+            return response["error_code"] == 0
+        wait_until(is_initialized, ANSWER_SECONDS, "the tenant gets a producer id")
         application.succeed("OffsetCommit", 8, committing(f"{HONEST}-{number}", HONEST))
 
 
@@ -170,6 +176,7 @@ def attacked(broker, tenant, attack, seconds):
         durations = work(broker, tenant, seconds, lambda: min(attack.rounds) >= ROUNDS_MIN)
         after = tenant.failures()
     check(after == before, f"the tenant's clients count failures: {after}, before the attack: {before}")
+    check("coordinator records" not in broker.log.read_text(errors="replace"), "a coordinator could not write, and has loaded its log again")
     return durations
 
 
