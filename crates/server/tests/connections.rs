@@ -550,7 +550,7 @@ async fn a_connection_that_could_not_notice_the_end_of_its_client_behind_a_gathe
         send(&mut client, b"a").await;
     }
     client.write_i32(1_000_000).await.unwrap();
-    client.write_all(&[b'a'; 60_000]).await.unwrap();
-    settle().await;
+    let written = tokio::time::timeout(Duration::from_secs(5), client.write_all(&vec![b'a'; 200_000])).await;
+    assert!(written.is_ok_and(|written| written.is_err()));
     assert_eq!(running.network.open_connections(), 0);
 }
