@@ -88,7 +88,7 @@ class Kafka(Node):
 
 
 class Yeoul(Node):
-    """A node of Yeoul. crates/quorum/examples/quorum_node/main.rs lists its commands."""
+    """A node of Yeoul. crates/broker/quorum/examples/quorum_node/main.rs lists its commands."""
 
     KIND = "yeoul"
 

@@ -1,6 +1,6 @@
 //! `yeoul lake`: starts the program `yeoul-lake`. It is separate so that the broker builds without Parquet and object storage.
 
-#[path = "../../../lake/src/flags.rs"]
+#[path = "../../../data/lake/src/flags.rs"]
 mod flags;
 
 use std::ffi::OsStr;

@@ -365,8 +365,8 @@ mod tests {
     /// The fixture contains the output of `kafka-dump-log --deep-iteration --print-data-log` in Apache Kafka 4.4.0.
     #[test]
     fn the_output_of_old_message_formats_equals_that_of_apache_kafka() {
-        let segment = include_bytes!("../../../../protocol/tests/fixtures/old-formats/00000000000000000000.log");
-        let expected = include_str!("../../../../protocol/tests/fixtures/old-formats/dump.txt");
+        let segment = include_bytes!("../../../../base/protocol/tests/fixtures/old-formats/00000000000000000000.log");
+        let expected = include_str!("../../../../base/protocol/tests/fixtures/old-formats/dump.txt");
         let (lines, faults) = dumped(segment, &ALL);
         assert_eq!(lines, expected.lines().skip(2).collect::<Vec<_>>());
         assert!(faults.is_empty());

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use balance::{Broker, Partition, Role};
 use client::TopicPartition;
+use rebalancer::{Broker, Partition, Role};
 use serde::Serialize;
 
 use super::survey::{Assignment, Disks, Survey};
@@ -141,7 +141,7 @@ impl Plan {
         };
         let mut plan = Plan { brokers: survey.brokers().into_iter().map(broker).collect(), ..Plan::default() };
         let partitions = plan.planner_partitions(survey);
-        let targets = balance::plan(&plan.planner_brokers(survey), &partitions, tolerance);
+        let targets = rebalancer::plan(&plan.planner_brokers(survey), &partitions, tolerance);
         for (((partition, before), load), replicas) in survey.partitions.iter().zip(partitions).zip(targets) {
             let (partition, before, Partition { bytes, traffic, .. }) = (partition.clone(), before.clone(), load);
             let mut it = Move { partition, before, replicas, bytes, copied_bytes: 0, traffic };

@@ -1,0 +1,288 @@
+//! The page Brokers: the state of each broker, of the controllers and of the disks.
+
+use std::time::Duration;
+
+use authorizer::CLUSTER_NAME;
+use diagnostics::{Broker, BrokerState, Disk, DiskState, Problem, Subject};
+use protocol::messages::DescribeQuorumRequest;
+use protocol::messages::describe_quorum_request::{PartitionData, TopicData};
+use protocol::messages::describe_quorum_response::PartitionData as QuorumState;
+
+use crate::locale::{DAY_MS, SECOND_MS};
+use crate::prelude::*;
+use crate::problems::DescribedProblem;
+
+/// The page does not wait longer for the active controller.
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(1);
+/// A follower is up to date if it had the whole metadata log this recently. Followers fetch twice a second.
+const CAUGHT_UP_MS: i64 = 5 * SECOND_MS;
+
+pub(crate) fn routes(routes: &mut Routes) {
+    routes.view(
+        "/brokers",
+        Doc("listBrokers", "Lists the brokers with their disks, and the controllers."),
+        gather,
+        render,
+    );
+}
+
+/// The nodes of the cluster. Processes, disks and controllers need `Describe` on the cluster.
+#[derive(Serialize, JsonSchema)]
+struct BrokerList {
+    #[serde(flatten)]
+    freshness: Freshness,
+    brokers: Vec<BrokerRow>,
+    /// `null` without the permission, or if no active controller answered.
+    controllers: Option<Vec<Controller>>,
+    problems: Vec<DescribedProblem>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct BrokerRow {
+    #[serde(flatten)]
+    broker: Broker,
+    /// The address for clients.
+    address: Option<String>,
+}
+
+/// A voter of the metadata quorum.
+#[derive(Debug, PartialEq, Serialize, JsonSchema)]
+struct Controller {
+    id: i32,
+    is_leader: bool,
+    /// Whether it had the whole metadata log during the last 5 seconds.
+    is_up_to_date: bool,
+}
+
+async fn gather(cx: Context, _: NoInput) -> Result<BrokerList> {
+    let sample = cx.sample().await?;
+    let row = |broker: &Broker| BrokerRow { address: cx.address_of(broker.id), broker: broker.clone() };
+    let problems = sample.problems.iter().filter(|problem| problem.subject() == Subject::Brokers);
+    Ok(BrokerList {
+        freshness: Freshness::of(&sample),
+        brokers: sample.brokers.iter().map(row).collect(),
+        problems: problems.map(|problem| DescribedProblem::new(&cx, problem)).collect(),
+        controllers: if cx.may_describe_cluster() { quorum(&cx).await.as_ref().map(controllers) } else { None },
+    })
+}
+
+/// Returns the state of the controllers, or `None` if no active controller answers in time.
+pub(crate) async fn quorum(cx: &Context) -> Option<QuorumState> {
+    let log = TopicData {
+        topic_name: "__cluster_metadata".to_owned(),
+        partitions: vec![PartitionData { partition_index: 0 }],
+    };
+    let (inspector, request) = (cx.inspector(), DescribeQuorumRequest { topics: vec![log] });
+    let response = inspector.send_within(cx.viewer(), inspector.node_id(), &request, QUORUM_TIMEOUT).await.ok()?;
+    response.topics.into_iter().flat_map(|topic| topic.partitions).find(|state| state.error_code == 0)
+}
+
+fn controllers(quorum: &QuorumState) -> Vec<Controller> {
+    // The leader's own entry has the time of its clock.
+    let now_ms = quorum.current_voters.iter().map(|voter| voter.last_caught_up_timestamp).max().unwrap_or_default();
+    let mut controllers: Vec<_> = (quorum.current_voters.iter())
+        .map(|voter| Controller {
+            id: voter.replica_id,
+            is_leader: voter.replica_id == quorum.leader_id,
+            is_up_to_date: voter.last_caught_up_timestamp >= now_ms.saturating_sub(CAUGHT_UP_MS),
+        })
+        .collect();
+    controllers.sort_by_key(|controller| controller.id);
+    controllers
+}
+
+fn render(cx: &Context, list: &BrokerList) -> Page {
+    let title = headline(cx, list);
+    let disks: Vec<_> = list.brokers.iter().flat_map(|row| &row.broker.disks).collect();
+    let body = html! {
+        h1 #state data-live { (title) }
+        @for (index, problem) in list.problems.iter().enumerate() { (problem_note(cx, index, &problem.facts)) }
+        section {
+            h2.sr { (t!(cx, "Brokers")) }
+            (broker_table(cx, list))
+            p.more #quorum data-live { (redundancy(cx, list)) }
+        }
+        section #disks {
+            h2 { (t!(cx, "Disks")) }
+            @match cx.require(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME) {
+                Ok(()) => (disk_table(cx, "disk-table", &disks, true)),
+                Err(error) => (ui::error_text(cx, &error)),
+            }
+            @if disks.iter().any(|disk| disk.state == DiskState::Online && disk.growth_bytes_per_day.is_none()) {
+                p.more { (t!(cx, "The growth of a disk is known one hour after its broker started.")) }
+            }
+        }
+    };
+    Page::new(Section::Brokers, title, body).live()
+}
+
+fn headline(cx: &Locale, list: &BrokerList) -> Markup {
+    let running = list.brokers.iter().filter(|row| row.broker.state == BrokerState::Running).count();
+    if running == list.brokers.len() {
+        return tn!(cx, running, "{n} broker, running", "{n} brokers, all running");
+    }
+    tn!(cx, list.brokers.len(), "{n} broker, {running} running", "{n} brokers, {running} running", running = running)
+}
+
+fn problem_note(cx: &Locale, index: usize, problem: &Problem) -> Markup {
+    let id = if index == 0 { "problem".to_owned() } else { format!("problem-{index}") };
+    html! {
+        section class=(Tone::from(problem.severity()).and("note")) id=(id) data-live {
+            h2 { (problems::title(cx, problem)) }
+            p { (problems::detail(cx, problem)) }
+            @if let Problem::DiskFills { growing_topic, spare_disk, .. } = problem {
+                h3 { (t!(cx, "What to do")) }
+                p { (disk_advice(cx, growing_topic.as_ref().map(|growing| &*growing.topic), spare_disk.as_ref().map(|(path, _)| &**path))) }
+            }
+        }
+    }
+}
+
+fn disk_advice(cx: &Locale, topic: Option<&str>, spare_disk: Option<&str>) -> Markup {
+    let Some(topic) = topic else { return t!(cx, "Add space, or shorten the retention of large topics.") };
+    let url = urls::topic(topic).join("settings");
+    match spare_disk {
+        Some(path) => t!(
+            cx,
+            "[Set `retention.ms` of {topic}](url), or move some of its partitions to {path} with `yeoul reassign-partitions`.",
+            topic = name(topic),
+            url = url,
+            path = path
+        ),
+        None => t!(cx, "[Set `retention.ms` of {topic}](url), or add space.", topic = name(topic), url = url),
+    }
+}
+
+fn broker_table(cx: &Context, list: &BrokerList) -> Markup {
+    let is_detailed = cx.may_describe_cluster();
+    let is_broker = |controller: &Controller| list.brokers.iter().any(|row| row.broker.id == controller.id);
+    let controllers = list.controllers.as_deref().filter(|all| all.len() > 1 && all.iter().any(is_broker));
+    let columns = [
+        Some(Column::text(t!(cx, "Broker"))),
+        Some(Column::text(t!(cx, "State"))),
+        is_detailed.then(|| Column::text(t!(cx, "Started"))),
+        is_detailed.then(|| Column::text(t!(cx, "Version")).wide_only()),
+        controllers.map(|_| Column::text(t!(cx, "Controller")).wide_only()),
+        Some(Column::number(t!(cx, "Leads partitions")).wide_only()),
+        Some(Column::number(t!(cx, "Produced")).wide_only()),
+        Some(Column::number(t!(cx, "Consumed")).wide_only()),
+        is_detailed.then(|| Column::number(t!(cx, "Connections")).wide_only()),
+    ];
+    let rows = html! {
+        @for BrokerRow { broker, address } in &list.brokers {
+            @let process = broker.process.as_ref();
+            tr id={ "broker-" (broker.id) } {
+                th scope="row" { (broker.id) " " small { (name(address.as_deref().unwrap_or("–"))) } }
+                (state_cell(cx, broker.state))
+                @if is_detailed {
+                    td { (cx.known(process.map(|process| cx.time(process.started_ms, Precision::Minute)))) }
+                    td.lo { (cx.known(process.map(|process| name(&process.version)))) }
+                }
+                @if let Some(controllers) = controllers { (role_cell(cx, controllers.iter().find(|voter| voter.id == broker.id))) }
+                td.n.lo { (cx.count(broker.leader_partitions)) }
+                td.n.lo { (cx.known(broker.traffic.map(|traffic| cx.byte_rate(traffic.produced_bytes_per_second)))) }
+                td.n.lo { (cx.known(broker.traffic.map(|traffic| cx.byte_rate(traffic.consumed_bytes_per_second)))) }
+                @if is_detailed { td.n.lo { (cx.known(process.map(|process| cx.count(process.connections)))) } }
+            }
+        }
+    };
+    ui::table("brokers", &columns.into_iter().flatten().collect::<Vec<_>>(), None, rows)
+}
+
+fn state_cell(cx: &Locale, state: BrokerState) -> Markup {
+    match state {
+        BrokerState::Running => html! { td { (t!(cx, "running")) } },
+        BrokerState::Silent => html! { td.warning { (t!(cx, "does not answer")) } },
+        BrokerState::Down { .. } => html! { td.warning { (t!(cx, "down")) } },
+    }
+}
+
+fn role_cell(cx: &Locale, controller: Option<&Controller>) -> Markup {
+    match controller {
+        Some(Controller { is_leader: true, .. }) => html! { td.lo { (t!(cx, "leader")) } },
+        Some(Controller { is_up_to_date: true, .. }) => html! { td.lo { (t!(cx, "follower")) } },
+        Some(_) => html! { td.lo.warning { (t!(cx, "not up to date")) } },
+        None => html! { td.lo.quiet { "–" } },
+    }
+}
+
+pub(crate) fn no_controller(cx: &Locale) -> Markup {
+    t!(cx, "No active controller answers. Topics and leaders cannot change until most controllers run.")
+}
+
+fn redundancy(cx: &Context, list: &BrokerList) -> Markup {
+    match list.controllers.as_deref() {
+        None if cx.may_describe_cluster() => html! { span.warning { (no_controller(cx)) } },
+        None | Some([_]) if list.brokers.len() == 1 => t!(cx, "With one broker, each message has one copy."),
+        None => html! {},
+        Some([only]) => {
+            t!(cx, "Node {id} is the only controller. Topics and leaders can change only while it runs.", id = only.id)
+        }
+        Some(all) => t!(
+            cx,
+            "{some} of {all} controllers are up to date. The cluster works as long as {majority} are.",
+            some = all.iter().filter(|controller| controller.is_up_to_date).count(),
+            all = all.len(),
+            majority = all.len() / 2 + 1
+        ),
+    }
+}
+
+/// Returns a table of disks. The short form has no sizes.
+pub(crate) fn disk_table(cx: &Locale, id: &str, disks: &[&Disk], has_sizes: bool) -> Markup {
+    let columns = [
+        Some(Column::text(t!(cx, "Broker and disk"))),
+        Some(Column::number(t!(cx, "Used"))),
+        has_sizes.then(|| Column::number(t!(cx, "Free"))),
+        has_sizes.then(|| Column::number(t!(cx, "Grows a day")).wide_only()),
+        Some(Column::number(t!(cx, "Full"))),
+    ];
+    let rows = html! {
+        @for disk in disks {
+            @let (tone, outlook) = outlook(cx, disk);
+            tr id=(ui::row_id(&format!("disk-{}", disk.broker), disk.path.trim_start_matches('/'))) {
+                th scope="row" { (disk.broker) "\u{a0}" (name(&disk.path)) }
+                td.n { (cx.known(disk.used_share().map(|share| html! { (cx.percent(share)) " " (ui::bar(share, tone)) }))) }
+                @if has_sizes {
+                    td.n { (cx.known(disk.free_bytes.map(|bytes| cx.bytes(bytes)))) }
+                    td.n.lo { (cx.known(disk.growth_bytes_per_day.map(|bytes| cx.bytes(bytes)))) }
+                }
+                td class=(tone.and("n")) { (outlook) }
+            }
+        }
+    };
+    ui::table(id, &columns.into_iter().flatten().collect::<Vec<_>>(), None, rows)
+}
+
+fn outlook(cx: &Locale, disk: &Disk) -> (Tone, Markup) {
+    let full_in = |ms| t!(cx, "in {time}", time = cx.duration(ms));
+    match (&disk.state, disk.full_in_ms) {
+        (DiskState::Failed { .. }, _) => (Tone::Critical, t!(cx, "failed")),
+        (DiskState::Full, _) => (Tone::Critical, t!(cx, "now")),
+        (_, Some(ms)) if ms <= DAY_MS => (Tone::Critical, full_in(ms)),
+        (_, Some(ms)) if ms <= 14 * DAY_MS => (Tone::Warning, full_in(ms)),
+        (_, Some(ms)) if ms <= 365 * DAY_MS => (Tone::Plain, full_in(ms)),
+        _ if disk.growth_bytes_per_day.is_some() => (Tone::Quiet, t!(cx, "> 1 year")),
+        _ => (Tone::Quiet, cx.unknown()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::messages::describe_quorum_response::ReplicaState;
+
+    use super::*;
+
+    #[test]
+    fn a_follower_that_stopped_fetching_is_not_up_to_date() {
+        let voter = |(replica_id, last_caught_up_timestamp)| ReplicaState {
+            replica_id,
+            last_caught_up_timestamp,
+            ..Default::default()
+        };
+        let current_voters = [(3, 60_000), (2, 59_500), (1, 50_000), (4, -1)].map(voter).to_vec();
+        let controllers = controllers(&QuorumState { leader_id: 3, current_voters, ..Default::default() });
+        let states: Vec<_> = controllers.iter().map(|voter| (voter.id, voter.is_leader, voter.is_up_to_date)).collect();
+        assert_eq!(states, [(1, false, false), (2, false, true), (3, true, true), (4, false, false)]);
+    }
+}

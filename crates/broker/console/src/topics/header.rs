@@ -1,0 +1,244 @@
+//! Finds the topic of a request, and draws the part that all tabs of a topic share.
+
+use std::sync::Arc;
+
+use diagnostics::{Health, Retention, Traffic};
+use metadata::Topic;
+
+use crate::prelude::*;
+
+pub(super) fn routes(routes: &mut Routes) {
+    routes.json(Method::GET, "/topics/{name}", Doc("getTopic", "Returns the figures of a topic."), get);
+}
+
+#[derive(Serialize, JsonSchema)]
+struct TopicFigures {
+    #[serde(flatten)]
+    topic: Header,
+    #[serde(flatten)]
+    freshness: Freshness,
+}
+
+async fn get(cx: Context, _: NoInput) -> Result<TopicFigures> {
+    Ok(TopicFigures { topic: header(&cx).await?, freshness: Freshness::of(&*cx.sample().await?) })
+}
+
+/// The figures of a topic. A figure is null if it is unknown.
+#[derive(Default, Serialize, JsonSchema)]
+#[schemars(rename = "Topic")]
+pub(crate) struct Header {
+    pub(crate) name: String,
+    /// The topic id. A change that names this id fails if the topic was deleted and created again.
+    pub(super) id: String,
+    /// Whether Kafka itself uses the topic.
+    pub(super) internal: bool,
+    /// The number of partitions.
+    pub(super) partitions: usize,
+    pub(super) health: Option<Health>,
+    pub(super) traffic: Option<Traffic>,
+    /// The size of the leaders' logs. Further replicas do not count.
+    pub(super) size_bytes: Option<u64>,
+    /// The number of offsets. Compaction and transaction markers make the number of messages smaller.
+    pub(super) messages: Option<u64>,
+    /// It needs the permission `DescribeConfigs`.
+    pub(super) retention: Option<Retention>,
+}
+
+impl Header {
+    pub(super) fn of(cx: &Context, topic: &diagnostics::Topic) -> Header {
+        let may_see_settings = cx.allows(Operation::DescribeConfigs, ResourceType::Topic, &topic.name);
+        Header {
+            name: topic.name.to_string(),
+            id: topic.id.to_string(),
+            internal: topic.is_internal,
+            partitions: topic.partitions.len(),
+            health: Some(topic.health),
+            traffic: topic.traffic,
+            size_bytes: topic.size_bytes,
+            messages: topic.messages,
+            retention: topic.retention.filter(|_| may_see_settings),
+        }
+    }
+}
+
+/// Returns the figures of the topic in the address.
+pub(crate) async fn header(cx: &Context) -> Result<Header> {
+    let topic = find(cx)?;
+    let sample = cx.sample().await?;
+    let partitions = topic.partition_count();
+    Ok(match sampled(&sample, &topic) {
+        Some(sampled) => Header { partitions, ..Header::of(cx, sampled) },
+        None => Header { name: topic.name.to_string(), id: topic.id.to_string(), partitions, ..Header::default() },
+    })
+}
+
+/// Returns the figures of a topic. The sample can be older than the topic, and can have an earlier topic with the same name.
+pub(super) fn sampled<'a>(sample: &'a diagnostics::Sample, topic: &Topic) -> Option<&'a diagnostics::Topic> {
+    sample.topic(&topic.name).filter(|sampled| sampled.id == topic.id)
+}
+
+/// Returns the topic in the address. As in Kafka, a reader without `Describe` does not learn whether it exists.
+pub(super) fn find(cx: &Context) -> Result<Arc<Topic>> {
+    cx.require(Operation::Describe, ResourceType::Topic, cx.name())?;
+    let image = cx.inspector().image();
+    image.topics.by_name(cx.name()).cloned().ok_or_else(|| {
+        let mut similar = image.topics.iter().map(|topic| &*topic.name).filter(|other| is_similar(cx.name(), other));
+        let (topic, all) = (name(cx.name()), urls::topics());
+        Error::not_found(match similar.find(|other| cx.allows(Operation::Describe, ResourceType::Topic, other)) {
+            Some(other) => t!(
+                cx,
+                "There is no topic named “{topic}”. [Open {other}](url) or [show all topics](all).",
+                topic = topic,
+                other = other,
+                url = urls::topic(other),
+                all = all
+            ),
+            None => t!(cx, "There is no topic named “{topic}”. [Show all topics](all).", topic = topic, all = all),
+        })
+    })
+}
+
+/// Like [`find`], for a change. It fails if the topic is not the topic of the preview.
+pub(super) fn find_previewed(cx: &Context, previewed_id: Option<&str>) -> Result<Arc<Topic>> {
+    let topic = find(cx)?;
+    if previewed_id.is_some_and(|id| id != topic.id.to_string()) {
+        let text = t!(
+            cx,
+            "Nothing was changed. Topic {topic} has another id than in the preview, so it was deleted and created again. Open a new preview.",
+            topic = name(&topic.name)
+        );
+        return Err(Error::conflict(text));
+    }
+    Ok(topic)
+}
+
+/// Whether two names differ only in case, or in at most two neighbouring characters.
+fn is_similar(typed: &str, other: &str) -> bool {
+    let is_same = |(a, b): &(u8, u8)| a.eq_ignore_ascii_case(b);
+    let prefix = typed.bytes().zip(other.bytes()).take_while(is_same).count();
+    let suffix = typed.bytes().rev().zip(other.bytes().rev()).take_while(is_same).count();
+    let shared = (prefix + suffix).min(typed.len()).min(other.len());
+    shared >= 3 && typed.len().max(other.len()) - shared <= 2
+}
+
+/// Reads the number of a partition from a form. An empty text is `None`.
+pub(super) fn parse_partition(cx: &Context, topic: &Topic, text: Option<&str>) -> Result<Option<i32>> {
+    let Some(text) = text.map(str::trim).filter(|text| !text.is_empty()) else { return Ok(None) };
+    check_partition(cx, topic, text.replace(',', "").parse().unwrap_or(-1)).map(Some)
+}
+
+pub(super) fn check_partition(cx: &Context, topic: &Topic, partition: i32) -> Result<i32> {
+    topic.partition(partition).map(|_| partition).ok_or_else(|| {
+        let (last, topic) = (topic.partition_count().saturating_sub(1), name(&topic.name));
+        let text = t!(cx, "Topic {topic} has partitions 0 to {last}. Enter one of these.", topic = topic, last = last);
+        Error::invalid(text).field("partition")
+    })
+}
+
+/// Reads an offset, also with the commas that the pages show.
+pub(super) fn parse_offset(cx: &Context, text: Option<&str>) -> Result<i64> {
+    let offset = text.and_then(|text| text.trim().replace(',', "").parse().ok()).filter(|offset| *offset >= 0);
+    offset.ok_or_else(|| Error::invalid(t!(cx, "Enter an offset: a whole number, 0 or greater.")).field("offset"))
+}
+
+/// Reads a time as milliseconds since 1970. Earlier times are 0, because ListOffsets gives negative numbers other meanings.
+pub(super) fn parse_time(cx: &Context, text: Option<&str>) -> Result<i64> {
+    let time = text.and_then(|text| cx.parse_time(text)).map(|time| time.max(0));
+    time.ok_or_else(|| Error::invalid(t!(cx, "Enter a date and a time, such as `2026-12-18T14:30:00`.")).field("time"))
+}
+
+/// The tabs of a topic.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum TopicTab {
+    Messages,
+    Groups,
+    Partitions,
+    Settings,
+}
+
+/// Returns the page of a tab, which updates itself.
+pub(crate) fn page(cx: &Context, header: &Header, tab: TopicTab, body: Markup) -> Page {
+    still_page(cx, header, tab, body).live()
+}
+
+/// Returns the page of a tab, without updates.
+pub(super) fn still_page(cx: &Context, header: &Header, current: TopicTab, body: Markup) -> Page {
+    let url = || urls::topic(&header.name);
+    let tabs = [
+        (TopicTab::Messages, t!(cx, "Messages"), url()),
+        (TopicTab::Groups, t!(cx, "Groups"), url().join("groups")),
+        (TopicTab::Partitions, t!(cx, "Partitions"), url().join("partitions")),
+        (TopicTab::Settings, t!(cx, "Settings"), url().join("settings")),
+    ];
+    let tabs = tabs.map(|(tab, label, url)| Tab { label, url, count: None, is_current: tab == current });
+    let produce = html! { a.button href=(url().join("produce")) { (t!(cx, "Produce message")) } };
+    let content = html! {
+        div {
+            div.head {
+                h1 { (name(&header.name)) }
+                @if !header.internal { (ui::change(cx, &[(Operation::Write, ResourceType::Topic, &header.name)], produce)) }
+            }
+            p #facts data-live {
+                @for (index, fact) in facts(cx, header).iter().enumerate() { @if index > 0 { ", " } (fact) }
+            }
+        }
+        (ui::tabs(t!(cx, "Topic {topic}", topic = name(&header.name)), tabs))
+        (body)
+    };
+    Page::new(Section::Topics, name(&header.name), content)
+}
+
+fn facts(cx: &Context, header: &Header) -> Vec<Markup> {
+    let rate = header.traffic.map(|traffic| traffic.messages_per_second).filter(|rate| *rate >= 1.0);
+    let is_complete = header.health.is_some_and(|health| health.unreported == 0);
+    // In a compacted topic, the number of offsets says little about the number of messages.
+    let is_countable = is_complete && !header.retention.is_some_and(|retention| retention.compacted);
+    let traffic = match (rate, header.messages.filter(|_| is_countable)) {
+        (Some(rate), _) => Some(t!(cx, "{rate} messages/s", rate = cx.rate(rate))),
+        (None, messages) => messages.map(|messages| tn!(cx, messages, "{n} message", "{n} messages")),
+    };
+    let size = header.size_bytes.filter(|size| *size > 0).map(|size| html! { (cx.bytes(size)) });
+    let retention = header.retention.map(|retention| match retention {
+        Retention { ms: None, bytes: None, compacted: true } => t!(cx, "compacted"),
+        _ => t!(cx, "retention {limit}", limit = retention_text(cx, retention)),
+    });
+    [traffic, size, retention, Some(health_text(cx, header))].into_iter().flatten().collect()
+}
+
+fn health_text(cx: &Context, header: &Header) -> Markup {
+    let all = header.partitions;
+    match header.health {
+        Some(Health { without_leader: count @ 1.., .. }) => html! {
+            span.critical { (t!(cx, "{count} of {all} partitions without leader", count = cx.count(count), all = cx.count(all))) }
+        },
+        Some(health) if health.in_sync < health.partitions || health.refusing_producers > 0 => html! {
+            span class=(if health.refusing_producers > 0 { "critical" } else { "warning" }) {
+                (t!(cx, "{count} of {all} partitions in sync", count = cx.count(health.in_sync), all = cx.count(all)))
+            }
+        },
+        Some(_) => tn!(cx, all, "{n} partition in sync", "all {n} partitions in sync"),
+        None => tn!(cx, all, "{n} partition", "{n} partitions"),
+    }
+}
+
+/// Lists the limits of a topic: `7 days`, `compacted`, `no limit`.
+pub(super) fn retention_text(cx: &Context, retention: Retention) -> Markup {
+    let limits = [
+        retention.ms.map(|ms| html! { (cx.duration(ms)) }),
+        retention.bytes.map(|bytes| t!(cx, "{size} a partition", size = cx.bytes(bytes))),
+        retention.compacted.then(|| t!(cx, "compacted")),
+        retention.is_forever().then(|| t!(cx, "no limit")),
+    ];
+    html! { @for (index, limit) in limits.iter().flatten().enumerate() { @if index > 0 { ", " } (limit) } }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_with_a_typing_error_is_similar() {
+        assert!(["ordres", "Orders", "order", "orderss", "oders"].iter().all(|typed| is_similar(typed, "orders")));
+        assert!(!["payments", "or", "", "orders-v2"].iter().any(|typed| is_similar(typed, "orders")));
+    }
+}

@@ -1,0 +1,127 @@
+//! Inspect: the request with which a broker's console reaches another broker. It is not part of Kafka's protocol.
+//!
+//! ApiVersions lists it only for the client id [`BROKER_CLIENT_ID`], and a broker sends only listed requests. Clients therefore never see
+//! it, and Apache Kafka never receives it. `api::inspect` has the checks of the receiver.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use protocol::{ApiKey, DecodeError, EncodeError, ErrorCode, Message, Reader, Request, Struct, Uuid, Writer};
+
+use super::SendError;
+use crate::Broker;
+
+/// Far above the keys of Apache Kafka and of its distributions.
+pub(crate) const INSPECT: ApiKey = ApiKey(29_095);
+/// The client id of the connections for Inspect.
+pub(crate) const BROKER_CLIENT_ID: &str = "yeoul-inspection";
+
+/// The meaning of the payloads. A changed format needs a new number, because brokers of two versions can meet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Kind {
+    /// An Envelope with a viewer's request, and the frame of the response without its length.
+    Request = 0,
+    /// The version of the notes that the sender has, and newer notes as JSON (`changes`).
+    Changes = 1,
+    /// Nothing, and a [`diagnostics::Reading`].
+    Reading = 2,
+    /// A list of [`diagnostics::Position`], and a list of [`diagnostics::Lookup`].
+    Lookups = 3,
+}
+
+impl Kind {
+    pub(crate) fn from_code(code: i8) -> Option<Kind> {
+        [Kind::Request, Kind::Changes, Kind::Reading, Kind::Lookups].into_iter().find(|kind| *kind as i8 == code)
+    }
+}
+
+#[derive(Clone, Default, PartialEq)]
+pub(crate) struct InspectRequest {
+    pub(crate) broker_id: i32,
+    /// The incarnation id in the sender's registration. Only readers of the metadata log know it, so it proves that the sender is a node.
+    pub(crate) incarnation_id: Uuid,
+    pub(crate) kind: i8,
+    pub(crate) payload: Bytes,
+}
+
+#[derive(Clone, Default, PartialEq)]
+pub(crate) struct InspectResponse {
+    pub(crate) error_code: i16,
+    pub(crate) payload: Bytes,
+}
+
+/// The payloads can contain messages, so `Debug` shows only the name.
+macro_rules! message {
+    ($name:ident) => {
+        impl Message for $name {
+            const NAME: &'static str = stringify!($name);
+            const MIN_VERSION: i16 = 0;
+            const MAX_VERSION: i16 = 0;
+            const FLEXIBLE_FROM: Option<i16> = None;
+        }
+
+        impl std::fmt::Debug for $name {
+            fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str(Self::NAME)
+            }
+        }
+    };
+}
+
+message!(InspectRequest);
+message!(InspectResponse);
+
+impl Request for InspectRequest {
+    const API_KEY: ApiKey = INSPECT;
+    type Response = InspectResponse;
+}
+
+impl Struct for InspectRequest {
+    fn read(reader: &mut Reader, _: i16) -> Result<Self, DecodeError> {
+        let (broker_id, incarnation_id, kind) = (reader.i32()?, reader.uuid()?, reader.i8()?);
+        Ok(InspectRequest { broker_id, incarnation_id, kind, payload: reader.bytes(false)? })
+    }
+
+    fn write(&self, writer: &mut Writer, _: i16) -> Result<(), EncodeError> {
+        writer.i32(self.broker_id);
+        writer.uuid(self.incarnation_id);
+        writer.i8(self.kind);
+        writer.bytes(false, &self.payload)
+    }
+}
+
+impl Struct for InspectResponse {
+    fn read(reader: &mut Reader, _: i16) -> Result<Self, DecodeError> {
+        Ok(InspectResponse { error_code: reader.i16()?, payload: reader.bytes(false)? })
+    }
+
+    fn write(&self, writer: &mut Writer, _: i16) -> Result<(), EncodeError> {
+        writer.i16(self.error_code);
+        writer.bytes(false, &self.payload)
+    }
+}
+
+impl Broker {
+    /// Sends a payload once to another broker, and returns the payload of its response.
+    pub(crate) async fn inspect(
+        &self,
+        node_id: i32,
+        kind: Kind,
+        payload: Bytes,
+        time_limit: Duration,
+    ) -> Result<Bytes, SendError> {
+        let incarnation_id = self.membership.incarnation.id;
+        let request = InspectRequest { broker_id: self.node_id, incarnation_id, kind: kind as i8, payload };
+        let pool = self.broker_channel.inspection_pool(node_id, kind);
+        let response = self.ask_through(&pool, node_id, &request, time_limit).await;
+        let response = response.map_err(|_| SendError::Unanswered { node_id })?;
+        let reason = match ErrorCode::from(response.error_code) {
+            ErrorCode::None => return Ok(response.payload),
+            ErrorCode::ClusterAuthorizationFailed => {
+                format!("broker {} lacks ClusterAction, or its registration has not arrived there yet", self.node_id)
+            }
+            error => error.name().to_owned(),
+        };
+        Err(SendError::Rejected { node_id, reason })
+    }
+}

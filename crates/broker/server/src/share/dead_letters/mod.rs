@@ -1,0 +1,215 @@
+//! Writes the records that a share group gives up to its dead letter topic (KIP-1191).
+//!
+//! Each share partition has at most one batch in flight, so its letters keep their order. A retry can repeat letters.
+
+mod letters;
+mod logs;
+mod topic;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use coordinator::share_state::SharePartitionKey;
+use host::threads::Mutex;
+use protocol::ErrorCode;
+use quorum::CommittedImage;
+use share_partition::DeadRecords;
+use storage::Log;
+use thiserror::Error;
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+
+use letters::{LetterBatch, Letters};
+use topic::{Destination, LetterPartition, TopicError};
+
+use super::lanes::Lanes;
+use crate::meters::LogLimiter;
+use crate::{Broker, api};
+
+/// The first level of `share.version` with dead letters.
+const SHARE_VERSION_MIN: i16 = 2;
+/// The pauses between the five attempts for a batch, as in Kafka. A new leader of the destination ends a pause.
+const PAUSES_SECONDS: [u64; 4] = [1, 2, 4, 8];
+
+/// The letters that wait, and the counters.
+#[derive(Default)]
+pub(crate) struct DeadLetters {
+    lanes: Lanes<SharePartitionKey, Waiting, 1>,
+    counts: Mutex<BTreeMap<Arc<str>, LetterCounts>>,
+    failures: LogLimiter,
+}
+
+/// The counters of a group on this broker.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct LetterCounts {
+    pub(crate) written: u64,
+    /// The records that were archived without a letter.
+    pub(crate) dropped: u64,
+    pub(crate) attempts: u64,
+    /// The batches that were given up.
+    pub(crate) failures: u64,
+}
+
+struct Waiting {
+    records: DeadRecords,
+    reply: oneshot::Sender<Result<(), ErrorCode>>,
+}
+
+#[derive(Debug, Error)]
+enum WriteError {
+    #[error("this broker no longer leads the source partition")]
+    SourceLost,
+    #[error(transparent)]
+    Topic(#[from] TopicError),
+    #[error("the dead letter topic answered {}", .0.name())]
+    Produce(ErrorCode),
+}
+
+impl DeadLetters {
+    /// Returns the counters of each group that has had dead letters.
+    pub(crate) fn counts(&self) -> BTreeMap<Arc<str>, LetterCounts> {
+        self.counts.lock().clone()
+    }
+}
+
+/// Whether a group's records need a letter before they are archived.
+pub(crate) fn is_enabled(broker: &Broker, group_id: &str) -> bool {
+    let image = &broker.published().image;
+    image.features.level("share.version") >= SHARE_VERSION_MIN && topic::name(image, group_id).is_some()
+}
+
+/// Writes a letter for each record. Returns when all in-sync replicas of the dead letter topic have them.
+///
+/// # Errors
+/// After `NOT_LEADER_OR_FOLLOWER`, the next leader of the source must write the letters. Any other error means that the broker has given
+/// up, and has logged the reason.
+pub(crate) async fn write(
+    broker: &Arc<Broker>,
+    key: &SharePartitionKey,
+    records: DeadRecords,
+) -> Result<(), ErrorCode> {
+    let (reply, result) = oneshot::channel();
+    if broker.dead_letters.lanes.push(key.clone(), Waiting { records, reply }) {
+        tokio::spawn(Writer { broker: Arc::clone(broker), key: key.clone() }.run());
+    }
+    result.await.unwrap_or(Err(ErrorCode::NotLeaderOrFollower))
+}
+
+/// Writes the letters of a share partition.
+struct Writer {
+    broker: Arc<Broker>,
+    key: SharePartitionKey,
+}
+
+impl Writer {
+    async fn run(self) {
+        while let Some(waiting) = self.broker.dead_letters.lanes.take(&self.key, std::mem::take) {
+            let mut remaining: Vec<_> = waiting.iter().map(|waiting| waiting.records).collect();
+            let error = self.write_all(&mut remaining).await.err().map(|error| self.give_up(&error, &remaining));
+            let unwritten_from = remaining.first().map_or(i64::MIN, |records| records.first_offset);
+            for Waiting { records, reply } in waiting {
+                // The caller may have ended.
+                let _ = reply.send(error.filter(|_| records.last_offset >= unwritten_from).map_or(Ok(()), Err));
+            }
+        }
+    }
+
+    /// Removes the records from the list as their letters become durable.
+    async fn write_all(&self, remaining: &mut Vec<DeadRecords>) -> Result<(), WriteError> {
+        // The ranges can come from stored state, which any client with ClusterAction can write.
+        let end_offset = self.source()?.log_end_offset();
+        remaining.iter_mut().for_each(|records| records.last_offset = records.last_offset.min(end_offset - 1));
+        remaining.retain(|records| (0..=records.last_offset).contains(&records.first_offset));
+        remaining.sort_by_key(|records| records.first_offset);
+        while !remaining.is_empty() {
+            *remaining = self.write_batch(remaining).await?;
+        }
+        Ok(())
+    }
+
+    /// Writes the first letters, with retries. Returns the other records.
+    async fn write_batch(&self, records: &[DeadRecords]) -> Result<Vec<DeadRecords>, WriteError> {
+        let mut pauses = PAUSES_SECONDS.into_iter().map(Duration::from_secs);
+        loop {
+            let destination = self.destination(&self.broker.published())?;
+            let error = match self.attempt(&destination, records).await {
+                Err(WriteError::Produce(error)) => error,
+                result => return result,
+            };
+            self.source()?;
+            let pause = pauses.next().filter(|_| error.is_retriable()).ok_or(WriteError::Produce(error))?;
+            let (mut published, mut stopping) = (self.broker.published.clone(), self.broker.stopping.clone());
+            let has_changed = |image: &Arc<CommittedImage>| self.destination(image).as_ref() != Ok(&destination);
+            tokio::select! {
+                biased;
+                _ = stopping.wait_for(|stopping| *stopping) => return Err(WriteError::SourceLost),
+                _ = timeout(pause, published.wait_for(has_changed)) => {}
+            }
+        }
+    }
+
+    async fn attempt(
+        &self,
+        destination: &Destination,
+        records: &[DeadRecords],
+    ) -> Result<Vec<DeadRecords>, WriteError> {
+        let partition = match destination {
+            Destination::Partition(partition) => *partition,
+            Destination::Missing(name) => {
+                api::request_topic(&self.broker, topic::creatable(name.clone()));
+                return Err(WriteError::Produce(ErrorCode::UnknownTopicOrPartition));
+            }
+        };
+        let Letters { batch, count, remaining } = self.build(partition, records).await?;
+        self.count(|counts| counts.attempts += 1);
+        logs::produce(&self.broker, partition, batch).await.map_err(WriteError::Produce)?;
+        self.count(|counts| counts.written += count);
+        Ok(remaining)
+    }
+
+    async fn build(&self, partition: LetterPartition, records: &[DeadRecords]) -> Result<Letters, WriteError> {
+        let (source, now_ms) = (self.source()?, self.broker.host.clock.now_ms());
+        let topic = source.id().topic.to_string();
+        let mut batch = LetterBatch::new(self.key.clone(), topic, records, partition.batch_bytes_max, now_ms);
+        if !topic::copies_records(&self.broker.published().image, &self.key.group_id) {
+            return Ok(batch.finish());
+        }
+        let copied = quorum::spawn_blocking(move || {
+            logs::copy_records(&source, &mut batch);
+            batch.finish()
+        });
+        copied.await.map_err(|_| WriteError::SourceLost)
+    }
+
+    fn destination(&self, published: &CommittedImage) -> Result<Destination, TopicError> {
+        topic::destination(&published.image, &self.broker.config(), &self.key.group_id, self.key.partition)
+    }
+
+    fn source(&self) -> Result<Arc<Log>, WriteError> {
+        let partition = self.broker.partitions.get(self.key.topic_id, self.key.partition);
+        partition.filter(|_| !self.broker.stopping.get()).map(|led| Arc::clone(&led.log)).ok_or(WriteError::SourceLost)
+    }
+
+    /// Logs and counts a failure. Returns the error for the callers.
+    fn give_up(&self, error: &WriteError, remaining: &[DeadRecords]) -> ErrorCode {
+        let code = match error {
+            WriteError::SourceLost => return ErrorCode::NotLeaderOrFollower,
+            WriteError::Topic(_) => ErrorCode::InvalidConfig,
+            WriteError::Produce(ErrorCode::NotLeaderOrFollower) => ErrorCode::LeaderNotAvailable,
+            WriteError::Produce(code) => *code,
+        };
+        let records: u64 = remaining.iter().map(|records| records.last_offset.abs_diff(records.first_offset) + 1).sum();
+        self.count(|counts| (counts.failures, counts.dropped) = (counts.failures + 1, counts.dropped + records));
+        if let Some(suppressed) = self.broker.dead_letters.failures.admit(self.broker.host.clock.monotonic()) {
+            let partition = self.source().ok().map(|log| log.id().to_string());
+            let (group, first_offset) = (&*self.key.group_id, remaining.first().map(|records| records.first_offset));
+            tracing::error!(group, partition, first_offset, records, suppressed, %error, "archiving records without dead letters");
+        }
+        code
+    }
+
+    fn count(&self, change: impl FnOnce(&mut LetterCounts)) {
+        change(self.broker.dead_letters.counts.lock().entry(Arc::clone(&self.key.group_id)).or_default());
+    }
+}

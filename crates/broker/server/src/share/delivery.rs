@@ -1,0 +1,255 @@
+//! One partition for one share group. Requests change its state under a lock, and its [driver](super::driver) stores the changes.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use coordinator::share_state::SharePartitionKey;
+use host::threads::Mutex;
+use protocol::ErrorCode;
+use share_partition::{Acknowledgements, Acquisition, Demand, Settings, SharePartition};
+use storage::{ReadLimit, Watch};
+use tokio::sync::futures::OwnedNotified;
+use tokio::sync::{Notify, oneshot};
+
+use super::window::{KeptWindow, Window};
+use crate::Broker;
+use crate::partitions::Partition;
+
+/// The error of a partition in a response.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Failure {
+    pub(crate) code: ErrorCode,
+    pub(crate) message: Option<String>,
+}
+
+impl From<ErrorCode> for Failure {
+    fn from(code: ErrorCode) -> Failure {
+        Failure { code, message: None }
+    }
+}
+
+/// Receives the result of the write that contains some acknowledgements. Closed if the delivery has ended before.
+pub(crate) type Stored = oneshot::Receiver<Result<(), Failure>>;
+pub(super) type Waiter = oneshot::Sender<Result<(), Failure>>;
+
+/// A partition for a share group.
+pub(crate) struct Delivery {
+    pub(crate) key: SharePartitionKey,
+    pub(super) state: Mutex<State>,
+    /// Wakes the waiting fetches: the log has grown, locks are free, or the delivery has loaded or ended.
+    pub(super) changed: Arc<Notify>,
+    /// Wakes the driver.
+    pub(super) work: Notify,
+    /// Fetches take turns, so that they do not read the same batches from disk.
+    turn: tokio::sync::Mutex<()>,
+    _log_watch: Watch,
+}
+
+pub(super) struct State {
+    pub(super) partition: Arc<Partition>,
+    /// `None` until the first load has succeeded, and after the end.
+    pub(super) records: Option<SharePartition>,
+    /// Whether the driver must read the stored state before members acquire further records.
+    pub(super) must_read: bool,
+    pub(super) ended: Option<Failure>,
+    /// The requests that wait for the next write.
+    pub(super) waiters: Vec<Waiter>,
+    pub(super) window: Option<KeptWindow>,
+}
+
+/// The part of a partition that a fetch still needs.
+pub(crate) struct Portion<'a> {
+    pub(crate) demand: &'a Demand,
+    /// The offset after the batches that the response already contains.
+    pub(crate) floor: i64,
+    pub(crate) bytes_max: usize,
+    /// Whether the first batch may exceed `bytes_max`.
+    pub(crate) min_one_batch: bool,
+}
+
+/// Locked records and the batches that contain them.
+#[derive(Default)]
+pub(crate) struct Delivered {
+    pub(crate) acquisition: Acquisition,
+    pub(crate) batches: Vec<Bytes>,
+    /// The offset after the last of the batches.
+    pub(crate) end_offset: i64,
+    /// Whether another call can deliver more.
+    pub(crate) has_progressed: bool,
+}
+
+impl Delivery {
+    pub(super) fn new(key: SharePartitionKey, partition: Arc<Partition>) -> Delivery {
+        let changed = Arc::new(Notify::new());
+        let of_log = Arc::clone(&changed);
+        let _log_watch = partition.log.watch(Arc::new(move || of_log.notify_waiters()));
+        let state = State { partition, records: None, must_read: true, ended: None, waiters: Vec::new(), window: None };
+        Delivery { key, state: Mutex::new(state), changed, work: Notify::new(), turn: Default::default(), _log_watch }
+    }
+
+    pub(crate) fn partition(&self) -> Arc<Partition> {
+        Arc::clone(&self.state.lock().partition)
+    }
+
+    /// Returns a future that completes at the next change after this call.
+    pub(crate) fn next_change(&self) -> OwnedNotified {
+        Arc::clone(&self.changed).notified_owned()
+    }
+
+    /// Reads the delivery state, if it is loaded.
+    pub(crate) fn inspect<R>(&self, read: impl FnOnce(&SharePartition) -> R) -> Option<R> {
+        self.state.lock().records.as_ref().map(read)
+    }
+
+    pub(crate) fn is_loading(&self) -> bool {
+        let state = self.state.lock();
+        state.must_read && state.ended.is_none()
+    }
+
+    pub(crate) fn failure(&self) -> Option<Failure> {
+        self.state.lock().ended.clone()
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.inspect(SharePartition::is_idle).unwrap_or(true)
+    }
+
+    /// Continues with the current leadership. Returns false if the delivery has ended, or if another broker can have led in between.
+    pub(super) fn follow(&self, current: &Arc<Partition>) -> bool {
+        let mut state = self.state.lock();
+        let epochs = current.leader_epoch - state.partition.leader_epoch;
+        let continues = state.ended.is_none() && epochs <= 1 && Arc::ptr_eq(&current.log, &state.partition.log);
+        if continues && epochs >= 0 {
+            state.partition = Arc::clone(current);
+        }
+        continues
+    }
+
+    /// Compares the state with the stored state before the next acquisition.
+    ///
+    /// Nobody tells a leader about a reset or a deletion of a group. Both need an empty group, so a new session follows them.
+    pub(crate) fn verify(&self) {
+        self.state.lock().must_read = true;
+        self.work.notify_one();
+    }
+
+    pub(super) fn note_departure(&self, member_id: Option<&str>, settings: &Settings) {
+        if let Some((records, member_id)) = self.state.lock().records.as_mut().zip(member_id) {
+            records.release_member(member_id, settings);
+        }
+        self.work.notify_one();
+    }
+
+    /// Fails all requests from now on.
+    pub(super) fn end(&self, failure: Failure) {
+        let mut state = self.state.lock();
+        state.waiters.drain(..).for_each(|waiter| drop(waiter.send(Err(failure.clone()))));
+        (state.records, state.window, state.ended) = (None, None, Some(failure));
+        self.changed.notify_waiters();
+    }
+
+    /// Applies acknowledgements. Returns the number of records for each type, and the write that the response must wait for.
+    pub(crate) fn acknowledge(
+        &self,
+        member_id: &str,
+        acknowledgements: &Acknowledgements,
+        settings: &Settings,
+        now_ms: i64,
+    ) -> Result<([u64; 5], Option<Stored>), Failure> {
+        let state = &mut *self.state.lock();
+        let records = state.records.as_mut().ok_or(ErrorCode::NotLeaderOrFollower)?;
+        self.work.notify_one();
+        let acknowledged = records.acknowledge(member_id, acknowledgements, settings, now_ms);
+        let counts @ [changed @ .., _renewed] =
+            acknowledged.map_err(|error| Failure { code: error.code, message: Some(error.message.to_owned()) })?;
+        let stored = changed.iter().any(|count| *count > 0).then(|| {
+            let (waiter, stored) = oneshot::channel();
+            state.waiters.push(waiter);
+            stored
+        });
+        Ok((counts, stored))
+    }
+
+    /// Returns the first offset at or after `floor` that a member can acquire, even if the log does not reach it yet.
+    ///
+    /// Returns `None` during a load, and while the group has used all locks.
+    pub(crate) fn next_offset(&self, floor: i64, settings: &Settings) -> Option<i64> {
+        let state = &mut *self.state.lock();
+        let records = state.records.as_mut().filter(|_| !state.must_read)?;
+        let log_start_offset = state.partition.log.log_start_offset();
+        if log_start_offset > records.start_offset() {
+            records.set_log_start(log_start_offset);
+            self.work.notify_one();
+        }
+        records.next_offset(floor, settings)
+    }
+
+    /// Estimates the bytes that a member can acquire. Records that have left the memory count as unlimited.
+    pub(crate) fn available_bytes(&self, settings: &Settings) -> u64 {
+        let Some(offset) = self.readable_offset(0, settings) else { return 0 };
+        let log = &self.partition().log;
+        let positions = log.bytes_before(log.readable_end(read_limit(settings))).zip(log.bytes_before(offset));
+        positions.map_or(u64::MAX, |(end, start)| end.saturating_sub(start))
+    }
+
+    fn readable_offset(&self, floor: i64, settings: &Settings) -> Option<i64> {
+        self.next_offset(floor, settings)
+            .filter(|offset| *offset < self.partition().log.readable_end(read_limit(settings)))
+    }
+
+    /// Reads the log once, and locks records for a member.
+    pub(crate) async fn deliver(
+        &self,
+        broker: &Broker,
+        portion: Portion<'_>,
+        settings: &Settings,
+    ) -> Result<Delivered, ErrorCode> {
+        let _turn = self.turn.lock().await;
+        let Some(offset) = self.readable_offset(portion.floor, settings) else { return Ok(Delivered::default()) };
+        let window = match self.window_at(broker, offset, read_limit(settings)).await {
+            // Retention has overtaken the read.
+            Err(ErrorCode::OffsetOutOfRange) => None,
+            window => Some(window?),
+        };
+        let mut delivered =
+            window.map(|window| self.acquire(broker, &window, offset, &portion, settings)).unwrap_or_default();
+        delivered.has_progressed = self.next_offset(portion.floor, settings) != Some(offset);
+        Ok(delivered)
+    }
+
+    async fn window_at(&self, broker: &Broker, offset: i64, up_to: ReadLimit) -> Result<Arc<Window>, ErrorCode> {
+        let now_ms = broker.host.clock.uptime_ms();
+        let permit = {
+            let mut state = self.state.lock();
+            if let Some(window) = state.window.as_mut().and_then(|kept| kept.reuse(offset, up_to, now_ms)) {
+                return Ok(window);
+            }
+            state.window = None;
+            Arc::clone(&broker.deliveries.window_permits).try_acquire_owned().ok()
+        };
+        let window = Arc::new(Window::read(broker, &self.partition(), offset, up_to, permit.is_some()).await?);
+        self.state.lock().window = permit.and_then(|permit| KeptWindow::new(&window, permit, now_ms));
+        Ok(window)
+    }
+
+    fn acquire(
+        &self,
+        broker: &Broker,
+        window: &Window,
+        offset: i64,
+        portion: &Portion<'_>,
+        settings: &Settings,
+    ) -> Delivered {
+        let batches = window.batches_from(offset, portion.bytes_max, portion.min_one_batch);
+        let now_ms = broker.host.clock.uptime_ms();
+        let acquire = |records: &mut SharePartition| records.acquire(portion.demand, offset, batches, settings, now_ms);
+        let acquisition = self.state.lock().records.as_mut().map(acquire).unwrap_or_default();
+        self.work.notify_one();
+        let (batches, end_offset) = window.containing(&acquisition.ranges);
+        Delivered { acquisition, batches, end_offset, has_progressed: false }
+    }
+}
+
+fn read_limit(settings: &Settings) -> ReadLimit {
+    if settings.reads_committed { ReadLimit::LastStable } else { ReadLimit::HighWatermark }
+}

@@ -1,0 +1,181 @@
+//! Consecutive batches of a log in memory. The leader needs their headers to choose records, so it cannot use `sendfile`.
+//!
+//! A fetch usually needs only a part of a window. The following fetches of the group use the rest, and the disk sees large reads.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use protocol::ErrorCode;
+use protocol::records::{BatchHeader, Batches};
+use share_partition::{Acquired, LogBatch};
+use storage::{AbortedTransaction, Log, LogSlice, ReadError, ReadLimit, ReadRequest, SliceData};
+use tokio::sync::OwnedSemaphorePermit;
+
+use crate::Broker;
+use crate::network::FileSlice;
+use crate::partitions::Partition;
+
+/// The size of a window that the partition can keep.
+const KEPT_BYTES: usize = 1024 * 1024;
+/// The size of a window for a single fetch.
+const SINGLE_USE_BYTES: usize = 256 * 1024;
+/// The time after which a partition frees an unused window.
+const UNUSED_MS: i64 = 1_000;
+
+/// A slice keeps the whole read from a file in memory. A response gets copies if the read is this many times larger than its batches.
+const SLICE_OVERHEAD_MAX: usize = 4;
+
+/// The result of one read.
+pub(super) struct Window {
+    read_offset: i64,
+    up_to: ReadLimit,
+    batches: Vec<LogBatch>,
+    /// The bytes of each batch.
+    contents: Vec<Bytes>,
+    /// The bytes before each batch, and the total.
+    positions: Vec<usize>,
+    /// Whether the window is the end of the tail. Reading it again is cheap, and can find more batches.
+    is_newest: bool,
+    is_from_file: bool,
+}
+
+impl Window {
+    /// Reads from the batch that contains `offset`. Batches in the tail are not copied.
+    pub(super) async fn read(
+        broker: &Broker,
+        partition: &Partition,
+        offset: i64,
+        up_to: ReadLimit,
+        can_keep: bool,
+    ) -> Result<Window, ErrorCode> {
+        let max_bytes = if can_keep { KEPT_BYTES } else { SINGLE_USE_BYTES };
+        let (slice, mut aborted) =
+            locate(&partition.log, ReadRequest { offset, max_bytes, min_one_batch: true, up_to }).await?;
+        let is_newest = matches!(slice.data, SliceData::Memory(_)) && slice.end_offset() >= Some(slice.readable_end);
+        let is_from_file = matches!(slice.data, SliceData::File { .. });
+        let pieces = load(broker, &partition.log, slice.data).await?;
+        // A truncation by the next leader can overtake the read.
+        partition.check_readable()?;
+        aborted.sort_unstable_by_key(|entry| (entry.producer_id, entry.first_offset));
+        let mut window = Window {
+            read_offset: offset,
+            up_to,
+            batches: Vec::new(),
+            contents: Vec::new(),
+            positions: vec![0],
+            is_newest,
+            is_from_file,
+        };
+        for piece in &pieces {
+            for batch in Batches::new(piece) {
+                let (header, bytes) = batch.map_err(|_| ErrorCode::CorruptMessage)?;
+                window.push(header, piece.slice_ref(bytes), &aborted)?;
+            }
+        }
+        Ok(window)
+    }
+
+    fn push(&mut self, header: BatchHeader, content: Bytes, aborted: &[AbortedTransaction]) -> Result<(), ErrorCode> {
+        let header = header.following(self.end_offset());
+        let offsets = header.base_offset..header.next_offset();
+        // The checksum of a batch does not cover its base offset.
+        if offsets.is_empty() || self.batches.last().is_some_and(|last| last.offsets.end > offsets.start) {
+            return Err(ErrorCode::CorruptMessage);
+        }
+        self.positions.push(self.bytes() + content.len());
+        self.batches
+            .push(LogBatch { offsets, is_deliverable: header.records_count != 0 && !is_aborted(&header, aborted) });
+        self.contents.push(content);
+        Ok(())
+    }
+
+    fn end_offset(&self) -> i64 {
+        self.batches.last().map_or(self.read_offset, |last| last.offsets.end)
+    }
+
+    fn bytes(&self) -> usize {
+        self.positions[self.batches.len()]
+    }
+
+    fn index_of(&self, offset: i64) -> usize {
+        self.batches.partition_point(|batch| batch.offsets.end <= offset)
+    }
+
+    /// Returns the batches from `offset` on that fit into `bytes_max`.
+    pub(super) fn batches_from(&self, offset: i64, bytes_max: usize, min_one_batch: bool) -> &[LogBatch] {
+        let first = self.index_of(offset);
+        let fitting = self.positions[first + 1..].partition_point(|end| end - self.positions[first] <= bytes_max);
+        &self.batches[first..self.batches.len().min(first + fitting.max(usize::from(min_one_batch)))]
+    }
+
+    /// Returns each batch that contains some of these records, and the offset after the last of them.
+    pub(super) fn containing(&self, ranges: &[Acquired]) -> (Vec<Bytes>, i64) {
+        let (mut contents, mut next) = (Vec::new(), 0);
+        for Acquired { offsets, .. } in ranges {
+            let first = next.max(self.index_of(offsets.start));
+            next = self.batches.partition_point(|batch| batch.offsets.start < offsets.end).max(first);
+            contents.extend_from_slice(&self.contents[first..next]);
+        }
+        if self.is_from_file && contents.iter().map(Bytes::len).sum::<usize>() < self.bytes() / SLICE_OVERHEAD_MAX {
+            contents.iter_mut().for_each(|content| *content = Bytes::copy_from_slice(content));
+        }
+        (contents, self.batches[..next].last().map_or(0, |last| last.offsets.end))
+    }
+}
+
+/// A window that waits for the next fetch. Its permit limits the memory of all such windows.
+pub(super) struct KeptWindow {
+    window: Arc<Window>,
+    pub(super) expires_ms: i64,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl KeptWindow {
+    /// Returns `None` if the window is too large, or not worth keeping.
+    pub(super) fn new(window: &Arc<Window>, _permit: OwnedSemaphorePermit, now_ms: i64) -> Option<KeptWindow> {
+        let is_worth = !window.is_newest && (1..=KEPT_BYTES).contains(&window.bytes());
+        is_worth.then(|| KeptWindow { window: Arc::clone(window), expires_ms: now_ms + UNUSED_MS, _permit })
+    }
+
+    /// Returns the window if it can replace a read.
+    pub(super) fn reuse(&mut self, offset: i64, up_to: ReadLimit, now_ms: i64) -> Option<Arc<Window>> {
+        self.expires_ms = now_ms + UNUSED_MS;
+        let window = &self.window;
+        (window.up_to == up_to && (window.read_offset..window.end_offset()).contains(&offset))
+            .then(|| Arc::clone(window))
+    }
+}
+
+async fn locate(log: &Arc<Log>, request: ReadRequest) -> Result<(LogSlice, Vec<AbortedTransaction>), ErrorCode> {
+    let (is_cold, log) = (log.is_cold(request.offset), Arc::clone(log));
+    let read = move || match request.up_to {
+        ReadLimit::LastStable => log.read_with_aborted(request),
+        _ => log.read(request).map(|slice| (slice, Vec::new())),
+    };
+    let found =
+        if is_cold { quorum::spawn_blocking(read).await.map_err(|_| ErrorCode::UnknownServerError)? } else { read() };
+    found.map_err(|error: ReadError| error.code())
+}
+
+async fn load(broker: &Broker, log: &Log, data: SliceData) -> Result<Vec<Bytes>, ErrorCode> {
+    match data {
+        SliceData::Empty => Ok(Vec::new()),
+        SliceData::Memory(batches) => Ok(batches),
+        SliceData::File { file, position, len, cold_reads, .. } => {
+            let cold_reads = broker.bypass_page_cache.then_some(cold_reads);
+            let loaded = FileSlice { file, position, len, cold_reads, observer: None }.load().await;
+            let bytes =
+                loaded.inspect_err(|error| log.note_unreadable(error)).map_err(|_| ErrorCode::KafkaStorageError)?;
+            Ok(vec![bytes])
+        }
+    }
+}
+
+/// `aborted` is sorted by producer and first offset. A marker follows its transaction, and members acknowledge it as a gap.
+fn is_aborted(header: &BatchHeader, aborted: &[AbortedTransaction]) -> bool {
+    let begun = aborted
+        .partition_point(|entry| (entry.producer_id, entry.first_offset) <= (header.producer_id, header.last_offset()));
+    let contains =
+        |entry: &AbortedTransaction| entry.producer_id == header.producer_id && header.base_offset < entry.last_offset;
+    header.is_transactional() && aborted[..begun].last().is_some_and(contains)
+}

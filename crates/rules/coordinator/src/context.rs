@@ -1,0 +1,75 @@
+//! The context of a decision.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use coordinator_runtime::{Decision, Now, Token};
+use protocol::messages::{JoinGroupResponse, SyncGroupResponse};
+
+use crate::catalog::Catalog;
+use crate::{GroupCoordinatorState, GroupType, Notice, Rebalance, Record, Reply, SavedGroup, Settings, Timer};
+
+/// The settings and the time for a decision, and its effects.
+pub(crate) struct Context<'a> {
+    pub settings: &'a Settings,
+    pub catalog: &'a Catalog,
+    /// The stored groups, without the records of this decision.
+    pub saved: &'a BTreeMap<String, SavedGroup>,
+    /// The bytes by which the decision may still enlarge its group.
+    pub room: Cell<usize>,
+    pub lacked_room: Cell<bool>,
+    pub now: Now,
+    pub decision: &'a mut Decision<GroupCoordinatorState>,
+}
+
+impl Context<'_> {
+    /// Whether the group may grow by this many bytes. If not, the broker logs the rejection.
+    pub fn has_room(&self, bytes: usize) -> bool {
+        let has_room = bytes <= self.room.get();
+        self.lacked_room.set(self.lacked_room.get() || !has_room);
+        has_room
+    }
+
+    /// Uses the room for a part of the group that changes its size. Returns false if the room is too small.
+    pub fn take_room(&self, old_bytes: usize, new_bytes: usize) -> bool {
+        let growth = new_bytes.saturating_sub(old_bytes);
+        let has_room = self.has_room(growth);
+        if has_room {
+            self.room.set(self.room.get() - growth);
+        }
+        has_room
+    }
+
+    pub fn append(&mut self, record: Record) {
+        self.decision.append(record);
+    }
+
+    pub fn reply(&mut self, token: Token, reply: Reply) {
+        self.decision.reply(token, reply);
+    }
+
+    pub fn reply_join(&mut self, token: Token, response: JoinGroupResponse) {
+        self.reply(token, Reply::JoinGroup(response));
+    }
+
+    pub fn reply_sync(&mut self, token: Token, response: SyncGroupResponse) {
+        self.reply(token, Reply::SyncGroup(response));
+    }
+
+    /// Reports the start of a rebalance to the broker, and returns it with the current time.
+    pub fn report_rebalance(&mut self, group_id: &Arc<str>, group_type: GroupType, rebalance: Rebalance) -> Rebalance {
+        let rebalance = Rebalance { at_ms: self.now.wall_ms, ..rebalance };
+        self.decision.send(Notice::Rebalance(group_id.clone(), group_type, rebalance.clone()));
+        rebalance
+    }
+
+    /// Sets a timer that fires after `after_ms`.
+    pub fn set_timer(&mut self, timer: Timer, after_ms: i64) {
+        self.decision.set_timer(timer, self.now.uptime_ms.saturating_add(after_ms));
+    }
+
+    pub fn cancel_timer(&mut self, timer: Timer) {
+        self.decision.cancel_timer(timer);
+    }
+}

@@ -1,0 +1,63 @@
+//! The delivery states of offset ranges, and their merge.
+
+use std::collections::BinaryHeap;
+
+pub use share_partition::StateBatch;
+
+/// Converts batches from or to the generated type with the same fields. Each message has its own type.
+#[macro_export]
+macro_rules! convert_state_batches {
+    ($batches:expr => $target:path) => {
+        $batches
+            .iter()
+            .map(|batch| {
+                use $target as Target;
+                Target {
+                    first_offset: batch.first_offset,
+                    last_offset: batch.last_offset,
+                    delivery_state: batch.delivery_state,
+                    delivery_count: batch.delivery_count,
+                }
+            })
+            .collect()
+    };
+}
+
+/// Returns sorted batches without overlaps, from `start_offset` on.
+///
+/// For each offset, the highest delivery count wins, and then the highest state. The order of the arguments does not matter, so a
+/// repeated or late write cannot undo a newer write.
+pub(super) fn merge(stored: &[StateBatch], written: &[StateBatch], start_offset: i64) -> Vec<StateBatch> {
+    let clip = |batch: &StateBatch| StateBatch { first_offset: batch.first_offset.max(start_offset), ..*batch };
+    let mut batches: Vec<_> = stored.iter().chain(written).map(clip).collect();
+    batches.retain(|batch| batch.first_offset <= batch.last_offset);
+    batches.sort_by_key(|batch| batch.first_offset);
+
+    let (mut merged, mut waiting, mut begun) = (Vec::new(), batches.into_iter().peekable(), BinaryHeap::new());
+    let mut cursor = waiting.peek().map(|batch| batch.first_offset);
+    while let Some(first_offset) = cursor {
+        while let Some(batch) = waiting.next_if(|batch| batch.first_offset <= first_offset) {
+            begun.push((batch.delivery_count, batch.delivery_state, batch.last_offset));
+        }
+        while begun.peek().is_some_and(|&(_, _, last_offset)| last_offset < first_offset) {
+            begun.pop();
+        }
+        cursor = waiting.peek().map(|batch| batch.first_offset);
+        if let Some(&(delivery_count, delivery_state, last_offset)) = begun.peek() {
+            let last_offset = cursor.map_or(last_offset, |next| last_offset.min(next - 1));
+            push_joined(&mut merged, StateBatch { first_offset, last_offset, delivery_state, delivery_count });
+            cursor = last_offset.checked_add(1);
+        }
+    }
+    merged
+}
+
+fn push_joined(merged: &mut Vec<StateBatch>, batch: StateBatch) {
+    let value = |batch: &StateBatch| (batch.delivery_state, batch.delivery_count);
+    match merged.last_mut() {
+        Some(last) if last.last_offset + 1 == batch.first_offset && value(last) == value(&batch) => {
+            last.last_offset = batch.last_offset;
+        }
+        _ => merged.push(batch),
+    }
+}
