@@ -1,12 +1,12 @@
 //! Fuzzes all decoders. See `fuzz/README.md`.
 
 mod batches;
-#[path = "../../crates/base/protocol/tests/dispatch/mod.rs"]
+#[path = "../../crates/base/protocol/tests/all/dispatch/mod.rs"]
 mod dispatch;
 mod login;
 mod mutate;
 mod targets;
-#[path = "../../crates/base/protocol/tests/wire/mod.rs"]
+#[path = "../../crates/base/protocol/tests/all/wire/mod.rs"]
 mod wire;
 
 use std::collections::HashSet;

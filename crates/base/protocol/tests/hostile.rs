@@ -1,7 +1,9 @@
 //! Tests malicious input, with lengths and counts that exceed the input size.
 #![allow(clippy::unwrap_used)]
 
+#[path = "all/dispatch/mod.rs"]
 mod dispatch;
+#[path = "all/wire/mod.rs"]
 mod wire;
 
 use bytes::Bytes;

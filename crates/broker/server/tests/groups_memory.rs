@@ -1,6 +1,6 @@
 //! The memory of idle coordinators. This is a separate test binary, because it measures the allocations of the whole process.
 
-#[path = "groups_support/mod.rs"]
+#[path = "all/groups_support/mod.rs"]
 mod support;
 
 use std::sync::Arc;

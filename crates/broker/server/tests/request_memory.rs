@@ -1,6 +1,6 @@
 //! The memory of requests and of produced records. This is a separate test binary, because it measures the allocations of the whole process.
 
-#[path = "broker_support/mod.rs"]
+#[path = "all/support/mod.rs"]
 mod support;
 
 use peak_alloc::PeakAlloc;

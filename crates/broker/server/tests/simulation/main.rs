@@ -10,7 +10,7 @@ mod history;
 mod log;
 mod regressions;
 mod seeds;
-#[path = "../broker_support/mod.rs"]
+#[path = "../all/support/mod.rs"]
 mod support;
 mod watchdog;
 mod world;

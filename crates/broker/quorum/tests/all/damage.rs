@@ -1,0 +1,94 @@
+//! Damage of the metadata log: records, offsets and epochs of batches, `quorum-state`, and a log that ends too early.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use host::sim::SimDisk;
+use host::{Disk, File, OpenMode};
+use quorum::QuorumError;
+use storage::files::load_whole;
+use storage::files::quorum_state::{self, QuorumState};
+use storage::{LogDir, LogDirOptions, StorageError};
+
+use crate::support::{DIR, batches, fresh, has_topic, host, small_options, start};
+
+const SEGMENT: &str = "/data/__cluster_metadata-0/00000000000000000000.log";
+const STATE: &str = "/data/__cluster_metadata-0/quorum-state";
+/// The position of the epoch in a batch.
+const EPOCH_AT: u64 = 12;
+
+/// The disk of a node that has created the topics a, b and c.
+struct Stopped {
+    disk: SimDisk,
+    segment: Arc<dyn File>,
+    /// The position of each topic's batch.
+    positions: Vec<u64>,
+}
+
+async fn stopped() -> Stopped {
+    let (disk, mut positions) = (SimDisk::new(), Vec::new());
+    let node = fresh(&host(&disk, 1)).await;
+    for name in ["a", "b", "c"] {
+        positions.push(batches(node.quorum.log()).iter().map(|(_, bytes)| bytes.len() as u64).sum());
+        node.create_topic(name).await.expect("the disk works");
+    }
+    node.stop().await;
+    let segment = disk.open(Path::new(SEGMENT), OpenMode::Existing).expect("the log has a segment");
+    Stopped { disk, segment, positions }
+}
+
+#[sim::test]
+async fn the_error_for_a_damaged_log_advises_a_replacement_and_warns_of_a_format_or_a_backup() {
+    let Stopped { disk, segment, positions } = stopped().await;
+    segment.write_all_at(&[0xff; 8], positions[2] - 8).unwrap();
+    let damaged = start(host(&disk, 2)).await.err().expect("the checksum is wrong");
+    let gap = QuorumError::Gap { dir: DIR.into(), start: 5, end: 9, snapshot: 0 };
+    for message in [damaged, gap].map(|error| error.to_string()) {
+        assert!(message.contains("start this node with --replace. Do not format it or restore a backup"), "{message}");
+        assert!(message.contains("If this node is the only controller, keep all files"), "{message}");
+    }
+}
+
+#[sim::test]
+async fn a_batch_with_a_damaged_offset_is_repaired_or_prevents_the_start() {
+    for (batch, offset) in [(0, -9_i64), (1, 2), (2, 1 << 40)] {
+        let Stopped { disk, segment, positions } = stopped().await;
+        let intact = load_whole(&disk, Path::new(SEGMENT)).unwrap().unwrap();
+        segment.write_all_at(&offset.to_be_bytes(), positions[batch]).unwrap();
+        let started = start(host(&disk, 2)).await;
+        let is_repaired = load_whole(&disk, Path::new(SEGMENT)).unwrap().unwrap().starts_with(&intact);
+        assert_eq!(started.is_ok(), is_repaired, "offset {offset}");
+        assert!(
+            started.iter().all(|node| ["a", "b", "c"].iter().all(|name| has_topic(&node.quorum.image().image, name)))
+        );
+    }
+}
+
+#[sim::test]
+async fn a_batch_with_the_last_possible_epoch_prevents_the_start() {
+    let Stopped { disk, segment, positions } = stopped().await;
+    segment.write_all_at(&i32::MAX.to_be_bytes(), positions[2] + EPOCH_AT).unwrap();
+    assert!(matches!(start(host(&disk, 2)).await, Err(QuorumError::Damaged { .. })));
+}
+
+#[sim::test]
+async fn the_only_voter_ignores_a_quorum_state_with_the_last_possible_epoch() {
+    let Stopped { disk, .. } = stopped().await;
+    let state = quorum_state::load(&disk, Path::new(STATE)).unwrap().unwrap();
+    quorum_state::store(&disk, Path::new(STATE), &QuorumState { leader_epoch: i32::MAX, ..state }).unwrap();
+    assert_eq!(start(host(&disk, 2)).await.unwrap().quorum.leader_epoch(), 2);
+}
+
+#[sim::test]
+async fn a_log_without_its_last_batches_prevents_each_start_until_the_operator_accepts_the_loss() {
+    let Stopped { disk, segment, positions } = stopped().await;
+    segment.set_len(positions[1]).unwrap();
+    for seed in [2, 3] {
+        let error = start(host(&disk, seed)).await.err();
+        assert!(matches!(error, Some(QuorumError::Storage(StorageError::LostRecords { .. }))), "{error:?}");
+    }
+    let accepting = LogDirOptions { accepted_lost_records: 2, ..small_options() };
+    LogDir::open(host(&disk, 4), Path::new(DIR), accepting).unwrap().0.close().unwrap();
+    let image = start(host(&disk, 5)).await.unwrap().quorum.image();
+    assert_eq!(["a", "b"].map(|name| has_topic(&image.image, name)), [true, false]);
+}

@@ -1,0 +1,143 @@
+//! Reads of old data slow down in favor of the journal, but always finish.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use host::File;
+use host::sim::{Hold, ManualClock, SimDisk};
+use storage::{ColdReads, Log, LogConfig, LogDir, LogDirOptions, ReadLimit, ReadRequest, SliceData};
+
+use crate::support::*;
+
+const JOURNAL: &str = "yeoul.journal";
+const OLD_BATCHES: u64 = 12;
+const OLD_BATCH_BYTES: usize = 50_000;
+
+/// A log directory with a log whose data is only in a file, and another log for new records.
+struct TestDirectory {
+    disk: SimDisk,
+    clock: Arc<ManualClock>,
+    _dir: Arc<LogDir>,
+    old: Arc<Log>,
+    new: Arc<Log>,
+}
+
+/// Old data in a file.
+struct OldData {
+    file: Arc<dyn File>,
+    position: u64,
+    len: usize,
+    cold_reads: Arc<ColdReads>,
+}
+
+impl TestDirectory {
+    fn start() -> TestDirectory {
+        let (disk, clock) = (SimDisk::new(), Arc::new(ManualClock::new(NOW_MS)));
+        let open = |seed| {
+            let opened = LogDir::open(host_at(&disk, seed, &clock), Path::new(DIR), LogDirOptions::default());
+            opened.expect("the disk works").0
+        };
+        let dir = open(1);
+        let old = dir.lead_log(&id("old", 0), LogConfig::default()).expect("the disk works");
+        for number in 0..OLD_BATCHES {
+            old.append(batch(number, 1, OLD_BATCH_BYTES), info()).expect("the append succeeds");
+        }
+        dir.close().expect("the disk works");
+        drop((dir, old));
+        let dir = open(2);
+        let log = |topic| dir.lead_log(&id(topic, 0), LogConfig::default()).expect("the disk works");
+        let (old, new) = (log("old"), log("new"));
+        // The last journal write must be long ago.
+        clock.advance(Duration::from_secs(10));
+        TestDirectory { disk, clock, _dir: dir, old, new }
+    }
+
+    fn old_data(&self) -> OldData {
+        let (max_bytes, up_to) = (OLD_BATCH_BYTES * 100, ReadLimit::HighWatermark);
+        let request = ReadRequest { offset: 0, max_bytes, min_one_batch: true, up_to };
+        let data = self.old.read(request).expect("it exists").data;
+        let SliceData::File { file, position, len, cold_reads, .. } = data else { panic!("it is in memory") };
+        OldData { file, position, len, cold_reads }
+    }
+
+    /// Appends a batch while journal writes are blocked.
+    fn append_slowly(&self) -> (storage::Position, Hold) {
+        let hold = self.disk.hold_writes(JOURNAL);
+        let appended = self.new.append(batch(1, 1, 100), info()).expect("the append succeeds");
+        wait_until("the journal is written", || hold.is_reached());
+        (appended.position, hold)
+    }
+}
+
+impl OldData {
+    /// Reads all data. Returns it with the size of each read.
+    fn read(&self) -> (Vec<u8>, Vec<usize>) {
+        let (mut bytes, mut steps) = (vec![0; self.len], Vec::new());
+        let mut filled = 0;
+        while filled < self.len {
+            let at = self.position + filled as u64;
+            let read = self.cold_reads.read_at(&*self.file, &mut bytes[filled..], at).expect("it exists");
+            assert!(read > 0);
+            steps.push(read);
+            filled += read;
+        }
+        (bytes, steps)
+    }
+
+    fn expected(&self) -> Vec<u8> {
+        let mut bytes = vec![0; self.len];
+        self.file.read_exact_at(&mut bytes, self.position).expect("it exists");
+        assert!(self.len > OLD_BATCHES as usize * OLD_BATCH_BYTES);
+        bytes
+    }
+}
+
+#[sim::test]
+fn without_producers_all_data_is_returned_by_one_read() {
+    let directory = TestDirectory::start();
+    let old = directory.old_data();
+    assert_eq!(old.read(), (old.expected(), vec![old.len]));
+}
+
+#[sim::test]
+fn while_the_journal_is_slow_data_is_read_in_small_pieces() {
+    let directory = TestDirectory::start();
+    let old = directory.old_data();
+    for _ in 0..3 {
+        let (position, hold) = directory.append_slowly();
+        directory.clock.advance(Duration::from_millis(100));
+        drop(hold);
+        position.wait().expect("the disk works");
+    }
+    let (bytes, steps) = old.read();
+    assert!(bytes == old.expected());
+    let (last, others) = steps.split_last().expect("it is not empty");
+    assert!(others.iter().all(|step| *step == 128 * 1024) && *last <= 128 * 1024, "{steps:?}");
+}
+
+#[sim::test]
+fn reads_do_not_wait_for_a_blocked_journal() {
+    let directory = TestDirectory::start();
+    let old = directory.old_data();
+    let appended = directory.new.append(batch(0, 1, 100), info()).expect("the append succeeds");
+    appended.position.wait().expect("the disk works");
+    let (position, hold) = directory.append_slowly();
+    let (bytes, steps) = old.read();
+    assert!(bytes == old.expected() && steps.len() > 1);
+    assert_eq!(position.outcome().map(|outcome| outcome.is_ok()), None);
+    drop(hold);
+    position.wait().expect("the disk works");
+}
+
+#[sim::test]
+fn several_readers_make_progress_while_records_are_appended() {
+    let directory = TestDirectory::start();
+    let appended = directory.new.append(batch(0, 1, 100), info()).expect("the append succeeds");
+    appended.position.wait().expect("the disk works");
+    let expected = directory.old_data().expected();
+    let start = |old: OldData| host::threads::spawn("reader", move || old.read().0).expect("a thread");
+    for reader in [(); 4].map(|()| start(directory.old_data())) {
+        assert!(reader.join().expect("no read failed") == expected);
+    }
+}

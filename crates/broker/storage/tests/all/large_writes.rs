@@ -1,0 +1,466 @@
+//! Large appends, which are written straight to their segments, and appends that are acknowledged from memory.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use host::sim::{DiskSpeed, SeededRandom, SimDisk};
+use host::threads::sleep;
+use host::{AlignedBuffer, Disk, Host, OpenMode, RealDisk};
+use protocol::compression::Compression;
+use protocol::records::BatchBuilder;
+use sim::Schedule;
+use storage::{AppendError, Log, LogConfig, LogDir, LogDirOptions, RecoveryReport, StorageError};
+
+use crate::support::*;
+
+/// Appends of this size are written straight to their segments.
+const LARGE_BYTES: usize = 1_000;
+
+fn open(disk: &SimDisk, seed: u64) -> (Arc<LogDir>, RecoveryReport) {
+    open_with_large_writes(disk, seed, LARGE_BYTES).expect("the directory opens")
+}
+
+fn create(dir: &LogDir) -> Arc<Log> {
+    dir.lead_log(&id("t", 0), LogConfig { segment_bytes: 100_000, ..small_segments() }).expect("the disk works")
+}
+
+/// Appends a batch of one record, and waits until it is acknowledged.
+fn append(log: &Arc<Log>, number: u64, value_bytes: usize) -> Result<i64, StorageError> {
+    let appended = log.append(batch(number, 1, value_bytes), info()).expect("the log accepts appends");
+    appended.position.wait()?;
+    Ok(appended.base_offset)
+}
+
+fn append_all(log: &Arc<Log>, batches: &[(u64, usize)]) {
+    for (number, value_bytes) in batches {
+        append(log, *number, *value_bytes).expect("the disk works");
+    }
+}
+
+/// Returns the numbers of batches with values of the same size.
+fn numbered(numbers: std::ops::Range<u64>, value_bytes: usize) -> Vec<(u64, usize)> {
+    numbers.map(|number| (number, value_bytes)).collect()
+}
+
+fn contents(log: &Log) -> Vec<Vec<u8>> {
+    read_all(log, 0).iter().map(|(_, batch)| content(batch).to_vec()).collect()
+}
+
+fn expected(batches: &[(u64, usize)]) -> Vec<Vec<u8>> {
+    batches.iter().map(|(number, value_bytes)| content(&batch(*number, 1, *value_bytes)).to_vec()).collect()
+}
+
+/// Blocks the journal's writes, to prove that an append does not need them.
+fn without_journal(disk: &SimDisk) -> host::sim::Hold {
+    disk.hold_writes("yeoul.journal")
+}
+
+#[sim::test]
+fn a_large_append_is_on_disk_without_the_journal() {
+    let disk = SimDisk::new();
+    let (dir, _) = open(&disk, 1);
+    let log = create(&dir);
+    let stall = without_journal(&disk);
+    append(&log, 1, 5_000).unwrap();
+    append(&log, 2, 5_000).unwrap();
+    disk.lose_power(&SeededRandom::new(1));
+    drop((stall, dir, log));
+    let (dir, report) = open(&disk, 2);
+    assert_eq!((report.replayed_batches, report.lost_records.count()), (0, 0));
+    assert_eq!(contents(&create(&dir)), expected(&[(1, 5_000), (2, 5_000)]));
+}
+
+/// Returns the number of bytes that the kernel fetches from the disk for a read. Always 0 on a tmpfs.
+fn bytes_from_disk(read: impl FnOnce()) -> u64 {
+    let total = || {
+        let counters = std::fs::read_to_string("/proc/thread-self/io").unwrap_or_default();
+        counters.lines().find_map(|line| line.strip_prefix("read_bytes: ")?.parse().ok()).unwrap_or(0)
+    };
+    let before: u64 = total();
+    read();
+    total() - before
+}
+
+/// Returns how much less an ordinary read of a file fetches from the disk than a direct read.
+fn cached_bytes(path: &Path) -> u64 {
+    let file = RealDisk.open(path, OpenMode::Read).expect("the file exists");
+    let mut buffer = AlignedBuffer::zeroed(16 << 20);
+    let mut read = |file: &dyn host::File| {
+        bytes_from_disk(|| assert!(file.read_at(buffer.as_mut_slice(), 0).expect("the disk works") > 0))
+    };
+    let uncached = read(&*file);
+    file.direct().map_or(0, |direct| read(&*direct)).saturating_sub(uncached)
+}
+
+#[test]
+fn a_checkpoint_evicts_the_flushed_records_from_the_page_cache() {
+    for ack_from_memory in [false, true] {
+        // The usual temporary directory can be a tmpfs, which evicts nothing.
+        let folder = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
+        let options = LogDirOptions { large_write_bytes: Some(LARGE_BYTES), ..LogDirOptions::default() };
+        let (dir, _) = LogDir::open(Host::real(), folder.path(), options).unwrap();
+        let log = dir.lead_log(&id("t", 0), LogConfig { ack_from_memory, ..LogConfig::default() }).unwrap();
+        append_all(&log, &numbered(0..16, 500_000));
+        dir.checkpoint().unwrap();
+        let cached_bytes = cached_bytes(&log.dir().join("00000000000000000000.log"));
+        assert!(cached_bytes <= 2 << 20, "{cached_bytes} bytes are cached, ack_from_memory={ack_from_memory}");
+        dir.close().unwrap();
+    }
+}
+
+#[sim::test]
+fn small_appends_that_wait_together_are_one_large_write() {
+    let disk = SimDisk::new();
+    let (dir, _) = open(&disk, 1);
+    let log = create(&dir);
+    let hold = disk.hold_writes("yeoul.journal");
+    let positions: Vec<_> = (0..20).map(|number| log.append(batch(number, 1, 100), info()).unwrap().position).collect();
+    // The journal is blocked, so the first 1,000 bytes must be in the segment.
+    positions[5].wait().unwrap();
+    drop(hold);
+    positions[19].wait().unwrap();
+}
+
+#[sim::test]
+fn large_and_small_appends_survive_a_power_failure_in_any_order() {
+    for pattern in 0..64_u64 {
+        let disk = SimDisk::new();
+        let (dir, _) = open(&disk, pattern);
+        let log = create(&dir);
+        let batches: Vec<_> = (0..6).map(|at| (at, if pattern >> at & 1 == 0 { 10 } else { 3_000 })).collect();
+        for (number, value_bytes) in &batches {
+            append(&log, *number, *value_bytes).unwrap();
+            if pattern % 5 == *number {
+                dir.checkpoint().unwrap();
+            }
+        }
+        disk.lose_power(&SeededRandom::new(pattern));
+        drop((dir, log));
+        let (dir, report) = open(&disk, 2);
+        assert!(report.lost_records.is_empty(), "pattern {pattern}: {report:?}");
+        assert_eq!(contents(&create(&dir)), expected(&batches), "pattern {pattern}");
+    }
+}
+
+#[sim::test]
+fn an_idempotent_producer_can_repeat_a_large_append_after_a_power_failure() {
+    let produced = |sequence| {
+        let builder = BatchBuilder::new(0, Compression::None).producer(9, 0, sequence);
+        builder.append(NOW_MS, None, Some(&[7; 5_000]), &[]).build()
+    };
+    let disk = SimDisk::new();
+    let (dir, _) = open(&disk, 1);
+    let log = create(&dir);
+    for sequence in 0..3 {
+        log.append(produced(sequence), info()).unwrap().position.wait().unwrap();
+    }
+    disk.lose_power(&SeededRandom::new(1));
+    drop((dir, log));
+    let (dir, _) = open(&disk, 2);
+    let log = create(&dir);
+    let again = log.append(produced(2), info()).unwrap();
+    assert!(again.duplicate && again.base_offset == 2);
+    assert_eq!(log.append(produced(3), info()).unwrap().base_offset, 3);
+}
+
+#[sim::test]
+fn on_a_full_disk_the_journal_accepts_large_appends_with_the_same_offsets() {
+    let disk = SimDisk::new();
+    let (dir, _) = open(&disk, 1);
+    let log = create(&dir);
+    append(&log, 1, 5_000).unwrap();
+    disk.fail_writes(".log", io::ErrorKind::StorageFull);
+    let second = log.append(batch(2, 1, 5_000), info()).unwrap();
+    disk.heal();
+    second.position.wait().unwrap();
+    append(&log, 3, 10).unwrap();
+    disk.lose_power(&SeededRandom::new(3));
+    drop((dir, log));
+    let (dir, _) = open(&disk, 2);
+    assert_eq!(contents(&create(&dir)), expected(&[(1, 5_000), (2, 5_000), (3, 10)]));
+}
+
+#[test]
+fn a_failed_flush_loses_no_record_that_was_only_in_the_page_cache() {
+    for seed in seeds("FLUSHES", 300) {
+        let kind = if seed % 2 == 0 { io::ErrorKind::Other } else { io::ErrorKind::StorageFull };
+        Schedule::run(seed, 8, || fail_a_flush(seed, kind));
+    }
+}
+
+fn fail_a_flush(seed: u64, kind: io::ErrorKind) {
+    let disk = SimDisk::new();
+    let options = || LogDirOptions { large_write_bytes: Some(LARGE_BYTES), ..small_options() };
+    let open =
+        |seed| LogDir::open(scheduled_host(&disk, seed), Path::new(DIR), options()).expect("the directory opens");
+    let (dir, _) = open(1);
+    let log = create(&dir);
+    append_all(&log, &numbered(0..10, 10));
+    // The large write includes the small records, which only the journal has.
+    disk.fail_next_flush("t-0", kind);
+    let _ = append_late(&log);
+    let _ = dir.checkpoint();
+    disk.lose_power(&SeededRandom::new(seed));
+    drop((dir, log));
+    let (dir, report) = open(2);
+    assert!(report.lost_records.is_empty(), "seed {seed}: {report:?}");
+    assert_eq!(contents(&create(&dir))[..10], expected(&numbered(0..10, 10)), "seed {seed}: {kind}");
+}
+
+/// Appends a large batch. The log can reject it after a failure.
+fn append_late(log: &Arc<Log>) -> Result<(), AppendError> {
+    Ok(log.append(batch(10, 1, 5_000), info())?.position.wait()?)
+}
+
+#[sim::test]
+fn records_in_the_page_cache_are_written_again_after_a_failed_flush() {
+    let disk = SimDisk::new();
+    let (dir, _) = open(&disk, 1);
+    let log = from_memory(&dir);
+    append_all(&log, &numbered(0..10, 10));
+    disk.fail_next_flush("t-0", io::ErrorKind::StorageFull);
+    wait_until("a checkpoint succeeds", || dir.checkpoint().is_ok());
+    disk.lose_power(&SeededRandom::new(1));
+    drop((dir, log));
+    let (dir, _) = open(&disk, 2);
+    assert_eq!(contents(&create(&dir)), expected(&numbered(0..10, 10)));
+}
+
+#[sim::test]
+fn a_failed_flush_of_a_segment_takes_the_directory_offline() {
+    let disk = SimDisk::new();
+    let (dir, _) = open(&disk, 1);
+    let log = create(&dir);
+    append(&log, 1, 5_000).unwrap();
+    disk.fail_writes(".log", io::ErrorKind::Other);
+    assert!(matches!(append(&log, 2, 5_000), Err(StorageError::Offline { .. })));
+    assert!(dir.failure().is_some() && log.append(batch(3, 1, 10), info()).is_err());
+    disk.heal();
+    disk.lose_power(&SeededRandom::new(3));
+    drop((dir, log));
+    let (dir, _) = open(&disk, 2);
+    assert_eq!(contents(&create(&dir))[..1], expected(&[(1, 5_000)]));
+}
+
+#[sim::test]
+fn records_after_a_truncation_survive_a_power_failure() {
+    for cut in 0..60 {
+        let disk = SimDisk::new();
+        let (dir, _) = open(&disk, cut);
+        let log = create(&dir);
+        append_all(&log, &numbered(0..3, 5_000));
+        disk.cut_power_after(cut, 100);
+        let truncated = truncate(&log, 1).is_ok();
+        let again = truncated && log.append(batch(7, 1, 5_000), info()).is_ok_and(|next| next.position.wait().is_ok());
+        disk.lose_power(&SeededRandom::new(cut));
+        drop((dir, log));
+        let (dir, _) = open(&disk, cut + 1);
+        let found = contents(&create(&dir));
+        assert_eq!(found[0], expected(&[(0, 5_000)])[0], "cut {cut}");
+        if truncated {
+            assert!(found.len() <= 2 && found.get(1) != Some(&expected(&[(1, 5_000)])[0]), "cut {cut}");
+        }
+        if again {
+            assert_eq!(found, expected(&[(0, 5_000), (7, 5_000)]), "cut {cut}");
+        }
+    }
+}
+
+#[sim::test]
+fn a_log_that_is_created_again_keeps_its_large_appends() {
+    let disk = SimDisk::new();
+    let (dir, _) = open(&disk, 1);
+    append(&create(&dir), 1, 5_000).unwrap();
+    assert!(dir.delete_log(&id("t", 0).topic_partition()).unwrap());
+    append(&create(&dir), 2, 5_000).unwrap();
+    disk.lose_power(&SeededRandom::new(1));
+    drop(dir);
+    let (dir, _) = open(&disk, 2);
+    assert_eq!(contents(&create(&dir)), expected(&[(2, 5_000)]));
+}
+
+/// Returns the position of the last byte of a batch in the log's first segment.
+fn last_byte_of(log: &Log, number: usize) -> u64 {
+    let batches = read_all(log, 0);
+    batches[..=number].iter().map(|(_, bytes): &(i64, Bytes)| bytes.len() as u64).sum::<u64>() - 1
+}
+
+#[sim::test]
+fn a_damaged_large_append_does_not_remove_the_ones_after_it() {
+    let disk = SimDisk::new();
+    let (dir, _) = open(&disk, 1);
+    let log = create(&dir);
+    append_all(&log, &numbered(0..4, 5_000));
+    // The next entry of the journal notes the end of the flushed records.
+    append(&log, 4, 10).unwrap();
+    let path = Path::new(DIR).join("t-0").join(format!("{:020}.log", 0));
+    let at = last_byte_of(&log, 1);
+    disk.lose_power(&SeededRandom::new(1));
+    drop((dir, log));
+    // Two flipped bits cannot be repaired.
+    disk.flip_bit(&path, at * 8).unwrap();
+    disk.flip_bit(&path, (at - 700) * 8 + 3).unwrap();
+    let (dir, _) = open(&disk, 2);
+    let log = create(&dir);
+    let found: Vec<_> = read_all(&log, 2).iter().map(|(_, batch)| content(batch).to_vec()).collect();
+    assert_eq!(found, expected(&[(2, 5_000), (3, 5_000), (4, 10)]));
+}
+
+fn from_memory(dir: &LogDir) -> Arc<Log> {
+    let config = LogConfig { ack_from_memory: true, segment_bytes: 20_000, ..small_segments() };
+    dir.lead_log(&id("t", 0), config).expect("the disk works")
+}
+
+#[sim::test]
+fn records_acknowledged_from_memory_survive_a_kill_and_need_no_flush() {
+    for value_bytes in [10, 5_000] {
+        let disk = SimDisk::new();
+        let (dir, _) = open(&disk, 1);
+        let log = from_memory(&dir);
+        let batches = numbered(0..30, value_bytes);
+        let stall = without_journal(&disk);
+        append_all(&log, &batches);
+        disk.kill();
+        drop(stall);
+        drop((dir, log));
+        let (dir, report) = open(&disk, 2);
+        assert!(report.lost_records.is_empty(), "{report:?}");
+        assert_eq!(contents(&from_memory(&dir)), expected(&batches));
+    }
+}
+
+#[sim::test]
+fn the_journal_does_not_continue_after_records_that_a_failed_flush_has_lost() {
+    let disk = SimDisk::new();
+    let options = LogDirOptions { tail_bytes_max: 0, ..small_options() };
+    let (dir, _) = LogDir::open(host(&disk, 1), Path::new(DIR), options).unwrap();
+    let log = from_memory(&dir);
+    append(&log, 0, 10).unwrap();
+    disk.fail_writes(".log", io::ErrorKind::StorageFull);
+    disk.fail_next_flush(".log", io::ErrorKind::StorageFull);
+    assert!(append(&log, 1, 10).is_err());
+    disk.lose_power(&SeededRandom::new(1));
+    drop((dir, log));
+    disk.heal();
+    assert!(expected(&[(0, 10)]).starts_with(&contents(&from_memory(&open(&disk, 2).0))));
+}
+
+#[sim::test]
+fn a_power_failure_removes_only_the_last_records_that_were_acknowledged_from_memory() {
+    for seed in 0..40 {
+        let disk = SimDisk::new();
+        let (dir, _) = open(&disk, seed);
+        let log = from_memory(&dir);
+        let batches = numbered(0..30, 700);
+        for (number, value_bytes) in &batches {
+            append(&log, *number, *value_bytes).unwrap();
+            if *number == seed % 30 {
+                dir.checkpoint().unwrap();
+            }
+        }
+        disk.lose_power(&SeededRandom::new(seed));
+        drop((dir, log));
+        let (dir, report) = open(&disk, 2);
+        assert!(report.lost_records.is_empty(), "{report:?}");
+        let found = contents(&from_memory(&dir));
+        assert!(found.len() > (seed % 30) as usize, "seed {seed}: flushed records are lost");
+        assert_eq!(found, expected(&batches)[..found.len()], "seed {seed}");
+    }
+}
+
+#[sim::test]
+fn a_topic_that_acknowledges_after_the_flush_again_has_no_hole_after_a_power_failure() {
+    for seed in 0..40 {
+        let disk = SimDisk::new();
+        let (dir, _) = open(&disk, seed);
+        let log = from_memory(&dir);
+        append_all(&log, &numbered(0..5, 10));
+        log.update_config(small_segments());
+        append_all(&log, &numbered(5..8, 10));
+        disk.lose_power(&SeededRandom::new(seed));
+        drop((dir, log));
+        let (dir, _) = open(&disk, 2);
+        assert_eq!(contents(&create(&dir)), expected(&numbered(0..8, 10)), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_segment_write_that_ends_during_a_deletion_does_not_revive_the_log() {
+    Schedule::run(1, 0, || {
+        let (disk, partition) = (SimDisk::new(), id("t", 0).topic_partition());
+        let (dir, _) = open(&disk, 1);
+        let log = create(&dir);
+        append(&log, 0, LARGE_BYTES).unwrap();
+        let flush = Duration::from_millis(100);
+        disk.set_speed(DiskSpeed { flush, ..DiskSpeed::default() });
+        log.append(batch(1, 1, LARGE_BYTES), info()).unwrap();
+        sleep(flush / 2);
+        let (sender, queued) = std::sync::mpsc::channel();
+        let position = log.append(batch(2, 1, 10), info()).unwrap().position;
+        position.when_acknowledged(Box::new(move |outcome| sender.send(outcome).unwrap()));
+        dir.delete_log(&partition).unwrap();
+        sleep(10 * flush);
+        assert!(queued.try_recv().is_ok(), "the queued append has an outcome");
+        disk.kill();
+        drop((log, dir));
+        assert!(open(&disk, 2).0.log(&partition).is_none());
+    });
+}
+
+#[sim::test]
+fn a_truncation_removes_the_batches_that_a_failed_write_has_left() {
+    let disk = SimDisk::new();
+    let (dir, _) = open(&disk, 1);
+    let log = create(&dir);
+    append(&log, 0, 10).unwrap();
+    dir.checkpoint().unwrap();
+    append(&log, 1, 10).unwrap();
+    // The write stores this batch before it reports a full disk.
+    let batches = read_all(&log, 0);
+    let segment = disk.open(&log.dir().join("00000000000000000000.log"), OpenMode::Existing).unwrap();
+    segment.write_all_at(&batches[1].1, batches[0].1.len() as u64).unwrap();
+    disk.fail_writes(".log", io::ErrorKind::StorageFull);
+    dir.checkpoint().unwrap_err();
+    disk.heal();
+    truncate(&log, 1).unwrap();
+    wait_until("a checkpoint succeeds", || dir.checkpoint().is_ok());
+    disk.kill();
+    drop((dir, log));
+    assert_eq!(create(&open(&disk, 2).0).log_end_offset(), 1);
+}
+
+/// Lets the next large write fail as if its batch had reached the segment. The disk also refuses to shorten the file.
+fn leave_failed_write(disk: &SimDisk, log: &Arc<Log>) {
+    let mut left = bytes::BytesMut::from(batch(1, 1, LARGE_BYTES));
+    protocol::records::set_base_offset_and_epoch(&mut left, 1, info().leader_epoch);
+    let segment = disk.open(&log.dir().join("00000000000000000000.log"), OpenMode::Existing).expect("it exists");
+    segment.write_all_at(&left, read_all(log, 0)[0].1.len() as u64).expect("the disk works");
+    disk.fail_writes(".log", io::ErrorKind::StorageFull);
+}
+
+#[sim::test]
+fn a_failed_large_write_does_not_return_although_its_first_removal_fails() {
+    for journal_fails in [false, true] {
+        let disk = SimDisk::new();
+        let (dir, _) = open(&disk, 1);
+        let log = create(&dir);
+        append(&log, 0, LARGE_BYTES).unwrap();
+        dir.checkpoint().unwrap();
+        leave_failed_write(&disk, &log);
+        if journal_fails {
+            disk.fail_writes("yeoul.journal", io::ErrorKind::StorageFull);
+        }
+        assert_eq!(append(&log, 1, LARGE_BYTES).is_err(), journal_fails);
+        disk.heal();
+        if !journal_fails {
+            truncate(&log, 1).unwrap();
+        }
+        wait_until("the append is removed", || dir.checkpoint().is_ok() && log.log_end_offset() == 1);
+        disk.kill();
+        drop((dir, log));
+        assert_eq!(create(&open(&disk, 2).0).log_end_offset(), 1, "the journal fails: {journal_fails}");
+    }
+}

@@ -1,0 +1,37 @@
+//! The integration tests of `storage`. They are one program, because Cargo compiles and links each program separately.
+
+mod append_outcomes;
+mod broker_epoch;
+mod cold_reads;
+mod compaction;
+mod compaction_crashes;
+mod compaction_damage;
+mod compaction_support;
+mod compaction_truncations;
+mod deleted_logs;
+mod derived_files;
+mod flipped_headers;
+mod followers;
+mod foreign_files;
+mod full_disk;
+mod journal_damage;
+mod journal_mixes;
+mod journal_versions;
+mod large_writes;
+mod log_dir;
+mod log_dir_copies;
+mod log_dir_crashes;
+mod log_dir_offline;
+mod log_dir_simulation;
+mod old_formats;
+mod other_writer;
+mod power_loss;
+mod retention;
+mod retention_damage;
+mod segment_model;
+mod slow_disk;
+mod support;
+mod topic_ids;
+mod transaction_proofs;
+mod transactions;
+mod truncations;

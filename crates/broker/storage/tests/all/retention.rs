@@ -1,0 +1,443 @@
+//! Retention deletes exactly the expired records. Deleted records do not return after power failures and clock changes.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use host::Disk;
+use host::sim::{ManualClock, SeededRandom, SimDisk};
+use protocol::compression::Compression;
+use protocol::records::BatchBuilder;
+use protocol::{ErrorCode, Uuid};
+use storage::{
+    AppendInfo, Log, LogConfig, LogDir, OffsetSpec, ReadError, ReadLimit, ReadRequest, RetentionRules, SliceData,
+};
+
+use crate::support;
+use crate::support::*;
+
+const HOUR_MS: i64 = 60 * 60 * 1000;
+
+/// A log directory on a simulated disk, with its own clock.
+struct Machine {
+    disk: SimDisk,
+    clock: Arc<ManualClock>,
+    seed: u64,
+}
+
+impl Machine {
+    fn new() -> Machine {
+        let disk = SimDisk::new();
+        disk.set_now_ms(NOW_MS);
+        Machine { disk, clock: Arc::new(ManualClock::new(NOW_MS)), seed: 1 }
+    }
+
+    fn start(&mut self, config: LogConfig) -> (Arc<LogDir>, Arc<Log>) {
+        self.try_start(config).expect("the directory opens")
+    }
+
+    fn try_start(&mut self, config: LogConfig) -> Option<(Arc<LogDir>, Arc<Log>)> {
+        self.seed += 1;
+        let host = host_at(&self.disk, self.seed, &self.clock);
+        let (dir, _) = LogDir::open(host, Path::new(DIR), small_options()).ok()?;
+        let log = dir.lead_log(&id("t", 0), config).ok()?;
+        Some((dir, log))
+    }
+
+    /// Returns the names of the partition's files with this suffix.
+    fn files(&self, suffix: &str) -> Vec<String> {
+        let entries = self.disk.list(&Path::new(DIR).join("t-0")).expect("the partition has a directory");
+        let names = entries.into_iter().map(|entry| entry.name);
+        let mut names: Vec<String> = names.filter(|name| name.ends_with(suffix)).collect();
+        names.sort();
+        names
+    }
+}
+
+fn small_options() -> storage::LogDirOptions {
+    let kept = LogConfig { retention: RetentionRules::KEEP, ..small_segments() };
+    storage::LogDirOptions { default_config: kept, ..support::small_options() }
+}
+
+fn keeping(retention: RetentionRules) -> LogConfig {
+    LogConfig { retention, file_delete_delay_ms: 0, ..small_segments() }
+}
+
+fn by_age(ms: i64) -> LogConfig {
+    keeping(RetentionRules { delete: true, ms: Some(ms), bytes: None })
+}
+
+/// Creates a batch of one record with 1,000 bytes and this timestamp.
+fn timed(timestamp: i64) -> Bytes {
+    BatchBuilder::new(0, Compression::None).append(timestamp, None, Some(&[7; 1_000]), &[]).build()
+}
+
+/// Appends a batch with any timestamp, and waits until it is on disk.
+fn append(log: &Arc<Log>, batch: Bytes) -> i64 {
+    let appended = log.append(batch, AppendInfo { now_ms: i64::MAX / 2, ..info() }).expect("the append succeeds");
+    appended.position.wait().expect("the disk works");
+    appended.base_offset
+}
+
+/// Appends one record for each of the last hours.
+fn append_hours(dir: &LogDir, log: &Arc<Log>, hours: i64) {
+    for hour in 0..hours {
+        append(log, timed(NOW_MS - (hours - 1 - hour) * HOUR_MS));
+    }
+    dir.checkpoint().expect("the disk works");
+}
+
+fn read_at(log: &Log, offset: i64) -> Result<storage::LogSlice, ReadError> {
+    log.read(ReadRequest { offset, max_bytes: 1, min_one_batch: true, up_to: ReadLimit::HighWatermark })
+}
+
+fn delete(dir: &LogDir, log: &Arc<Log>, offset: i64) -> Result<(), ()> {
+    let lsn = log.delete_records(offset).map_err(drop)?;
+    lsn.map_or(Ok(()), |lsn| dir.journal().wait_durable(lsn).map_err(drop))
+}
+
+fn bounds(log: &Log) -> (i64, i64) {
+    (log.log_start_offset(), log.log_end_offset())
+}
+
+#[sim::test]
+fn all_segments_expire_in_order_including_the_active_one_and_offsets_continue() {
+    let mut machine = Machine::new();
+    let (dir, log) = machine.start(by_age(24 * HOUR_MS));
+    append_hours(&dir, &log, 40);
+    dir.apply_retention().expect("the disk works");
+    // Seven records fill a segment. The last record of the third segment is at most 21 hours old.
+    assert_eq!(bounds(&log), (14, 40));
+    assert_eq!(machine.files(".log")[0], "00000000000000000014.log");
+    assert_eq!(read_at(&log, 13).map(drop).map_err(|error| error.code()), Err(ErrorCode::OffsetOutOfRange));
+    assert_eq!(read_all(&log, 14).len(), 26);
+    machine.clock.advance(Duration::from_secs(3600 * 25));
+    dir.apply_retention().expect("the disk works");
+    assert_eq!(bounds(&log), (40, 40));
+    assert_eq!(machine.files(".log"), ["00000000000000000040.log"]);
+    assert_eq!(append(&log, timed(NOW_MS)), 40);
+    dir.close().expect("the disk works");
+    drop((dir, log));
+    let (dir, log) = machine.start(by_age(24 * HOUR_MS));
+    assert_eq!(bounds(&log), (40, 41));
+    assert_eq!(append(&log, timed(NOW_MS)), 41);
+    drop(dir);
+}
+
+#[sim::test]
+fn retention_by_size_does_not_apply_to_compacted_logs() {
+    let mut machine = Machine::new();
+    let by_size = RetentionRules { delete: true, ms: None, bytes: Some(20_000) };
+    let (dir, log) = machine.start(keeping(RetentionRules { delete: false, ..by_size }));
+    append_hours(&dir, &log, 40);
+    dir.apply_retention().expect("the disk works");
+    assert_eq!(bounds(&log), (0, 40));
+    log.update_config(keeping(by_size));
+    dir.apply_retention().expect("the disk works");
+    assert_eq!(bounds(&log), (21, 40));
+    assert!(log.size_bytes() >= 20_000 && log.size_bytes() < 28_000, "{}", log.size_bytes());
+}
+
+#[sim::test]
+fn records_without_a_timestamp_are_as_old_as_their_file() {
+    let mut machine = Machine::new();
+    let (dir, log) = machine.start(by_age(24 * HOUR_MS));
+    for _ in 0..20 {
+        append(&log, timed(-1));
+    }
+    dir.checkpoint().expect("the disk works");
+    machine.clock.advance(Duration::from_secs(3600 * 24));
+    dir.apply_retention().expect("the disk works");
+    assert_eq!(bounds(&log), (0, 20));
+    machine.clock.advance(Duration::from_secs(1));
+    dir.apply_retention().expect("the disk works");
+    assert_eq!(bounds(&log), (20, 20));
+}
+
+#[sim::test]
+fn a_clock_that_is_set_back_deletes_nothing_and_one_that_is_set_ahead_deletes_the_same_as_in_kafka() {
+    let mut machine = Machine::new();
+    let (dir, log) = machine.start(by_age(24 * HOUR_MS));
+    append_hours(&dir, &log, 20);
+    for now_ms in [0, i64::MIN, NOW_MS - HOUR_MS, NOW_MS + 4 * HOUR_MS] {
+        machine.clock.set(now_ms);
+        dir.apply_retention().expect("the disk works");
+        assert_eq!(bounds(&log), (0, 20), "at {now_ms}");
+    }
+    // A record with a timestamp in the future keeps its segment and all later ones.
+    append(&log, timed(NOW_MS + 1_000 * HOUR_MS));
+    for _ in 0..10 {
+        append(&log, timed(NOW_MS));
+    }
+    machine.clock.set(NOW_MS + 500 * HOUR_MS);
+    dir.apply_retention().expect("the disk works");
+    assert_eq!(bounds(&log), (20, 31));
+    machine.clock.set(i64::MAX);
+    dir.apply_retention().expect("the disk works");
+    assert_eq!(bounds(&log), (31, 31));
+    machine.clock.set(NOW_MS);
+    assert_eq!(append(&log, timed(NOW_MS)), 31);
+}
+
+#[sim::test]
+fn a_reader_can_finish_reading_a_deleted_segment() {
+    let mut machine = Machine::new();
+    let (dir, log) = machine.start(by_age(HOUR_MS));
+    append_hours(&dir, &log, 20);
+    dir.close().expect("the disk works");
+    drop((dir, log));
+    let (dir, log) = machine.start(by_age(HOUR_MS));
+    let slice = read_at(&log, 3).expect("it exists");
+    machine.clock.advance(Duration::from_secs(3600 * 25));
+    dir.apply_retention().expect("the disk works");
+    wait_until("the files are removed", || machine.files(".deleted").is_empty());
+    let SliceData::File { file, position, len, .. } = slice.data else { panic!("it was on disk") };
+    let mut bytes = vec![0; len];
+    assert_eq!(file.read_at(&mut bytes, position).expect("the file is still open"), len);
+    assert_eq!(protocol::records::verify(&bytes).expect("the batch is valid").base_offset, 3);
+    assert_eq!(read_at(&log, 3).map(drop).map_err(|error| error.code()), Err(ErrorCode::OffsetOutOfRange));
+    assert_eq!(log.offset_for_timestamp(OffsetSpec::Timestamp(0)).expect("the disk works"), None);
+}
+
+#[sim::test]
+fn deleted_files_have_kafkas_suffix_until_the_delay_has_passed_or_the_next_start() {
+    let mut machine = Machine::new();
+    let config = LogConfig { file_delete_delay_ms: HOUR_MS, ..by_age(HOUR_MS) };
+    let (dir, log) = machine.start(config.clone());
+    append_hours(&dir, &log, 20);
+    dir.apply_retention().expect("the disk works");
+    let marked = machine.files(".deleted");
+    assert!(marked.contains(&"00000000000000000000.log.deleted".to_owned()), "{marked:?}");
+    assert!(marked.contains(&"00000000000000000007.snapshot.deleted".to_owned()), "{marked:?}");
+    assert_eq!(machine.files("00.log"), Vec::<String>::new());
+    machine.disk.kill();
+    drop((dir, log));
+    let (_dir, log) = machine.start(config);
+    assert_eq!((machine.files(".deleted"), bounds(&log)), (vec![], (14, 20)));
+}
+
+#[sim::test]
+fn the_directory_of_a_deleted_topic_is_renamed_and_removed_later() {
+    let mut machine = Machine::new();
+    let directories = |machine: &Machine| {
+        let entries = machine.disk.list(Path::new(DIR)).expect("it exists");
+        entries.into_iter().filter(|entry| entry.name.ends_with("-delete")).count()
+    };
+    let (dir, log) = machine.start(LogConfig { file_delete_delay_ms: HOUR_MS, ..small_segments() });
+    append_hours(&dir, &log, 3);
+    assert!(dir.delete_log(&id("t", 0).topic_partition()).expect("the disk works"));
+    assert_eq!(directories(&machine), 1);
+    drop((dir, log));
+    machine.disk.kill();
+    let (_dir, _) = open(&machine.disk, 9).expect("the directory opens");
+    wait_until("the remaining directory is removed", || directories(&machine) == 0);
+}
+
+#[sim::test]
+fn a_producer_can_continue_after_all_its_records_have_expired_and_after_a_power_failure() {
+    let mut machine = Machine::new();
+    let (dir, log) = machine.start(by_age(HOUR_MS));
+    let produce = |sequence| {
+        let builder = BatchBuilder::new(0, Compression::None).producer(9, 0, sequence);
+        builder.append(NOW_MS, None, Some(&[1; 1_000]), &[]).build()
+    };
+    for sequence in 0..10 {
+        append(&log, produce(sequence));
+    }
+    dir.checkpoint().expect("the disk works");
+    machine.clock.advance(Duration::from_secs(3600 * 2));
+    dir.apply_retention().expect("the disk works");
+    assert_eq!(bounds(&log), (10, 10));
+    for sequence in 10..13 {
+        machine.disk.lose_power(&SeededRandom::new(sequence as u64));
+        let (_dir, log) = machine.start(by_age(HOUR_MS));
+        let again = log.append(produce(sequence - 1), info()).expect("the duplicate is recognized");
+        assert!(again.duplicate, "{sequence}");
+        let next = log.append(produce(sequence), info()).expect("the sequence continues");
+        assert_eq!(next.base_offset, i64::from(sequence));
+        next.position.wait().expect("the disk works");
+    }
+}
+
+#[sim::test]
+fn clients_can_delete_records_up_to_the_high_watermark_except_in_compacted_topics() {
+    let mut machine = Machine::new();
+    let (dir, log) = machine.start(small_segments());
+    append_hours(&dir, &log, 10);
+    let code = |offset| log.delete_records(offset).map_err(|error| error.code());
+    assert_eq!([-2, 11].map(code), [Err(ErrorCode::OffsetOutOfRange); 2]);
+    assert_eq!(code(0), Ok(None));
+    delete(&dir, &log, 4).expect("the disk works");
+    assert_eq!((bounds(&log), code(3)), ((4, 10), Ok(None)));
+    delete(&dir, &log, -1).expect("the disk works");
+    assert_eq!(bounds(&log), (10, 10));
+    let kept = LogConfig { compacted: true, retention: RetentionRules::KEEP, ..small_segments() };
+    log.update_config(kept);
+    assert_eq!(code(-1), Err(ErrorCode::PolicyViolation));
+}
+
+#[sim::test]
+fn the_last_stable_offset_is_never_below_the_log_start_offset() {
+    let mut machine = Machine::new();
+    let (dir, log) = machine.start(small_segments());
+    let open = BatchBuilder::new(0, Compression::None).producer(9, 0, 0).transactional();
+    append(&log, open.append(NOW_MS, None, Some(b"x"), &[]).build());
+    append(&log, timed(NOW_MS));
+    dir.checkpoint().expect("the disk works");
+    assert_eq!(log.last_stable_offset(), 0);
+    delete(&dir, &log, 1).expect("the disk works");
+    assert_eq!(log.last_stable_offset(), 1);
+}
+
+#[sim::test]
+fn the_first_epoch_starts_at_the_log_start_offset() {
+    let mut machine = Machine::new();
+    let (dir, log) = machine.start(small_segments());
+    for epoch in 3..6 {
+        log.become_leader(epoch).expect("the epoch is newer");
+        for _ in 0..3 {
+            let info = AppendInfo { leader_epoch: epoch, ..info() };
+            let appended = log.append(timed(NOW_MS), info).expect("the append succeeds");
+            appended.position.wait().expect("the disk works");
+        }
+    }
+    dir.checkpoint().expect("the disk works");
+    delete(&dir, &log, 4).expect("the disk works");
+    assert_eq!(log.end_offset_for_epoch(3), Some((3, 4)));
+    assert_eq!(log.end_offset_for_epoch(4), Some((4, 6)));
+    dir.close().expect("the disk works");
+    let path = Path::new(DIR).join("t-0/leader-epoch-checkpoint");
+    let text = storage::files::load_whole(&machine.disk, &path).expect("the disk works");
+    assert_eq!(text.as_deref(), Some(&b"0\n2\n4 4\n5 6\n"[..]));
+}
+
+#[sim::test]
+fn an_old_batch_survives_a_crash_although_it_exceeds_the_current_limits() {
+    let mut machine = Machine::new();
+    let (dir, log) = machine.start(small_segments());
+    append(&log, batch(1, 1, 1_000));
+    dir.checkpoint().expect("the disk works");
+    append(&log, batch(2, 1, 1_000));
+    machine.disk.kill();
+    drop((dir, log));
+    let smaller = LogConfig { batch_bytes_max: 100, segment_bytes: 500, ..small_segments() };
+    let (_dir, log) = machine.start(smaller);
+    let found = read_all(&log, 0);
+    assert_eq!(found.len(), 2);
+    assert!((1..).zip(&found).all(|(number, (_, found))| content(found) == content(&batch(number, 1, 1_000))));
+    let error = log.append(timed(NOW_MS), info()).expect_err("it is too large");
+    assert_eq!(error.code(), ErrorCode::MessageTooLarge);
+}
+
+/// Appends and deletes records and applies retention in random order, until a power failure. Repeats this several times.
+fn run_and_crash(cut: u64) {
+    let mut machine = Machine::new();
+    let random = SeededRandom::new(cut + 1);
+    // The last acknowledged log start and end offsets.
+    let (mut start, mut end) = (0, 0);
+    for run in 0..3 {
+        machine.disk.cut_power_after(cut + random.below(40), random.below(9_000) as usize);
+        if let Some((dir, log)) = machine.try_start(by_age(24 * HOUR_MS)) {
+            act_until_the_power_goes(&machine, &dir, &log, &random, &mut start, &mut end);
+        }
+        machine.disk.lose_power(&random);
+        let (dir, log) = machine.start(by_age(24 * HOUR_MS));
+        let context = format!("cut {cut}, run {run}");
+        check(&log, start, end, &context);
+        if random.below(3) == 0 {
+            dir.close().expect(&context);
+        }
+        machine.disk.kill();
+        drop((dir, log));
+        let (_dir, log) = machine.start(by_age(24 * HOUR_MS));
+        check(&log, start, end, &context);
+        (start, end) = bounds(&log);
+        machine.disk.kill();
+    }
+}
+
+fn check(log: &Log, start: i64, end: i64, context: &str) {
+    let (found_start, found_end) = bounds(log);
+    assert!(
+        found_start >= start,
+        "{context}: the log starts at {found_start} although records below {start} were deleted"
+    );
+    assert!(found_end >= end, "{context}: the log ends at {found_end}, {end} was acknowledged");
+    let mut next = found_start;
+    for (base_offset, bytes) in read_all(log, found_start) {
+        assert_eq!(base_offset, next, "{context}: no hole");
+        next = protocol::records::verify(&bytes).expect("the batch is valid").next_offset();
+    }
+    assert_eq!(next, found_end, "{context}: the log is complete");
+}
+
+fn act_until_the_power_goes(
+    machine: &Machine,
+    dir: &LogDir,
+    log: &Arc<Log>,
+    random: &SeededRandom,
+    start: &mut i64,
+    end: &mut i64,
+) {
+    for _ in 0..60 {
+        let done = match random.below(10) {
+            0 => delete(dir, log, -1).map(|()| *start = log.log_start_offset()),
+            1 => {
+                let offset = *start + random.below(4) as i64;
+                let deleted = offset <= *end && delete(dir, log, offset).is_ok();
+                *start = if deleted { offset.max(*start) } else { *start };
+                Ok(())
+            }
+            2 => {
+                machine.clock.advance(Duration::from_secs(3600 * 12));
+                dir.apply_retention().map_err(drop)
+            }
+            3 => dir.checkpoint().map_err(drop),
+            _ => write(machine, log).map(|next| *end = next),
+        };
+        if done.is_err() {
+            return;
+        }
+    }
+}
+
+/// Appends a record with the current time, and waits until it is on disk. Returns the log end offset.
+fn write(machine: &Machine, log: &Arc<Log>) -> Result<i64, ()> {
+    use host::Clock;
+    let now_ms = machine.clock.now_ms();
+    let appended = log.append(timed(now_ms), AppendInfo { now_ms, ..info() }).map_err(drop)?;
+    appended.position.wait().map_err(drop)?;
+    Ok(appended.last_offset + 1)
+}
+
+#[sim::test]
+fn deleted_records_do_not_return_and_no_others_are_lost_after_power_failures() {
+    (0..160).for_each(run_and_crash);
+}
+
+#[sim::test]
+fn segments_of_a_topic_roll_at_different_times_with_jitter() {
+    let mut machine = Machine::new();
+    let (dir, _log) = machine.start(small_segments());
+    let config = LogConfig { segment_ms: 1_000, segment_jitter_ms: 900, segment_bytes: 1 << 20, ..small_segments() };
+    let lengths: std::collections::BTreeSet<i64> = (0..20)
+        .map(|number| {
+            let partition = storage::TopicIdPartition::new("jitter", Uuid([7; 16]), number);
+            let log = dir.lead_log(&partition, config.clone()).expect("the disk works");
+            for step in 0..20 {
+                append(&log, timed(NOW_MS + step * 100));
+            }
+            dir.checkpoint().expect("the disk works");
+            first_roll(&machine.disk, &log)
+        })
+        .collect();
+    assert!(lengths.len() > 3 && lengths.iter().all(|length| (2..=11).contains(length)), "{lengths:?}");
+}
+
+/// Returns the base offset of the second segment.
+fn first_roll(disk: &SimDisk, log: &Log) -> i64 {
+    let entries = disk.list(log.dir()).expect("it exists");
+    let bases = entries.iter().filter_map(|entry| storage::files::names::offset_in(&entry.name, ".log"));
+    bases.filter(|base| *base > 0).min().expect("the segment was rolled")
+}

@@ -1,0 +1,209 @@
+//! Many producers append faster than a slow disk writes. All of them get an answer, none waits much longer than the others, and the memory
+//! is bounded.
+//!
+//! The threads and the time are simulated, so the results do not depend on the load of the machine.
+#![allow(clippy::unwrap_used, reason = "a test may stop here")]
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::time::Duration;
+
+use bytes::Bytes;
+use host::Host;
+use host::sim::{DiskSpeed, ScheduleClock, SeededRandom, SimDisk};
+use host::threads::{self, JoinHandle, Sender, channel};
+use sim::Schedule;
+use storage::{Appended, Log, LogConfig, LogDir, LogDirOptions};
+
+use crate::support::*;
+
+const KIB: usize = 1024;
+const MIB: usize = 1024 * KIB;
+const PARTITIONS: usize = 4;
+const QUEUE_BYTES_MAX: usize = MIB;
+const JOURNAL_BYTES_MAX: usize = 16 * MIB;
+
+/// A small cloud disk.
+const SLOW_WRITES: DiskSpeed = DiskSpeed { write_bytes_per_second: Some(100_000_000), flush: Duration::from_millis(1) };
+/// A hard disk.
+const SLOW_FLUSHES: DiskSpeed =
+    DiskSpeed { write_bytes_per_second: Some(200_000_000), flush: Duration::from_millis(10) };
+
+/// Producers that send a batch after the answer to the previous one.
+struct Load {
+    producers: usize,
+    batch_bytes: usize,
+    batches_each: usize,
+}
+
+/// What happened between the attempt to append a batch and its answer.
+struct Wait {
+    /// Answers to other producers.
+    other_answers: usize,
+    flushes: u64,
+}
+
+struct Outcome {
+    waits: Vec<Wait>,
+    /// The most memory that the tails used.
+    tail_bytes_max: usize,
+    /// Flushes of the disk, for the journal and all segments.
+    flushes: u64,
+    /// Bytes written to the disk for each appended byte.
+    write_amplification: f64,
+}
+
+impl Outcome {
+    /// Returns a value that 99 % of the waits do not exceed.
+    fn p99<T: Ord + Copy>(&self, value: impl Fn(&Wait) -> T) -> T {
+        let mut values: Vec<T> = self.waits.iter().map(value).collect();
+        values.sort();
+        values[values.len() * 99 / 100]
+    }
+}
+
+struct Running {
+    disk: SimDisk,
+    dir: Arc<LogDir>,
+    logs: Vec<Arc<Log>>,
+    records: Bytes,
+    answers: Arc<AtomicUsize>,
+    tail_bytes_max: AtomicUsize,
+}
+
+impl Running {
+    fn append_in_turn(&self, log: &Arc<Log>) -> Appended {
+        let (sender, begun) = channel();
+        self.dir.journal().wait_for_turn(self.records.len(), Box::new(move || sender.send(()).unwrap()));
+        begun.recv().unwrap();
+        let appended = log.append(self.records.clone(), info()).unwrap();
+        self.dir.journal().end_turn(self.records.len());
+        appended
+    }
+
+    /// Appends a batch, and sends what happened until the answer.
+    fn append(&self, log: &Arc<Log>, waits: &Sender<Wait>) {
+        let (answers_before, flushes_before) = (self.answers.load(SeqCst), self.disk.write_counts().flushes);
+        let appended = self.append_in_turn(log);
+        self.tail_bytes_max.fetch_max(self.dir.usage().tail_used, SeqCst);
+        let (sender, answered) = channel();
+        let (answers, disk) = (self.answers.clone(), self.disk.clone());
+        let answer = move |result: Result<(), _>| {
+            let other_answers = answers.fetch_add(1, SeqCst) - answers_before;
+            let flushes = disk.write_counts().flushes - flushes_before;
+            sender.send(result.map(|()| Wait { other_answers, flushes })).unwrap();
+        };
+        appended.position.when_acknowledged(Box::new(answer));
+        waits.send(answered.recv().unwrap().unwrap()).unwrap();
+    }
+}
+
+fn open_slow(disk: &SimDisk) -> Arc<LogDir> {
+    let options = LogDirOptions {
+        journal_bytes_max: JOURNAL_BYTES_MAX as u64,
+        tail_bytes_max: 8 * MIB,
+        queue_bytes_max: QUEUE_BYTES_MAX,
+        checkpoint_bytes: 4 * MIB as u64,
+        ..LogDirOptions::default()
+    };
+    let random = Arc::new(SeededRandom::new(1));
+    let host = Host { disk: Arc::new(disk.process()), clock: Arc::new(ScheduleClock { started_ms: NOW_MS }), random };
+    LogDir::open(host, Path::new(DIR), options).unwrap().0
+}
+
+fn produce(speed: DiskSpeed, load: &Load) -> Outcome {
+    Schedule::run(1, 0, || produce_now(speed, load))
+}
+
+fn produce_now(speed: DiskSpeed, load: &Load) -> Outcome {
+    let disk = SimDisk::new();
+    let dir = open_slow(&disk);
+    let logs = (0..PARTITIONS).map(|index| dir.lead_log(&id("t", index as i32), LogConfig::default()).unwrap());
+    let running = Arc::new(Running {
+        disk: disk.clone(),
+        logs: logs.collect(),
+        dir,
+        records: batch(1, 1, load.batch_bytes),
+        answers: Arc::default(),
+        tail_bytes_max: AtomicUsize::new(0),
+    });
+    let before = disk.write_counts();
+    disk.set_speed(speed);
+    let (sender, waits) = channel();
+    let start = |producer: usize| {
+        let (running, sender, batches) = (running.clone(), sender.clone(), load.batches_each);
+        let work = move || (0..batches).for_each(|_| running.append(&running.logs[producer % PARTITIONS], &sender));
+        threads::spawn(&format!("producer {producer}"), work).unwrap()
+    };
+    let producers: Vec<JoinHandle<()>> = (0..load.producers).map(start).collect();
+    producers.into_iter().for_each(|producer| producer.join().unwrap());
+    drop(sender);
+    let ends: i64 = running.logs.iter().map(|log| log.durable_end_offset()).sum();
+    assert_eq!(ends as usize, load.producers * load.batches_each, "every batch is on disk");
+    let after = disk.write_counts();
+    let appended_bytes = load.producers * load.batches_each * load.batch_bytes;
+    Outcome {
+        waits: std::iter::from_fn(|| waits.recv().ok()).collect(),
+        tail_bytes_max: running.tail_bytes_max.load(SeqCst),
+        flushes: after.flushes - before.flushes,
+        write_amplification: (after.flushed_bytes - before.flushed_bytes) as f64 / appended_bytes as f64,
+    }
+}
+
+#[test]
+fn large_batches_need_little_memory_and_are_written_once_unless_flushes_are_slow() {
+    for speed in [SLOW_WRITES, SLOW_FLUSHES] {
+        let load = Load { producers: 16, batch_bytes: 1_000 * KIB, batches_each: 4 };
+        let outcome = produce(speed, &load);
+        let bytes_max = JOURNAL_BYTES_MAX + QUEUE_BYTES_MAX + load.producers * load.batch_bytes;
+        assert!(outcome.tail_bytes_max <= bytes_max, "{speed:?}: {} bytes", outcome.tail_bytes_max);
+        // Batches go to the journal first if a flush costs more than their second write. The journal also writes zeroes when it grows.
+        let expected = if speed == SLOW_WRITES { 1.5 } else { 2.7 };
+        assert!(outcome.write_amplification <= expected, "{speed:?}: {}", outcome.write_amplification);
+    }
+}
+
+#[test]
+fn producers_take_turns() {
+    let medium = Load { producers: 32, batch_bytes: 64 * KIB, batches_each: 20 };
+    let large = Load { producers: 16, batch_bytes: 1_000 * KIB, batches_each: 5 };
+    for (speed, load) in
+        [(SLOW_WRITES, &medium), (SLOW_FLUSHES, &medium), (SLOW_WRITES, &large), (SLOW_FLUSHES, &large)]
+    {
+        let other_answers = produce(speed, load).p99(|wait| wait.other_answers);
+        assert!(other_answers <= 2 * load.producers, "{speed:?}: {other_answers} answers to others during a wait");
+    }
+}
+
+#[test]
+fn small_batches_share_their_flushes() {
+    let load = Load { producers: 64, batch_bytes: KIB, batches_each: 20 };
+    let outcome = produce(SLOW_FLUSHES, &load);
+    assert!(outcome.flushes as usize <= outcome.waits.len() / 16, "{} flushes", outcome.flushes);
+    let flushes = outcome.p99(|wait| wait.flushes);
+    assert!(flushes <= 8, "{flushes} flushes during a wait");
+}
+
+#[test]
+fn appends_do_not_wait_for_the_checkpoint_of_many_logs() {
+    const LOGS: i32 = 700;
+    Schedule::run(1, 0, || {
+        let disk = SimDisk::new();
+        let dir = open_slow(&disk);
+        let logs: Vec<_> =
+            (0..LOGS).map(|index| dir.lead_log(&id("t", index), LogConfig::default()).unwrap()).collect();
+        // The journal grows in the background, in simulated time.
+        threads::sleep(Duration::from_secs(1));
+        disk.set_speed(SLOW_FLUSHES);
+        // Together, the batches exceed the first size of the journal, and start a checkpoint.
+        let records = batch(1, 1, 7 * KIB);
+        for _ in 0..2 {
+            let appended: Vec<_> = logs.iter().map(|log| log.append(records.clone(), info()).unwrap()).collect();
+            appended.iter().for_each(|appended| appended.position.wait().unwrap());
+        }
+        assert!(logs.iter().filter(|log| log.recovery_point() > 0).count() < logs.len() / 4);
+        dir.checkpoint().unwrap();
+        assert!(logs.iter().all(|log| log.recovery_point() == 2));
+    });
+}

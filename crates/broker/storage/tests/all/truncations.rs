@@ -1,0 +1,379 @@
+//! Changes logs as followers do, while the disk fills up, the process is killed, or the power fails. Truncated records must not return, and
+//! acknowledged records must remain.
+//!
+//! `tests/nightly` runs more of them: `TRUNCATIONS` is their number, and `SEED` the first random seed.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+use host::Random;
+use host::sim::{SeededRandom, SimDisk};
+use protocol::compression::Compression;
+use protocol::records::{BatchBuilder, end_txn_marker, read_end_txn, set_base_offset_and_epoch};
+use sim::Schedule;
+use storage::files::leader_epochs::LeaderEpochs;
+use storage::producers::Producers;
+use storage::{AppendError, Log, LogConfig, LogDir, LogDirOptions};
+
+use crate::support::*;
+
+const LOGS: i32 = 2;
+
+/// The conditions of a run. Each run has only some of them, so that a frequent condition does not hide the others.
+#[derive(Clone, Copy, Debug, Default)]
+struct Conditions {
+    /// Compaction has removed batches from the leader's log.
+    gaps: bool,
+    /// Some gaps are larger than the offset range of a segment.
+    wide_gaps: bool,
+    acks_from_memory: bool,
+    deletions: bool,
+    full_disk: bool,
+    kills: bool,
+}
+
+impl Conditions {
+    fn draw(random: &SeededRandom) -> Conditions {
+        let [gaps, wide_gaps, acks_from_memory, deletions, full_disk, kills] =
+            [2, 4, 3, 3, 3, 2].map(|one_in| random.below(one_in) == 0);
+        Conditions { gaps, wide_gaps, acks_from_memory, deletions, full_disk, kills }
+    }
+
+    fn gap(self, random: &SeededRandom) -> i64 {
+        match random.below(12) {
+            0 if self.wide_gaps => random.below(1 << 33) as i64,
+            1..4 if self.gaps => random.below(5) as i64,
+            _ => 0,
+        }
+    }
+}
+
+/// The expected contents of a log.
+#[derive(Default)]
+struct Known {
+    conditions: Conditions,
+    start: i64,
+    /// All batches that were not truncated, with their offsets and leader epochs. Includes deleted batches.
+    batches: Vec<Bytes>,
+    /// Records below this offset must survive a power failure.
+    acknowledged_end: i64,
+    /// The offset of a truncation that has begun.
+    truncating_to: Option<i64>,
+    /// The offset of a restart that has begun.
+    restarting_at: Option<i64>,
+    /// The offset of a deletion that has begun.
+    deleting_to: Option<i64>,
+    /// The log no longer has all batches from which its producer state follows.
+    has_deleted: bool,
+    leader_epoch: i32,
+    /// The epoch of the last batch.
+    batch_epoch: i32,
+    history: Vec<String>,
+}
+
+/// Creates a batch with a random size. Two of the four producers use transactions.
+fn random_batch(random: &SeededRandom) -> Bytes {
+    let producer_id = random.below(4) as i64;
+    if producer_id < 2 && random.below(3) == 0 {
+        return end_txn_marker(NOW_MS, producer_id, 0, random.below(2) == 0, 1);
+    }
+    let value_bytes = if random.below(8) == 0 { 3_000 } else { random.below(400) };
+    let builder = BatchBuilder::new(0, Compression::None).producer(producer_id, 0, random.below(1 << 30) as i32);
+    let mut builder = if producer_id < 2 { builder.transactional() } else { builder };
+    for _ in 0..=random.below(3) {
+        builder.push(NOW_MS, None, Some(&vec![random.next_u64() as u8; value_bytes as usize]), &[]);
+    }
+    builder.build()
+}
+
+impl Known {
+    fn end(&self) -> i64 {
+        self.end_below(i64::MAX)
+    }
+
+    /// Returns the end of the whole batches below an offset.
+    fn end_below(&self, offset: i64) -> i64 {
+        let mut ends = self.batches.iter().map(|batch| header(batch).next_offset());
+        ends.rfind(|end| *end <= offset).unwrap_or(0).max(self.start)
+    }
+
+    /// Begins a new leader epoch.
+    fn follow(&mut self, log: &Log) {
+        // Some epochs have no records in the log.
+        (self.batch_epoch, self.leader_epoch) = (self.leader_epoch + 1, self.leader_epoch + 4);
+        log.become_follower(self.leader_epoch).expect("the epoch is newer");
+    }
+
+    /// Adds the next batch of the leader.
+    fn next_batch(&mut self, random: &SeededRandom) -> Bytes {
+        let mut bytes = BytesMut::from(random_batch(random));
+        self.batch_epoch += i32::from(random.below(4) == 0 && self.batch_epoch < self.leader_epoch);
+        set_base_offset_and_epoch(&mut bytes, self.end() + self.conditions.gap(random), self.batch_epoch);
+        let batch = bytes.freeze();
+        self.history.push(format!("{}..{}", header(&batch).base_offset, header(&batch).next_offset()));
+        self.batches.push(batch.clone());
+        batch
+    }
+
+    /// Returns the end of the log, or an offset near the start of a recent batch.
+    fn recent_offset(&self, random: &SeededRandom) -> i64 {
+        let back = random.below(if random.below(8) == 0 { 100 } else { 7 }) as usize;
+        let batch = self.batches.get(self.batches.len().saturating_sub(back));
+        batch.map_or(self.end(), |batch| header(batch).base_offset + random.below(3) as i64 - 1).max(self.start)
+    }
+
+    fn append(&mut self, log: &Arc<Log>, random: &SeededRandom) -> Result<(), AppendError> {
+        let batches: Vec<_> = (0..=random.below(4)).map(|_| self.next_batch(random)).collect();
+        let position = log.append_fetched(batches.concat().into(), self.leader_epoch)?;
+        // After a lost append, the next batch would look as if it followed a gap.
+        if random.below(2) == 0 || self.conditions.full_disk {
+            position.wait()?;
+            self.acknowledged_end = if log.config().ack_from_memory { self.acknowledged_end } else { self.end() };
+            self.history.push("acknowledged".into());
+        }
+        Ok(())
+    }
+
+    fn truncate(&mut self, log: &Arc<Log>, offset: i64) -> Result<(), AppendError> {
+        let is_flushed = offset < log.log_end_offset() || !log.config().ack_from_memory;
+        self.truncating_to = Some(offset);
+        self.history.push(format!("truncate to {offset}"));
+        self.follow(log);
+        log.truncate(offset, self.leader_epoch)?;
+        self.truncating_to = None;
+        self.batches.retain(|batch| header(batch).last_offset() < offset);
+        self.acknowledged_end = if is_flushed { self.end() } else { self.acknowledged_end.min(self.end()) };
+        Ok(())
+    }
+
+    fn restart(&mut self, log: &Arc<Log>, start: i64) -> Result<(), AppendError> {
+        self.restarting_at = Some(start);
+        self.history.push(format!("restart at {start}"));
+        self.follow(log);
+        log.restart_at(start, self.leader_epoch)?;
+        (self.start, self.acknowledged_end, self.restarting_at, self.has_deleted) = (start, start, None, false);
+        self.batches.clear();
+        Ok(())
+    }
+
+    fn delete(&mut self, log: &Arc<Log>, offset: i64) -> Result<(), AppendError> {
+        let offset = offset.min(self.acknowledged_end).max(self.start);
+        (self.deleting_to, self.has_deleted) = (Some(offset), true);
+        self.history.push(format!("delete to {offset}"));
+        log.raise_high_watermark(offset);
+        log.advance_log_start(offset)?;
+        (self.start, self.deleting_to) = (offset, None);
+        Ok(())
+    }
+
+    /// Repeats a failed change. A failed append is truncated instead, as after a change of leaders.
+    fn repeat(&mut self, log: &Arc<Log>) -> Result<(), AppendError> {
+        match (self.restarting_at, self.truncating_to, self.deleting_to) {
+            (Some(offset), ..) => self.restart(log, offset),
+            (_, Some(offset), _) => self.truncate(log, offset),
+            (.., Some(offset)) => self.delete(log, offset),
+            _ => self.truncate(log, log.log_end_offset()),
+        }
+    }
+
+    /// Checks the contents of a log after a start, and continues with them.
+    fn check(&mut self, log: &Log, context: &str) {
+        let context = &format!("{context}, {log:?} after {}", self.history.join(", "));
+        let start = log.log_start_offset();
+        let found: Vec<Bytes> = read_all(log, start).into_iter().map(|(_, batch)| batch).collect();
+        if self.restarting_at.take().is_some() || self.deleting_to.take() == Some(start) {
+            // Some or all records may be removed.
+            (self.start, self.acknowledged_end, self.has_deleted) = (start, start, true);
+        }
+        assert_eq!(start, self.start, "{context}: the log start offset");
+        let truncating_to = self.truncating_to.take().unwrap_or(i64::MAX);
+        let end_min = self.acknowledged_end.min(self.end_below(truncating_to));
+        self.batches.retain(|batch| header(batch).last_offset() >= start);
+        assert!(self.batches.starts_with(&found), "{context}: the log has a hole or a truncated batch");
+        self.batches = found;
+        assert!(self.end() >= end_min, "{context}: the log ends at {}, but {end_min} was acknowledged", self.end());
+        self.acknowledged_end = self.end();
+        assert_eq!(log.log_end_offset(), self.end(), "{context}");
+        self.check_epochs(log, context);
+        aborted::check_hidden_records(log, context);
+        if !self.has_deleted {
+            self.check_producers(log, context);
+        }
+        self.history.push(format!("opened {log:?}"));
+        self.follow(log);
+    }
+
+    fn check_epochs(&self, log: &Log, context: &str) {
+        let mut epochs = LeaderEpochs::default();
+        let found = LeaderEpochs::from_entries(log.epochs());
+        for header in self.batches.iter().map(|batch| header(batch)) {
+            epochs.assign(header.partition_leader_epoch, header.base_offset);
+            assert_eq!(found.epoch_at(header.last_offset()), Some(header.partition_leader_epoch), "{context}");
+        }
+        assert!(self.has_deleted || found == epochs, "{context}: {found:?} instead of {epochs:?}");
+    }
+
+    fn check_producers(&self, log: &Log, context: &str) {
+        let mut producers = Producers::default();
+        let record =
+            |batch: &Bytes| producers.record(&header(batch), read_end_txn(batch).expect("the marker is valid"));
+        let aborted: Vec<_> = self.batches.iter().filter_map(record).collect();
+        assert_eq!(log.producers(), producers.to_snapshot(), "{context}: the producers");
+        assert_eq!(log.aborted_transactions(0, i64::MAX).ok(), Some(aborted), "{context}: the aborted transactions");
+    }
+
+    fn change(&mut self, dir: &LogDir, log: &Arc<Log>, random: &SeededRandom) -> Result<(), AppendError> {
+        match random.below(40) {
+            0 => self.restart(log, random.below(100) as i64),
+            1..7 => self.truncate(log, self.recent_offset(random)),
+            7..11 => {
+                self.history.push("checkpoint".into());
+                Ok(dir.checkpoint()?)
+            }
+            11..14 if self.conditions.deletions => self.delete(log, self.recent_offset(random)),
+            _ => self.append(log, random),
+        }
+    }
+}
+
+/// Changes the logs until the power fails.
+fn change(disk: &SimDisk, dir: &LogDir, known: &mut [Known], random: &SeededRandom) -> Result<(), AppendError> {
+    for _ in 0..40 {
+        let partition = random.below(LOGS as u64);
+        let log = dir.log(&id("t", partition as i32).topic_partition()).expect("the log was created");
+        let known = &mut known[partition as usize];
+        if known.conditions.full_disk && random.below(10) == 0 {
+            disk.set_free_bytes(Some(random.below(2) * random.below(5_000)));
+        }
+        if let Err(error) = known.change(dir, &log, random) {
+            known.history.push(format!("failed: {error}"));
+            assert!(disk.is_off() || known.conditions.full_disk, "{:?}", known.history);
+            disk.set_free_bytes(None);
+            // The first checkpoint can have started on the full disk.
+            dir.checkpoint().or_else(|_| dir.checkpoint())?;
+            if random.below(3) == 0 {
+                return Ok(());
+            }
+            known.repeat(&log)?;
+        }
+    }
+    disk.set_free_bytes(None);
+    if random.below(2) == 0 {
+        dir.checkpoint().or_else(|_| dir.checkpoint())?;
+        dir.close()?;
+        known.iter_mut().for_each(|known| known.acknowledged_end = known.end());
+    }
+    Ok(())
+}
+
+/// Opens the directory several times, and ends each run with a crash.
+fn run_and_crash(seed: u64, first_cut: u64) {
+    Schedule::run(seed, 8, || run_and_crash_now(seed, first_cut));
+}
+
+fn run_and_crash_now(seed: u64, first_cut: u64) {
+    let (disk, random) = (SimDisk::new(), SeededRandom::new(seed));
+    let conditions = Conditions::draw(&random);
+    // Many, some, or no appends are written straight to their segments.
+    let large_write_bytes = Some([200, 1_500, usize::MAX][seed as usize % 3]);
+    let tail_bytes_max = [10_000, 1 << 30][seed as usize % 2];
+    let options = LogDirOptions { large_write_bytes, tail_bytes_max, ..small_options() };
+    let open = |seed| LogDir::open(scheduled_host(&disk, seed), Path::new(DIR), options.clone());
+    let crash = || if conditions.kills && random.below(3) > 0 { disk.kill() } else { disk.lose_power(&random) };
+    let mut known: Vec<Known> = (0..LOGS).map(|_| Known { conditions, ..Known::default() }).collect();
+    let mut cut = first_cut;
+    for run in 0..4 {
+        let context = format!("seed {seed}, run {run}, {conditions:?}");
+        let (dir, _) = open(random.next_u64()).expect(&context);
+        for (partition, known) in (0..).zip(&mut known) {
+            let ack_from_memory = conditions.acks_from_memory && random.below(3) > 0;
+            let log = dir.create_log(&id("t", partition), LogConfig { ack_from_memory, ..small_segments() });
+            known.check(&log.expect(&context), &context);
+        }
+        disk.cut_power_after(cut, random.below(9_000) as usize);
+        let changed = change(&disk, &dir, &mut known, &random);
+        assert!(changed.is_ok() || disk.is_off(), "{context}: {changed:?}");
+        crash();
+        drop(dir);
+        // The power can also fail during the recovery.
+        disk.cut_power_after(random.below(30), random.below(9_000) as usize);
+        drop(open(random.next_u64()));
+        crash();
+        cut = random.below(500);
+    }
+}
+
+#[test]
+fn truncated_records_stay_away_and_acknowledged_ones_remain_after_a_power_failure_at_any_change() {
+    seeds("TRUNCATIONS", 200).for_each(|seed| run_and_crash(seed, seed % 250));
+}
+
+#[sim::test]
+fn after_lost_appends_even_a_truncation_without_records_to_remove_fails() {
+    let disk = SimDisk::new();
+    let (dir, _) = open(&disk, 1).unwrap();
+    let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
+    let append = |number| log.append(batch(number, 1, 10), info()).unwrap().position.wait();
+    append(1).unwrap();
+    disk.fail_writes("yeoul.journal", io::ErrorKind::Other);
+    append(2).unwrap_err();
+    // The disk can contain the second record, and then it returns at the next start.
+    assert!((1..4).all(|offset| truncate(&log, offset).is_err()));
+}
+
+#[sim::test]
+fn truncations_of_many_logs_share_their_flushes() {
+    let disk = SimDisk::new();
+    let options = LogDirOptions { journal_bytes_min: 8 << 20, checkpoint_bytes: 4 << 20, ..journal_options() };
+    let (dir, _) = LogDir::open(host(&disk, 1), Path::new(DIR), options).unwrap();
+    let logs: Vec<_> = (0..100).map(|partition| dir.lead_log(&id("t", partition), small_segments()).unwrap()).collect();
+    for log in &logs {
+        for number in 0..3 {
+            log.append(batch(number, 1, 10), info()).unwrap().position.wait().unwrap();
+        }
+        log.become_follower(4).unwrap();
+    }
+    logs[99].become_follower(5).unwrap();
+    let before = disk.write_counts().flushes;
+    dir.truncate_logs(&logs.iter().map(|log| (log.clone(), 1, 4)).collect::<Vec<_>>()).unwrap();
+    let flushes = disk.write_counts().flushes - before;
+    assert!(flushes < 20, "{flushes} flushes for {} logs", logs.len());
+    assert!(logs[..99].iter().all(|log| log.log_end_offset() == 1 && log.high_watermark() == 1));
+    assert_eq!(logs[99].log_end_offset(), 3, "it has a newer leader epoch");
+}
+
+#[sim::test]
+fn a_deleted_log_does_not_interrupt_the_truncations_of_other_logs() {
+    let (dir, _) = open(&SimDisk::new(), 1).unwrap();
+    let truncations = ["kept", "deleted"].map(|topic| {
+        let log = dir.lead_log(&id(topic, 0), small_segments()).unwrap();
+        (0..2).for_each(|number| log.append(batch(number, 1, 10), info()).unwrap().position.wait().unwrap());
+        log.become_follower(4).unwrap();
+        (log, 1, 4)
+    });
+    dir.delete_log(&id("deleted", 0).topic_partition()).unwrap();
+    dir.truncate_logs(&truncations).unwrap_err();
+    assert_eq!(truncations[0].0.log_end_offset(), 1);
+    dir.close().unwrap();
+}
+
+#[sim::test]
+fn a_truncation_within_a_batch_removes_the_whole_batch() {
+    let disk = SimDisk::new();
+    let (dir, _) = open(&disk, 1).unwrap();
+    let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
+    let append = |number| log.append(batch(number, 5, 10), info()).unwrap().position.wait().unwrap();
+    for _ in 0..2 {
+        (0..2).for_each(append);
+        truncate(&log, 8).unwrap();
+        assert_eq!((log.log_end_offset(), read_all(&log, 0).len()), (5, 1));
+        dir.checkpoint().unwrap();
+        append(2);
+        dir.checkpoint().unwrap();
+        truncate(&log, 7).unwrap();
+        assert_eq!((log.log_end_offset(), read_all(&log, 0).len()), (5, 1));
+        truncate(&log, 0).unwrap();
+    }
+}

@@ -1,0 +1,8 @@
+//! Tests the active controller with several brokers. `tests/apache_kafka` covers the errors of each request.
+
+mod invariants;
+mod lifecycle;
+mod scenarios;
+mod schedules;
+mod shell;
+mod work;

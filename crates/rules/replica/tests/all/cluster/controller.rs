@@ -1,0 +1,140 @@
+//! A controller with one partition. It keeps eligible leader replicas (ELR), as KIP-966 describes.
+
+use protocol::ErrorCode;
+use replica::{AlteredIsr, Broker, PartitionState};
+
+use crate::cluster::message::AlterPartition;
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Controller {
+    pub partition: PartitionState,
+    min_insync_replicas: usize,
+    last_broker_epoch: i64,
+}
+
+impl Controller {
+    pub fn new(replicas: i32, min_insync_replicas: usize) -> Controller {
+        let broker = |id| Broker { id, epoch: i64::from(id), fenced: false, shutting_down: false };
+        let partition = PartitionState {
+            leader: Some(0),
+            leader_epoch: 0,
+            partition_epoch: 0,
+            replicas: (0..replicas).map(broker).collect(),
+            isr: (0..replicas).collect(),
+            elr: Vec::new(),
+            incomplete_new_replicas: 0,
+        };
+        Controller { partition, min_insync_replicas, last_broker_epoch: i64::from(replicas) }
+    }
+
+    /// Registers a new process of a broker and returns its broker epoch. `clean`: it has all records that the previous process had flushed.
+    pub fn register(&mut self, id: i32, clean: bool) -> i64 {
+        self.last_broker_epoch += 1;
+        self.fence(id);
+        if !clean && self.partition.elr.contains(&id) {
+            self.partition.elr.retain(|member| *member != id);
+            self.partition.partition_epoch += 1;
+        }
+        self.partition.replicas[id as usize].epoch = self.last_broker_epoch;
+        self.last_broker_epoch
+    }
+
+    pub fn fence(&mut self, id: i32) {
+        self.partition.replicas[id as usize].fenced = true;
+        if self.partition.isr.contains(&id) {
+            let isr = self.partition.isr.iter().copied().filter(|member| *member != id).collect();
+            self.set_isr(isr);
+            self.elect_if_needed();
+        }
+    }
+
+    pub fn unfence(&mut self, id: i32) {
+        self.partition.replicas[id as usize].fenced = false;
+        self.elect_if_needed();
+    }
+
+    fn set_isr(&mut self, isr: Vec<i32>) {
+        let removed = self.partition.isr.iter().filter(|member| !isr.contains(member));
+        self.partition.elr.extend(removed);
+        self.partition.elr.retain(|member| !isr.contains(member));
+        if isr.len() >= self.min_insync_replicas {
+            self.partition.elr.clear();
+        }
+        self.partition.isr = isr;
+        self.partition.partition_epoch += 1;
+    }
+
+    fn is_live(&self, id: i32) -> bool {
+        !self.partition.replicas[id as usize].fenced
+    }
+
+    fn elect_if_needed(&mut self) {
+        let PartitionState { leader, isr, .. } = &self.partition;
+        if leader.is_some_and(|leader| isr.contains(&leader)) {
+            return;
+        }
+        let candidates = if isr.is_empty() { &self.partition.elr } else { isr };
+        let elected = candidates.iter().copied().find(|id| self.is_live(*id));
+        if elected != *leader {
+            self.lead(elected);
+        }
+    }
+
+    fn lead(&mut self, leader: Option<i32>) {
+        self.partition.leader = leader;
+        self.partition.leader_epoch += 1;
+        self.partition.partition_epoch += 1;
+        if let Some(leader) = leader.filter(|leader| !self.partition.isr.contains(leader)) {
+            self.set_isr(vec![leader]);
+        }
+    }
+
+    /// Moves the leadership to another in-sync replica. Returns whether the controller did it.
+    pub fn elect(&mut self, id: i32) -> bool {
+        let valid = self.partition.isr.contains(&id) && self.partition.leader != Some(id);
+        if valid {
+            self.lead(Some(id));
+        }
+        valid
+    }
+
+    /// Whether only an unclean election can end this state.
+    pub fn has_no_candidate(&self) -> bool {
+        self.partition.isr.is_empty() && self.partition.elr.is_empty()
+    }
+
+    /// Elects a live replica that may lack committed records, if no other can lead. Returns whether the controller did it.
+    pub fn elect_uncleanly(&mut self, id: i32) -> bool {
+        let valid = self.partition.leader.is_none() && self.is_live(id);
+        if valid {
+            self.partition.elr.clear();
+            self.partition.isr.clear();
+            self.lead(Some(id));
+        }
+        valid
+    }
+
+    pub fn alter_partition(&mut self, request: &AlterPartition) -> Result<AlteredIsr, ErrorCode> {
+        self.validate(request)?;
+        self.set_isr(request.isr.iter().map(|member| member.broker_id).collect());
+        let PartitionState { leader_epoch, partition_epoch, isr, .. } = &self.partition;
+        Ok(AlteredIsr { leader_epoch: *leader_epoch, partition_epoch: *partition_epoch, isr: isr.clone() })
+    }
+
+    fn validate(&self, request: &AlterPartition) -> Result<(), ErrorCode> {
+        let partition = &self.partition;
+        let broker = |id: i32| partition.replicas[id as usize];
+        let registered = |id, epoch| epoch == -1 || broker(id).epoch == epoch;
+        if !registered(request.from.broker_id, request.from.broker_epoch) {
+            Err(ErrorCode::StaleBrokerEpoch)
+        } else if request.leader_epoch < partition.leader_epoch {
+            Err(ErrorCode::FencedLeaderEpoch)
+        } else if request.partition_epoch < partition.partition_epoch {
+            Err(ErrorCode::InvalidUpdateVersion)
+        } else if request.isr.iter().any(|m| !self.is_live(m.broker_id) || !registered(m.broker_id, m.broker_epoch)) {
+            Err(ErrorCode::IneligibleReplica)
+        } else {
+            Ok(())
+        }
+    }
+}
