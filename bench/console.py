@@ -1,7 +1,6 @@
-#!/usr/bin/env python3
 """Measures the console with 10,000 topics, 100,000 partitions and 10,000 groups on a single broker: pages, CPU and memory of the sample.
 
-    YEOUL=target/release/yeoul python3 bench/console.py
+    YEOUL=target/release/yeoul python3 -m bench.console
 
 SCALE multiplies the topics and groups. FILLED is the part of the topics with messages (default 0.1), and MINUTES is the time in the
 background (default 2). BENCH_DIR chooses the disk. A second broker without a console shows the CPU time and memory of the rest.
@@ -9,22 +8,18 @@ background (default 2). BENCH_DIR chooses the disk. A second broker without a co
 
 import os
 import statistics
-import sys
 import tempfile
 import time
 from contextlib import closing, contextmanager
-from pathlib import Path
 
-TESTS = Path(__file__).resolve().parent.parent / "tests"
-sys.path[1:1] = [str(TESTS), str(TESTS / "security"), str(TESTS / "console")]
-
-import measure  # noqa: E402
-from batch import batch, record  # noqa: E402
-from broker import Broker, ask, check, wait_until  # noqa: E402
-from guarded import acl, add_logins  # noqa: E402
-from many_partitions import acknowledged, produce_request  # noqa: E402
-from members import check_commit, connect  # noqa: E402
-from web import Browser, add_console  # noqa: E402
+from bench import measure
+from bench.many_partitions import acknowledged, produce_request
+from tests.harness.batch import batch, record
+from tests.harness.broker import Broker, ask
+from tests.harness.checks import check, wait_until
+from tests.operations.console.members import check_commit, connect
+from tests.operations.console.web import Browser, add_console
+from tests.operations.security.guarded import acl, add_logins
 
 COUNT = max(10, int(10_000 * float(os.environ.get("SCALE", 1))))
 FILLED = max(1, int(COUNT * float(os.environ.get("FILLED", 0.1))))

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from broker import KAFKA_VERSION
+from tests.harness.broker import KAFKA_VERSION
 
 
 @dataclass(frozen=True)

@@ -8,10 +8,10 @@ import heapq
 import selectors
 import time
 
-import measure
-from broker import check, wait_until
-from throughput import whole
-from wire import Connection
+from bench import measure
+from bench.throughput import whole
+from tests.harness.checks import check, wait_until
+from tests.harness.wire import Connection
 
 TOPIC, PARTITIONS_A_MEMBER = "groups", 2
 SECONDS_MAX = 120

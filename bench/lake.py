@@ -1,11 +1,10 @@
-#!/usr/bin/env python3
 """The lake against DuckDB: conversion of JSON, queries, the time until a query sees a record, and producers during a backfill.
 
     cargo build --release -p yeoul && cargo build --release -p yeoul-lake
-    YEOUL=target/release/yeoul python bench/lake.py [--megabytes 1000] [--queries 300]
+    YEOUL=target/release/yeoul python -m bench.lake [--megabytes 1000] [--queries 300]
 
 `--megabytes 10000` is the check of a 10 GB backfill. $TMPDIR needs a disk with 2.5 times that space. The exit code is 1 if a goal is missed.
-It needs the packages of tests/requirements.txt and tests/lake/requirements.txt. DuckDB uses one thread, as the lake does for one topic.
+It needs the packages of tests/requirements.txt and tests/data/lake/requirements.txt. DuckDB uses one thread, as the lake does for one topic.
 """
 
 import argparse
@@ -19,13 +18,11 @@ import tempfile
 import time
 from pathlib import Path
 
-TESTS = Path(__file__).resolve().parent.parent / "tests"
-sys.path[:0] = [str(TESTS / "lake"), str(TESTS / "flights"), str(TESTS)]
-
-from broker import Broker, wait_until  # noqa: E402
-from crashes import flight_objects  # noqa: E402
-from flights import FLIGHTS, PARTITIONS  # noqa: E402
-from lakes import Lake, duckdb_with_iceberg, producer_for, same, send, summary  # noqa: E402
+from tests.data.lake.crashes import flight_objects
+from tests.data.lake.lakes import Lake, duckdb_with_iceberg, producer_for, send, summary
+from tests.harness.broker import Broker
+from tests.harness.checks import same, wait_until
+from tests.storage.flights.flights import FLIGHTS, PARTITIONS
 
 QUERY = "select carrier, origin, count(*), avg(dep_delay), max(distance) from {} group by all"
 BACKFILL_SECONDS_MAX = 3600

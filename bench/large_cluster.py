@@ -3,11 +3,11 @@
 import contextlib
 import time
 
-import measure
-from broker import check, wait_until
-from clusters import BROKER, CONTROLLER, error_of
-from simulated_brokers import SimulatedBroker
-from throughput import whole
+from bench import measure
+from bench.simulated_brokers import SimulatedBroker
+from bench.throughput import whole
+from tests.harness.checks import check, wait_until
+from tests.harness.clusters import BROKER, CONTROLLER, error_of
 
 BROKER_IDS = range(101, 201)
 PARTITIONS_PER_TOPIC, TOPICS_PER_REQUEST, REQUESTS = 100, 50, 200

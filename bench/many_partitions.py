@@ -6,13 +6,14 @@ import struct
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-import measure
-from batch import batch, record
-from broker import ask, check, frame, wait_until
-from clusters import error_of
-from replication import ASSIGNMENT
-from throughput import whole
-from wire import KEYS
+from bench import measure
+from bench.replication import ASSIGNMENT
+from bench.throughput import whole
+from tests.harness.batch import batch, record
+from tests.harness.broker import ask, frame
+from tests.harness.checks import check, wait_until
+from tests.harness.clusters import error_of
+from tests.harness.wire import KEYS
 
 # Apache Kafka cannot create 10,000 partitions in a single request.
 TOPICS = ["many-0", "many-1", "many-2", "many-3"]

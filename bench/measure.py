@@ -7,8 +7,10 @@ import subprocess
 import time
 from pathlib import Path
 
-import disk
+from bench import disk
 
+# A heap of 1 GB, and G1 with the settings from Kafka's production guide. The log level is WARN.
+JVM = ["-Xmx1G", "-Xms1G", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35"]
 TICKS = os.sysconf("SC_CLK_TCK")
 DRIVER = os.environ.get("BENCH_DRIVER", "bench-driver")
 

@@ -1,4 +1,4 @@
-"""Measures the move of docs/migration.md on a secured cluster of three nodes: python bench/migration.py [--gigabytes 10].
+"""Measures the move of docs/migration.md on a secured cluster of three nodes: python -m bench.migration [--gigabytes 10].
 
 Prints the duration of each step, and the longest wait of each producer during it. A rolling restart of Apache Kafka is the reference.
 A wait is the time from `send` to the acknowledgement, or the duration of a whole transaction. The clients have their default settings.
@@ -8,19 +8,14 @@ import argparse
 import contextlib
 import os
 import subprocess
-import sys
 import tempfile
 import time
 from collections import defaultdict
-from pathlib import Path
 
-TESTS = Path(__file__).resolve().parent.parent / "tests"
-sys.path += [str(TESTS / folder) for folder in ("", "migration", "security")]
-
-from bench import JVM  # noqa: E402
-from broker import TEST_JVM, yeoul_binary  # noqa: E402
-from hosts import Hosts, commands_of  # noqa: E402
-from shop import WRITERS, Shop  # noqa: E402
+from bench.measure import JVM
+from tests.harness.broker import TEST_JVM, yeoul_binary
+from tests.replication.migration.hosts import Hosts, commands_of
+from tests.replication.migration.shop import WRITERS, Shop
 
 GOAL_MS = 1000
 RECORD_BYTES = 10_000

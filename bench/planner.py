@@ -1,6 +1,6 @@
 """Compares `yeoul plan` with the brokers' CPU time and written bytes at a steady rate, and exits with 1 if they differ by more than 30 %.
 
-    YEOUL=target/release/yeoul python3 bench/planner.py
+    YEOUL=target/release/yeoul python3 -m bench.planner
 
 One producer writes records of 1 KiB to 12 partitions, and two groups read them. PLANNER names another program for the plan.
 """
@@ -14,11 +14,9 @@ import time
 from contextlib import ExitStack
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "tests"))
-
-import measure  # noqa: E402
-from broker import yeoul_binary  # noqa: E402
-from clusters import COMBINED, Cluster  # noqa: E402
+from bench import measure
+from tests.harness.broker import yeoul_binary
+from tests.harness.clusters import COMBINED, Cluster
 
 WARM_UP_SECONDS, SECONDS, PARTITIONS = 8, 20, 12
 # The Java client's defaults, and a producer that waits until its batches are full.

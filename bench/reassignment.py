@@ -5,9 +5,10 @@ import os
 import subprocess
 import time
 
-import measure
-from broker import wait_until, yeoul_binary
-from throughput import Load
+from bench import measure
+from bench.throughput import Load
+from tests.harness.broker import yeoul_binary
+from tests.harness.checks import wait_until
 
 PARTITIONS = 12
 LOAD = Load(gigabytes=10, partitions=PARTITIONS)

@@ -9,11 +9,12 @@ import time
 from collections import defaultdict
 from itertools import pairwise
 
-import measure
-from batch import batch, record
-from broker import check, java, wait_until, yeoul_binary
-from clusters import SECONDS_MAX, Node
-from throughput import Load, rates_with_disk, whole
+from bench import measure
+from bench.throughput import Load, rates_with_disk, whole
+from tests.harness.batch import batch, record
+from tests.harness.broker import java, yeoul_binary
+from tests.harness.checks import check, wait_until
+from tests.harness.clusters import SECONDS_MAX, Node
 
 PARTITIONS = 12
 # Each node leads a third of the partitions, and its partitions fail over to both other nodes.

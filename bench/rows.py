@@ -10,19 +10,9 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-import groups
-import large_cluster
-import many_partitions
-import measure
-import reassignment
-import replication
-import share
-import throughput
-import tls
-import tools
-import transactions
-from broker import wait_until
-from throughput import GB, whole
+from bench import groups, large_cluster, many_partitions, measure, reassignment, replication, share, throughput, tls, tools, transactions
+from bench.throughput import GB, whole
+from tests.harness.checks import wait_until
 
 PARTITIONS = 16
 RECORD_BYTES = 1024

@@ -3,10 +3,10 @@
 import re
 from datetime import datetime
 
-import measure
-from broker import check
-from kafka_tools import KafkaTools
-from throughput import whole
+from bench import measure
+from bench.throughput import whole
+from tests.harness.checks import check
+from tests.harness.kafka_tools import KafkaTools
 
 RECORDS, RECORD_BYTES = 1_000_000, 256
 CLIENT_JVM = ["-Xmx1G", "-Xms1G", "-XX:+UseParallelGC"]

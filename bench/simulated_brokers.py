@@ -7,10 +7,11 @@ import threading
 import time
 import uuid
 
-import wire
-from broker import CLUSTER_ID, check
-from clusters import CONTROLLER, error_of
-from replication import HEARTBEAT_SECONDS
+from bench.replication import HEARTBEAT_SECONDS
+from tests.harness import wire
+from tests.harness.broker import CLUSTER_ID
+from tests.harness.checks import check
+from tests.harness.clusters import CONTROLLER, error_of
 
 # The defaults of a real broker.
 FETCH_WAIT_MS, FETCH_BYTES, RETRY_SECONDS = 500, 1 << 20, 0.05

@@ -1,6 +1,6 @@
-"""Compares `yeoul sql` with DuckDB on a file with the same JSON: the flights of tests/flights, counted by carrier.
+"""Compares `yeoul sql` with DuckDB on a file with the same JSON: the flights of tests/storage/flights, counted by carrier.
 
-    YEOUL=target/release/yeoul ~/.cache/yeoul/venv/bin/python bench/sql.py
+    YEOUL=target/release/yeoul ~/.cache/yeoul/venv/bin/python -m bench.sql
 
 `tests/run sql` installs the Python packages. Each figure is the median of ROUNDS runs, and excludes the broker's CPU time.
 """
@@ -9,17 +9,14 @@ import os
 import resource
 import statistics
 import subprocess
-import sys
 import tempfile
 import time
 from pathlib import Path
 
-TESTS = Path(__file__).resolve().parent.parent / "tests"
-sys.path[:0] = [str(TESTS / "sql"), str(TESTS), str(TESTS / "flights")]
-
-from broker import Broker  # noqa: E402
-from flights import PARTITIONS, json_flights  # noqa: E402
-from shell import DUCKDB, Shell, same  # noqa: E402
+from tests.data.sql.shell import DUCKDB, Shell
+from tests.harness.broker import Broker
+from tests.harness.checks import same
+from tests.storage.flights.flights import PARTITIONS, json_flights
 
 ROUNDS = int(os.environ.get("ROUNDS", 3))
 QUERY = "select carrier, count(*) as flights from {} group by all order by all"

@@ -4,9 +4,8 @@ import functools
 import tempfile
 from dataclasses import dataclass
 
-import measure
-import tools
-from broker import free_ports
+from bench import measure, tools
+from tests.harness.broker import free_ports
 
 GB = 1_000_000_000
 

@@ -3,11 +3,9 @@
 import os
 import subprocess
 
-import measure
-import throughput
-import tools
-from broker import free_ports, yeoul_binary
-from throughput import GB, whole
+from bench import measure, throughput, tools
+from bench.throughput import GB, whole
+from tests.harness.broker import free_ports, yeoul_binary
 
 RECORD_BYTES = 1024
 HANDSHAKES_PER_S = 1000

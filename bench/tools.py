@@ -11,7 +11,7 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from broker import java, yeoul_binary
+from tests.harness.broker import java, yeoul_binary
 
 PARTITIONS = 16
 ROUNDS = 3

@@ -3,9 +3,10 @@
 import subprocess
 from pathlib import Path
 
-import measure
-from broker import check, java
-from clusters import COMBINED
+from bench import measure
+from tests.harness.broker import java
+from tests.harness.checks import check
+from tests.harness.clusters import COMBINED
 
 TOPIC, PARTITIONS, PRODUCERS = "transactions", 12, 50
 CLIENT_JVM = ["-Xmx1G", "-Xms1G", "-XX:+UseParallelGC"]

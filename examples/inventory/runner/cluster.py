@@ -6,8 +6,8 @@ import subprocess
 import sys
 import time
 
-from processes import PATIENCE, Failure, free_port, listens, say
 from reference import Event
+from runner.processes import PATIENCE, Failure, free_port, listens, say
 
 
 class Cluster:

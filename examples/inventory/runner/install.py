@@ -10,7 +10,7 @@ import site
 import sys
 from pathlib import Path
 
-from processes import Failure, say
+from runner.processes import Failure, say
 
 EXAMPLE = Path(__file__).resolve().parent.parent
 PACKAGES = EXAMPLE / "runner" / "packages"

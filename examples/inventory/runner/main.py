@@ -15,14 +15,12 @@ import sys
 import tempfile
 from pathlib import Path
 
-sys.path.insert(1, str(Path(__file__).resolve().parent.parent))
-
-import report  # noqa: E402
-from cluster import Cluster  # noqa: E402
-from install import Tools, find_yeoul, locked_cache  # noqa: E402
-from processes import Failure, Supervisor, say  # noqa: E402
-from scenario import Scenario  # noqa: E402
-from services import Site  # noqa: E402
+from runner import report
+from runner.cluster import Cluster
+from runner.install import Tools, find_yeoul, locked_cache
+from runner.processes import Failure, Supervisor, say
+from runner.scenario import Scenario
+from runner.services import Site
 
 ARCHITECTURES = ["kappa", "lambda", "lake"]
 EVENTS_MAX = 10_000_000
@@ -113,7 +111,3 @@ def main():
     print(f"\n{report.table(measurements)}", file=sys.stderr)
     if arguments.update_pages:
         report.update_pages(measurements, arguments.events)
-
-
-if __name__ == "__main__":
-    main()

@@ -9,8 +9,8 @@ import stat
 import tempfile
 from pathlib import Path
 
-from install import CACHE
-from processes import free_port
+from runner.install import CACHE
+from runner.processes import free_port
 
 SETTINGS = ["listen_addresses=127.0.0.1", "unix_socket_directories=", "dynamic_shared_memory_type=mmap", "jit=off"]
 

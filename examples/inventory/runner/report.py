@@ -5,7 +5,7 @@ import re
 import time
 from statistics import median
 
-from install import EXAMPLE
+from runner.install import EXAMPLE
 
 # For each figure: its format, its English name and its Korean name.
 ROWS = {

@@ -6,8 +6,8 @@ from collections import Counter, defaultdict
 
 import events as generator
 import reference
-from processes import Failure, say
 from reference import HOUR, Event
+from runner.processes import Failure, say
 
 PROBES = 15
 LAST_ITEMS, BUYERS, ORDERS_OF_A_BUYER = 5, 4, 10

@@ -7,9 +7,9 @@ import subprocess
 import time
 import urllib.request
 
-from install import CACHE, CHEAP_JVM
-from postgres import Postgres
-from processes import PATIENCE, free_port, say
+from runner.install import CACHE, CHEAP_JVM
+from runner.postgres import Postgres
+from runner.processes import PATIENCE, free_port, say
 
 # From this number of events, the optimizing compiler of the JVM saves more time than it takes.
 LONG_RUN_EVENTS = 500_000

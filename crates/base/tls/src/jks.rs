@@ -101,7 +101,7 @@ impl<'a> Reader<'a> {
 mod tests {
     use super::*;
 
-    /// `tests/migration/unchanged_files.py` reads a real store of `keytool`.
+    /// `tests/replication/migration/unchanged_files.py` reads a real store of `keytool`.
     fn store() -> Vec<u8> {
         let entry = b"\0\0\0\x02\0\x01a\0\0\0\0\0\0\0\0\0\x05X.509\0\0\0\x03der";
         let content = [&MAGIC[..], b"\0\0\0\x02\0\0\0\x01", entry].concat();

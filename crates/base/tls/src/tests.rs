@@ -1,4 +1,4 @@
-//! Connectors and acceptors against each other. `tests/security/tls.py` checks the stores of `keytool` and `openssl`.
+//! Connectors and acceptors against each other. `tests/operations/security/tls.py` checks the stores of `keytool` and `openssl`.
 
 use std::io;
 use std::ops::Range;

@@ -1,7 +1,6 @@
-#!/usr/bin/env python3
 """Plays brokers against a controller of Apache Kafka, and records its responses and metadata records for main.rs.
 
-usage: record.py FILE [RANDOM_STEPS [SEED [FORMAT_FLAG ...]]]
+usage: python3 -m crates.rules.controller.tests.all.apache_kafka.record FILE [RANDOM_STEPS [SEED [FORMAT_FLAG ...]]]
 
 Sessions last 3 seconds, so the machine must not stall. Without RANDOM_STEPS, it plays the scripted history of history.txt.
 It prints each step in a readable form.
@@ -20,13 +19,12 @@ import sys
 import tempfile
 import time
 import uuid
-from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[4] / "tests"))
-from broker import CLUSTER_ID, Broker, check, wait_until
-from codec import Decoder, decode, encode
-from schema import messages, request, response
-from wire import Connection
+from tests.harness.broker import CLUSTER_ID, Broker
+from tests.harness.checks import check, wait_until
+from tests.harness.codec import Decoder, decode, encode
+from tests.harness.schema import messages, request, response
+from tests.harness.wire import Connection
 
 RECORDS = {message.key: message for message in messages("metadata-records").values()}
 FEATURES = {"metadata.version": (7, 33), "eligible.leader.replicas.version": (0, 1)}

@@ -1,7 +1,6 @@
-#!/usr/bin/env python3
 """Plays transactional producers against Apache Kafka, and records its responses and log records for recordings.rs.
 
-usage: record.py FILE [RANDOM_STEPS [SEED]]
+usage: python3 -m crates.rules.coordinator.tests.all.transactions.record FILE [RANDOM_STEPS [SEED]]
 
 steps.rs explains the steps. After each step, FILE lists the new records of all logs, with keys and values in hexadecimal:
 
@@ -14,15 +13,14 @@ import random
 import sys
 import tempfile
 import time
-from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[4] / "tests"))
-from batch import batch, record
-from broker import Broker, check, wait_until
-from codec import encode
-from differential.records import described
-from schema import errors, messages
-from wire import Connection
+from tests.compatibility.differential.records import described
+from tests.harness.batch import batch, record
+from tests.harness.broker import Broker
+from tests.harness.checks import check, wait_until
+from tests.harness.codec import encode
+from tests.harness.schema import errors, messages
+from tests.harness.wire import Connection
 
 LOGS = [("t", 0), ("t", 1), ("t", 2), ("__consumer_offsets", 0), ("__transaction_state", 0)]
 SETTINGS = {

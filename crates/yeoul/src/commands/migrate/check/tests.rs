@@ -1,4 +1,4 @@
-//! The rules, on clusters that consist of facts. `tests/migration/hindrances.py` runs the command against real nodes.
+//! The rules, on clusters that consist of facts. `tests/replication/migration/hindrances.py` runs the command against real nodes.
 
 use std::path::Path;
 

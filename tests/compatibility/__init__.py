@@ -1,0 +1,1 @@
+"""Kafka's clients, tools and systems work as they do with Apache Kafka."""

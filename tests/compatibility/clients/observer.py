@@ -1,0 +1,67 @@
+"""Sends requests to the broker without a client library, for state that the clients cannot return."""
+
+import threading
+
+from tests.harness.checks import check, wait_until
+from tests.harness.wire import Connection
+
+EARLIEST = -2
+
+
+class Observer:
+    """A separate connection to the broker."""
+
+    def __init__(self, port):
+        self.connection = Connection(port)
+        self.turn = threading.Lock()
+
+    def ask(self, api, version, fields):
+        """Sends a request and returns the response."""
+        with self.turn:
+            return self.connection.ask(api, version, fields)
+
+    def create(self, topic, partitions, configs):
+        """Creates a topic, independent of the features of the client."""
+        wanted = {
+            "name": topic, "num_partitions": partitions, "replication_factor": 1,
+            "configs": [{"name": name, "value": value} for name, value in configs.items()]}
+        (made,) = self.ask("CreateTopics", 5, {"topics": [wanted], "timeout_ms": 30_000})["topics"]
+        check(made["error_code"] == 0, f"creating {topic} failed: {made}")
+        self.wait_for(topic, partitions)
+
+    def wait_for(self, topic, partitions):
+        """Waits until all partitions of a topic accept requests. Apache Kafka may otherwise reorder the first two batches of an idempotent
+        producer."""
+        served = dict.fromkeys(range(partitions), 0)
+        wait_until(lambda: self.first_offsets(topic, partitions) == served, 30, f"{partitions} partitions of {topic} accept requests")
+
+    def partitions(self, topic):
+        """The number of partitions of a topic that have a leader."""
+        (found,) = self.ask("Metadata", 9, {"topics": [{"name": topic}], "allow_auto_topic_creation": False})["topics"]
+        return sum(one["leader_id"] >= 0 for one in found["partitions"])
+
+    def first_offsets(self, topic, partitions):
+        """The first offset of each partition, or -1 if the partition has no leader."""
+        asked = [{"partition_index": partition, "timestamp": EARLIEST} for partition in range(partitions)]
+        answer = self.ask("ListOffsets", 5, {"replica_id": -1, "topics": [{"name": topic, "partitions": asked}]})
+        return {one["partition_index"]: one["offset"] for one in answer["topics"][0]["partitions"]}
+
+    def group(self, group):
+        """Returns (state, {instance id: member id}) of a group."""
+        (found,) = self.ask("DescribeGroups", 5, {"groups": [group]})["groups"]
+        return found["group_state"], {one["group_instance_id"]: one["member_id"] for one in found["members"]}
+
+    def committed_offset(self, group, topic):
+        """The offset of a group in the first partition, or -1."""
+        (found,) = self.ask("OffsetFetch", 7, {"group_id": group, "topics": [{"name": topic, "partition_indexes": [0]}]})["topics"]
+        return found["partitions"][0]["committed_offset"]
+
+    def transaction_state(self, transactional_id):
+        (found,) = self.ask("DescribeTransactions", 0, {"transactional_ids": [transactional_id]})["transaction_states"]
+        return found["transaction_state"]
+
+    def dismiss(self, group, instance):
+        """Removes a static member from its group."""
+        members = [{"member_id": "", "group_instance_id": instance}]
+        answer = self.ask("LeaveGroup", 3, {"group_id": group, "members": members})
+        check(answer["error_code"] == 0, f"{instance} is still in {group}: {answer}")

@@ -1,0 +1,78 @@
+"""A group on three brokers converts between the protocols, while members join and leave and its coordinator is killed or paused."""
+
+import os
+import random
+import tempfile
+
+from tests.compatibility.clients import consumer_protocol
+from tests.compatibility.clients.consumer_protocol import GROUP, PARTITIONS, TOPIC, Group, Java, Librdkafka
+from tests.harness.checks import check
+from tests.harness.clusters import Cluster
+from tests.harness.suite import NIGHTLY
+
+SEED = int(os.environ.get("SEED", "7"))
+ROUNDS = int(os.environ.get("ROUNDS", "20"))
+PROPERTIES = consumer_protocol.PROPERTIES | {
+    "offsets.topic.num.partitions": "1", "group.consumer.min.session.timeout.ms": "15000", "group.consumer.session.timeout.ms": "15000"}
+# A member that waits for a paused coordinator must look for the next coordinator before its session ends.
+CLASSIC = {"partition.assignment.strategy": "cooperative-sticky", "heartbeat.interval.ms": 300, "session.timeout.ms": 15_000,
+           "socket.timeout.ms": 5_000}
+CONSUMER = {"group.protocol": "consumer", "socket.timeout.ms": 5_000}
+
+
+class ClusterGroup(Group):
+    def __init__(self, cluster):
+        super().__init__(cluster)
+        self.cluster, self.random, self.types = cluster, random.Random(SEED), []
+
+    def create_first_topic(self):
+        self.broker.create_topic(TOPIC, partitions=PARTITIONS, replicas=3)
+
+    def join_or_leave(self, name):
+        if name in self.members:
+            self.former.append(self.members.pop(name))
+            self.former[-1].close()
+        else:
+            self.members[name] = Java(self.cluster) if name == "java" else Librdkafka(self.cluster, name, TOPIC, CONSUMER)
+
+    def settle_evenly(self):
+        self.settle([PARTITIONS // len(self.members)] * len(self.members))
+
+    def coordinator(self):
+        return self.cluster[self.cluster.partition("__consumer_offsets").leader]
+
+    def group_type(self):
+        return next((group["group_type"] for group in self.coordinator().ask("ListGroups", 5, {})["groups"] if group["group_id"] == GROUP), None)
+
+    def play_round(self):
+        """The fault hits the coordinator while the rebalance runs."""
+        victim, is_killed = self.coordinator(), self.random.random() < 0.5
+        self.join_or_leave(self.random.choice(["java", "librdkafka"]))
+        for member in self.members.values():
+            member.poll()
+        victim.kill() if is_killed else victim.pause()
+        self.cluster.until(lambda: self.coordinator() is not victim, "another broker coordinates")
+        self.cluster.start() if is_killed else victim.resume()
+        self.settle_evenly()
+        self.cluster.wait_until_in_sync()
+        self.types.append("classic" if len(self.members) == 1 else "consumer")
+        self.cluster.until(lambda: self.group_type() == self.types[-1], f"the group has the type {self.types[-1]}")
+
+    def play(self):
+        self.members["classic"] = Librdkafka(self.cluster, "classic", TOPIC, CLASSIC)
+        self.settle_evenly()
+        for _ in range(ROUNDS):
+            self.play_round()
+        conversions = sum(before != after for before, after in zip(["classic", *self.types], self.types))
+        check(conversions >= 2, f"the group has converted only {conversions} times")
+        return f"{conversions} conversions, {self.sent:,} records, {len(self.values()) - self.sent} read twice"
+
+
+def run(suite):
+    if not NIGHTLY:
+        return
+    with tempfile.TemporaryDirectory(prefix="yeoul-converting-") as home, Cluster(home, properties=PROPERTIES) as cluster:
+        group = ClusterGroup(cluster)
+        if not suite.step(f"a converting group reads all records through {ROUNDS} faults of its coordinator, SEED={SEED}", group.play):
+            cluster.report_failure()
+        group.close()

@@ -1,0 +1,206 @@
+"""MirrorMaker 2 between an Apache Kafka cluster and the broker, in both directions.
+
+Both clusters have a topic with the same name and different records. MirrorMaker copies each topic to the other cluster, with the source
+cluster's alias as a prefix. The copy must have the same records with keys, headers and timestamps, the same configs, and the translated
+offsets of a group. The test also kills the broker with `kill -9`.
+"""
+
+import subprocess
+import time
+from pathlib import Path
+
+from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic
+
+from tests.compatibility.systems.program import Program, write_properties
+from tests.harness.broker import Broker, java
+from tests.harness.checks import check, wait_until
+
+TOPIC, GROUP = "orders", "order-readers"
+PARTITIONS = 2
+CONFIGS = {"retention.ms": "7200000", "max.message.bytes": "500000", "compression.type": "lz4"}
+CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
+RECORDS_A_CODEC = 40
+# Recent, so that the records do not expire.
+FIRST_TIMESTAMP_MS = int(time.time() * 1_000) - 600_000
+START_SECONDS_MAX = 120
+ARRIVAL_SECONDS_MAX = 90
+
+
+def settings(kafka, yeoul):
+    """Returns MirrorMaker's properties. With short intervals and `offset.lag.max=0` it translates committed offsets exactly."""
+    one_replica = ["", "checkpoints.topic.", "heartbeats.topic.", "offset-syncs.topic.", "offset.storage.", "status.storage.", "config.storage."]
+    each_second = ["emit.heartbeats", "emit.checkpoints", "sync.group.offsets", "refresh.topics", "refresh.groups", "sync.topic.configs"]
+    return {
+        "clusters": "kafka,yeoul", "kafka.bootstrap.servers": kafka.bootstrap, "yeoul.bootstrap.servers": yeoul.bootstrap,
+        "kafka->yeoul.enabled": "true", "yeoul->kafka.enabled": "true", "topics": TOPIC, "groups": GROUP,
+        "sync.group.offsets.enabled": "true", "offset.lag.max": "0", "offset.flush.interval.ms": "500",
+        **{f"{name}replication.factor": "1" for name in one_replica},
+        **{f"{name}.interval.seconds": "1" for name in each_second}}
+
+
+class Side:
+    """A cluster, and the records that the test wrote to it."""
+
+    def __init__(self, alias, broker):
+        self.alias, self.broker = alias, broker
+        self.admin = AdminClient({"bootstrap.servers": broker.bootstrap})
+        self.written = {partition: [] for partition in range(PARTITIONS)}
+
+    def create(self):
+        self.admin.create_topics([NewTopic(TOPIC, PARTITIONS, 1, config=CONFIGS)])[TOPIC].result(30)
+        self.write()
+        self.commit()
+
+    def write(self):
+        """Writes records with every codec, with keys, headers and timestamps. Some records have no value."""
+        for codec in CODECS:
+            producer = Producer({"bootstrap.servers": self.broker.bootstrap, "compression.type": codec, "enable.idempotence": True})
+            for _ in range(RECORDS_A_CODEC):
+                self.send(producer, codec)
+            check(producer.flush(60) == 0, "the producer did not send all records")
+
+    def send(self, producer, codec):
+        number = sum(map(len, self.written.values()))
+        key, value = f"key {number % 7}".encode(), None if number % 10 == 0 else f"{self.alias} {number}".encode() * 5
+        headers = [("number", str(number).encode()), ("codec", codec.encode()), ("codec", None)]
+        partition, timestamp = number % PARTITIONS, FIRST_TIMESTAMP_MS + number
+        producer.produce(TOPIC, value, key, partition, timestamp=timestamp, headers=headers)
+        self.written[partition].append((timestamp, key, value, headers))
+
+    def commit(self):
+        """Commits the end of each partition for the group."""
+        reader = Consumer({"bootstrap.servers": self.broker.bootstrap, "group.id": GROUP, "enable.auto.commit": False})
+        places = [TopicPartition(TOPIC, partition, len(records)) for partition, records in self.written.items()]
+        reader.commit(offsets=places, asynchronous=False)
+        reader.close()
+
+    def check_copy_of(self, other):
+        """The copy must contain every record of the other cluster in order. Records may be duplicated after a kill."""
+        copy = Copy(self, other)
+        wait_until(copy.complete, ARRIVAL_SECONDS_MAX, f"{self.alias} has the records of {other.alias}", pause=0.1)
+        for partition, records in copy.records.items():
+            first_times = [record for at, record in enumerate(records) if record not in records[:at]]
+            check(first_times == other.written[partition], f"partition {partition} of {copy.topic} has different records")
+        return f"{sum(map(len, other.written.values()))} records, {copy.count() - sum(map(len, other.written.values()))} duplicates"
+
+    def check_configs_of(self, other):
+        """The copy must have the configs of the original topic."""
+        topic = f"{other.alias}.{TOPIC}"
+
+        def same():
+            (configs,) = self.admin.describe_configs([ConfigResource(ConfigResource.Type.TOPIC, topic)]).values()
+            found = configs.result(30)
+            return all(found[name].value == value for name, value in CONFIGS.items())
+
+        wait_until(same, ARRIVAL_SECONDS_MAX, f"{topic} has the configs of the original topic", pause=0.2)
+
+    def check_commits_of(self, other):
+        """The group's committed offsets must be at the end of the copy."""
+        reader = Consumer({"bootstrap.servers": self.broker.bootstrap, "group.id": GROUP})
+        places = [TopicPartition(f"{other.alias}.{TOPIC}", partition) for partition in range(PARTITIONS)]
+        ends = [reader.get_watermark_offsets(place, 30)[1] for place in places]
+
+        def translated():
+            return [place.offset for place in reader.committed(places, 30)] == ends
+
+        wait_until(translated, ARRIVAL_SECONDS_MAX, f"the committed offsets of {other.alias} arrive at {self.alias} as {ends}", pause=0.2)
+        reader.close()
+        return f"at {ends}"
+
+
+class Copy:
+    """The copy of the other cluster's topic."""
+
+    def __init__(self, side, other):
+        self.topic = f"{other.alias}.{TOPIC}"
+        self.wanted = other.written
+        self.admin = side.admin
+        self.reader = Consumer({"bootstrap.servers": side.broker.bootstrap, "group.id": "unused"})
+        self.reader.assign([TopicPartition(self.topic, partition, OFFSET_BEGINNING) for partition in range(PARTITIONS)])
+        self.records = {partition: [] for partition in range(PARTITIONS)}
+
+    def complete(self):
+        """Reads new records. Returns whether the last record of each partition has arrived."""
+        for message in self.reader.consume(1_000, 0.2):
+            if message.error() is None:
+                record = (message.timestamp()[1], message.key(), message.value(), message.headers())
+                self.records[message.partition()].append(record)
+        return all(self.records[partition][-1:] == records[-1:] for partition, records in self.wanted.items())
+
+    def count(self):
+        return sum(map(len, self.records.values()))
+
+
+def both_ways(kafka, yeoul):
+    """Returns both directions as (target, source)."""
+    return (kafka, yeoul), (yeoul, kafka)
+
+
+def check_own_topics(kafka, yeoul):
+    """Reads checkpoints and heartbeats with MirrorMaker's formatters, and checks that no topic is copied back to its source."""
+    for here, there in both_ways(kafka, yeoul):
+        said = formatted(here, f"{there.alias}.checkpoints.internal", "Checkpoint")
+        check(f"consumerGroupId={GROUP}" in said and f"{there.alias}.{TOPIC}" in said, f"checkpoints: {said[:300]}")
+        beats = formatted(here, f"{there.alias}.heartbeats", "Heartbeat")
+        check(f"sourceClusterAlias={here.alias}, targetClusterAlias={there.alias}" in beats, f"heartbeats: {beats[:300]}")
+        topics = here.admin.list_topics(timeout=30).topics
+        circles = [name for name in topics if name.startswith(f"{there.alias}.{here.alias}.")]
+        check(not circles, f"topics copied back to their source: {circles}")
+
+
+def formatted(side, topic, formatter):
+    """Returns the first record of one of MirrorMaker's topics."""
+    words = [
+        "--bootstrap-server", side.broker.bootstrap, "--topic", topic, "--from-beginning", "--max-messages", "1", "--timeout-ms", "30000",
+        "--formatter", f"org.apache.kafka.connect.mirror.formatters.{formatter}Formatter"]
+    command = java(["org.apache.kafka.tools.consumer.ConsoleConsumer", *words], log_level="ERROR", jars="connect")
+    done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=START_SECONDS_MAX)
+    check(done.returncode == 0, f"kafka-console-consumer exited with {done.returncode}: {done.stderr[-300:]}")
+    return done.stdout
+
+
+def lose_the_broker(kafka, yeoul):
+    """Writes records before the kill, while the broker is down, and after its restart."""
+    for side in (kafka, yeoul):
+        side.write()
+    yeoul.broker.kill()
+    kafka.write()
+    yeoul.broker.restart()
+    yeoul.write()
+    for side in (kafka, yeoul):
+        side.commit()
+    said = [here.check_copy_of(there) for here, there in both_ways(kafka, yeoul)]
+    for here, there in both_ways(kafka, yeoul):
+        here.check_commits_of(there)
+    return "; ".join(said)
+
+
+def mirror(suite, home, broker):
+    with Broker(Path(home) / "kafka", "apache-kafka") as other:
+        kafka, yeoul = Side("kafka", other), Side("yeoul", broker)
+        maker = Program(home, "mirror", [
+            "org.apache.kafka.connect.mirror.MirrorMaker",
+            write_properties(Path(home) / "mirror.properties", settings(other, broker))])
+        for side in (kafka, yeoul):
+            side.create()
+        with maker:
+            steps(suite, maker, kafka, yeoul)
+        other.stop()
+
+
+def steps(suite, maker, kafka, yeoul):
+    def copied():
+        maker.check_running()
+        return all(f"{a.alias}.{TOPIC}" in b.admin.list_topics(timeout=30).topics for a, b in both_ways(kafka, yeoul))
+
+    if not suite.step(
+            "mirror: copies both topics", wait_until, copied, START_SECONDS_MAX, "both clusters have the copy", 0.2):
+        return
+    for here, there in both_ways(kafka, yeoul):
+        suite.step(f"mirror: copies the records of {there.alias}", here.check_copy_of, there)
+        suite.step(f"mirror: copies the configs of {there.alias}", here.check_configs_of, there)
+        suite.step(f"mirror: translates the committed offsets of {there.alias}", here.check_commits_of, there)
+    suite.step("mirror: writes checkpoints and heartbeats", check_own_topics, kafka, yeoul)
+    suite.step("mirror: continues after kill -9 of the broker", lose_the_broker, kafka, yeoul)
+    suite.step("mirror: stops cleanly", maker.stop)

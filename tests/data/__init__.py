@@ -1,0 +1,1 @@
+"""Topics can be queried as tables."""

@@ -1,0 +1,70 @@
+"""The tables on a real S3 server, SeaweedFS, which checks the signatures of requests."""
+
+import json
+import os
+import random
+import subprocess
+import sys
+from pathlib import Path
+
+from tests.data.lake.crashes import Crashes
+from tests.data.lake.lakes import PATIENCE_SECONDS, Lake, create_topic, producer_for, send, summary
+from tests.harness.broker import Runner, free_ports
+from tests.harness.checks import same, wait_until
+
+KEY, SECRET = "lake", "lake-secret"
+
+
+class SeaweedFs(Runner):
+    """A server with the bucket `tables`."""
+
+    def __init__(self, home):
+        home.mkdir()
+        identity = {"name": KEY, "credentials": [{"accessKey": KEY, "secretKey": SECRET}], "actions": ["Admin", "Read", "Write", "List"]}
+        (home / "s3.json").write_text(json.dumps({"identities": [identity]}))
+        names = [f"-{part}.port{kind}" for part in ("s3", "master", "volume", "filer") for kind in ("", ".grpc")]
+        ports = free_ports(len(names) + 8)[8:]
+        self.address = f"127.0.0.1:{ports[0]}"
+        command = [Path(sys.executable).parent / "weed", "server", f"-dir={home}", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-s3",
+                   f"-s3.config={home}/s3.json", "-s3.port.iceberg=0", "-master.telemetry=false", "-master.volumeSizeLimitMB=256",
+                   "-volume.max=32", *(f"{name}={port}" for name, port in zip(names, ports))]
+        with open(home / "log", "wb") as log:
+            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=home)
+
+    def create_bucket(self):
+        from pyarrow.fs import S3FileSystem
+        try:
+            S3FileSystem(access_key=KEY, secret_key=SECRET, endpoint_override=self.address, scheme="http", region="us-east-1",
+                         allow_bucket_creation=True).create_dir("tables")
+            return True
+        except OSError:
+            return False
+
+
+def merge_large_files(broker, lake, secret, topic="bucket-large"):
+    """The merged file needs an upload in several parts."""
+    create_topic(broker, topic)
+    producer = producer_for(broker)
+    for _ in range(8):
+        send(producer, topic, *(random.randbytes(500_000) for _ in range(4)))
+        lake.complete(topic)
+    wait_until(lambda: summary(lake.metadata(topic))["total-data-files"] == "1", PATIENCE_SECONDS, "the files are merged", 0.5)
+    found = lake.duckdb().execute(secret).sql(f'select count(distinct _value), sum(octet_length(_value)) from lake.topics."{topic}"')
+    same(found.fetchone(), (32, 16_000_000))
+
+
+def run(suite, broker):
+    os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
+    with SeaweedFs(broker.home / "seaweedfs") as server:
+        wait_until(server.create_bucket, PATIENCE_SECONDS, "SeaweedFS creates the bucket", pause=0.5)
+        environment = {"AWS_ACCESS_KEY_ID": KEY, "AWS_SECRET_ACCESS_KEY": SECRET, "AWS_REGION": "us-east-1",
+                       "AWS_ENDPOINT": f"http://{server.address}", "AWS_ALLOW_HTTP": "true"}
+        secret = f"create secret (type s3, key_id '{KEY}', secret '{SECRET}', endpoint '{server.address}', url_style 'path', use_ssl false)"
+        properties = {"s3.endpoint": environment["AWS_ENDPOINT"], "s3.access-key-id": KEY, "s3.secret-access-key": SECRET, "s3.region": "us-east-1"}
+        flags = ["--topics", "bucket.*", "--commit-interval-ms", "100", "--log-level", "info,yeoul_lake=debug"]
+        with Lake(broker, *flags, location="s3://tables/lake", environment=environment) as lake:
+            crashes = Crashes(broker, lake, "bucket", kills=3, count=24_000)
+            if suite.step("S3: the lake and the broker are killed while flights arrive", crashes.produce):
+                suite.step("S3: DuckDB reads each flight once", crashes.read_with_duckdb, secret)
+                suite.step("S3: PyIceberg reads each flight once", crashes.read_with_pyiceberg, properties)
+            suite.step("S3: large files are merged", merge_large_files, broker, lake, secret)

@@ -1,0 +1,122 @@
+"""Starts `yeoul lake`, and connects engines to its catalog."""
+
+import importlib.util
+import json
+import os
+import subprocess
+import urllib.request
+from pathlib import Path
+
+import duckdb
+from confluent_kafka import Producer
+from confluent_kafka.admin import AdminClient, NewTopic
+
+from tests.harness.broker import Runner, default_kind, free_ports, yeoul_binary
+from tests.harness.checks import check, wait_until
+
+PATIENCE_SECONDS = 120
+
+
+class Lake(Runner):
+    """A lake process. Its tables are in `home/lake` unless a location is given."""
+
+    def __init__(self, broker, *flags, location=None, environment=None, bootstrap=None):
+        self.location = location or str(broker.home.resolve() / "lake")
+        # A broker that is killed must find its ports free again.
+        port = next(port for port in free_ports(3) if port not in (broker.port, broker.controller_port))
+        self.url, self.log = f"http://127.0.0.1:{port}", broker.home / "lake.log"
+        self.command = [yeoul_binary(), "lake", "--bootstrap-server", bootstrap or broker.bootstrap, "--location", self.location,
+                        "--listen", f"127.0.0.1:{port}", *flags]
+        if default_kind() != "yeoul" and "--topics" not in flags:
+            self.command += ["--topics", "(?:t-|flights).*"]
+        self.environment = {**os.environ, **(environment or {})}
+        self.start()
+
+    def start(self):
+        with open(self.log, "ab") as log:
+            self.process = subprocess.Popen(self.command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=self.environment)
+        wait_until(self.answers, PATIENCE_SECONDS, "the catalog responds")
+
+    def answers(self):
+        check(self.process.poll() is None, f"the lake exited: {self.last_words()}")
+        try:
+            return self.get("config")
+        except OSError:
+            return None
+
+    def kill(self):
+        self.process.kill()
+        self.process.wait()
+
+    def stop(self):
+        self.process.terminate()
+        check(self.process.wait(PATIENCE_SECONDS) == 0, f"the lake failed after SIGTERM: {self.last_words()}")
+
+    def last_words(self):
+        return self.log.read_text(errors="replace")[-3000:]
+
+    def get(self, path, **options):
+        request = urllib.request.Request(f"{self.url}/v1/{path}", **options)
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=PATIENCE_SECONDS) as response:
+            return json.load(response)
+
+    def metadata(self, table):
+        """Loads a table, which makes the lake commit."""
+        return self.get(f"namespaces/topics/tables/{table}")["metadata"]
+
+    def complete(self, table):
+        """Waits until the catalog calls the table complete, and returns its metadata."""
+        def loaded():
+            metadata = self.metadata(table)
+            return metadata["properties"]["yeoul.complete"] == "true" and metadata
+        return wait_until(loaded, PATIENCE_SECONDS, f"{table} is complete", pause=0.1)
+
+    def duckdb(self):
+        """A DuckDB connection with the catalog as `lake`."""
+        connection = duckdb_with_iceberg()
+        connection.execute(f"attach 'yeoul' as lake (type iceberg, endpoint '{self.url}', authorization_type 'none')")
+        return connection
+
+    def pyiceberg(self, table, **properties):
+        from pyiceberg.catalog.rest import RestCatalog
+        return RestCatalog("lake", uri=self.url, **properties).load_table(("topics", table))
+
+
+def duckdb_with_iceberg():
+    """Loads the extensions from their Python packages, because the tests have no access to DuckDB's repository."""
+    connection = duckdb.connect(config={"autoinstall_known_extensions": False, "threads": 1})
+    for name in ("httpfs", "avro", "iceberg"):
+        connection.execute(load_extension(name))
+    return connection
+
+
+def load_extension(name):
+    """The statement that loads an extension of DuckDB from its Python package."""
+    (package,) = importlib.util.find_spec(f"duckdb_extension_{name}").submodule_search_locations
+    return f"load '{next(Path(package).rglob('*.duckdb_extension'))}'"
+
+
+def create_topic(broker, name, partitions=1, **settings):
+    """Creates a topic with a table. Apache Kafka has no such settings, so there the lake selects topics by name."""
+    settings = {f"yeoul.table.{key.replace('_', '.')}": value for key, value in {"enable": "true", **settings}.items()}
+    admin = AdminClient({"bootstrap.servers": broker.bootstrap, "log_level": 0})
+    admin.create_topics([NewTopic(name, partitions, 1, config=settings if broker.kind == "yeoul" else {})])[name].result(30)
+
+
+def producer_for(broker, **settings):
+    return Producer({"bootstrap.servers": broker.bootstrap, "enable.idempotence": True, "linger.ms": 5, "log_level": 0,
+                     "reconnect.backoff.max.ms": 200, "queue.buffering.max.messages": 1_000_000, **settings})
+
+
+def send(producer, topic, *values, **fields):
+    """Returns when the broker has acknowledged the values. A dictionary is sent as JSON."""
+    errors = []
+    for value in values:
+        producer.produce(topic, json.dumps(value) if isinstance(value, dict) else value,
+                         on_delivery=lambda error, _: errors.append(error), **fields)
+    check(producer.flush(PATIENCE_SECONDS) == 0 and not any(errors), f"records were not acknowledged: {errors[:3]}")
+
+
+def summary(metadata):
+    """The summary of the current snapshot."""
+    return metadata["snapshots"][-1]["summary"]

@@ -1,0 +1,307 @@
+"""Starts a broker in its own directory: Yeoul or Apache Kafka, with the same properties.
+
+Every suite starts its brokers here. `BROKER=apache-kafka` runs a suite against Apache Kafka, which must pass the same checks.
+A kind such as `apache-kafka-4.3.1` runs another release. The `kind` of a broker may change between a stop and a start.
+`YEOUL` is the path of the binary (default: the debug build in the cargo target directory).
+"""
+
+import contextlib
+import functools
+import hashlib
+import os
+import re
+import signal
+import socket
+import struct
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+from tests.harness.checks import Failure, check, wait_until
+
+REPOSITORY = Path(__file__).resolve().parents[2]
+APACHE_KAFKA = REPOSITORY / "tests" / "apache-kafka"
+KAFKA_VERSION = re.search("<kafka>(.*)</kafka>", (APACHE_KAFKA / "pom.xml").read_text())[1]
+CLUSTER_ID = "WW91bC10ZXN0LWNsdXN0ZQ"
+START_SECONDS_MAX = 180
+STOP_SECONDS_MAX = 30
+TEST_JVM = ["-Xmx512M", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto"]
+
+
+def free_ports(count):
+    """Free ports on the loopback interface, below the range for outgoing connections."""
+    found = []
+    start = 15000 + (os.getpid() * 37) % 15000
+    for port in range(start, 32000):
+        with socket.socket() as listener:
+            try:
+                listener.bind(("127.0.0.1", port))
+                found.append(port)
+            except OSError:
+                continue
+        if len(found) == count:
+            return found
+    raise Failure("no free ports")
+
+
+def yeoul_binary():
+    """The path of the tested program."""
+    return os.environ.get("YEOUL", str(debug_folder() / "yeoul"))
+
+
+def debug_folder():
+    return Path(os.environ.get("CARGO_TARGET_DIR", REPOSITORY / "target")) / "debug"
+
+
+@functools.cache
+def built_example(name):
+    """The path of an example program of a crate. With `--workspace`, it shares the compiled crates with the other tests."""
+    if not os.environ.get("COMPILED"):
+        subprocess.run(["cargo", "build", "--quiet", "--locked", "--profile", "test", "--workspace", "--example", name], cwd=REPOSITORY, check=True)
+    return debug_folder() / "examples" / name
+
+
+@functools.cache
+def jar_folder(jars):
+    """The folder with a set of jars."""
+    return subprocess.run([APACHE_KAFKA / "fetch", jars], check=True, capture_output=True, text=True).stdout.strip()
+
+
+@functools.cache
+def compiled(source, libs):
+    """The folder with the compiled classes of a Java file. Each version of the file is compiled once."""
+    digest = hashlib.sha256(Path(source).read_bytes() + libs.encode()).hexdigest()[:16]
+    folder = Path(libs).parent / "compiled" / f"{Path(source).stem}-{digest}"
+    if not folder.exists():
+        folder.parent.mkdir(exist_ok=True)
+        with tempfile.TemporaryDirectory(dir=folder.parent) as work:
+            subprocess.run(["javac", "-nowarn", "-cp", f"{libs}/*", "-d", f"{work}/classes", source], check=True)
+            with contextlib.suppress(OSError):  # another suite was faster
+                os.rename(f"{work}/classes", folder)
+    return folder
+
+
+def java(arguments, jvm=TEST_JVM, log_level="WARN", jars="kafka"):
+    """The command line for a class of Apache Kafka's jars, or for a `.java` file. `jars` is a set of tests/apache-kafka/fetch."""
+    libs = jar_folder(jars)
+    classpath, (program, *arguments) = f"{libs}/*", arguments
+    if program.endswith(".java"):
+        classpath, program = f"{libs}/*:{compiled(program, libs)}", Path(program).stem
+    log4j = [f"-Dlog4j2.configurationFile=file:{APACHE_KAFKA}/log4j2.properties", f"-Dyeoul.log={log_level}"]
+    classes = Path(libs).parent / "classes.jsa"
+    archive = [f"-XX:SharedArchiveFile={classes}", "-Xlog:cds=off", "-Xlog:cds+dynamic=off"] if classes.exists() else []
+    return ["java", *jvm, *archive, *log4j, "-cp", classpath, program, *arguments]
+
+
+def python(module, *arguments):
+    """The command line for a module of the tests. Like every suite, it must start in the repository's root."""
+    return [sys.executable, "-m", module, *arguments]
+
+
+def default_kind():
+    """Which broker the suites run against."""
+    return os.environ.get("BROKER", "yeoul")
+
+
+class Broker:
+    """One combined node (broker and controller). The log directory is `home/data`, its output `home/broker.log`."""
+
+    def __init__(self, home, kind=None, properties=None, jvm=TEST_JVM):
+        self.kind = kind or default_kind()
+        self.home = Path(home)
+        self.data = self.home / "data"
+        self.log = self.home / "broker.log"
+        self.port, self.controller_port = free_ports(2)
+        self.bootstrap = f"127.0.0.1:{self.port}"
+        self.extra = properties or {}
+        self.jvm = jvm
+        # More words for `storage format`.
+        self.format_flags = []
+        self.process = None
+
+    def is_apache_kafka(self):
+        """Whether the kind is any release of Apache Kafka."""
+        return self.kind.startswith("apache-kafka")
+
+    def properties(self):
+        """Both brokers' settings, in Kafka's keys."""
+        return {
+            "process.roles": "broker,controller",
+            "node.id": "1",
+            "controller.quorum.voters": f"1@127.0.0.1:{self.controller_port}",
+            "listeners": f"PLAINTEXT://127.0.0.1:{self.port},CONTROLLER://127.0.0.1:{self.controller_port}",
+            "advertised.listeners": f"PLAINTEXT://127.0.0.1:{self.port}",
+            "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT",
+            "controller.listener.names": "CONTROLLER",
+            "inter.broker.listener.name": "PLAINTEXT",
+            "log.dirs": str(self.data),
+            "num.partitions": "3",
+            "default.replication.factor": "1",
+            "offsets.topic.replication.factor": "1",
+            "offsets.topic.num.partitions": "5",
+            "transaction.state.log.replication.factor": "1",
+            "transaction.state.log.min.isr": "1",
+            "share.coordinator.state.topic.replication.factor": "1",
+            "share.coordinator.state.topic.min.isr": "1",
+            "share.coordinator.state.topic.num.partitions": "5",
+            "group.initial.rebalance.delay.ms": "0",
+            **self.extra,
+        }
+
+    def write_properties(self):
+        """`home/server.properties`, as both programs read it."""
+        self.data.mkdir(parents=True, exist_ok=True)
+        path = self.home / "server.properties"
+        properties = self.properties()
+        if self.kind == "yeoul":
+            # Brokers that run at the same time would compete for the default port.
+            properties.setdefault("yeoul.http.listener", "")
+        path.write_text("".join(f"{key}={value}\n" for key, value in properties.items()))
+        return str(path)
+
+    def commands(self):
+        """The command lines for formatting and starting, without the properties file."""
+        if self.is_apache_kafka():
+            jars = self.kind.removeprefix("apache-")
+            return java(["kafka.tools.StorageTool"], jars=jars), java(["kafka.Kafka"], self.jvm, jars=jars)
+        return [yeoul_binary(), "storage"], [yeoul_binary(), "server"]
+
+    def format(self):
+        """Formats the directory if necessary."""
+        path = self.write_properties()
+        if (self.data / "meta.properties").exists():
+            return
+        done = subprocess.run(
+            [*self.commands()[0], "format", "-t", CLUSTER_ID, "-c", path, *self.format_flags],
+            stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=START_SECONDS_MAX)
+        check(done.returncode == 0, f"format exited with {done.returncode}: {done.stdout}{done.stderr}")
+
+    def spawn(self, *flags):
+        """Starts the process without waiting for it."""
+        path = self.write_properties()
+        with open(self.log, "ab") as log:
+            self.process = subprocess.Popen(
+                [*self.commands()[1], path, *flags], stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+
+    def start(self):
+        """Formats the directory if necessary, starts the broker, and waits until it responds to clients."""
+        self.format()
+        self.spawn()
+        wait_until(self.answers, START_SECONDS_MAX, f"{self.kind} responds on {self.bootstrap}; see {self.log}")
+        return self
+
+    def answers(self):
+        """Whether the metadata of the broker contains the broker itself. Fails if the process has ended."""
+        code = self.process.poll()
+        check(code is None, f"{self.kind} exited with {code}: {self.last_words()}")
+        return lists_a_broker(self.port)
+
+    def last_words(self):
+        """The last lines of the log."""
+        return self.log.read_text(errors="replace")[-2000:]
+
+    def pid(self):
+        """The process id."""
+        return self.process.pid
+
+    def stop(self):
+        """Sends SIGTERM, and waits for a clean exit."""
+        self.process.send_signal(signal.SIGTERM)
+        self.check_clean_exit()
+
+    def check_clean_exit(self):
+        """Waits for the process after SIGTERM. The exit code must be 0, or 143 from a JVM."""
+        code = self.ended("SIGTERM")
+        clean = (0, 143, -signal.SIGTERM) if self.is_apache_kafka() else (0,)
+        check(code in clean, f"{self.kind} exited with {code} after SIGTERM: {self.last_words()}")
+
+    def ended(self, cause):
+        """Waits for the process and returns its exit code."""
+        try:
+            code = self.process.wait(STOP_SECONDS_MAX)
+        except subprocess.TimeoutExpired:
+            self.kill()
+            raise Failure(f"{self.kind} still ran {STOP_SECONDS_MAX} s after {cause}") from None
+        self.process = None
+        return code
+
+    def kill(self):
+        """Kills the process with -9 if it is still running."""
+        if self.process:
+            self.process.kill()
+            self.process.wait()
+            self.process = None
+
+    def restart(self):
+        """Restarts the broker on the same directory."""
+        return self.start()
+
+    def __enter__(self):
+        return self.start()
+
+    def __exit__(self, *_):
+        self.kill()
+
+
+class TwoDirectories(Broker):
+    """A broker with the log directories `home/data` and `home/other`. It keeps records with any timestamp."""
+
+    def properties(self):
+        """The second log directory."""
+        return {"log.retention.ms": "-1", **super().properties(), "log.dirs": f"{self.data},{self.home / 'other'}"}
+
+    def format(self):
+        """Both log directories."""
+        path = self.write_properties()
+        (self.home / "other").mkdir(exist_ok=True)
+        done = subprocess.run(
+            [*self.commands()[0], "format", "-t", CLUSTER_ID, "-c", path, "--ignore-formatted"],
+            stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=START_SECONDS_MAX)
+        check(done.returncode == 0, f"format exited with {done.returncode}: {done.stdout}{done.stderr}")
+
+
+def frame(api_key, version, body, correlation=1):
+    """Encodes a request with header version 1 and a null client id."""
+    content = struct.pack(">hhih", api_key, version, correlation, -1) + body
+    return struct.pack(">i", len(content)) + content
+
+
+def receive(connection, count):
+    """Reads exactly count bytes, or raises an OSError."""
+    data = b""
+    while len(data) < count:
+        part = connection.recv(count - len(data))
+        if not part:
+            raise ConnectionResetError("closed")
+        data += part
+    return data
+
+
+def ask(port, request, seconds=5):
+    """Sends one request on a new connection. Returns the body of the response, without size and correlation id."""
+    with socket.create_connection(("127.0.0.1", port), timeout=seconds) as connection:
+        connection.sendall(request)
+        (size,) = struct.unpack(">i", receive(connection, 4))
+        return receive(connection, size)[4:]
+
+
+def lists_a_broker(port, count=1):
+    """Whether Metadata v1 (without topics) lists at least this number of brokers."""
+    try:
+        body = ask(port, frame(3, 1, struct.pack(">i", 0)))
+    except (OSError, struct.error):
+        return False
+    return struct.unpack_from(">i", body)[0] >= count
+
+
+class Runner:
+    """A context that ends its `process` with the block."""
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        if self.process.poll() is None:
+            self.process.kill()
+            self.process.wait()

@@ -1,0 +1,332 @@
+"""Starts a cluster from ordinary configuration files. Each node is Yeoul or Apache Kafka, with any roles.
+
+    with Cluster(home) as cluster:                # three combined nodes with the ids 1, 2 and 3
+        cluster.create_topic("orders", partitions=3)
+        cluster[2].kill()
+        cluster.start(2)
+        cluster.wait_until_in_sync()
+
+`Cluster(home, [CONTROLLER, BROKER, BROKER], ["apache-kafka", "yeoul", "yeoul"])` has other roles and kinds.
+"""
+
+import contextlib
+import os
+import shutil
+import signal
+import tempfile
+import threading
+from collections import namedtuple
+from pathlib import Path
+
+from tests.harness import wire
+from tests.harness.broker import START_SECONDS_MAX, TEST_JVM, Broker, default_kind, free_ports
+from tests.harness.checks import Failure, check, wait_until
+from tests.harness.schema import errors
+
+BROKER, CONTROLLER, COMBINED = "broker", "controller", "broker,controller"
+SECONDS_MAX = 90
+METADATA_LOG = {"topics": [{"topic_name": "__cluster_metadata", "partitions": [{"partition_index": 0}]}]}
+ASSIGNED_PORTS, PORTS_LOCK = set(), threading.Lock()
+
+# `replicas` is a list, `isr` and `elr` are sets of node ids.
+Partition = namedtuple("Partition", "leader epoch replicas isr elr")
+
+
+def assign_ports():
+    """Two ports that no other node of this process has, even if that node is down."""
+    with PORTS_LOCK:
+        ports = [port for port in free_ports(len(ASSIGNED_PORTS) + 2) if port not in ASSIGNED_PORTS][:2]
+        ASSIGNED_PORTS.update(ports)
+    return ports
+
+
+def error_of(fields):
+    """The name of the error code in a part of a response."""
+    return errors()[fields["error_code"]] if fields["error_code"] else "NONE"
+
+
+class Node(Broker):
+    """A node of a cluster. Changes of `kind`, `extra`, `program` and `wrapper` apply at its next start."""
+
+    def __init__(self, cluster, node_id, roles, kind):
+        super().__init__(f"{cluster.home}/{node_id}", kind, jvm=cluster.jvm)
+        self.cluster, self.id, self.roles = cluster, node_id, roles
+        self.port, self.controller_port = assign_ports()
+        self.listen_on("127.0.0.1")
+        self.is_paused = False
+        # The path of another build of Yeoul.
+        self.program = None
+        # Words before the server's command line. They must replace their process with the server.
+        self.wrapper = []
+
+    def listen_on(self, host):
+        """Sets the address of both listeners."""
+        self.host, self.bootstrap = host, f"{host}:{self.port}"
+
+    def properties(self):
+        """Kafka's defaults, except for replication and smaller internal topics."""
+        listeners = {BROKER: f"PLAINTEXT://{self.bootstrap}", CONTROLLER: f"CONTROLLER://{self.host}:{self.controller_port}"}
+        replicas = min(3, len(self.cluster.brokers))
+        return {
+            "process.roles": self.roles,
+            "node.id": self.id,
+            "controller.quorum.voters": ",".join(f"{node.id}@{node.host}:{node.controller_port}" for node in self.cluster.controllers),
+            "listeners": ",".join(listeners[role] for role in self.roles.split(",")),
+            "controller.listener.names": "CONTROLLER",
+            "log.dirs": self.data,
+            "default.replication.factor": replicas,
+            "min.insync.replicas": max(1, replicas - 1),
+            "offsets.topic.replication.factor": replicas,
+            "offsets.topic.num.partitions": 5,
+            "transaction.state.log.replication.factor": replicas,
+            "transaction.state.log.min.isr": max(1, replicas - 1),
+            "transaction.state.log.num.partitions": 5,
+            "share.coordinator.state.topic.replication.factor": replicas,
+            "share.coordinator.state.topic.min.isr": max(1, replicas - 1),
+            "share.coordinator.state.topic.num.partitions": 5,
+            "group.initial.rebalance.delay.ms": 0,
+            **self.cluster.properties,
+            **self.extra,
+        }
+
+    def commands(self):
+        storage, server = ([self.program, "storage"], [self.program, "server"]) if self.program else super().commands()
+        return storage, [*self.wrapper, *server]
+
+    def pause(self):
+        """Sends SIGSTOP and waits for its effect, because threads on a busy machine can continue for a moment."""
+        self.process.send_signal(signal.SIGSTOP)
+        os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+        self.is_paused = True
+
+    def resume(self):
+        """Sends SIGCONT."""
+        self.process.send_signal(signal.SIGCONT)
+        self.is_paused = False
+
+    def kill(self):
+        super().kill()
+        self.is_paused = False
+
+    def replace_disk(self):
+        """Deletes the log directory of a node that is down. The next start formats a new directory."""
+        shutil.rmtree(self.data)
+
+    def is_running(self):
+        """Whether the node was started and is not paused. Fails if it has exited by itself."""
+        if self.process and self.process.poll() is not None:
+            raise Failure(f"node {self.id} ({self.kind}) exited with {self.process.returncode}: {self.last_words()}")
+        return bool(self.process) and not self.is_paused
+
+    def connect(self, role=BROKER, seconds=SECONDS_MAX):
+        """Opens a connection to the listener of a role."""
+        return wire.Connection(self.port if role == BROKER else self.controller_port, self.host, seconds)
+
+    def ask(self, api, version, fields, role=BROKER, seconds=SECONDS_MAX):
+        """Sends a request on a new connection, and returns its response."""
+        with contextlib.closing(self.connect(role, seconds)) as connection:
+            return connection.ask(api, version, fields)
+
+    def probe(self, api, version, fields, role=BROKER):
+        """Like `ask`, but returns None if the node does not respond soon."""
+        try:
+            return self.ask(api, version, fields, role, wire.ANSWER_SECONDS) if self.is_running() else None
+        except (OSError, wire.Closed):
+            return None
+
+    def answers(self):
+        """Whether a broker lists itself, or a controller responds."""
+        return self.id in self.broker_ids() if BROKER in self.roles else self.probe("ApiVersions", 0, {}, CONTROLLER)
+
+    def broker_ids(self):
+        """The unfenced brokers in the metadata of this broker."""
+        metadata = self.probe("Metadata", 12, {"topics": []}) or {"brokers": []}
+        return {broker["node_id"] for broker in metadata["brokers"]}
+
+    def partitions(self, *topics):
+        """{(topic, index): Partition} in the metadata of this broker, by default for all topics. None if the broker does not respond."""
+        response = self.probe("DescribeTopicPartitions", 0, {"topics": [{"name": topic} for topic in topics]})
+        return response and {
+            (topic["name"], row["partition_index"]): Partition(
+                row["leader_id"], row["leader_epoch"], row["replica_nodes"], set(row["isr_nodes"]), set(row["eligible_leader_replicas"] or []))
+            for topic in response["topics"] for row in topic["partitions"]}
+
+    def quorum(self):
+        """The response to DescribeQuorum if this controller leads, or else None."""
+        response = self.probe("DescribeQuorum", 2, METADATA_LOG, CONTROLLER)
+        rows = [row for topic in response["topics"] for row in topic["partitions"]] if response else []
+        return next((row for row in rows if row["error_code"] == 0 and row["leader_id"] == self.id), None)
+
+
+class Cluster:
+    """Nodes with the ids 1 to N, in `home/ID`. As a context it starts and kills them, and prints their logs after an exception."""
+
+    node_class = Node
+
+    def __init__(self, home, roles=(COMBINED,) * 3, kinds=None, properties=None, jvm=TEST_JVM):
+        self.home, self.properties, self.jvm = home, properties or {}, jvm
+        kinds = kinds or [default_kind()] * len(roles)
+        self.nodes = [self.node_class(self, node_id, *pair) for node_id, pair in enumerate(zip(roles, kinds, strict=True), 1)]
+        self.brokers = [node for node in self.nodes if BROKER in node.roles]
+        self.controllers = [node for node in self.nodes if CONTROLLER in node.roles]
+
+    def __getitem__(self, node_id):
+        check(1 <= node_id <= len(self.nodes), f"the cluster has no node {node_id}")
+        return self.nodes[node_id - 1]
+
+    @property
+    def bootstrap(self):
+        """The value of `bootstrap.servers`."""
+        return ",".join(node.bootstrap for node in self.brokers)
+
+    def running_brokers(self):
+        """The brokers that are neither down nor paused. Fails if any node has exited by itself."""
+        return [node for node in self.nodes if node.is_running() and node in self.brokers]
+
+    def start(self, *node_ids):
+        """Starts nodes, by default all that are down. Waits until all running brokers list each other."""
+        nodes = [self[node_id] for node_id in node_ids] or [node for node in self.nodes if not node.process]
+        for node in nodes:
+            node.format()
+        for node in nodes:
+            node.spawn()
+        self.until(lambda: self.brokers_are_listed() and all(node.answers() for node in nodes), "the nodes have started", START_SECONDS_MAX)
+        return self
+
+    def replace(self, node_id, kind):
+        """Stops a node cleanly if it runs, and starts another kind on its directory. Waits until the brokers list each other."""
+        node = self[node_id]
+        if node.process:
+            node.stop()
+        node.kind = kind
+        return self.start(node_id)
+
+    def add(self, roles=BROKER, kind=None, extra=None):
+        """Adds a node with the next id and the settings `extra`, and returns it. The node is down until `start(node.id)`."""
+        node = self.node_class(self, len(self.nodes) + 1, roles, kind or self.nodes[-1].kind)
+        node.format_flags, node.extra = self.nodes[-1].format_flags, extra or {}
+        self.nodes.append(node)
+        for role, nodes in ((BROKER, self.brokers), (CONTROLLER, self.controllers)):
+            if role in roles:
+                nodes.append(node)
+        return node
+
+    def brokers_are_listed(self):
+        brokers = self.running_brokers()
+        return all(node.broker_ids() >= {other.id for other in brokers} for node in brokers)
+
+    def stop(self):
+        """Stops the nodes that are only brokers, because they need the controllers to stop. Then stops the other nodes together."""
+        for node in self.nodes:
+            if node.process and node.roles == BROKER:
+                node.stop()
+        # Apache Kafka keeps waiting for its controlled shutdown if the Yeoul voters have already stopped.
+        kafka_nodes = [node for node in self.nodes if node.process and node.is_apache_kafka()]
+        if len(kafka_nodes) == 1:
+            kafka_nodes[0].stop()
+        for node in self.signal_all(signal.SIGTERM):
+            node.check_clean_exit()
+
+    def kill(self):
+        """Kills all nodes at the same moment."""
+        for node in self.signal_all(signal.SIGKILL):
+            node.kill()
+
+    def signal_all(self, number):
+        nodes = [node for node in self.nodes if node.process]
+        for node in nodes:
+            node.process.send_signal(number)
+        return nodes
+
+    def until(self, condition, sentence, seconds=SECONDS_MAX):
+        """Waits for the first true value of condition(). Fails at once if a node exits by itself."""
+        def checked():
+            self.running_brokers()
+            return condition()
+        return wait_until(checked, seconds, sentence, pause=0.1)
+
+    def active_controller(self):
+        """Waits until a controller leads the quorum, and returns it."""
+        return self.until(lambda: next((node for node in self.controllers if node.quorum()), None), "a controller leads")
+
+    def wait_for_metadata(self, condition, sentence, *topics):
+        """Waits until all running brokers describe the same partitions and condition(partitions) is true. Returns the partitions."""
+        views = {}
+
+        def is_reached():
+            views.update({node.id: node.partitions(*topics) for node in self.running_brokers()})
+            first, *others = views.values()
+            return first is not None and all(other == first for other in others) and condition(first)
+        try:
+            self.until(is_reached, sentence)
+        except Failure as failure:
+            raise Failure(f"{failure}; the brokers describe {views}") from None
+        return next(iter(views.values()))
+
+    def partition(self, topic, index=0, **expected):
+        """Waits until a partition has the expected fields, for example `leader=2, isr={2, 3}`, and returns it."""
+        def matches(partitions):
+            found = partitions.get((topic, index))
+            return found and found == found._replace(**expected)
+        return self.wait_for_metadata(matches, f"{topic}-{index} exists with {expected}", topic)[topic, index]
+
+    def wait_until_in_sync(self):
+        """Waits until every partition has a leader and all its replicas are in the ISR. Returns the partitions."""
+        def is_in_sync(partitions):
+            return all(found.leader in found.isr and found.isr == set(found.replicas) for found in partitions.values())
+        return self.wait_for_metadata(is_in_sync, "all replicas are in sync")
+
+    def wait_for_preferred_leaders(self):
+        """Waits until all replicas are in sync and the first replica of each partition leads."""
+        self.wait_until_in_sync()
+        self.wait_for_metadata(lambda partitions: all(found.leader == found.replicas[0] for found in partitions.values()), "preferred leaders")
+
+    def create_topic(self, name, assignment=(), configs=None, partitions=-1, replicas=-1):
+        """Creates a topic, and waits until all running brokers know it. `assignment` has a list of node ids for each partition."""
+        topic = {
+            "name": name, "num_partitions": partitions, "replication_factor": replicas,
+            "assignments": [{"partition_index": index, "broker_ids": ids} for index, ids in enumerate(assignment)],
+            "configs": [{"name": key, "value": str(value)} for key, value in (configs or {}).items()]}
+        (result,) = self.running_brokers()[0].ask("CreateTopics", 7, {"topics": [topic]})["topics"]
+        check(result["error_code"] == 0, f"CreateTopics of {name} failed with {error_of(result)}: {result['error_message']}")
+        self.partition(name)
+
+    def reassign(self, topic, targets, **fields):
+        """Starts reassignments. `targets` is {index: node ids}, with None to cancel. Returns {index: name of the error}."""
+        partitions = [{"partition_index": index, "replicas": ids} for index, ids in targets.items()]
+        version = 0 if any(node.kind.startswith("apache-kafka-3") for node in self.nodes) else 1
+        response = self.running_brokers()[0].ask("AlterPartitionReassignments", version, {"topics": [{"name": topic, "partitions": partitions}], **fields})
+        check(response["error_code"] == 0, f"AlterPartitionReassignments of {topic} failed with {error_of(response)}")
+        return {row["partition_index"]: error_of(row) for row in response["responses"][0]["partitions"]}
+
+    def reassignments(self):
+        """{(topic, index): (replicas, adding, removing)} of the reassignments in progress."""
+        response = self.running_brokers()[0].ask("ListPartitionReassignments", 0, {"topics": None})
+        check(response["error_code"] == 0, f"ListPartitionReassignments failed with {error_of(response)}")
+        return {(topic["name"], row["partition_index"]): (row["replicas"], row["adding_replicas"], row["removing_replicas"])
+                for topic in response["topics"] for row in topic["partitions"]}
+
+    def last_words(self):
+        """The last lines of the log of each node."""
+        return "\n".join(f"-- node {node.id} ({node.kind}, {node.roles}):\n{node.last_words()}" for node in self.nodes if node.log.exists())
+
+    def report_failure(self):
+        """Prints the end of each node's log. Copies the complete logs of nodes and clients, because the caller deletes `home`."""
+        kept = Path(tempfile.mkdtemp(prefix="yeoul-failure-"))
+        for node in filter(lambda node: node.log.exists(), self.nodes):
+            shutil.copy(node.log, kept / f"node-{node.id}.log")
+        for path in [*Path(self.home).glob("*.log"), *Path(self.home).glob("*.lines")]:
+            shutil.copy(path, kept)
+        print(f"{self.last_words()}\n-- the complete logs are in {kept}", flush=True)
+
+    def __enter__(self):
+        with contextlib.ExitStack() as on_failure:
+            on_failure.push(self)
+            self.start()
+            on_failure.pop_all()
+        return self
+
+    def __exit__(self, failure, *_):
+        self.kill()
+        if failure:
+            print(self.last_words(), flush=True)

@@ -1,0 +1,77 @@
+"""Small file systems that a test can fill or make fail. Mounting them needs root."""
+
+import fcntl
+import os
+import struct
+import subprocess
+from pathlib import Path
+
+from tests.harness.broker import default_kind
+from tests.harness.checks import check
+
+SHUTDOWN_IOCTL = 0x8004587D  # of the file system: everything fails from then on
+AFTER_FLUSH, WITHOUT_FLUSH = 0, 2  # its arguments
+
+
+class Mounted:
+    """Mounts a file system on a directory for the duration of the block."""
+
+    def __init__(self, path, *arguments):
+        self.path = Path(path)
+        self.path.mkdir(parents=True, exist_ok=True)
+        self.arguments = arguments
+
+    def __enter__(self):
+        mount(*self.arguments, str(self.path))
+        found = self.path / "lost+found"
+        if found.is_dir():
+            # Apache Kafka would treat it as a partition.
+            found.rmdir()
+        return self
+
+    def __exit__(self, *_):
+        subprocess.run(["umount", "-l", str(self.path)], check=False)
+
+    def fail(self):
+        """Makes every read and write fail, and discards data that was not flushed. Apache Kafka acknowledges such data, so with it
+        everything is flushed first."""
+        how = WITHOUT_FLUSH if default_kind() == "yeoul" else AFTER_FLUSH
+        directory = os.open(self.path, os.O_RDONLY)
+        try:
+            fcntl.ioctl(directory, SHUTDOWN_IOCTL, struct.pack("I", how))
+        finally:
+            os.close(directory)
+
+    def fill(self):
+        """Fills the disk with the file `filler`."""
+        with open(self.path / "filler", "wb", buffering=0) as filler:
+            try:
+                while True:
+                    filler.write(bytes(65536))
+            except OSError:
+                pass
+
+
+def mount(*arguments):
+    """Runs mount, which must succeed. Otherwise the suite would test nothing."""
+    done = subprocess.run(["mount", *arguments], capture_output=True, text=True)
+    check(done.returncode == 0, f"mount {' '.join(arguments)}: {done.stderr.strip()}; this suite has to run as root")
+
+
+def small_tmpfs(path, megabytes):
+    """A small file system in memory."""
+    return Mounted(path, "-t", "tmpfs", "-o", f"size={megabytes}m", "tmpfs")
+
+
+def make_ext4(image, megabytes):
+    """Creates a file that contains an empty file system."""
+    image.parent.mkdir(parents=True, exist_ok=True)
+    with open(image, "wb") as file:
+        file.truncate(megabytes << 20)
+    subprocess.run(["mkfs.ext4", "-q", "-F", str(image)], check=True)
+
+
+def small_ext4(path, image):
+    """A disk that a test can make fail."""
+    make_ext4(image, 96)
+    return Mounted(path, "-o", "loop", str(image))

@@ -1,0 +1,157 @@
+"""Reads the message definitions in `schemas/`. The README there describes the notation."""
+
+from dataclasses import dataclass, field
+from functools import cache
+from pathlib import Path
+
+SCHEMAS = Path(__file__).resolve().parents[2] / "schemas"
+FOR_EVER = 32767
+NEVER = range(0)
+
+
+def versions(text):
+    """Parses `3+`, `2-7`, `4` or `none` into a range."""
+    if text == "none":
+        return NEVER
+    if text.endswith("+"):
+        return range(int(text[:-1]), FOR_EVER)
+    first, _, last = text.partition("-")
+    return range(int(first), int(last or first) + 1)
+
+
+@dataclass
+class Field:
+    """A field of a struct. For an array, `kind` is the type of its elements."""
+
+    name: str
+    kind: str
+    is_array: bool
+    versions: range
+    nullable: range
+    tag: int | None
+    tagged: range
+    default: str | None
+    never_flexible: bool
+
+
+@dataclass
+class Struct:
+    """A struct, with its fields in wire order."""
+
+    name: str
+    fields: list = field(default_factory=list)
+
+
+@dataclass
+class Message(Struct):
+    """A request, a response or a header, with the structs that it contains."""
+
+    kind: str = ""
+    key: int | None = None
+    versions: range = NEVER
+    flexible: range = NEVER
+    structs: dict = field(default_factory=dict)
+
+    def names(self):
+        """Returns the names of all fields, including those of nested structs."""
+        return {one.name for struct in (self, *self.structs.values()) for one in struct.fields}
+
+
+def attributes(words):
+    """Returns the words of the form `name=value`."""
+    return dict(word.split("=", 1) for word in words if "=" in word)
+
+
+def parse_field(words):
+    """Parses a line that defines a field."""
+    options = attributes(words[3:])
+    tag, _, tagged = options.get("tag", "").partition("@")
+    is_array = words[1].startswith("[")
+    default = options.get("default")
+    return Field(
+        name=words[0],
+        kind=words[1].strip("[]"),
+        is_array=is_array,
+        versions=versions(words[2]),
+        nullable=versions(options.get("nullable", "none")),
+        tag=int(tag) if tag else None,
+        tagged=versions(tagged) if tag else NEVER,
+        # A null in Kafka's JSON file means that there is no default.
+        default=None if default in ("None", '""') else default,
+        never_flexible=options.get("flexible") == "none")
+
+
+def parse_message(block):
+    """Parses the block of a message. The indentation shows the struct of each field, and shared structs are found by name."""
+    head, *lines = block.splitlines()
+    words = head.split()
+    options = attributes(words)
+    message = Message(
+        name=words[1], kind=words[0], key=int(options["key"]) if "key" in options else None,
+        versions=versions(options["versions"]), flexible=versions(options["flexible"]))
+    open_structs = [(2, message)]
+    for line in lines:
+        indent = len(line) - len(line.lstrip())
+        words = line.split()
+        open_structs = [(depth, struct) for depth, struct in open_structs if depth <= indent]
+        if words[0] == "struct":
+            inner = words[1]
+        else:
+            one = parse_field(words)
+            open_structs[-1][1].fields.append(one)
+            inner = one.kind
+        if inner[0].isupper():
+            struct = message.structs.setdefault(inner, Struct(inner))
+            # A shared struct lists its fields only once. No fields follow its other uses.
+            open_structs.append((indent + 2, struct))
+    return message
+
+
+@cache
+def messages(file="messages"):
+    """Returns all messages of a file by name."""
+    blocks = (SCHEMAS / f"{file}.txt").read_text().split("\n\n")
+    parsed = [parse_message(block.strip("\n")) for block in blocks if block.strip()]
+    return {message.name: message for message in parsed}
+
+
+def request(api):
+    """Returns the request of an API, by the API's name."""
+    return messages()[f"{api}Request"]
+
+
+def response(api):
+    """Returns the response of an API, by the API's name."""
+    return messages()[f"{api}Response"]
+
+
+@cache
+def apis():
+    """Returns the names of the APIs by key. APIs without a supported version are left out."""
+    found = (message for message in messages().values() if message.kind == "request" and message.versions)
+    return {message.key: message.name.removesuffix("Request") for message in found}
+
+
+@cache
+def broker_apis():
+    """Returns the names of the APIs that brokers serve to clients, by key."""
+    table = [line.split("\t") for line in (SCHEMAS / "api_keys.tsv").read_text().splitlines()]
+    rows = [dict(zip(table[0], row)) for row in table[1:]]
+    return {int(row["api_key"]): row["name"] for row in rows if row["min"] != "none" and "broker" in row["listeners"].split(",")}
+
+
+def error_table():
+    """Returns code, name, whether a client may retry, and default message of each error."""
+    return [line.split("\t") for line in (SCHEMAS / "error_codes.tsv").read_text().splitlines()[1:]]
+
+
+@cache
+def errors():
+    """Returns the names of the errors by code."""
+    return {int(code): name for code, name, *_ in error_table()}
+
+
+@cache
+def sentences():
+    """Returns the default messages of the errors."""
+    return {row[3] for row in error_table()}

@@ -1,0 +1,75 @@
+"""Runs the checks of a suite, and prints their results."""
+
+import importlib
+import os
+import signal
+import sys
+import textwrap
+import time
+import traceback
+
+from tests.harness.broker import default_kind
+from tests.harness.checks import shortened
+
+# NIGHTLY=1 adds the checks that take too long for every change. tests/nightly sets it.
+NIGHTLY = os.environ.get("NIGHTLY") == "1"
+
+
+class Suite:
+    """Runs named checks, prints one line for each, and counts failures."""
+
+    def __init__(self, name):
+        self.name = name
+        self.failed = []
+        self.passed = 0
+        # The time limit of tests/nightly sends SIGTERM. An exception lets the suite unmount and remove its directories.
+        signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
+
+    def step(self, title, action, *arguments):
+        """Runs one check and prints its result: the duration, or the error with its traceback."""
+        begin = time.monotonic()
+        try:
+            said = action(*arguments)
+        except Exception as error:  # a client may raise anything: each is a failed check
+            self.failed.append(title)
+            print(f"FAIL  {title}: {type(error).__name__}: {shortened(str(error))}\n{trace(error)}", end="", flush=True)
+            return False
+        self.passed += 1
+        note = f" ({said})" if isinstance(said, str) else ""
+        print(f"ok    {title}{note}  {time.monotonic() - begin:.1f} s", flush=True)
+        return True
+
+    def last_words_of(self, broker):
+        """Prints the last lines of the broker's log if a check failed, because the directory will be deleted."""
+        if self.failed:
+            print(f"-- last lines of the broker's log:\n{broker.last_words()}", flush=True)
+
+    def end(self):
+        """Prints a summary and returns the exit code."""
+        verdict = "failed: " + ", ".join(self.failed) if self.failed else "none failed"
+        print(f"{self.name} against {default_kind()}: {self.passed} checks passed, {verdict}", flush=True)
+        return 1 if self.failed else 0
+
+
+def trace(error):
+    """The indented calls that led to an error, after those of the error that caused it."""
+    calls = textwrap.indent("".join(traceback.format_tb(error.__traceback__)), "    ")
+    cause = error.__cause__ or (None if error.__suppress_context__ else error.__context__)
+    return f"{trace(cause)}      after {shortened(repr(cause), 1_000)}:\n{calls}" if cause else calls
+
+
+def selected(words, areas, by_name=()):
+    """`areas`, or those that `--only=AREA,AREA` in `words` names. Only that flag selects one of `by_name`. Exits if an area is unknown."""
+    only = [area for word in words if word.startswith("--only=") for area in word.removeprefix("--only=").split(",")]
+    unknown = set(only) - {*areas, *by_name}
+    if unknown:
+        sys.exit(f"no area {', '.join(sorted(unknown))}: there are {', '.join([*areas, *by_name])}")
+    return only or list(areas)
+
+
+def run_areas(package, areas, by_name=()):
+    """Runs a suite whose areas are modules of its package with a function `run(suite)`. Returns the exit code."""
+    suite = Suite(package.rpartition(".")[2])
+    for area in selected(sys.argv[1:], areas, by_name):
+        importlib.import_module(f"{package}.{area}").run(suite)
+    return suite.end()

@@ -1,0 +1,78 @@
+"""The commands in documents, and the output that the documents show for them.
+
+    ```sh               commands. `sh nightly` runs only with NIGHTLY=1
+    ```text output      directly after commands: they must print these lines, apart from the parts in `VARYING`
+    ```text unordered   the same, in any order
+    ```text measured    the same, with any numbers
+"""
+
+import difflib
+import re
+from typing import NamedTuple
+
+from tests.harness.broker import REPOSITORY
+from tests.harness.checks import check
+from tests.onboarding.examples.replacements import VARYING
+
+BLOCK = re.compile(
+    r"^```sh(?P<nightly> nightly)?\n(?P<commands>.*?)^```$(?:\n\n```text (?P<kind>output|unordered|measured)\n(?P<output>.*?)^```$)?",
+    re.MULTILINE | re.DOTALL)
+NUMBER = re.compile(r"-?\d[\d.,]* ?([kKMG]i?B|B|[KMG]|ms|s)?\b")
+
+
+class Block(NamedTuple):
+    """Commands under the heading `section`. `kind` and `output` are None if the document shows no output."""
+
+    place: str
+    section: str
+    commands: str
+    is_nightly: bool
+    kind: str | None
+    output: str | None
+
+    def check_output(self, printed):
+        """Fails with the difference if the document shows other lines."""
+        if self.kind:
+            difference = list(difflib.unified_diff(self.stable(self.output), self.stable(printed), "shown", "printed", lineterm=""))
+            check(not difference, "\n".join(["the document shows another output", *difference]))
+
+    def stable(self, text):
+        """The lines without their alignment, and without the parts that differ between runs."""
+        for pattern, _ in VARYING:
+            text = pattern.sub("…", text)
+        if self.kind == "measured":
+            text = NUMBER.sub("…", text)
+        lines = [" ".join(line.split()) for line in text.splitlines() if line.strip()]
+        return sorted(lines) if self.kind == "unordered" else lines
+
+
+def blocks(name):
+    """The blocks of a document, in order."""
+    text = (REPOSITORY / name).read_text()
+    for found in BLOCK.finditer(text):
+        line = text.count("\n", 0, found.start()) + 2
+        section = ["", *re.findall(r"^## (.*)", text[:found.start()], re.MULTILINE)][-1]
+        yield Block(f"{name}:{line}", section, found["commands"], bool(found["nightly"]), found["kind"], found["output"])
+
+
+def check_translation(name, translation):
+    """Fails unless both documents have the same commands and show the same output."""
+    originals, copies = list(blocks(name)), list(blocks(translation))
+    for original, copy in zip(originals, copies):
+        check(copy._replace(place=original.place, section=original.section) == original, f"{copy.place} differs from {original.place}")
+    check(len(copies) == len(originals), f"{translation} has {len(copies)} blocks, and {name} has {len(originals)}")
+
+
+def write_outputs(name, outputs):
+    """Replaces the outputs that a document shows. `outputs` has an entry for each block, and None keeps its output."""
+    remaining = iter(outputs)
+
+    def rewritten(found):
+        printed = next(remaining)
+        if printed is None or not found["kind"]:
+            return found[0]
+        lines = "".join(f"{line.rstrip()}\n" for line in printed.strip("\n").splitlines())
+        return f"{found.string[found.start():found.start('output')]}{lines}```"
+
+    path = REPOSITORY / name
+    path.write_text(BLOCK.sub(rewritten, path.read_text()))

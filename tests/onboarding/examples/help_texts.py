@@ -1,0 +1,41 @@
+"""The examples at the begin of `yeoul COMMAND --help`, with the files that they name."""
+
+import re
+import subprocess
+
+from tests.harness.broker import yeoul_binary
+
+EXAMPLES = re.compile(r"^Examples:\n(.*?)^Usage:", re.MULTILINE | re.DOTALL)
+COMMANDS = re.compile(r"^Commands:\n(.*?)^\n", re.MULTILINE | re.DOTALL)
+FILE = re.compile(r"^  (?:where|and) (\S+) is (.*)$", re.MULTILINE)
+
+
+class Help:
+    """The help of a command; `words` lead to it."""
+
+    def __init__(self, *words):
+        self.words = words
+        done = subprocess.run([yeoul_binary(), *words, "--help"], check=True, capture_output=True, text=True)
+        self.text = done.stdout
+
+    def commands(self):
+        """The names of the commands below this one."""
+        found = COMMANDS.search(self.text)
+        return re.findall(r"^  (\w\S*)", found[1], re.MULTILINE) if found else []
+
+    def files(self):
+        """(name, content) of the files that the examples read."""
+        return FILE.findall(self.text)
+
+    def examples(self):
+        """The command lines, each in one line."""
+        text = FILE.sub("", EXAMPLES.search(self.text)[1])
+        return [line.strip() for line in text.replace("\\\n", " ").splitlines() if line.strip()]
+
+
+def every_help(*words):
+    """The help of a command, and of all commands below it."""
+    text = Help(*words)
+    yield text
+    for name in text.commands():
+        yield from every_help(*words, name)

@@ -1,0 +1,112 @@
+"""Tests the systemd unit, the release archive and the container image. Each must run a broker without root privileges."""
+
+import os
+import re
+import socket
+import subprocess
+import sys
+import tarfile
+import tempfile
+from pathlib import Path
+
+from tests.harness.broker import REPOSITORY, START_SECONDS_MAX, STOP_SECONDS_MAX, default_kind, free_ports, lists_a_broker, yeoul_binary
+from tests.harness.checks import check, wait_until
+from tests.harness.suite import Suite
+from tests.onboarding.packaging.image import Container, Image, run
+
+UNIT = REPOSITORY / "packaging" / "yeoul.service"
+# `systemd-analyze security` rates a service from 0 (best) to 100.
+EXPOSURE_MAX = 20
+
+
+class Packages:
+    """The packages of the tested program, in a directory."""
+
+    def __init__(self, home):
+        self.home = Path(home)
+
+    def unit(self):
+        """systemd must accept the unit without a warning, and rate its isolation as good."""
+        unit = self.home / "yeoul.service"
+        unit.write_text(UNIT.read_text().replace("/usr/local/bin/yeoul", str(Path(yeoul_binary()).resolve())))
+        done = subprocess.run(["systemd-analyze", "verify", "--man=no", unit], capture_output=True, text=True, timeout=60)
+        check(done.returncode == 0 and not done.stderr, f"systemd-analyze verify printed {done.stderr}")
+        run("systemd-analyze", "security", "--offline=yes", f"--threshold={EXPOSURE_MAX}", "--no-pager", unit)
+
+    def notify(self, address):
+        """The broker reports to systemd when it serves clients, and when it stops. An address with `@` is abstract."""
+        port, _ = free_ports(2)
+        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
+            systemd.bind(re.sub("^@", "\0", address))
+            systemd.settimeout(START_SECONDS_MAX)
+            command = [yeoul_binary(), "server", "--port", str(port), "--data", self.home / f"data-{port}"]
+            environment = {**os.environ, "NOTIFY_SOCKET": address, "WATCHDOG_USEC": "200000"}
+            with subprocess.Popen(command, env=environment, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as broker:
+                try:
+                    check(systemd.recv(100).split() == [b"READY=1"], "the first message is not READY=1")
+                    check(lists_a_broker(port), "the broker reported that it is ready, but does not respond")
+                    # systemd kills the broker after 0.2 s without such a message.
+                    check([systemd.recv(100).strip() for _ in range(3)] == [b"WATCHDOG=1"] * 3, "the broker sends no keep-alive messages")
+                finally:
+                    broker.terminate()
+                wait_until(lambda: systemd.recv(100).strip() == b"STOPPING=1", STOP_SECONDS_MAX, "the broker reports that it stops")
+
+    def archive(self, folder):
+        """Builds an archive with packaging/release, and returns its path."""
+        run(REPOSITORY / "packaging" / "release", yeoul_binary(), self.home / folder)
+        (path,) = (self.home / folder).glob("*.tar.gz")
+        return path
+
+    def release(self):
+        """The archive must contain the expected files and match its checksum. A second build must have the same bytes."""
+        path = self.archive("first")
+        run("sha256sum", "--check", f"{path.name}.sha256", cwd=path.parent)
+        check(path.read_bytes() == self.archive("second").read_bytes(), "a second archive differs from the first")
+        with tarfile.open(path) as archive:
+            archive.extractall(self.home)
+        (program,) = self.home.glob("yeoul-*/yeoul")
+        there = sorted(file.name for file in program.parent.iterdir())
+        expected = ["LICENSE", "README.md", "docs", "examples", "yeoul", "yeoul-lake", "yeoul.service"]
+        check(there == expected, f"the archive contains {there}")
+        for page in program.parent.rglob("*.md"):
+            for target in re.findall(r"\]\(([^)#:\s]+)[^):\s]*\)", page.read_text()):
+                check((page.parent / target).exists(), f"{page.relative_to(program.parent)} links to {target}, which the archive lacks")
+        check(run(program, "--version").startswith("yeoul "), "the program in the archive does not run")
+        return f"{path.stat().st_size / 1e6:.0f} MB"
+
+    def image(self):
+        """The image's default command must serve on the exposed port, pass the health check, and stop cleanly."""
+        image = Image(self.home)
+        config = image.build()
+        check(config["User"] not in ("", "0", "root"), "the image runs as root")
+        check(list(config["Volumes"]) == ["/data"] and list(config["ExposedPorts"]) == ["9092/tcp"], f"the image declares {config}")
+        port, controller_port = free_ports(2)
+
+        def here(words):
+            return [word.replace("9092", str(port)).replace("9093", str(controller_port)) for word in words]
+
+        variables = [variable for variable in config["Env"] if variable.startswith("YEOUL_DEFAULT_")]
+        with Container(image, here(config["Entrypoint"] + config["Cmd"]), here(variables)) as container:
+            wait_until(lambda: lists_a_broker(port), START_SECONDS_MAX, "the broker in the container responds")
+            container.call(here(config["Healthcheck"]["Test"][1:]))
+            code = container.stop()
+            check(code == 0, f"the container exited with {code}")
+
+
+def main():
+    suite = Suite("packaging")
+    if default_kind() != "yeoul":
+        print("-     the packages exist only for Yeoul", flush=True)
+        return suite.end()
+    with tempfile.TemporaryDirectory(prefix="yeoul-packaging-") as home:
+        packages = Packages(home)
+        suite.step("the systemd unit", packages.unit)
+        suite.step("messages to systemd", packages.notify, f"{home}/systemd")
+        suite.step("messages to an abstract socket", packages.notify, f"@{home}")
+        suite.step("the release archive", packages.release)
+        suite.step("the image", packages.image)
+    return suite.end()
+
+
+if __name__ == "__main__":
+    sys.exit(main())

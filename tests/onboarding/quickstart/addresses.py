@@ -1,0 +1,114 @@
+"""Where clients connect: advertised addresses, variables of container images, and two listeners. Also two brokers on one directory."""
+
+import os
+import re
+import socket
+import subprocess
+
+from tests.harness.broker import REPOSITORY, START_SECONDS_MAX, STOP_SECONDS_MAX, Broker, Runner, free_ports, lists_a_broker, yeoul_binary
+from tests.harness.checks import check, wait_until
+
+SECONDS_MAX = 60
+
+
+class Server(Runner):
+    """`yeoul server` without a file, and its output."""
+
+    def __init__(self, home, *words, **variables):
+        home.mkdir(exist_ok=True)
+        self.port, self.controller_port, self.other_port = free_ports(3)
+        self.log = home / "server.log"
+        words = [yeoul_binary(), "server", "--port", str(self.port), "--data", str(home / "data"), *map(self.local, words)]
+        variables = {name: self.local(value) for name, value in variables.items()}
+        with open(self.log, "wb") as log:
+            self.process = subprocess.Popen(
+                words, env={**os.environ, "NO_COLOR": "1", **variables}, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+
+    def local(self, text):
+        """Replaces the usual ports by free ones."""
+        for usual, free in ((29092, self.other_port), (9092, self.port), (9093, self.controller_port)):
+            text = re.sub(rf":{usual}\b", f":{free}", text)
+        return text
+
+    def said(self, text):
+        """Waits until the output contains this text."""
+        text = self.local(text)
+
+        def has_text():
+            check(self.process.poll() is None, f"the server exited: {self.log.read_text()}")
+            return text in self.log.read_text()
+
+        wait_until(has_text, START_SECONDS_MAX, f"the output contains {text!r}")
+
+
+def advertised(home):
+    """The greeting and the log must name the address that clients receive, and the setting that changes it."""
+    listeners = "listeners=PLAINTEXT://:9092,CONTROLLER://127.0.0.1:9093"
+    with Server(home / "advertised", "--override", listeners) as server:
+        server.said(f"can connect to {socket.gethostname()}:9092")
+        server.said("--override advertised.listeners=PLAINTEXT://HOST:PORT")
+        server.said(f"advertised.listeners={socket.gethostname()}:9092")
+
+
+def variables(home):
+    """Variables of other images must be named if they have no effect, and have it with `--environment`."""
+    value = {"KAFKA_ADVERTISED_LISTENERS": "PLAINTEXT://localhost:9092"}
+    with Server(home / "ignored", **value) as server:
+        server.said("can connect to 127.0.0.1:9092")
+        server.said("ignored KAFKA_ADVERTISED_LISTENERS")
+        server.said("--override advertised.listeners=VALUE")
+    with Server(home / "read", "--environment", **value) as server:
+        server.said("can connect to localhost:9092")
+
+
+def two_listeners(home):
+    """The example of docs/running.md: each listener must advertise its own address."""
+    page = (REPOSITORY / "docs" / "running.md").read_text()
+    settings = dict(re.findall(r"^ +(KAFKA_\w+): (.+)$", page, re.MULTILINE))
+    with Server(home / "two", "--environment", **settings) as server:
+        server.said("can connect to")
+        for port, address in ((9092, "localhost:9092"), (29092, "broker:29092")):
+            listed = subprocess.run(
+                ["kcat", "-L", "-b", server.local(f"127.0.0.1:{port}")], capture_output=True, text=True, timeout=SECONDS_MAX).stdout
+            check(f"broker 1 at {server.local(address)} " in listed, f"kcat printed {listed}")
+
+
+def same_directory(home):
+    """Of two brokers that start on a new directory, one must run, and the other must say why it does not."""
+    for number in range(5):
+        data = home / "same" / str(number)
+        words = [[yeoul_binary(), "server", "--port", str(port), "--data", data] for port in free_ports(4)[::2]]
+        both = [subprocess.Popen(line, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) for line in words]
+        try:
+            wait_until(lambda: any(one.poll() is not None for one in both), START_SECONDS_MAX, "one of the brokers ends")
+            ended, running = sorted(both, key=lambda one: one.poll() is None)
+            said = ended.stdout.read()
+            check("another broker uses this log directory" in said, f"it said {said}")
+            check(running.poll() is None, "both brokers ended")
+        finally:
+            for one in both:
+                one.terminate()
+                one.communicate(timeout=STOP_SECONDS_MAX)
+
+
+def after_a_kill(home):
+    """The log must contain the result of a recovery once."""
+    with Broker(home / "killed") as broker:
+        done = subprocess.run([yeoul_binary(), "produce", "--bootstrap-server", broker.bootstrap, "--topic", "t"], input=b"one\n", timeout=SECONDS_MAX)
+        check(done.returncode == 0 and lists_a_broker(broker.port), "the broker does not accept records")
+        broker.kill()
+        broker.log.write_text("")
+        broker.start()
+        broker.stop()  # a separate thread writes the log
+        # After a checkpoint, the recovery has nothing to replay from the journal.
+        lines = re.findall(r".*recovered \d+ logs in .*", broker.log.read_text())
+        check(len(lines) == 1 and "not shut down cleanly" in lines[0], f"it logged {lines}")
+
+
+def run_all(suite, home):
+    """Runs all checks."""
+    suite.step("the advertised address", advertised, home)
+    suite.step("settings in environment variables", variables, home)
+    suite.step("one listener for containers and one for the host", two_listeners, home)
+    suite.step("two brokers start on the same directory", same_directory, home)
+    suite.step("the log after a crash", after_a_kill, home)

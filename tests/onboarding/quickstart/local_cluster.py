@@ -1,0 +1,284 @@
+"""`yeoul local-cluster`, and Yeoul's tools on several brokers while some of them fail. The steps share one cluster."""
+
+import contextlib
+import json
+import re
+import shutil
+import signal
+import socket
+import subprocess
+from pathlib import Path
+
+from tests.harness.broker import free_ports, yeoul_binary
+from tests.harness.checks import check, same, wait_until
+
+SECONDS_MAX = 90
+NODES = [1, 2, 3, 4]
+CONSOLE_OFFSET = 19
+OVERRIDES = ["broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=300", "auto.leader.rebalance.enable=false"]
+
+
+def yeoul(*words, stdin="", code=0):
+    """Runs a command. Returns its standard output, or its standard error if it must fail."""
+    done = subprocess.run([yeoul_binary(), *map(str, words)], input=stdin, capture_output=True, text=True, timeout=SECONDS_MAX)
+    check(done.returncode == code, f"{words} exited with {done.returncode}: {done.stdout[-500:]}{done.stderr[-1000:]}")
+    return done.stderr if code else done.stdout
+
+
+def contains(text, part):
+    check(part in text, f"expected {part!r} in {text!r}")
+
+
+def is_alive(process_id):
+    """A zombie has ended, unless it still has other threads."""
+    try:
+        status = Path(f"/proc/{process_id}/status").read_text()
+    except OSError:
+        return False
+    return "State:\tZ" not in status or "Threads:\t1\n" not in status
+
+
+class LocalCluster:
+    """Three combined nodes and a broker. The path has a blank, and is too long for the address of a socket."""
+
+    def __init__(self, home):
+        self.data, self.output = home / ("여울 cluster" + "s" * 100), home / "cluster.out"
+        free = free_ports(64)
+        self.port = next(port for port in free if set(range(port, port + CONSOLE_OFFSET + len(NODES) + 1)) <= set(free))
+        self.brokers = ",".join(f"127.0.0.1:{self.port + 2 * (node - 1)}" for node in NODES)
+        self.process, self.mark = None, 0
+
+    def start(self):
+        flags = [f"--data={self.data}", f"--port={self.port}", f"--nodes={len(NODES)}", *(f"--override={pair}" for pair in OVERRIDES)]
+        with open(self.output, "wb") as output:
+            self.process = subprocess.Popen([yeoul_binary(), "local-cluster", "start", *flags], stdout=output, stderr=output)
+        self.mark = 0
+        self.wait_for_line("is the active controller")
+        contains(self.output.read_text(), f"can connect to {self.brokers}")
+        contains(self.output.read_text(), f"Console: http://127.0.0.1:{self.port + CONSOLE_OFFSET} or ")
+
+    def wait_for_line(self, pattern):
+        """Waits for a line of the `start` command since the last change."""
+        def is_printed():
+            check(self.process.poll() is None, f"the cluster exited with {self.process.returncode}")
+            return re.search(pattern, self.output.read_text()[self.mark:])
+        wait_until(is_printed, SECONDS_MAX, f"the cluster prints {pattern!r}")
+
+    def command(self, *words, code=0):
+        return yeoul("local-cluster", "--data", self.data, *words, code=code)
+
+    def change(self, action, node):
+        self.mark = len(self.output.read_text())
+        return self.command(action, node)
+
+    def status(self):
+        return json.loads(self.command("status", "--output=json"))
+
+    def wait_until_in_sync(self):
+        wait_until(lambda: all(node["inSync"] == node["replicas"] for node in self.status()), SECONDS_MAX, "all replicas are in sync", 0.1)
+
+    def words(self, line):
+        """The arguments of a tool with the addresses of all brokers."""
+        name, *flags = line.split()
+        return [name, "--bootstrap-server", self.brokers, *flags]
+
+    def tool(self, line, stdin=""):
+        return yeoul(*self.words(line), stdin=stdin)
+
+    def json(self, line):
+        return json.loads(self.tool(f"{line} --output=json"))
+
+    @contextlib.contextmanager
+    def background(self, line):
+        with subprocess.Popen([yeoul_binary(), *self.words(line)], stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True) as process:
+            try:
+                yield process
+            finally:
+                process.kill()
+
+    def create(self, topic, assignment):
+        self.tool(f"topics --create --topic {topic} --replica-assignment {assignment}")
+        self.wait_for_line(f"created .*{topic}-0")
+
+    def described(self, flags, field):
+        """A field of each partition that `topics --describe` selects."""
+        return [row[field] for topic in self.json(f"topics --describe {flags}") for row in topic["partitions"]]
+
+    def wait_for_described(self, flags, field, expected):
+        wait_until(lambda: self.described(flags, field) == expected, SECONDS_MAX, f"{field} is {expected} for {flags}", 0.1)
+
+    def consume(self, topic, count, flags=""):
+        return sorted(self.tool(f"consume --topic {topic} --from-beginning --max-messages {count} {flags}").split())
+
+
+def rejects_mistakes_before_it_writes_files(cluster):
+    with socket.create_server(("127.0.0.1", cluster.port + 3)):
+        contains(cluster.command("start", "--port", cluster.port, code=1), f"another program uses port {cluster.port + 3}")
+    contains(cluster.command("start", "--override=num.partitions=many", code=1), "num.partitions")
+    same(list(cluster.data.iterdir()), [])
+    contains(cluster.command("kill", 1, code=1), "no cluster runs")
+    contains(yeoul("local-cluster", "start", "--data", cluster.data.parent, code=1), "not empty")
+    contains(yeoul("cluster", "start", code=1), "yeoul local-cluster")
+
+
+def starts_and_prints_commands_that_work(cluster):
+    cluster.start()
+    commands = "\n".join(line for line in cluster.output.read_text().splitlines() if line.startswith("  "))
+    contains(subprocess.check_output(["bash", "-ec", commands], text=True, stderr=subprocess.STDOUT, timeout=SECONDS_MAX), "\nhello\n")
+    contains(cluster.command("start", code=1), "a cluster already runs")
+    contains(cluster.command("kill", 7, code=1), "there is no node 7")
+    cluster.wait_until_in_sync()
+
+
+def tools_describe_all_nodes(cluster):
+    cluster.create("placed", "1:2:3,2:3:4,3:4:1")
+    cluster.wait_for_described("--topic placed", "replicas", [[1, 2, 3], [2, 3, 4], [3, 4, 1]])
+    same([node["id"] for node in cluster.json("cluster list-endpoints")], NODES)
+    described = cluster.json("log-dirs --describe --topic-list placed")
+    same(sorted(node["broker"] for node in described), NODES)
+    same({directory["logDir"][0] for node in described for directory in node["logDirs"]}, {"/"})
+    same([node["status"] for node in cluster.json("metadata-quorum describe --replication")], ["Leader", "Follower", "Follower", "Observer"])
+
+
+def tools_find_the_active_controller_from_each_controller(cluster):
+    (active,) = [node["node"] for node in cluster.status() if node["controller"] == "active"]
+    for offset in (1, 3, 5):
+        flag = f"--bootstrap-controller=127.0.0.1:{cluster.port + offset}"
+        same(json.loads(yeoul("metadata-quorum", flag, "describe", "--status", "--output=json"))["leaderId"], active)
+        yeoul("configs", flag, "--alter", "--topic=placed", f"--add-config=retention.bytes={offset << 30}")
+
+
+def add_controller_finds_the_relative_log_directory_of_a_node(cluster):
+    file = cluster.data / "node-3" / "server.properties"
+    contains(yeoul(*cluster.words("metadata-quorum"), f"--command-config={file}", "add-controller", "--dry-run"), "adding controller 3")
+
+
+def tools_continue_after_a_kill_of_the_first_broker(cluster):
+    def written():
+        return sum(row["offset"] for row in cluster.json("get-offsets --topic placed"))
+    with (cluster.background("consumer-perf-test --topic placed --num-records 1000 --group perf --timeout 60000 --output=json") as consumer,
+          cluster.background("producer-perf-test --topic placed --num-records 999 --record-size 1000 --throughput 500") as producer):
+        wait_until(written, SECONDS_MAX, "the producer has started")
+        contains(cluster.change("kill", 1), "node 1 was killed")
+        # The metadata still names the dead broker.
+        with cluster.background("consumer-groups --list --output=json") as groups, cluster.background("get-offsets") as offsets:
+            cluster.tool("produce --topic placed --partitioner 0 --request-timeout-ms 30000", "late\n")
+            same([groups.wait(SECONDS_MAX), offsets.wait(SECONDS_MAX)], [0, 0])
+        same(producer.wait(SECONDS_MAX), 0)
+        same(json.loads(consumer.communicate(timeout=SECONDS_MAX)[0])[0]["records"], 1000)
+    same(written(), 1000)
+    same(sum(row["logEndOffset"] for row in cluster.json("consumer-groups --describe --group perf")), 1000)
+    for line in ("node 1 was killed", "node 1 is fenced", "node 1 left the in-sync replicas", "node 2 replaces node 1 as leader of .*placed-0"):
+        cluster.wait_for_line(line)
+    for selection, expected in (("under-replicated", [0, 2]), ("at-min-isr", [0, 2]), ("under-min-isr", []), ("unavailable", [])):
+        cluster.wait_for_described(f"--topic placed --{selection}-partitions", "partition", expected)
+
+
+def a_node_with_an_empty_disk_catches_up_and_leads_again(cluster):
+    shutil.rmtree(cluster.data / "node-1" / "data")
+    cluster.change("restart", 1)
+    cluster.wait_for_line("node 1 joined the in-sync replicas")
+    cluster.wait_until_in_sync()
+    cluster.tool("leader-election --election-type preferred --all-topic-partitions")
+    cluster.wait_for_described("--topic placed", "leader", [1, 2, 3])
+    same(len(cluster.consume("placed", 1000)), 1000)
+
+
+def tools_skip_a_paused_bootstrap_server(cluster):
+    contains(cluster.change("pause", 1), "node 1 is paused")
+    with cluster.background("topics --list") as listing:
+        # A tool that waits for the paused broker needs its request timeout of 30 s.
+        same(listing.wait(20), 0)
+    cluster.wait_for_line("node 1 is fenced")
+    cluster.change("resume", 1)
+    cluster.wait_for_line("node 1 is unfenced")
+    cluster.wait_until_in_sync()
+
+
+def a_broker_joins_and_leaves_only_without_replicas(cluster):
+    contains(cluster.command("add"), f"serves 127.0.0.1:{cluster.port + 8}")
+    cluster.create("added", "5")
+    contains(cluster.command("remove", 5, code=1), "--drain 5")
+    contains(cluster.command("remove", 1, code=1), "also a controller")
+    yeoul(*cluster.words("rebalance --drain 5 --execute --sample-seconds 0"), "--state-dir", cluster.data.parent)
+    cluster.command("remove", 5)
+    same(([node["node"] for node in cluster.status()], (cluster.data / "node-5").exists()), (NODES, False))
+    cluster.tool("topics --delete --topic added")  # Its only replica would appear in the lines that later checks expect.
+
+
+def tools_use_the_other_partitions_while_a_partition_has_no_leader(cluster):
+    cluster.create("halves", "4,1")
+    contains(cluster.change("stop", 4), "node 4 has stopped")
+    cluster.wait_for_line("no node leads halves-0")
+    cluster.wait_for_described("--topic halves --unavailable-partitions", "elr", [[4]])
+    cluster.tool("produce --topic halves --partitioner round-robin --request-timeout-ms 30000", "a\nb\n")
+    same(cluster.consume("halves", 2, "--group halves"), ["a", "b"])
+
+
+def a_stopped_broker_can_be_unregistered(cluster):
+    def states():
+        return [node["state"] for node in cluster.json("cluster list-endpoints --include-fenced-brokers")]
+    same(states(), ["unfenced"] * 3 + ["fenced"])
+    cluster.tool("cluster unregister --id 4")
+    wait_until(lambda: states() == ["unfenced"] * 3, SECONDS_MAX, "the cluster no longer lists broker 4", 0.1)
+
+
+def a_failed_restart_prints_the_error_of_the_node(cluster):
+    with socket.create_server(("127.0.0.1", cluster.port + 6)):
+        contains(cluster.command("restart", 4, code=1), str(cluster.port + 6))
+
+
+def no_node_survives_a_kill_of_the_command(cluster):
+    cluster.change("pause", 2)
+    processes = [node["process"] for node in cluster.status() if node["process"]]
+    same(len(processes), 3)
+    cluster.process.kill()
+    cluster.process.wait()
+    wait_until(lambda: not any(map(is_alive, processes)), SECONDS_MAX, "all nodes have ended")
+
+
+def starts_again_on_the_same_data(cluster):
+    contains(cluster.command("start", "--nodes=5", code=1), f"contains a cluster with --nodes 4 --port {cluster.port}")
+    cluster.start()
+    same(len(cluster.consume("placed", 1000)), 1000)
+
+
+def ctrl_c_stops_all_nodes_cleanly_even_if_paused(cluster):
+    for node in (2, 3):
+        cluster.change("pause", node)
+    cluster.wait_for_line("no majority")
+    cluster.process.send_signal(signal.SIGINT)
+    same(cluster.process.wait(SECONDS_MAX), 0)
+    same(list(cluster.data.glob("*/data/yeoul.journal")), [])
+
+
+STEPS = [
+    rejects_mistakes_before_it_writes_files,
+    starts_and_prints_commands_that_work,
+    tools_describe_all_nodes,
+    tools_find_the_active_controller_from_each_controller,
+    add_controller_finds_the_relative_log_directory_of_a_node,
+    tools_continue_after_a_kill_of_the_first_broker,
+    a_node_with_an_empty_disk_catches_up_and_leads_again,
+    tools_skip_a_paused_bootstrap_server,
+    a_broker_joins_and_leaves_only_without_replicas,
+    tools_use_the_other_partitions_while_a_partition_has_no_leader,
+    a_stopped_broker_can_be_unregistered,
+    a_failed_restart_prints_the_error_of_the_node,
+    no_node_survives_a_kill_of_the_command,
+    starts_again_on_the_same_data,
+    ctrl_c_stops_all_nodes_cleanly_even_if_paused,
+]
+
+
+def run_all(suite, home):
+    """Ends at the first failure, because each step needs the state of the previous step."""
+    cluster = LocalCluster(home)
+    try:
+        if not all(suite.step(f"local cluster: {step.__name__.replace('_', ' ')}", step, cluster) for step in STEPS):
+            for log in filter(Path.exists, [cluster.output, *sorted(cluster.data.glob("*/server.log"))]):
+                print(f"-- last lines of {log.parent.name}/{log.name}:\n{log.read_text()[-2500:]}", flush=True)
+    finally:
+        if cluster.process:
+            cluster.process.terminate()
+            cluster.process.wait()

@@ -1,0 +1,1 @@
+"""Operators can secure and observe a cluster."""

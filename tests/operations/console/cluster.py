@@ -1,0 +1,147 @@
+"""The console in a cluster: changes through other brokers, brokers that do not answer, and the private request between brokers."""
+
+import contextlib
+import json
+import re
+import struct
+import tempfile
+
+from tests.harness.batch import batch, record, uvarint
+from tests.harness.checks import check
+from tests.harness.clusters import BROKER, CONTROLLER, Cluster
+from tests.harness.suite import NIGHTLY
+from tests.harness.wire import Closed, framed, read_answer, whole_request
+from tests.operations.console.changes import TOPIC, alter, commit, expect_once, fetch_metadata_log, listed
+from tests.operations.console.web import Browser, add_console, basic, wait_for_console
+from tests.operations.security.guarded import Client, acl, add_logins, errors_in, expect
+
+INSPECT, CLIENT_ID = 29095, b"yeoul-inspection"
+REQUEST, CHANGES = 0, 1
+DENIED, UNSUPPORTED, INVALID = 31, 35, 42
+
+
+def inspect(connection, incarnation, kind, payload, client_id=CLIENT_ID):
+    """Sends Inspect as broker 2, and returns the error code and the payload."""
+    header = struct.pack(">hhih", INSPECT, 0, 1, len(client_id)) + client_id
+    connection.send_bytes(framed(header + struct.pack(">i16sbi", 2, incarnation, kind, len(payload)) + payload))
+    response = connection.receive_frame()
+    return struct.unpack(">h", response[4:6])[0], response[10:]
+
+
+def envelope(user, api, version, fields):
+    principal = b"\0\0\x05User" + uvarint(len(user) + 1) + user.encode() + b"\0\0"
+    return b"".join(uvarint(len(part) + 1) + part for part in (whole_request(api, version, fields, 1)[4:], principal, bytes([10, 1, 2, 3]))) + b"\0"
+
+
+def incarnation_of_broker_2(cluster):
+    records = fetch_metadata_log(cluster[1].controller_port)["records"]
+    return re.findall(rb"\x01\0[\x02-\x04]\0\0\0\x02\0(.{16})", records, re.DOTALL)[-1]
+
+
+def a_controller_has_only_a_note(cluster):
+    Browser(cluster[1]).get("/", 403).says("only a controller")
+    Browser(cluster[1]).get("/metrics")
+
+
+def each_broker_shows_all_changes_once(cluster):
+    with Client(cluster[2].login_port, "admin") as admin, Client(cluster[3].login_port, "alice") as alice:
+        cluster.create_topic("orders", [[3]])
+        admin.set_acls(acl("alice", "ALL", "TOPIC", "orders"))
+        alice.retry("Metadata", 12, {"topics": [{"name": "orders"}]})
+        alter(admin, TOPIC, "orders", "retention.ms", "60000")
+        alter(alice, TOPIC, "orders", "retention.ms", "-1")
+        coordinator = cluster[admin.retry("FindCoordinator", 3, {"key": "billing"})["node_id"]]
+    with Client(coordinator.login_port, "admin") as admin:
+        admin.retry("OffsetCommit", 8, commit("billing", 7))
+    for node in cluster.brokers:
+        expect_once(node, type="setting_changed", to="60000", by="User:admin")
+        expect_once(node, type="setting_changed", to="-1", by="User:alice")
+        expect_once(node, type="offsets_reset", group="billing", by="User:admin")
+        expect_once(node, type="broker_added", broker=3)
+
+
+def only_a_broker_can_name_a_viewer(cluster):
+    node, secret = cluster[3], incarnation_of_broker_2(cluster)
+    deletion = envelope("admin", "DeleteTopics", 5, {"topic_names": ["orders"]})
+    with Client(node.port) as super_user:
+        keys = [api["api_key"] for api in super_user.ask("ApiVersions", 0, {})["api_keys"]]
+        check(INSPECT not in keys, "clients see the private request")
+        check(inspect(super_user, bytes(16), REQUEST, deletion)[0] == DENIED, "ClusterAction suffices to name a viewer")
+        codes = [inspect(super_user, secret, kind, payload)[0] for kind, payload in ((REQUEST, deletion[:-9]), (REQUEST, b"\xff" * 9), (99, b""))]
+        check(codes == [INVALID, INVALID, UNSUPPORTED], f"invalid payloads have the errors {codes}")
+    for port, user, client_id in ((node.login_port, "admin", CLIENT_ID), (node.port, None, b"other")):
+        with Client(port, user) as client, contextlib.suppress(Closed):
+            check(not inspect(client, secret, CHANGES, b"", client_id), f"port {port} accepts Inspect from {client_id}")
+
+
+def a_remote_request_has_the_permissions_of_its_viewer(cluster):
+    node, secret, data = cluster[3], incarnation_of_broker_2(cluster), batch(record(b"remote"))
+    produce = ("Produce", 9, {"acks": -1, "timeout_ms": 30_000, "topic_data": [{"name": "orders", "partition_data": [{"records": data}]}]})
+    fetch = ("Fetch", 12, {"topics": [{"topic": "orders", "partitions": [{"partition_max_bytes": 1 << 20}]}]})
+
+    def ask(user, api, version, fields):
+        with Client(node.port) as broker:
+            code, frame = inspect(broker, secret, REQUEST, envelope(user, api, version, fields))
+        check(code == 0, f"Inspect failed with {code}")
+        return read_answer(api, version, 1, frame)
+    for request in (produce, fetch):
+        expect(ask("bob", *request), "TOPIC_AUTHORIZATION_FAILED")
+    expect(ask("alice", *produce))
+    expect(ask("bob", "DeleteTopics", 5, {"topic_names": ["orders"]}), "TOPIC_AUTHORIZATION_FAILED")
+    # After a restart, the record is in a file.
+    node.stop()
+    cluster.start(3)
+    response = cluster.until(lambda: (found := ask("alice", *fetch)) and not errors_in(found) and found, "the broker leads again")
+    check(response["responses"][0]["partitions"][0]["records"][16:] == data[16:], f"the response is {response}")
+    entry = next(entry for entry in map(json.loads, (node.home / "audit.log").read_text().splitlines()) if entry["api"] == "DeleteTopics")
+    found = (entry["principal"], entry["address"], entry["forwarded_by"]["principal"])
+    check(found == ("User:bob", "10.1.2.3", "User:ANONYMOUS"), f"the audit trail has {entry}")
+
+
+def the_console_reaches_the_leader_on_another_broker(cluster):
+    alice = Browser(cluster[2], basic("alice"))
+    alice.api("/topics/orders/messages", "POST", {"value": "through broker 2"}, 201)
+    shown = json.dumps(alice.api("/topics/orders/messages"))
+    check('"remote"' in shown and '"through broker 2"' in shown, f"the messages are {shown}")
+    alice.api("/topics/orders", "DELETE")
+    expect_once(cluster[3], type="topic_deleted", topic="orders", by="User:alice")
+
+
+def a_silent_broker_is_named(cluster):
+    expect_once(cluster[2], type="broker_restarted", broker=3)
+    cluster.until(lambda: listed(cluster[2])["silent_brokers"] == [], "all brokers answer")
+    cluster[3].pause()
+    cluster.until(lambda: listed(cluster[2])["silent_brokers"] == [3], "the list names broker 3")
+    cluster[3].resume()
+    cluster.until(lambda: listed(cluster[2])["silent_brokers"] == [], "all brokers answer again")
+
+
+def apache_kafka_receives_no_private_request(home):
+    cluster = Cluster(home, ("broker,controller", BROKER), ("yeoul", "apache-kafka"))
+    node = add_console(cluster[1])
+    with cluster:
+        wait_for_console(node)
+        with Client(cluster[2].port) as admin:
+            admin.create_topic("orders")
+        before = cluster[2].log.read_text()
+        for _ in range(20):
+            Browser(node).get("/brokers")
+            check(listed(node)["silent_brokers"] == [2], "the list does not name broker 2")
+        expect_once(node, type="topic_created", topic="orders")
+        check(cluster[2].log.read_text() == before, f"Apache Kafka logs {cluster[2].last_words()}")
+
+
+def run(suite):
+    checks = [a_controller_has_only_a_note, each_broker_shows_all_changes_once, only_a_broker_can_name_a_viewer,
+              a_remote_request_has_the_permissions_of_its_viewer, the_console_reaches_the_leader_on_another_broker, a_silent_broker_is_named]
+    with tempfile.TemporaryDirectory(prefix="yeoul-console-cluster-") as home:
+        cluster = Cluster(f"{home}/own", (CONTROLLER, BROKER, BROKER), ["yeoul"] * 3, {"broker.heartbeat.interval.ms": 100})
+        for node in cluster.nodes:
+            add_console(add_logins(node, node.roles)).extra["yeoul.audit.file"] = node.home / "audit.log"
+        with cluster:
+            for node in cluster.brokers:
+                wait_for_console(node)
+            for action in checks:
+                suite.step(f"cluster: {action.__name__.replace('_', ' ')}", action, cluster)
+        if NIGHTLY:
+            suite.step("cluster: Apache Kafka receives no private request", apache_kafka_receives_no_private_request, f"{home}/mixed")

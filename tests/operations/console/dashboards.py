@@ -1,0 +1,209 @@
+"""The Grafana dashboard and the alert rules of examples/monitoring match the metrics of a real broker."""
+
+import json
+import re
+import shlex
+import subprocess
+import tempfile
+import urllib.parse
+import urllib.request
+from collections import defaultdict
+from contextlib import closing, contextmanager
+from pathlib import Path
+
+from confluent_kafka import Consumer, Producer
+from prometheus_client.openmetrics.parser import text_string_to_metric_families
+
+from tests.harness.broker import REPOSITORY, Broker, free_ports
+from tests.harness.checks import check, wait_until
+from tests.harness.suite import NIGHTLY
+from tests.operations.console.listener import consecutive_ports, server, yeoul
+
+FOLDER = REPOSITORY / "examples" / "monitoring"
+SECONDS_MAX = 60
+VARIABLES = {"$job": "yeoul", "$instance": ".*", "$__rate_interval": "1m"}
+# Prometheus adds these labels to each series, and the metric `up` to each target.
+TARGET_LABELS = {"job", "instance"}
+GROUPING = re.compile(r"\b(?:by|on|group_left) \(([^)]*)\)")
+SELECTOR = re.compile(r"\b([a-z]\w*)\b(?!\()(?:\{([^}]*)\})?")
+KEYWORDS = {"and", "sum", "max", "count"}
+
+
+def promtool(*words):
+    done = subprocess.run(["promtool", *map(str, words)], capture_output=True, text=True, timeout=SECONDS_MAX)
+    check(done.returncode == 0, f"promtool failed: {done.stdout}{done.stderr}")
+
+
+def without_variables(expression):
+    for name, value in VARIABLES.items():
+        expression = expression.replace(name, value)
+    return expression
+
+
+def panel_queries():
+    """(expression, labels in its legend) of each query of the dashboard."""
+    panels = json.loads((FOLDER / "grafana-dashboard.json").read_text())["panels"]
+    return [(without_variables(target["expr"]), re.findall(r"{{(\w+)}}", target.get("legendFormat", "")))
+            for panel in panels for target in panel.get("targets", [])]
+
+
+def variable_queries():
+    """(selector, [label]) of each variable of the dashboard."""
+    variables = json.loads((FOLDER / "grafana-dashboard.json").read_text())["templating"]["list"]
+    found = [re.fullmatch(r"label_values\((.*), (\w+)\)", variable["query"]) for variable in variables if variable["type"] == "query"]
+    return [(without_variables(match[1]), [match[2]]) for match in found]
+
+
+def alerts():
+    """{name: (expression, labels in its texts)}"""
+    rules = (FOLDER / "alerts.yml").read_text().split("- alert: ")[1:]
+    return {rule.split()[0]: (re.search(r"expr: \|?(.*?)\n *(for|labels):", rule, re.DOTALL)[1], re.findall(r"\$labels\.(\w+)", rule))
+            for rule in rules}
+
+
+def rules_pass_their_tests():
+    promtool("check", "config", FOLDER / "prometheus.yml")
+    promtool("test", "rules", FOLDER / "alerts.test.yml")
+    untested = set(alerts()) - set(re.findall(r"alertname: (\w+)", (FOLDER / "alerts.test.yml").read_text()))
+    check(not untested, f"these alerts have no test: {untested}")
+    return f"{len(alerts())} alerts"
+
+
+def queries_parse(home):
+    rules = [{"record": f"query:{index}", "expr": query} for index, (query, _) in enumerate(panel_queries() + variable_queries())]
+    path = home / "queries.yml"
+    path.write_text(json.dumps({"groups": [{"name": "dashboard", "rules": rules}]}))
+    promtool("check", "rules", path)
+    return f"{len(rules)} queries"
+
+
+def monitored_broker(home):
+    """A broker with a TLS listener and an audit trail, because both have their own metrics."""
+    store = home / "store.pem"
+    store.write_bytes(subprocess.run(
+        ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2", "-subj", "/CN=node", "-keyout", "-"],
+        check=True, capture_output=True).stdout)
+    broker = Broker(home, "yeoul")
+    broker.port, broker.controller_port, tls_port, broker.http_port = free_ports(4)
+    broker.bootstrap = f"127.0.0.1:{broker.port}"
+    listeners = f"PLAINTEXT://{broker.bootstrap},SSL://127.0.0.1:{tls_port}"
+    broker.extra = {
+        "listeners": f"{listeners},CONTROLLER://127.0.0.1:{broker.controller_port}", "advertised.listeners": listeners,
+        "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT", "ssl.keystore.type": "PEM",
+        "ssl.keystore.location": store, "yeoul.audit.file": home / "audit.log", "yeoul.http.listener": f"127.0.0.1:{broker.http_port}"}
+    return broker
+
+
+def produce_and_consume(broker):
+    producer = Producer({"bootstrap.servers": broker.bootstrap})
+    producer.produce("orders", b"order")
+    check(producer.flush(SECONDS_MAX) == 0, "the broker did not acknowledge the message")
+    with closing(Consumer({"bootstrap.servers": broker.bootstrap, "group.id": "billing", "auto.offset.reset": "earliest"})) as consumer:
+        consumer.subscribe(["orders"])
+        wait_until(lambda: consumer.poll(0.1) is not None, SECONDS_MAX, "the consumer reads the message")
+
+
+def scrape(broker):
+    """{metric: {label: values}}"""
+    with urllib.request.urlopen(f"http://127.0.0.1:{broker.http_port}/metrics", timeout=SECONDS_MAX) as response:
+        families = list(text_string_to_metric_families(response.read().decode()))
+    metrics = {"up": {}}
+    for sample in (sample for family in families for sample in family.samples):
+        labels = metrics.setdefault(sample.name, defaultdict(set))
+        for label, value in sample.labels.items():
+            labels[label].add(value)
+    return metrics
+
+
+def unknown_names(expression, shown_labels, metrics):
+    """The metrics, labels and label values of an expression that the broker does not have."""
+    used_labels, known_labels = set(shown_labels) | set(re.findall(r"\w+", " ".join(GROUPING.findall(expression)))), set(TARGET_LABELS)
+    for metric, matchers in SELECTOR.findall(GROUPING.sub("", expression)):
+        if metric not in metrics:
+            yield from {metric} - KEYWORDS
+            continue
+        known_labels |= set(metrics[metric])
+        for label, operator, value in re.findall(r'(\w+)(=~|!=|=)"([^"]*)"', matchers):
+            is_known = label in metrics[metric] and (operator == "=~" or value in {"", *metrics[metric][label]})
+            if not is_known and label not in TARGET_LABELS:
+                yield f'{metric}{{{label}="{value}"}}'
+    yield from used_labels - known_labels
+
+
+def names_exist(broker):
+    produce_and_consume(broker)
+    metrics = scrape(broker)
+    wrong = 'sum by (node) (rate(kafka_log_size[1m])) + kafka_log_log_size{topic="none"}'
+    check(len(list(unknown_names(wrong, ["disk"], metrics))) == 4, "the check accepts wrong names")
+    for expression, labels in [*panel_queries(), *variable_queries(), *alerts().values()]:
+        unknown = list(unknown_names(expression, labels, metrics))
+        check(not unknown, f"the broker does not have {unknown}, in {expression}")
+
+
+def ask_prometheus(port, path, **query):
+    """The data of a response of Prometheus' API, or None while it starts."""
+    try:
+        with urllib.request.urlopen(f"http://127.0.0.1:{port}/api/v1/{path}?{urllib.parse.urlencode(query)}", timeout=SECONDS_MAX) as response:
+            return json.load(response)["data"]
+    except OSError:
+        return None
+
+
+def check_results(broker, port):
+    def result(query):
+        return (ask_prometheus(port, "query", query=query) or {}).get("result")
+
+    def rules():
+        return ask_prometheus(port, "rules")["groups"][0]["rules"]
+    wait_until(lambda: result("up == 1"), SECONDS_MAX, "Prometheus scrapes the broker", 0.5)
+    produce_and_consume(broker)
+    for query, labels in panel_queries() + variable_queries():
+        series = wait_until(lambda query=query: result(query), SECONDS_MAX, f"a result of {query}", 0.5)
+        check(all(label in series[0]["metric"] for label in labels), f"the result of {query} lacks a label of {labels}")
+    wait_until(lambda: all(rule["health"] == "ok" for rule in rules()), SECONDS_MAX, "Prometheus evaluates all rules", 0.5)
+    active = [rule["name"] for rule in rules() if rule["state"] != "inactive"]
+    check(active == ["YeoulCertificateExpires"], f"the certificate is valid for 2 days, and the active alerts are {active}")
+
+
+@contextmanager
+def running_prometheus(home, settings):
+    """Yields the port of a Prometheus with these settings."""
+    (port,) = free_ports(1)
+    path = home / "prometheus.yml"
+    path.write_text(settings)
+    command = ["prometheus", f"--config.file={path}", f"--storage.tsdb.path={home}/series", f"--web.listen-address=127.0.0.1:{port}"]
+    with subprocess.Popen([*command, "--log.level=warn"]) as prometheus:
+        try:
+            yield port
+        finally:
+            prometheus.kill()
+
+
+def prometheus_evaluates(broker):
+    settings = (FOLDER / "prometheus.yml").read_text().replace("9095", str(broker.http_port)).replace("[alerts.yml]", f"[{FOLDER}/alerts.yml]")
+    with running_prometheus(broker.home, settings.replace("15s", "1s\n  evaluation_interval: 1s")) as port:
+        check_results(broker, port)
+
+
+def prometheus_logs_in(home):
+    """Follows docs/metrics.md, with other ports and paths."""
+    port, folder, page = consecutive_ports(4), home / "secure", (REPOSITORY / "docs" / "metrics.md").read_text()
+    commands, job = re.search(r"To let Prometheus log in.*?```\n(.*?)```.*?```yaml\n(.*?)```", page, re.DOTALL).groups()
+    yeoul("security", "init", folder, "--port", port)
+    (folder / "yeoul.password").write_text("CHOOSE-ONE\n")
+    settings = "global: {scrape_interval: 1s}\n" + job.replace("9095", str(port + 3)).replace("/etc/prometheus", str(folder))
+    with server(folder / "log", "serving the console", folder / "server.properties"), running_prometheus(folder, settings) as api:
+        for command in [*re.findall(r"^yeoul (.*)", commands, re.MULTILINE), "topics --command-config secure/client.properties --create --topic orders"]:
+            yeoul(*shlex.split(command.replace("secure/", f"{folder}/")), "--bootstrap-server", f"localhost:{port}")
+        wait_until(lambda: (ask_prometheus(api, "query", query='kafka_log_log_size{topic="orders"}') or {}).get("result"), SECONDS_MAX,
+                   "Prometheus has a series with the name of the topic", 0.5)
+
+
+def run(suite):
+    with tempfile.TemporaryDirectory(prefix="yeoul-dashboards-") as home, monitored_broker(Path(home)) as broker:
+        suite.step("the alert rules pass their unit tests", rules_pass_their_tests)
+        suite.step("promtool parses each query of the dashboard", queries_parse, broker.home)
+        suite.step("the broker has each metric and label of the dashboard and the alerts", names_exist, broker)
+        suite.step("Prometheus logs in to a secured broker as the documents say", prometheus_logs_in, broker.home)
+        if NIGHTLY:
+            suite.step("Prometheus finds data for each query, and evaluates each alert", prometheus_evaluates, broker)

@@ -1,0 +1,154 @@
+"""`yeoul demo` keeps its promises: the shop, four groups as the console sees them, early charts, and nothing left behind."""
+
+import json
+import os
+import re
+import signal
+import subprocess
+import tempfile
+import time
+from contextlib import closing, contextmanager
+from pathlib import Path
+
+from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient
+
+from tests.harness.broker import STOP_SECONDS_MAX, free_ports, yeoul_binary
+from tests.harness.checks import check, same, wait_until
+from tests.operations.console.web import SECONDS_MAX, Browser
+
+TOPICS = {"orders": "customer", "payments": "customer", "stock": "sku"}
+CHART_SECONDS_MAX = 30
+# The kinds of each group's forecast, diagnosis and problem.
+SITUATIONS = {
+    "warehouse": ("keeps_up", None, None),
+    "fraud-check": ("loses_messages", "too_slow", "loses_messages"),
+    "invoices": ("loses_messages", "stalled_member", "loses_messages"),
+    "shipping": ("keeps_up", None, "shared_group")}
+
+
+class Demo:
+    """A demo that has printed its greeting. It finds no other program, unless `path` says where."""
+
+    def __init__(self, process, port):
+        self.process, self.port, self.bootstrap, self.greeting = process, port, f"127.0.0.1:{port}", ""
+        while "Ctrl-C" not in self.greeting:
+            line = process.stdout.readline()
+            check(line, f"the demo ended after: {self.greeting}")
+            self.greeting += line
+        self.ready = time.monotonic()
+        self.http_port = int(re.search(r"Console: http://127\.0\.0\.1:(\d+)", self.greeting)[1])
+        self.directory = Path(re.search("This deletes (.*)", self.greeting)[1])
+
+    def situation(self, group):
+        answer = Browser(self).request("GET", f"/api/v1/groups/{group}")
+        details = json.loads(answer.body) if answer.status == 200 else {}
+        return tuple((details.get(part) or {}).get("kind") for part in ("forecast", "diagnosis", "problem"))
+
+    def wait_for_situations(self):
+        for group, expected in SITUATIONS.items():
+            wait_until(lambda: self.situation(group) == expected, SECONDS_MAX, f"{group} is {expected}", 0.5)
+
+    def ends_cleanly(self):
+        same((self.process.wait(STOP_SECONDS_MAX), self.directory.exists()), (0, False))
+
+
+@contextmanager
+def running_demo(home, path=""):
+    (port,) = free_ports(1)
+    command = [yeoul_binary(), "demo", "--port", str(port)]
+    with subprocess.Popen(command, env={"TMPDIR": str(home), "PATH": path}, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True) as process:
+        try:
+            yield Demo(process, port)
+        finally:
+            process.terminate()
+
+
+def first_record(demo, topic):
+    with closing(Consumer({"bootstrap.servers": demo.bootstrap, "group.id": "reader", "enable.auto.commit": False, "queued.min.messages": 1})) as consumer:
+        consumer.assign([TopicPartition(topic, 0, 0)])
+        return consumer.poll(SECONDS_MAX)
+
+
+def earlier_records(demo):
+    for topic, key in TOPICS.items():
+        record = first_record(demo, topic)
+        same(json.loads(record.value())[key], record.key().decode())
+        age = time.time() - record.timestamp()[1] / 1000
+        check(3590 < age < 3720, f"the first record of {topic} is {age} s old")
+
+
+def commands(demo):
+    lines = demo.greeting.split("terminal:\n")[1].split("\n\n")[0].splitlines()
+    same(len(lines), 3)
+    for line in lines:
+        done = subprocess.run(line, shell=True, capture_output=True, text=True, timeout=SECONDS_MAX)
+        check(done.returncode == 0 and len(done.stdout.splitlines()) > 3, f"{line}: {done.stdout}{done.stderr}")
+
+
+def taken_port(demo, home):
+    before = set(home.iterdir())
+    done = subprocess.run([yeoul_binary(), "demo", "--port", str(demo.port)], env={"TMPDIR": str(home)}, capture_output=True, text=True, timeout=SECONDS_MAX)
+    check(done.returncode == 1 and f"port {demo.port} is in use by Yeoul's process {demo.process.pid}" in done.stderr, done.stderr)
+    same(set(home.iterdir()), before)
+
+
+def vandalism(demo):
+    producer = Producer({"bootstrap.servers": demo.bootstrap})
+    producer.produce("stock", b"\xff{", partition=0)
+    same(producer.flush(SECONDS_MAX), 0)
+    admin, deleted = AdminClient({"bootstrap.servers": demo.bootstrap}), time.time()
+    admin.delete_topics(["orders"])["orders"].result(SECONDS_MAX)
+
+    def is_read_again():
+        partitions = Browser(demo).api("/groups/shipping")["partitions"]
+        return len(partitions) == 3 and all(0 < (row["committed_offset"] or 0) < 1000 for row in partitions)
+    wait_until(is_read_again, SECONDS_MAX, "shipping reads the new topic", 0.5)
+    check(first_record(demo, "orders").timestamp()[1] / 1000 > deleted - 10, "the topic has only new orders")
+
+
+def other_demos(first, home):
+    with running_demo(home) as killed:
+        killed.process.kill()
+    check(killed.directory.exists(), "kill -9 leaves the directory")
+    with running_demo(home) as second:
+        same(set(home.iterdir()), {first.directory, second.directory})
+        commands(second)
+        vandalism(second)
+        second.process.stdout.close()
+        second.ends_cleanly()
+
+
+def charts(demo):
+    def has_charts():
+        return len(Browser(demo).get("/").page.one("dl", id="figures").all("polyline")) == 2
+    wait_until(has_charts, demo.ready + CHART_SECONDS_MAX - time.monotonic(), "the overview has two charts", 0.5)
+    points = Browser(demo).api("/overview")["produced_history"]
+    check(points[0]["at_ms"] / 1000 > time.time() - (time.monotonic() - demo.ready) - 1, f"no point is older than the demo: {points}")
+    check(all(0 < point["value"] < 20_000 for point in points), f"the earlier records are no peak in the chart: {points}")
+
+
+def groups(demo):
+    demo.wait_for_situations()
+    browser = Browser(demo)
+    browser.get("/").says("stuck", "too slow", "shipping and newsletter each get a part")
+    heights = [float(point.split(",")[1]) for point in browser.get("/groups/invoices").page.one("polyline")["points"].split()]
+    check(min(heights) < 20, f"a lag of minutes fills its chart: {heights}")
+
+
+def hangup(demo, home):
+    demo.process.send_signal(signal.SIGHUP)
+    demo.ends_cleanly()
+    same(list(home.iterdir()), [])
+
+
+def run(suite):
+    with tempfile.TemporaryDirectory(prefix="yeoul-console-") as home, running_demo(home, os.environ["PATH"]) as demo:
+        home = Path(home)
+        suite.step("demo: each topic has an hour of keyed JSON at once", earlier_records, demo)
+        suite.step("demo: the printed commands work", commands, demo)
+        suite.step("demo: a taken port gives a clear error", taken_port, demo, home)
+        suite.step("demo: the overview has charts of the measured traffic within 30 seconds", charts, demo)
+        suite.step("demo: a second demo cleans up after kill -9, survives a deleted topic, and ends with its pipe", other_demos, demo, home)
+        suite.step("demo: the console recognizes the four groups", groups, demo)
+        suite.step("demo: SIGHUP leaves nothing behind", hangup, demo, home)

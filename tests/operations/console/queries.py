@@ -1,0 +1,268 @@
+"""The SQL page with the real DuckDB: results, permissions, the sandbox and the limits."""
+
+import contextlib
+import ctypes
+import errno
+import json
+import os
+import socket
+import struct
+import subprocess
+import sys
+import tempfile
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from unittest.mock import patch
+from urllib.parse import urlencode
+
+from confluent_kafka import Producer
+
+from tests.harness.broker import yeoul_binary
+from tests.harness.checks import check, same, wait_until
+from tests.harness.suite import NIGHTLY
+from tests.operations.console.web import SECONDS_MAX, Browser, basic, console_broker
+from tests.operations.security.guarded import Client, acl
+
+ENDLESS = "select sleep_ms(600000)"
+SECRET = "a secret of the broker"
+# The descriptor that a script leaves open when it starts the broker.
+INHERITED = 9
+
+
+def path(query, page="/sql", **more):
+    return f"{page}?{urlencode({'q': query, **more})}"
+
+
+def fails(browser, query, status=400):
+    """Returns the message of the error."""
+    return browser.api(path(query), status=status)["message"]
+
+
+def fill(broker, topic, values, partitions=1, **settings):
+    Browser(broker, basic("admin")).request(
+        "POST", "/api/v1/topics", json.dumps({"name": topic, "partitions": partitions}), {"Content-Type": "application/json"})
+    producer = Producer({"bootstrap.servers": broker.bootstrap, "log_level": 0, "queue.buffering.max.messages": 0, **settings})
+    for number, value in enumerate(values):
+        producer.produce(topic, json.dumps(value), f"k{number}", headers=[("h", "v")])
+    same(producer.flush(SECONDS_MAX), 0)
+
+
+def results(broker, admin):
+    fill(broker, "shop.new-orders", [{"city": ["서울", "<b>"][n % 2], "total": n, "note": None} for n in range(3000)], 3, **{"compression.type": "zstd"})
+    query = "select city, count(*) as orders, sum(total), any_value(note) as note from shop.new-orders group by all order by 1; -- all"
+    browser = Browser(broker).sign_in("admin")
+    page = browser.submit(browser.get("/sql"), "Run query", q=query).says("2 rows from 3,000 messages", "city, total, note, _partition")
+    same(page.page.one("table").rows(), [["<b>", "1500", "2250000", "NULL"], ["서울", "1500", "2248500", "NULL"]])
+    csv, parquet = (browser.get(link["href"]).body for link in page.page.all("a") if link.text.startswith("Download"))
+    same((csv.decode(), parquet[:4]), ("city,orders,sum(total),note\n<b>,1500,2250000,\n서울,1500,2248500,\n", b"PAR1"))
+    formulas = admin.get("/api/v1/sql/download?" + urlencode({"q": """select '=1+1' as "@a", -1 as b, '+1,2' as c"""}))
+    same(formulas.body.decode(), """'@a,b,c\n'=1+1,-1,"'+1,2"\n""")
+    answer = admin.api(path("select _key, _headers[1].value from shop.new-orders order by total"))
+    same((len(answer["rows"]), answer["truncated"], answer["rows"][7]), (1000, True, ["k7", "v"]))
+    browser.get(path("select nothing from shop.new-orders"), 400).says('Referenced column "nothing" not found')
+    browser.get(path("selec 1"), 400).says('syntax error at or near "selec" (character 1)')
+
+
+def transactions(broker, admin):
+    fill(broker, "payments", [])
+    same(admin.api(path("from payments"))["rows"], [])
+    producer = Producer({"bootstrap.servers": broker.bootstrap, "log_level": 0, "transactional.id": "payments"})
+    producer.init_transactions(SECONDS_MAX)
+    for number, end in enumerate([producer.commit_transaction, producer.abort_transaction, producer.commit_transaction, None]):
+        producer.begin_transaction()
+        producer.produce("payments", json.dumps({"n": number}))
+        producer.flush(SECONDS_MAX)
+        end and end(SECONDS_MAX)
+    same(admin.api(path("select n from payments"))["rows"], [["0"], ["2"]])
+
+
+def permissions(broker, admin):
+    fill(broker, "hidden", [{"a": 1}])
+    with Client(broker.port) as client:
+        client.set_acls(acl("alice", "READ", "TOPIC", "payments"), acl("alice", "DESCRIBE", "TOPIC", "shop.new-orders"))
+    alice = Browser(broker, basic("alice"))
+    same(alice.api(path("select count(*) from payments"))["rows"], [["2"]])
+    same(alice.api(path("show tables"))["rows"], [["payments"], ["shop.new-orders"]])
+    check("permission Read" in fails(alice, "from payments, shop.new-orders", 403), "the error does not name the permission")
+    same(fails(alice, "from hidden").replace("hidden", "absent"), fails(alice, "from absent"))
+    Browser(broker).api(path("select 1"), status=401)
+
+
+def sandbox(broker, admin):
+    target = broker.home / "written.json"
+    for query, reason in {
+        f"from '{broker.home}/secret.csv'": "Permission Error",
+        f"from read_text('{broker.home}/secret.csv')": "read_text is not permitted",
+        "from 'http://127.0.0.1:1/a.csv'": "",
+        "select getenv('SECRET')": "disabled",
+        f"select (from (describe from system.main.Enable_Profiling(save_location = '{target}')) select 1)": "not permitted",
+        "from query('from enable_logging()')": "query is not permitted",
+        "select json_serialize_plan('select 1')": "json_serialize_plan is not permitted",
+        """select [system.main."JSON_Serialize_Plan"(q) for q in ['select 1']]""": "json_serialize_plan is not permitted",
+        "select ('select 1').json_serialize_sql()": "json_serialize_sql is not permitted",
+        "select json_deserialize_sql('{}')": "json_deserialize_sql is not permitted",
+        f"copy (select 1) to '{target}'": "single SELECT",
+        f"select 1; attach '{target}'": "single SELECT",
+        "install httpfs": "single SELECT",
+        f"select 1;\n.shell touch {target}\n": "syntax error",
+        f"select 1)) to '{target}'; --": "syntax error",
+    }.items():
+        message = fails(admin, query)
+        check(reason in message and SECRET not in message and not target.exists(), f"{query}: {message}")
+    settings = "select current_setting('lock_configuration'), current_setting('enable_external_access')"
+    same(admin.api(path(settings))["rows"], [["true", "false"]])
+
+
+def foreign_sites(broker, admin):
+    browser, query = Browser(broker).sign_in("admin"), "select 6 * 7000007"
+    link, plain = {"Sec-Fetch-Site": "cross-site", "Sec-Fetch-Dest": "document"}, {"User-Agent": "Mozilla/5.0"}
+    for headers in (link, plain, {**plain, "Referer": "http://example.com/"}):
+        page = browser.request("GET", path(query), headers=headers).expect(200).says("comes from a link")
+        check(not page.page.all("table"), f"the query ran with {headers}")
+        for route in ("/api/v1/sql", "/api/v1/sql/download"):
+            admin.request("GET", path(query, route), headers=headers).expect(403)
+    browser.submit(page, "Run query", q=query).says("42000042")
+    for headers in ({**plain, "Sec-Fetch-Site": "none"}, {**plain, "Referer": f"http://127.0.0.1:{broker.http_port}/sql"}):
+        browser.request("GET", path(query), headers=headers).says("42000042")
+    browser.get("/login?" + urlencode({"next": path(query)})).says("comes from a link")
+
+
+def large_message(broker, admin):
+    fill(broker, "uneven", [{"a": "x" * (5 << 20)}, {"a": "y"}], **{"compression.type": "zstd", "message.max.bytes": 10 << 20})
+    same(admin.api(path("select _offset, a from uneven order by 1"))["rows"], [["0", None], ["1", "y"]])
+    Browser(broker).sign_in("admin").get(path("from uneven")).says("in topic uneven: 1.")
+
+
+def sizes(broker, admin):
+    check("Out of Memory" in fails(admin, "select length(repeat('x', 2000000000))"), "the memory has no limit")
+    wide = "select repeat('x', 2000), " + ", ".join(["repeat('y', 1000)"] * 20) + " from range(1000)"
+    answer = admin.api(path(wide))
+    check(answer["truncated"] and 0 < len(answer["rows"]) < 100 and answer["rows"][0][0] == "x" * 1000 + "…", len(answer["rows"]))
+    check("larger than" in admin.api(path(wide, "/sql/download"), status=400)["message"], "the download has no limit")
+    fails(admin, "select 1" + " " * 10_000)
+
+
+def processes(temporary):
+    """The folders in /proc of the processes that run a query."""
+    def runs_query(folder):
+        with contextlib.suppress(OSError):
+            line = (folder / "cmdline").read_bytes()
+            return f"{temporary}/yeoul-console-sql-".encode() in line and b"-batch" in line
+    return list(filter(runs_query, Path("/proc").glob("[0-9]*")))
+
+
+def start_endless(broker, user):
+    connection = socket.create_connection(("127.0.0.1", broker.http_port))
+    connection.sendall(f"GET /api/v1{path(ENDLESS)} HTTP/1.1\r\nHost: localhost\r\nAuthorization: {basic(user)['Authorization']}\r\n\r\n".encode())
+    return connection
+
+
+def concurrency(broker, admin, temporary):
+    with start_endless(broker, "alice"), start_endless(broker, "bob"):
+        wait_until(lambda: len(processes(temporary)) == 2, SECONDS_MAX, "both queries run")
+        check("You already" in fails(Browser(broker, basic("alice")), "select 1", 429), "a user runs two queries")
+        check("2 queries" in fails(admin, "select 1", 429), "the broker runs three queries")
+        for folder in processes(temporary):
+            files = [os.readlink(file) for file in (folder / "fd").iterdir()]
+            check(SECRET.encode() not in (folder / "environ").read_bytes(), "DuckDB has the broker's environment")
+            check(not [file for file in files if "socket" in file or str(broker.data) in file], f"DuckDB has the broker's files: {files}")
+    wait_until(lambda: not processes(temporary) and not os.listdir(temporary), 20, "leaving ends the queries and removes their files")
+
+
+def killed_broker(broker, temporary):
+    with start_endless(broker, "alice"):
+        wait_until(lambda: processes(temporary), SECONDS_MAX, "the query runs")
+        broker.kill()
+        wait_until(lambda: not processes(temporary), SECONDS_MAX, "DuckDB has ended")
+
+
+def time_limit(broker, admin, temporary):
+    check("30 seconds" in fails(admin, ENDLESS), "the query has no time limit")
+    wait_until(lambda: not processes(temporary), SECONDS_MAX, "DuckDB has ended")
+
+
+def newest_messages(broker, admin):
+    fill(broker, "large", ({"n": number, "text": "x" * 10_000} for number in range(6_000)), 2, **{"compression.type": "lz4"})
+    others = [f"empty{number}" for number in range(7)]
+    for topic in others:
+        fill(broker, topic, [])
+    query = "select count(*), count(distinct n), max(n) from large " + " ".join(f"left join {topic} on true" for topic in others)
+    answer = admin.api(path(query))
+    (table,) = [table for table in answer["tables"] if not table["complete"]]
+    check(3000 < table["messages"] < 3200 and answer["rows"] == [[str(table["messages"])] * 2 + ["5999"]], answer)
+    Browser(broker).sign_in("admin").get(path(query)).says("only the newest", "yeoul sql")
+
+
+def without_duckdb(home):
+    with patch.dict(os.environ, PATH=home, HOME=home), console_broker({"yeoul.console.readonly": "true"}) as broker:
+        browser = Browser(broker)
+        browser.get("/sql").says("curl https://install.duckdb.org | sh")
+        check("install.duckdb.org" in browser.api(path("select 1"), status=501)["command"], "the API names no command")
+        Path(home, "duckdb").symlink_to(Path(sys.executable).parent / "duckdb")
+        same(browser.api(path("select 1"))["rows"], [["1"]])
+
+
+def intruder(home):
+    """A program that stands for native code in DuckDB. The unconfined run shows that its attempts can succeed, except for closed descriptors."""
+    folder = Path(home, "intruder")
+    folder.mkdir()
+    (folder / "secret").write_text(SECRET)
+    macros = [f'-DSECRET="{folder}/secret"', f"-DINHERITED={INHERITED}"]
+    subprocess.run(["cc", "-pthread", *macros, "-o", folder / "duckdb", Path(__file__).with_name("intruder.c")], check=True)
+    (folder / "leaking").write_text(f'#!/bin/sh\nexec {yeoul_binary()} "$@" {INHERITED}<{folder}/secret\n')
+    (folder / "leaking").chmod(0o755)
+    with patch.dict(os.environ, PATH=f"{folder}:{os.environ['PATH']}", YEOUL=f"{folder}/leaking"):
+        with console_broker() as broker:
+            same(fails(Browser(broker), "select 1"), "permitted: script result")
+            same((folder / "secret").read_text(), SECRET)
+            (folder / "duckdb").rename(folder / "native")
+            (folder / "duckdb").write_text(f'#!/bin/sh\nexec {folder}/native "$@"\n')
+            (folder / "duckdb").chmod(0o755)
+            check("not a native program" in fails(Browser(broker), "select 1", 503), "the broker runs a script")
+        with patch.dict(os.environ, YEOUL_SQL_UNCONFINED="true"), console_broker() as broker:
+            same(fails(Browser(broker), "select 1").split()[1:],
+                 "script result read list environment write truncate chmod create link tcp udp unix signal owner limits fork shared addresses thread".split())
+
+
+def hide_landlock():
+    """Makes the system call landlock_create_ruleset fail for this thread and its children, as on an old kernel."""
+    load_number, jump_if_equal, answer = 0x20, 0x15, 0x06
+    steps = [(load_number, 0, 0, 0), (jump_if_equal, 0, 1, 444), (answer, 0, 0, 0x50000 | errno.ENOSYS), (answer, 0, 0, 0x7FFF0000)]
+    code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in steps))
+    prctl, set_no_new_privs, set_seccomp = ctypes.CDLL(None).prctl, 38, 22
+    same(prctl(set_no_new_privs, *map(ctypes.c_ulong, (1, 0, 0, 0))), 0)
+    same(prctl(set_seccomp, ctypes.c_ulong(2), struct.pack("HP", len(steps), ctypes.addressof(code))), 0)
+
+
+def without_landlock():
+    def refuses():
+        with console_broker() as broker:
+            message = fails(Browser(broker), "select 1", 503)
+            check("Landlock" in message and "YEOUL_SQL_UNCONFINED=true" in message, message)
+    with ThreadPoolExecutor(1, initializer=hide_landlock) as thread:
+        thread.submit(refuses).result()
+
+
+def run(suite):
+    with tempfile.TemporaryDirectory(prefix="yeoul-queries-") as home, contextlib.ExitStack() as stack:
+        temporary = Path(home, "temporary")
+        temporary.mkdir()
+        with patch.dict(os.environ, TMPDIR=str(temporary), SECRET=SECRET):
+            broker = stack.enter_context(console_broker({"transaction.state.log.num.partitions": "1"}, has_logins=True))
+        (broker.home / "secret.csv").write_text(SECRET)
+        admin = Browser(broker, basic("admin"))
+        suite.step("a query shows its rows, its downloads and its errors", results, broker, admin)
+        suite.step("a query sees only committed transactions", transactions, broker, admin)
+        suite.step("a query has the permissions of its viewer", permissions, broker, admin)
+        suite.step("a query reaches no file, no network and no shell", sandbox, broker, admin)
+        suite.step("another site cannot run a query", foreign_sites, broker, admin)
+        suite.step("a large message has a row without its value, and the page says so", large_message, broker, admin)
+        suite.step("memory, results and the text of a query have limits", sizes, broker, admin)
+        suite.step("the broker runs two queries, and ends those whose viewer has left", concurrency, broker, admin, temporary)
+        if NIGHTLY:
+            suite.step("a query ends after 30 seconds", time_limit, broker, admin, temporary)
+            suite.step("a large topic contributes its newest messages, and the page says so", newest_messages, broker, admin)
+        suite.step("kill -9 of the broker ends its queries", killed_broker, broker, temporary)
+        suite.step("native code in DuckDB reaches no other file, no network and no other process", intruder, home)
+        suite.step("without Landlock, the broker runs no query", without_landlock)
+        suite.step("the page names the command that installs DuckDB, and works in a read-only console", without_duckdb, home)

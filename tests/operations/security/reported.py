@@ -1,0 +1,115 @@
+"""Settings and credentials from public bug reports of other brokers, container images and clients."""
+
+import os
+import ssl
+import tempfile
+from pathlib import Path
+from unittest import mock
+
+import confluent_kafka
+
+from tests.harness.broker import Broker, default_kind, free_ports
+from tests.harness.checks import check, wait_until
+from tests.harness.wire import Closed, Connection
+from tests.operations.security.guarded import AUTHORIZER, SECONDS_MAX, errors_in
+from tests.operations.security.logins import SaslBroker, accepts, deliver
+from tests.operations.security.secured import Authority, jaas, openssl, yeoul
+
+# kafkajs#506, kafka-python-ng#196, redpanda#9567 and confluent-kafka-python#1308.
+ODD_USERS = {"CN=a,O=b": "x=1,y=2", "Böqüárd": "pässwörd", "ann@example.com": "xx^xx`xx<xx'@%*xxxx$"}
+
+
+class Container(Broker):
+    """Reads its security settings from environment variables, and has the listeners MUTUAL and SASL_PLAINTEXT."""
+
+    def __init__(self, home):
+        super().__init__(home)
+        self.port, self.controller_port, self.mutual, self.login = free_ports(4)
+
+    def properties(self):
+        plain, more = super().properties(), f",MUTUAL://127.0.0.1:{self.mutual},SASL_PLAINTEXT://127.0.0.1:{self.login}"
+        return {
+            **plain, **{key: plain[key] + more for key in ("listeners", "advertised.listeners")},
+            "listener.security.protocol.map": plain["listener.security.protocol.map"] + ",MUTUAL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT"}
+
+    def spawn(self):
+        super().spawn("--environment")
+
+
+def may_read_acls(connection):
+    any_acl = {"resource_type_filter": 1, "pattern_type_filter": 1, "operation": 1, "permission_type": 1}
+    return not errors_in(connection.ask("DescribeAcls", 3, any_acl))
+
+
+def is_super_user(port, authority, store=None):
+    """Returns None if the listener rejects the client."""
+    context, connection = ssl.create_default_context(cafile=authority.certificate), Connection(port)
+    if store:
+        context.load_cert_chain(store)
+    try:
+        connection.socket = context.wrap_socket(connection.socket, server_hostname="127.0.0.1")
+        return may_read_acls(connection)
+    except (ssl.SSLError, ConnectionError, Closed):
+        return None
+
+
+def container_variables(home):
+    """kafka-images#145, cp-docker-images#850, and bitnami/containers#46551 and #73485."""
+    authority = Authority(home, "authority")
+    openssl("pkcs12", "-export", "-in", authority.issue("node"), "-out", home / "node.jks", "-passout", "pass:changeit")
+    (home / "credentials").write_text("changeit\n")
+    variables = {
+        "KAFKA_AUTHORIZER_CLASS_NAME": AUTHORIZER["authorizer.class.name"],
+        "KAFKA_CFG_SUPER_USERS": "User:ANONYMOUS;User:CN=admin;User:admin",
+        "KAFKA_SSL_KEYSTORE_FILENAME": str(home / "node.jks"),
+        "KAFKA_SSL_KEYSTORE_CREDENTIALS": str(home / "credentials"),
+        "KAFKA_SSL_TRUSTSTORE_FILENAME": str(authority.certificate),
+        "KAFKA_LISTENER_NAME_MUTUAL_SSL_CLIENT_AUTH": "required",
+        "KAFKA_CONFIG_PROVIDERS": "env",
+        "KAFKA_CONFIG_PROVIDERS_ENV_CLASS": "org.apache.kafka.common.config.provider.EnvVarConfigProvider",
+        "KAFKA_CFG_LISTENER_NAME_SASL_PLAINTEXT_SASL_ENABLED_MECHANISMS": "PLAIN",
+        "KAFKA_LISTENER_NAME_SASL__PLAINTEXT_PLAIN_SASL_JAAS_CONFIG":
+            jaas("PLAIN", user_admin="${env:OF_ADMIN}", user_ann="secret").replace(" ", " \\\n  "),
+        "OF_ADMIN": "other-secret",
+    }
+    with mock.patch.dict(os.environ, variables), Container(home / "container") as broker:
+        rights = [is_super_user(broker.mutual, authority, store) for store in (None, authority.issue("ann"), authority.issue("admin"))]
+        check(rights == [None, False, True], f"the rights without a certificate, of ann and of admin are {rights}")
+        rights = [may_read_acls(Connection(broker.login).log_in(*login)) for login in (("ann", "secret"), ("admin", "other-secret"))]
+        check(rights == [False, True], f"the rights of ann and of admin are {rights}")
+
+
+def odd_credentials(broker):
+    connection = Connection(broker.port)
+    connection.ask("CreateTopics", 7, {"topics": [{"name": "logins", "num_partitions": 1, "replication_factor": 1}], "timeout_ms": 30_000})
+    for user, password in ODD_USERS.items():
+        done = yeoul("configs", "--bootstrap-server", broker.bootstrap, "--alter", "--user", user, "--add-config-file", password_file(broker, password))
+        check(done.returncode == 0, done.stderr)
+        wait_until(lambda login=(user, password): accepts(broker.out, *login, "SCRAM-SHA-512"), SECONDS_MAX, f"{user} can log in")
+        deliver(confluent_kafka.Producer({
+            "bootstrap.servers": f"127.0.0.1:{broker.out}", "security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "SCRAM-SHA-512",
+            "sasl.username": user, "sasl.password": password}))
+
+
+def password_file(broker, password):
+    path = broker.home / "password.properties"
+    path.write_text(f"SCRAM-SHA-512=password={password}\n", encoding="latin-1")
+    return path
+
+
+def system_property_as_password(broker):
+    check(not accepts(broker.out, "carl", "${of.carl}"), "the name of the system property is the password")
+    check(accepts(broker.out, "carl", "from-options"), "the value of the system property is not the password")
+
+
+def run(suite):
+    if default_kind() != "yeoul":
+        return
+    with tempfile.TemporaryDirectory() as folder:
+        home = Path(folder)
+        suite.step("the variables of container images secure the broker", container_variables, home)
+        (home / "jaas.conf").write_text(f"KafkaServer {{ {jaas('PLAIN', user_carl='${of.carl}')} }};")
+        options = f"-Djava.security.auth.login.config={home}/jaas.conf -Dof.carl=from-options"
+        with mock.patch.dict(os.environ, KAFKA_OPTS=options), SaslBroker(home / "sasl", {"listener.name.out.plain.sasl.jaas.config": None}) as broker:
+            suite.step("a JAAS file can refer to a system property", system_property_as_password, broker)
+            suite.step("SCRAM users and passwords can contain any character", odd_credentials, broker)

@@ -1,0 +1,89 @@
+"""Followers that stop fetching. Broker sessions do not expire in this cluster, so only leaders can shrink an ISR."""
+
+from contextlib import closing
+
+from tests.harness.checks import check
+from tests.replication.cluster.topics import EARLIEST, LATEST, Topic, expect, retried
+
+PROPERTIES = {"broker.session.timeout.ms": 600_000, "replica.lag.time.max.ms": 4_000}
+
+
+def shrink_and_grow(cluster):
+    """a paused follower leaves the ISR and joins it again"""
+    topic = Topic(cluster, "lagging", [1, 2, 3])
+    topic.write("a")
+    cluster[3].pause()
+    topic.write("b")
+    topic.wait_for(leader=1, isr={1, 2}, elr=set())
+    check(3 in cluster[1].broker_ids(), "the controller fenced the paused broker before its session expired")
+    topic.check_values("ab")
+    cluster[3].resume()
+    topic.wait_for(leader=1, isr={1, 2, 3})
+
+
+def too_few_replicas(cluster):
+    """below min.insync.replicas, acks=all fails after and before the append, and consumers see no new record"""
+    topic = Topic(cluster, "strict", [1, 2, 3], {"min.insync.replicas": 3})
+    topic.write("a")
+    cluster[3].pause()
+    if cluster[1].kind == "yeoul":
+        expect(topic.produce(cluster[1], "b"), "NOT_ENOUGH_REPLICAS_AFTER_APPEND")
+    else:  # Apache Kafka keeps waiting for the high watermark, which cannot advance.
+        expect(topic.produce(cluster[1], "b", timeout_ms=10_000), "REQUEST_TIMED_OUT")
+    topic.wait_for(isr={1, 2}, elr={3})
+    expect(topic.produce(cluster[1], "rejected"), "NOT_ENOUGH_REPLICAS")
+    check(topic.write("c", acks=1) == [2], "the leader appended a rejected record")
+    check(topic.offset(LATEST) == 1, "the high watermark advanced below min.insync.replicas")
+    topic.check_values("a")
+    cluster[3].resume()
+    topic.wait_for(isr={1, 2, 3}, elr=set())
+    expect(retried(cluster, lambda: topic.produce(cluster[1], "d"), {"NOT_ENOUGH_REPLICAS"}))
+    topic.check_values("abcd")
+
+
+def timeouts(cluster):
+    """Produce and DeleteRecords time out while they wait for a paused follower"""
+    topic = Topic(cluster, "waiting", [1, 2, 3])
+    topic.write(*"abc")
+    cluster[3].pause()
+    expect(topic.produce(cluster[1], "d", timeout_ms=200), "REQUEST_TIMED_OUT")
+    expect(topic.delete_records(2, timeout_ms=200), "REQUEST_TIMED_OUT")
+    cluster[3].resume()
+    check(expect(topic.delete_records(2))["low_watermark"] == topic.offset(EARLIEST) == 2, "the log does not start at offset 2")
+    topic.check_values("cd", start=2)
+
+
+def overtaken_retry(cluster):
+    """the leader recognizes the retry of a batch that timed out, although five newer batches succeeded"""
+    topic = Topic(cluster, "overtaken", [1, 2, 3])
+    topic.write("a")
+    cluster[3].pause()
+    expect(topic.produce(cluster[1], "b", producer=(7, 0, 0), timeout_ms=200), "REQUEST_TIMED_OUT")
+    cluster[3].resume()
+    for sequence, value in enumerate("cdefg", 1):
+        topic.write(value, producer=(7, 0, sequence))
+    retry = topic.produce(cluster[1], "b", producer=(7, 0, 0))
+    if cluster[1].kind == "yeoul":
+        check(expect(retry)["base_offset"] == 1, f"the retry returned {retry}")
+    topic.check_values("abcdefg")
+
+
+def gap_after_outage(cluster):
+    """a batch behind a rejected batch gets the same retriable error"""
+    topic = Topic(cluster, "gap", [1, 2, 3], {"min.insync.replicas": 3})
+    topic.write("a", producer=(7, 0, 0))
+    with closing(cluster[1].connect()) as connection:
+        def send(sequence):
+            return connection.ask(*topic.produce_request("b", producer=(7, 0, sequence)))["responses"][0]["partition_responses"][0]
+        cluster[3].pause()
+        topic.write("c", acks=1)
+        topic.wait_for(isr={1, 2})
+        expect(send(1), "NOT_ENOUGH_REPLICAS")
+        cluster[3].resume()
+        expect(retried(cluster, lambda: topic.produce(cluster[1], "d"), {"NOT_ENOUGH_REPLICAS"}))
+        expect(send(2), "NOT_ENOUGH_REPLICAS" if cluster[1].kind == "yeoul" else "OUT_OF_ORDER_SEQUENCE_NUMBER")
+        expect(send(1))
+        expect(send(3), "OUT_OF_ORDER_SEQUENCE_NUMBER")
+
+
+SCENARIOS = [shrink_and_grow, too_few_replicas, timeouts, overtaken_retry, gap_after_outage]

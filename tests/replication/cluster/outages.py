@@ -1,0 +1,70 @@
+"""Settings or files change while brokers are down. Nodes 1 to 3 are brokers with two log directories, and node 4 is the only controller."""
+
+import os
+import shutil
+
+from tests.harness.replica_logs import directory_of
+from tests.replication.cluster.admin import NODE, TOPIC, alter, check_equal, directories_of, move_to
+from tests.replication.cluster.topics import NO_LEADER, Topic
+
+
+def stop_all_replicas(cluster, name):
+    """Returns a topic with the values a to c, whose eligible replicas are on the brokers 1 and 2."""
+    topic = Topic(cluster, name, [1, 2, 3])
+    topic.write(*"abc")
+    for node_id in (3, 2, 1):
+        cluster[node_id].stop()
+    return topic
+
+
+def new_minimum(cluster):
+    """eligible replicas survive a new min.insync.replicas, but only until a leader commits alone"""
+    topic = stop_all_replicas(cluster, "minimum")
+    cluster.start(3)
+    for change in [(NODE, "", "min.insync.replicas", "2"), (TOPIC, topic.name, "min.insync.replicas", "1")]:
+        check_equal(alter(cluster[3], change), ["NONE"])
+        topic.wait_for(leader=NO_LEADER, elr={1, 2})
+    cluster[3].stop()
+    cluster.start(2)
+    topic.write("d")
+    cluster[2].stop()
+    cluster.start(1)
+    topic.wait_for(leader=NO_LEADER, elr={2})
+    cluster.start()
+    topic.check_values("abcd")
+
+
+def cut_segment(cluster):
+    """an eligible replica with a cut segment does not lead, and returns after the operator deletes its log"""
+    topic = stop_all_replicas(cluster, "cut")
+    damaged = directory_of(cluster[1], topic.name, 0)
+    os.truncate(next(damaged.glob("*.log")), 100)
+    cluster.start(1)
+    topic.wait_for(leader=NO_LEADER, elr={2})
+    cluster.start()
+    topic.wait_for(leader=2, isr={2, 3})
+    topic.write("d")
+    topic.check_values("abcd")
+    cluster[1].stop()
+    shutil.rmtree(damaged)
+    topic.restore_preferred_leader()
+    topic.check_values("abcd")
+
+
+def removed_directory(cluster):
+    """a broker copies an eligible replica again after its directory was removed from log.dirs"""
+    topic, node = Topic(cluster, "removed", [1, 2]), cluster[1]
+    topic.write("a")
+    kept, removed = node.extra["log.dirs"].split(",")
+    move_to(node, topic.name, removed)
+    cluster.until(lambda: directories_of(node, topic.name) == [(removed, False)], "the replica is in the second directory")
+    node.stop()
+    topic.wait_for(leader=2, elr={1})
+    node.extra["log.dirs"] = kept
+    shutil.rmtree(removed)
+    topic.restore_preferred_leader()
+    topic.write("b")
+    topic.check_values("ab")
+
+
+SCENARIOS = [new_minimum, cut_segment, removed_directory]

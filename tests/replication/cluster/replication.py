@@ -1,0 +1,139 @@
+"""A replica returns with a log that differs from the leader's log. Each scenario then elects that replica and reads its records."""
+
+from tests.harness.checks import check
+from tests.replication.cluster.topics import EARLIEST, NO_LEADER, Topic, expect, retried
+
+PROPERTIES = {"log.cleaner.backoff.ms": 200, "log.cleaner.dedupe.buffer.size": 1 << 21}
+
+
+def diverged_leader(cluster):
+    """a former leader truncates the records that no follower received"""
+    topic = Topic(cluster, "diverged", [1, 2])
+    topic.write(*"ab")
+    cluster[2].stop()
+    topic.wait_for(isr={1}, elr={2})
+    topic.write(*"xyz", acks=1)
+    cluster[1].kill()
+    topic.wait_for(leader=NO_LEADER)
+    cluster.start(2)
+    check(topic.write("c", acks=1) == [2], "the new leader does not continue after the committed records")
+    topic.restore_preferred_leader()
+    topic.check_values("abc")
+    # The replay of the journal must not restore the truncated records.
+    cluster[1].kill()
+    topic.wait_for(leader=2)
+    topic.restore_preferred_leader()
+    topic.write("d")
+    topic.check_values("abcd")
+
+
+def behind_log_start(cluster):
+    """a follower behind the log start offset starts again there"""
+    topic = Topic(cluster, "behind", [1, 2, 3])
+    topic.write(*"ab")
+    cluster[1].stop()
+    topic.write(*"cdef")
+    expect(topic.delete_records(4))
+    topic.restore_preferred_leader()
+    topic.write("g")
+    topic.check_values("efg", start=4)
+
+
+def deleted_records(cluster):
+    """deleted records do not return with a new leader"""
+    topic = Topic(cluster, "shortened", [2, 3, 1])
+    topic.write(*"abcd")
+    check(expect(topic.delete_records(3))["low_watermark"] == 3, "the low watermark is not 3")
+    cluster[2].kill()
+    check(topic.offset(EARLIEST) == 3, "the new leader has another log start offset")
+    expect(topic.fetch(topic.leader(), 2), "OFFSET_OUT_OF_RANGE")
+    topic.write("e")
+    topic.restore_preferred_leader()
+    topic.check_values("de", start=3)
+
+
+def replaced_disk(cluster):
+    """a broker with a replaced disk copies all records, also batches above replica.fetch.max.bytes"""
+    topic = Topic(cluster, "replaced", [1, 2, 3], {"max.message.bytes": 2_000_000})
+    values = ["a", "b" * 1_100_000, "c"]
+    topic.write(*values)
+    cluster[1].kill()
+    cluster[1].replace_disk()
+    topic.restore_preferred_leader()
+    topic.check_values(values)
+
+
+def compacted(cluster):
+    """a follower copies a compacted log with gaps in its offsets"""
+    topic = Topic(cluster, "compacted", [1, 2, 3], {"cleanup.policy": "compact", "segment.ms": 100, "min.cleanable.dirty.ratio": 0.01})
+    newest = {}
+
+    def write(key):
+        (newest[key.encode()],) = topic.write("value", key=key)
+
+    def is_compacted():
+        write("rolls the segment")
+        return sum(record.key == b"b" for record in topic.records()) == 1
+    write("a")
+    write("b")
+    cluster[1].stop()
+    for key in "bcbcdbcb":
+        write(key)
+    cluster.until(is_compacted, "the leader has compacted its log")
+    topic.restore_preferred_leader()
+    write("e")
+    found = {record.key: record.offset for record in topic.records()}
+    check(found == newest, f"the newest offsets of the keys are {found}, expected {newest}")
+    topic.delete()  # Each replica compacts by itself, so these logs cannot be compared.
+
+
+def recreated(cluster):
+    """a broker discards the topics that were deleted or created again while it was down"""
+    old, deleted = Topic(cluster, "recreated", [1, 2, 3]), Topic(cluster, "deleted", [1, 2, 3])
+    old.write(*"xy")
+    deleted.write("x")
+    cluster[1].kill()
+    old.wait_for(isr={2, 3})
+    old.delete()
+    deleted.delete()
+    new = Topic(cluster, "recreated", [1, 2, 3])
+    new.write(*"abc")
+    new.restore_preferred_leader()
+    new.check_values("abc")
+    cluster.until(lambda: not any((node.data / "deleted-0").exists() for node in cluster.brokers), "no broker keeps the deleted topic")
+
+
+def new_producer_id(node):
+    fields = {"transactional_id": None}
+    return expect(retried(node.cluster, lambda: node.ask("InitProducerId", 4, fields), {"COORDINATOR_LOAD_IN_PROGRESS"}))["producer_id"]
+
+
+def idempotence(cluster):
+    """a new leader detects the retries of an idempotent producer, and producer ids are unique"""
+    ids = [new_producer_id(node) for node in cluster.brokers]
+    topic = Topic(cluster, "idempotent", [1, 2, 3])
+
+    def write(values, first_sequence=0):
+        return [topic.write(value, producer=(ids[0], 0, sequence))[0] for sequence, value in enumerate(values, first_sequence)]
+    write("ab")
+    cluster[1].kill()
+    check(write("abc") == [0, 1, 2], "the new leader appended a retried batch")
+    expect(topic.produce(topic.leader(), "gap", producer=(ids[0], 0, 9)), "OUT_OF_ORDER_SEQUENCE_NUMBER")
+    topic.restore_preferred_leader()
+    # A producer snapshot contains only the last batch, so a restarted broker may not know earlier batches.
+    check(write("cd", first_sequence=2) == [2, 3], "the first leader appended a retried batch")
+    topic.check_values("abcd")
+    ids += [new_producer_id(node) for node in cluster.brokers]
+    check(len(set(ids)) == len(ids), f"the brokers assigned the producer ids {ids}")
+
+
+def idle_partition(cluster):
+    """followers receive the records and deletions of a partition that their fetch sessions have parked"""
+    idle, busy = Topic(cluster, "idle", [1, 2, 3]), Topic(cluster, "busy", [1, 2, 3])
+    for change in (lambda: idle.write(*"ab"), lambda: expect(idle.delete_records(1))):
+        busy.write(*"x" * 20)
+        change()
+    idle.check_values("b", start=1)
+
+
+SCENARIOS = [idle_partition, diverged_leader, behind_log_start, deleted_records, replaced_disk, compacted, recreated, idempotence]

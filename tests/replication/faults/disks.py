@@ -1,0 +1,38 @@
+"""An ext4 file system for the log directory of a node. It can become full, and lose the data that the node did not flush."""
+
+import subprocess
+
+from tests.harness.checks import check
+from tests.harness.mounts import Mounted, make_ext4
+
+# The exit code of e2fsck.
+ERRORS_CORRECTED = 1
+
+
+class Disk(Mounted):
+    """Mounts the file system for the duration of the block."""
+
+    def __init__(self, node, megabytes):
+        super().__init__(node.data)
+        self.image = node.home / "image"
+        make_ext4(self.image, megabytes)
+
+    def __enter__(self):
+        # `mount -o loop` would reuse the failed file system if the mount namespace of any container still refers to it.
+        device = subprocess.run(["losetup", "--find", "--show", self.image], check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
+        try:
+            self.arguments = [device]
+            return super().__enter__()
+        finally:
+            subprocess.run(["losetup", "--detach", device], check=True)  # It takes effect with the unmount.
+
+    def remount(self):
+        """Recovers the file system after `fail`, as a boot does. A failure during an unlink can leave an entry without an inode."""
+        self.__exit__()
+        checked = subprocess.run(["e2fsck", "-f", "-y", self.image], capture_output=True, text=True)
+        check(checked.returncode <= ERRORS_CORRECTED, f"e2fsck failed: {checked.stdout} {checked.stderr}")
+        self.__enter__()
+
+    def free(self):
+        """Undoes `fill`."""
+        (self.path / "filler").unlink()

@@ -1,0 +1,154 @@
+"""Injects faults into a cluster. Each fault takes a victim and the other nodes, and ends by repairing itself."""
+
+import random
+import time
+from collections import Counter
+
+from tests.harness.broker import default_kind
+from tests.replication.cluster.topics import Topic, expect, retried
+from tests.stress.soak.actor import CLIENTS
+from tests.stress.soak.load import TOPICS
+
+# Short timeouts fit more elections into the time.
+PROPERTIES = {
+    "broker.heartbeat.interval.ms": 500, "broker.session.timeout.ms": 3_000, "replica.lag.time.max.ms": 3_000,
+    "leader.imbalance.check.interval.seconds": 2, "yeoul.journal.bytes.max": 4 << 20, "metadata.log.max.record.bytes.between.snapshots": 10_000}
+# The shared group rebalances during the faults. The other group reads each offset a second time.
+MEMBERS = [*((client, "shared") for client in CLIENTS), ("confluent", "alone")]
+# These producers soon leave a silent leader, and retry batches that it may have appended. kafka-python keeps waiting for that leader.
+SETTINGS = {
+    ("write", "java"): ["request.timeout.ms=2000", "metadata.max.age.ms=1000"],
+    ("write", "confluent"): ["request.timeout.ms=2000", "socket.timeout.ms=3000", "topic.metadata.refresh.interval.ms=1000"]}
+# From below to above the timeouts.
+FAULT_SECONDS = (1, 6)
+
+
+class Nemesis:
+    """`network` and `disks` are None if the machine does not allow them."""
+
+    def __init__(self, workload, network, disks, seed):
+        self.workload, self.cluster, self.network, self.disks = workload, workload.cluster, network, disks
+        self.dice = random.Random(seed)
+
+    def faults(self):
+        found = [self.kill_node, self.kill_in_succession, self.kill_all, self.pause_node]
+        if self.network:
+            found += [self.isolate_node, self.cut_link, self.cut_one_direction]
+        # Apache Kafka exits on a full disk, and acknowledges records before it flushes them.
+        if self.disks and default_kind() == "yeoul":
+            found += [self.fill_disk, self.cut_power]
+            found += [self.cut_power_of_last_replica] if self.network else []
+        return found
+
+    def run(self, seconds):
+        """Injects each fault once, then random faults until the time is over."""
+        end, counts = time.monotonic() + seconds, Counter()
+        pending = self.dice.sample(self.faults(), len(self.faults()))
+        while pending or time.monotonic() < end:
+            fault = pending.pop() if pending else self.dice.choice(self.faults())
+            self.inject(fault)
+            counts[fault.__name__] += 1
+        self.workload.wait_for_all_clients()
+        return ", ".join(f"{count} × {name}" for name, count in sorted(counts.items()))
+
+    def inject(self, fault):
+        nodes, controller = self.dice.sample(self.cluster.nodes, len(self.cluster.nodes)), self.cluster.active_controller()
+        print(f"      {time.strftime('%T')} {fault.__name__}: nodes {[node.id for node in nodes]}, active controller {controller.id}", flush=True)
+        fault(*nodes)
+        self.recover()
+        self.workload.wait_for_writes()
+
+    def recover(self):
+        self.cluster.start().wait_until_in_sync()
+
+    def hold(self, seconds=FAULT_SECONDS):
+        """Lets a fault last for a random time, in which the cluster may be unavailable."""
+        time.sleep(self.dice.uniform(*seconds))
+
+    def wait_for_failover(self, victim, witness, *topics):
+        """The other nodes must take over the topics, by default all topics, and acknowledge records."""
+        def is_replaced():
+            partitions = witness.partitions(*topics)
+            return partitions and not any(victim.id in partition.isr for partition in partitions.values())
+        self.cluster.until(is_replaced, f"node {victim.id} leaves every ISR")
+        self.workload.wait_for_writes()
+
+    def kill_node(self, victim, second, *_):
+        victim.kill()
+        self.wait_for_failover(victim, second)
+
+    def kill_in_succession(self, *nodes):
+        """Kills each node while the previous node recovers."""
+        for node in nodes:
+            node.kill()
+            self.hold((0, 1))
+            node.spawn()
+            self.hold((0, 1))
+
+    def kill_all(self, *_):
+        self.cluster.kill()
+
+    def pause_node(self, victim, second, *_):
+        victim.pause()
+        self.wait_for_failover(victim, second)
+        victim.resume()
+
+    def isolate_node(self, victim, *others):
+        for other in others:
+            self.network.cut(victim, other)
+        self.wait_for_failover(victim, others[0])
+        self.network.heal()
+
+    def cut_link(self, victim, second, *_):
+        """The other nodes still reach both nodes. The link loses the packets of one direction or of both."""
+        self.dice.choice([self.network.cut, self.network.drop])(victim, second)
+        self.hold()
+        self.network.heal()
+
+    def cut_one_direction(self, victim, *others):
+        """Cuts either the incoming or the outgoing connections of the victim: for replication, for the controllers, or for both."""
+        links = self.dice.choice([[(victim, other) for other in others], [(other, victim) for other in others]])
+        for listener in self.dice.choice([["port"], ["controller_port"], ["port", "controller_port"]]):
+            for source, target in links:
+                self.network.drop(source, target, getattr(target, listener))
+        self.hold()
+        self.network.heal()
+
+    def fill_disk(self, victim, second, *_):
+        """Large records also use up the space that the journal has allocated. The victim may also restart on the full disk."""
+        ballast = Topic(self.cluster, "ballast", [victim.id])
+        ballast.write("first")
+        request = ballast.produce_request("x" * 500_000)
+        self.disks[victim.id].fill()
+        result = retried(self.cluster, lambda: victim.ask(*request)["responses"][0]["partition_responses"][0], {"NONE"})
+        expect(result, "KAFKA_STORAGE_ERROR")
+        self.wait_for_failover(victim, second, *TOPICS)
+        if self.dice.random() < 0.5:
+            victim.kill()
+            victim.spawn()
+            self.hold()
+        self.disks[victim.id].free()
+        self.recover()
+        ballast.delete()
+
+    def cut_power(self, *nodes):
+        """The nodes lose the data that they did not flush."""
+        for node in nodes:
+            node.pause()
+        for node in nodes:
+            self.disks[node.id].fail()
+        for node in nodes:
+            node.kill()
+            self.disks[node.id].remount()
+
+    def cut_power_of_last_replica(self, victim, second, third):
+        """The victim loses its followers, and then its power. Eligible leader replicas must take over."""
+        def is_last_replica():
+            return any(partition.isr == {victim.id} for partition in (second.partitions(*TOPICS) or {}).values())
+        self.cluster.wait_for_preferred_leaders()
+        for follower in (second, third):
+            self.network.drop(follower, victim, victim.port)
+        self.cluster.until(is_last_replica, f"node {victim.id} is the only member of an ISR")
+        self.cut_power(victim)
+        self.network.heal()
+        self.wait_for_failover(victim, second)

@@ -1,0 +1,51 @@
+"""Restarts the nodes one at a time under load. The brokers and the clients have their default timeouts."""
+
+import os
+import shutil
+import subprocess
+import tempfile
+from pathlib import Path
+
+from tests.harness.broker import REPOSITORY
+from tests.harness.checks import check
+from tests.stress.soak.actor import CLIENTS
+
+# The subject of the first commit that ran three brokers. Unlike the hash, it stays the same in a rebase.
+FIRST_CLUSTER = "Let nodes form a quorum, register and send heartbeats"
+ROUNDS = int(os.environ.get("ROUNDS", "1"))
+PROPERTIES = {"leader.imbalance.check.interval.seconds": 1}
+# Each consumer has its own group, because a rebalance can reject a commit without any restart.
+MEMBERS = [(client, client) for client in CLIENTS]
+SETTINGS = {("read", client): ["session.timeout.ms=45000", "heartbeat.interval.ms=3000"] for client in CLIENTS}
+
+
+def restart_each_node(workload):
+    """Each node returns with the tested program. All clients must continue while it is down, and after it leads again."""
+    cluster = workload.cluster
+    cluster.wait_until_in_sync()
+    for node in cluster.nodes * ROUNDS:
+        node.stop()
+        workload.wait_for_all_clients()
+        node.program = None
+        cluster.start().wait_for_preferred_leaders()
+        workload.wait_for_all_clients()
+    check(not workload.errors, f"{len(workload.errors)} errors reached the applications: {workload.errors[:10]}")
+
+
+def output_of(*command, **options):
+    return subprocess.run(command, check=True, stdout=subprocess.PIPE, **{"cwd": REPOSITORY, **options}).stdout
+
+
+def old_program():
+    """The path in OLD_YEOUL, or else a build of the first commit that ran three brokers. The cache keeps that build."""
+    if "OLD_YEOUL" in os.environ:
+        return os.environ["OLD_YEOUL"]
+    commits = output_of("git", "log", "--format=%H", "--fixed-strings", f"--grep={FIRST_CLUSTER}", text=True).split()
+    check(commits, f"the git history has no commit {FIRST_CLUSTER!r}: fetch the whole history, or set OLD_YEOUL")
+    program = Path(os.environ["YEOUL_CACHE"]) / f"yeoul-{commits[-1]}"
+    if not program.exists():
+        with tempfile.TemporaryDirectory(dir=program.parent) as source:
+            output_of("tar", "-x", cwd=source, input=output_of("git", "archive", commits[-1]))
+            output_of("cargo", "build", "--quiet", "--locked", "-p", "yeoul", "--target-dir", "target", cwd=source)
+            shutil.move(f"{source}/target/debug/yeoul", program)
+    return str(program)

@@ -1,0 +1,114 @@
+"""Records the history of workers that poll and send in transactions. transactor.py describes their output."""
+
+import signal
+from collections import Counter
+from pathlib import Path
+
+from tests.harness.broker import java, python
+from tests.harness.checks import check
+from tests.harness.isolation import hanging_transactions, read_committed
+from tests.harness.suite import NIGHTLY
+from tests.replication.faults import nemesis
+from tests.replication.faults.history import ABORTED, COMMITTED, Assigned, Hanging, Polled, Transaction, events
+from tests.replication.faults.workload import Workload
+from tests.stress.soak.actor import Actor
+from tests.stress.soak.load import PARTITIONS
+
+PROPERTIES = nemesis.PROPERTIES | {"transaction.abort.timed.out.transaction.cleanup.interval.ms": 500, "group.min.session.timeout.ms": 3_000}
+WORKERS = {"java": ["java-1", "java-2", "java-3"], "confluent": ["confluent-1"]}
+# No fault explains these errors. INVALID_TXN_STATE is allowed, because Kafka also returns it for a commit after a timeout.
+FORBIDDEN_ERRORS = {"InvalidPidMappingException", "UnknownServerException", "INVALID_PRODUCER_ID_MAPPING", "UNKNOWN"}
+
+
+def transactor(cluster, client, name, role, *words):
+    command = java([str(Path(__file__).with_name("Transactor.java"))]) if client == "java" else python("tests.replication.faults.transactor")
+    return Actor(cluster.home, client, name, [role, cluster.bootstrap, *words], command)
+
+
+class Worker:
+    """Adds the lines of a worker to the history. Each method handles the line with its name."""
+
+    def __init__(self, workload, name):
+        self.workload, self.name, self.group = workload, name, f"reader-{name}"
+        self.sends, self.reads = {}, []
+        self.has_stopped = False
+
+    def sent(self, partition, offset, number):
+        self.sends[int(number)] = (*partition.rsplit("-", 1), offset, number)
+
+    def polled(self, partition, offset, producer, number, time):
+        self.reads.append((producer, int(number)))
+        self.workload.add(self.group, Polled(self.group, self.name, partition, int(offset), self.reads[-1], int(time)))
+
+    def ended(self, outcome, first, end, commit_time):
+        """Only a commit acknowledges the records."""
+        numbers = range(int(first), int(end))
+        self.workload.history.append(Transaction(outcome, tuple((self.name, number) for number in numbers), tuple(self.reads), int(commit_time)))
+        for number in numbers if outcome == COMMITTED else ():
+            check(number in self.sends, f"{self.name} committed record {number} without an acknowledgement")
+            self.workload.add_producer_line(self.name, *self.sends[number])
+        self.sends, self.reads = {}, []
+
+    def failed(self, error):
+        self.workload.errors.append(error)
+
+    def stopped(self):
+        self.has_stopped = True
+
+
+class TransactionalWorkload(Workload):
+    names, pause_ms = WORKERS, 0
+
+    def __init__(self, cluster):
+        self.workers = {name: Worker(self, name) for names in self.names.values() for name in names}
+        super().__init__(cluster, [(name, worker.group) for name, worker in self.workers.items()], {})
+        self.stop_file = Path(cluster.home) / "stop"
+
+    def start_clients(self):
+        for client, names in self.names.items():
+            self.producers.append(transactor(self.cluster, client, client, "mix", ",".join(self.topics), self.stop_file, str(self.pause_ms), *names))
+
+    def producer_names(self):
+        return list(self.workers)
+
+    def follow(self):
+        for actor in self.producers:
+            actor.check_running()
+            for name, kind, *words in actor.new_lines():
+                getattr(self.workers[name], kind)(*words)
+
+    def finish(self):
+        """A new consumer also reads the whole logs, for which the brokers need their indexes of aborted transactions."""
+        self.stop_file.touch()
+        self.wait_until_none(lambda: [name for name, worker in self.workers.items() if not worker.has_stopped], "the producers stop")
+        self.history += [*map(Hanging, hanging_transactions(self.cluster)), Assigned("last", "last")]
+        for topic in self.topics:
+            for message in read_committed(self.cluster.bootstrap, topic, PARTITIONS):
+                producer, number = message.value().decode().split()
+                self.add("last", Polled("last", "last", f"{topic}-{message.partition()}", message.offset(), (producer, int(number))))
+        self.wait_for_offsets(self.groups, {partition: end for (name, partition), end in self.ends.items() if name == "last"})
+        self.kill()
+        return self.check_outcomes()
+
+    def check_outcomes(self):
+        outcomes, errors = Counter(event.outcome for event in events(self.history, Transaction)), Counter(self.errors)
+        check(outcomes[ABORTED], "no transaction was aborted")
+        check(not FORBIDDEN_ERRORS & errors.keys(), f"the producers received {errors}")
+        return ", ".join(f"{count:,} {name}" for name, count in (outcomes + errors).most_common())
+
+    def add_records_on_disk(self, partitions):
+        """The segments also contain aborted records, so they are not part of this history."""
+
+
+class TransactionalNemesis(nemesis.Nemesis):
+    def faults(self):
+        """Only the nightly run has faults of links and disks."""
+        return [*(super().faults() if NIGHTLY else [self.kill_node, self.kill_in_succession, self.kill_all, self.pause_node]), self.pause_clients]
+
+    def pause_clients(self, *_):
+        """The coordinators must abort the open transactions after their timeout. Then the producers try to continue them."""
+        for actor in self.workload.producers:
+            actor.process.send_signal(signal.SIGSTOP)
+        self.workload.history += map(Hanging, hanging_transactions(self.cluster))
+        for actor in self.workload.producers:
+            actor.process.send_signal(signal.SIGCONT)

@@ -1,0 +1,61 @@
+"""A broker of one kind joins a cluster of another kind, takes each role, fails, is drained, and leaves."""
+
+from tests.harness.checks import check
+from tests.harness.clusters import BROKER, COMBINED
+from tests.harness.suite import NIGHTLY
+from tests.replication.cluster.topics import expect
+from tests.replication.migration import applications
+from tests.replication.migration.metadata_records import check_record_versions
+from tests.replication.migration.mixing import KAFKA, KAFKA_4_3, RELEASES, YEOUL, cluster_of, compare_replicas, place
+
+HOST, GUEST = 1, 2
+COORDINATOR_TOPICS = ["__consumer_offsets", "__transaction_state", "__share_group_state"]
+# Each bit gives a role to the guest: the three coordinators, and the leader of all other topics. A Gray code moves a single role at a time.
+ALL_PLACEMENTS = [number ^ number >> 1 for number in range(1, 16)]
+# Each coordinator meets a leader and another coordinator of the other kind, in both directions.
+FEW_PLACEMENTS = [0b1000, 0b0111, 0b1010, 0b0101]
+GUEST_HAS_ALL = 0b1111
+
+
+def replicas_in(placement):
+    def replicas_of(topic):
+        bit = COORDINATOR_TOPICS.index(topic) if topic in COORDINATOR_TOPICS else len(COORDINATOR_TOPICS)
+        return [GUEST, HOST] if placement >> bit & 1 else [HOST, GUEST]
+    return replicas_of
+
+
+def leave(cluster, guest):
+    def registered():
+        return [row["broker_id"] for row in cluster[HOST].ask("DescribeCluster", 2, {"include_fenced_brokers": True})["brokers"]]
+    place(cluster, lambda _: [HOST])
+    cluster.until(lambda: not list(guest.data.glob("classic-0")), "the guest deletes its replicas")
+    guest.stop()
+    check(GUEST in registered(), "the stopped guest is not registered")
+    expect(cluster[HOST].ask("UnregisterBroker", 0, {"broker_id": GUEST}))
+    cluster.until(lambda: registered() == [HOST], "the guest is unregistered")
+
+
+def visit(host_kind, guest_kind):
+    release = RELEASES.get(host_kind) or RELEASES[guest_kind]
+    with cluster_of([COMBINED], [host_kind], release) as cluster:
+        running = applications.start(cluster.start(), applications.BASIC | applications.NEWER)
+        guest = cluster.add(BROKER, guest_kind)
+        cluster.start()
+        for placement in [*(ALL_PLACEMENTS if NIGHTLY else FEW_PLACEMENTS), GUEST_HAS_ALL]:
+            place(cluster, replicas_in(placement))
+            applications.step(running)
+        guest.kill()
+        applications.step(running)
+        cluster.start()
+        outcome = compare_replicas(cluster) if NIGHTLY else None
+        leave(cluster.start(), guest)
+        applications.step(running)
+        compare_replicas(cluster, with_tools=False)
+        check_record_versions(cluster[HOST])
+        return outcome
+
+
+def run(suite):
+    pairs = [(KAFKA, YEOUL), (YEOUL, KAFKA), (KAFKA_4_3, YEOUL), (YEOUL, KAFKA_4_3)]
+    for host, guest in pairs if NIGHTLY else pairs[:1]:
+        suite.step(f"a broker of {guest} joins {host}, leads, coordinates all groups and transactions, and leaves", visit, host, guest)

@@ -1,0 +1,1 @@
+"""A single broker keeps its records: through crashes, upgrades, failed disks, compaction and retention."""

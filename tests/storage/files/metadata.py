@@ -1,0 +1,143 @@
+"""Yeoul uses the metadata of Apache Kafka, keeps what it does not support, and Apache Kafka continues with it.
+
+Both run in turns on one directory, with the same ports. A snapshot follows every change, so that each broker starts from the other's.
+"""
+
+import re
+import subprocess
+import tempfile
+
+from tests.harness.broker import START_SECONDS_MAX, Broker, yeoul_binary
+from tests.harness.checks import check
+from tests.harness.kafka_tools import KafkaTools
+from tests.harness.suite import NIGHTLY
+from tests.storage.files.dump import check_names
+
+STATIC, STANDALONE, INITIAL = "controller.quorum.voters", "--standalone", "--initial-controllers"
+UNSTABLE = (".lock", ".kafka_cleanshutdown")
+VOTER_DIRECTORY = "-JjQLvIdSdW0OwoPYKBFzA"
+AUTHORIZER = {
+    "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "super.users": "User:ANONYMOUS",
+}
+# Ranges of addresses in ACLs are new in 4.4.
+HOSTS = {"4.3": "10.0.0.1", "4.4": "10.0.0.0/8"}
+# The tools that change the metadata, and those that list it.
+CHANGES = [
+    ("TopicCommand", "--create --topic orders --partitions 2 --config retention.ms=900000"),
+    ("ConfigCommand", "--alter --entity-type users --entity-name ann --add-config SCRAM-SHA-256=[password=secret]"),
+    ("ConfigCommand", "--alter --entity-type users --entity-name ann --add-config producer_byte_rate=1000000"),
+    ("ConfigCommand", "--alter --entity-type groups --entity-name g --add-config consumer.session.timeout.ms=50000"),
+    ("AclCommand", "--add --allow-principal User:ann --allow-host {host} --operation read --topic orders"),
+    ("ClientMetricsCommand", "--alter --name all --metrics org.apache --interval 60000"),
+]
+LISTS = [
+    ("ConfigCommand", "--describe --entity-type users"),
+    ("FeatureCommand", "describe"),
+    ("ConfigCommand", "--describe --entity-type groups --entity-name g"),
+    ("ClientMetricsCommand", "--describe"),
+    ("AclCommand", "--list"),
+    ("TopicCommand", "--describe"),
+]
+# Yeoul does not support the first lists yet.
+SERVED = LISTS[2:]
+
+
+class Node(Broker):
+    """A directory with the metadata of a release. `voters` is the way in which the node knows that it is the only controller."""
+
+    def __init__(self, home, release, voters):
+        super().__init__(home, "apache-kafka", {"metadata.log.max.record.bytes.between.snapshots": "1"})
+        self.release, self.voters = release, voters
+        self.format_flags = ["--release-version", release]
+        if voters == STANDALONE:
+            self.format_flags += [STANDALONE]
+        if voters == INITIAL:
+            self.format_flags += [INITIAL, f"1@127.0.0.1:{self.controller_port}:{VOTER_DIRECTORY}"]
+
+    def properties(self):
+        """Both brokers need an authorizer for the requests about ACLs."""
+        properties = super().properties() | AUTHORIZER
+        if self.voters != STATIC:
+            del properties[STATIC]
+            properties["controller.quorum.bootstrap.servers"] = f"127.0.0.1:{self.controller_port}"
+        return properties
+
+    def start_as(self, kind):
+        """Starts one of the brokers."""
+        self.kind = kind
+        self.start()
+
+
+def tool(tools, node, name, words):
+    """The output of a tool, which must succeed. Features are listed without their epoch, which increases with each change."""
+    code, out, error = tools.call(f"org.apache.kafka.tools.{name}", ["--bootstrap-server", node.bootstrap, *words.split()], "")
+    check(code == 0, f"{name} {words} exited with {code}: {out}{error}")
+    return re.sub(r"Epoch: \d+", "", out)
+
+
+def listed(tools, node, lists=tuple(LISTS)):
+    """What the tools list."""
+    return {f"{name} {words}": tool(tools, node, name, words) for name, words in lists}
+
+
+def take_turns(tools, node, upgrade):
+    """Yeoul must serve the metadata that Apache Kafka wrote. Apache Kafka must find all of it again, and Yeoul's changes."""
+    node.start_as("apache-kafka")
+    for name, words in CHANGES:
+        tool(tools, node, name, words.format(host=HOSTS[node.release]))
+    written = listed(tools, node)
+    node.stop()
+    node.start_as("yeoul")
+    served = listed(tools, node, SERVED)
+    check(served == {title: written[title] for title in served}, f"Yeoul lists {served}, Apache Kafka listed {written}")
+    tool(tools, node, "TopicCommand", "--create --topic payments")
+    if upgrade:
+        tool(tools, node, "FeatureCommand", "upgrade --release-version 4.4")
+    node.stop()
+    node.start_as("apache-kafka")
+    tool(tools, node, "TopicCommand", "--delete --topic payments")
+    found = listed(tools, node)
+    # This feature level says that the voters are in the log. The upgrade moves them there.
+    expected = {title: re.sub(r"(kraft.version .*VersionLevel:) 0", r"\1 1", out) if upgrade else out for title, out in written.items()}
+    check(found == expected, f"Apache Kafka lists {found}, expected {expected}")
+    node.stop()
+
+
+def refuse_newer(home):
+    """Yeoul must not start with metadata of a newer release, because its records can contain unknown fields. Apache Kafka can still use the
+    directory."""
+    node = Node(home, "4.4", STATIC)
+    node.extra["unstable.feature.versions.enable"] = "true"
+    node.format_flags = ["--feature", "metadata.version=34"]
+    node.format()
+    node.kind = "yeoul"
+    node.extra.clear()
+    before = contents(node.data)
+    done = subprocess.run(
+        [yeoul_binary(), "server", node.write_properties()], capture_output=True, text=True, timeout=START_SECONDS_MAX)
+    check(done.returncode == 1, f"it exited with {done.returncode}: {done.stdout}{done.stderr}")
+    check("metadata.version has level 34" in done.stdout + done.stderr, f"it printed {done.stdout}{done.stderr}")
+    after = contents(node.data)
+    check(before == {path: after.get(path) for path in before}, f"it changed some of {before.keys()}")
+    check_names(node.data)
+
+
+def contents(folder):
+    """The bytes of each file, except those that a clean start and stop can change."""
+    kept = (path for path in folder.rglob("*") if path.is_file() and path.name not in UNSTABLE)
+    return {path.relative_to(folder): path.read_bytes() for path in kept}
+
+
+def run(suite, _):
+    """Runs the checks for the newest release, and at night for the previous one and for voters in the log."""
+    more = [("4.3", STATIC, False), ("4.4", STANDALONE, True), ("4.4", INITIAL, True)]
+    with KafkaTools() as tools:
+        for release, voters, upgrade in [("4.4", STATIC, True), *(more if NIGHTLY else [])]:
+            with tempfile.TemporaryDirectory(prefix="yeoul-files-") as home:
+                node = Node(home, release, voters)
+                if not suite.step(f"metadata of {release}, {voters}: both brokers take turns", take_turns, tools, node, upgrade):
+                    suite.last_words_of(node)
+                node.kill()
+    with tempfile.TemporaryDirectory(prefix="yeoul-files-") as home:
+        suite.step("metadata of a newer release: Yeoul does not start", refuse_newer, home)

@@ -1,0 +1,82 @@
+"""Starts the program on log directories that earlier versions wrote, after a clean stop and after kill -9.
+
+`YEOUL=OLD_PROGRAM tests/run upgrades --store=NAME` writes new directories with another version, to `stored/NAME`.
+"""
+
+import sys
+import tempfile
+
+from tests.harness.broker import Broker
+from tests.harness.checks import check
+from tests.harness.kafka_tools import KafkaTools
+from tests.harness.suite import Suite
+from tests.storage.files.dump import Dumper, check_names
+from tests.storage.files.written import difference
+from tests.storage.upgrades.archives import FOLDER, STATES, store, unpack
+from tests.storage.upgrades.contents import PROPERTIES, Contents
+
+
+class Upgrade:
+    """A broker on a restored directory. Each step expects what the previous one has served."""
+
+    def __init__(self, broker, version, state):
+        self.broker = broker
+        self.expected = unpack(version, state, broker.data)
+        self.contents = None
+
+    def start(self):
+        """Starts the broker, which must serve exactly the expected contents."""
+        self.broker.start()
+        self.contents = Contents(self.broker, self.expected["writer"])
+        served = self.contents.served()
+        for title, section in served.items():
+            check(section == self.expected[title], f"{title} differ: {difference(self.expected[title], section)}")
+        return f"{sum(map(len, served['records'].values()))} records"
+
+    def kill(self):
+        """Writes more, and kills the broker. All previous records must remain, except those that were deleted."""
+        self.contents.write()
+        previous, self.expected = self.expected, self.contents.listed()
+        for partition, records in previous["records"].items():
+            found = self.expected["records"][partition]
+            kept = [record for record in records if record[0] >= found[0][0]]
+            check(found[: len(kept)] == kept, f"records of {partition} are missing")
+        self.broker.kill()
+
+    def stop(self):
+        """Stops the broker. The directory must be one of Apache Kafka."""
+        self.broker.stop()
+        check_names(self.broker.data)
+
+
+def upgrade(suite, dumper, version, state):
+    """Runs the steps on one directory, up to the first that fails."""
+    with tempfile.TemporaryDirectory(prefix="yeoul-upgrades-") as home:
+        broker = Broker(home, properties=PROPERTIES)
+        upgraded = Upgrade(broker, version, state)
+        steps = [
+            ("serves the same", upgraded.start),
+            ("accepts more, and is killed", upgraded.kill),
+            ("serves all after the kill", upgraded.start),
+            ("stops cleanly", upgraded.stop),
+            ("the dump tool reads all", lambda: dumper.dump_all(broker.data) and None),
+            ("serves all after the stop", upgraded.start)]
+        if not all(suite.step(f"{version}, {state}: {title}", action) for title, action in steps):
+            print(broker.last_words(), flush=True)
+        broker.kill()
+
+
+def main():
+    stores = [word.removeprefix("--store=") for word in sys.argv[1:] if word.startswith("--store=")]
+    if stores:
+        return store(stores[0])
+    suite = Suite("upgrades")
+    with KafkaTools() as tools:
+        for folder in sorted(FOLDER.iterdir()):
+            for state in STATES:
+                upgrade(suite, Dumper(tools), folder.name, state)
+    return suite.end()
+
+
+if __name__ == "__main__":
+    sys.exit(main())

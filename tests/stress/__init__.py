@@ -1,0 +1,1 @@
+"""A broker withstands hostile clients, slow disks and long loads."""

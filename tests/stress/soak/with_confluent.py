@@ -1,0 +1,84 @@
+"""confluent-kafka: python -m tests.stress.soak.with_confluent write BOOTSTRAP WRITER RATE, or read BOOTSTRAP."""
+
+import sys
+import time
+
+from confluent_kafka import Consumer, KafkaException, Producer
+
+from tests.stress.soak.load import (
+    ASSIGNED, DELIVERY_MS_MAX, ERROR, GROUP, TOPICS, Pace, UntilTerminated, name_of, place_of, say, settings_in, value_of)
+
+
+def delivered(number):
+    """Returns a callback that prints the offset of a record. It exits if the broker did not accept the record."""
+    def said(error, message):
+        if error is not None:
+            sys.exit(f"the broker did not accept record {number}: {error}")
+        say(message.topic(), message.partition(), message.offset(), number)
+
+    return said
+
+
+def write(bootstrap, writer, rate, *settings):
+    producer = Producer({
+        "bootstrap.servers": bootstrap, "enable.idempotence": True, "compression.type": "zstd", "linger.ms": 5,
+        "message.timeout.ms": DELIVERY_MS_MAX, "reconnect.backoff.max.ms": 1_000, **settings_in(settings)})
+    pace = Pace(int(rate))
+    for _ in UntilTerminated():
+        for number in pace.due():
+            topic, partition = place_of(number)
+            producer.produce(topic, value_of(writer, number), str(number), partition, on_delivery=delivered(number))
+        producer.poll(0.05)
+        sys.stdout.flush()
+    return producer.flush(DELIVERY_MS_MAX / 1_000)
+
+
+def read(bootstrap, *settings):
+    consumer = Consumer({
+        "bootstrap.servers": bootstrap, "group.id": GROUP, "auto.offset.reset": "earliest", "enable.auto.commit": False,
+        "session.timeout.ms": 6_000, "heartbeat.interval.ms": 1_000, "reconnect.backoff.max.ms": 1_000, "check.crcs": True,
+        **settings_in(settings)})
+    subscribe(consumer)
+    for _ in UntilTerminated():
+        count = handle_records(consumer, 0.2)
+        sys.stdout.flush()
+        if count:
+            commit(consumer)
+    consumer.close()
+    return 0
+
+
+def subscribe(consumer):
+    consumer.subscribe(list(TOPICS), on_assign=lambda *_: say(ASSIGNED))
+
+
+def handle_error(consumer, error):
+    """librdkafka does not repeat a failed OffsetFetch (librdkafka#5586). The partitions stay idle until the next assignment."""
+    if "Failed to fetch committed offsets" in error.str():
+        consumer.unsubscribe()
+        subscribe(consumer)
+    say(ERROR, f"poll failed: {error!r}")
+
+
+def handle_records(consumer, seconds):
+    """Prints records for some time, and returns their number. `consume` could report a rebalance before the records that preceded it."""
+    count, end = 0, time.monotonic() + seconds
+    while time.monotonic() < end and (message := consumer.poll(seconds)) is not None:
+        if message.error():
+            handle_error(consumer, message.error())
+        else:
+            say(message.topic(), message.partition(), message.offset(), *name_of(message.value()))
+            count += 1
+    return count
+
+
+def commit(consumer):
+    """Commits the offsets. If this fails, during a restart or a rebalance, the next commit includes them."""
+    try:
+        consumer.commit(asynchronous=False)
+    except KafkaException as error:
+        say(ERROR, f"commit failed: {error!r}")
+
+
+if __name__ == "__main__":
+    sys.exit({"write": write, "read": read}[sys.argv[1]](*sys.argv[2:]))
