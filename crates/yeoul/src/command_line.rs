@@ -1,14 +1,13 @@
 //! The command line before clap parses it: names of Kafka's scripts, short forms of commands, and the default address of the broker.
 
 use std::ffi::{OsStr, OsString};
-use std::path::Path;
 
 use clap::CommandFactory;
+use yeoul_tools::connection::DEFAULT_BROKER;
+use yeoul_tools::java::deprecated_flags;
+use yeoul_tools::scripts::{command_called, is_script, script};
 
-use crate::{Cli, commands, deprecated_flags};
-
-/// Where `yeoul server` listens by default, and where the other commands connect by default.
-pub const DEFAULT_BROKER: &str = "127.0.0.1:9092";
+use crate::Cli;
 
 /// Short forms of commands.
 const SHORT_FORMS: [(&str, &str); 2] = [("produce", "console-producer"), ("consume", "console-consumer")];
@@ -20,26 +19,15 @@ const WITHOUT_DEFAULT_BROKER: [&str; 2] = ["producer-perf-test", "plan"];
 /// Flags of the program that take a value and may precede the command.
 const LOG_FLAGS: [&str; 2] = ["--log-level", "--log-format"];
 
-/// The name of the script of Kafka's by which the program was called, if it was.
-pub fn script(arguments: &[OsString]) -> Option<&str> {
-    let name = Path::new(arguments.first()?).file_name()?.to_str()?;
-    commands::is_script(name).then_some(name)
-}
-
 /// The script of Kafka's that the command line names: as the program, or as in `yeoul kafka-topics.sh`.
 pub fn named_script(arguments: &[OsString]) -> Option<&str> {
-    let word = || arguments.get(1)?.to_str().filter(|word| commands::is_script(word));
+    let word = || arguments.get(1)?.to_str().filter(|word| is_script(word));
     script(arguments).or_else(word)
-}
-
-/// Whether this process was called by the name of a script of Kafka's, and so does what Kafka's script does in every detail.
-pub fn is_called_as_script() -> bool {
-    script(&std::env::args_os().take(1).collect::<Vec<_>>()).is_some()
 }
 
 /// The command line with the command's full name in its place.
 pub fn normalized(arguments: Vec<OsString>) -> Vec<OsString> {
-    match script(&arguments).and_then(commands::command_called) {
+    match script(&arguments).and_then(command_called) {
         Some(command) => {
             let name = ["yeoul", command].map(OsString::from);
             with_two_hyphens(name.into_iter().chain(arguments.into_iter().skip(1)).collect())
@@ -84,7 +72,7 @@ fn with_plain_query(mut line: Vec<OsString>) -> Vec<OsString> {
 fn with_full_name(mut line: Vec<OsString>) -> Vec<OsString> {
     let Some(at) = command_at(&line) else { return line };
     let short_form = SHORT_FORMS.iter().find(|(short, _)| line[at] == *short).map(|(_, name)| *name);
-    if let Some(name) = short_form.or_else(|| commands::command_called(line[at].to_str()?)) {
+    if let Some(name) = short_form.or_else(|| command_called(line[at].to_str()?)) {
         line[at] = name.into();
     }
     line

@@ -2,8 +2,6 @@
 
 mod output;
 
-use std::ffi::OsString;
-use std::fmt;
 use std::io::{self, IsTerminal};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -17,6 +15,9 @@ use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::fmt::writer::BoxMakeWriter;
 use tracing_subscriber::prelude::*;
 use tracing_subscriber::{EnvFilter, reload};
+use yeoul_tools::terminal::failure::say_error;
+use yeoul_tools::terminal::json_log::is_json;
+use yeoul_tools::terminal::progress;
 
 use output::{Line, Output};
 
@@ -56,24 +57,6 @@ pub enum LogFormat {
     Json,
 }
 
-/// Whether the command line asks for JSON. Errors may be printed before it is parsed.
-pub fn is_json() -> bool {
-    static IS_JSON: OnceLock<bool> = OnceLock::new();
-    *IS_JSON.get_or_init(|| asks_for_json(&std::env::args_os().collect::<Vec<_>>()))
-}
-
-fn asks_for_json(words: &[OsString]) -> bool {
-    let pairs = words.windows(2).any(|pair| pair[0] == "--log-format" && pair[1] == "json");
-    pairs || words.iter().any(|word| word == "--log-format=json")
-}
-
-/// A line with the fields of the log, for text that does not go through the log.
-pub fn json_line(level: &str, text: fmt::Arguments<'_>) -> String {
-    let time = chrono::Utc::now().to_rfc3339_opts(chrono::SecondsFormat::Micros, true);
-    let text = text.to_string();
-    serde_json::json!({ "timestamp": time, "level": level, "message": text.trim(), "target": "yeoul" }).to_string()
-}
-
 /// Starts the log. The server logs to standard output from INFO on, a tool to standard error from WARN on.
 ///
 /// # Errors
@@ -91,7 +74,7 @@ pub fn start(args: &LogArgs, is_server: bool) -> Result<Loggers, String> {
         write(args.log_format, filter, line, colour && io::stdout().is_terminal(), true)
     } else {
         if is_json() {
-            std::panic::set_hook(Box::new(|panic| crate::failure::say_error(format_args!("{panic}"))));
+            std::panic::set_hook(Box::new(|panic| say_error(format_args!("{panic}"))));
         }
         write(args.log_format, filter, stderr_without_progress, colour && io::stderr().is_terminal(), false)
     };
@@ -123,7 +106,7 @@ fn log_panic(panic: &std::panic::PanicHookInfo<'_>) {
 
 /// Removes the progress line before a log line is written.
 fn stderr_without_progress() -> io::Stderr {
-    crate::progress::hide();
+    progress::hide();
     io::stderr()
 }
 
@@ -219,13 +202,6 @@ mod tests {
 
     fn parsed(levels: Option<&str>, default: LevelFilter) -> Result<EnvFilter, String> {
         filter(&directives(levels, default), default)
-    }
-
-    #[test]
-    fn json_is_asked_for_by_one_word_or_two() {
-        let asks = |line: &str| asks_for_json(&line.split(' ').map(OsString::from).collect::<Vec<_>>());
-        assert!(asks("yeoul server --log-format json") && asks("yeoul --log-format=json server"));
-        assert!(!asks("yeoul server --log-format text json"));
     }
 
     #[test]

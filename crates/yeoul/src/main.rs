@@ -1,18 +1,12 @@
-//! The `yeoul` program: the server and the command-line tools.
+//! The `yeoul` program: the server and its own commands. The crate `yeoul_tools` has the commands that replace Kafka's tools.
 
 #[cfg(test)]
 mod command_conventions;
 mod command_line;
 mod commands;
-mod deprecated_flags;
-mod failure;
-mod interrupt;
-mod kafka_syntax;
 mod logging;
-mod progress;
 mod shell;
 mod tips;
-mod topic_filter;
 
 use std::ffi::OsString;
 use std::io::{self, Write};
@@ -20,15 +14,13 @@ use std::process::ExitCode;
 
 use clap::error::ErrorKind;
 use clap::{ArgAction, Parser};
+use yeoul_tools::java::{deprecated_flags, kafka_syntax};
+use yeoul_tools::terminal::failure::{self, EXIT_FAILURE, EXIT_USAGE, Failure};
+use yeoul_tools::terminal::json_log::is_json;
+use yeoul_tools::{HELP, KAFKA_RELEASE, is_kafka_tool, scripts};
 
 use commands::Command;
-use failure::Failure;
 use logging::LogArgs;
-
-/// The exit code for invalid arguments.
-const EXIT_USAGE: u8 = 2;
-/// The exit code for all other failures. Commands that replace a Kafka tool also return it for invalid arguments.
-const EXIT_FAILURE: u8 = 1;
 
 /// A Kafka-compatible broker and its command-line tools.
 #[derive(Debug, Parser)]
@@ -36,7 +28,7 @@ const EXIT_FAILURE: u8 = 1;
     name = "yeoul",
     version,
     propagate_version = true,
-    help_template = commands::HELP,
+    help_template = HELP,
     before_help = EXAMPLES,
     disable_help_flag = true,
     disable_help_subcommand = true,
@@ -65,7 +57,7 @@ fn main() -> ExitCode {
     if arguments.first().is_some_and(|name| name == sql::confinement::LAUNCHER) {
         return sql::confinement::launch(&arguments[1..]);
     }
-    if let Some(reason) = command_line::named_script(&arguments).and_then(commands::unsupported) {
+    if let Some(reason) = command_line::named_script(&arguments).and_then(scripts::unsupported) {
         return Failure::Failed(reason).report(true);
     }
     let line = command_line::normalized(arguments);
@@ -74,7 +66,7 @@ fn main() -> ExitCode {
         Err(mut error) => {
             if line.iter().any(|word| word == "server") {
                 tips::add_for_server(&mut error);
-            } else if !command_line::is_called_as_script() {
+            } else if !scripts::is_called_as_script() {
                 match line.get(1).and_then(|word| word.to_str()) {
                     Some("cluster") => tips::add_for_cluster(&mut error),
                     // The general tips name commands for a single broker.
@@ -118,9 +110,9 @@ fn report_unparsed(error: &clap::Error, line: Vec<OsString>) -> ExitCode {
     let imitates_kafka = names_kafka_tool(line.into_iter());
     let printed = match error.kind() {
         // Scripts parse the version, so it must equal the version that Kafka's tools print.
-        ErrorKind::DisplayVersion if imitates_kafka => writeln!(io::stdout(), "{}", commands::KAFKA_RELEASE),
+        ErrorKind::DisplayVersion if imitates_kafka => writeln!(io::stdout(), "{}", KAFKA_RELEASE),
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => error.print(),
-        _ if logging::is_json() => {
+        _ if is_json() => {
             failure::say_error(format_args!("{error}"));
             Ok(())
         }
@@ -140,7 +132,7 @@ fn usage_code(imitates_kafka: bool) -> u8 {
 
 /// Returns whether the command line contains a command that replaces a Kafka tool.
 fn names_kafka_tool(arguments: impl Iterator<Item = OsString>) -> bool {
-    let is_tool = |argument: OsString| argument.to_str().is_some_and(commands::is_kafka_tool);
+    let is_tool = |argument: OsString| argument.to_str().is_some_and(is_kafka_tool);
     arguments.skip(1).any(is_tool)
 }
 
@@ -170,7 +162,7 @@ mod tests {
     #[test]
     fn every_kafka_tool_is_a_command() {
         let known = Cli::command();
-        for name in commands::KAFKA_TOOLS {
+        for name in yeoul_tools::KAFKA_TOOLS {
             assert!(known.find_subcommand(name).is_some(), "{name}");
         }
     }

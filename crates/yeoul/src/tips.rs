@@ -83,7 +83,8 @@ mod tests {
     use clap::{CommandFactory, Parser};
 
     use super::*;
-    use crate::{Cli, command_line, kafka_syntax};
+    use crate::{Cli, command_line};
+    use yeoul_tools::java::kafka_syntax;
 
     fn error(line: &str) -> String {
         let words = command_line::normalized(line.split(' ').map(OsString::from).collect());

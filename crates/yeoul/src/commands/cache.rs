@@ -11,10 +11,11 @@ use data_encoding::BASE64;
 use protocol::Secret;
 use sasl::LoginModule;
 use serde_json::Value;
+use yeoul_tools::HELP;
+use yeoul_tools::connection::{read_properties, resolve_references};
+use yeoul_tools::terminal::failure::Failure;
+use yeoul_tools::terminal::table::{Form, Output};
 
-use super::cluster::{read_properties, resolve_references};
-use super::table::{Form, Output};
-use crate::failure::Failure;
 use table::{View, tables};
 
 /// The response has an entry for each partition.
@@ -27,7 +28,7 @@ const EXAMPLES: &str = "\
 /// Shows the size of each partition in the memory tail, in the page cache and on disk. Also shows where consumers found their records
 /// in the last minute.
 #[derive(Debug, clap::Args)]
-#[command(help_template = super::HELP, before_help = EXAMPLES)]
+#[command(help_template = HELP, before_help = EXAMPLES)]
 pub struct CacheArgs {
     /// Address of the broker's `yeoul.http.listener`; begin with `https://` if it uses TLS
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9095")]

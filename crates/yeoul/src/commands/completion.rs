@@ -4,9 +4,10 @@ use std::io::{self, Write};
 
 use clap::{Args, CommandFactory};
 use clap_complete::{Shell, generate};
+use yeoul_tools::HELP;
+use yeoul_tools::terminal::failure::Failure;
 
 use crate::Cli;
-use crate::failure::Failure;
 
 const EXAMPLES: &str = "\
   source <(yeoul completion bash)
@@ -16,7 +17,7 @@ const EXAMPLES: &str = "\
 
 /// The shell that the script is for.
 #[derive(Args, Debug)]
-#[command(help_template = super::HELP, before_help = EXAMPLES)]
+#[command(help_template = HELP, before_help = EXAMPLES)]
 pub struct CompletionArgs {
     /// The shell that you use
     #[arg(value_name = "SHELL")]

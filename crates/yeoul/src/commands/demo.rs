@@ -23,14 +23,14 @@ use server::{Loggers, Server, ServerOptions, StartError};
 use tokio::sync::oneshot;
 use tokio::task::{LocalSet, spawn_local};
 use tokio::time::sleep;
+use yeoul_tools::HELP;
+use yeoul_tools::connection::{DEFAULT_BROKER, block_on};
+use yeoul_tools::terminal::failure::Failure;
+use yeoul_tools::terminal::interrupt::StopSignals;
+use yeoul_tools::terminal::progress::waiting;
 
-use super::cluster::block_on;
 use super::running_brokers::running_brokers;
 use super::server::{format_standalone, program, read_config, stop_within};
-use crate::command_line::DEFAULT_BROKER;
-use crate::failure::Failure;
-use crate::interrupt::StopSignals;
-use crate::progress::waiting;
 use crate::shell::shell_word;
 use directory::Directory;
 use trade::Trade;
@@ -66,7 +66,7 @@ const SETTINGS: [(&str, &str); 10] = [
 
 /// Runs a temporary broker with a small shop.
 #[derive(Debug, clap::Args)]
-#[command(help_template = super::HELP, before_help = EXAMPLES)]
+#[command(help_template = HELP, before_help = EXAMPLES)]
 pub struct DemoArgs {
     /// Port for Kafka clients; the console uses this port plus 3, or else any free port
     #[arg(long, default_value_t = 9092, value_parser = clap::value_parser!(u16).range(1..))]

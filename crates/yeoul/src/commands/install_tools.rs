@@ -6,9 +6,9 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-
-use super::scripts;
-use crate::failure::Failure;
+use yeoul_tools::HELP;
+use yeoul_tools::scripts;
+use yeoul_tools::terminal::failure::Failure;
 
 const EXAMPLES: &str = "\
   yeoul install-tools /usr/local/bin
@@ -16,7 +16,7 @@ const EXAMPLES: &str = "\
 
 /// Creates links with and without `.sh`. Started through such a link, the program runs that tool.
 #[derive(Args, Debug)]
-#[command(help_template = super::HELP, before_help = EXAMPLES)]
+#[command(help_template = HELP, before_help = EXAMPLES)]
 pub struct InstallToolsArgs {
     /// Directory for the links; created if it does not exist
     #[arg(value_name = "DIR")]

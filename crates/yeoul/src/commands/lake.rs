@@ -9,13 +9,14 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 
-use crate::failure::Failure;
+use yeoul_tools::HELP;
+use yeoul_tools::terminal::failure::Failure;
 
 const PROGRAM: &str = "yeoul-lake";
 
 /// Writes topics to Apache Iceberg tables, and serves them through a REST catalog.
 #[derive(Debug, clap::Args)]
-#[command(help_template = super::HELP, before_help = flags::EXAMPLES)]
+#[command(help_template = HELP, before_help = flags::EXAMPLES)]
 pub struct LakeArgs {
     #[command(flatten)]
     _flags: flags::Flags,

@@ -5,11 +5,10 @@ mod wait;
 
 use clap::{Args, Subcommand};
 use client::{ClientError, ClientOptions, Cluster};
-
-use super::HELP;
-use super::cluster::{Brokers, block_on};
-use crate::failure::Failure;
-use crate::progress::waiting;
+use yeoul_tools::HELP;
+use yeoul_tools::connection::{Brokers, block_on};
+use yeoul_tools::terminal::failure::Failure;
+use yeoul_tools::terminal::progress::waiting;
 
 const EXAMPLES: &str = "\
   yeoul migrate check --bootstrap-server localhost:9092

@@ -10,11 +10,11 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, value_parser};
 use plan::{BUILT_IN_PRICES, DEFAULT_REGION, MIB, OutOfRange, Plan, Prices, Workload};
-
-use super::cluster::{Brokers, block_on};
-use super::table::{Form, Output};
-use super::units::{parse_hours, parse_rate};
-use crate::failure::Failure;
+use yeoul_tools::HELP;
+use yeoul_tools::connection::{Brokers, block_on};
+use yeoul_tools::terminal::failure::Failure;
+use yeoul_tools::terminal::table::{Form, Output};
+use yeoul_tools::terminal::units::{parse_hours, parse_rate};
 
 const PRICES_BYTES_MAX: u64 = 1 << 20;
 
@@ -27,7 +27,7 @@ const EXAMPLES: &str = "\
 
 /// Sizes and prices a cluster. With `--bootstrap-server`, it measures the inputs that no flag sets.
 #[derive(Args, Debug)]
-#[command(help_template = super::HELP, before_help = EXAMPLES)]
+#[command(help_template = HELP, before_help = EXAMPLES)]
 pub struct PlanArgs {
     /// Average rate of all producers after compression, such as 10MiB/s; --bootstrap-server measures it and other inputs
     #[arg(long, value_name = "RATE", value_parser = parse_rate, allow_hyphen_values = true)]

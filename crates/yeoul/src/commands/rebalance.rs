@@ -21,14 +21,15 @@ use clap::{Args, value_parser};
 use client::{ClientError, Cluster};
 use protocol::ErrorCode;
 use tokio::time::sleep;
+use yeoul_tools::HELP;
+use yeoul_tools::connection::{Brokers, block_on};
+use yeoul_tools::reassignment::plan::json;
+use yeoul_tools::terminal::failure::{Failure, say};
+use yeoul_tools::terminal::interrupt::Interrupt;
+use yeoul_tools::terminal::progress::{Work, waiting};
+use yeoul_tools::terminal::table::{Form, Output};
+use yeoul_tools::terminal::units::{counted, parse_size};
 
-use super::cluster::{Brokers, block_on};
-use super::reassign_partitions::plan::json;
-use super::table::{Form, Output};
-use super::units::{counted, parse_size};
-use crate::failure::{Failure, say};
-use crate::interrupt::Interrupt;
-use crate::progress::{Work, waiting};
 use execution::Execution;
 use plan::{Move, Plan};
 use state_file::StateFile;
@@ -46,7 +47,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Spreads replicas, size, leaders and traffic evenly over brokers and racks, or drains brokers.
 #[derive(Args, Debug)]
-#[command(help_template = super::HELP, before_help = EXAMPLES)]
+#[command(help_template = HELP, before_help = EXAMPLES)]
 pub struct RebalanceArgs {
     /// Execute the plan, or continue an interrupted run [default: only show the plan]
     #[arg(long)]

@@ -6,9 +6,10 @@ use std::path::PathBuf;
 use ::server::http::{DEFAULT_PORT, configured_address};
 use config::{BrokerConfig, HostPort, Listener, Properties};
 use host::OtherProcess;
+use yeoul_tools::java::kafka_syntax;
 
 use super::{Command, server};
-use crate::{Cli, command_line, kafka_syntax};
+use crate::{Cli, command_line};
 
 /// A broker in another process.
 #[derive(Debug)]

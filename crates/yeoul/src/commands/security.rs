@@ -16,9 +16,10 @@ use host::Host;
 use protocol::{Secret, Uuid};
 use quorum::Formatting;
 use tls::{Authority, Curve, Purpose};
+use yeoul_tools::HELP;
+use yeoul_tools::scram_credential;
+use yeoul_tools::terminal::failure::Failure;
 
-use super::storage::scram_credential;
-use crate::failure::Failure;
 use plan::{AUTHORITY, CLIENT_KEY_STORE, MECHANISMS, NODE_KEY_STORE, NODE_NAME, Node, Plan, SERVER_SETTINGS};
 
 const EXAMPLES: &str = "\
@@ -32,7 +33,7 @@ const AUTHORITY_DAYS: u32 = 3650;
 
 /// The arguments of `security`.
 #[derive(Args, Debug)]
-#[command(help_template = super::HELP, before_help = EXAMPLES)]
+#[command(help_template = HELP, before_help = EXAMPLES)]
 pub struct SecurityArgs {
     #[command(subcommand)]
     command: SecurityCommand,
@@ -45,7 +46,7 @@ enum SecurityCommand {
 }
 
 #[derive(Args, Debug)]
-#[command(help_template = super::HELP, before_help = EXAMPLES)]
+#[command(help_template = HELP, before_help = EXAMPLES)]
 struct InitArgs {
     /// Directory for the files; created if it does not exist. No file is overwritten
     #[arg(value_name = "DIR", default_value = "yeoul-security")]

@@ -23,13 +23,15 @@ use server::{Loggers, Replacement, Server, ServerOptions, StartError};
 use storage::StorageError;
 use storage::files::{meta_properties, names};
 use tokio::task::JoinHandle;
+use yeoul_tools::HELP;
+use yeoul_tools::connection::{DEFAULT_BROKER, read_properties, resolve_references};
+use yeoul_tools::scripts::is_called_as_script;
+use yeoul_tools::terminal::failure::{self, Failure};
+use yeoul_tools::terminal::interrupt::StopSignals;
+use yeoul_tools::terminal::json_log::is_json;
 
 pub use self::arenas::limit_arenas;
-use super::cluster::{read_properties, resolve_references};
 use super::running_brokers::{console_conflict, running_brokers};
-use crate::command_line::{self, DEFAULT_BROKER};
-use crate::failure::{self, Failure};
-use crate::interrupt::StopSignals;
 
 const EXAMPLES: &str = "\
   yeoul server
@@ -54,7 +56,7 @@ const ERROR: &str = "yeoul server: ";
 
 /// Runs a broker, with or without a properties file.
 #[derive(Debug, clap::Args)]
-#[command(help_template = super::HELP, before_help = EXAMPLES)]
+#[command(help_template = HELP, before_help = EXAMPLES)]
 pub struct ServerArgs {
     /// Kafka's `server.properties`. Format the log directories first: see `yeoul storage format`
     file: Option<PathBuf>,
@@ -536,7 +538,7 @@ fn listed(log_dirs: &[PathBuf]) -> String {
 /// of a Kafka script.
 pub fn program() -> String {
     let path = || Some(std::env::current_exe().ok()?.display().to_string());
-    let called = if command_line::is_called_as_script() { path() } else { std::env::args().next() };
+    let called = if is_called_as_script() { path() } else { std::env::args().next() };
     called.unwrap_or_else(|| "yeoul".to_owned())
 }
 
@@ -547,7 +549,7 @@ fn greet(server: &Server, reads_environment: bool, data: &str) {
     let is_local = server.addresses().iter().all(|(_, bound)| bound.ip().is_loopback());
     let other_address = (!is_local || !advertised.is_loopback()).then(|| other_address(advertised, reads_environment));
     let console = server.console_url();
-    if crate::logging::is_json() {
+    if is_json() {
         tracing::info!(address, data, console, hint = other_address, "ready: {}", clients(advertised.protocol));
     } else {
         let (other_address, console) = (other_address.as_deref(), console.as_deref());

@@ -14,12 +14,12 @@ use clap::Args;
 use sql::query::Query;
 use sql::scratch::Scratch;
 use sql::{names, view};
+use yeoul_tools::HELP;
+use yeoul_tools::connection::{Brokers, block_on};
+use yeoul_tools::terminal::failure::{Failure, say};
+use yeoul_tools::terminal::interrupt::Interrupt;
+use yeoul_tools::terminal::units::{counted, parse_size, size};
 
-use super::HELP;
-use super::cluster::{Brokers, block_on};
-use super::units::{counted, parse_size, size};
-use crate::failure::{Failure, say};
-use crate::interrupt::Interrupt;
 use duckdb::DuckDb;
 use output::Format;
 use reader::{ReadError, Reader, Table};

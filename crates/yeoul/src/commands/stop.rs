@@ -4,9 +4,11 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use yeoul_tools::HELP;
+use yeoul_tools::scripts::is_called_as_script;
+use yeoul_tools::terminal::failure::Failure;
+
 use super::running_brokers::{RunningBroker, running_brokers};
-use crate::command_line;
-use crate::failure::Failure;
 
 const EXAMPLES: &str = "\
   yeoul stop
@@ -18,7 +20,7 @@ const STOP_MAX: Duration = Duration::from_secs(65);
 
 /// Stops a broker on this machine and waits until it has ended.
 #[derive(Clone, Debug, Default, PartialEq, Eq, clap::Args)]
-#[command(help_template = super::HELP, before_help = EXAMPLES)]
+#[command(help_template = HELP, before_help = EXAMPLES)]
 pub struct StopArgs {
     /// Stop the broker that listens on this port
     #[arg(long)]
@@ -65,7 +67,7 @@ fn uses_directory(broker: &RunningBroker, dir: &Path) -> bool {
 /// Stops the selected broker.
 pub fn run(args: &StopArgs) -> Result<(), Failure> {
     let selected: Vec<RunningBroker> = running_brokers().into_iter().filter(|broker| args.selects(broker)).collect();
-    if command_line::is_called_as_script() {
+    if is_called_as_script() {
         return stop_like_kafka(&selected);
     }
     check_selection(&selected, args.all).map_err(Failure::Failed)?;

@@ -2,9 +2,8 @@
 
 use serde::Deserialize;
 use serde_json::Value;
-
-use crate::commands::columns::aligned;
-use crate::commands::units::size;
+use yeoul_tools::terminal::columns::aligned;
+use yeoul_tools::terminal::units::size;
 
 /// The part of the broker's response that the tables show.
 #[derive(Debug, Deserialize)]

@@ -8,8 +8,7 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use host::Random;
-
-use crate::failure::Failure;
+use yeoul_tools::terminal::failure::Failure;
 
 const PREFIX: &str = "yeoul-demo-";
 /// The number of hexadecimal digits after the prefix.

@@ -9,9 +9,9 @@ use host::{Clock, Host};
 use protocol::Uuid;
 use tokio::sync::watch;
 use tokio::time::sleep;
+use yeoul_tools::terminal::failure::Failure;
 
 use super::shop::{Event, Shop, TOPICS};
-use crate::failure::Failure;
 
 const HISTORY_MS: i64 = 3_600_000;
 /// Each request costs more than its records, so the shop sends them in rounds.

@@ -8,11 +8,11 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::time::timeout;
+use yeoul_tools::reassignment::plan::joined;
+use yeoul_tools::terminal::failure::Failure;
 
 use super::directory::Root;
 use super::node::{NodeStatus, State};
-use crate::commands::reassign_partitions::plan::joined;
-use crate::failure::Failure;
 
 /// The path of a socket has at most 107 bytes. Both sides therefore change to the cluster's directory and use this relative path.
 const SOCKET: &str = "control.socket";

@@ -10,12 +10,12 @@ use config::{BrokerConfig, Properties};
 use host::Host;
 use protocol::Uuid;
 use quorum::Formatting;
+use yeoul_tools::connection::read_properties;
+use yeoul_tools::terminal::failure::Failure;
 
 use super::StartArgs;
-use crate::commands::cluster::read_properties;
 use crate::commands::running_brokers::{console_conflict, running_brokers};
 use crate::commands::server::{program, read_config};
-use crate::failure::Failure;
 use crate::shell::shell_word;
 
 /// The name of a node's properties file.

@@ -10,10 +10,10 @@ use config::{BrokerConfig, HostPort, Listener};
 use serde::{Deserialize, Serialize};
 use server::http::{configured_address, url};
 use storage::files::meta_properties;
+use yeoul_tools::terminal::failure::Failure;
 
 use super::control::Operation;
 use super::directory::{PROPERTIES, Root};
-use crate::failure::Failure;
 
 const SIGKILL: i32 = 9;
 const SIGTERM: i32 = 15;

@@ -29,13 +29,13 @@ use clap::Args;
 use client::ClientOptions;
 use config::Properties;
 use server::Secrets;
+use yeoul_tools::HELP;
+use yeoul_tools::connection::{Brokers, CLUSTER, Settings, read_properties, resolve_references};
+use yeoul_tools::terminal::failure::Failure;
+use yeoul_tools::terminal::progress::waiting;
+use yeoul_tools::terminal::table::{Form, Output};
 
 use super::{connect, connection_failure};
-use crate::commands::HELP;
-use crate::commands::cluster::{Brokers, CLUSTER, Settings, read_properties, resolve_references};
-use crate::commands::table::{Form, Output};
-use crate::failure::Failure;
-use crate::progress::waiting;
 use facts::{Facts, NodeFile, Program};
 use findings::Findings;
 use startup::Startup;

@@ -12,11 +12,11 @@ use protocol::messages::MetadataRequest;
 use protocol::messages::describe_quorum_response::{PartitionData as Quorum, ReplicaState};
 use protocol::messages::metadata_response::MetadataResponseTopic;
 use tokio::time::sleep;
+use yeoul_tools::HELP;
+use yeoul_tools::connection::Brokers;
+use yeoul_tools::terminal::failure::{Failure, say};
 
 use super::{connect, connection_failure, is_unreachable};
-use crate::commands::HELP;
-use crate::commands::cluster::Brokers;
-use crate::failure::{Failure, say};
 
 const EXAMPLES: &str = "\
   yeoul migrate wait --bootstrap-server 127.0.0.1:9092

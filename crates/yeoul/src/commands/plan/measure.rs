@@ -7,12 +7,12 @@ use client::{ClientError, Cluster, TopicPartition};
 use plan::{MIB, Workload};
 use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use tokio::time::sleep;
+use yeoul_tools::terminal::failure::Failure;
+use yeoul_tools::terminal::progress::waiting;
+use yeoul_tools::terminal::units::{counted, size};
 
 use super::PlanArgs;
 use crate::commands::rebalance::survey::Survey;
-use crate::commands::units::{counted, size};
-use crate::failure::Failure;
-use crate::progress::waiting;
 
 /// A partition that shrinks has no rate in that step. The other steps replace it.
 const STEPS: u32 = 4;

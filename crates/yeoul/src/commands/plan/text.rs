@@ -1,9 +1,8 @@
 //! A plan as tables and sentences. Pure.
 
 use plan::{BreakEven, Choice, MIB, Offer, Part, Plan, Price, SENSITIVITY_STEP, Sensitivity, WRITE_SEARCHED_MAX};
-
-use crate::commands::columns::{MISSING, aligned};
-use crate::commands::units::{counted, size, span};
+use yeoul_tools::terminal::columns::{MISSING, aligned};
+use yeoul_tools::terminal::units::{counted, size, span};
 
 /// The factors that the model cannot price.
 pub const UNPRICED: [&str; 4] = [

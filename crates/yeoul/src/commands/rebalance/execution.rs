@@ -6,6 +6,8 @@ use std::time::{Duration, Instant};
 use client::{ClientError, Cluster, ElectionType, TopicPartition};
 use protocol::ErrorCode;
 use tokio::time::sleep;
+use yeoul_tools::terminal::failure::{Failure, say};
+use yeoul_tools::terminal::units::{counted, span};
 
 use super::plan::{Move, Plan, some_of};
 use super::report::{self, Effort};
@@ -14,8 +16,6 @@ use super::state_file::StateFile;
 use super::survey::{Disks, assignments, live_brokers};
 use super::throttles::{Rates, Throttles};
 use super::{RebalanceArgs, is_temporary, retry};
-use crate::commands::units::{counted, span};
-use crate::failure::{Failure, say};
 
 /// The pause between two rounds grows from the first to the second value while no move changes.
 const PAUSE_MIN: Duration = Duration::from_millis(50);

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use client::TopicPartition;
 use rebalancer::{Broker, Partition, Role};
 use serde::Serialize;
+use yeoul_tools::reassignment::plan::{Replicas, named};
+use yeoul_tools::terminal::failure::Failure;
+use yeoul_tools::terminal::units::counted;
 
 use super::survey::{Assignment, Disks, Survey};
-use crate::commands::reassign_partitions::plan::{Replicas, named};
-use crate::commands::units::counted;
-use crate::failure::Failure;
 
 /// The part of a broker's free space that a plan may fill. Producers need the rest.
 const FREE_SPACE_PERCENT: u64 = 80;

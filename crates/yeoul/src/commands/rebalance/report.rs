@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use yeoul_tools::terminal::columns::{aligned, or_missing};
+use yeoul_tools::terminal::units::{counted, size, span};
 
 use super::plan::{BrokerPlan, Load, Move, Plan};
 use super::throttles::Rates;
-use crate::commands::columns::{aligned, or_missing};
-use crate::commands::units::{counted, size, span};
 
 const TITLES: [&str; 8] = ["BROKER", "RACK", "STATE", "REPLICAS", "LEADERS", "SIZE", "WRITES/S", "LEADER-WRITES/S"];
 

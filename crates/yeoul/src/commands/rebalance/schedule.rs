@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use client::TopicPartition;
+use yeoul_tools::terminal::units::size;
 
 use super::plan::Move;
 use super::survey::{Assignment, Disks};
 use super::throttles::Rates;
-use crate::commands::units::size;
 
 /// The limit for all active moves. It keeps the requests and the lists of throttled replicas short.
 const ACTIVE_MAX: usize = 500;

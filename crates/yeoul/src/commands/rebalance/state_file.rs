@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 
 use client::TopicPartition;
 use serde::{Deserialize, Serialize};
+use yeoul_tools::terminal::failure::Failure;
 
 use super::throttles::{Resource, Values};
 use crate::commands::server::default_data;
-use crate::failure::Failure;
 
 const NAME: &str = "state.json";
 

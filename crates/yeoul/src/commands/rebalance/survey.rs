@@ -5,9 +5,8 @@ use std::time::Instant;
 
 use client::{ClientError, Cluster, PartitionReassignment, TopicPartition};
 use protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
-
-use crate::commands::reassign_partitions::plan::joined;
-use crate::failure::Failure;
+use yeoul_tools::reassignment::plan::joined;
+use yeoul_tools::terminal::failure::Failure;
 
 /// The input of a plan.
 #[derive(Debug, Default)]

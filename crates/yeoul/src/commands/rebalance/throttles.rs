@@ -7,14 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use client::{ClientError, Cluster, ConfigResource, ConfigResourceType};
 use protocol::ErrorCode;
 use serde::{Deserialize, Serialize};
+use yeoul_tools::reassignment::plan::joined;
+use yeoul_tools::reassignment::throttle::{self, FOLLOWER_RATE, LEADER_RATE, TOPIC_CONFIGS};
+use yeoul_tools::terminal::failure::{Failure, say};
 
 use super::plan::Move;
 use super::retry;
 use super::state_file::{State, StateFile};
 use super::survey::live_brokers;
-use crate::commands::reassign_partitions::plan::joined;
-use crate::commands::reassign_partitions::throttle::{self, FOLLOWER_RATE, LEADER_RATE, TOPIC_CONFIGS};
-use crate::failure::{Failure, say};
 
 /// 50 MiB/s leaves more than half of a gigabit link to clients.
 const DEFAULT_RATE: u64 = 50 << 20;

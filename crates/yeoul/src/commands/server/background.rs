@@ -7,9 +7,11 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
 
+use yeoul_tools::scripts::is_called_as_script;
+use yeoul_tools::terminal::failure::Failure;
+use yeoul_tools::terminal::json_log::is_json;
+
 use super::ERROR;
-use crate::command_line;
-use crate::failure::Failure;
 
 /// The name that Kafka's script gives the file.
 const LOG: &str = "kafkaServer.out";
@@ -61,7 +63,7 @@ fn failed_start(path: &Path, begin: u64, status: ExitStatus) -> Failure {
     let log = fs::read(path).unwrap_or_default();
     let log = String::from_utf8_lossy(log.get(usize::try_from(begin).unwrap_or(0)..).unwrap_or_default());
     match last_error(&log) {
-        Some(error) if crate::logging::is_json() => {
+        Some(error) if is_json() => {
             let _ = writeln!(io::stderr(), "{error}");
             Failure::Reported
         }
@@ -72,7 +74,7 @@ fn failed_start(path: &Path, begin: u64, status: ExitStatus) -> Failure {
 
 /// Returns the error that the broker printed before it ended.
 fn last_error(log: &str) -> Option<&str> {
-    if crate::logging::is_json() {
+    if is_json() {
         return log.lines().last();
     }
     let start = if log.starts_with(ERROR) { Some(0) } else { log.rfind(&format!("\n{ERROR}")) };
@@ -91,7 +93,7 @@ fn open(path: &Path) -> io::Result<(File, u64)> {
 fn log_folder(name: &OsString) -> PathBuf {
     let set = std::env::var_os("LOG_DIR").filter(|folder| !folder.is_empty()).map(PathBuf::from);
     let of_scripts = || {
-        let scripts = command_line::is_called_as_script().then(|| folder_of(Path::new(name)))??;
+        let scripts = is_called_as_script().then(|| folder_of(Path::new(name)))??;
         Some(scripts.join("..").join("logs"))
     };
     set.or_else(of_scripts).unwrap_or_else(|| PathBuf::from("logs"))

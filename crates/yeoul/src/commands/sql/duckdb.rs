@@ -11,9 +11,9 @@ use sql::scratch::{self, Scratch, ScratchFile};
 use sql::tokens::literal;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::spawn_blocking;
+use yeoul_tools::terminal::failure::{Failure, say};
 
 use super::output::Format;
-use crate::failure::{Failure, say};
 
 /// Without a terminal, a table has all its rows and columns, and no colors.
 const PLAIN_TABLE: &str = ".maxrows -1\n.maxwidth 1000000\n.highlight off\n";

@@ -15,12 +15,11 @@ use sql::rows::{Record, Rows};
 use sql::scratch::{self, Scratch, ScratchFile};
 use sql::window::{Window, length};
 use tokio::time::{Instant, timeout_at};
-
-use crate::commands::cluster::{Brokers, Settings, connect};
-use crate::commands::consumer_settings::consumer_options;
-use crate::commands::units::{counted, size, span};
-use crate::failure::Failure;
-use crate::progress::waiting;
+use yeoul_tools::connection::{Brokers, Settings, connect};
+use yeoul_tools::consumer_options;
+use yeoul_tools::terminal::failure::Failure;
+use yeoul_tools::terminal::progress::waiting;
+use yeoul_tools::terminal::units::{counted, size, span};
 
 /// The records exist already, so a fetch that waits for new records only delays other partitions.
 const FETCH_WAIT_MAX: Duration = Duration::from_millis(200);

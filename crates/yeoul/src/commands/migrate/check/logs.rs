@@ -1,10 +1,10 @@
 //! Rules for the formats of the logs, and for the disk space of the journals.
 
 use protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
+use yeoul_tools::terminal::units::{counted, size};
 
 use super::facts::{Facts, Node, Program, Sample};
 use super::findings::{Area, Findings};
-use crate::commands::units::{counted, size};
 
 pub fn judge(facts: &Facts, findings: &mut Findings) {
     for ((topic, index), sample) in &facts.samples {

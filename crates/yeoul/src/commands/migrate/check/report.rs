@@ -1,12 +1,12 @@
 //! The report as text and as JSON.
 
 use serde_json::{Value, json};
+use yeoul_tools::terminal::columns::{aligned, or_missing};
+use yeoul_tools::terminal::units::counted;
 
 use super::facts::{Facts, Node, Program};
 use super::features::release;
 use super::findings::{Finding, Findings, Problem, Severity};
-use crate::commands::columns::{aligned, or_missing};
-use crate::commands::units::counted;
 
 /// The limits of the text.
 const FINDINGS_MAX: usize = 200;

@@ -1,0 +1,159 @@
+//! `yeoul acls`: adds, removes and lists access control lists. Replaces `kafka-acls`.
+
+mod arguments;
+mod entries;
+mod mistakes;
+
+use std::collections::BTreeSet;
+use std::io::{self, Write};
+
+use client::{ClientError, Cluster};
+use serde_json::json;
+
+pub use self::arguments::AclsArgs;
+use self::entries::{Acls, Entry, Pattern, described, description, lines};
+use self::mistakes::mistakes;
+use crate::connection::block_on;
+use crate::java::exceptions::exception;
+use crate::terminal::failure::{Failure, say};
+use crate::terminal::table::{Output, Table};
+
+/// Runs the command. Like Kafka's tool, it prints errors of the cluster on standard output.
+pub fn run(args: &AclsArgs) -> Result<(), Failure> {
+    args.check()?;
+    let done = match (args.add, args.remove) {
+        (true, _) => block_on(add(args, args.additions()?)),
+        (_, true) => block_on(remove(args, confirmed(args)?)),
+        _ => block_on(list(args)),
+    };
+    match done {
+        Err(Failure::Failed(reason)) if args.form.output == Output::Text => {
+            writeln!(io::stdout(), "Error while executing ACL command: {reason}")?;
+            Err(Failure::Reported)
+        }
+        done => done,
+    }
+}
+
+fn failure(error: ClientError) -> Failure {
+    Failure::Failed(exception(&error))
+}
+
+async fn describe(cluster: &mut Cluster, pattern: Option<&Pattern>) -> Result<Acls, Failure> {
+    Ok(cluster.describe_acls(&description(pattern)).await.map_err(failure)?.into_iter().map(described).collect())
+}
+
+async fn add(args: &AclsArgs, acls: Acls) -> Result<(), Failure> {
+    let mut cluster = args.nodes.connect().await?;
+    for (pattern, entries) in &acls {
+        let known = describe(&mut cluster, Some(pattern)).await?.remove(pattern).unwrap_or_default();
+        for entry in entries.intersection(&known) {
+            args.form.remark(format_args!("Acl (pattern={pattern}, entry={entry}) already exists."))?;
+        }
+        let missing = entries - &known;
+        if !missing.is_empty() {
+            args.form.remark(format_args!("Adding ACLs for resource `{pattern}`: \n {}\n", lines(&missing)))?;
+            cluster
+                .create_acls(missing.iter().map(|entry| pattern.creation(entry)).collect())
+                .await
+                .map_err(failure)?;
+        }
+    }
+    warn_of_mistakes(&acls);
+    Ok(())
+}
+
+fn warn_of_mistakes(acls: &Acls) {
+    let all = acls.iter().flat_map(|(pattern, entries)| entries.iter().flat_map(|entry| mistakes(pattern, entry)));
+    all.collect::<BTreeSet<_>>().iter().for_each(|mistake| say(format_args!("WARNING: {mistake}")));
+}
+
+/// Returns the ACLs whose removal the user has confirmed.
+fn confirmed(args: &AclsArgs) -> Result<Acls, Failure> {
+    let mut confirmed = Acls::new();
+    for (pattern, entries) in args.acls()? {
+        if args.force || confirms(args, &question(&pattern, &entries))? {
+            confirmed.insert(pattern, entries);
+        }
+    }
+    Ok(confirmed)
+}
+
+fn question(pattern: &Pattern, entries: &BTreeSet<Entry>) -> String {
+    match entries.is_empty() {
+        true => format!("Are you sure you want to delete all ACLs for resource filter `{pattern}`? (y/n)"),
+        false => format!(
+            "Are you sure you want to remove ACLs: \n {}\n from resource filter `{pattern}`? (y/n)",
+            lines(entries)
+        ),
+    }
+}
+
+fn confirms(args: &AclsArgs, question: &str) -> Result<bool, Failure> {
+    args.form.remark(question)?;
+    let mut answer = String::new();
+    if io::stdin().read_line(&mut answer)? == 0 {
+        return Err(Failure::failed(
+            "No ACL was removed, because standard input has no answer. In a script, add --force.",
+        ));
+    }
+    Ok(answer.trim().eq_ignore_ascii_case("y"))
+}
+
+async fn remove(args: &AclsArgs, acls: Acls) -> Result<(), Failure> {
+    let mut cluster = args.nodes.connect().await?;
+    for (pattern, entries) in &acls {
+        let filters = entries.iter().map(Some).chain(entries.is_empty().then_some(None));
+        if cluster.delete_acls(filters.map(|entry| pattern.deletion(entry)).collect()).await.map_err(failure)? == 0 {
+            say(format_args!(
+                "No ACL of `{pattern}` matches. To see the ACLs that apply, use --list --resource-pattern-type match."
+            ));
+        }
+    }
+    Ok(())
+}
+
+async fn list(args: &AclsArgs) -> Result<(), Failure> {
+    let (mut cluster, patterns, mut acls) = (args.nodes.connect().await?, args.patterns(), Acls::new());
+    for pattern in patterns.iter().map(Some).chain(patterns.is_empty().then_some(None)) {
+        acls.extend(describe(&mut cluster, pattern).await?);
+    }
+    let principals: BTreeSet<&str> = args.principal.iter().map(|principal| principal.trim()).collect();
+    let of_principal =
+        |principal| format!("ACLs for principal `{principal}`\n{}", text(&restricted(&acls, &[principal].into())));
+    let output = match args.form.output {
+        Output::Json => table(&restricted(&acls, &principals)).show(Output::Json),
+        Output::Text if principals.is_empty() => text(&acls),
+        Output::Text => principals.into_iter().map(of_principal).collect(),
+    };
+    Ok(write!(io::stdout(), "{output}")?)
+}
+
+/// Returns the ACLs of some principals, or all ACLs if there is no principal.
+fn restricted(acls: &Acls, principals: &BTreeSet<&str>) -> Acls {
+    let is_wanted = |entry: &Entry| principals.is_empty() || principals.contains(&*entry.principal);
+    let mut acls = acls.clone();
+    acls.values_mut().for_each(|entries| entries.retain(is_wanted));
+    acls.retain(|_, entries| !entries.is_empty());
+    acls
+}
+
+fn text(acls: &Acls) -> String {
+    acls.iter()
+        .map(|(pattern, entries)| format!("Current ACLs for resource `{pattern}`:\n{}\n\n", lines(entries)))
+        .collect()
+}
+
+fn table(acls: &Acls) -> Table {
+    let mut table =
+        Table::new(&["RESOURCE-TYPE", "NAME", "PATTERN-TYPE", "PRINCIPAL", "HOST", "OPERATION", "PERMISSION-TYPE"]);
+    for (Pattern { resource, name, pattern }, entries) in acls {
+        for Entry { principal, host, operation, permission } in entries {
+            table.add(
+                [resource.name(), name, pattern.name(), principal, host, operation.name(), permission.name()]
+                    .map(|cell| json!(cell)),
+            );
+        }
+    }
+    table
+}

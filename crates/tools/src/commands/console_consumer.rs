@@ -1,0 +1,196 @@
+//! `yeoul console-consumer` and `yeoul console-share-consumer`: print records as lines on standard output. They replace
+//! `kafka-console-consumer` and `kafka-console-share-consumer`.
+
+mod arguments;
+mod format;
+mod internal;
+mod json;
+mod reader;
+mod share_arguments;
+
+use std::io::{self, Write};
+use std::time::Duration;
+
+use client::{ClientError, ConsumerRecord};
+use tokio::time::timeout;
+
+pub use arguments::ConsoleConsumerArgs;
+use arguments::{Plan, Source, Writer};
+use reader::Reader;
+pub use share_arguments::ConsoleShareConsumerArgs;
+
+use crate::automatic_topics::report_if_missing;
+use crate::connection::{block_on, connect_in_background};
+use crate::java;
+use crate::scripts::is_called_as_script;
+use crate::terminal::failure::{Failure, say};
+use crate::terminal::interrupt::{Interrupt, exit_on_second_signal};
+
+/// The time limit for the last commit and for leaving the group. Other members wait for the partitions, and the user waits for the prompt.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The hint that Kafka's tool prints on standard error if the classic protocol is used.
+const PROTOCOL_HINT: &str = "The consumer rebalance protocol (KIP-848) is production-ready! Set group.protocol=consumer to try it out. \
+     See https://kafka.apache.org/documentation/#consumer_rebalance_protocol";
+
+/// Prints records until the maximum number, the timeout, the end of the output or a stop signal.
+pub fn run(args: ConsoleConsumerArgs) -> Result<(), Failure> {
+    block_on(consume(args.plan()?))
+}
+
+/// Like [`run`], in a share group.
+pub fn run_in_share_group(args: ConsoleShareConsumerArgs) -> Result<(), Failure> {
+    block_on(consume(args.plan()?))
+}
+
+async fn consume(plan: Plan) -> Result<(), Failure> {
+    let mut interrupt = Interrupt::listen()?;
+    exit_on_second_signal(CLOSE_TIMEOUT * 2)?;
+    // Yeoul brokers do not support this protocol yet, so only the name of Kafka's script leads to its hint.
+    if plan.suggests_new_protocol && is_called_as_script() {
+        say(format_args!("{PROTOCOL_HINT}"));
+    }
+    let mut printer = Printer { plan, written: 0 };
+    let end = printer.print(&mut interrupt).await;
+    say(format_args!("Processed a total of {} messages", printer.written));
+    if printer.plan.print_shutdown_event {
+        writeln!(io::stdout(), "shutdown_complete")?;
+    }
+    end
+}
+
+struct Printer {
+    plan: Plan,
+    written: u64,
+}
+
+/// The reason why the command stops reading.
+enum End {
+    Enough,
+    /// The records cannot be read, for this reason. Like Kafka's tool, the command returns success.
+    /// A missing permission belongs here only under the name of Kafka's script.
+    CannotRead(String),
+    Failed(Failure),
+}
+
+impl Printer {
+    async fn print(&mut self, interrupt: &mut Interrupt) -> Result<(), Failure> {
+        let mut consumer = tokio::select! {
+            consumer = consumer(&self.plan) => consumer?,
+            code = interrupt.exit_code() => return Err(Failure::Interrupted(code)),
+        };
+        let end = tokio::select! {
+            end = self.print_records(&mut consumer) => end,
+            code = interrupt.exit_code() => End::Failed(Failure::Interrupted(code)),
+        };
+        close(consumer).await;
+        match end {
+            End::Enough => Ok(()),
+            End::CannotRead(reason) => {
+                tracing::error!("Error processing message, terminating consumer process: {reason}");
+                Ok(())
+            }
+            End::Failed(failure) => Err(failure),
+        }
+    }
+
+    async fn print_records(&mut self, consumer: &mut Reader) -> End {
+        while self.plan.max_messages.is_none_or(|max| self.written < max) {
+            let records = match next(consumer, self.plan.timeout).await {
+                Ok(Some(records)) => records,
+                Ok(None) => return End::CannotRead("no record arrived before the timeout".to_owned()),
+                Err(error) if error.is_no_cluster() || (error.is_denied() && !is_called_as_script()) => {
+                    return End::Failed(error.into());
+                }
+                Err(error) => return End::CannotRead(error.to_string()),
+            };
+            if let Err(failure) = self.write(consumer, &records) {
+                return End::Failed(failure);
+            }
+        }
+        End::Enough
+    }
+
+    /// Prints records. Records beyond the limit and records that could not be printed are returned to the consumer.
+    fn write(&mut self, consumer: &mut Reader, records: &[ConsumerRecord]) -> Result<(), Failure> {
+        let left = self.plan.max_messages.map_or(u64::MAX, |max| max - self.written);
+        let selected = records.len().min(usize::try_from(left).unwrap_or(usize::MAX));
+        let mut lines = Vec::new();
+        let mut was_printed = Vec::new();
+        let result = records[..selected]
+            .iter()
+            .try_for_each(|record| self.format(record, &mut lines).map(|it| was_printed.push(it)));
+        let mut out = io::stdout().lock();
+        let printed = out.write_all(&lines).and_then(|()| out.flush());
+        let finished = if printed.is_ok() { &was_printed[..] } else { &[] };
+        self.written += finished.len() as u64;
+        consumer.finish(records, finished);
+        if printed.is_err() {
+            say(format_args!("Unable to write to standard out, closing consumer."));
+        }
+        printed?;
+        result
+    }
+
+    /// Appends a record to the lines. Returns false if it skips the record.
+    fn format(&self, record: &ConsumerRecord, lines: &mut Vec<u8>) -> Result<bool, Failure> {
+        let written = match &self.plan.writer {
+            Writer::Lines(writer) => writer.write(record, lines),
+            Writer::LinesAndLog(writer) => {
+                log(record);
+                writer.write(record, lines)
+            }
+            Writer::Json(writer) => writer.write(record, lines),
+            Writer::Internal(internal) => internal.write(record, lines),
+            Writer::Nothing => Ok(()),
+        };
+        match written {
+            Err(reason) if self.plan.skip_errors => {
+                let action = if matches!(self.plan.source, Source::Share(..)) { "rejecting" } else { "skipping" };
+                tracing::error!("Error processing message, {action} this message: {reason}");
+                Ok(false)
+            }
+            written => written.map(|()| true).map_err(Failure::Failed),
+        }
+    }
+}
+
+fn log(record: &ConsumerRecord) {
+    let text = |bytes: &Option<bytes::Bytes>| {
+        bytes.as_ref().map_or("null".into(), |bytes| java::text::utf8(bytes).into_owned())
+    };
+    let (time, key, value) = (record.timestamp, text(&record.key), text(&record.value));
+    tracing::info!("{:?}:{time}, key:{key}, value:{value}", record.timestamp_type);
+}
+
+async fn consumer(plan: &Plan) -> Result<Reader, Failure> {
+    let cluster = connect_in_background(&plan.servers, plan.client.clone()).await?;
+    if let Some(topic) = plan.source.topic().filter(|_| !is_called_as_script()) {
+        report_if_missing(&plan.servers, &plan.client, topic).await;
+    }
+    Ok(Reader::new(cluster, plan.consumer.clone(), &plan.source))
+}
+
+/// Returns the next records, or `None` after the timeout.
+async fn next(consumer: &mut Reader, limit: Option<Duration>) -> Result<Option<Vec<ConsumerRecord>>, ClientError> {
+    let some_records = async {
+        loop {
+            let records = consumer.poll().await?;
+            if !records.is_empty() {
+                return Ok(records);
+            }
+        }
+    };
+    match limit {
+        Some(limit) => timeout(limit, some_records).await.ok().transpose(),
+        None => some_records.await.map(Some),
+    }
+}
+
+async fn close(consumer: Reader) {
+    match timeout(CLOSE_TIMEOUT, consumer.close()).await {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) => tracing::warn!("the consumer could not leave its group: {error}"),
+        Err(_) => tracing::warn!("the consumer could not leave its group in time"),
+    }
+}

@@ -1,0 +1,229 @@
+//! `yeoul console-producer`: produces the lines of standard input as records. Replaces `kafka-console-producer`.
+
+mod arguments;
+mod input;
+mod lines;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use client::{ClientError, Cluster, DeliveryResult, Producer, ProducerRecord, Receipt};
+use protocol::ErrorCode;
+use tokio::time::sleep;
+
+pub use arguments::ConsoleProducerArgs;
+use arguments::Plan;
+
+use crate::automatic_topics::create_if_missing;
+use crate::connection::{block_on, connect, now_ms};
+use crate::scripts::is_called_as_script;
+use crate::terminal::failure::Failure;
+use crate::terminal::interrupt::{Interrupt, exit_on_second_signal};
+
+/// How long the first record may wait for the topic's metadata after a stop signal.
+const LOOKUP_GRACE: Duration = Duration::from_secs(1);
+
+/// Sends every line. Fails if a record could not be delivered.
+pub fn run(args: ConsoleProducerArgs) -> Result<(), Failure> {
+    block_on(produce(args.plan()?))
+}
+
+async fn produce(plan: Plan) -> Result<(), Failure> {
+    let mut interrupt = Interrupt::listen()?;
+    exit_on_second_signal(arguments::shutdown_timeout(&plan))?;
+    let cluster = tokio::select! {
+        cluster = connect(&plan.servers, plan.client.clone()) => cluster?,
+        code = interrupt.exit_code() => return Err(Failure::Interrupted(code)),
+    };
+    // Kafka's tool does not report new topics.
+    let lookup = (!is_called_as_script()).then(|| cluster.share_connections());
+    let mut sender = Sender::new(Producer::new(cluster, plan.producer.clone()), lookup, plan);
+    let end = sender.send_input(&mut interrupt).await;
+    sender.finish().await?;
+    end
+}
+
+/// A producer and the records without a result.
+struct Sender {
+    producer: Producer,
+    /// Looks for the topic before the first record.
+    lookup: Option<Cluster>,
+    plan: Plan,
+    lines: u64,
+    receipts: VecDeque<(RecordSize, Receipt)>,
+    failed: u64,
+    last_error: Option<String>,
+    /// Whether other records would fail too.
+    is_fatal: bool,
+}
+
+/// The sizes that the error message about a record contains.
+struct RecordSize {
+    key_bytes: Option<usize>,
+    value_bytes: Option<usize>,
+}
+
+impl Sender {
+    fn new(producer: Producer, lookup: Option<Cluster>, plan: Plan) -> Sender {
+        Sender {
+            producer,
+            lookup,
+            plan,
+            lines: 0,
+            receipts: VecDeque::new(),
+            failed: 0,
+            last_error: None,
+            is_fatal: false,
+        }
+    }
+
+    /// Sends lines until the input ends or a signal arrives.
+    async fn send_input(&mut self, interrupt: &mut Interrupt) -> Result<(), Failure> {
+        let mut input = input::lines()?;
+        let mut interrupted = Ok(());
+        let mut interrupt_of_first = Interrupt::listen()?;
+        while !self.is_fatal {
+            let lines = tokio::select! {
+                lines = input.recv() => lines,
+                code = interrupt.exit_code(), if interrupted.is_ok() => {
+                    interrupted = Err(Failure::Interrupted(code));
+                    // Send the lines that were already read, but read no more.
+                    input.close();
+                    continue;
+                }
+                () = self.next_result(), if !self.receipts.is_empty() => continue,
+            };
+            let Some(lines) = lines else { break };
+            self.send_lines(&lines?, &mut interrupt_of_first).await?;
+        }
+        interrupted
+    }
+
+    async fn send_lines(&mut self, lines: &[Bytes], interrupt: &mut Interrupt) -> Result<(), Failure> {
+        for line in lines {
+            match self.lines {
+                0 => self.send_first(line, interrupt).await?,
+                _ => self.send_line(line).await?,
+            }
+            if self.is_fatal {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends the first line. A signal stops the search for a topic that may never exist.
+    async fn send_first(&mut self, line: &Bytes, interrupt: &mut Interrupt) -> Result<(), Failure> {
+        let interrupted = async {
+            let code = interrupt.exit_code().await;
+            sleep(LOOKUP_GRACE).await;
+            code
+        };
+        let send = async {
+            if let Some(mut cluster) = self.lookup.take() {
+                create_if_missing(&mut cluster, &self.plan.topic).await?;
+            }
+            self.send_line(line).await
+        };
+        tokio::select! {
+            sent = send => sent,
+            code = interrupted => Err(Failure::Interrupted(code)),
+        }
+    }
+
+    async fn send_line(&mut self, line: &Bytes) -> Result<(), Failure> {
+        if let Some(error) = self.plan.error.take() {
+            return Err(error);
+        }
+        self.lines += 1;
+        let parts = self.plan.format.parse(line, self.lines).map_err(Failure::Failed)?;
+        let parts = parts.typed(self.plan.key_type, self.plan.value_type, self.lines).map_err(Failure::Failed)?;
+        let size = RecordSize {
+            key_bytes: parts.key.as_ref().map(Bytes::len),
+            value_bytes: parts.value.as_ref().map(Bytes::len),
+        };
+        let record = ProducerRecord {
+            topic: self.plan.topic.clone(),
+            partition: None,
+            key: parts.key,
+            value: parts.value,
+            headers: parts.headers,
+            timestamp: now_ms(),
+        };
+        self.receipts.push_back((size, self.producer.send(record).await));
+        if self.plan.sync {
+            self.producer.flush().await;
+        }
+        self.handle_known_results();
+        Ok(())
+    }
+
+    /// Waits for the result of the oldest record.
+    async fn next_result(&mut self) {
+        let Some((_, receipt)) = self.receipts.front() else { return };
+        let result = receipt.result().await;
+        self.handle_first(result);
+    }
+
+    fn handle_known_results(&mut self) {
+        while let Some(result) = self.receipts.front().and_then(|(_, receipt)| receipt.try_result()) {
+            self.handle_first(result);
+        }
+    }
+
+    fn handle_first(&mut self, result: DeliveryResult) {
+        let size = self.receipts.pop_front().map(|(size, _)| size);
+        self.handle(size, result.err());
+    }
+
+    fn handle(&mut self, size: Option<RecordSize>, error: Option<Arc<ClientError>>) {
+        let (Some(size), Some(error)) = (size, error) else { return };
+        let error_text = error.to_string();
+        // All records of a batch have the same error, so it is logged once. `finish` reports the number of failed records.
+        if self.last_error.as_ref() != Some(&error_text) {
+            let text = |bytes: Option<usize>| bytes.map_or("null".to_owned(), |bytes| format!("{bytes} bytes"));
+            tracing::error!(
+                "Error when sending message to topic {} with key: {}, value: {} with error: {error_text}",
+                self.plan.topic,
+                text(size.key_bytes),
+                text(size.value_bytes),
+            );
+            self.last_error = Some(error_text);
+        }
+        self.failed += 1;
+        self.is_fatal |= self.plan.sync || !is_about_the_record(&error);
+    }
+
+    /// Waits for the results of all records.
+    async fn finish(mut self) -> Result<(), Failure> {
+        self.producer.flush().await;
+        while !self.receipts.is_empty() {
+            self.next_result().await;
+        }
+        self.producer.close().await;
+        match self.failed {
+            0 => Ok(()),
+            failed => Err(Failure::Failed(format!("{failed} of {} records were not delivered", self.lines))),
+        }
+    }
+}
+
+/// Returns whether the error concerns only this record, so that other records can succeed.
+fn is_about_the_record(error: &ClientError) -> bool {
+    let codes = [ErrorCode::MessageTooLarge, ErrorCode::RecordListTooLarge, ErrorCode::InvalidRecord];
+    error.code().is_some_and(|code| codes.contains(&code))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_record_that_is_too_large_does_not_stop_the_others() {
+        assert!(is_about_the_record(&ClientError::refused(ErrorCode::MessageTooLarge)));
+        assert!(!is_about_the_record(&ClientError::refused(ErrorCode::TopicAuthorizationFailed)));
+        assert!(!is_about_the_record(&ClientError::Disconnected("h:1".to_owned())));
+    }
+}

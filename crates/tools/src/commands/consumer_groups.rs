@@ -1,0 +1,400 @@
+//! `yeoul consumer-groups`: lists, describes, resets and deletes consumer groups. Replaces `kafka-consumer-groups`.
+//!
+//! The tools for share groups and streams groups use the public modules too.
+
+mod arguments;
+pub mod deletion_results;
+pub mod describe;
+pub mod flags;
+pub mod listing;
+pub mod new_offsets;
+mod regex;
+pub mod reset;
+pub mod time;
+mod watch;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Write};
+use std::time::Duration;
+
+use client::{ClientError, Cluster, Consumer, ConsumerOptions, DescribedGroup, OffsetSpec, Start, TopicPartition};
+use protocol::ErrorCode;
+use tokio::time::Instant;
+
+pub use arguments::ConsumerGroupsArgs;
+use arguments::{Action, View};
+use describe::{Progress, StateMessage};
+use flags::Reset;
+use listing::Listing;
+use reset::{Goal, Plan, TopicChoice};
+
+use crate::connection::{block_on, now_ms};
+use crate::java::exceptions;
+use crate::java::order::{DEFAULT_CAPACITY, name_hash, sort_as_java_map};
+use crate::terminal::failure::{Failure, say};
+use crate::terminal::interrupt::Interrupt;
+use crate::terminal::progress::Work;
+use crate::terminal::table::{Output, Report};
+
+/// Runs the command. Like Kafka's tool, it prints errors on standard output and returns 0. With JSON output, the exit code is not 0.
+pub fn run(args: &ConsumerGroupsArgs) -> Result<(), Failure> {
+    let mut out = io::stdout().lock();
+    let done = args.action(now_ms()).and_then(|action| match action {
+        Action::ValidateRegex(regex) => Ok(writeln!(out, "{}", regex::verdict(&regex))?),
+        action => block_on(act(args, action, &mut out)),
+    });
+    match done {
+        Err(Failure::Failed(reason)) if args.form.output == Output::Text => {
+            Ok(writeln!(out, "\nError: Executing consumer group command failed due to {reason}")?)
+        }
+        done => done,
+    }
+}
+
+async fn act(args: &ConsumerGroupsArgs, action: Action, out: &mut impl Write) -> Result<(), Failure> {
+    let mut cluster = args.brokers.connect_within(Duration::from_millis(args.timeout)).await?;
+    match action {
+        Action::List(listing) => list(&mut cluster, &listing, args.form.output, out).await,
+        Action::Describe(view) => {
+            let groups = groups(&mut cluster, args).await?;
+            if let View::Rates(seconds) = view {
+                return watch(&mut cluster, &groups, Duration::from_secs(seconds), args.form.output, out).await;
+            }
+            let options = DescribeOptions { view, verbose: args.verbose, output: args.form.output };
+            describe(&mut cluster, &groups, options, out).await
+        }
+        Action::Delete => {
+            let groups = groups(&mut cluster, args).await?;
+            delete(&mut cluster, groups, args.form.output, out).await
+        }
+        Action::Reset(reset) => {
+            let groups = groups(&mut cluster, args).await?;
+            let mut report = Report::new(args.form);
+            let plan = plan(&mut cluster, &groups, &reset, &mut report).await?;
+            write!(out, "{}", plan.show(args.form.output, reset.export.then_some(args.group.len() != 1), Plan::lines))?;
+            report.finish()
+        }
+        Action::DeleteOffsets(topics) => {
+            delete_offsets(&mut cluster, flags::only_group(&args.group)?, topics, args.form.output, out).await
+        }
+        Action::ValidateRegex(_) => Ok(()),
+    }
+}
+
+/// Returns the selected groups, or all.
+async fn groups(cluster: &mut Cluster, args: &ConsumerGroupsArgs) -> Result<BTreeSet<String>, Failure> {
+    if !args.all_groups {
+        return Ok(args.group.iter().cloned().collect());
+    }
+    let all = cluster.list_groups().await?.into_iter();
+    Ok(all.filter(listing::is_of_consumers).map(|group| group.group_id).collect())
+}
+
+async fn list(cluster: &mut Cluster, listing: &Listing, output: Output, out: &mut impl Write) -> Result<(), Failure> {
+    let mut groups = listing.select(cluster.list_groups().await?);
+    sort_as_java_map(&mut groups, DEFAULT_CAPACITY, |group| name_hash(&group.group_id));
+    if output == Output::Json {
+        return Ok(writeln!(out, "{}", listing::json(&groups))?);
+    }
+    Ok(listing.lines(&groups).iter().try_for_each(|line| writeln!(out, "{line}"))?)
+}
+
+/// The options of `--describe`.
+#[derive(Clone, Copy)]
+struct DescribeOptions {
+    view: View,
+    verbose: bool,
+    output: Output,
+}
+
+async fn describe(
+    cluster: &mut Cluster,
+    ids: &BTreeSet<String>,
+    options: DescribeOptions,
+    out: &mut impl Write,
+) -> Result<(), Failure> {
+    let mut groups = Vec::new();
+    let mut work = Work::of("describing groups", ids.len());
+    for id in ids {
+        let group = work.step(cluster.describe_group(id)).await;
+        groups.push(group.map_err(|error| Failure::Failed(exceptions::exception(&error)))?);
+    }
+    let mut work = Work::of("reading offsets of groups", groups.len());
+    if options.output == Output::Json {
+        let mut all = Vec::new();
+        for group in &groups {
+            all.extend(work.step(json(cluster, group, options.view)).await?);
+        }
+        return Ok(writeln!(out, "{}", serde_json::Value::from(all))?);
+    }
+    for group in &groups {
+        let lines = work.step(table(cluster, group, options)).await?;
+        match describe::state_message(group) {
+            Some(StateMessage::NotFound(words)) => writeln!(out, "\nError: {words}")?,
+            Some(StateMessage::Warning(words)) => say(format_args!("\n{words}")),
+            None => {}
+        }
+        if !lines.is_empty() {
+            writeln!(out, "\n{}", lines.join("\n"))?;
+        }
+        // Standard output stays equal to that of Kafka's tool.
+        if let Some(rebalance) = group.last_rebalance.as_ref().filter(|_| options.view == View::State) {
+            out.flush()?;
+            say(format_args!("\n{}", describe::rebalance_message(rebalance)));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the lines about a group. They are empty if there is nothing to print.
+async fn table(
+    cluster: &mut Cluster,
+    group: &DescribedGroup,
+    DescribeOptions { view, verbose, .. }: DescribeOptions,
+) -> Result<Vec<String>, Failure> {
+    let is_missing = matches!(describe::state_message(group), Some(StateMessage::NotFound(_)));
+    Ok(match view {
+        View::Members => describe::members_table(group, verbose),
+        _ if is_missing => Vec::new(),
+        View::State => describe::state_table(group, verbose),
+        View::Offsets | View::LagTimes | View::Rates(_) => match rows(cluster, group, view).await? {
+            rows if rows.is_empty() => Vec::new(),
+            rows => describe::offsets_table(&group.group_id, &rows, verbose, view == View::LagTimes),
+        },
+    })
+}
+
+async fn json(cluster: &mut Cluster, group: &DescribedGroup, view: View) -> Result<Vec<serde_json::Value>, Failure> {
+    Ok(match view {
+        View::Members => describe::members_json(group),
+        View::State => vec![describe::state_json(group)],
+        View::Offsets | View::LagTimes | View::Rates(_) => {
+            let rows = rows(cluster, group, view).await?;
+            rows.iter().map(|row| describe::offsets_json(&group.group_id, row)).collect()
+        }
+    })
+}
+
+/// Prints the rates of the groups at each interval, until a signal arrives.
+async fn watch(
+    cluster: &mut Cluster,
+    ids: &BTreeSet<String>,
+    interval: Duration,
+    output: Output,
+    out: &mut impl Write,
+) -> Result<(), Failure> {
+    let mut interrupt = Interrupt::listen()?;
+    tokio::select! {
+        end = print_rates(cluster, ids, interval, output, out) => end,
+        code = interrupt.exit_code() => Err(Failure::Interrupted(code)),
+    }
+}
+
+async fn print_rates(
+    cluster: &mut Cluster,
+    ids: &BTreeSet<String>,
+    interval: Duration,
+    output: Output,
+    out: &mut impl Write,
+) -> Result<(), Failure> {
+    let (mut before, mut since) = (all_progress(cluster, ids).await?, Instant::now());
+    loop {
+        tokio::time::sleep_until(since + interval).await;
+        let (now, at) = (all_progress(cluster, ids).await?, Instant::now());
+        let seconds = (at - since).as_secs_f64();
+        let rows: Vec<watch::Row<'_>> = now
+            .iter()
+            .map(|(key, progress)| watch::Row {
+                group: &key.0,
+                now: progress,
+                rates: before.get(key).and_then(|before| watch::rates(before, progress, seconds)),
+            })
+            .collect();
+        match output {
+            Output::Json => writeln!(out, "{}", watch::json(&rows))?,
+            Output::Text => writeln!(out, "\n{}", watch::table(&rows).join("\n"))?,
+        }
+        out.flush()?;
+        (before, since) = (now, at);
+    }
+}
+
+/// Returns the progress of the groups in each partition.
+async fn all_progress(
+    cluster: &mut Cluster,
+    ids: &BTreeSet<String>,
+) -> Result<BTreeMap<(String, TopicPartition), Progress>, Failure> {
+    let mut all = BTreeMap::new();
+    for id in ids {
+        let group = cluster.describe_group(id).await?;
+        let rows = progress(cluster, &group).await?.into_iter();
+        all.extend(rows.map(|row| ((id.clone(), row.partition.clone()), row)));
+    }
+    Ok(all)
+}
+
+/// Returns the progress of a group. The view determines whether the ages of the next records are included.
+async fn rows(cluster: &mut Cluster, group: &DescribedGroup, view: View) -> Result<Vec<Progress>, Failure> {
+    let mut rows = progress(cluster, group).await?;
+    if view == View::LagTimes {
+        let next =
+            |row: &Progress| Some((row.partition.clone(), row.committed?.offset)).filter(|_| row.lag() > Some(0));
+        let times = times(cluster, rows.iter().filter_map(next).collect()).await?;
+        let now_ms = now_ms();
+        for row in &mut rows {
+            row.age_ms = times.get(&row.partition).map(|time| now_ms.saturating_sub(*time).max(0));
+        }
+    }
+    Ok(rows)
+}
+
+/// Returns the timestamps of the first records from these offsets on, in milliseconds since 1970. Partitions without a record or timestamp
+/// are omitted.
+async fn times(cluster: &Cluster, next: Vec<(TopicPartition, i64)>) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
+    let count = next.len();
+    let starts = next.into_iter().map(|((topic, partition), offset)| (topic, partition, Start::At(offset)));
+    let mut consumer = Consumer::assign(cluster.duplicate().await?, ConsumerOptions::default(), starts.collect());
+    let mut times = BTreeMap::new();
+    while times.len() < count {
+        let records = consumer.poll().await?;
+        if records.is_empty() {
+            break;
+        }
+        for record in records {
+            times.entry((record.topic.to_string(), record.partition)).or_insert(record.timestamp);
+        }
+    }
+    times.retain(|_, time| *time >= 0);
+    Ok(times)
+}
+
+async fn progress(cluster: &mut Cluster, group: &DescribedGroup) -> Result<Vec<Progress>, Failure> {
+    let committed = cluster.group_offsets(&group.group_id).await?;
+    let assigned = group.members.iter().flat_map(|member| &member.assigned);
+    let partitions: BTreeSet<TopicPartition> = assigned.chain(committed.keys()).cloned().collect();
+    let ends = ends(cluster, partitions.into_iter().collect(), OffsetSpec::Latest).await?;
+    Ok(describe::progress(group, &committed, &ends))
+}
+
+/// Returns the offsets of the partitions for which a broker returns one.
+async fn ends(
+    cluster: &mut Cluster,
+    partitions: Vec<TopicPartition>,
+    spec: OffsetSpec,
+) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
+    let wanted = partitions.into_iter().map(|partition| (partition, spec)).collect();
+    let found = cluster.list_offsets(wanted, false).await?.into_iter();
+    Ok(found.filter_map(|(partition, found)| Some((partition, found.ok()?.offset))).collect())
+}
+
+async fn delete(
+    cluster: &mut Cluster,
+    ids: BTreeSet<String>,
+    output: Output,
+    out: &mut impl Write,
+) -> Result<(), Failure> {
+    let mut results = Vec::new();
+    let mut work = Work::of("deleting groups", ids.len());
+    for id in ids {
+        let error = work.step(cluster.delete_group(&id)).await.err();
+        results.push((id, error.map(|error| reason(&error, output))));
+    }
+    if output == Output::Json {
+        return deletion_results::print_json(&deletion_results::group_table(&results), out);
+    }
+    sort_as_java_map(&mut results, DEFAULT_CAPACITY, |(id, _)| name_hash(id));
+    Ok(deletion_results::group_lines("consumer", &results).iter().try_for_each(|line| writeln!(out, "{line}"))?)
+}
+
+/// Returns the error message for a table or for JSON.
+pub fn reason(error: &ClientError, output: Output) -> String {
+    if output == Output::Json { exceptions::sentence(error) } else { exceptions::exception(error) }
+}
+
+/// Determines the new offsets of the groups, and commits them with `--execute`.
+async fn plan(
+    cluster: &mut Cluster,
+    ids: &BTreeSet<String>,
+    reset: &Reset,
+    report: &mut Report,
+) -> Result<Plan, Failure> {
+    let mut plan = Plan::default();
+    let mut work = Work::of("determining new offsets of groups", ids.len());
+    for id in ids {
+        let state = match work.step(cluster.describe_group(id)).await {
+            Ok(group) => group.state,
+            Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => "Dead".to_owned(),
+            Err(error) => return Err(error.into()),
+        };
+        if !matches!(state.as_str(), "Empty" | "Dead") {
+            report.error(reset::active_group_message(id, &state))?;
+            plan.add(id, Vec::new());
+            continue;
+        }
+        let offsets = offsets_of_group(cluster, id, reset, ids.len() == 1, report).await?;
+        if reset.execute {
+            cluster.alter_group_offsets(id, &offsets).await?;
+        }
+        plan.add(id, offsets);
+    }
+    Ok(plan)
+}
+
+async fn offsets_of_group(
+    cluster: &mut Cluster,
+    group: &str,
+    reset: &Reset,
+    is_only: bool,
+    report: &mut Report,
+) -> Result<Vec<(TopicPartition, i64)>, Failure> {
+    let committed = new_offsets::committed(cluster, group).await?;
+    let partitions = match &reset.topics {
+        _ if matches!(reset.goal, Goal::File(_)) => Vec::new(),
+        None => committed.keys().cloned().collect(),
+        Some(topics) => {
+            let partitions = new_offsets::partitions(cluster, topics).await;
+            partitions.map_err(|error| Failure::Failed(exceptions::sentence(&error)))?
+        }
+    };
+    let wanted = new_offsets::wanted(&reset.goal, group, is_only, partitions, report)?;
+    new_offsets::determine(cluster, wanted, &committed, report).await
+}
+
+/// Deletes the committed offsets of a consumer group or a streams group, and prints the results.
+pub async fn delete_offsets(
+    cluster: &mut Cluster,
+    group: &str,
+    topics: Vec<TopicChoice>,
+    output: Output,
+    out: &mut impl Write,
+) -> Result<(), Failure> {
+    let mut partitions = Vec::new();
+    let mut results: Vec<deletion_results::OffsetResult> = Vec::new();
+    for choice in topics {
+        match new_offsets::partitions(cluster, std::slice::from_ref(&choice)).await {
+            Ok(found) => partitions.extend(found),
+            Err(error) => results.push((choice.topic, None, Some(reason(&error, output)))),
+        }
+    }
+    let deleted = cluster.delete_group_offsets(group, &partitions).await;
+    for partition in partitions {
+        let error = match &deleted {
+            Err(error) => Some(error),
+            Ok(results) => results.get(&partition).and_then(|result| result.as_ref().err()),
+        };
+        results.push((partition.0, Some(partition.1), error.map(|error| reason(error, output))));
+    }
+    results.sort_unstable();
+    results.dedup();
+    if output == Output::Json {
+        return deletion_results::print_json(&deletion_results::offset_table(&results), out);
+    }
+    match deleted {
+        Err(error) => writeln!(out, "\nError: {}", exceptions::sentence(&error))?,
+        Ok(results) if results.values().any(Result::is_err) => {
+            writeln!(out, "\nError: Encountered some partition-level error, see the follow-up details.")?;
+        }
+        Ok(_) => writeln!(out, "Request succeeded for deleting offsets from group {group}.")?,
+    }
+    Ok(writeln!(out, "\n{}", deletion_results::offset_lines(&results).join("\n"))?)
+}

@@ -1,0 +1,164 @@
+//! Looks up the offsets that the rules in [`reset`] need, and applies those rules.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use client::{ClientError, Cluster, OffsetSpec, TopicPartition};
+use protocol::ErrorCode;
+
+use super::reset::{self, Goal, PartitionOffsets, Scenario, Target, TopicChoice};
+use crate::java::order::{name_hash, sort_as_java_map};
+use crate::terminal::failure::Failure;
+use crate::terminal::table::Report;
+
+/// An offset for each partition.
+pub type Offsets = BTreeMap<TopicPartition, i64>;
+
+/// Returns the committed offsets of a group.
+pub async fn committed(cluster: &mut Cluster, group: &str) -> Result<Offsets, ClientError> {
+    let offsets = cluster.group_offsets(group).await?.into_iter();
+    Ok(offsets.map(|(partition, committed)| (partition, committed.offset)).collect())
+}
+
+/// Returns the rule for each partition of a group. A file replaces `partitions`. `is_only` is true if no other group is selected.
+pub fn wanted(
+    goal: &Goal,
+    group: &str,
+    is_only: bool,
+    partitions: Vec<TopicPartition>,
+    report: &mut Report,
+) -> Result<Vec<(TopicPartition, Scenario)>, Failure> {
+    let lines = match goal {
+        Goal::AllPartitions(scenario) => return Ok(partitions.into_iter().map(|it| (it, *scenario)).collect()),
+        Goal::File(file) => file.of_group(group, is_only),
+    };
+    if lines.is_none() {
+        report.error(format_args!("No reset plan for group {group} found."))?;
+    }
+    Ok(lines.into_iter().flatten().map(|(it, offset)| (it.clone(), Scenario::ToOffset(*offset))).collect())
+}
+
+/// Returns the new offset of each partition once, and prints a warning for each adjusted offset.
+pub async fn determine(
+    cluster: &mut Cluster,
+    mut wanted: Vec<(TopicPartition, Scenario)>,
+    committed: &Offsets,
+    report: &Report,
+) -> Result<Vec<(TopicPartition, i64)>, Failure> {
+    let known = known(cluster, &wanted, committed, false).await?;
+    // The last line of a file for a partition applies.
+    let scenarios: BTreeMap<TopicPartition, Scenario> = wanted.iter().cloned().collect();
+    let mut listed = BTreeSet::new();
+    wanted.retain(|(partition, _)| listed.insert(partition.clone()));
+    let mut targets = Vec::new();
+    for (partition, _) in wanted {
+        let offsets = known.get(&partition).copied().unwrap_or_default();
+        let target = reset::target(scenarios[&partition], &partition, offsets)?;
+        targets.push((partition, target));
+    }
+    reset::sort_by_partition(&mut targets, |(partition, _)| partition);
+    for (partition, target) in &targets {
+        warn_of_adjustment(partition, target, report)?;
+    }
+    Ok(targets.into_iter().map(|(partition, target)| (partition, target.offset())).collect())
+}
+
+/// Prints a warning if the new offset differs from the requested one.
+fn warn_of_adjustment((topic, partition): &TopicPartition, target: &Target, report: &Report) -> Result<(), Failure> {
+    match target {
+        Target::At(_) => {}
+        Target::NoRecordSince(_) => report.remark(format_args!(
+            "\nWarn: Partition {partition} from topic {topic} is empty. Falling back to latest known offset."
+        ))?,
+        Target::Nearest(requested, nearest) => {
+            let (relation, which) = if requested > nearest { ("higher", "latest") } else { ("lower", "earliest") };
+            tracing::warn!(
+                "New offset ({requested}) is {relation} than {which} offset for topic partition {topic}-{partition}. \
+                 Value will be set to {nearest}."
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Returns the offsets that a reset needs for each partition. All partitions must exist.
+pub async fn known(
+    cluster: &mut Cluster,
+    wanted: &[(TopicPartition, Scenario)],
+    committed: &Offsets,
+    read_committed: bool,
+) -> Result<BTreeMap<TopicPartition, PartitionOffsets>, Failure> {
+    let partitions: Vec<TopicPartition> = wanted.iter().map(|(partition, _)| partition.clone()).collect();
+    let latest = all_offsets(cluster, &partitions, OffsetSpec::Latest, read_committed).await?;
+    let earliest = all_offsets(cluster, &partitions, OffsetSpec::Earliest, read_committed).await?;
+    let time = wanted.iter().find_map(|(_, scenario)| match scenario {
+        Scenario::ToTime(time) => Some(*time),
+        _ => None,
+    });
+    let at_time = match time {
+        Some(time) => all_offsets(cluster, &partitions, OffsetSpec::Timestamp(time), read_committed).await?,
+        None => BTreeMap::new(),
+    };
+    let known = |partition: TopicPartition| {
+        let offset = |offsets: &Offsets| offsets.get(&partition).copied();
+        let known = PartitionOffsets {
+            earliest: offset(&earliest).unwrap_or_default(),
+            latest: offset(&latest).unwrap_or_default(),
+            committed: offset(committed),
+            at_time: offset(&at_time).filter(|offset| *offset >= 0),
+        };
+        (partition, known)
+    };
+    Ok(partitions.iter().cloned().map(known).collect())
+}
+
+/// Returns the offsets of the partitions. Fails if a partition does not exist.
+pub async fn all_offsets(
+    cluster: &mut Cluster,
+    partitions: &[TopicPartition],
+    spec: OffsetSpec,
+    read_committed: bool,
+) -> Result<Offsets, Failure> {
+    let wanted = partitions.iter().map(|partition| (partition.clone(), spec)).collect();
+    let mut offsets = BTreeMap::new();
+    let mut missing = Vec::new();
+    for (partition, found) in cluster.list_offsets(wanted, read_committed).await? {
+        match found {
+            Ok(found) => {
+                offsets.insert(partition, found.offset);
+            }
+            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
+                missing.push(format!("{}-{}", partition.0, partition.1));
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+    match missing.is_empty() {
+        true => Ok(offsets),
+        false => Err(Failure::Failed(format!("The partitions \"{}\" do not exist", missing.join(",")))),
+    }
+}
+
+/// Returns the partitions of topics: first the listed partitions, then all partitions of the other topics, in the order of Kafka's tool.
+pub async fn partitions(cluster: &mut Cluster, topics: &[TopicChoice]) -> Result<Vec<TopicPartition>, ClientError> {
+    let (chosen, mut whole): (Vec<&TopicChoice>, Vec<&TopicChoice>) =
+        topics.iter().partition(|choice| choice.partitions.is_some());
+    let mut known = BTreeSet::new();
+    whole.retain(|choice| known.insert(&choice.topic));
+    let count = whole.len();
+    sort_as_java_map(&mut whole, count, |choice| name_hash(&choice.topic));
+    let mut selected = Vec::new();
+    for TopicChoice { topic, partitions } in chosen.into_iter().chain(whole) {
+        let numbers = match partitions {
+            Some(numbers) => numbers.clone(),
+            None => all_partitions(cluster, topic).await?,
+        };
+        selected.extend(numbers.into_iter().map(|number| (topic.clone(), number)));
+    }
+    Ok(selected)
+}
+
+async fn all_partitions(cluster: &mut Cluster, topic: &str) -> Result<Vec<i32>, ClientError> {
+    let topics = cluster.describe_topics(&[topic.to_owned()]).await?;
+    let partitions = topics.into_iter().flat_map(|topic| topic.partitions);
+    Ok(partitions.map(|partition| partition.partition).collect())
+}

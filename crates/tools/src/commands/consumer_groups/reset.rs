@@ -1,0 +1,385 @@
+//! Determines the new offsets for `--reset-offsets`. Pure.
+
+use std::collections::BTreeMap;
+
+use client::TopicPartition;
+use serde_json::{Value, json};
+
+use crate::java::order::{DEFAULT_CAPACITY, name_hash, partition_hash, sort_as_java_map};
+use crate::terminal::columns::{DEFAULT_WIDTH, line, paragraph, width};
+use crate::terminal::failure::Failure;
+use crate::terminal::table::Output;
+
+/// The new offsets of the groups.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Goal {
+    /// The same rule for each partition.
+    AllPartitions(Scenario),
+    /// The offsets in a file.
+    File(FilePlan),
+}
+
+/// A rule for the new offset in a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scenario {
+    /// This offset.
+    ToOffset(i64),
+    /// The earliest record.
+    ToEarliest,
+    /// The end of the log.
+    ToLatest,
+    /// The committed offset.
+    ToCurrent,
+    /// The committed offset plus this number of records, which can be negative.
+    ShiftBy(i64),
+    /// The first record with at least this timestamp, in milliseconds since 1970.
+    ToTime(i64),
+}
+
+/// The offsets of a partition that the rules need.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PartitionOffsets {
+    /// The offset of the earliest record.
+    pub earliest: i64,
+    /// The log end offset.
+    pub latest: i64,
+    /// The committed offset of the group.
+    pub committed: Option<i64>,
+    /// The offset of the first record with the requested timestamp or a later one.
+    pub at_time: Option<i64>,
+}
+
+/// The new offset in a partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Target {
+    /// The requested offset.
+    At(i64),
+    /// The end of the log, because no record is as new as the requested time.
+    NoRecordSince(i64),
+    /// The requested offset, which is out of range, and the nearest valid offset.
+    Nearest(i64, i64),
+}
+
+impl Target {
+    /// Returns the new offset.
+    pub fn offset(&self) -> i64 {
+        match self {
+            Target::At(offset) | Target::NoRecordSince(offset) | Target::Nearest(_, offset) => *offset,
+        }
+    }
+}
+
+/// Returns the new offset of a partition.
+///
+/// # Errors
+/// Kafka's message if a group without a committed offset is shifted.
+pub fn target(scenario: Scenario, partition: &TopicPartition, known: PartitionOffsets) -> Result<Target, Failure> {
+    Ok(match scenario {
+        Scenario::ToOffset(offset) => within(offset, known),
+        Scenario::ToEarliest => Target::At(known.earliest),
+        Scenario::ToLatest => Target::At(known.latest),
+        Scenario::ToCurrent => Target::At(known.committed.unwrap_or(known.latest)),
+        Scenario::ShiftBy(count) => match known.committed {
+            Some(offset) => within(offset.saturating_add(count), known),
+            None => {
+                let (topic, partition) = partition;
+                return Err(Failure::Usage(format!(
+                    "Cannot shift offset for partition {topic}-{partition} since there is no current committed offset"
+                )));
+            }
+        },
+        Scenario::ToTime(_) => known.at_time.map_or(Target::NoRecordSince(known.latest), Target::At),
+    })
+}
+
+/// Returns Kafka's message about a group that has members.
+pub fn active_group_message(group: &str, state: &str) -> String {
+    format!("Assignments can only be reset if the group '{group}' is inactive, but the current state is {state}.")
+}
+
+fn within(offset: i64, known: PartitionOffsets) -> Target {
+    match offset.min(known.latest).max(known.earliest) {
+        nearest if nearest == offset => Target::At(offset),
+        nearest => Target::Nearest(offset, nearest),
+    }
+}
+
+/// A topic and some of its partitions, for example `orders:0,2`. `None` means all partitions.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TopicChoice {
+    /// The topic.
+    pub topic: String,
+    /// The partitions.
+    pub partitions: Option<Vec<i32>>,
+}
+
+impl TopicChoice {
+    /// Parses a topic with optional partitions.
+    ///
+    /// # Errors
+    /// Kafka's message about an invalid text.
+    pub fn parse(text: &str) -> Result<TopicChoice, String> {
+        let parts: Vec<&str> = text.split(':').collect();
+        match parts[..] {
+            [topic] => Ok(TopicChoice { topic: topic.to_owned(), partitions: None }),
+            [topic, numbers] => {
+                let number = |word: &str| {
+                    let number = word.parse();
+                    number.map_err(|_| format!("Invalid partition '{word}' specified in topic arg '{text}''"))
+                };
+                let partitions = numbers.split(',').map(number).collect::<Result<_, _>>()?;
+                Ok(TopicChoice { topic: topic.to_owned(), partitions: Some(partitions) })
+            }
+            _ => Err(format!("Invalid topic arg '{text}', expected topic name and partitions")),
+        }
+    }
+}
+
+/// The offsets in a file for each group. The key is `None` for lines without a group.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FilePlan {
+    groups: BTreeMap<Option<String>, Vec<(TopicPartition, i64)>>,
+}
+
+impl FilePlan {
+    /// Parses lines of `topic,partition,offset` or `group,topic,partition,offset`, the format of `--export`.
+    ///
+    /// # Errors
+    /// Fails if a line has another format or a negative offset.
+    pub fn parse(text: &str) -> Result<FilePlan, String> {
+        let mut plan = FilePlan::default();
+        for (number, line) in (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty()) {
+            let invalid =
+                || format!("line {number} must be topic,partition,offset or group,topic,partition,offset: {line}");
+            let cells = cells(line);
+            let (group, [topic, partition, offset]) = match &cells[..] {
+                [topic, partition, offset] => (None, [topic, partition, offset]),
+                [group, topic, partition, offset] => (Some(group.clone()), [topic, partition, offset]),
+                _ => return Err(invalid()),
+            };
+            let partition = (topic.clone(), partition.trim().parse().map_err(|_| invalid())?);
+            let offset: i64 = offset.trim().parse().map_err(|_| invalid())?;
+            if offset < 0 {
+                return Err("Invalid negative offset".to_owned());
+            }
+            plan.groups.entry(group).or_default().push((partition, offset));
+        }
+        Ok(plan)
+    }
+
+    /// Returns the offsets of a group. Lines without a group apply if it is the only selected group.
+    pub fn of_group(&self, group: &str, is_only: bool) -> Option<&[(TopicPartition, i64)]> {
+        let named = self.groups.get(&Some(group.to_owned()));
+        let unnamed = if is_only { self.groups.get(&None) } else { None };
+        unnamed.or(named).map(Vec::as_slice)
+    }
+}
+
+/// The new offsets of groups, in the order of Kafka's tool.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Plan {
+    groups: Vec<(String, Vec<(TopicPartition, i64)>)>,
+}
+
+impl Plan {
+    /// Adds a group. A group that must not be reset has no offsets.
+    pub fn add(&mut self, group: &str, mut offsets: Vec<(TopicPartition, i64)>) {
+        sort_by_partition(&mut offsets, |(partition, _)| partition);
+        self.groups.push((group.to_owned(), offsets));
+        sort_as_java_map(&mut self.groups, DEFAULT_CAPACITY, |(group, _)| name_hash(group));
+    }
+
+    fn rows(&self) -> impl Iterator<Item = (&str, &TopicPartition, i64)> {
+        self.groups.iter().flat_map(|(group, offsets)| {
+            offsets.iter().map(move |(partition, offset)| (group.as_str(), partition, *offset))
+        })
+    }
+
+    /// Formats the plan as JSON or as the table of `lines`. For `--export`, `export` says whether each line starts with the group.
+    pub fn show(&self, output: Output, export: Option<bool>, lines: impl Fn(&Plan) -> Vec<String>) -> String {
+        match (export, output) {
+            (Some(with_groups), _) => format!("{}\n", self.csv(with_groups)),
+            (None, Output::Json) => format!("{}\n", self.json()),
+            (None, Output::Text) => paragraph(&lines(self)),
+        }
+    }
+
+    /// Formats the plan as a table.
+    pub fn lines(&self) -> Vec<String> {
+        let group_width = width(self.groups.iter().map(|(group, _)| group.as_str()), DEFAULT_WIDTH);
+        let topic_width = width(self.rows().map(|(_, partition, _)| partition.0.as_str()), DEFAULT_WIDTH);
+        self.lines_with_widths([group_width, topic_width, 0])
+    }
+
+    /// Formats the plan as a table with fixed widths for the group, the topic and the offset.
+    pub fn lines_with_widths(&self, [group_width, topic_width, offset_width]: [usize; 3]) -> Vec<String> {
+        let row = |group: &str, topic: &str, partition: &str, offset: &str| {
+            line(&[(group, group_width), (topic, topic_width), (partition, 10), (offset, offset_width)])
+        };
+        let title = (!self.groups.is_empty()).then(|| row("GROUP", "TOPIC", "PARTITION", "NEW-OFFSET"));
+        let rows = self
+            .rows()
+            .map(|(group, (topic, partition), offset)| row(group, topic, &partition.to_string(), &offset.to_string()));
+        title.into_iter().chain(rows).collect()
+    }
+
+    /// Formats the plan as lines for [`FilePlan::parse`].
+    pub fn csv(&self, with_groups: bool) -> String {
+        let row = |(group, (topic, partition), offset): (&str, &TopicPartition, i64)| {
+            let group = if with_groups { format!("{},", cell(group)) } else { String::new() };
+            format!("{group}{},{partition},{offset}\n", cell(topic))
+        };
+        self.rows().map(row).collect()
+    }
+
+    /// Returns the plan as JSON.
+    pub fn json(&self) -> Value {
+        let row = |(group, (topic, partition), offset): (&str, &TopicPartition, i64)| json!({"group": group, "topic": topic, "partition": partition, "newOffset": offset});
+        self.rows().map(row).collect()
+    }
+}
+
+/// Splits a line of a CSV file into cells. Quoted cells can contain commas, and doubled quotes stand for one.
+fn cells(line: &str) -> Vec<String> {
+    let mut cells = vec![String::new()];
+    let mut is_quoted = false;
+    let mut letters = line.trim().chars().peekable();
+    while let Some(letter) = letters.next() {
+        match letter {
+            '"' if is_quoted && letters.next_if_eq(&'"').is_some() => push(&mut cells, '"'),
+            '"' => is_quoted = !is_quoted,
+            ',' if !is_quoted => cells.push(String::new()),
+            letter => push(&mut cells, letter),
+        }
+    }
+    cells
+}
+
+fn push(cells: &mut [String], letter: char) {
+    if let Some(last) = cells.last_mut() {
+        last.push(letter);
+    }
+}
+
+/// The maximum length of a cell without quotes.
+const PLAIN_BYTES_MAX: usize = 24;
+
+/// Formats a cell of a CSV file. Like in Kafka's files, long cells are quoted too.
+fn cell(text: &str) -> String {
+    let is_plain = text.len() <= PLAIN_BYTES_MAX && text.bytes().all(|byte| byte > b',');
+    if is_plain { text.to_owned() } else { format!("\"{}\"", text.replace('"', "\"\"")) }
+}
+
+/// Sorts entries by partition in the order of Kafka's tool.
+pub fn sort_by_partition<T>(entries: &mut [T], partition_of: impl Fn(&T) -> &TopicPartition) {
+    sort_as_java_map(entries, DEFAULT_CAPACITY, |entry| {
+        let (topic, partition) = partition_of(entry);
+        partition_hash(topic, *partition)
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const KNOWN: PartitionOffsets =
+        PartitionOffsets { earliest: 10, latest: 20, committed: Some(15), at_time: Some(12) };
+
+    fn topic_partition(topic: &str, partition: i32) -> TopicPartition {
+        (topic.to_owned(), partition)
+    }
+
+    fn target_of(scenario: Scenario, known: PartitionOffsets) -> Target {
+        target(scenario, &topic_partition("t", 0), known).unwrap()
+    }
+
+    #[test]
+    fn each_scenario_determines_the_offset() {
+        for (scenario, expected) in [
+            (Scenario::ToOffset(11), Target::At(11)),
+            (Scenario::ToEarliest, Target::At(10)),
+            (Scenario::ToLatest, Target::At(20)),
+            (Scenario::ToCurrent, Target::At(15)),
+            (Scenario::ShiftBy(-3), Target::At(12)),
+            (Scenario::ToTime(7), Target::At(12)),
+        ] {
+            assert_eq!(target_of(scenario, KNOWN), expected, "{scenario:?}");
+        }
+    }
+
+    #[test]
+    fn an_offset_out_of_range_becomes_the_nearest_valid_offset() {
+        assert_eq!(target_of(Scenario::ToOffset(99), KNOWN), Target::Nearest(99, 20));
+        assert_eq!(target_of(Scenario::ToOffset(-5), KNOWN), Target::Nearest(-5, 10));
+        assert_eq!(target_of(Scenario::ShiftBy(i64::MAX), KNOWN), Target::Nearest(i64::MAX, 20));
+        assert_eq!(target_of(Scenario::ShiftBy(-6), KNOWN).offset(), 10);
+    }
+
+    #[test]
+    fn a_group_without_a_committed_offset_moves_to_the_end_and_cannot_be_shifted() {
+        let uncommitted = PartitionOffsets { committed: None, at_time: None, ..KNOWN };
+        assert_eq!(target_of(Scenario::ToCurrent, uncommitted), Target::At(20));
+        assert_eq!(target_of(Scenario::ToTime(7), uncommitted), Target::NoRecordSince(20));
+        let words = "Cannot shift offset for partition t-0 since there is no current committed offset";
+        let result = target(Scenario::ShiftBy(1), &topic_partition("t", 0), uncommitted);
+        assert_eq!(result, Err(Failure::Usage(words.to_owned())));
+    }
+
+    #[test]
+    fn the_partitions_of_a_topic_are_optional() {
+        let choice = |partitions| Ok(TopicChoice { topic: "t".to_owned(), partitions });
+        assert_eq!(TopicChoice::parse("t"), choice(None));
+        assert_eq!(TopicChoice::parse("t:0,2"), choice(Some(vec![0, 2])));
+        let words = "Invalid partition 'x' specified in topic arg 't:x''";
+        assert_eq!(TopicChoice::parse("t:x"), Err(words.to_owned()));
+        assert!(TopicChoice::parse("t:0:1").is_err());
+    }
+
+    #[test]
+    fn long_cells_are_quoted() {
+        assert_eq!(cell("twenty-four-letters-it-is"), "\"twenty-four-letters-it-is\"");
+        assert_eq!(cell("twenty-four-letters-it-i"), "twenty-four-letters-it-i");
+    }
+
+    #[test]
+    fn an_exported_plan_can_be_parsed() {
+        let mut plan = Plan::default();
+        plan.add("g", vec![(topic_partition("t", 0), 3)]);
+        plan.add("the \"h\", a group", vec![(topic_partition("u", 0), 1)]);
+        let csv = plan.csv(true);
+        assert!(csv.contains("g,t,0,3\n") && csv.contains("\"the \"\"h\"\", a group\",u,0,1\n"), "{csv}");
+        let file = FilePlan::parse(&csv).unwrap();
+        assert_eq!(file.of_group("the \"h\", a group", false), Some(&[(topic_partition("u", 0), 1)][..]));
+        assert_eq!(file.of_group("i", false), None);
+    }
+
+    #[test]
+    fn lines_without_a_group_apply_to_the_only_group() {
+        let file = FilePlan::parse("t,0,2\n\n\"t\", 1, 1\n").unwrap();
+        assert_eq!(file.of_group("g", true), Some(&[(topic_partition("t", 0), 2), (topic_partition("t", 1), 1)][..]));
+        assert_eq!(file.of_group("g", false), None);
+    }
+
+    #[test]
+    fn an_invalid_line_is_reported_with_its_number() {
+        assert_eq!(FilePlan::parse("t,0,-1"), Err("Invalid negative offset".to_owned()));
+        assert!(FilePlan::parse("t,0,1\nt,x,1").unwrap_err().starts_with("line 2 "));
+        assert!(FilePlan::parse("t").is_err());
+    }
+
+    #[test]
+    fn the_plan_equals_that_of_apache_kafka() {
+        let mut plan = Plan::default();
+        plan.add("g", vec![(topic_partition("t", 0), 0), (topic_partition("t", 1), 4)]);
+        plan.add("busy", Vec::new());
+        assert_eq!(
+            plan.lines(),
+            [
+                "GROUP           TOPIC           PARTITION  NEW-OFFSET",
+                "g               t               1          4",
+                "g               t               0          0",
+            ]
+        );
+        assert_eq!(Plan::default().lines(), Vec::<String>::new());
+    }
+}

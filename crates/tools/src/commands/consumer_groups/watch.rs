@@ -1,0 +1,143 @@
+//! Computes produce and consume rates for `--watch`, and when a group will catch up. Pure.
+
+use serde_json::{Value, json};
+
+use super::describe::Progress;
+use crate::terminal::columns::{DEFAULT_WIDTH, MISSING, line, or_missing, width};
+use crate::terminal::units::span;
+
+/// The rates of a partition between two measurements.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Rates {
+    /// Produced records per second.
+    pub arriving: f64,
+    /// Records per second that the group has committed.
+    pub consumed: f64,
+    /// The seconds until the lag is 0 if the rates stay the same. `None` means never.
+    pub caught_up_in: Option<f64>,
+}
+
+/// Returns the rates between two measurements. `None` if an offset is unknown or the group was reset to an earlier offset.
+pub fn rates(before: &Progress, now: &Progress, seconds: f64) -> Option<Rates> {
+    let arrived = now.end? - before.end?;
+    let consumed = now.committed?.offset - before.committed?.offset;
+    if consumed < 0 || seconds <= 0.0 {
+        return None;
+    }
+    let (arriving, consumed) = (arrived as f64 / seconds, consumed as f64 / seconds);
+    let caught_up_in = match now.lag()? {
+        ..=0 => Some(0.0),
+        lag if consumed > arriving => Some(lag as f64 / (consumed - arriving)),
+        _ => None,
+    };
+    Some(Rates { arriving, consumed, caught_up_in })
+}
+
+/// A row of the output.
+#[derive(Debug)]
+pub struct Row<'a> {
+    /// The group ID.
+    pub group: &'a str,
+    /// The current progress.
+    pub now: &'a Progress,
+    /// The rates since the previous measurement.
+    pub rates: Option<Rates>,
+}
+
+/// Formats the table with its title.
+pub fn table(rows: &[Row<'_>]) -> Vec<String> {
+    let group_width = width(rows.iter().map(|row| row.group), DEFAULT_WIDTH);
+    let topic_width = width(rows.iter().map(|row| row.now.partition.0.as_str()), DEFAULT_WIDTH);
+    let of = |cells: [&str; 7]| {
+        let [group, topic, partition, lag, arriving, consumed, caught_up] = cells;
+        line(&[
+            (group, group_width),
+            (topic, topic_width),
+            (partition, 10),
+            (lag, DEFAULT_WIDTH),
+            (arriving, DEFAULT_WIDTH),
+            (consumed, DEFAULT_WIDTH),
+            (caught_up, 0),
+        ])
+    };
+    let title = of(["GROUP", "TOPIC", "PARTITION", "LAG", "ARRIVING/S", "CONSUMED/S", "CAUGHT-UP-IN"]);
+    let row = |row: &Row<'_>| {
+        let rate = |rate: f64| format!("{rate:.1}");
+        of([
+            row.group,
+            &row.now.partition.0,
+            &row.now.partition.1.to_string(),
+            &or_missing(row.now.lag()),
+            &or_missing(row.rates.map(|rates| rate(rates.arriving))),
+            &or_missing(row.rates.map(|rates| rate(rates.consumed))),
+            &row.rates.map_or(MISSING.to_owned(), |rates| rates.caught_up_in.map_or("never".to_owned(), span)),
+        ])
+    };
+    std::iter::once(title).chain(rows.iter().map(row)).collect()
+}
+
+/// Returns the rows as JSON.
+pub fn json(rows: &[Row<'_>]) -> Value {
+    let row = |row: &Row<'_>| {
+        json!({
+            "group": row.group,
+            "topic": row.now.partition.0,
+            "partition": row.now.partition.1,
+            "lag": row.now.lag(),
+            "arrivingPerSecond": row.rates.map(|rates| rates.arriving),
+            "consumedPerSecond": row.rates.map(|rates| rates.consumed),
+            "caughtUpInSeconds": row.rates.and_then(|rates| rates.caught_up_in),
+        })
+    };
+    rows.iter().map(row).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use client::CommittedOffset;
+
+    use super::*;
+
+    fn progress(committed: i64, end: i64) -> Progress {
+        Progress {
+            partition: ("t".to_owned(), 0),
+            committed: Some(CommittedOffset { offset: committed, leader_epoch: None }),
+            end: Some(end),
+            ..Progress::default()
+        }
+    }
+
+    #[test]
+    fn a_group_that_consumes_faster_than_records_arrive_catches_up() {
+        let rates = rates(&progress(0, 100), &progress(60, 120), 2.0).unwrap();
+        assert_eq!(rates, Rates { arriving: 10.0, consumed: 30.0, caught_up_in: Some(3.0) });
+    }
+
+    #[test]
+    fn a_slower_group_never_catches_up_and_a_group_without_lag_has() {
+        assert_eq!(rates(&progress(0, 100), &progress(10, 120), 1.0).unwrap().caught_up_in, None);
+        assert_eq!(rates(&progress(0, 100), &progress(120, 120), 1.0).unwrap().caught_up_in, Some(0.0));
+    }
+
+    #[test]
+    fn there_are_no_rates_without_an_offset_or_after_a_reset() {
+        assert_eq!(rates(&progress(50, 100), &progress(10, 100), 1.0), None);
+        let uncommitted = Progress { committed: None, ..progress(0, 100) };
+        assert_eq!(rates(&uncommitted, &progress(10, 100), 1.0), None);
+    }
+
+    #[test]
+    fn the_table_contains_the_rates_of_each_partition() {
+        let now = progress(60, 120);
+        let rates = rates(&progress(0, 100), &now, 2.0);
+        let lines = table(&[Row { group: "g", now: &now, rates }, Row { group: "g", now: &now, rates: None }]);
+        assert_eq!(
+            lines,
+            [
+                "GROUP           TOPIC           PARTITION  LAG             ARRIVING/S      CONSUMED/S      CAUGHT-UP-IN",
+                "g               t               0          60              10.0            30.0            3.0s",
+                "g               t               0          60              -               -               -",
+            ]
+        );
+    }
+}

@@ -1,0 +1,195 @@
+//! `yeoul share-groups`: lists, describes, resets and deletes share groups (KIP-932). Replaces `kafka-share-groups`.
+
+mod arguments;
+mod tables;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Write};
+use std::time::Duration;
+
+use client::{ClientError, Cluster, DescribedGroup, SharePartitionOffset, TopicPartition};
+use protocol::ErrorCode;
+use serde_json::{Value, json};
+
+pub use arguments::ShareGroupsArgs;
+use arguments::{Action, View};
+
+use super::consumer_groups::flags::{Reset, only_group};
+use super::consumer_groups::reset::{self, Plan};
+use super::consumer_groups::{deletion_results, describe, new_offsets};
+use crate::connection::{block_on, now_ms};
+use crate::group_kind::{self, GroupKind, failure, if_found, print};
+use crate::java::exceptions::{exception, sentence};
+use crate::terminal::columns::paragraph;
+use crate::terminal::failure::{Failure, say, say_error};
+use crate::terminal::progress::Work;
+use crate::terminal::table::{Form, Output, Report, Table};
+
+/// Runs the command. Like Kafka's tool, it prints most errors on standard output and returns 0. With JSON output, the exit code is not 0.
+pub fn run(args: &ShareGroupsArgs) -> Result<(), Failure> {
+    match args.action(now_ms()).and_then(|action| block_on(act(args, action))) {
+        Err(Failure::Failed(reason)) if args.form.output == Output::Text => {
+            print([format!("\nError: Executing share group command failed due to {reason}")])
+        }
+        done => done,
+    }
+}
+
+async fn act(args: &ShareGroupsArgs, action: Action) -> Result<(), Failure> {
+    let cluster = &mut args.brokers.connect_within(Duration::from_millis(args.timeout)).await?;
+    let output = args.form.output;
+    match action {
+        Action::List => GroupKind::Share.list(cluster, args.state.as_deref(), output).await,
+        Action::Describe(view) => describe(cluster, args, view).await,
+        Action::Delete => {
+            let ids = GroupKind::Share.select(cluster, &args.group).await?;
+            let mut results = GroupKind::Share.check_deletion(cluster, ids, output).await?;
+            group_kind::delete(cluster, &mut results, output).await;
+            GroupKind::Share.print_deletion(&results, output)
+        }
+        Action::Reset(options) => reset(cluster, only_group(&args.group)?, &options, args.form).await,
+        Action::DeleteOffsets => delete_offsets(cluster, only_group(&args.group)?, &args.topic, output).await,
+    }
+}
+
+async fn describe(cluster: &mut Cluster, args: &ShareGroupsArgs, view: View) -> Result<(), Failure> {
+    let ids: BTreeSet<String> = GroupKind::Share.select(cluster, &args.group).await?.into_iter().collect();
+    let mut work = Work::of("describing groups", 2 * ids.len());
+    let mut groups = Vec::new();
+    for id in &ids {
+        let mut group = work.step(cluster.describe_share_group(id)).await.map_err(failure)?;
+        group.members.sort_by(|a, b| a.member_id.cmp(&b.member_id));
+        groups.push(group);
+    }
+    let mut rows = Vec::new();
+    for group in groups {
+        match args.form.output {
+            Output::Json => rows.extend(work.step(json(cluster, group, view)).await?),
+            Output::Text => work.step(print_table(cluster, &group, view, args.verbose)).await?,
+        }
+    }
+    if args.form.output == Output::Json { print([Value::from(rows)]) } else { Ok(()) }
+}
+
+async fn print_table(cluster: &mut Cluster, group: &DescribedGroup, view: View, verbose: bool) -> Result<(), Failure> {
+    let id = &group.group_id;
+    let lines = match view {
+        View::Offsets => tables::offsets(id, &offsets(cluster, id).await?, verbose),
+        View::Members => tables::members(group, verbose),
+        View::State => tables::state(group, verbose),
+    };
+    crate::terminal::progress::hide();
+    if view != View::Offsets && group.state == "Empty" {
+        say(format_args!("\nShare group '{id}' has no active members."));
+    }
+    if !lines.is_empty() {
+        write!(io::stdout(), "{}", paragraph(&lines))?;
+    }
+    if view == View::State { group_kind::print_last_rebalance(cluster, id).await } else { Ok(()) }
+}
+
+async fn json(cluster: &mut Cluster, mut group: DescribedGroup, view: View) -> Result<Vec<Value>, Failure> {
+    Ok(match view {
+        View::Offsets => tables::offsets_json(&group.group_id, &offsets(cluster, &group.group_id).await?),
+        View::Members => tables::members_json(&group),
+        View::State => {
+            group.last_rebalance = cluster.last_rebalance(&group.group_id).await?;
+            vec![describe::state_json(&group)]
+        }
+    })
+}
+
+/// Returns the progress in each partition. Like Kafka's tool, it omits the partitions with an error, and logs a warning.
+async fn offsets(cluster: &mut Cluster, id: &str) -> Result<BTreeMap<TopicPartition, SharePartitionOffset>, Failure> {
+    let found = cluster.share_group_offsets(id).await.map_err(|error| Failure::Failed(sentence(&error)))?;
+    let known = |((topic, partition), offset): (TopicPartition, Result<_, ClientError>)| {
+        let offset =
+            offset.inspect_err(|error| tracing::warn!("cannot read the offset of {topic}-{partition}: {error}"));
+        Some(((topic, partition), offset.ok()?))
+    };
+    Ok(found.into_iter().filter_map(known).collect())
+}
+
+async fn reset(cluster: &mut Cluster, id: &str, options: &Reset, form: Form) -> Result<(), Failure> {
+    check_is_empty(cluster, id).await?;
+    let mut report = Report::new(form);
+    let current = offsets(cluster, id).await?;
+    let partitions = match &options.topics {
+        None => current.keys().cloned().collect(),
+        Some(topics) => {
+            new_offsets::partitions(cluster, topics).await.map_err(|error| Failure::Failed(sentence(&error)))?
+        }
+    };
+    let starts = current.into_iter().filter_map(|(partition, it)| Some((partition, it.start_offset?))).collect();
+    let wanted = new_offsets::wanted(&options.goal, id, true, partitions, &mut report)?;
+    let offsets = new_offsets::determine(cluster, wanted, &starts, &report).await?;
+    let mut plan = Plan::default();
+    if !offsets.is_empty() {
+        if options.execute {
+            alter(cluster, id, &offsets).await?;
+        }
+        plan.add(id, offsets);
+    }
+    write!(io::stdout(), "{}", plan.show(form.output, options.export.then_some(false), Plan::lines))?;
+    report.finish()
+}
+
+/// Fails with exit code 1 if the group has members. A group that does not exist can be reset, which creates it.
+async fn check_is_empty(cluster: &mut Cluster, id: &str) -> Result<(), Failure> {
+    match if_found(cluster.describe_share_group(id).await) {
+        Ok(Some(group)) if !matches!(group.state.as_str(), "Empty" | "Dead") => {
+            say_error(format_args!("Share group '{id}' is not empty."));
+        }
+        Err(error) => say_error(format_args!("{}", sentence(&error))),
+        Ok(_) => return Ok(()),
+    }
+    Err(Failure::Reported)
+}
+
+async fn alter(cluster: &mut Cluster, id: &str, offsets: &[(TopicPartition, i64)]) -> Result<(), Failure> {
+    let (mut failed, error): (Vec<TopicPartition>, _) = match cluster.alter_share_group_offsets(id, offsets).await {
+        Err(error) => (offsets.iter().map(|(partition, _)| partition.clone()).collect(), Some(error)),
+        Ok(results) => {
+            let failed = results.iter().filter(|(_, result)| result.is_err()).map(|(partition, _)| partition.clone());
+            (failed.collect(), results.into_values().find_map(Result::err))
+        }
+    };
+    let Some(error) = error else { return Ok(()) };
+    reset::sort_by_partition(&mut failed, |partition| partition);
+    let names: Vec<String> = failed.iter().map(|(topic, partition)| format!("{topic}-{partition}")).collect();
+    let (reason, names) = (sentence(&error), names.join(", "));
+    Err(Failure::Failed(format!("{reason} Failed altering group offsets for the following partitions: [{names}]")))
+}
+
+async fn delete_offsets(cluster: &mut Cluster, id: &str, topics: &[String], output: Output) -> Result<(), Failure> {
+    let topics: Vec<String> = topics.iter().cloned().collect::<BTreeSet<_>>().into_iter().collect();
+    let deleted = cluster.delete_share_group_offsets(id, &topics).await;
+    let missing = ClientError::refused(ErrorCode::UnknownServerError);
+    let error = |topic: &String| match &deleted {
+        Err(error) => Some(error),
+        Ok(results) => results.get(topic).map_or(Some(&missing), |result| result.as_ref().err()),
+    };
+    let results: Vec<_> = topics.iter().map(|topic| (topic.as_str(), error(topic).map(sentence))).collect();
+    if output == Output::Json {
+        let mut table = Table::new(&["Topic", "Error"]);
+        results.iter().for_each(|(topic, error)| table.add([json!(topic), json!(error)]));
+        return deletion_results::print_json(&table, &mut io::stdout());
+    }
+    print(topics.iter().find_map(error).and_then(deletion_headline))?;
+    Ok(write!(io::stdout(), "{}", paragraph(&tables::deleted_topics(&results)))?)
+}
+
+/// Returns the line above the table of a failed deletion. An error of a single topic has none.
+fn deletion_headline(error: &ClientError) -> Option<String> {
+    use ErrorCode::{
+        GroupAuthorizationFailed, GroupIdNotFound, InvalidGroupId, NonEmptyGroup, TopicAuthorizationFailed,
+        UnknownTopicOrPartition,
+    };
+    match error.code() {
+        Some(TopicAuthorizationFailed | UnknownTopicOrPartition) => None,
+        Some(InvalidGroupId | GroupIdNotFound | GroupAuthorizationFailed | NonEmptyGroup) => {
+            Some(format!("\nError: {}", sentence(error)))
+        }
+        _ => Some(format!("\nError: Encounter some unknown error: {}", exception(error))),
+    }
+}

@@ -1,0 +1,167 @@
+//! `yeoul storage`: manages the log directories of a stopped broker. Replaces `kafka-storage`.
+
+mod format;
+mod info;
+mod initial_voters;
+mod recover;
+mod scram;
+
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+use ::config::BrokerConfig;
+use clap::{Args, Subcommand};
+use host::{Host, Random};
+use protocol::Uuid;
+
+use super::HELP;
+use crate::connection::{read_properties, resolve_references};
+use crate::feature_levels;
+use crate::terminal::failure::Failure;
+use crate::terminal::table::Form;
+
+pub use format::scram_credential;
+
+const EXAMPLES: &str = "\
+  yeoul storage format --cluster-id $(yeoul storage random-uuid) --config server.properties --standalone
+  yeoul storage info --config server.properties
+  yeoul storage recover --config server.properties";
+
+/// The subcommand.
+#[derive(Args, Debug)]
+#[command(help_template = HELP, before_help = EXAMPLES, disable_help_subcommand = true)]
+pub struct StorageArgs {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, Subcommand)]
+enum Action {
+    /// Format the log directories of a new node
+    Format(format::FormatArgs),
+    /// Show the cluster ID, node ID and problems of the log directories
+    #[command(help_template = HELP, before_help = "yeoul storage info --config server.properties")]
+    Info(Info),
+    /// Generate a random UUID, for example for a cluster
+    #[command(help_template = HELP, before_help = "yeoul storage random-uuid")]
+    RandomUuid,
+    /// Show the default feature levels of a release
+    #[command(help_template = HELP, before_help = "yeoul storage version-mapping --release-version 4.0")]
+    VersionMapping(Release),
+    /// Show the dependencies of feature levels
+    #[command(help_template = HELP, before_help = "yeoul storage feature-dependencies --feature transaction.version=2")]
+    FeatureDependencies(Levels),
+    /// Recover log directories after a crash, so that Apache Kafka can use them
+    Recover(recover::RecoverArgs),
+}
+
+/// The properties file of a node.
+#[derive(Args, Debug)]
+pub struct ConfigFile {
+    /// Kafka's `server.properties`
+    #[arg(long, short, value_name = "FILE")]
+    config: PathBuf,
+}
+
+/// The arguments of `storage info`.
+#[derive(Args, Debug)]
+struct Info {
+    #[command(flatten)]
+    file: ConfigFile,
+    #[command(flatten)]
+    form: Form,
+}
+
+/// The arguments of `storage version-mapping`.
+#[derive(Args, Debug)]
+struct Release {
+    /// A release such as 4.4 or 4.0-IV1 [default: the latest]
+    #[arg(long, short, value_name = "VERSION")]
+    release_version: Option<String>,
+    #[command(flatten)]
+    form: Form,
+}
+
+/// The arguments of `storage feature-dependencies`.
+#[derive(Args, Debug)]
+struct Levels {
+    /// A feature and its level, for example group.version=1
+    #[arg(long, short, required = true, value_name = "FEATURE=LEVEL")]
+    feature: Vec<String>,
+    #[command(flatten)]
+    form: Form,
+}
+
+/// Runs the command.
+pub fn run(args: StorageArgs) -> Result<(), Failure> {
+    let mut out = io::stdout().lock();
+    match args.action {
+        Action::Format(args) => format::run(&Host::real(), &args, &mut out),
+        Action::Info(Info { file, form }) => {
+            info::run(&Host::real(), &read_config(&file.config)?, form.output, &mut out)
+        }
+        Action::RandomUuid => Ok(writeln!(out, "{}", random_uuid(&*Host::real().random))?),
+        Action::VersionMapping(Release { release_version, form }) => {
+            let text = feature_levels::version_mapping(release_version.as_deref(), form.output)?;
+            Ok(write!(out, "{text}")?)
+        }
+        Action::FeatureDependencies(Levels { feature, form }) => {
+            Ok(write!(out, "{}", feature_levels::dependencies(&feature, form.output)?)?)
+        }
+        Action::Recover(args) => recover::run(&Host::real(), &args, &mut out),
+    }
+}
+
+/// Reads the settings of a node. The error has a line for each invalid setting.
+fn read_config(file: &Path) -> Result<BrokerConfig, Failure> {
+    let properties = resolve_references(&read_properties(file)?).map_err(Failure::Failed)?;
+    let (config, notices) = BrokerConfig::of_stopped_node(&properties).map_err(|errors| {
+        let lines: Vec<String> = errors.iter().map(|error| properties.located(&error.to_string())).collect();
+        Failure::Failed(lines.join("\n"))
+    })?;
+    notices.iter().for_each(|notice| tracing::debug!(?notice, "setting"));
+    Ok(config)
+}
+
+/// Returns the log directories of a node, including the directory of the metadata log.
+fn directories(config: &BrokerConfig) -> Vec<PathBuf> {
+    let mut directories = config.node.log_dirs.clone();
+    if !directories.contains(&config.node.metadata_log_dir) {
+        directories.push(config.node.metadata_log_dir.clone());
+    }
+    directories
+}
+
+/// Returns a random UUID that does not start with a hyphen, because the command line would treat it as a flag.
+pub fn random_uuid(random: &dyn Random) -> Uuid {
+    loop {
+        let mut bytes = [0; 16];
+        random.fill(&mut bytes);
+        let uuid = Uuid::from_random(bytes);
+        if !uuid.to_string().starts_with('-') {
+            return uuid;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicU8, Ordering};
+
+    use super::*;
+
+    /// Fills the bytes with 0xfb, which base64 encodes as "-...", then with the next number.
+    struct Counted(AtomicU8);
+
+    impl Random for Counted {
+        fn fill(&self, bytes: &mut [u8]) {
+            bytes.fill(self.0.fetch_add(1, Ordering::Relaxed));
+        }
+    }
+
+    #[test]
+    fn a_uuid_does_not_start_with_a_hyphen() {
+        let random = Counted(AtomicU8::new(0xfb));
+        assert_eq!(random_uuid(&random), Uuid::from_random([0xfc; 16]));
+    }
+}

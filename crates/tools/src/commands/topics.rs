@@ -1,0 +1,199 @@
+//! `yeoul topics`: creates, lists, describes, alters and deletes topics. Replaces `kafka-topics`.
+
+mod arguments;
+mod describe;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Write};
+use std::time::Duration;
+
+use client::{ClientError, Cluster, DescribedTopic, NewTopic, PartitionReassignment};
+use protocol::ErrorCode;
+use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
+use serde_json::{Value, json};
+
+pub use arguments::TopicsArgs;
+use arguments::{Action, Creation};
+use describe::Topic;
+
+use crate::connection::block_on;
+use crate::java::order::{DEFAULT_CAPACITY, name_hash, sort_as_java_map};
+use crate::scripts::is_called_as_script;
+use crate::terminal::failure::Failure;
+use crate::terminal::progress::waiting;
+use crate::terminal::table::{Output, Table};
+use crate::topic_filter::TopicFilter;
+
+/// The source of a config with its default value.
+const DEFAULT_CONFIG: i8 = 5;
+/// The time for which `--describe` waits for the active controller.
+const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Runs the command. Under the name of Kafka's script, it also prints errors on standard output.
+pub fn run(args: TopicsArgs) -> Result<(), Failure> {
+    args.check()?;
+    let mut out = io::stdout().lock();
+    match block_on(act(&args, &mut out)) {
+        Err(Failure::Failed(reason)) if is_called_as_script() => {
+            writeln!(out, "Error while executing topic command : {reason}")?;
+            Err(Failure::Failed(reason))
+        }
+        done => done,
+    }
+}
+
+async fn act(args: &TopicsArgs, out: &mut impl Write) -> Result<(), Failure> {
+    let action = args.action()?;
+    let mut cluster = args.brokers.connect().await?;
+    match action {
+        Action::Create(creation) => create(&mut cluster, creation, args.if_not_exists, out).await,
+        Action::List => list(&mut cluster, args, out).await,
+        Action::Describe => describe(&mut cluster, args, out).await,
+        Action::Delete => delete(&mut cluster, args).await,
+        Action::Alter { partitions, assignment } => alter(&mut cluster, args, partitions, assignment.as_deref()).await,
+    }
+}
+
+async fn create(
+    cluster: &mut Cluster,
+    creation: Creation,
+    if_not_exists: bool,
+    out: &mut impl Write,
+) -> Result<(), Failure> {
+    let Creation { topic: name, partitions, replication_factor, assignment, configs } = creation;
+    if name.is_empty() {
+        return Err(Failure::failed("The given topic name '' cannot be represented in a request."));
+    }
+    let topic = NewTopic { name, partitions, replication_factor, assignment, configs };
+    let created = cluster.create_topic(&topic).await;
+    // Kafka's tool validates the configs first. If they are invalid, it prints no warning about the name.
+    let has_invalid_config = created.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::InvalidConfig));
+    if topic.name.contains(['.', '_']) && !has_invalid_config {
+        writeln!(out, "{}", arguments::COLLISION_WARNING)?;
+    }
+    match created {
+        Ok(()) => Ok(writeln!(out, "Created topic {}.", topic.name)?),
+        Err(error) if if_not_exists && error.code() == Some(ErrorCode::TopicAlreadyExists) => Ok(()),
+        Err(error) => Err(error.into()),
+    }
+}
+
+async fn list(cluster: &mut Cluster, args: &TopicsArgs, out: &mut impl Write) -> Result<(), Failure> {
+    let names = names(cluster, args).await?;
+    if args.form.output == Output::Json {
+        let mut table = Table::new(&["Topic"]);
+        names.iter().for_each(|name| table.add([json!(name)]));
+        return Ok(write!(out, "{}", table.show(Output::Json))?);
+    }
+    Ok(writeln!(out, "{}", names.join("\n"))?)
+}
+
+async fn delete(cluster: &mut Cluster, args: &TopicsArgs) -> Result<(), Failure> {
+    let names = existing(cluster, args).await?;
+    if names.is_empty() { Ok(()) } else { Ok(cluster.delete_topics(&names).await?) }
+}
+
+async fn alter(
+    cluster: &mut Cluster,
+    args: &TopicsArgs,
+    partitions: i32,
+    assignment: Option<&[Vec<i32>]>,
+) -> Result<(), Failure> {
+    let names = existing(cluster, args).await?;
+    for topic in cluster.describe_topics(&names).await? {
+        // The list contains the existing partitions too, which do not move.
+        let new = assignment.map(|all| all.get(topic.partitions.len()..).unwrap_or_default());
+        cluster.create_partitions(&topic.name, partitions, new).await?;
+    }
+    Ok(())
+}
+
+async fn describe(cluster: &mut Cluster, args: &TopicsArgs, out: &mut impl Write) -> Result<(), Failure> {
+    let names = existing(cluster, args).await?;
+    let operation = format!("describing {} topics", names.len());
+    let mut topics = waiting(operation, cluster.describe_topics(&names)).await?;
+    let count = topics.len();
+    sort_as_java_map(&mut topics, count, |topic| name_hash(&topic.name));
+    let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
+    let configs = configs(cluster, &names).await?;
+    let live = live_brokers(cluster).await?;
+    let mut reassignments = reassignments(cluster).await;
+    let mut described_topics = Vec::new();
+    for (described, configs) in topics.into_iter().zip(configs) {
+        let reassignments = reassignments.remove(&described.name).unwrap_or_default();
+        let topic = topic(described, configs, reassignments);
+        match args.form.output {
+            Output::Text => {
+                describe::lines(&topic, args.selection(), &live).iter().try_for_each(|line| writeln!(out, "{line}"))?
+            }
+            Output::Json => described_topics.extend(describe::json(&topic, args.selection(), &live)),
+        }
+    }
+    match args.form.output {
+        Output::Text => Ok(()),
+        Output::Json => Ok(writeln!(out, "{}", Value::from(described_topics))?),
+    }
+}
+
+async fn configs(
+    cluster: &mut Cluster,
+    names: &[String],
+) -> Result<Vec<Vec<DescribeConfigsResourceResult>>, ClientError> {
+    if names.is_empty() { Ok(Vec::new()) } else { cluster.topic_configs(names).await }
+}
+
+/// Returns the reassignments by topic and partition. Returns none after an error, because operators need `--describe` during an outage.
+async fn reassignments(cluster: &mut Cluster) -> BTreeMap<String, BTreeMap<i32, PartitionReassignment>> {
+    let mut topics: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
+    if let Ok(Ok(ongoing)) = tokio::time::timeout(CONTROLLER_TIMEOUT, cluster.partition_reassignments(None)).await {
+        for ((topic, number), reassignment) in ongoing {
+            topics.entry(topic).or_default().insert(number, reassignment);
+        }
+    }
+    topics
+}
+
+async fn live_brokers(cluster: &mut Cluster) -> Result<Vec<i32>, ClientError> {
+    let metadata = cluster.metadata(Some(&[]), false).await?;
+    Ok(metadata.brokers.iter().map(|broker| broker.node_id).collect())
+}
+
+fn topic(
+    described: DescribedTopic,
+    mut configs: Vec<DescribeConfigsResourceResult>,
+    reassignments: BTreeMap<i32, PartitionReassignment>,
+) -> Topic {
+    sort_as_java_map(&mut configs, DEFAULT_CAPACITY, |config| name_hash(&config.name));
+    let min_isr = configs.iter().find(|config| config.name == "min.insync.replicas");
+    let min_isr = min_isr.and_then(|config| config.value.as_ref()?.parse().ok()).unwrap_or(1);
+    let own = configs.into_iter().filter(|config| config.config_source != DEFAULT_CONFIG);
+    let configs = own.map(|config| (config.name, config.value.unwrap_or("null".to_owned()))).collect();
+    Topic { described, configs, min_isr, reassignments }
+}
+
+/// Returns the selected topics. Fails if there are none, unless `--if-exists` is set.
+async fn existing(cluster: &mut Cluster, args: &TopicsArgs) -> Result<Vec<String>, Failure> {
+    let names = names(cluster, args).await?;
+    let selection = match (args.described_id(), &args.topic) {
+        (Some(id), _) => Some(format!("TopicId '{id}'")),
+        (None, Some(topic)) => Some(format!("Topic '{topic}'")),
+        (None, None) => None,
+    };
+    match selection {
+        Some(selection) if names.is_empty() && !args.if_exists => {
+            Err(Failure::Failed(format!("{selection} does not exist as expected")))
+        }
+        _ => Ok(names),
+    }
+}
+
+/// Returns the sorted names of the selected topics.
+async fn names(cluster: &mut Cluster, args: &TopicsArgs) -> Result<Vec<String>, Failure> {
+    let id = args.described_id();
+    let pattern = args.topic.as_deref().filter(|_| id.is_none()).unwrap_or(".*");
+    let filter = TopicFilter::new(pattern, !args.exclude_internal).map_err(Failure::Failed)?;
+    let topics = cluster.topics().await?.into_iter();
+    let selected = topics.filter(|topic| id.is_none_or(|id| id == topic.topic_id));
+    let names: BTreeSet<String> = selected.filter_map(|topic| topic.name).collect();
+    Ok(names.into_iter().filter(|name| filter.accepts(name)).collect())
+}

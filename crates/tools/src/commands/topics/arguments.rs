@@ -1,0 +1,401 @@
+//! The flags of `yeoul topics` and their valid combinations.
+
+use clap::Args;
+use protocol::Uuid;
+
+use super::describe::Selection;
+use crate::commands::HELP;
+use crate::connection::Brokers;
+use crate::terminal::failure::{Failure, say};
+use crate::terminal::table::Form;
+
+/// The warning about a topic name with a period or an underscore.
+pub const COLLISION_WARNING: &str = "WARNING: Due to limitations in metric names, topics with a period ('.') or underscore ('_') \
+     could collide. To avoid issues it is best to use either, but not both.";
+
+/// The warning about a removed flag.
+const DELETE_CONFIG_WARNING: &str = "delete-config option is no longer supported and deprecated since version 4.0. \
+     The config will be fully removed in future releases.";
+
+/// The error for `--alter` with configs.
+const ALTER_CONFIG_ERROR: &str = "Option combination \"[[config], [bootstrap-server]]\" can't be used with option \"[alter]\" \
+     (To alter topic configurations, the kafka-configs tool can be used.)";
+
+const EXAMPLES: &str = "\
+  yeoul topics --bootstrap-server 127.0.0.1:9092 --create --topic flights --partitions 6 --config retention.ms=86400000
+  yeoul topics --bootstrap-server 127.0.0.1:9092 --list
+  yeoul topics --bootstrap-server 127.0.0.1:9092 --describe --topic 'flights|airports'
+  yeoul topics --bootstrap-server 127.0.0.1:9092 --alter --topic flights --partitions 12
+  yeoul topics --bootstrap-server 127.0.0.1:9092 --delete --topic flights";
+
+const ONE_ACTION: &str = "Command must include exactly one action: --list, --describe, --create, --alter or --delete";
+
+/// The arguments of `topics`.
+#[derive(Args, Debug, Default)]
+#[command(help_template = HELP, before_help = EXAMPLES)]
+pub struct TopicsArgs {
+    #[command(flatten)]
+    pub brokers: Brokers,
+    #[command(flatten)]
+    pub form: Form,
+
+    /// Create a topic
+    #[arg(long, help_heading = "Actions")]
+    pub create: bool,
+    /// List topics
+    #[arg(long, help_heading = "Actions")]
+    pub list: bool,
+    /// Describe topics
+    #[arg(long, help_heading = "Actions")]
+    pub describe: bool,
+    /// Add partitions to topics
+    #[arg(long, help_heading = "Actions")]
+    pub alter: bool,
+    /// Delete topics
+    #[arg(long, help_heading = "Actions")]
+    pub delete: bool,
+
+    /// Topic name; a regular expression except with --create
+    #[arg(long)]
+    pub topic: Option<String>,
+    /// Topic ID, with --describe
+    #[arg(long, value_name = "UUID")]
+    pub topic_id: Option<Uuid>,
+    /// Number of partitions
+    #[arg(long, value_name = "N", allow_negative_numbers = true)]
+    pub partitions: Option<i32>,
+    /// Number of replicas of each partition
+    #[arg(long, value_name = "N", allow_negative_numbers = true)]
+    pub replication_factor: Option<i32>,
+    /// Broker IDs of the replicas of each partition, for example 1:2,2:3
+    #[arg(long, value_name = "LIST")]
+    pub replica_assignment: Option<String>,
+    /// Config of the new topic
+    #[arg(long, value_name = "KEY=VALUE")]
+    pub config: Vec<String>,
+    /// Config to delete; no longer supported, use `configs`
+    #[arg(long, value_name = "KEY", hide = true)]
+    pub delete_config: Vec<String>,
+    /// Do nothing if the topic exists
+    #[arg(long)]
+    pub if_not_exists: bool,
+    /// Do nothing if the topic does not exist
+    #[arg(long)]
+    pub if_exists: bool,
+    /// Exclude internal topics
+    #[arg(long)]
+    pub exclude_internal: bool,
+
+    /// Only partitions with replicas that are not in sync
+    #[arg(long)]
+    pub under_replicated_partitions: bool,
+    /// Only partitions without a leader
+    #[arg(long)]
+    pub unavailable_partitions: bool,
+    /// Only partitions with fewer in-sync replicas than min.insync.replicas
+    #[arg(long)]
+    pub under_min_isr_partitions: bool,
+    /// Only partitions with exactly min.insync.replicas in-sync replicas
+    #[arg(long)]
+    pub at_min_isr_partitions: bool,
+    /// Only topics with their own configs
+    #[arg(long)]
+    pub topics_with_overrides: bool,
+    /// Maximum number of partitions in a response
+    #[arg(long, value_name = "N")]
+    pub partition_size_limit_per_response: Option<i32>,
+}
+
+/// The requested action.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Action {
+    Create(Creation),
+    List,
+    Describe,
+    Delete,
+    Alter { partitions: i32, assignment: Option<Vec<Vec<i32>>> },
+}
+
+/// The settings of a new topic.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Creation {
+    pub topic: String,
+    pub partitions: Option<i32>,
+    pub replication_factor: Option<i16>,
+    pub assignment: Vec<Vec<i32>>,
+    pub configs: Vec<(String, String)>,
+}
+
+impl TopicsArgs {
+    /// Rejects invalid combinations of flags with Kafka's messages.
+    pub fn check(&self) -> Result<(), Failure> {
+        let usage = |text: &str| Err(Failure::Usage(text.to_owned()));
+        if !self.delete_config.is_empty() {
+            say(format_args!("{DELETE_CONFIG_WARNING}"));
+        }
+        let [action] = self.actions()[..] else { return usage(ONE_ACTION) };
+        if self.brokers.bootstrap_server.is_empty() {
+            return usage("--bootstrap-server must be specified");
+        }
+        if action == "alter" && !self.config.is_empty() {
+            return usage(ALTER_CONFIG_ERROR);
+        }
+        if action == "describe" && self.if_exists && self.topic.is_none() && self.topic_id.is_none() {
+            return usage("--topic or --topic-id is required to describe a topic");
+        }
+        if !matches!(action, "list" | "describe") && self.topic.is_none() {
+            return usage("Missing required argument \"[topic]\"");
+        }
+        if action == "alter" && self.partitions.is_none() {
+            return usage("Missing required argument \"[partitions]\"");
+        }
+        match self.first_conflict(action) {
+            Some((option, other)) => usage(&format!("Option \"[{option}]\" can't be used with option \"[{other}]\"")),
+            None => Ok(()),
+        }
+    }
+
+    fn actions(&self) -> Vec<&'static str> {
+        let all = [
+            ("create", self.create),
+            ("list", self.list),
+            ("describe", self.describe),
+            ("alter", self.alter),
+            ("delete", self.delete),
+        ];
+        all.into_iter().filter_map(|(name, is_set)| is_set.then_some(name)).collect()
+    }
+
+    /// Returns the first flag that cannot be combined with the action or with another flag.
+    fn first_conflict(&self, action: &'static str) -> Option<(&'static str, &'static str)> {
+        let allowed: [(&str, bool, &[&str]); 12] = [
+            ("config", !self.config.is_empty(), &["create"]),
+            ("partitions", self.partitions.is_some(), &["create", "alter"]),
+            ("replication-factor", self.replication_factor.is_some(), &["create"]),
+            ("replica-assignment", self.replica_assignment.is_some(), &["create", "alter"]),
+            ("under-replicated-partitions", self.under_replicated_partitions, &["describe"]),
+            ("under-min-isr-partitions", self.under_min_isr_partitions, &["describe"]),
+            ("at-min-isr-partitions", self.at_min_isr_partitions, &["describe"]),
+            ("unavailable-partitions", self.unavailable_partitions, &["describe"]),
+            ("topics-with-overrides", self.topics_with_overrides, &["describe"]),
+            ("if-exists", self.if_exists, &["alter", "delete", "describe"]),
+            ("if-not-exists", self.if_not_exists, &["create"]),
+            ("exclude-internal", self.exclude_internal, &["list", "describe"]),
+        ];
+        let conflict = allowed.iter().find(|(_, is_set, actions)| *is_set && !actions.contains(&action));
+        let conflict = conflict.map(|(option, ..)| (*option, action));
+        conflict.or_else(|| self.conflict_of_numbers()).or_else(|| self.conflict_of_selections())
+    }
+
+    /// Returns a filter for partitions that is combined with `--topics-with-overrides`, which prints no partitions.
+    fn conflict_of_selections(&self) -> Option<(&'static str, &'static str)> {
+        let of_partitions = [
+            ("under-replicated-partitions", self.under_replicated_partitions),
+            ("under-min-isr-partitions", self.under_min_isr_partitions),
+            ("at-min-isr-partitions", self.at_min_isr_partitions),
+            ("unavailable-partitions", self.unavailable_partitions),
+        ];
+        let (option, _) = of_partitions.into_iter().find(|(_, is_set)| *is_set)?;
+        self.topics_with_overrides.then_some((option, "topics-with-overrides"))
+    }
+
+    fn conflict_of_numbers(&self) -> Option<(&'static str, &'static str)> {
+        let list = "replica-assignment";
+        let with_partitions = self.create && self.partitions.is_some();
+        let other = if with_partitions { "partitions" } else { "replication-factor" };
+        let is_conflict = with_partitions || self.replication_factor.is_some();
+        (self.replica_assignment.is_some() && is_conflict).then_some((list, other))
+    }
+
+    /// Returns the requested action, or an error that Kafka's tool reports before it connects to the cluster.
+    pub fn action(&self) -> Result<Action, Failure> {
+        Ok(match self.actions().first() {
+            Some(&"create") => Action::Create(self.creation()?),
+            Some(&"delete") => Action::Delete,
+            Some(&"describe") => Action::Describe,
+            Some(&"alter") => Action::Alter {
+                partitions: self.partitions.unwrap_or_default(),
+                assignment: self.replica_assignment.as_deref().map(parse_assignment).transpose()?,
+            },
+            _ => Action::List,
+        })
+    }
+
+    fn creation(&self) -> Result<Creation, Failure> {
+        let failed = |text: &str| Failure::Failed(text.to_owned());
+        if self.partitions.is_some_and(|count| count < 1) {
+            return Err(failed("The partitions must be greater than 0"));
+        }
+        let replicas = |count| i16::try_from(count).ok().filter(|count| *count >= 1);
+        let replication_factor = match self.replication_factor {
+            Some(count) => Some(
+                replicas(count)
+                    .ok_or_else(|| failed("The replication factor must be between 1 and 32767 inclusive"))?,
+            ),
+            None => None,
+        };
+        let assignment = self.replica_assignment.as_deref().map(parse_assignment).transpose()?;
+        Ok(Creation {
+            topic: self.topic.clone().unwrap_or_default(),
+            partitions: self.partitions,
+            replication_factor,
+            assignment: assignment.unwrap_or_default(),
+            configs: self.config.iter().map(|pair| parse_config(pair)).collect::<Result<_, _>>()?,
+        })
+    }
+
+    /// Returns the ID of the topic to describe. Like Kafka's tool, it ignores the flag for other actions.
+    pub fn described_id(&self) -> Option<Uuid> {
+        self.topic_id.filter(|_| self.describe)
+    }
+
+    /// Returns the filter of `--describe`.
+    pub fn selection(&self) -> Selection {
+        Selection {
+            under_replicated: self.under_replicated_partitions,
+            unavailable: self.unavailable_partitions,
+            under_min_isr: self.under_min_isr_partitions,
+            at_min_isr: self.at_min_isr_partitions,
+            with_overrides: self.topics_with_overrides,
+        }
+    }
+}
+
+/// Parses a config. The value must not be empty or contain `=`.
+fn parse_config(pair: &str) -> Result<(String, String), Failure> {
+    let message =
+        "requirement failed: Invalid topic config: all configs to be added must be in the format \"key=val\".";
+    match pair.trim_end_matches('=').split('=').collect::<Vec<_>>()[..] {
+        [key, value] => Ok((key.trim().to_owned(), value.trim().to_owned())),
+        _ => Err(Failure::failed(message)),
+    }
+}
+
+/// Parses `1:2,2:3` as the replicas of each partition.
+fn parse_assignment(text: &str) -> Result<Vec<Vec<i32>>, Failure> {
+    let partitions: Vec<Vec<i32>> = text.split(',').map(parse_replicas).collect::<Result<_, _>>()?;
+    let count = partitions.first().map_or(0, Vec::len);
+    match partitions.iter().position(|nodes| nodes.len() != count) {
+        Some(partition) => Err(Failure::failed(format!(
+            "Partition {partition} has different replication factor: {:?}",
+            partitions[partition]
+        ))),
+        None => Ok(partitions),
+    }
+}
+
+fn parse_replicas(text: &str) -> Result<Vec<i32>, Failure> {
+    let mut nodes: Vec<i32> = Vec::new();
+    for word in text.split(':') {
+        let node = word.trim().parse();
+        let node = node.map_err(|_| Failure::failed(format!("For input string: \"{}\"", word.trim())))?;
+        if nodes.contains(&node) {
+            let text = format!("Partition replica lists may not contain duplicate entries: {node}");
+            return Err(Failure::Failed(text));
+        }
+        nodes.push(node);
+    }
+    Ok(nodes)
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{FromArgMatches, Parser};
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Line {
+        #[command(flatten)]
+        args: TopicsArgs,
+    }
+
+    fn parsed(line: &str) -> TopicsArgs {
+        let words = ["topics", "--bootstrap-server", "h:1"].into_iter().chain(line.split_whitespace());
+        Line::try_parse_from(words).unwrap().args
+    }
+
+    fn usage_error(line: &str) -> String {
+        match parsed(line).check() {
+            Err(Failure::Usage(text)) => text,
+            other => panic!("{line}: {other:?}"),
+        }
+    }
+
+    #[test]
+    fn exactly_one_action_is_required() {
+        assert_eq!(usage_error("--list --create --topic x"), ONE_ACTION);
+        assert_eq!(usage_error("--topic x"), ONE_ACTION);
+        let nowhere = TopicsArgs { list: true, ..TopicsArgs::default() };
+        let text = "--bootstrap-server must be specified".to_owned();
+        assert_eq!(nowhere.check(), Err(Failure::Usage(text)));
+    }
+
+    #[test]
+    fn invalid_combinations_are_rejected_with_kafkas_messages() {
+        for (line, words) in [
+            ("--list --partitions 3", "Option \"[partitions]\" can't be used with option \"[list]\""),
+            ("--create --topic w --if-exists", "Option \"[if-exists]\" can't be used with option \"[create]\""),
+            (
+                "--create --topic w --replica-assignment 1,1 --partitions 2",
+                "Option \"[replica-assignment]\" can't be used with option \"[partitions]\"",
+            ),
+            ("--create", "Missing required argument \"[topic]\""),
+            ("--alter --topic w", "Missing required argument \"[partitions]\""),
+            ("--alter --topic w --config a=b", ALTER_CONFIG_ERROR),
+            (
+                "--describe --topics-with-overrides --unavailable-partitions",
+                "Option \"[unavailable-partitions]\" can't be used with option \"[topics-with-overrides]\"",
+            ),
+            ("--describe --if-exists", "--topic or --topic-id is required to describe a topic"),
+        ] {
+            assert_eq!(usage_error(line), words, "{line}");
+        }
+        assert_eq!(parsed("--alter --topic w --partitions 4 --replica-assignment 1,1,1,1").check(), Ok(()));
+    }
+
+    #[test]
+    fn the_flags_determine_the_settings_of_a_new_topic() {
+        let args = parsed("--create --topic t --partitions 2 --replication-factor 1 --config a=b --config x=y ");
+        let pair = |key: &str, value: &str| (key.to_owned(), value.to_owned());
+        let creation = Creation {
+            topic: "t".to_owned(),
+            partitions: Some(2),
+            replication_factor: Some(1),
+            assignment: Vec::new(),
+            configs: vec![pair("a", "b"), pair("x", "y")],
+        };
+        assert_eq!(args.action(), Ok(Action::Create(creation)));
+        for wrong in ["a", "a=", "a=b=c", "a=b,c=d"] {
+            assert!(parse_config(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn numbers_out_of_range_are_rejected_without_a_request() {
+        for (line, words) in [
+            ("--partitions 0", "The partitions must be greater than 0"),
+            ("--partitions -3", "The partitions must be greater than 0"),
+            ("--replication-factor 0", "The replication factor must be between 1 and 32767 inclusive"),
+            ("--replication-factor 32768", "The replication factor must be between 1 and 32767 inclusive"),
+            ("--replica-assignment 1,x", "For input string: \"x\""),
+            ("--replica-assignment 1,1:2", "Partition 1 has different replication factor: [1, 2]"),
+            ("--replica-assignment 1:1", "Partition replica lists may not contain duplicate entries: 1"),
+        ] {
+            let result = parsed(&format!("--create --topic t {line}")).action();
+            assert_eq!(result, Err(Failure::Failed(words.to_owned())), "{line}");
+        }
+        assert_eq!(parse_assignment("1:2,2:3"), Ok(vec![vec![1, 2], vec![2, 3]]));
+    }
+
+    #[test]
+    fn bootstrap_servers_are_separated_by_commas() {
+        let matches = <TopicsArgs as Args>::augment_args(clap::Command::new("topics")).get_matches_from([
+            "topics",
+            "--bootstrap-server=a:1,b:2",
+            "--list",
+        ]);
+        let args = TopicsArgs::from_arg_matches(&matches).unwrap();
+        assert_eq!(args.brokers.bootstrap_server, ["a:1", "b:2"]);
+    }
+}

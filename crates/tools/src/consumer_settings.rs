@@ -1,0 +1,219 @@
+//! The options of a consumer and of a group member, from Kafka's client settings.
+
+use std::time::Duration;
+
+use client::{AcquireMode, Assignor, ConsumerOptions, GroupOptions, GroupProtocol, ShareOptions, Start};
+use host::OsRandom;
+
+use crate::commands::consumer_groups::time::parse_duration;
+use crate::commands::storage::random_uuid;
+use crate::connection::{Settings, invalid};
+use crate::terminal::failure::Failure;
+
+const STRATEGY: &str = "partition.assignment.strategy";
+const REMOTE_ASSIGNOR: &str = "group.remote.assignor";
+/// Settings for members of classic groups. With the consumer protocol, the coordinator determines them.
+const CLASSIC_ONLY: [&str; 3] = [STRATEGY, "heartbeat.interval.ms", "session.timeout.ms"];
+/// Settings that a share consumer rejects, in the order of Kafka's message. The group's configs replace most of them.
+const NOT_IN_SHARE_GROUPS: [&str; 10] = [
+    "auto.offset.reset",
+    "enable.auto.commit",
+    "group.instance.id",
+    "isolation.level",
+    STRATEGY,
+    "interceptor.classes",
+    "session.timeout.ms",
+    "heartbeat.interval.ms",
+    "group.protocol",
+    REMOTE_ASSIGNOR,
+];
+
+/// Returns the options of a consumer.
+pub fn consumer_options(settings: &Settings, reset: Start) -> Result<ConsumerOptions, Failure> {
+    let default = ConsumerOptions::default();
+    group_protocol(settings)?;
+    let levels = ["read_committed", "read_uncommitted"];
+    let level = settings.one_of("isolation.level", &levels)?;
+    Ok(ConsumerOptions {
+        read_committed: level.is_some_and(|level| level.eq_ignore_ascii_case("read_committed")),
+        wait_max: settings.millis("fetch.max.wait.ms", default.wait_max)?,
+        fetch_bytes_max: settings.number("fetch.max.bytes", default.fetch_bytes_max)?,
+        partition_bytes_max: settings.number("max.partition.fetch.bytes", default.partition_bytes_max)?,
+        // With a maximum of 0, the consumer would never return a record.
+        poll_records_max: settings.number("max.poll.records", default.poll_records_max)?.max(1),
+        reset,
+        rack: settings.text("client.rack").unwrap_or_default().to_owned(),
+        ..default
+    })
+}
+
+/// Returns the value of `auto.offset.reset`, if it is set.
+pub fn reset_policy(settings: &Settings) -> Result<Option<Start>, Failure> {
+    let key = "auto.offset.reset";
+    let Some(text) = settings.text(key) else { return Ok(None) };
+    let since = |text: &str| u64::try_from(parse_duration(text).ok()?).ok().map(Duration::from_millis);
+    let start = match text {
+        "earliest" => Some(Start::Earliest),
+        "latest" => Some(Start::Latest),
+        "none" => Some(Start::Fail),
+        _ => text.strip_prefix("by_duration:").and_then(since).map(Start::Since),
+    };
+    let invalid_policy = || {
+        let words =
+            "The value must be either 'earliest', 'latest', 'none' or of the format 'by_duration:<PnDTnHnMn.nS.>'.";
+        invalid(key, text, &format!("Invalid value `{text}` for configuration {key}. {words}"))
+    };
+    start.map(Some).ok_or_else(invalid_policy)
+}
+
+/// Returns the assignors, which can be named like in Kafka or by the class names of Kafka.
+fn assignors(settings: &Settings, default: Vec<Assignor>) -> Result<Vec<Assignor>, Failure> {
+    let Some(list) = settings.text(STRATEGY) else { return Ok(default) };
+    let known = |name: &str| Assignor::named(name).ok_or_else(|| invalid(STRATEGY, name, "unsupported assignor"));
+    list.split(',').map(|name| known(name.trim())).collect()
+}
+
+/// Returns the group protocol. Rejects settings that belong to the other protocol.
+fn group_protocol(settings: &Settings) -> Result<GroupProtocol, Failure> {
+    let key = "group.protocol";
+    let name = settings.text(key).unwrap_or("classic").to_ascii_uppercase();
+    let unsupported: &[&str] = match name.as_str() {
+        "CLASSIC" => &[REMOTE_ASSIGNOR],
+        "CONSUMER" => &CLASSIC_ONLY,
+        _ => {
+            let text = settings.text(key).unwrap_or_default();
+            return Err(invalid(key, text, "String must be one of (case insensitive): CONSUMER, CLASSIC"));
+        }
+    };
+    if let Some(unsupported) = unsupported.iter().find(|key| settings.text(key).is_some()) {
+        return Err(Failure::failed(format!("{unsupported} cannot be set when group.protocol={name}")));
+    }
+    if name == "CLASSIC" {
+        return Ok(GroupProtocol::Classic);
+    }
+    let remote_assignor = settings.text(REMOTE_ASSIGNOR).map(str::to_owned);
+    Ok(GroupProtocol::Consumer { member_id: random_uuid(&OsRandom), remote_assignor })
+}
+
+/// Returns whether the classic group protocol is used. `group_protocol` rejects invalid values.
+pub fn is_classic(settings: &Settings) -> bool {
+    settings.text("group.protocol").is_none_or(|name| name.eq_ignore_ascii_case("classic"))
+}
+
+/// Returns the maximum time between two polls, which must not be 0.
+fn poll_interval_max(settings: &Settings, default: Duration) -> Result<Duration, Failure> {
+    let key = "max.poll.interval.ms";
+    let interval = settings.millis(key, default)?;
+    if interval.is_zero() {
+        return Err(invalid(key, "0", "Value must be at least 1"));
+    }
+    Ok(interval)
+}
+
+/// Returns the options of a group member.
+pub fn group_options(settings: &Settings, id: String) -> Result<GroupOptions, Failure> {
+    if id.is_empty() {
+        return Err(Failure::failed("The group ID must not be empty"));
+    }
+    let default = GroupOptions::new(id);
+    let interval = settings.millis("auto.commit.interval.ms", Duration::from_secs(5))?;
+    Ok(GroupOptions {
+        protocol: group_protocol(settings)?,
+        session_timeout: settings.millis("session.timeout.ms", default.session_timeout)?,
+        poll_interval_max: poll_interval_max(settings, default.poll_interval_max)?,
+        heartbeat_interval: settings.millis("heartbeat.interval.ms", default.heartbeat_interval)?,
+        assignors: assignors(settings, default.assignors.clone())?,
+        instance_id: settings.text("group.instance.id").map(str::to_owned),
+        auto_commit_interval: settings.boolean("enable.auto.commit", true)?.then_some(interval),
+        ..default
+    })
+}
+
+/// Returns the options of a member of a share group. Each call creates a new member ID.
+pub fn share_options(settings: &Settings, id: String) -> Result<(ConsumerOptions, ShareOptions), Failure> {
+    let rejected: Vec<&str> = NOT_IN_SHARE_GROUPS.into_iter().filter(|key| settings.text(key).is_some()).collect();
+    if !rejected.is_empty() {
+        return Err(Failure::failed(format!("{} cannot be set when using a share group.", rejected.join(", "))));
+    }
+    let GroupOptions { group_id, poll_interval_max, .. } = group_options(settings, id)?;
+    let mode = settings.one_of("share.acquire.mode", &["batch_optimized", "record_limit"])?;
+    let acquire_mode = match mode.is_some_and(|mode| mode.eq_ignore_ascii_case("record_limit")) {
+        true => AcquireMode::RecordLimit,
+        false => AcquireMode::BatchOptimized,
+    };
+    let share = ShareOptions { group_id, member_id: random_uuid(&OsRandom), acquire_mode, poll_interval_max };
+    Ok((consumer_options(settings, Start::Latest)?, share))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn settings(pairs: &[&str]) -> Settings {
+        let pairs: Vec<String> = pairs.iter().map(|pair| (*pair).to_owned()).collect();
+        Settings::read(None, &pairs).unwrap()
+    }
+
+    fn options(pairs: &[&str]) -> Result<GroupOptions, Failure> {
+        group_options(&settings(pairs), "g".to_owned())
+    }
+
+    #[test]
+    fn assignors_have_names_and_class_names() {
+        let chosen =
+            |list: &str| options(&[&format!("partition.assignment.strategy={list}")]).map(|options| options.assignors);
+        let (sticky, cooperative) = (Assignor::Sticky, Assignor::CooperativeSticky);
+        assert_eq!(chosen(&format!("{}, range", sticky.class())), Ok(vec![sticky, Assignor::Range]));
+        assert_eq!(chosen(cooperative.class()), Ok(vec![cooperative]));
+        assert_eq!(chosen("cooperative-sticky"), Ok(vec![cooperative]));
+        assert!(chosen("com.example.Mine").is_err());
+        assert_eq!(options(&[]).unwrap().assignors, [Assignor::Range, cooperative]);
+    }
+
+    #[test]
+    fn the_maximum_poll_interval_must_not_be_zero() {
+        let interval = |pairs: &[&str]| options(pairs).map(|options| options.poll_interval_max);
+        assert_eq!(interval(&[]), Ok(Duration::from_secs(300)));
+        assert_eq!(interval(&["max.poll.interval.ms=7000"]), Ok(Duration::from_secs(7)));
+        let words = "Invalid value 0 for configuration max.poll.interval.ms: Value must be at least 1";
+        assert_eq!(interval(&["max.poll.interval.ms=0"]), Err(Failure::Failed(words.to_owned())));
+    }
+
+    #[test]
+    fn each_protocol_rejects_the_settings_of_the_other() {
+        assert_eq!(options(&["group.protocol=Classic"]).unwrap().protocol, GroupProtocol::Classic);
+        let remote = options(&["group.protocol=consumer", "group.remote.assignor=uniform"]).unwrap().protocol;
+        assert!(matches!(remote, GroupProtocol::Consumer { remote_assignor: Some(name), .. } if name == "uniform"));
+        for (pairs, words) in [
+            (
+                ["group.protocol=consumer", "session.timeout.ms=9000"],
+                "session.timeout.ms cannot be set when group.protocol=CONSUMER",
+            ),
+            (
+                ["group.protocol=classic", "group.remote.assignor=range"],
+                "group.remote.assignor cannot be set when group.protocol=CLASSIC",
+            ),
+            (
+                ["group.protocol=nope", "group.id=g"],
+                "Invalid value nope for configuration group.protocol: \
+                 String must be one of (case insensitive): CONSUMER, CLASSIC",
+            ),
+        ] {
+            assert_eq!(options(&pairs).unwrap_err(), Failure::Failed(words.to_owned()));
+        }
+    }
+
+    #[test]
+    fn a_reset_policy_is_a_name_or_a_duration() {
+        let reset = |text: &str| reset_policy(&settings(&[&format!("auto.offset.reset={text}")]));
+        assert_eq!(reset("earliest"), Ok(Some(Start::Earliest)));
+        assert_eq!(reset("none"), Ok(Some(Start::Fail)));
+        assert_eq!(reset("by_duration:P1DT1S"), Ok(Some(Start::Since(Duration::from_secs(86_401)))));
+        assert_eq!(reset_policy(&settings(&[])), Ok(None));
+        let words = "Invalid value NONE for configuration auto.offset.reset: Invalid value `NONE` for configuration \
+                     auto.offset.reset. The value must be either 'earliest', 'latest', 'none' or of the format \
+                     'by_duration:<PnDTnHnMn.nS.>'.";
+        assert_eq!(reset("NONE"), Err(Failure::Failed(words.to_owned())));
+        assert!(reset("by_duration:-PT1S").is_err() && reset("by_duration:foo").is_err());
+    }
+}

@@ -1,0 +1,123 @@
+//! The ways in which a command can fail.
+
+use std::fmt::{self, Display};
+use std::io;
+use std::process::ExitCode;
+use std::sync::mpsc;
+use std::thread;
+use std::time::Duration;
+
+use client::ClientError;
+
+use super::json_log::{is_json, json_line};
+use super::progress;
+
+/// The exit code for invalid arguments.
+pub const EXIT_USAGE: u8 = 2;
+/// The exit code for all other failures. Commands that replace a Kafka tool also return it for invalid arguments.
+pub const EXIT_FAILURE: u8 = 1;
+
+/// How long a server waits until its last message is written to standard error.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The reason why a command failed.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Failure {
+    /// The arguments are invalid.
+    Usage(String),
+    /// The operation failed.
+    Failed(String),
+    /// The command has already printed the error.
+    Reported,
+    /// A signal stopped the command, and the command has cleaned up. Contains the exit code for that signal.
+    Interrupted(u8),
+    /// The reader closed the output, for example `head`. This is not an error.
+    ClosedPipe,
+}
+
+impl Failure {
+    /// Creates a failure of an operation.
+    pub fn failed(reason: impl Display) -> Failure {
+        Failure::Failed(reason.to_string())
+    }
+
+    /// Returns the message, or an empty string if there is none.
+    pub fn into_reason(self) -> String {
+        match self {
+            Failure::Usage(reason) | Failure::Failed(reason) => reason,
+            Failure::Reported | Failure::Interrupted(_) | Failure::ClosedPipe => String::new(),
+        }
+    }
+
+    /// Prints the message to standard error and returns the exit code.
+    pub fn report(self, imitates_kafka: bool) -> ExitCode {
+        match self {
+            Failure::Usage(reason) => {
+                say_error(format_args!("{reason}\n\nSee --help for usage."));
+                ExitCode::from(if imitates_kafka { EXIT_FAILURE } else { EXIT_USAGE })
+            }
+            Failure::Failed(reason) => {
+                say_error(format_args!("{reason}"));
+                ExitCode::from(EXIT_FAILURE)
+            }
+            Failure::Reported => ExitCode::from(EXIT_FAILURE),
+            Failure::Interrupted(code) => ExitCode::from(code),
+            Failure::ClosedPipe => ExitCode::SUCCESS,
+        }
+    }
+}
+
+/// Prints a line to standard error. Unlike `eprintln!` it does not panic if standard error is closed.
+pub fn say(line: fmt::Arguments<'_>) {
+    print("INFO", line);
+}
+
+/// Prints an error to standard error, in the form that `--log-format` selects.
+pub fn say_error(line: fmt::Arguments<'_>) {
+    print("ERROR", line);
+}
+
+fn print(level: &str, line: fmt::Arguments<'_>) {
+    use std::io::Write;
+    progress::hide();
+    let _ =
+        if is_json() { writeln!(io::stderr(), "{}", json_line(level, line)) } else { writeln!(io::stderr(), "{line}") };
+}
+
+/// Prints a line for a server that is about to exit. It does not wait longer than some seconds for the reader of standard error.
+pub fn say_within_timeout(line: String) {
+    let (done, written) = mpsc::channel();
+    let write = move || {
+        say_error(format_args!("{line}"));
+        let _ = done.send(());
+    };
+    if thread::Builder::new().spawn(write).is_ok() {
+        let _ = written.recv_timeout(WRITE_TIMEOUT);
+    }
+}
+
+impl From<ClientError> for Failure {
+    fn from(error: ClientError) -> Failure {
+        Failure::failed(error)
+    }
+}
+
+impl From<io::Error> for Failure {
+    fn from(error: io::Error) -> Failure {
+        match error.kind() {
+            io::ErrorKind::BrokenPipe => Failure::ClosedPipe,
+            _ => Failure::failed(error),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_closed_pipe_is_not_an_error() {
+        assert_eq!(Failure::from(io::Error::from(io::ErrorKind::BrokenPipe)), Failure::ClosedPipe);
+        assert!(matches!(Failure::from(io::Error::from(io::ErrorKind::StorageFull)), Failure::Failed(_)));
+    }
+}

@@ -1,0 +1,11 @@
+//! What a command exchanges with its terminal: tables, units, progress, errors and signals.
+
+pub mod columns;
+pub mod failure;
+pub mod interrupt;
+pub mod json_log;
+pub mod progress;
+pub mod table;
+pub mod units;
+
+pub(crate) mod suggested_values;
