@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The crates that start threads or take locks.
+/// The crates in `crates/broker` that start threads or take locks.
 const SIMULATED: [&str; 3] = ["storage", "quorum", "server"];
 /// Parts of the standard library and of tokio whose behavior a seed cannot determine, and their replacements.
 const REPLACED: [(&str, &str); 12] = [
@@ -22,7 +22,7 @@ const REPLACED: [(&str, &str); 12] = [
 ];
 
 fn simulated_sources() -> Vec<PathBuf> {
-    let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("../broker");
     SIMULATED.iter().flat_map(|name| sources(&crates.join(name).join("src"))).collect()
 }
 
