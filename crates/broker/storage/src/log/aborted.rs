@@ -2,8 +2,6 @@
 //!
 //! If an index has no proof, a reader scans its own batches up to their markers. So it never waits for a rebuild of the index.
 
-use std::sync::atomic::Ordering;
-
 use host::threads::RwLock;
 
 use super::{Log, LogSlice, ReadRequest, SliceData};
@@ -172,16 +170,13 @@ impl Log {
 
     /// Returns the numbers of truncations and of replaced segments, or `None` during a truncation.
     fn generation(&self) -> Option<(u64, u64)> {
-        let counts = (self.truncation_count(), self.replacements.load(Ordering::Acquire));
+        let counts = (self.truncation_count(), self.segments.replacements());
         (!self.is_truncating()).then_some(counts)
     }
 
     /// Returns the end offset for consumers with `isolation.level=read_committed`.
     pub fn last_stable_offset(&self) -> i64 {
-        // In the other order, a transaction could begin and pass the high watermark between the two reads.
-        let high_watermark = self.high_watermark();
-        let first_unstable = self.first_unstable.load(Ordering::Acquire).max(self.log_start_offset());
-        high_watermark.min(first_unstable)
+        self.offsets.last_stable()
     }
 
     /// Releases the transactions whose markers are below the high watermark.

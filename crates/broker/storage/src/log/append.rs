@@ -1,7 +1,6 @@
 //! Appends records to a log.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use bytes::{Bytes, BytesMut};
 use protocol::records::{BatchHeader, set_base_offset_and_epoch};
@@ -28,7 +27,7 @@ impl Log {
     }
 
     fn append_owned(self: &Arc<Self>, records: BytesMut, info: AppendInfo) -> Result<Appended, AppendError> {
-        let frozen = self.frozen.read();
+        let frozen = self.moving.frozen.read();
         if *frozen && !self.is_deleted() {
             return Err(AppendError::Frozen(records));
         }
@@ -145,9 +144,7 @@ impl Log {
         };
         let batches = batches.iter().map(add).collect();
         // The last stable offset must stop at a new transaction before another thread can find its batch.
-        if writer.producers.first_unstable_offset().is_some()
-            || self.first_unstable.load(Ordering::Acquire) != super::NO_TRANSACTION
-        {
+        if writer.producers.first_unstable_offset().is_some() || self.offsets.has_unstable() {
             self.update_last_stable_offset(writer);
         }
         self.push(batches);

@@ -1,7 +1,6 @@
 //! The functions of a log that the cleaner uses.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use host::HashMap;
@@ -145,7 +144,7 @@ impl Log {
         let (base_offset, size) = (cleaned.base_offset(), cleaned.size());
         let sealed = Segment::sealed(self.partition_dir.clone(), base_offset, size, end_offset);
         self.segments.write().splice(position, [Arc::new(sealed)]);
-        self.replacements.fetch_add(1, Ordering::AcqRel);
+        self.segments.count_replacement();
         // After a crash, some of the segments can still be marked as not flushed.
         let is_original = |segment: &Arc<Segment>| originals.iter().any(|known| Arc::ptr_eq(known, segment));
         state.unsynced.retain(|segment| !is_original(segment));
@@ -163,7 +162,7 @@ impl Log {
     /// `destage`.
     pub(super) fn in_segments<T, E>(&self, search: impl Fn() -> Result<T, E>) -> Result<T, E> {
         loop {
-            let before = self.replacements.load(Ordering::Acquire);
+            let before = self.segments.replacements();
             let found = search();
             if found.is_ok() || before == self.completed_replacements() {
                 return found;
@@ -186,7 +185,7 @@ impl Log {
     /// happens if the scheduled removal of an older file with the same name also removes the newer one.
     pub(super) fn completed_replacements(&self) -> u64 {
         let _state = self.destage.lock();
-        self.replacements.load(Ordering::Acquire)
+        self.segments.replacements()
     }
 
     /// Returns the positions of these segments in the list, or `None` if the list has changed.

@@ -1,9 +1,10 @@
 //! Copies a log to another log directory while it is in use (KIP-113).
 
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use host::threads::{Mutex, RwLock};
 use protocol::records::{BatchError, Batches, read_end_txn, verify};
 
 use super::fetched::check_follows;
@@ -11,34 +12,59 @@ use super::validate::CheckedBatch;
 use super::{Log, Position};
 use crate::{AppendError, StorageError};
 
+/// The state of a log's move to another log directory.
+pub(super) struct MoveState {
+    /// Whether appends are paused. Each append holds this lock for reading.
+    pub(super) frozen: RwLock<bool>,
+    /// The copy in the other log directory.
+    copy: Mutex<Weak<Log>>,
+    /// Whether the log may have restarted since it was last copied. This is unknown after the log was opened.
+    may_have_restarted: AtomicBool,
+}
+
+impl MoveState {
+    pub(super) fn new() -> MoveState {
+        MoveState { frozen: RwLock::new(false), copy: Mutex::default(), may_have_restarted: AtomicBool::new(true) }
+    }
+
+    pub(super) fn note_restart(&self) {
+        self.may_have_restarted.store(true, Ordering::Release);
+    }
+
+    /// Returns whether the log may have restarted since the last call.
+    fn take_restart(&self) -> bool {
+        self.may_have_restarted.swap(false, Ordering::AcqRel)
+    }
+}
+
 impl Log {
     /// Rejects appends until the log is [thawed](Log::thaw). Waits for running appends, and returns the position at the end of the log.
     pub fn freeze(self: &Arc<Self>) -> Position {
-        *self.frozen.write() = true;
+        *self.moving.frozen.write() = true;
         let _writer = self.writer.lock();
-        self.closed.store(true, Ordering::Release);
+        self.status.set_closed(true);
         self.end_position()
     }
 
     /// Accepts appends again, and calls the [watchers](Log::watch).
     pub fn thaw(&self) {
         let writer = self.writer.lock();
-        self.closed.store(self.is_deleted(), Ordering::Release);
+        self.status.set_closed(self.is_deleted());
         drop(writer);
-        *self.frozen.write() = false;
+        *self.moving.frozen.write() = false;
         self.watchers.call();
     }
 
     /// Returns whether the log is frozen. That ends soon: either appends are accepted again, or another log replaces this one.
     pub fn is_frozen(&self) -> bool {
-        *self.frozen.read() && !self.is_deleted()
+        *self.moving.frozen.read() && !self.is_deleted()
     }
 
     /// Copies the next records, about 1 MiB, and waits until the copy has flushed them. Before that, truncates the copy where this log was
     /// truncated. Copies records above the high watermark only while the log is frozen, because others can still be truncated. Returns the
     /// number of bytes, or 0 if nothing is left to copy. Blocks on disk I/O.
     pub fn copy_to(&self, copy: &Arc<Log>) -> Result<usize, AppendError> {
-        *self.copy.lock() = Arc::downgrade(copy);
+        *self.moving.copy.lock() = Arc::downgrade(copy);
         loop {
             let truncation_count = self.truncation_count();
             self.empty_outdated(copy)?;
@@ -62,7 +88,7 @@ impl Log {
     /// Returns whether a copy in another log directory has begun. A cleaning that began earlier does not harm the copy: it removes only
     /// tombstones and markers whose records an earlier cleaning has removed.
     pub(crate) fn has_copy(&self) -> bool {
-        self.copy.lock().upgrade().is_some_and(|copy| !copy.is_deleted())
+        self.moving.copy.lock().upgrade().is_some_and(|copy| !copy.is_deleted())
     }
 
     /// Fails if the next call would truncate and copy the batches from `offset` on again. No checksum covers the leader epoch of a batch.
@@ -77,9 +103,9 @@ impl Log {
     /// Empties the copy of a compacted log that may have restarted. The copy can [lack keys](Log::truncation_loses_keys) that this log has
     /// received again, and the leader epochs do not show that. After a start, the cleaner may also not have known the copy.
     fn empty_outdated(&self, copy: &Arc<Log>) -> Result<(), AppendError> {
-        if self.may_have_restarted.swap(false, Ordering::AcqRel) && self.may_be_compacted() && !copy.is_empty() {
+        if self.moving.take_restart() && self.may_be_compacted() && !copy.is_empty() {
             let restarted = copy.restart_copy(self.log_start_offset());
-            return restarted.inspect_err(|_| self.may_have_restarted.store(true, Ordering::Release));
+            return restarted.inspect_err(|_| self.moving.note_restart());
         }
         Ok(())
     }

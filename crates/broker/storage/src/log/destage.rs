@@ -2,7 +2,6 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use host::{AlignedBuffer, BLOCK_BYTES, File, OpenMode};
 use protocol::records::BatchHeader;
@@ -176,13 +175,13 @@ impl Log {
     /// Writes all acknowledged batches to the segments.
     pub(crate) fn destage(&self, writer: &mut SegmentWriter) -> Result<(), StorageError> {
         let mut state = self.destage.lock();
-        self.queued.store(false, Ordering::Release);
+        self.backlog.destage.set(false);
         while !self.is_deleted() {
             self.rewind_if_necessary(&mut state)?;
             let limit = self.acknowledged_end();
             let run = self.tail.read().next_to_destage(limit, DESTAGE_BYTES);
             if run.is_empty() {
-                self.ready_bytes.store(0, Ordering::Release);
+                self.backlog.clear_ready();
                 return Ok(());
             }
             self.destage_run(&mut state, writer, &run)?;
@@ -231,11 +230,10 @@ impl Log {
         }
         let end = run.last().map_or(0, |last| last.last_offset + 1);
         self.hand_over_aborted(segment, run.first().map_or(end, |first| first.base_offset), end);
-        self.destaged_end.store(end, Ordering::Release);
+        self.offsets.set_destaged_end(state, end);
         self.tail.write().note_destaged(run.len());
         state.written_bytes += bytes;
-        let ready = self.ready_bytes.load(Ordering::Acquire);
-        self.ready_bytes.fetch_sub(bytes.min(ready), Ordering::AcqRel);
+        self.backlog.subtract_ready(bytes);
         Ok(())
     }
 

@@ -2,7 +2,6 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use host::threads::{Mutex, MutexGuard, unlocked};
 
@@ -56,12 +55,12 @@ impl Log {
         if recovery_point > self.durable_end_offset() {
             self.flush_dirs(state)?;
         }
-        self.note_flushed(recovery_point);
+        self.offsets.note_flushed(state, recovery_point);
         state.unsynced.retain(|segment| segment.next_offset() > recovery_point);
         self.remove_marks(state, recovery_point)?;
         self.flush_names(state)?;
         self.flush_epochs(state)?;
-        self.recovery_point.store(recovery_point, Ordering::Release);
+        self.offsets.set_recovery_point(state, recovery_point);
         self.forget_aborted_below(recovery_point);
         Ok(())
     }
@@ -69,7 +68,7 @@ impl Log {
     /// Flushes all segments, and returns the end of their records.
     fn flush_segments(&self, state: &mut MutexGuard<'_, DestageState>) -> Result<i64, StorageError> {
         self.rewind_if_necessary(state)?;
-        let end_offset = self.destaged_end.load(Ordering::Acquire);
+        let end_offset = self.offsets.destaged_end();
         state.flushing_end = end_offset;
         self.release_space_ahead(state)?;
         let active = self.segments.read().last().map(|segment| segment.base_offset());
@@ -78,7 +77,7 @@ impl Log {
             let is_active = active == Some(segment.base_offset());
             segment.flush_indexes(!is_active)?;
             // A segment writer flushes its writes.
-            if segment.next_offset() > self.flushed_end.load(Ordering::Acquire) {
+            if segment.next_offset() > self.offsets.flushed_end() {
                 self.flush_segment(state, &segment)?;
             }
             if is_idle || !is_active {
@@ -104,18 +103,12 @@ impl Log {
         self.flush_dirs(state)
     }
 
-    /// Records that all batches below an offset are flushed in segments.
-    pub(super) fn note_flushed(&self, end_offset: i64) {
-        self.flushed_end.fetch_max(end_offset, Ordering::AcqRel);
-        self.durable_end.fetch_max(end_offset, Ordering::AcqRel);
-    }
-
     /// Completes a segment before the next one is created. Its final length must be on disk first. Otherwise recovery finds zeroes after the
     /// last batch and removes the next segment. If the topic acknowledges records from memory, the next checkpoint flushes the segment.
     pub(super) fn end_segment(&self, state: &mut DestageState, segment: &Segment) -> Result<(), StorageError> {
         trim(segment)?;
         // The recovery point can reach the end of the segment without another flush. A start then trusts the length of the file.
-        let is_flushed_later = segment.next_offset() > state.flushing_end.max(self.flushed_end.load(Ordering::Acquire));
+        let is_flushed_later = segment.next_offset() > state.flushing_end.max(self.offsets.flushed_end());
         if self.config.load().ack_from_memory && is_flushed_later {
             self.mark_unflushed(state, segment.next_offset())?;
             segment.complete_indexes();

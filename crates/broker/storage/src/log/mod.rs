@@ -1,19 +1,11 @@
 //! The log of a partition. Appended records are first kept in memory and in the journal, and written to segments later.
 //!
-//! | lock | protects | held |
-//! | --- | --- | --- |
-//! | `frozen` | whether appends are accepted | during an append; never during disk I/O |
-//! | `writer` | the order of appends, and the producer state | while a batch gets its offsets; never during disk I/O, except truncation |
-//! | `destage` | the end of the segments | while batches are written to them |
-//! | `tail` | the newest batches | while pointers to batches are added or cloned |
-//! | `segments` | the list of segments | while searching the list |
-//! | `truncations` | which appends were lost | while the outcome of an append is determined |
-//!
-//! A thread that holds a lock may acquire only locks further down in the table. Readers acquire only `tail` and `segments`.
+//! [`Log`] states the order of its locks, and [`LogOffsets`] the order of its offsets.
 
 mod aborted;
 mod age;
 mod append;
+mod backlog;
 mod compaction;
 mod config;
 mod copy;
@@ -26,6 +18,7 @@ mod gaps;
 mod late_retry;
 mod leadership;
 mod lookup;
+mod offsets;
 mod open;
 mod position;
 mod producer_files;
@@ -38,10 +31,12 @@ mod retention;
 mod role;
 mod roll;
 mod route;
+mod segment_list;
 mod segment_write;
 mod snapshot_check;
 mod space_ahead;
 mod start;
+mod status;
 mod truncate;
 mod unflushed;
 mod validate;
@@ -49,8 +44,7 @@ mod verification;
 mod watch;
 
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use host::threads::{Mutex, RwLock};
@@ -76,93 +70,64 @@ use crate::files::producer_snapshot::ProducerEntry;
 use crate::journal::{Lsn, Owner};
 use crate::log_dir::Context;
 use crate::producers::{Origin, Producers};
-use crate::segment::{PartitionDir, Segment};
+use crate::segment::PartitionDir;
 use crate::tail::Tail;
 use crate::{StorageError, TopicIdPartition};
 use aborted::RecentlyAborted;
+use backlog::Backlog;
+use copy::MoveState;
 use destage::DestageState;
 use leadership::Leadership;
-use position::Truncations;
+use offsets::LogOffsets;
 use producer_files::PendingSnapshot;
 use roll::ActiveFacts;
 use route::Routing;
+use segment_list::SegmentList;
+use status::Status;
 use watch::Watchers;
 
 /// When this many bytes are durable, a log's batches are written to its segment, unless that happens earlier for another reason.
 const DESTAGE_BYTES: usize = 1024 * 1024;
-/// Value of `first_unstable` if there is no open transaction.
-const NO_TRANSACTION: i64 = i64::MAX;
-/// Value of `truncating_to` if no truncation has begun.
-const NO_TRUNCATION: i64 = i64::MAX;
-/// Value of `replicated_end` if no other replica matters.
-const FOLLOWS_DISK: i64 = i64::MAX;
 
 /// The log of a partition.
+///
+/// # Locks
+/// A thread that holds a lock may acquire only locks further down in this table. Only the first three are ever held for long.
+///
+/// | lock | protects | held |
+/// | --- | --- | --- |
+/// | `frozen`, in `moving` | whether a move has paused the appends | during an append; never during disk I/O |
+/// | `writer` | the order of appends, the role and the producer state | while a batch gets its offsets; during disk I/O only in a truncation |
+/// | `destage` | the files, and the end of the segments | while a thread writes, flushes, replaces or removes segments |
+/// | `epochs` | the start of each leader epoch | during a lookup or a change |
+/// | `tail` | the newest batches, and the log end offset | while pointers to batches are added or cloned |
+/// | `segments` | the list of segments | during a search or a change of the list |
+/// | `truncations`, in `offsets` | which appends were lost | while ends fall, or the outcome of an append is determined |
+/// | `aborted`, `watchers`, `kept_snapshots`, `copy` in `moving` | one list or pointer each | alone: their holder acquires no other lock |
+///
+/// A read acquires neither `frozen` nor `writer`. It waits for `destage` only if it needs segments that can change under it: after a failed
+/// search, at a gap, or without a transaction index.
 pub struct Log {
     id: TopicIdPartition,
     partition_dir: Arc<PartitionDir>,
     context: Arc<Context>,
     config: ArcSwap<LogConfig>,
-    frozen: RwLock<bool>,
+
+    moving: MoveState,
     writer: Mutex<Writer>,
-    tail: RwLock<Tail>,
-    segments: RwLock<Vec<Arc<Segment>>>,
     destage: Mutex<DestageState>,
     epochs: RwLock<LeaderEpochs>,
+    tail: RwLock<Tail>,
+    segments: SegmentList,
+    offsets: LogOffsets,
     aborted: RecentlyAborted,
     watchers: Watchers,
-    /// Random, so that the logs do not all roll their segments at the same time.
-    jitter_seed: u64,
-    counts: Counts,
-    log_start: AtomicI64,
-    /// All records below this offset are on disk, in the journal or in segments.
-    durable_end: AtomicI64,
-    /// This replica has stored all records below this offset: on disk, or in the page cache if the topic acknowledges records before the
-    /// flush.
-    acknowledged_end: AtomicI64,
-    /// The in-sync replicas have stored all records below this offset, as far as this replica knows.
-    replicated_end: AtomicI64,
-    /// The last high watermark that the watchers know or will soon know.
-    announced_end: AtomicI64,
-    /// All records below this offset are in segments, but possibly not flushed.
-    destaged_end: AtomicI64,
-    /// All records below this offset are in segments and flushed.
-    flushed_end: AtomicI64,
-    /// The same, and also their indexes and the producer state are written.
-    recovery_point: AtomicI64,
-    /// Until the journal has released this entry, it must contain all records.
-    journal_until: AtomicU64,
-    /// The new end of the log if a truncation has begun. The log rejects appends until it is complete.
-    truncating_to: AtomicI64,
-    truncations: Mutex<Truncations>,
-    /// Size of the batches that are not acknowledged.
-    waiting_bytes: AtomicUsize,
-    /// First offset of the first open transaction.
-    first_unstable: AtomicI64,
     /// Offsets of the last two producer snapshots that do not belong to a segment, or -1.
     kept_snapshots: Mutex<[i64; 2]>,
-    /// Size of the batches that are durable but not in a segment.
-    ready_bytes: AtomicUsize,
-    /// Number of times that compaction has replaced segments.
-    replacements: AtomicU64,
-    /// The log is in the queue of the destage thread.
-    queued: AtomicBool,
-    /// The log is in the queue of the segment writers, or one of them is writing. Changes only while `writer` is held.
-    awaits_segment_writer: AtomicBool,
-    /// Records were appended or the log start offset advanced since the last checkpoint.
-    dirty: AtomicBool,
-    /// Watchers will be called soon.
-    notifying: AtomicBool,
-    /// Whether a consumer has read from this follower in its leader epoch.
-    has_consumers: AtomicBool,
-    /// Whether the log may have restarted since it was last copied to another log directory. This is unknown after the log was opened.
-    may_have_restarted: AtomicBool,
-    /// The copy in another log directory, during a move.
-    copy: Mutex<Weak<Log>>,
-    /// The journal has dropped all queued appends of the log. The log must be truncated to its durable end before it accepts more.
-    broken: AtomicBool,
-    closed: AtomicBool,
-    deleted: AtomicBool,
+
+    status: Status,
+    backlog: Backlog,
+    counts: Counts,
 }
 
 /// State that only appends use.
@@ -194,7 +159,7 @@ impl Log {
 
     /// Returns the first offset that can be read.
     pub fn log_start_offset(&self) -> i64 {
-        self.log_start.load(Ordering::Acquire)
+        self.offsets.log_start()
     }
 
     /// Returns the offset after the last record, in memory or on disk.
@@ -204,46 +169,45 @@ impl Log {
 
     /// Returns the offset after the last record on disk.
     pub fn durable_end_offset(&self) -> i64 {
-        self.durable_end.load(Ordering::Acquire)
+        self.offsets.durable_end()
     }
 
     /// Returns the offset below which all records are in segments and flushed.
     pub fn recovery_point(&self) -> i64 {
-        self.recovery_point.load(Ordering::Acquire)
+        self.offsets.recovery_point()
     }
 
     /// Returns the offset after the last record that consumers can read. All in-sync replicas have stored the earlier records: on disk, or in
     /// the page cache if the topic acknowledges records before the flush.
     pub fn high_watermark(&self) -> i64 {
-        self.acknowledged_end().min(self.replicated_end.load(Ordering::Acquire))
+        self.offsets.high_watermark()
     }
 
     /// Returns the offset after the last record that this replica has stored: on disk, or in the page cache if the topic acknowledges
     /// records before the flush.
     pub fn acknowledged_end(&self) -> i64 {
-        self.acknowledged_end.load(Ordering::Acquire)
+        self.offsets.acknowledged_end()
     }
 
     /// Updates everything that depends on the high watermark after it may have been raised. The caller holds no lock of the log.
     pub(crate) fn announce_high_watermark(self: &Arc<Self>) {
         {
-            // A truncation must not lower the ends in between. Producers see the new end after this block, and the next checkpoint must then
-            // include it.
-            let _truncations = self.truncations.lock();
-            self.acknowledged_end.fetch_max(self.durable_end_offset(), Ordering::AcqRel);
+            // Producers see the new end after this block, and the next checkpoint must then include it.
+            let truncations = self.offsets.truncations();
+            self.offsets.acknowledge_durable(&truncations);
             if self.acknowledged_end() > self.recovery_point() {
                 self.mark_dirty();
             }
         }
         let end = self.high_watermark();
-        if self.announced_end.swap(end, Ordering::AcqRel) == end {
+        if !self.offsets.note_announced(end) {
             if end < self.acknowledged_end() {
                 // Followers wait for these records.
                 self.queue_watchers();
             }
             return;
         }
-        if self.first_unstable.load(Ordering::Acquire) != NO_TRANSACTION {
+        if self.offsets.has_unstable() {
             // An append may have read the old high watermark while it held this lock.
             self.refresh_last_stable_offset();
         }
@@ -258,14 +222,14 @@ impl Log {
     }
 
     fn queue_watchers(self: &Arc<Self>) {
-        if !self.notifying.swap(true, Ordering::AcqRel) {
+        if self.backlog.announcement.enter() {
             self.context.announcer.add_changed(self.clone());
         }
     }
 
     /// Calls the watchers of the high watermark.
     pub(crate) fn call_watchers(&self) {
-        self.notifying.store(false, Ordering::Release);
+        self.backlog.announcement.set(false);
         self.watchers.call();
     }
 
@@ -301,8 +265,7 @@ impl Log {
 
     /// Returns the producer of the oldest open transaction, which holds back the last stable offset.
     pub fn oldest_open_transaction(&self) -> Option<ProducerEntry> {
-        let may_exist = self.first_unstable.load(Ordering::Acquire) != NO_TRANSACTION;
-        may_exist.then(|| self.writer.lock().producers.oldest_open_transaction())?
+        self.offsets.has_unstable().then(|| self.writer.lock().producers.oldest_open_transaction())?
     }
 
     /// Removes producers that have not written for `expiration_ms` and have no open transaction (KIP-98). Returns their number.
@@ -363,14 +326,14 @@ impl Log {
     }
 
     fn is_truncating(&self) -> bool {
-        self.truncating_to.load(Ordering::Acquire) != NO_TRUNCATION
+        self.offsets.truncating_to().is_some()
     }
 
     fn check_intact(&self) -> Result<(), StorageError> {
         if self.is_closed() {
             return Err(StorageError::Closed);
         }
-        if self.broken.load(Ordering::Acquire) {
+        if self.status.is_broken() {
             let journal = &self.context.journal;
             let failure = journal.failure().or_else(|| journal.shortage());
             return Err(failure.unwrap_or(StorageError::Failing("appends were lost".into())));
@@ -393,16 +356,16 @@ impl Log {
     /// Rejects all further appends.
     pub(crate) fn close(&self) {
         let _writer = self.writer.lock();
-        self.closed.store(true, Ordering::Release);
+        self.status.set_closed(true);
     }
 
     pub(crate) fn is_closed(&self) -> bool {
-        self.closed.load(Ordering::Acquire)
+        self.status.is_closed()
     }
 
     /// Returns whether the log was deleted. Deletion also calls the watchers of the high watermark.
     pub fn is_deleted(&self) -> bool {
-        self.deleted.load(Ordering::Acquire)
+        self.status.is_deleted()
     }
 
     /// Returns whether the names of the segments do not show the log start offset: it is after the start of the first segment, or the first
@@ -415,18 +378,13 @@ impl Log {
 
     /// Marks the log as clean, just before a checkpoint.
     pub(crate) fn clear_dirty(&self) {
-        self.dirty.store(false, Ordering::Release);
-    }
-
-    /// Marks the log as dirty after a failed checkpoint.
-    pub(crate) fn mark_dirty_again(self: &Arc<Self>) {
-        self.mark_dirty();
+        self.backlog.checkpoint.set(false);
     }
 
     /// Frees the memory of the log because it is deleted, and calls `remove_dir` to remove its directory while nothing can write there.
     pub(crate) fn delete<T>(&self, remove_dir: impl FnOnce() -> T) -> T {
         let state = self.destage.lock();
-        self.deleted.store(true, Ordering::Release);
+        self.status.mark_deleted();
         let cost = self.tail.write().clear();
         self.context.budget.give_back(cost);
         let done = remove_dir();
@@ -439,12 +397,12 @@ impl Log {
     /// Updates the last stable offset after the high watermark has changed or a transaction has ended.
     fn update_last_stable_offset(&self, writer: &mut Writer) {
         writer.producers.high_watermark_moved(self.high_watermark());
-        let first = writer.producers.first_unstable_offset();
-        self.first_unstable.store(first.unwrap_or(NO_TRANSACTION), Ordering::Release);
+        self.offsets.set_first_unstable(writer.producers.first_unstable_offset());
     }
 
-    fn mark_dirty(self: &Arc<Self>) {
-        if !self.dirty.swap(true, Ordering::AcqRel) {
+    /// Adds the log to the next checkpoint.
+    pub(crate) fn mark_dirty(self: &Arc<Self>) {
+        if self.backlog.checkpoint.enter() {
             self.context.work.add_dirty(self.clone());
         }
     }
@@ -456,25 +414,23 @@ impl Owner for Log {
     }
 
     fn has_flushed(&self, end_offset: i64) -> bool {
-        self.flushed_end.load(Ordering::Acquire) >= end_offset
+        self.offsets.flushed_end() >= end_offset
     }
 
     fn advance(self: Arc<Self>, end_offset: i64, bytes: usize) {
         assert!(end_offset <= self.log_end_offset(), "records after the end of the log cannot be on disk");
-        self.durable_end.fetch_max(end_offset, Ordering::AcqRel);
-        let without = |waiting: usize| Some(waiting.saturating_sub(bytes));
-        let _ = self.waiting_bytes.fetch_update(Ordering::AcqRel, Ordering::Acquire, without);
+        self.offsets.note_journaled(end_offset);
+        self.backlog.subtract_waiting(bytes);
         self.announce_high_watermark();
         self.mark_dirty();
-        let ready = self.ready_bytes.fetch_add(bytes, Ordering::AcqRel) + bytes;
-        if ready >= DESTAGE_BYTES && !self.queued.swap(true, Ordering::AcqRel) {
+        if self.backlog.add_ready(bytes) >= DESTAGE_BYTES && self.backlog.destage.enter() {
             self.context.work.add_ready(self.clone());
         }
     }
 
     fn start_at(self: Arc<Self>, offset: i64) {
         // Appends below this offset may be lost, or all records may be about to be removed.
-        let is_broken = self.broken.load(Ordering::Acquire) || self.is_truncating();
+        let is_broken = self.status.is_broken() || self.is_truncating();
         self.raise_start(if is_broken { offset.min(self.durable_end_offset()) } else { offset });
         self.mark_dirty();
         self.queue_watchers();
@@ -482,13 +438,13 @@ impl Owner for Log {
     }
 
     fn fail(self: Arc<Self>) {
-        if !self.broken.swap(true, Ordering::AcqRel) {
+        if self.status.mark_broken() {
             self.context.work.add_broken(self.clone());
         }
     }
 
     fn has_failed(&self) -> bool {
-        self.broken.load(Ordering::Acquire)
+        self.status.is_broken()
     }
 }
 

@@ -2,26 +2,32 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::Ordering;
 
 use arc_swap::ArcSwap;
 use host::DirEntry;
 use host::threads::{Mutex, RwLock};
 
 use super::aborted::RecentlyAborted;
+use super::backlog::Backlog;
+use super::copy::MoveState;
 use super::counts::Counts;
 use super::destage::DestageState;
 use super::gaps::crosses_boundary;
 use super::leadership::Leadership;
+use super::offsets::LogOffsets;
 use super::producer_files::{newest_snapshot, remove_snapshots_above, snapshot_offsets, stored_marker};
 use super::replay::{Conflict, Replay};
 use super::roll::ActiveFacts;
 use super::route::Routing;
+use super::segment_list::SegmentList;
+use super::status::Status;
 use super::unflushed::unflushed_ends;
 use super::watch::Watchers;
-use super::{FOLLOWS_DISK, Log, LogConfig, NO_TRANSACTION, NO_TRUNCATION, Writer};
+use super::{Log, LogConfig, Writer};
 use crate::files::leader_epochs::{self, LeaderEpochs};
 use crate::files::{FileError, names};
+use crate::journal::Lsn;
 use crate::log_dir::Context;
 use crate::producers::Producers;
 use crate::segment::{OnDisk, PartitionDir, Segment, SegmentError};
@@ -350,7 +356,7 @@ impl Log {
         let log = Log::assemble(context, id, partition_dir, config, loaded, (start_offset, start_offset));
         // The journal can contain the deletion of an earlier log of this partition. After a crash, only later records in the journal show
         // that the partition exists again.
-        log.journal_until.store(last_deletion, Ordering::Release);
+        log.status.use_journal_until(Lsn(last_deletion));
         log
     }
 
@@ -358,11 +364,11 @@ impl Log {
     /// only in the page cache, and the journal must not continue after records that a power failure can still remove.
     fn flush_recovered(&self, replay: &Replay) -> Result<(), StorageError> {
         let mut state = self.destage.lock();
-        if replay.covers(self.flushed_end.load(Ordering::Acquire)..self.destaged_end.load(Ordering::Acquire)) {
+        if replay.covers(self.offsets.flushed_end()..self.offsets.destaged_end()) {
             return Ok(());
         }
         self.flush_records(&mut state)?;
-        self.note_flushed(self.destaged_end.load(Ordering::Acquire));
+        self.offsets.note_flushed(&state, self.offsets.destaged_end());
         Ok(())
     }
 
@@ -444,7 +450,7 @@ impl Log {
         let mut epochs = loaded.epochs;
         epochs.truncate_from_end(end);
         epochs.truncate_from_start(log_start);
-        let recovery_point = if loaded.finished { end } else { recovery_point.min(end) };
+        let offsets = LogOffsets::new(log_start, if loaded.finished { end } else { recovery_point }, end);
         let writer = Writer {
             leadership: Leadership::default(),
             producers: loaded.producers,
@@ -452,7 +458,7 @@ impl Log {
             rolls_next: false,
             expects_retries: false,
             last_start: None,
-            routing: Routing::starting_at(end, recovery_point),
+            routing: Routing::starting_at(end, offsets.recovery_point()),
             snapshots: Vec::new(),
         };
         // A crash, or the clean shutdown of an empty log, leaves directory entries that are not flushed.
@@ -470,42 +476,19 @@ impl Log {
             partition_dir,
             context,
             config: ArcSwap::from_pointee(config),
-            frozen: RwLock::new(false),
+            moving: MoveState::new(),
             writer: Mutex::new(writer),
-            tail: RwLock::new(Tail::starting_at(end)),
-            segments: RwLock::new(loaded.segments),
             destage: Mutex::new(destage),
             epochs: RwLock::new(epochs),
+            tail: RwLock::new(Tail::starting_at(end)),
+            segments: SegmentList::new(loaded.segments),
+            offsets,
             aborted: RecentlyAborted::default(),
             watchers: Watchers::default(),
-            jitter_seed,
-            counts: Counts::default(),
-            log_start: AtomicI64::new(log_start),
-            durable_end: AtomicI64::new(end),
-            acknowledged_end: AtomicI64::new(end),
-            replicated_end: AtomicI64::new(FOLLOWS_DISK),
-            announced_end: AtomicI64::new(end),
-            destaged_end: AtomicI64::new(end),
-            flushed_end: AtomicI64::new(recovery_point),
-            recovery_point: AtomicI64::new(recovery_point),
-            journal_until: AtomicU64::new(0),
-            truncating_to: AtomicI64::new(NO_TRUNCATION),
-            truncations: Mutex::default(),
-            waiting_bytes: AtomicUsize::new(0),
-            first_unstable: AtomicI64::new(NO_TRANSACTION),
             kept_snapshots: Mutex::new([-1, loaded.snapshot.unwrap_or(-1)]),
-            ready_bytes: AtomicUsize::new(0),
-            replacements: AtomicU64::new(0),
-            queued: AtomicBool::new(false),
-            awaits_segment_writer: AtomicBool::new(false),
-            dirty: AtomicBool::new(false),
-            notifying: AtomicBool::new(false),
-            has_consumers: AtomicBool::new(false),
-            may_have_restarted: AtomicBool::new(true),
-            copy: Mutex::default(),
-            broken: AtomicBool::new(false),
-            closed: AtomicBool::new(false),
-            deleted: AtomicBool::new(false),
+            status: Status::default(),
+            backlog: Backlog::default(),
+            counts: Counts::default(),
         })
     }
 }

@@ -3,7 +3,6 @@
 use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use host::threads::channel;
 
@@ -88,13 +87,13 @@ impl Truncations {
 impl Log {
     /// Returns the position at the end of the log. The caller holds `writer`, or no appends can run.
     pub(super) fn end_position(self: &Arc<Self>) -> Position {
-        let truncations = self.truncations.lock().count;
+        let truncations = self.offsets.truncations().count;
         Position { log: self.clone(), end_offset: self.log_end_offset(), truncations }
     }
 
     /// Returns the number of truncations since the log was opened.
     pub(crate) fn truncation_count(&self) -> u64 {
-        self.truncations.lock().count
+        self.offsets.truncations().count
     }
 
     /// Returns whether a truncation has begun since `truncation_count` was read.
@@ -105,18 +104,18 @@ impl Log {
     /// Notes that the log is about to be truncated. Positions above the acknowledged records are lost. The caller holds `writer`.
     pub(super) fn end_positions(&self) {
         let error = self.failure();
-        let mut truncations = self.truncations.lock();
+        let mut truncations = self.offsets.truncations();
         truncations.add(Truncation { acknowledged_end: self.acknowledged_end(), error });
     }
 
     fn outcome_at(&self, position: &Position) -> Option<Result<(), StorageError>> {
         // Keep the lock while reading the end, so that no truncation can happen in between.
-        let truncations = self.truncations.lock();
+        let truncations = self.offsets.truncations();
         if let Some(outcome) = truncations.after(position) {
             return Some(outcome);
         }
         // A segment writer can still write records that the journal has dropped. Read the end last, because both writers raise it first.
-        let is_dropped = self.broken.load(Ordering::Acquire) && !self.awaits_segment_writer.load(Ordering::Acquire);
+        let is_dropped = self.status.is_broken() && !self.backlog.segment_write.get();
         let is_lost = is_dropped || self.is_deleted() || self.context.has_stopped();
         if position.end_offset <= self.acknowledged_end() {
             return Some(Ok(()));

@@ -3,7 +3,6 @@
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use protocol::records::{BatchHeader, Batches, EndTxn, read_end_txn, verify};
 
@@ -62,7 +61,7 @@ impl Log {
     /// Writes the pending snapshots up to the end of the segments, and creates a new one at the log end offset. Removes older snapshots
     /// that do not belong to a segment.
     pub(super) fn checkpoint_producers(&self) -> Result<(), StorageError> {
-        let destaged_end = self.destaged_end.load(Ordering::Acquire);
+        let destaged_end = self.offsets.destaged_end();
         let (due, truncation_count): (Vec<PendingSnapshot>, u64) = {
             let mut writer = self.writer.lock();
             // After a failed truncation, the producer state still contains the truncated records.

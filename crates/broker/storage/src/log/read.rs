@@ -1,7 +1,6 @@
 //! Reads records from a log.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use bytes::{Bytes, BytesMut};
 
@@ -95,7 +94,7 @@ impl Log {
                 return Ok(data);
             }
             // A failed restart has removed segments, but not the tail.
-            if self.truncating_to.load(Ordering::Acquire) < 0 {
+            if self.offsets.is_restarting() {
                 return Ok(SliceData::Empty);
             }
             // Otherwise batches have left the tail after the search in the segments.

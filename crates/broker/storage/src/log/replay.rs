@@ -2,7 +2,6 @@
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use host::HashSet;
@@ -164,7 +163,7 @@ impl Log {
     ) -> Result<(), StorageError> {
         let mut writer = self.writer.lock();
         if replay.truncated_to.is_some() {
-            self.journal_until.store(self.context.journal.durable().0, Ordering::Release);
+            self.status.use_journal_until(self.context.journal.durable());
         }
         let (is_known, replaced) = self.compare(&replay)?;
         recovery.conflicts.extend(replaced.map(Conflict::Replaced));
@@ -241,9 +240,8 @@ impl Log {
         self.push(vec![batch]);
         self.aborted.add(writer.producers.record(header, marker));
         self.epochs.write().assign(header.partition_leader_epoch, header.base_offset);
-        self.durable_end.store(header.next_offset(), Ordering::Release);
-        self.acknowledged_end.store(header.next_offset(), Ordering::Release);
-        self.ready_bytes.fetch_add(size, Ordering::AcqRel);
+        self.offsets.note_replayed(header.next_offset());
+        self.backlog.add_ready(size);
         recovery.replayed_batches += 1;
         recovery.replayed_bytes += size as u64;
     }

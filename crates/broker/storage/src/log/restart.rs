@@ -1,7 +1,5 @@
 //! Removes all records of a log, and starts it again at another offset.
 
-use std::sync::atomic::Ordering;
-
 use super::{Log, Writer};
 use crate::StorageError;
 use crate::files::leader_epochs::{self, LeaderEpochs};
@@ -17,8 +15,8 @@ impl Log {
             let mut state = self.destage.lock();
             state.finished = false;
             state.truncation_count += 1;
-            self.journal_until.store(lsn.0, Ordering::Release);
-            self.replacements.fetch_add(1, Ordering::AcqRel);
+            self.status.use_journal_until(lsn);
+            self.segments.count_replacement();
             self.truncate_snapshots(-1)?;
             self.remove_segments_above(-1)?;
             // A start after a crash must not read the old epochs together with the new log start offset.
@@ -29,32 +27,15 @@ impl Log {
             *self.epochs.write() = LeaderEpochs::default();
             let cost = self.tail.write().restart_at(offset);
             self.context.budget.give_back(cost);
-            self.move_all_offsets(offset);
+            self.offsets.restart_at(&state, offset);
         }
-        self.may_have_restarted.store(true, Ordering::Release);
+        self.moving.note_restart();
         self.aborted.truncate(0);
         writer.snapshots.clear();
         writer.producers = Producers::default();
-        writer.active = self.active_facts();
+        writer.active = self.active_facts(writer.active.jitter_seed);
         writer.routing.truncate(offset);
         self.update_last_stable_offset(writer);
         Ok(())
-    }
-
-    fn move_all_offsets(&self, offset: i64) {
-        let _truncations = self.truncations.lock();
-        for end in [
-            &self.log_start,
-            &self.acknowledged_end,
-            &self.announced_end,
-            &self.destaged_end,
-            &self.flushed_end,
-            &self.durable_end,
-            &self.recovery_point,
-        ] {
-            end.store(offset, Ordering::Release);
-        }
-        self.limit_replicated_end(i64::MIN);
-        self.replicated_end.fetch_max(offset, Ordering::AcqRel);
     }
 }

@@ -3,7 +3,6 @@
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::Log;
@@ -92,7 +91,7 @@ impl Log {
         let tail = self.tail.read();
         let mut unwritten =
             Unwritten { end_offset: tail.end_offset(), bytes: 0, max_timestamp: None, is_followed: false };
-        for batch in tail.since(self.destaged_end.load(Ordering::Acquire)) {
+        for batch in tail.since(self.offsets.destaged_end()) {
             if batch.rolls && active != Some(batch.base_offset) {
                 unwritten.end_offset = batch.base_offset;
                 unwritten.is_followed = true;
@@ -131,7 +130,7 @@ impl Log {
     /// Makes the next append start a new segment if `end` is still the log end offset.
     fn roll_at(&self, end: i64) -> bool {
         let mut writer = self.writer.lock();
-        let at_end = self.log_end_offset() == end && self.destaged_end.load(Ordering::Acquire) == end;
+        let at_end = self.log_end_offset() == end && self.offsets.destaged_end() == end;
         if at_end && self.check_usable().is_ok() {
             let snapshot = PendingSnapshot::at_roll(end, &writer.producers);
             writer.snapshots.push(snapshot);
@@ -146,7 +145,7 @@ impl Log {
         if active.base_offset() >= end || self.is_deleted() {
             return Ok(active.base_offset() == end);
         }
-        if self.destaged_end.load(Ordering::Acquire) != end {
+        if self.offsets.destaged_end() != end {
             return Ok(false);
         }
         trim(&active)?;

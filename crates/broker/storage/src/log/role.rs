@@ -1,12 +1,11 @@
 //! Changes of a replica's role.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use protocol::Uuid;
 
 use super::leadership::Role;
-use super::{FOLLOWS_DISK, LeadershipError, Log, Writer};
+use super::{LeadershipError, Log, Writer};
 
 impl Log {
     /// Starts a leadership: from now on, the log accepts appends of this leader epoch only. The epoch starts at the log end offset. The high
@@ -24,7 +23,7 @@ impl Log {
 
     fn lead(self: &Arc<Self>, leader_epoch: i32, has_followers: bool) -> Result<(), LeadershipError> {
         let mut writer = self.writer.lock();
-        let replicated_end = if has_followers { self.high_watermark_of(&writer) } else { FOLLOWS_DISK };
+        let replicated_end = has_followers.then(|| self.high_watermark_of(&writer));
         if self.is_truncating() {
             return Err(LeadershipError::Truncating);
         }
@@ -36,16 +35,10 @@ impl Log {
         }
         let high_watermark = self.high_watermark();
         self.begin_epoch(leader_epoch);
-        self.set_replicated_end(replicated_end);
+        self.offsets.set_replicated_end(replicated_end);
         drop(writer);
         self.announce_if_above(high_watermark);
         Ok(())
-    }
-
-    /// The first role after a start can lower the high watermark. Its return to the former offset must count as a change.
-    fn set_replicated_end(&self, offset: i64) {
-        self.replicated_end.store(offset, Ordering::Release);
-        self.announced_end.fetch_min(offset, Ordering::AcqRel);
     }
 
     /// Starts a new leader epoch at the log end offset. The caller holds `writer`.
@@ -61,19 +54,19 @@ impl Log {
         let mut writer = self.writer.lock();
         let high_watermark = self.high_watermark_of(&writer);
         writer.leadership.begin(Role::Follower, leader_epoch)?;
-        self.set_replicated_end(high_watermark);
-        self.has_consumers.store(false, Ordering::Relaxed);
+        self.offsets.set_replicated_end(Some(high_watermark));
+        self.status.set_has_consumers(false);
         Ok(())
     }
 
     /// Lets a follower keep its newest batches in memory like a leader, until its leader epoch ends.
     pub fn note_consumer(&self) {
-        self.has_consumers.store(true, Ordering::Relaxed);
+        self.status.set_has_consumers(true);
     }
 
     /// Whether a consumer has read from this follower in its leader epoch (KIP-392).
     pub fn has_consumers(&self) -> bool {
-        self.has_consumers.load(Ordering::Relaxed)
+        self.status.has_consumers()
     }
 
     /// The metadata log does not count, because its own node reads it in each role.
@@ -105,7 +98,7 @@ impl Log {
     /// stored.
     pub fn raise_high_watermark(self: &Arc<Self>, offset: i64) {
         let high_watermark = self.high_watermark();
-        self.replicated_end.fetch_max(offset, Ordering::AcqRel);
+        self.offsets.raise_replicated_end(offset);
         self.announce_if_above(high_watermark);
     }
 

@@ -13,8 +13,8 @@ pub(super) struct ActiveFacts {
     /// The largest timestamp so far, and the largest one in the time index; -1 if there is none.
     max_timestamp: i64,
     indexed_timestamp: i64,
-    /// Determines the roll jitter of the segment, together with the base offset.
-    jitter_seed: u64,
+    /// Random for each log, so that the logs do not all roll at the same time. Determines the jitter, together with the base offset.
+    pub(super) jitter_seed: u64,
 }
 
 impl ActiveFacts {

@@ -4,7 +4,6 @@
 //! their segment. For measurements, see `docs/decisions/large-writes-bypass-the-journal.md`.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,7 +12,7 @@ use protocol::records::BatchHeader;
 
 use super::{Log, Writer};
 use crate::StorageError;
-use crate::journal::{Entry, EntryKind, Lsn};
+use crate::journal::{Entry, EntryKind};
 
 /// The journal notes the end of a log's flushed records at most this often.
 const NOTE_INTERVAL: Duration = Duration::from_secs(1);
@@ -99,8 +98,8 @@ impl Log {
         let routing = &mut writer.routing;
         routing.journaled_end = routing.journaled_end.max(self.durable_end_offset());
         let facts = RouteFacts {
-            is_queued: self.awaits_segment_writer.load(Ordering::Acquire),
-            waiting_bytes: self.waiting_bytes.load(Ordering::Acquire) + bytes,
+            is_queued: self.backlog.segment_write.get(),
+            waiting_bytes: self.backlog.waiting_bytes() + bytes,
             large_bytes: self.context.large_writes.threshold_bytes(),
             acks_from_memory: self.config.load().ack_from_memory,
             follows_journal: routing.journaled_end >= start,
@@ -119,11 +118,11 @@ impl Log {
 
     /// Starts to write an append whose batches are already in the tail.
     pub(super) fn submit(self: &Arc<Self>, writer: &mut Writer, route: Route, append: Entry) {
-        self.waiting_bytes.fetch_add(append.records.len(), Ordering::AcqRel);
+        self.backlog.add_waiting(append.records.len());
         if route == Route::Journal {
             return self.submit_to_journal(writer, append);
         }
-        if !self.awaits_segment_writer.swap(true, Ordering::AcqRel) {
+        if self.backlog.segment_write.enter() {
             self.context.write_to_segment(self.clone());
         }
     }
@@ -136,8 +135,7 @@ impl Log {
 
     /// Returns whether the journal must contain all records. The metadata log can use the journal's reserve on a full disk.
     pub(super) fn must_use_journal(&self) -> bool {
-        let journal_until = Lsn(self.journal_until.load(Ordering::Acquire));
-        self.is_metadata_log() || journal_until > self.context.journal.released()
+        self.is_metadata_log() || self.status.journal_until() > self.context.journal.released()
     }
 
     pub(super) fn is_metadata_log(&self) -> bool {
@@ -157,7 +155,7 @@ impl Log {
     /// Writes the end of the flushed records to the journal, without waiting for it. After a crash, this shows which records were flushed,
     /// so that damage to them is not mistaken for an incomplete write. It also shows that the batches of a leader have no gaps.
     fn note_flushed_end(self: &Arc<Self>, Writer { routing, leadership, .. }: &mut Writer) {
-        let offset = self.flushed_end.load(Ordering::Acquire);
+        let offset = self.offsets.flushed_end();
         let noted = self.context.journal.submit(Entry {
             kind: EntryKind::Flushed,
             owner: self.clone(),
@@ -177,7 +175,7 @@ impl Log {
     fn note_flushed_end_if_due(self: &Arc<Self>, writer: &mut Writer) {
         let Routing { noted_at, noted_end, has_ended, .. } = writer.routing;
         let is_old = |at: Duration| self.context.host.clock.monotonic().saturating_sub(at) >= NOTE_INTERVAL;
-        let is_due = noted_at.is_none_or(is_old) && self.flushed_end.load(Ordering::Acquire) > noted_end;
+        let is_due = noted_at.is_none_or(is_old) && self.offsets.flushed_end() > noted_end;
         if is_due && !has_ended {
             self.note_flushed_end(writer);
         }
@@ -195,13 +193,13 @@ impl Log {
         self.note_flushed_end_if_due(&mut writer);
         let routing = &mut writer.routing;
         let tail = self.tail.read();
-        let rest: usize = tail.since(self.destaged_end.load(Ordering::Acquire)).map(|batch| batch.bytes.len()).sum();
+        let rest: usize = tail.since(self.offsets.destaged_end()).map(|batch| batch.bytes.len()).sum();
         // After a change of the settings, earlier records can still be only in the page cache. The journal cannot continue after them.
         let follows_cache = tail.start_offset() > self.durable_end_offset();
         drop(tail);
         let rest_queued = rest.min(routing.queued_bytes);
-        self.waiting_bytes.store(rest, Ordering::Release);
-        let is_lost = routing.has_ended || self.is_deleted() || self.broken.load(Ordering::Acquire);
+        self.backlog.set_waiting(rest);
+        let is_lost = routing.has_ended || self.is_deleted() || self.status.is_broken();
         let has_rest = rest_queued > 0 && !is_lost;
         let is_large = rest >= self.context.large_writes.threshold_bytes();
         let needs_segment = is_large || follows_cache || self.config.load().ack_from_memory;
@@ -212,7 +210,7 @@ impl Log {
         if has_rest && !continues {
             self.journal_rest(&mut writer);
         }
-        self.awaits_segment_writer.store(continues, Ordering::Release);
+        self.backlog.segment_write.set(continues);
         continues
     }
 

@@ -2,7 +2,6 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use super::Log;
 use super::destage::{DestageState, extend};
@@ -33,7 +32,7 @@ impl Log {
 
     fn write_next_run(&self) -> Result<(), StorageError> {
         let mut state = self.destage.lock();
-        if self.is_deleted() || self.broken.load(Ordering::Acquire) || self.must_use_journal() {
+        if self.is_deleted() || self.status.is_broken() || self.must_use_journal() {
             return Ok(());
         }
         self.rewind_if_necessary(&mut state)?;
@@ -68,15 +67,15 @@ impl Log {
             sync_segment(state, &segment)?;
         }
         self.note_written(state, &segment, run)?;
-        let end = self.destaged_end.load(Ordering::Acquire);
+        let end = self.offsets.destaged_end();
         if flushes {
-            self.note_flushed(end);
+            self.offsets.note_flushed(state, end);
         } else if self.context.budget.is_exceeded() {
             // The page cache has these batches.
             self.evict(end);
         }
         // Raise it while no other thread can truncate the log. The setting can have changed since the write.
-        self.acknowledged_end.fetch_max(end, Ordering::AcqRel);
+        self.offsets.acknowledge_destaged(state);
         let took = self.context.host.clock.monotonic().saturating_sub(begun);
         self.context.note_segment_write(size as u64, flushes.then_some(took));
         Ok(())
@@ -101,7 +100,7 @@ impl Log {
 
     /// Flushes the records that are still only in the page cache, in segments before the active one.
     fn flush_earlier_segments(&self, state: &mut DestageState, active: &Segment) -> Result<(), StorageError> {
-        let flushed_end = self.flushed_end.load(Ordering::Acquire);
+        let flushed_end = self.offsets.flushed_end();
         let is_unflushed = |segment: &&Arc<Segment>| {
             segment.base_offset() < active.base_offset() && segment.next_offset() > flushed_end
         };
@@ -116,7 +115,7 @@ impl Log {
         let Some(active) = self.trim_last_segment(state)? else { return Ok(()) };
         self.flush_earlier_segments(state, &active)?;
         self.flush_dirs(state)?;
-        self.note_flushed(self.destaged_end.load(Ordering::Acquire));
+        self.offsets.note_flushed(state, self.offsets.destaged_end());
         state.has_failed_write = false;
         Ok(())
     }

@@ -1,7 +1,6 @@
 //! Advances the log start offset. The new offset is written to the journal, so that a crash cannot move it back.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
@@ -72,7 +71,7 @@ impl Log {
 
     /// Advances the log start offset, unless it is already higher.
     pub(super) fn raise_start(&self, offset: i64) {
-        if self.log_start.fetch_max(offset, Ordering::AcqRel) < offset {
+        if self.offsets.raise_log_start(offset) {
             self.epochs.write().truncate_from_start(offset);
         }
     }

@@ -1,7 +1,6 @@
 //! Truncation of a log.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use protocol::records::BatchHeader;
@@ -11,7 +10,7 @@ use super::fetched::check_offset;
 use super::flush::{sync_segment, trim};
 use super::leadership::Role;
 use super::roll::ActiveFacts;
-use super::{FOLLOWS_DISK, Log, NO_TRUNCATION, Position, Writer};
+use super::{Log, Position, Writer};
 use crate::files::{names, remove_if_there};
 use crate::journal::{Entry, EntryKind, Lsn};
 use crate::segment::Segment;
@@ -60,11 +59,11 @@ impl Truncation {
         if end_offset < log_start_offset {
             // The segments must not end below the log start offset.
             (self.offset, self.restarts) = (self.offset.min(log_start_offset), true);
-            self.log.truncating_to.store(-1, Ordering::Release);
+            self.log.offsets.begin_restart();
             return Ok(());
         }
         self.offset = end_offset;
-        self.log.truncating_to.store(end_offset, Ordering::Release);
+        self.log.offsets.begin_truncation(end_offset);
         if self.log.durable_end_offset() < self.offset {
             self.log.flush()?;
         }
@@ -107,7 +106,7 @@ impl Truncation {
 
     /// Accepts appends again. Before this, the new recovery point must be on disk.
     pub(crate) fn finish(&self) {
-        self.log.truncating_to.store(NO_TRUNCATION, Ordering::Release);
+        self.log.offsets.end_truncation();
         self.log.mark_dirty();
     }
 }
@@ -177,13 +176,17 @@ impl Log {
         self.check_intact()?;
         let log_start_offset = self.log_start_offset();
         // After a failed truncation, its journal entry remains.
-        let unfinished = self.truncating_to.load(Ordering::Acquire);
+        let unfinished = self.offsets.truncating_to().unwrap_or(i64::MAX);
         let (offset, restarts) = match offset {
             _ if restarts => (offset, true),
             _ if unfinished < log_start_offset => (log_start_offset, true),
             _ => (offset.min(unfinished), false),
         };
-        self.truncating_to.store(if restarts { -1 } else { offset }, Ordering::Release);
+        if restarts {
+            self.offsets.begin_restart();
+        } else {
+            self.offsets.begin_truncation(offset);
+        }
         Ok(Truncation { log: self.clone(), offset, restarts, removes_records: true, end: self.end_position() })
     }
 
@@ -193,10 +196,9 @@ impl Log {
         {
             let mut state = self.destage.lock();
             state.finished = false;
-            self.journal_until.store(lsn.0, Ordering::Release);
-            self.lower_ends(offset);
+            self.status.use_journal_until(lsn);
             // Lower all ends before the disk can fail, so that checkpoints and another attempt find a consistent log.
-            self.destaged_end.fetch_min(offset, Ordering::AcqRel);
+            self.offsets.truncate(&state, offset);
             self.truncate_tail(offset);
             state.truncation_count += 1;
             state.dir_unsynced |= self.truncate_snapshots(offset)?;
@@ -208,22 +210,6 @@ impl Log {
             }
         }
         self.truncate_memory(writer, offset)
-    }
-
-    fn lower_ends(&self, end_offset: i64) {
-        let _truncations = self.truncations.lock();
-        for end in
-            [&self.acknowledged_end, &self.announced_end, &self.flushed_end, &self.durable_end, &self.recovery_point]
-        {
-            end.fetch_min(end_offset, Ordering::AcqRel);
-        }
-        self.limit_replicated_end(end_offset);
-    }
-
-    /// Lowers the high watermark of a follower to the new end of the log.
-    pub(super) fn limit_replicated_end(&self, end_offset: i64) {
-        let limit = |end: i64| (end != FOLLOWS_DISK).then_some(end.min(end_offset));
-        let _ = self.replicated_end.fetch_update(Ordering::AcqRel, Ordering::Acquire, limit);
     }
 
     fn truncate_tail(&self, offset: i64) {
@@ -252,7 +238,7 @@ impl Log {
         if let Some(leader_epoch) = writer.leadership.led_epoch() {
             self.begin_epoch(leader_epoch);
         }
-        self.broken.store(false, Ordering::Release);
+        self.status.clear_broken();
         Ok(())
     }
 
@@ -276,24 +262,24 @@ impl Log {
         writer.snapshots.retain(|snapshot| snapshot.offset <= offset);
         self.aborted.truncate(offset);
         writer.producers = self.rebuild_producers(offset)?;
-        writer.active = self.active_facts();
+        writer.active = self.active_facts(writer.active.jitter_seed);
         writer.routing.truncate(offset);
         self.update_last_stable_offset(writer);
         Ok(())
     }
 
     /// Returns the state that the active segment will have after all batches in memory are written.
-    pub(super) fn active_facts(&self) -> ActiveFacts {
+    pub(super) fn active_facts(&self, jitter_seed: u64) -> ActiveFacts {
         let (config, now_ms) = (self.config.load(), self.context.host.clock.now_ms());
         let active = self.segments.read().last().cloned();
         let mut facts = match active {
-            Some(active) => ActiveFacts::of(active.facts(), self.jitter_seed),
-            None => ActiveFacts::starting_at(self.tail.read().start_offset(), now_ms, self.jitter_seed),
+            Some(active) => ActiveFacts::of(active.facts(), jitter_seed),
+            None => ActiveFacts::starting_at(self.tail.read().start_offset(), now_ms, jitter_seed),
         };
-        let destaged_end = self.destaged_end.load(Ordering::Acquire);
+        let destaged_end = self.offsets.destaged_end();
         for batch in self.tail.read().since(destaged_end) {
             if batch.rolls {
-                facts = ActiveFacts::starting_at(batch.segment_base_offset(), now_ms, self.jitter_seed);
+                facts = ActiveFacts::starting_at(batch.segment_base_offset(), now_ms, jitter_seed);
             }
             if let Ok(header) = BatchHeader::parse(&batch.bytes) {
                 facts.note(&header, &config);
@@ -305,14 +291,14 @@ impl Log {
     /// Truncates the segments. This is on disk when it returns.
     pub(super) fn truncate_segments(&self, state: &mut DestageState, offset: i64) -> Result<(), StorageError> {
         // A failed write after a wide gap can leave an empty segment above the written records.
-        let offset = offset.min(self.destaged_end.load(Ordering::Acquire));
+        let offset = offset.min(self.offsets.destaged_end());
         if self.segments.read().last().is_none_or(|last| last.next_offset() <= offset) {
-            self.destaged_end.store(offset, Ordering::Release);
+            self.offsets.set_destaged_end(state, offset);
             return Ok(());
         }
         state.truncation_count += 1;
         // Readers can fail because of removed files, and must then try again.
-        self.replacements.fetch_add(1, Ordering::AcqRel);
+        self.segments.count_replacement();
         let removed = self.remove_segments_above(offset)?;
         state.unsynced.retain(|segment| segment.base_offset() <= offset);
         if removed > 0 {
@@ -320,7 +306,7 @@ impl Log {
             self.sync_partition_dir()?;
         }
         self.truncate_last_segment(state, offset, removed > 0)?;
-        self.destaged_end.store(offset, Ordering::Release);
+        self.offsets.set_destaged_end(state, offset);
         Ok(())
     }
 
@@ -385,7 +371,7 @@ impl Log {
     }
 
     fn rewind(&self, state: &mut DestageState) -> Result<(), StorageError> {
-        let flushed_end = self.flushed_end.load(Ordering::Acquire);
+        let flushed_end = self.offsets.flushed_end();
         // Otherwise the next start reads them from the journal.
         self.check_in_memory(flushed_end)?;
         self.truncate_segments(state, flushed_end)?;
@@ -413,7 +399,7 @@ impl Log {
 
     /// Evicts batches below `offset` that are flushed in segments.
     pub(crate) fn evict_below(&self, offset: i64) {
-        self.evict(offset.min(self.flushed_end.load(Ordering::Acquire)));
+        self.evict(offset.min(self.offsets.flushed_end()));
     }
 
     /// Evicts batches below `offset` that are in segments.

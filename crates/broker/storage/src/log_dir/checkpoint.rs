@@ -36,7 +36,7 @@ impl Context {
         match &done {
             Ok(()) => dirty.iter().for_each(|log| self.release_tail(log)),
             Err(_) => {
-                dirty.iter().for_each(Log::mark_dirty_again);
+                dirty.iter().for_each(Log::mark_dirty);
                 self.work.with(|todo| todo.names_unsynced |= names_unsynced);
             }
         }
@@ -149,7 +149,7 @@ fn flush_log(log: &Arc<Log>, writer: &Mutex<&mut SegmentWriter>) -> Result<(), S
         log.evict_below(log.recovery_point());
     }
     if log.reserves_space() {
-        log.mark_dirty_again();
+        log.mark_dirty();
     }
     // A deleted log needs no flush.
     if log.is_deleted() { Ok(()) } else { flushed }

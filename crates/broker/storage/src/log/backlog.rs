@@ -1,0 +1,75 @@
+//! The work that the threads of the log directory still have to do for a log.
+
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+
+/// The unwritten bytes of a log, and its places in the queues of the threads.
+#[derive(Default)]
+pub(super) struct Backlog {
+    /// Size of the batches that are not acknowledged.
+    waiting_bytes: AtomicUsize,
+    /// Size of the batches that are durable but not in a segment.
+    ready_bytes: AtomicUsize,
+    /// Also set while a segment writer is writing. Changes only while `writer` is held.
+    pub(super) segment_write: Queued,
+    /// The destage thread will write the ready batches.
+    pub(super) destage: Queued,
+    /// Records were appended or the log start offset advanced since the last checkpoint.
+    pub(super) checkpoint: Queued,
+    /// The watchers will be called soon.
+    pub(super) announcement: Queued,
+}
+
+impl Backlog {
+    pub(super) fn waiting_bytes(&self) -> usize {
+        self.waiting_bytes.load(Ordering::Acquire)
+    }
+
+    pub(super) fn add_waiting(&self, bytes: usize) {
+        self.waiting_bytes.fetch_add(bytes, Ordering::AcqRel);
+    }
+
+    /// Stops at 0, because a segment writer can have [set](Backlog::set_waiting) a size without these bytes.
+    pub(super) fn subtract_waiting(&self, bytes: usize) {
+        let without = |waiting: usize| Some(waiting.saturating_sub(bytes));
+        let _ = self.waiting_bytes.fetch_update(Ordering::AcqRel, Ordering::Acquire, without);
+    }
+
+    pub(super) fn set_waiting(&self, bytes: usize) {
+        self.waiting_bytes.store(bytes, Ordering::Release);
+    }
+
+    /// Returns the new size of the ready batches.
+    pub(super) fn add_ready(&self, bytes: usize) -> usize {
+        self.ready_bytes.fetch_add(bytes, Ordering::AcqRel) + bytes
+    }
+
+    /// Stops at 0, because a large append was never ready. The caller holds `destage`.
+    pub(super) fn subtract_ready(&self, bytes: usize) {
+        let ready = self.ready_bytes.load(Ordering::Acquire);
+        self.ready_bytes.fetch_sub(bytes.min(ready), Ordering::AcqRel);
+    }
+
+    /// The caller holds `destage`.
+    pub(super) fn clear_ready(&self) {
+        self.ready_bytes.store(0, Ordering::Release);
+    }
+}
+
+/// Whether a log is in the queue of a thread. It keeps the log from entering the queue twice.
+#[derive(Default)]
+pub(super) struct Queued(AtomicBool);
+
+impl Queued {
+    pub(super) fn get(&self) -> bool {
+        self.0.load(Ordering::Acquire)
+    }
+
+    pub(super) fn set(&self, is_queued: bool) {
+        self.0.store(is_queued, Ordering::Release);
+    }
+
+    /// Sets the flag. Returns whether it was clear, in which case the caller must add the log to the queue.
+    pub(super) fn enter(&self) -> bool {
+        !self.0.swap(true, Ordering::AcqRel)
+    }
+}

@@ -1,0 +1,68 @@
+//! The conditions that restrict a log.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use crate::journal::Lsn;
+
+/// Conditions that change rarely, and that any thread reads without a lock.
+#[derive(Default)]
+pub(super) struct Status {
+    closed: AtomicBool,
+    deleted: AtomicBool,
+    broken: AtomicBool,
+    has_consumers: AtomicBool,
+    journal_until: AtomicU64,
+}
+
+impl Status {
+    /// Returns whether the log rejects appends because of a shutdown, a deletion or a move.
+    pub(super) fn is_closed(&self) -> bool {
+        self.closed.load(Ordering::Acquire)
+    }
+
+    /// The caller holds `writer`, so that no append is running.
+    pub(super) fn set_closed(&self, is_closed: bool) {
+        self.closed.store(is_closed, Ordering::Release);
+    }
+
+    pub(super) fn is_deleted(&self) -> bool {
+        self.deleted.load(Ordering::Acquire)
+    }
+
+    /// The caller holds `destage`, so that no thread writes to the files.
+    pub(super) fn mark_deleted(&self) {
+        self.deleted.store(true, Ordering::Release);
+    }
+
+    /// Returns whether the journal has dropped the queued appends of the log. It must be [reset](super::Log::reset) before it accepts more.
+    pub(super) fn is_broken(&self) -> bool {
+        self.broken.load(Ordering::Acquire)
+    }
+
+    /// Returns whether the log was intact until now.
+    pub(super) fn mark_broken(&self) -> bool {
+        !self.broken.swap(true, Ordering::AcqRel)
+    }
+
+    pub(super) fn clear_broken(&self) {
+        self.broken.store(false, Ordering::Release);
+    }
+
+    /// Returns whether a consumer has read from this follower in its leader epoch.
+    pub(super) fn has_consumers(&self) -> bool {
+        self.has_consumers.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_has_consumers(&self, has_consumers: bool) {
+        self.has_consumers.store(has_consumers, Ordering::Relaxed);
+    }
+
+    /// Returns the journal entry of the last truncation or deletion. Until the journal has released it, all records must go to the journal.
+    pub(super) fn journal_until(&self) -> Lsn {
+        Lsn(self.journal_until.load(Ordering::Acquire))
+    }
+
+    pub(super) fn use_journal_until(&self, lsn: Lsn) {
+        self.journal_until.store(lsn.0, Ordering::Release);
+    }
+}
