@@ -1,6 +1,6 @@
 //! The page Changes: the topics, settings and offsets that changed, with the time and the user.
 
-use server::inspection::{Change, Changes, Event, SettingOwner};
+use server::monitoring::inspection::{Change, Changes, Event, SettingOwner};
 
 use crate::locale::{DAY_MS, HOUR_MS, MINUTE_MS, SECOND_MS};
 use crate::prelude::*;

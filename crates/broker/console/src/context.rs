@@ -10,7 +10,7 @@ use diagnostics::Sample;
 use host::threads::Mutex;
 use protocol::ErrorCode;
 use serde::de::DeserializeOwned;
-use server::inspection::{Credential, HttpPeer, Inspector, LoginMode, Permissions, Viewer};
+use server::monitoring::inspection::{Credential, HttpPeer, Inspector, LoginMode, Permissions, Viewer};
 
 use crate::error::{Error, Result};
 use crate::locale::Locale;

@@ -6,7 +6,7 @@ use axum::body::{Body, HttpBody};
 use axum::extract::Request;
 use axum::http::header;
 use bytes::Bytes;
-use server::inspection::{BASIC_CHALLENGE, HttpPeer, LoginMode, NoLogin, State};
+use server::monitoring::inspection::{BASIC_CHALLENGE, HttpPeer, LoginMode, NoLogin, State};
 use subtle::ConstantTimeEq;
 
 use crate::context::Console;

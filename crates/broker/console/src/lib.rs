@@ -38,14 +38,14 @@ use std::sync::{Arc, LazyLock};
 
 use axum::Router;
 use axum::extract::Request;
-use server::inspection::Inspector;
+use server::monitoring::inspection::Inspector;
 
 use crate::context::Console;
 use crate::routes::Routes;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// Returns the console of a broker. It answers all paths. Each request must have the extension [`server::inspection::HttpPeer`].
+/// Returns the console of a broker. It answers all paths. Each request must have the extension [`server::monitoring::inspection::HttpPeer`].
 pub fn router(inspector: Inspector) -> Router {
     // The routes need time and memory, so the first request builds them.
     let console = Arc::new(LazyLock::new(move || Arc::new(Console::new(inspector, routes()))));

@@ -1,7 +1,7 @@
 //! Signs users in with the name and password of a Kafka user: browsers with a form, scripts with HTTP Basic.
 
 use axum::http::header;
-use server::inspection::{Credential, LoginError, Viewer, basic_login};
+use server::monitoring::inspection::{Credential, LoginError, Viewer, basic_login};
 
 use crate::locale::SECOND_MS;
 use crate::prelude::*;

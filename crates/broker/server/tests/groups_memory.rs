@@ -11,8 +11,8 @@ use host::Host;
 use host::sim::SimDisk;
 use peak_alloc::PeakAlloc;
 use protocol::messages::{ListGroupsRequest, ListGroupsResponse};
-use server::coordinators::{CoordinatedTopic, PartitionLog};
-use server::groups::Groups;
+use server::coordinators::groups::Groups;
+use server::coordinators::shell::{CoordinatedTopic, PartitionLog};
 use support::client::Client;
 use support::{Broker, LEADER_EPOCH};
 

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use ::server::http::{DEFAULT_PORT, configured_address};
+use ::server::monitoring::http::{DEFAULT_PORT, configured_address};
 use config::{BrokerConfig, HostPort, Listener, Properties};
 use host::OtherProcess;
 use yeoul_tools::java::kafka_syntax;

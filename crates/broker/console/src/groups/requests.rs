@@ -15,7 +15,7 @@ use protocol::messages::{
     StreamsGroupDescribeRequest,
 };
 use protocol::{ErrorCode, Request};
-use server::inspection::SendError;
+use server::monitoring::inspection::SendError;
 
 use super::plan::OffsetChange;
 use crate::prelude::*;

@@ -15,7 +15,8 @@ use protocol::messages::{
 use super::forwarding::Forwardable;
 use super::{Call, Handle};
 use crate::network::Started;
-use crate::{Broker, ChangeError, long_work};
+use crate::node::long_work;
+use crate::{Broker, ChangeError};
 
 impl Handle for DescribeAclsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {

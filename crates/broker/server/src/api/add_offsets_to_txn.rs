@@ -8,8 +8,8 @@ use protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 
 use super::{Call, Handle};
 use crate::Broker;
-use crate::internal_topics::CONSUMER_OFFSETS;
 use crate::network::Started;
+use crate::node::internal_topics::CONSUMER_OFFSETS;
 
 impl Handle for AddOffsetsToTxnRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {

@@ -16,9 +16,10 @@ use protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 use quota::Holder;
 
 use super::{Call, Handle};
-use crate::long_work::join_many;
+use crate::Broker;
+use crate::log_dirs::producer_memory;
 use crate::network::Started;
-use crate::{Broker, producer_memory};
+use crate::node::long_work::join_many;
 
 /// The first version with several transactions. Only brokers send it.
 pub(super) const TRANSACTIONS_SINCE: i16 = 4;

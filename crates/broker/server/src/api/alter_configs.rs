@@ -14,7 +14,7 @@ use protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 
 use super::Call;
 use super::forwarding::{Forwardable, forward_change};
-use crate::access::Access;
+use crate::security::access::Access;
 use crate::{Broker, ChangeError};
 
 /// The error code and message for a resource.

@@ -12,9 +12,10 @@ use protocol::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse
 use storage::TopicPartition;
 
 use super::{Call, Handle};
+use crate::Broker;
+use crate::log_dirs::replica_log::ReplicaLog;
 use crate::network::Started;
-use crate::replica_log::ReplicaLog;
-use crate::{Broker, moves};
+use crate::partitions::moves;
 
 type Results = BTreeMap<String, Vec<AlterReplicaLogDirPartitionResult>>;
 

@@ -15,10 +15,10 @@ use quota::Holder;
 
 use super::{Call, Handle};
 use crate::Broker;
-use crate::access::Access;
-use crate::groups::share_state::Failures;
-use crate::groups::{self, share_state};
+use crate::coordinators::groups;
+use crate::coordinators::groups::share_state::{self, Failures};
 use crate::network::Started;
+use crate::security::access::Access;
 
 impl Handle for AlterShareGroupOffsetsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {

@@ -21,9 +21,10 @@ use quorum::CommittedImage;
 
 pub(super) use self::noting::Noting;
 use super::{Call, envelope};
-use crate::audit::{AuditTrail, Entries, Forwarder, Origin, Resource, time_text};
+use crate::Broker;
 use crate::network::{Done, Peer, Started};
-use crate::{Broker, long_work};
+use crate::node::long_work;
+use crate::security::audit::{AuditTrail, Entries, Forwarder, Origin, Resource, time_text};
 
 /// Longer names and values are cut, because a request can repeat a long name in many entries.
 const TEXT_BYTES_MAX: usize = 1024;

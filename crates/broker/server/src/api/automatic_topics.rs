@@ -15,7 +15,8 @@ use super::Call;
 use super::auditing::record_automatic_topics;
 use super::forwarding::{forward_change, send_change};
 use super::throttling::Mutations;
-use crate::{Broker, internal_topics};
+use crate::Broker;
+use crate::node::internal_topics;
 
 /// The time that a client waits for a controller on another node. The client's other requests wait too.
 const WAIT_MAX: Duration = Duration::from_secs(1);

@@ -9,11 +9,12 @@ use protocol::messages::consumer_group_describe_response::DescribedGroup;
 use protocol::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse};
 
 use super::{Call, Handle, operations};
-use crate::access::Access;
-use crate::coordinators::error_code_of;
-use crate::long_work::join_many;
+use crate::Broker;
+use crate::coordinators::groups;
+use crate::coordinators::shell::error_code_of;
 use crate::network::Started;
-use crate::{Broker, groups};
+use crate::node::long_work::join_many;
+use crate::security::access::Access;
 
 pub(super) const DENIED_TOPICS: &str =
     "The group has described topic(s) that the client is not authorized to describe.";

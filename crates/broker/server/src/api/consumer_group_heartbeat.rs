@@ -9,11 +9,13 @@ use protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatRe
 
 use super::guards::Guard;
 use super::{Call, Handle};
-use crate::access::Access;
-use crate::coordinators::error_code_of;
-use crate::long_work::run_blocking;
+use crate::Broker;
+use crate::coordinators::groups;
+use crate::coordinators::shell::error_code_of;
+use crate::monitoring::changes;
 use crate::network::Started;
-use crate::{Broker, changes, groups};
+use crate::node::long_work::run_blocking;
+use crate::security::access::Access;
 
 /// A longer regular expression, in bytes, can take milliseconds to compile.
 const SHORT_REGEX_BYTES_MAX: usize = 256;

@@ -9,7 +9,7 @@ use protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 use super::Call;
 use super::forwarding::Forwardable;
 use super::throttling::Mutations;
-use crate::access::Access;
+use crate::security::access::Access;
 use crate::{Broker, ChangeError};
 
 impl Forwardable for CreatePartitionsRequest {

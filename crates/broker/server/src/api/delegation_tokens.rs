@@ -20,9 +20,10 @@ use protocol::{ErrorCode, Principal, Secret};
 
 use super::forwarding::{Forwardable, forward_change};
 use super::{Call, Handle};
-use crate::delegation_tokens::{find_by_hmac, has_room, recount, secret_key};
 use crate::network::Started;
-use crate::{Broker, ChangeError, long_work};
+use crate::node::long_work;
+use crate::security::delegation_tokens::{find_by_hmac, has_room, recount, secret_key};
+use crate::{Broker, ChangeError};
 
 /// The first version in which a token can have another owner than its requester.
 const REQUESTER_SINCE: i16 = 3;

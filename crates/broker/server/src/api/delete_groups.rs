@@ -11,11 +11,11 @@ use protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 
 use super::{Call, Handle};
 use crate::Broker;
-use crate::access::Access;
-use crate::coordinators::error_code_of;
-use crate::groups::share_state;
-use crate::long_work::join_many;
+use crate::coordinators::groups::share_state;
+use crate::coordinators::shell::error_code_of;
 use crate::network::Started;
+use crate::node::long_work::join_many;
+use crate::security::access::Access;
 
 impl Handle for DeleteGroupsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {

@@ -14,8 +14,8 @@ use tokio::time::Instant;
 
 use super::{Call, Handle};
 use crate::Broker;
-use crate::internal_topics::is_internal;
 use crate::network::Started;
+use crate::node::internal_topics::is_internal;
 use crate::partitions::Partition;
 
 /// The response contains this if the request failed.

@@ -11,9 +11,9 @@ use protocol::{ErrorCode, Uuid};
 
 use super::{Call, Handle};
 use crate::Broker;
-use crate::access::Access;
-use crate::groups::{self, share_state};
+use crate::coordinators::groups::{self, share_state};
 use crate::network::Started;
+use crate::security::access::Access;
 
 impl Handle for DeleteShareGroupOffsetsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {

@@ -10,7 +10,7 @@ use protocol::{ErrorCode, Uuid};
 use super::Call;
 use super::forwarding::Forwardable;
 use super::throttling::Mutations;
-use crate::access::Access;
+use crate::security::access::Access;
 use crate::{Broker, ChangeError};
 
 impl Forwardable for DeleteTopicsRequest {

@@ -14,9 +14,9 @@ use protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 
 use super::{Call, Handle};
 use crate::Broker;
-use crate::access::Access;
-use crate::loggers::Loggers;
 use crate::network::Started;
+use crate::node::loggers::Loggers;
+use crate::security::access::Access;
 
 type Refused = (ErrorCode, String);
 

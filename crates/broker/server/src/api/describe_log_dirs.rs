@@ -13,10 +13,10 @@ use storage::{Log, StorageError};
 
 use super::{Call, Handle};
 use crate::Broker;
-use crate::directories::{ConfiguredDirectory, OpenDirectory};
-use crate::internal_topics::METADATA;
+use crate::log_dirs::directories::{ConfiguredDirectory, OpenDirectory};
+use crate::log_dirs::replica_log::ReplicaLog;
 use crate::network::Started;
-use crate::replica_log::ReplicaLog;
+use crate::node::internal_topics::METADATA;
 
 impl Handle for DescribeLogDirsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {

@@ -11,8 +11,8 @@ use storage::ProducerEntry;
 
 use super::{Call, Handle};
 use crate::Broker;
-use crate::access::Access;
 use crate::network::Started;
+use crate::security::access::Access;
 
 /// An error message does not quote a longer name.
 const QUOTED_NAME_BYTES_MAX: usize = 32;

@@ -13,10 +13,10 @@ use protocol::messages::{DescribeShareGroupOffsetsRequest, DescribeShareGroupOff
 
 use super::{Call, Handle};
 use crate::Broker;
-use crate::access::Access;
-use crate::groups::{self, share_offsets};
-use crate::long_work::join_many;
+use crate::coordinators::groups::{self, share_offsets};
 use crate::network::Started;
+use crate::node::long_work::join_many;
+use crate::security::access::Access;
 
 impl Handle for DescribeShareGroupOffsetsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {

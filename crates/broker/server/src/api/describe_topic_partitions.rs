@@ -13,9 +13,9 @@ use protocol::{ErrorCode, Uuid};
 
 use super::{Call, ClusterView, Handle};
 use crate::Broker;
-use crate::access::Access;
-use crate::internal_topics::is_internal;
 use crate::network::Started;
+use crate::node::internal_topics::is_internal;
+use crate::security::access::Access;
 
 impl Handle for DescribeTopicPartitionsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {

@@ -11,10 +11,10 @@ use protocol::messages::{DescribeTransactionsRequest, DescribeTransactionsRespon
 
 use super::{Call, Handle};
 use crate::Broker;
-use crate::access::Access;
-use crate::coordinators::error_code_of;
-use crate::long_work::join_many;
+use crate::coordinators::shell::error_code_of;
 use crate::network::Started;
+use crate::node::long_work::join_many;
+use crate::security::access::Access;
 
 impl Handle for DescribeTransactionsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {

@@ -19,14 +19,14 @@ use self::delayed::DelayedFetch;
 use self::throttle::Throttled;
 use super::{Call, Handle, new_leaders};
 use crate::Broker;
-use crate::access::Access;
-use crate::fetch_sessions::{
-    Changes, Owner, PartitionKey, Plan, RequestedPartition, SentPartition, Subscription, TopicKey, follower_id,
-    remembered_bytes,
-};
 use crate::meters::{Counted, Reader, SliceReads};
 use crate::network::{Done, FileSlice, ReadObserver, Started};
 use crate::partitions::Partition;
+use crate::partitions::fetch_sessions::{
+    Changes, Owner, PartitionKey, Plan, RequestedPartition, SentPartition, Subscription, TopicKey, follower_id,
+    remembered_bytes,
+};
+use crate::security::access::Access;
 
 mod delayed;
 mod nearest;

@@ -11,11 +11,11 @@ use protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 
 use super::{Call, Handle, automatic_topics};
 use crate::Broker;
-use crate::access::Access;
-use crate::coordinators::partition_in;
-use crate::group_replicas::groups_wait;
-use crate::internal_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
+use crate::coordinators::groups::group_replicas::groups_wait;
+use crate::coordinators::shell::partition_in;
 use crate::network::Started;
+use crate::node::internal_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
+use crate::security::access::Access;
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;

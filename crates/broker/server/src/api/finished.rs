@@ -8,9 +8,9 @@ use protocol::{ApiKey, ErrorCode};
 
 use super::Throttle;
 use crate::Broker;
+use crate::meters::slow::{Slowness, slowness};
+use crate::meters::traces::RequestSpan;
 use crate::network::{Finish, Peer};
-use crate::slow::{Slowness, slowness};
-use crate::traces::RequestSpan;
 
 /// The information that is kept until the response is sent. None if the request header could not be read.
 pub(crate) type Ticket = Option<RequestInfo>;

@@ -9,10 +9,11 @@ use quorum::QuorumError;
 use tokio::time::timeout;
 
 use super::{Call, Handle, envelope};
-use crate::access::Access;
-use crate::controller_channel::has_error;
 use crate::network::Started;
-use crate::{Broker, ChangeError, certificates};
+use crate::node::controller_channel::has_error;
+use crate::security::access::Access;
+use crate::security::certificates;
+use crate::{Broker, ChangeError};
 
 /// The time that a response waits until this broker has applied the change.
 const APPLY_WAIT_MAX: Duration = Duration::from_secs(2);

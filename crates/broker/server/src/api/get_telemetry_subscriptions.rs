@@ -8,7 +8,7 @@ use protocol::messages::{GetTelemetrySubscriptionsRequest, GetTelemetrySubscript
 
 use super::{Call, Handle};
 use crate::Broker;
-use crate::client_metrics::{Subscribed, draw_instance_id};
+use crate::api::client_metrics::{Subscribed, draw_instance_id};
 use crate::network::Started;
 
 /// The compression codecs for pushes, in order of preference.

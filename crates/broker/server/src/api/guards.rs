@@ -9,7 +9,7 @@ use protocol::{ErrorCode, Listener, Request};
 
 use super::forwarding::Forwardable;
 use super::{Call, add_partitions_to_txn, alter_replica_log_dirs, offset_commit, txn_offset_commit};
-use crate::access::Access;
+use crate::security::access::Access;
 
 /// The checks of a whole request.
 pub(crate) trait Guard: Request {
@@ -160,7 +160,7 @@ impl Guard for m::FetchRequest {
             return Some(FetchResponse { error_code: error.code(), ..Default::default() });
         }
         // This check precedes the session, because the session of a follower replaces and evicts other sessions.
-        crate::fetch_sessions::follower_id(self)?;
+        crate::partitions::fetch_sessions::follower_id(self)?;
         Some(super::fetch::refused_request(self, access.check_cluster(checks::fetch::FOLLOWER).err()?))
     }
 }
@@ -201,7 +201,7 @@ impl Guard for m::AddPartitionsToTxnRequest {
             return Some(m::AddPartitionsToTxnResponse { error_code: error.code(), ..Default::default() });
         }
         let transaction = access.check(TRANSACTION, &self.v3_and_below_transactional_id);
-        let is_internal = crate::internal_topics::is_internal;
+        let is_internal = crate::node::internal_topics::is_internal;
         let check = |topic: &str| {
             transaction.and_then(|()| if is_internal(topic) { Err(TOPIC.error) } else { access.check(TOPIC, topic) })
         };

@@ -7,7 +7,7 @@ use protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 
 use super::{Call, Handle};
 use crate::Broker;
-use crate::coordinators::error_code_of;
+use crate::coordinators::shell::error_code_of;
 use crate::network::Started;
 
 impl Handle for HeartbeatRequest {

@@ -12,7 +12,7 @@ use protocol::{ErrorCode, Listener};
 use super::Call;
 use super::alter_configs::{Outcome, RemoteOutcomes, outcome, undecided, warn_unsupported};
 use super::forwarding::{Forwardable, forward_change};
-use crate::access::Access;
+use crate::security::access::Access;
 use crate::{Broker, ChangeError};
 
 /// Removes a setting.

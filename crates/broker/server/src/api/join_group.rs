@@ -9,9 +9,10 @@ use protocol::ErrorCode;
 use protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 
 use super::{Call, Handle};
-use crate::coordinators::error_code_of;
+use crate::Broker;
+use crate::coordinators::shell::error_code_of;
+use crate::monitoring::changes;
 use crate::network::Started;
-use crate::{Broker, changes};
 
 impl Handle for JoinGroupRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {

@@ -11,9 +11,9 @@ use protocol::messages::{ListTransactionsRequest, ListTransactionsResponse};
 
 use super::{Call, Handle};
 use crate::Broker;
-use crate::access::Access;
-use crate::long_work::run_blocking;
 use crate::network::Started;
+use crate::node::long_work::run_blocking;
+use crate::security::access::Access;
 
 /// The limit for the length of a pattern. Its parser needs up to 3 KB for each byte.
 const PATTERN_BYTES_MAX: usize = 4096;

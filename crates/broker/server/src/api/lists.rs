@@ -4,9 +4,9 @@ use protocol::{ApiKey, Message, Reader, Weights, messages as m};
 
 use super::Row;
 use crate::Broker;
-use crate::long_work;
-use crate::memory::result_bytes_max;
 use crate::network::CloseReason;
+use crate::node::long_work;
+use crate::node::memory::result_bytes_max;
 
 /// The weights of most APIs.
 pub(super) const WEIGHTS: Weights = Weights { outer: 512, inner: 512 };

@@ -13,9 +13,9 @@ use protocol::{ErrorCode, Uuid};
 
 use super::{Call, ClusterView, Handle, automatic_topics, operations};
 use crate::Broker;
-use crate::access::Access;
-use crate::internal_topics::is_internal;
 use crate::network::Started;
+use crate::node::internal_topics::is_internal;
+use crate::security::access::Access;
 
 /// The first version that lists replicas on unavailable brokers.
 const ALL_REPLICAS_SINCE: i16 = 1;

@@ -3,6 +3,8 @@
 //! An API is enabled only by its row in the table: the table dispatches requests, and the ApiVersions response is built from it. Each
 //! request type implements [`Handle`]. [`Call`] encodes the response in the version of the request.
 
+pub(crate) mod client_metrics;
+
 mod acls;
 mod add_offsets_to_txn;
 mod add_partitions_to_txn;
@@ -141,17 +143,16 @@ use throttling::Throttle;
 pub(crate) use write_txn_markers::write_marker;
 
 use crate::Broker;
-use crate::access::Access;
-use crate::client_metrics::Client;
-use crate::connection_limits;
-use crate::inspection::wire::INSPECT;
-use crate::long_work::{self, LARGE_REQUEST_BYTES};
+use crate::api::client_metrics::Client;
+use crate::coordinators::share::deliveries::Deliveries;
 use crate::membership::active_controller;
+use crate::monitoring::inspection::wire::INSPECT;
 use crate::network::{
     CloseReason, Done, FileSlice, Finish, Notes, Peer, Pending, Refusal, Response, Role, Service, Shortage, Software,
-    Started,
+    Started, connection_limits,
 };
-use crate::share::deliveries::Deliveries;
+use crate::node::long_work::{self, LARGE_REQUEST_BYTES};
+use crate::security::access::Access;
 
 /// A supported API.
 pub(crate) struct Row {
@@ -443,7 +444,7 @@ impl Call {
 
     /// Returns the name under which the state of this client counts.
     pub(crate) fn holder(&self) -> quota::Holder {
-        crate::client_state::holder(&self.peer.identity.principal, self.peer.address.ip(), &self.client_id)
+        crate::security::client_state::holder(&self.peer.identity.principal, self.peer.address.ip(), &self.client_id)
     }
 
     /// Returns the client of a session that this request opens.

@@ -13,10 +13,10 @@ use protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 
 use super::{Call, Handle};
 use crate::Broker;
-use crate::access::Access;
-use crate::changes::PossibleReset;
-use crate::coordinators::error_code_of;
+use crate::coordinators::shell::error_code_of;
+use crate::monitoring::changes::PossibleReset;
 use crate::network::Started;
+use crate::security::access::Access;
 
 /// The first version that identifies topics by id.
 const TOPIC_IDS_SINCE: i16 = 10;

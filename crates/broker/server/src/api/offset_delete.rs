@@ -12,9 +12,9 @@ use protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 
 use super::{Call, Handle};
 use crate::Broker;
-use crate::access::Access;
-use crate::coordinators::error_code_of;
+use crate::coordinators::shell::error_code_of;
 use crate::network::Started;
+use crate::security::access::Access;
 
 impl Handle for OffsetDeleteRequest {
     fn start(mut self, broker: &Arc<Broker>, call: Call) -> Started {

@@ -16,10 +16,10 @@ use protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
 
 use super::{Call, Handle};
 use crate::Broker;
-use crate::access::Access;
-use crate::coordinators::error_code_of;
-use crate::long_work::join_many;
+use crate::coordinators::shell::error_code_of;
 use crate::network::Started;
+use crate::node::long_work::join_many;
+use crate::security::access::Access;
 
 /// The first version that identifies topics by id.
 const TOPIC_IDS_SINCE: i16 = 10;

@@ -2,7 +2,7 @@
 
 use authorizer::{CLUSTER_NAME, Check, ResourceType};
 
-use crate::access::Access;
+use crate::security::access::Access;
 
 /// The value if the client did not request the operations.
 const NOT_REQUESTED: i32 = i32::MIN;

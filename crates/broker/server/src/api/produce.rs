@@ -21,12 +21,12 @@ use tokio::time::Instant;
 use self::rules::{ACKS_ALL, Rules};
 use super::{Call, new_leaders};
 use crate::Broker;
-use crate::acknowledgements::Acknowledgements;
-use crate::long_work::{self, TURN_MAX};
+use crate::coordinators::transactions::verification::Verification;
+use crate::log_dirs::acknowledgements::Acknowledgements;
+use crate::log_dirs::producer_memory::{NO_ROOM, NO_ROOM_MESSAGE};
 use crate::network::{CloseReason, Done, Replicating, Started};
+use crate::node::long_work::{self, TURN_MAX};
 use crate::partitions::Partition;
-use crate::producer_memory::{NO_ROOM, NO_ROOM_MESSAGE};
-use crate::verification::Verification;
 
 /// Decodes and starts a request. The log then changes the batches in place, in the memory of the frame.
 pub(super) fn start(broker: &Arc<Broker>, call: Call, reader: Reader) -> Started {

@@ -12,8 +12,8 @@ use sasl::server::{Failure, Mechanism, Now, Session, Step};
 
 use super::{Call, Handle, api_versions};
 use crate::Broker;
-use crate::logins::{Accounts, Outcome, SaslListener};
 use crate::network::{CloseReason, Done, Peer, Piece, Response, Started};
+use crate::security::logins::{Accounts, Outcome, SaslListener};
 
 /// Reached only outside a login, also on listeners without SASL.
 impl Handle for SaslHandshakeRequest {

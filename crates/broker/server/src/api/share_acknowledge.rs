@@ -13,12 +13,12 @@ use share_partition::{AcknowledgementBatch, Acknowledgements, FINAL_EPOCH, Membe
 use super::guards::Guard;
 use super::{Call, Handle, new_leaders};
 use crate::Broker;
-use crate::access::Access;
-use crate::groups::check_share_groups;
+use crate::coordinators::groups::check_share_groups;
+use crate::coordinators::share::deliveries::{self, Deliveries};
+use crate::coordinators::share::delivery::{Failure, Stored};
 use crate::network::Started;
 use crate::partitions::Partition;
-use crate::share::deliveries::{self, Deliveries};
-use crate::share::delivery::{Failure, Stored};
+use crate::security::access::Access;
 
 /// Kafka's limit: the length of a UUID in text form.
 const MEMBER_ID_CHARS_MAX: usize = 36;

@@ -20,11 +20,11 @@ use super::guards::Guard;
 use super::share_acknowledge::{Acknowledger, Applied, Requested, by_topic, code_and_message, find, member};
 use super::{Call, Handle, new_leaders};
 use crate::Broker;
-use crate::access::Access;
+use crate::coordinators::share::deliveries::{self, Deliveries};
+use crate::coordinators::share::delivery::{Delivered, Delivery, Failure, Portion};
 use crate::meters::Counted;
 use crate::network::{Done, Started};
-use crate::share::deliveries::{self, Deliveries};
-use crate::share::delivery::{Delivered, Delivery, Failure, Portion};
+use crate::security::access::Access;
 
 /// The limit for the records of a response, except for its first batch. They stay in memory while the response waits for a write.
 const RESPONSE_BYTES_MAX: usize = 8 << 20;

@@ -11,10 +11,10 @@ use protocol::messages::{ShareGroupDescribeRequest, ShareGroupDescribeResponse};
 use super::consumer_group_describe::DENIED_TOPICS;
 use super::{Call, Handle, operations};
 use crate::Broker;
-use crate::access::Access;
-use crate::groups::{self, share_state};
-use crate::long_work::join_many;
+use crate::coordinators::groups::{self, share_state};
 use crate::network::Started;
+use crate::node::long_work::join_many;
+use crate::security::access::Access;
 
 impl Handle for ShareGroupDescribeRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {

@@ -9,10 +9,11 @@ use protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse
 
 use super::guards::Guard;
 use super::{Call, Handle};
-use crate::access::Access;
-use crate::groups::{self, share_state};
+use crate::Broker;
+use crate::coordinators::groups::{self, share_state};
+use crate::monitoring::changes;
 use crate::network::Started;
-use crate::{Broker, changes};
+use crate::security::access::Access;
 
 impl Guard for ShareGroupHeartbeatRequest {
     fn denial(&self, access: &Access, _: &Call) -> Option<ShareGroupHeartbeatResponse> {

@@ -12,9 +12,9 @@ use super::guards::Guard;
 use super::lists::{Listing, repetitions};
 use super::{Call, Handle};
 use crate::Broker;
-use crate::access::Access;
+use crate::coordinators::share::state_messages::{ByTopic, StateRequest};
 use crate::network::Started;
-use crate::share::state_messages::{ByTopic, StateRequest};
+use crate::security::access::Access;
 
 macro_rules! handlers {
     ($($request:ident: $checks:ident,)*) => {$(

@@ -9,11 +9,12 @@ use protocol::messages::streams_group_describe_response::DescribedGroup;
 use protocol::messages::{StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
 
 use super::{Call, Handle, operations};
-use crate::access::Access;
-use crate::coordinators::error_code_of;
-use crate::long_work::join_many;
+use crate::Broker;
+use crate::coordinators::groups;
+use crate::coordinators::shell::error_code_of;
 use crate::network::Started;
-use crate::{Broker, groups};
+use crate::node::long_work::join_many;
+use crate::security::access::Access;
 
 const DENIED_TOPICS: &str = "The described group uses topics that the client is not authorized to describe.";
 /// The status of a requested topology description. Kafka stores descriptions only with a Java plugin.

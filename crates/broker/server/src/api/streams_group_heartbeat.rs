@@ -11,10 +11,13 @@ use protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResp
 
 use super::guards::Guard;
 use super::{Call, Handle, automatic_topics};
-use crate::access::Access;
-use crate::coordinators::error_code_of;
+use crate::Broker;
+use crate::coordinators::groups;
+use crate::coordinators::shell::error_code_of;
+use crate::monitoring::changes;
 use crate::network::Started;
-use crate::{Broker, changes, groups, internal_topics};
+use crate::node::internal_topics;
+use crate::security::access::Access;
 
 /// A status names this many topics whose creation has failed.
 const NAMED_FAILURES_MAX: usize = 3;

@@ -6,8 +6,9 @@ use protocol::ErrorCode;
 use protocol::messages::{StreamsGroupTopologyDescriptionUpdateRequest, StreamsGroupTopologyDescriptionUpdateResponse};
 
 use super::{Call, Handle};
+use crate::Broker;
+use crate::coordinators::groups;
 use crate::network::Started;
-use crate::{Broker, groups};
 
 const NO_PLUGIN: &str = "The broker has no streams group topology description plugin configured.";
 

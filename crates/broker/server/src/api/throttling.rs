@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use super::Call;
 use crate::Broker;
 use crate::network::{Pending, Started};
-use crate::quotas::Quotas;
+use crate::security::quotas::Quotas;
 
 /// The first version of AddPartitionsToTxn that only brokers send.
 const ADD_PARTITIONS_OF_BROKERS_SINCE: i16 = 4;

@@ -13,11 +13,12 @@ use storage::Log;
 use storage::producers::{ProducerError, TransactionalWrite, VerificationGuard};
 
 use super::{Call, Handle, offset_commit};
-use crate::coordinators::PartitionLog;
-use crate::internal_topics::CONSUMER_OFFSETS;
+use crate::Broker;
+use crate::coordinators::shell::PartitionLog;
+use crate::coordinators::transactions::verification::Verification;
+use crate::log_dirs::producer_memory;
 use crate::network::Started;
-use crate::verification::Verification;
-use crate::{Broker, producer_memory};
+use crate::node::internal_topics::CONSUMER_OFFSETS;
 
 /// The first version that identifies topics by id.
 const TOPIC_IDS_SINCE: i16 = 6;

@@ -17,8 +17,8 @@ use tokio::time::Instant;
 
 use super::{Call, Handle};
 use crate::Broker;
-use crate::internal_topics::CONSUMER_OFFSETS;
 use crate::network::Started;
+use crate::node::internal_topics::CONSUMER_OFFSETS;
 use crate::partitions::Partition;
 
 /// The time that a marker waits for the followers. The request contains no timeout.

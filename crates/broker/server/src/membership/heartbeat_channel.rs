@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 use super::active_controller;
 use crate::Broker;
-use crate::outgoing::Route;
+use crate::node::outgoing::Route;
 
 /// The broker in the process of the active controller needs no connection.
 const LOCAL: HeartbeatConnection = HeartbeatConnection { id: u64::MAX, is_yeoul: true };

@@ -10,6 +10,7 @@
 //! | `voters` | checks whether the other controllers run |
 
 pub(crate) mod active_controller;
+pub(crate) mod assignments;
 mod heartbeat_channel;
 pub(crate) mod heartbeats;
 pub(crate) mod registration;

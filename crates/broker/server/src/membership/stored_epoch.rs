@@ -4,7 +4,7 @@ use metadata::Image;
 use storage::{LogDir, StorageError};
 
 use super::Incarnation;
-use crate::directories::{ConfiguredDirectory, Directories};
+use crate::log_dirs::directories::{ConfiguredDirectory, Directories};
 
 /// Returns the epoch of the previous process, or -1 if a log directory is new, is offline or may have lost records.
 pub(super) fn previous(directories: &Directories) -> i64 {

@@ -11,7 +11,7 @@ use quorum::{Address, OtherVoters, VoterStatus};
 use tokio::time::{sleep, timeout};
 
 use crate::Broker;
-use crate::outgoing::Route;
+use crate::node::outgoing::Route;
 
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 /// The interval of the checks while this node stops.

@@ -1,5 +1,8 @@
 //! Counters that handlers and connections update while they work: only atomics for each API, partition and reader.
 
+pub(crate) mod slow;
+pub(crate) mod traces;
+
 mod api;
 mod log_limiter;
 mod partition;
@@ -19,7 +22,7 @@ pub(crate) use readers::{PartitionReading, Reader, Readers, SliceReads, SourcesR
 pub(crate) use refusals::Refusals;
 pub(crate) use shortages::Shortages;
 
-use crate::groups::RebalanceCounts;
+use crate::coordinators::groups::RebalanceCounts;
 use crate::network::Limits;
 use api::ApiMeters;
 

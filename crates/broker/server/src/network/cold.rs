@@ -17,7 +17,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
 use super::response::{FileSlice, ReadObserver};
-use crate::memory::MemoryShares;
+use crate::node::memory::MemoryShares;
 
 /// The size of one read.
 pub(super) const STEP_BYTES: usize = 1024 * 1024;

@@ -3,6 +3,9 @@
 //! It does not interpret requests: that is the task of a [`Service`]. Simulations replace [`Acceptor`](net::Acceptor) and
 //! [`Stream`](net::Stream).
 
+pub(crate) mod connection_limits;
+pub(crate) mod rejected_batches;
+
 mod admission;
 mod cold;
 mod connection;

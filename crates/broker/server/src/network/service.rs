@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use super::response::{Notes, Response};
 use super::timing::Finish;
-use crate::rejected_batches::RejectedBatches;
+use crate::network::rejected_batches::RejectedBatches;
 
 /// A future with the result of a request that is not done yet.
 pub type Pending = Pin<Box<dyn Future<Output = Done> + Send>>;

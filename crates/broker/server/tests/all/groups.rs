@@ -12,7 +12,7 @@ use futures::future::{join_all, poll_immediate};
 use host::sim::SimDisk;
 use protocol::ErrorCode;
 use protocol::messages::ListGroupsRequest;
-use server::coordinators::CoordinatedTopic;
+use server::coordinators::shell::CoordinatedTopic;
 use storage::LogConfig;
 
 use crate::groups_support::client::{Client, LOADING, REBALANCE_MS, SESSION_MS};

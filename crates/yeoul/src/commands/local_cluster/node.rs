@@ -8,7 +8,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 
 use config::{BrokerConfig, HostPort, Listener};
 use serde::{Deserialize, Serialize};
-use server::http::{configured_address, url};
+use server::monitoring::http::{configured_address, url};
 use storage::files::meta_properties;
 use yeoul_tools::terminal::failure::Failure;
 

@@ -1,8 +1,8 @@
 //! Warnings about listeners that other machines can use without authentication.
 
 use config::{BrokerConfig, HostPort, Listener, SecurityProtocol};
-use server::http::configured_address;
-use server::inspection::{LoginMode, is_secured};
+use server::monitoring::http::configured_address;
+use server::monitoring::inspection::{LoginMode, is_secured};
 
 /// Logs one line for Kafka's listeners, one for the HTTP listener, and one for the console.
 pub fn warn(config: &BrokerConfig) {

@@ -7,7 +7,7 @@ use protocol::messages::{
 };
 
 use super::{Audited, Before, Results, cut, partition};
-use crate::audit::{Change, Entries, Resource};
+use crate::security::audit::{Change, Entries, Resource};
 
 const UNCLEAN_ELECTION: i8 = 1;
 

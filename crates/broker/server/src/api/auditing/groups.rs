@@ -7,7 +7,7 @@ use protocol::messages::{
 };
 
 use super::{Audited, Before, Results, cut};
-use crate::audit::{Change, Entries, Resource};
+use crate::security::audit::{Change, Entries, Resource};
 
 /// A share group deletes the offsets of whole topics.
 const ALL_PARTITIONS: i32 = -1;

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use protocol::Reader;
 
 use super::{Before, Describe, Exchange, TABLE, origin};
+use crate::Broker;
 use crate::api::Call;
-use crate::audit::Origin;
-use crate::long_work::{self, LARGE_REQUEST_BYTES};
+use crate::monitoring::changes;
 use crate::network::{Done, Started};
-use crate::{Broker, changes};
+use crate::node::long_work::{self, LARGE_REQUEST_BYTES};
+use crate::security::audit::Origin;
 
 /// A running request that can change the cluster.
 pub(in crate::api) struct Noting {

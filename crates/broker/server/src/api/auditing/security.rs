@@ -12,8 +12,8 @@ use protocol::scram::ScramMechanism;
 
 use super::{Audited, Before, Results, cut};
 use crate::api::delegation_tokens::new_token;
-use crate::audit::{Acl, Change, Entries, Resource};
-use crate::delegation_tokens::{find_by_hmac, secret_key};
+use crate::security::audit::{Acl, Change, Entries, Resource};
+use crate::security::delegation_tokens::{find_by_hmac, secret_key};
 
 impl Audited for CreateAclsRequest {
     fn describe(&self, response: &Self::Response, _: &Before, entries: &mut Entries<'_>) {

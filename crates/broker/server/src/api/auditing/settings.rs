@@ -7,7 +7,7 @@ use protocol::messages::{
 };
 
 use super::{Audited, Before, Results, cut};
-use crate::audit::{Change, Entries, Resource, Setting, SettingOperation};
+use crate::security::audit::{Change, Entries, Resource, Setting, SettingOperation};
 
 const HIDDEN: &str = "[hidden]";
 

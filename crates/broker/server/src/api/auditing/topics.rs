@@ -12,7 +12,7 @@ use protocol::messages::{
 };
 
 use super::{Audited, Before, Results, cut, partition, settings};
-use crate::audit::{Change, Entries, Resource, SettingOperation};
+use crate::security::audit::{Change, Entries, Resource, SettingOperation};
 
 impl Audited for CreateTopicsRequest {
     fn is_dry_run(&self) -> bool {

@@ -10,8 +10,8 @@ use storage::{ReadLimit, Watch};
 use tokio::sync::Notify;
 
 use super::{Read, Reading, Target};
-use crate::fetch_sessions::RequestedPartition;
 use crate::partitions::Partition;
+use crate::partitions::fetch_sessions::RequestedPartition;
 
 /// The state of a waiting fetch.
 pub(super) struct DelayedFetch {

@@ -8,8 +8,8 @@ use protocol::messages::FetchRequest;
 
 use crate::Broker;
 use crate::api::Call;
-use crate::fetch_sessions::{PartitionKey, TopicKey, follower_id};
 use crate::partitions::Partition;
+use crate::partitions::fetch_sessions::{PartitionKey, TopicKey, follower_id};
 
 /// The first version of Fetch with the consumer's rack.
 const RACKS_SINCE: i16 = 11;

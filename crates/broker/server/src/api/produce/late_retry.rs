@@ -7,7 +7,7 @@ use protocol::ErrorCode;
 use protocol::records::BatchHeader;
 use storage::{AppendError, AppendInfo, Appended, Log};
 
-use crate::long_work::run_blocking;
+use crate::node::long_work::run_blocking;
 
 /// Like [`Log::append`], but searches the log for the batch before it rejects the batch as out of order.
 pub(super) fn append_or_find(log: &Arc<Log>, records: BytesMut, info: AppendInfo) -> Result<Appended, AppendError> {

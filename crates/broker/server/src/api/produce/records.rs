@@ -9,7 +9,7 @@ use bytes::{Bytes, BytesMut};
 use protocol::Records;
 use protocol::messages::ProduceRequest;
 
-use crate::small_parts::SmallParts;
+use crate::partitions::small_parts::SmallParts;
 
 /// Takes the records of all partitions out of a request, in order. Null becomes an empty buffer. The records must be slices of the frame.
 pub(super) fn take(request: &mut ProduceRequest, frame: Bytes) -> Vec<BytesMut> {

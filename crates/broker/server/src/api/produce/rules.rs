@@ -11,12 +11,13 @@ use protocol::messages::produce_request::TopicProduceData;
 use protocol::records::{BatchError, BatchHeader};
 
 use super::{BatchState, transaction};
-use crate::access::Access;
+use crate::Broker;
 use crate::api::Call;
-use crate::internal_topics::is_internal;
+use crate::coordinators::transactions::verification::Verification;
+use crate::log_dirs::producer_memory;
+use crate::node::internal_topics::is_internal;
 use crate::partitions::Partition;
-use crate::verification::Verification;
-use crate::{Broker, producer_memory};
+use crate::security::access::Access;
 
 pub(super) const ACKS_ALL: i16 = -1;
 const TOPIC_IDS_SINCE: i16 = 13;

@@ -13,9 +13,9 @@ use storage::producers::{Origin, TransactionalWrite};
 
 use super::{BatchState, PartitionBatch, Pending, Work, refused};
 use crate::Broker;
-use crate::access::Access;
+use crate::coordinators::transactions::verification::{Verdict, Verification};
 use crate::partitions::Partition;
-use crate::verification::{Verdict, Verification};
+use crate::security::access::Access;
 
 /// Returns the verification for a request's transactional batches, if they need any. An error rejects all batches.
 pub(super) fn verification(

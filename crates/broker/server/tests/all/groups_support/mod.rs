@@ -10,8 +10,8 @@ use coordinator::Settings;
 use host::Host;
 use host::sim::{ScheduleClock, SeededRandom, SimDisk};
 use protocol::Uuid;
-use server::coordinators::{CoordinatedTopic, PartitionLog};
-use server::groups::Groups;
+use server::coordinators::groups::Groups;
+use server::coordinators::shell::{CoordinatedTopic, PartitionLog};
 use storage::{Log, LogConfig, LogDir, LogDirOptions, TopicIdPartition};
 
 const DIR: &str = "/data";

@@ -1,0 +1,194 @@
+//! The group coordinators of this broker.
+
+pub(crate) mod group_replicas;
+pub(crate) mod share_offsets;
+pub(crate) mod share_progress;
+pub(crate) mod share_state;
+
+mod notices;
+mod resolver;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use config::BrokerConfig;
+use coordinator::transactions::Producer;
+use coordinator::{GroupCoordinatorState, Record, Rejection, Reply, Request, Resized, Settings, ShareRequest};
+use futures::FutureExt;
+use metadata::{Delta, Image};
+use protocol::compression::Compression;
+use protocol::messages::ListGroupsResponse;
+use protocol::messages::write_txn_markers_request::WritableTxnMarker;
+use protocol::records::{EndTxn, end_txn_marker};
+use protocol::{EncodeError, ErrorCode};
+
+pub(crate) use notices::{RebalanceCounts, start};
+pub(crate) use resolver::{RegexResolver, resolve};
+
+use crate::Broker;
+use crate::coordinators::shell::{CoordinatorState, Coordinators, PartitionLog, error_code_of};
+use crate::node::internal_topics::CONSUMER_OFFSETS;
+
+/// The coordinators of all partitions of `__consumer_offsets` that this broker leads.
+pub type Groups = Coordinators<GroupCoordinatorState>;
+
+impl Groups {
+    /// Removes the committed offsets of deleted topics, also from partitions that are still being loaded. Does not wait for it.
+    pub fn topics_deleted(&self, topics: &[String]) {
+        self.announce(&Request::TopicsDeleted { topics: topics.to_vec() });
+    }
+
+    /// Replaces the metadata image. `delta` leads from `before` to `image`; `None` if it is unknown.
+    pub(crate) fn set_image(&self, before: &Image, image: &Image, delta: Option<&Delta>) {
+        let affects_subscriptions = delta.is_none_or(|delta| affects_subscriptions(before, image, delta));
+        let image = Arc::new(image.clone());
+        self.configure(|state| state.set_image(Arc::clone(&image), affects_subscriptions));
+    }
+
+    /// Returns the cause, the description and the time of a group's last rebalance, if this broker has started it.
+    pub(crate) fn last_rebalance(&self, group_id: &str) -> Option<(String, String, i64)> {
+        let rebalance = self.peek(self.partition_of(group_id)?, |_, live| live.last_rebalance(group_id).cloned())??;
+        Some((rebalance.cause.name().to_owned(), rebalance.to_string(), rebalance.at_ms))
+    }
+
+    /// Ends a transaction in a partition now. The future returns the error for WriteTxnMarkers after the marker is committed.
+    pub fn write_marker(
+        &self,
+        partition: i32,
+        marker: &WritableTxnMarker,
+    ) -> impl Future<Output = ErrorCode> + Send + use<> {
+        let producer = Producer::new(marker.producer_id, marker.producer_epoch);
+        let end = EndTxn { committed: marker.transaction_result, coordinator_epoch: marker.coordinator_epoch };
+        let batch = end_txn_marker(0, producer.id, producer.epoch, end.committed, end.coordinator_epoch);
+        let is_v2 = marker.transaction_version >= 2;
+        let check = |current: &PartitionLog| current.log.check_marker(&batch, is_v2).map_err(|error| error.code());
+        self.request_checked(partition, Request::WriteMarker(producer, end), None, &check).map(|reply| match reply {
+            Ok(Reply::WriteMarker(error)) => error,
+            other => error_code_of(&other).into(),
+        })
+    }
+}
+
+impl CoordinatorState for GroupCoordinatorState {
+    const TOPIC: &str = CONSUMER_OFFSETS;
+
+    fn to_batches(&self, records: &[Record], now_ms: i64) -> Result<Vec<Bytes>, EncodeError> {
+        coordinator::to_batches(records, now_ms, self.settings())
+    }
+
+    fn limit_batches(&mut self, batch_bytes_max: usize) {
+        self.set_batch_bytes_max(batch_bytes_max);
+    }
+
+    /// A timer has no room, so it leaves a larger assignment to the next heartbeat.
+    fn limit_growth(&mut self, room: Option<usize>) {
+        self.set_room(room.unwrap_or(0));
+    }
+
+    fn take_resized(live: &mut Self::Live) -> Resized {
+        std::mem::take(&mut live.resized)
+    }
+
+    fn key_bytes(&self, live: &Self::Live, group_id: &str) -> usize {
+        self.bytes_of(live, group_id)
+    }
+
+    fn commit_timeout_ms(&self) -> i64 {
+        self.settings().commit_timeout_ms
+    }
+
+    fn key(request: &Request) -> Option<&str> {
+        request.group_id()
+    }
+
+    fn reply_if_empty(request: &Request) -> Option<Reply> {
+        matches!(request, Request::ListGroups(_)).then(|| Reply::ListGroups(ListGroupsResponse::default()))
+    }
+
+    /// Requests of the membership protocol pass, because most of them write nothing.
+    fn needs_replicas(request: &Request) -> bool {
+        use Request::*;
+        matches!(
+            request,
+            OffsetCommit { .. }
+                | TxnOffsetCommit { .. }
+                | WriteMarker(..)
+                | OffsetDelete(_)
+                | DeleteGroup { .. }
+                | Share(ShareRequest::AlterOffsets(_) | ShareRequest::DeleteOffsets(_))
+        )
+    }
+
+    /// `COORDINATOR_NOT_AVAILABLE` reports a commit timeout, after which the records stay in the log.
+    fn must_repeat(reply: &Reply) -> bool {
+        !matches!(reply, Reply::TopicsDeleted(ErrorCode::None | ErrorCode::CoordinatorNotAvailable))
+    }
+}
+
+/// Checks that consumers may use the protocol of KIP-848. The error says how to enable it.
+pub(crate) fn check_consumer_protocol(broker: &Broker) -> Result<(), &'static str> {
+    if !broker.config().consumer_groups.accepts_consumer_protocol {
+        Err("add consumer to group.coordinator.rebalance.protocols of the brokers")
+    } else if broker.published().image.features.level("group.version") < 1 {
+        Err("run `yeoul features upgrade --feature group.version=1`")
+    } else {
+        Ok(())
+    }
+}
+
+/// Checks that the cluster has share groups (KIP-932).
+pub(crate) fn check_share_groups(broker: &Broker) -> Result<(), Rejection> {
+    if broker.published().image.features.level("share.version") >= 1 {
+        return Ok(());
+    }
+    let message = "share groups are disabled: run `yeoul features upgrade --feature share.version=1`";
+    Err(Rejection::new(ErrorCode::UnsupportedVersion, message))
+}
+
+/// Checks that Kafka Streams may use the protocol of KIP-1071. The error says how to enable it.
+pub(crate) fn check_streams_protocol(broker: &Broker) -> Result<(), &'static str> {
+    if !broker.config().streams_groups.accepts_streams_protocol {
+        Err("add streams to group.coordinator.rebalance.protocols of the brokers")
+    } else if broker.published().image.features.level("streams.version") < 1 {
+        Err("run `yeoul features upgrade --feature streams.version=1`")
+    } else {
+        Ok(())
+    }
+}
+
+/// Most changes of partitions concern their leaders and replicas. ACLs decide which topics a regular expression finds.
+fn affects_subscriptions(before: &Image, image: &Image, delta: &Delta) -> bool {
+    let size = |image: &Image, id| image.topics.by_id(id).map(|topic| topic.partition_count());
+    delta.security_changed
+        || !delta.deleted_topics.is_empty()
+        || delta.changed_partitions.keys().any(|id| size(before, *id) != size(image, *id))
+}
+
+/// Returns the state of an empty partition.
+pub(crate) fn empty_state(broker: &BrokerConfig) -> GroupCoordinatorState {
+    GroupCoordinatorState::new(settings(broker))
+}
+
+fn settings(broker: &BrokerConfig) -> Settings {
+    let groups = &broker.groups;
+    Settings {
+        initial_rebalance_delay_ms: groups.initial_rebalance_delay_ms,
+        session_timeout_min_ms: groups.session_timeout_min_ms,
+        session_timeout_max_ms: groups.session_timeout_max_ms,
+        group_size_max: groups.members_max,
+        offset_metadata_max: groups.offset_metadata_max,
+        offsets_retention_ms: groups.offsets_retention_ms,
+        offsets_retention_check_interval_ms: groups.offsets_retention_check_interval_ms,
+        compression: codec(broker.offsets_topic.compression_id),
+        commit_timeout_ms: broker.offsets_topic.commit_timeout_ms,
+        consumer: broker.consumer_groups.clone(),
+        share: broker.share_groups.clone(),
+        streams: broker.streams_groups.clone(),
+        ..Settings::default()
+    }
+}
+
+/// Kafka accepts any number here. Unknown ids disable compression.
+fn codec(id: i32) -> Compression {
+    u8::try_from(id).ok().and_then(Compression::from_id).unwrap_or(Compression::None)
+}

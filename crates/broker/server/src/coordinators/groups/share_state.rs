@@ -1,0 +1,103 @@
+//! Executes the changes that share groups request from the share coordinators.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use coordinator::share_state::{SharePartitionKey, StateError};
+use coordinator::{Rejection, Reply, Request, ShareReply, ShareRequest, StateAction, StateChange};
+use protocol::{ErrorCode, Uuid};
+use quota::Holder;
+
+use crate::Broker;
+use crate::coordinators::share::persister;
+use crate::coordinators::shell::error_code_of;
+use crate::node::long_work::join_many;
+
+/// The errors of a change, by topic id and partition number.
+pub(crate) type Failures = BTreeMap<(Uuid, i32), StateError>;
+
+/// Sends a request to the coordinator of a share group now. The future returns the reply.
+pub(crate) fn request(
+    broker: &Broker,
+    request: ShareRequest,
+) -> impl Future<Output = Result<ShareReply, Rejection>> + Send + use<> {
+    request_for(broker, None, request)
+}
+
+/// Like [`request`], for a request that can enlarge the group. The growth counts for `sender`.
+pub(crate) fn request_for(
+    broker: &Broker,
+    sender: Option<&Holder>,
+    request: ShareRequest,
+) -> impl Future<Output = Result<ShareReply, Rejection>> + Send + use<> {
+    let reply = broker.groups.request_for(sender, Request::Share(request));
+    async move {
+        match reply.await {
+            Ok(Reply::Share(reply)) => reply,
+            other => Err(ErrorCode::from(error_code_of(&other)).into()),
+        }
+    }
+}
+
+/// Sends a request that changes offsets, and executes its change.
+pub(crate) async fn change(
+    broker: &Arc<Broker>,
+    sender: Option<&Holder>,
+    change_request: ShareRequest,
+) -> Result<(StateChange, Failures), Rejection> {
+    let ShareReply::Change(change) = request_for(broker, sender, change_request).await? else {
+        return Err(ErrorCode::UnknownServerError.into());
+    };
+    let failures = if change.topics.is_empty() { Failures::new() } else { start(broker, change.clone()).await? };
+    Ok((change, failures))
+}
+
+/// Executes a change in the background, so that a closed connection cannot interrupt it. The future waits until the group has stored the
+/// outcome.
+pub(crate) fn start(
+    broker: &Arc<Broker>,
+    change: StateChange,
+) -> impl Future<Output = Result<Failures, Rejection>> + Send + use<> {
+    let task = tokio::spawn(execute(Arc::clone(broker), change));
+    // The task fails only if the runtime stops.
+    async { task.await.unwrap_or_else(|_| Err(ErrorCode::CoordinatorNotAvailable.into())) }
+}
+
+async fn execute(broker: Arc<Broker>, change: StateChange) -> Result<Failures, Rejection> {
+    // The group coordinator learns of new partitions before the rest of the broker.
+    broker.await_published(broker.quorum.image().offset).await.map_err(|_| ErrorCode::CoordinatorNotAvailable)?;
+    let operations = change.topics.iter().flat_map(|(topic_id, topic)| {
+        let offsets = topic.start_offsets.iter();
+        offsets.map(|(number, start_offset)| change_partition(&broker, &change, (*topic_id, *number), *start_offset))
+    });
+    let operations: Vec<_> = operations.collect();
+    let failures: Failures = join_many(operations).await.into_iter().flatten().collect();
+    if let Some(error) = failures.values().next().filter(|_| !broker.stopping.get()) {
+        warn(&change, error);
+    }
+    request(&broker, ShareRequest::StateChanged(change, failures.keys().copied().collect())).await?;
+    Ok(failures)
+}
+
+/// Returns the partition with its error if the change fails.
+async fn change_partition(
+    broker: &Arc<Broker>,
+    change: &StateChange,
+    (topic_id, partition): (Uuid, i32),
+    start_offset: i64,
+) -> Option<((Uuid, i32), StateError)> {
+    let key = SharePartitionKey { group_id: Arc::clone(&change.group_id), topic_id, partition };
+    let result = match change.action {
+        StateAction::Initialize(state_epoch) => persister::initialize(broker, &key, state_epoch, start_offset).await,
+        StateAction::Delete => persister::delete(broker, &key).await,
+    };
+    result.err().map(|error| ((topic_id, partition), error))
+}
+
+fn warn(change: &StateChange, error: &StateError) {
+    let (group, error) = (&*change.group_id, error.code.name());
+    let hint = "check that the topic __share_group_state exists and has leaders; \
+                it needs as many brokers as share.coordinator.state.topic.replication.factor";
+    let verb = if change.action == StateAction::Delete { "delete" } else { "initialize" };
+    tracing::warn!(group, error, hint, "the broker cannot {verb} the state of some partitions of a share group");
+}

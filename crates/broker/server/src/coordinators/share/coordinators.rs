@@ -1,0 +1,112 @@
+//! The share coordinators of this broker. `docs/decisions/share-state.md` explains their design.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use coordinator::share_state::{
+    Operation, Outcome, Prune, Record, Reply, Request, ShareCoordinatorState, SharePartitionKey, StateError,
+};
+use futures::FutureExt;
+use metadata::Image;
+use protocol::{EncodeError, ErrorCode, Uuid};
+
+use crate::Broker;
+use crate::coordinators::shell::{CoordinatorState, Coordinators};
+use crate::node::internal_topics::SHARE_GROUP_STATE;
+
+/// The coordinators of all partitions of `__share_group_state` that this broker leads.
+pub(crate) type ShareStates = Coordinators<ShareCoordinatorState>;
+
+impl ShareStates {
+    /// Passes an operation to its coordinator now. The future completes when the outcome is committed.
+    pub(crate) fn execute(
+        &self,
+        key: SharePartitionKey,
+        operation: Operation,
+    ) -> impl Future<Output = Result<Outcome, StateError>> + Send + use<> {
+        let (partition, action) = (self.partition_of(&key.to_string()).unwrap_or(-1), action(&operation));
+        self.request_in_partition(partition, Request::Partition(key, operation)).map(move |reply| match reply {
+            Ok(Reply::Decided(result)) => result,
+            Ok(Reply::Failed(code)) | Err(code) => {
+                Err(StateError { code, message: format!("Unable to {action}: {}", code.message()) })
+            }
+        })
+    }
+
+    /// Removes the state of deleted topics, also from partitions that are still being loaded. Does not wait for it.
+    pub(crate) fn topics_deleted(&self, topic_ids: Vec<Uuid>) {
+        self.announce(&Request::TopicsDeleted(topic_ids));
+    }
+
+    /// Replaces the metadata image.
+    pub(crate) fn set_image(&self, image: &Image) {
+        let image = Arc::new(image.clone());
+        self.configure(|state| state.image = Arc::clone(&image));
+    }
+}
+
+fn action(operation: &Operation) -> &'static str {
+    match operation {
+        Operation::Initialize { .. } => "initialize share group state",
+        Operation::Read { .. } => "read share group state",
+        Operation::Write(_) => "write share group state",
+        Operation::Delete => "delete share group state",
+        Operation::Summarize => "read share group state summary",
+    }
+}
+
+impl CoordinatorState for ShareCoordinatorState {
+    const TOPIC: &str = SHARE_GROUP_STATE;
+
+    fn to_batches(&self, records: &[Record], now_ms: i64) -> Result<Vec<Bytes>, EncodeError> {
+        self.encode(records, now_ms)
+    }
+
+    fn limit_batches(&mut self, batch_bytes_max: usize) {
+        self.batch_bytes_max = batch_bytes_max;
+    }
+
+    fn commit_timeout_ms(&self) -> i64 {
+        self.settings.commit_timeout_ms
+    }
+
+    fn key(_: &Request) -> Option<&str> {
+        None
+    }
+
+    fn reply_if_empty(_: &Request) -> Option<Reply> {
+        None
+    }
+
+    fn needs_replicas(request: &Request) -> bool {
+        matches!(request, Request::Partition(_, Operation::Initialize { .. } | Operation::Write(_) | Operation::Delete))
+    }
+
+    /// `COORDINATOR_NOT_AVAILABLE` reports a commit timeout, after which the records stay in the log.
+    fn must_repeat(reply: &Reply) -> bool {
+        matches!(reply, Reply::Failed(error) if *error != ErrorCode::CoordinatorNotAvailable)
+    }
+}
+
+/// Starts the task that deletes the records which the coordinators no longer need.
+pub(crate) fn start(broker: &Arc<Broker>) {
+    let (broker, mut stopping) = (Arc::clone(broker), broker.stopping.clone());
+    tokio::spawn(async move {
+        loop {
+            let messages = tokio::select! {
+                biased;
+                _ = stopping.wait_for(|stopping| *stopping) => return,
+                messages = broker.share_states.messages() => messages,
+            };
+            messages.into_iter().for_each(|(sender, message)| prune(&broker, sender.partition, message));
+        }
+    });
+}
+
+/// The coordinator repeats its message at each interval, so a failure needs no retry.
+fn prune(broker: &Broker, number: i32, Prune { log_start_offset }: Prune) {
+    let Ok(partition) = broker.partition_by_name(SHARE_GROUP_STATE, number) else { return };
+    if let Err(error) = partition.log.delete_records(log_start_offset) {
+        tracing::warn!(partition = %partition.log.id(), %error, "cannot delete outdated share state");
+    }
+}

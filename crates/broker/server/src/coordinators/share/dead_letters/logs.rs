@@ -1,0 +1,88 @@
+//! Reads the records for dead letters, and appends the letters on this broker or another broker.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use protocol::messages::ProduceRequest;
+use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use protocol::records::{BatchHeader, Batches, RecordRefs, open_batch};
+use protocol::{ErrorCode, Records};
+use storage::{AppendError, AppendInfo, Log, Origin};
+use tokio::time::Instant;
+
+use super::letters::LetterBatch;
+use super::topic::LetterPartition;
+use crate::Broker;
+use crate::coordinators::shell::read_runs;
+
+/// The records of a batch that is larger after decompression get letters without a copy.
+const INFLATED_BYTES_MAX: usize = 64 << 20;
+/// The time for which the leader of a dead letter partition waits for its followers.
+const REPLICATION_TIMEOUT_MS: u16 = 20_000;
+
+/// Offers the records of the source to a batch until it is full. Stops at a record that it cannot read. Can wait for the disk.
+pub(super) fn copy_records(source: &Log, letters: &mut LetterBatch) {
+    while let Some(offset) = letters.next_offset() {
+        let runs = read_runs(source, offset.max(source.log_start_offset())).unwrap_or_default();
+        for (header, batch) in runs.iter().flat_map(|run| Batches::new(run).map_while(Result::ok)) {
+            if letters.next_offset().is_some_and(|next| next < header.next_offset()) {
+                copy_batch(&header, batch, letters);
+                letters.skip_to(header.next_offset());
+            }
+        }
+        if letters.next_offset() == Some(offset) {
+            return;
+        }
+    }
+}
+
+fn copy_batch(header: &BatchHeader, batch: &[u8], letters: &mut LetterBatch) {
+    let Ok((header, payload)) = open_batch(header, batch, INFLATED_BYTES_MAX) else { return };
+    for record in RecordRefs::new(header.records_count, &payload).map_while(Result::ok) {
+        letters.offer(header.base_offset.wrapping_add(record.offset_delta.into()), record.key, record.value);
+    }
+}
+
+/// Writes a batch once, as a producer with acks=all does.
+pub(super) async fn produce(broker: &Broker, partition: LetterPartition, batch: Bytes) -> Result<(), ErrorCode> {
+    match partition.leader {
+        ..0 => Err(ErrorCode::LeaderNotAvailable),
+        leader if leader == broker.node_id => append(broker, partition, batch).await,
+        _ => send(broker, partition, batch).await,
+    }
+}
+
+async fn append(broker: &Broker, destination: LetterPartition, batch: Bytes) -> Result<(), ErrorCode> {
+    let partition = broker.partition_by_id(destination.topic_id, destination.index)?;
+    partition.check(replica::Replica::check_produce)?;
+    let now_ms = broker.host.clock.now_ms();
+    let info = AppendInfo { leader_epoch: partition.leader_epoch, now_ms, origin: Origin::Client };
+    let appended = partition.log.append(batch, info).map_err(|error| match error {
+        // A frozen log is moving to another log directory.
+        AppendError::Leadership(_) | AppendError::Frozen(_) => ErrorCode::NotLeaderOrFollower,
+        error => error.code(),
+    })?;
+    partition.meter.produced();
+    if partition.acknowledgements.wait(vec![appended.position]).await != Ok(true) {
+        return Err(ErrorCode::KafkaStorageError);
+    }
+    let deadline = Instant::now() + Duration::from_millis(REPLICATION_TIMEOUT_MS.into());
+    broker.partitions.committed(&partition, appended.last_offset + 1, deadline).await
+}
+
+async fn send(broker: &Broker, destination: LetterPartition, batch: Bytes) -> Result<(), ErrorCode> {
+    let LetterPartition { topic_id, index, leader, .. } = destination;
+    let partition_data = vec![PartitionProduceData { index, records: Records::from(batch) }];
+    let request = ProduceRequest {
+        acks: -1,
+        timeout_ms: REPLICATION_TIMEOUT_MS.into(),
+        topic_data: vec![TopicProduceData { topic_id, partition_data, ..Default::default() }],
+        ..Default::default()
+    };
+    let response = broker.ask_broker(leader, &request).await?;
+    let result = response.responses.first().and_then(|topic| topic.partition_responses.first());
+    match result.ok_or(ErrorCode::UnknownServerError)?.error_code {
+        0 => Ok(()),
+        code => Err(code.into()),
+    }
+}

@@ -1,0 +1,102 @@
+//! Finds and checks the dead letter topic of a share group. Pure.
+
+use config::{BrokerConfig, TopicConfig};
+use metadata::{ConfigResource, Image, ResourceType};
+use protocol::Uuid;
+use protocol::messages::create_topics_request::CreatableTopic;
+use thiserror::Error;
+
+use crate::node::internal_topics::setting;
+
+/// The topic setting that admits dead letters.
+const ENABLE: &str = "errors.deadletterqueue.group.enable";
+
+/// The place for the letters of a share partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Destination {
+    /// The broker must create the topic with this name.
+    Missing(String),
+    Partition(LetterPartition),
+}
+
+/// A partition of a dead letter topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct LetterPartition {
+    pub(super) topic_id: Uuid,
+    pub(super) index: i32,
+    /// -1 if it has no leader.
+    pub(super) leader: i32,
+    /// `max.message.bytes`.
+    pub(super) batch_bytes_max: usize,
+}
+
+/// The reason why the settings permit no letters. A group's administrator needs no permission for the topic, so the topic must consent.
+#[derive(Clone, Debug, Error, PartialEq, Eq)]
+pub(super) enum TopicError {
+    #[error("the group no longer has errors.deadletterqueue.topic.name")]
+    Unset,
+    #[error("the name of the topic {0} starts with __; change errors.deadletterqueue.topic.name of the group")]
+    Internal(String),
+    #[error("the topic {0} does not accept dead letters; set {ENABLE}=true for the topic")]
+    Disabled(String),
+    #[error("the topic {0} does not exist; create it, or set errors.deadletterqueue.auto.create.topics.enable=true")]
+    Missing(String),
+    #[error("the name of the topic {0} does not start with {1}, as errors.deadletterqueue.topic.name.prefix requires")]
+    Prefix(String, String),
+}
+
+fn group_setting<'a>(image: &'a Image, group_id: &str, name: &str) -> Option<&'a str> {
+    let resource = ConfigResource { resource_type: ResourceType::GROUP, name: group_id.to_owned() };
+    image.configs.get(&resource, name).map(str::trim)
+}
+
+fn is_true(value: Option<&str>) -> bool {
+    value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+}
+
+/// Returns the name of a group's dead letter topic.
+pub(super) fn name<'a>(image: &'a Image, group_id: &str) -> Option<&'a str> {
+    group_setting(image, group_id, "errors.deadletterqueue.topic.name").filter(|name| !name.is_empty())
+}
+
+/// Whether a group's letters contain the keys and values of their records.
+pub(super) fn copies_records(image: &Image, group_id: &str) -> bool {
+    is_true(group_setting(image, group_id, "errors.deadletterqueue.copy.record.enable"))
+}
+
+/// Returns the destination for a partition of the source. As in Kafka, it is that index modulo the number of partitions.
+pub(super) fn destination(
+    image: &Image,
+    config: &BrokerConfig,
+    group_id: &str,
+    source_index: i32,
+) -> Result<Destination, TopicError> {
+    let name = name(image, group_id).ok_or(TopicError::Unset)?.to_owned();
+    let (settings, resource) = (&config.share_groups, ConfigResource::topic(&*name));
+    if name.starts_with("__") {
+        return Err(TopicError::Internal(name));
+    }
+    if !name.starts_with(&settings.dead_letter_prefix) {
+        return Err(TopicError::Prefix(name, settings.dead_letter_prefix.clone()));
+    }
+    let topic = match image.topics.by_name(&name) {
+        Some(topic) if is_true(image.configs.get(&resource, ENABLE)) => topic,
+        Some(_) => return Err(TopicError::Disabled(name)),
+        None if settings.creates_dead_letter_topics => return Ok(Destination::Missing(name)),
+        None => return Err(TopicError::Missing(name)),
+    };
+    let index = source_index % i32::try_from(topic.partition_count()).unwrap_or(i32::MAX).max(1);
+    let overrides = image.configs.of(&resource).map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+    Ok(Destination::Partition(LetterPartition {
+        topic_id: topic.id,
+        index,
+        leader: topic.partition(index).map_or(-1, |partition| partition.leader),
+        batch_bytes_max: TopicConfig::resolve(config, &overrides).max_message_bytes as usize,
+    }))
+}
+
+/// Returns the request that creates a dead letter topic, with the controller's default partitions and replicas.
+pub(super) fn creatable(name: String) -> CreatableTopic {
+    let configs = vec![setting(ENABLE, true), setting("message.timestamp.type", "CreateTime")];
+    CreatableTopic { name, num_partitions: -1, replication_factor: -1, configs, ..Default::default() }
+}

@@ -1,0 +1,205 @@
+//! The share sessions of this broker, and the partitions that it delivers to them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+use coordinator::share_state::SharePartitionKey;
+use host::HashMap;
+use host::threads::Mutex;
+use metadata::{ConfigResource, ResourceType};
+use meter::{Histogram, Scale};
+use protocol::ErrorCode;
+use quota::{Slot, slot_to_free};
+use share_partition::{Departure, FINAL_EPOCH, INITIAL_EPOCH, Member, Sessions, Settings, TopicPartition};
+use tokio::sync::Semaphore;
+
+use super::delivery::Delivery;
+use super::{dead_letters, driver};
+use crate::Broker;
+use crate::partitions::Partition;
+use crate::security::client_state::Lease;
+
+/// The number of partitions that can keep a [`Window`](super::window::Window) between two fetches.
+const WINDOWS_MAX: usize = 32;
+/// The memory of a session without its group id and its partitions.
+const SESSION_BYTES: usize = 1_024;
+/// The memory of a partition in a session.
+const PARTITION_BYTES: usize = 64;
+
+/// The state of share delivery on this broker.
+pub(crate) struct Deliveries {
+    /// Lock it before the state of a [`Delivery`].
+    registry: Mutex<Registry>,
+    pub(super) window_permits: Arc<Semaphore>,
+    pub(crate) meters: DeliveryMeters,
+}
+
+#[derive(Default)]
+struct Registry {
+    sessions: Sessions,
+    /// The client and the memory of each session.
+    leases: BTreeMap<Member, (Slot, Lease)>,
+    groups: HashMap<Arc<str>, HashMap<TopicPartition, Arc<Delivery>>>,
+}
+
+/// Counters for all share groups.
+pub(crate) struct DeliveryMeters {
+    /// Records, by [`AcknowledgeType`](share_partition::AcknowledgeType).
+    pub(crate) acknowledged: [AtomicU64; 5],
+    /// Partitions whose acknowledgements have failed.
+    pub(crate) failed_acknowledgements: AtomicU64,
+    pub(crate) load_time: Histogram,
+}
+
+impl Default for Deliveries {
+    fn default() -> Deliveries {
+        let meters = DeliveryMeters {
+            acknowledged: Default::default(),
+            failed_acknowledgements: AtomicU64::new(0),
+            load_time: Histogram::new(Scale::DURATION),
+        };
+        Deliveries {
+            registry: Mutex::new(Registry::default()),
+            window_permits: Arc::new(Semaphore::new(WINDOWS_MAX)),
+            meters,
+        }
+    }
+}
+
+impl Deliveries {
+    /// Reads or changes the sessions. Releases the locks of the sessions that have ended.
+    pub(crate) fn with_sessions<R>(broker: &Broker, change: impl FnOnce(&mut Sessions) -> R) -> R {
+        Deliveries::with_registry(broker, |registry| change(&mut registry.sessions))
+    }
+
+    /// Opens or continues a session, and changes its partitions with `update`. Returns the result of `update`.
+    ///
+    /// Fails with SHARE_SESSION_LIMIT_REACHED and ends the session if the client has no room for it.
+    pub(crate) fn join<T>(
+        broker: &Broker,
+        member: &Member,
+        epoch: i32,
+        slot: Slot,
+        update: impl FnOnce(&mut Sessions) -> Vec<T>,
+    ) -> Result<Vec<T>, ErrorCode> {
+        Deliveries::with_registry(broker, |registry| {
+            match epoch {
+                INITIAL_EPOCH => registry.open(broker, member, &slot)?,
+                _ => registry.sessions.advance(member, epoch)?,
+            }
+            if epoch == FINAL_EPOCH {
+                return Ok(Vec::new());
+            }
+            let partitions = update(&mut registry.sessions);
+            let bytes = SESSION_BYTES + 3 * member.group_id.len() + partitions.len() * PARTITION_BYTES;
+            if registry.leases.get_mut(member).is_some_and(|(_, lease)| lease.try_resize(bytes, &slot.holder)) {
+                return Ok(partitions);
+            }
+            registry.sessions.close(member);
+            Err(ErrorCode::ShareSessionLimitReached)
+        })
+    }
+
+    fn with_registry<R>(broker: &Broker, change: impl FnOnce(&mut Registry) -> R) -> R {
+        let mut registry = broker.deliveries.registry.lock();
+        let result = change(&mut registry);
+        for Departure { group_id, member_id } in registry.sessions.take_departures() {
+            if let Some(member_id) = member_id.clone() {
+                registry.leases.remove(&Member { group_id: Arc::clone(&group_id), member_id });
+            }
+            let Some(group) = registry.groups.get(&group_id) else { continue };
+            let settings = settings(broker, &group_id);
+            for delivery in group.values() {
+                delivery.note_departure(member_id.as_deref(), &settings);
+            }
+        }
+        result
+    }
+
+    /// Returns the delivery of a partition that this broker leads, if it exists.
+    pub(crate) fn get(&self, group_id: &str, partition: &Arc<Partition>) -> Option<Arc<Delivery>> {
+        self.registry.lock().get(group_id, partition)
+    }
+
+    /// Like [`get`](Deliveries::get), but starts to load the state if there is no delivery. The group must have a session.
+    pub(crate) fn get_or_start(broker: &Arc<Broker>, group_id: &Arc<str>, partition: &Arc<Partition>) -> Arc<Delivery> {
+        let mut registry = broker.deliveries.registry.lock();
+        registry.get(group_id, partition).unwrap_or_else(|| {
+            let id @ (topic_id, number) = id_of(partition);
+            let key = SharePartitionKey { group_id: Arc::clone(group_id), topic_id, partition: number };
+            let delivery = Arc::new(Delivery::new(key, Arc::clone(partition)));
+            registry.groups.entry(Arc::clone(group_id)).or_default().insert(id, Arc::clone(&delivery));
+            tokio::spawn(driver::run(Arc::clone(broker), Arc::clone(&delivery)));
+            delivery
+        })
+    }
+
+    /// Removes a delivery if it is idle and its group is unused. The next member then sees a reset or a deletion of the group.
+    pub(super) fn retire(&self, delivery: &Arc<Delivery>) -> bool {
+        let mut registry = self.registry.lock();
+        let is_unused = !registry.sessions.is_used(&delivery.key.group_id) && delivery.is_idle();
+        if is_unused {
+            registry.remove(delivery);
+        }
+        is_unused
+    }
+
+    pub(super) fn remove(&self, delivery: &Arc<Delivery>) {
+        self.registry.lock().remove(delivery);
+    }
+
+    /// Returns all deliveries, in no particular order.
+    pub(crate) fn all(&self) -> Vec<Arc<Delivery>> {
+        self.registry.lock().groups.values().flat_map(HashMap::values).cloned().collect()
+    }
+}
+
+impl Registry {
+    /// If the broker has its maximum number of sessions, a client with more than its share loses a session.
+    fn open(&mut self, broker: &Broker, member: &Member, slot: &Slot) -> Result<(), ErrorCode> {
+        let sessions_max = broker.config().share_groups.sessions_max;
+        if self.sessions.count() >= sessions_max && !self.leases.contains_key(member) {
+            let slots: Vec<_> = self.leases.iter().map(|(member, (slot, _))| (member, slot.clone())).collect();
+            self.sessions.close(slot_to_free(&slots, slot).ok_or(ErrorCode::ShareSessionLimitReached)?);
+        }
+        self.sessions.open(member, slot.connection_id, sessions_max)?;
+        self.leases.insert(member.clone(), (slot.clone(), broker.client_state.share_sessions.lease()));
+        Ok(())
+    }
+
+    fn get(&self, group_id: &str, partition: &Arc<Partition>) -> Option<Arc<Delivery>> {
+        self.groups.get(group_id)?.get(&id_of(partition)).filter(|delivery| delivery.follow(partition)).cloned()
+    }
+
+    /// Keeps a successor of the delivery.
+    fn remove(&mut self, delivery: &Arc<Delivery>) {
+        let SharePartitionKey { group_id, topic_id, partition } = &delivery.key;
+        let Some(group) = self.groups.get_mut(group_id) else { return };
+        if group.get(&(*topic_id, *partition)).is_some_and(|current| Arc::ptr_eq(current, delivery)) {
+            group.remove(&(*topic_id, *partition));
+        }
+        if group.is_empty() {
+            self.groups.remove(group_id);
+        }
+    }
+}
+
+fn id_of(partition: &Partition) -> TopicPartition {
+    (partition.topic_id, partition.log.id().partition)
+}
+
+/// Returns the current settings of a group: its own, or else the broker's defaults.
+pub(crate) fn settings(broker: &Broker, group_id: &str) -> Settings {
+    let defaults = &broker.config().share_groups;
+    let mut settings = Settings {
+        lock_duration_ms: defaults.lock_duration_ms,
+        deliveries_max: i16::try_from(defaults.deliveries_max).unwrap_or(i16::MAX),
+        locks_max: defaults.locks_max,
+        has_dead_letters: dead_letters::is_enabled(broker, group_id),
+        ..Settings::default()
+    };
+    let resource = ConfigResource { resource_type: ResourceType::GROUP, name: group_id.to_owned() };
+    broker.published().image.configs.of(&resource).for_each(|(name, value)| settings.set(name, value));
+    settings
+}

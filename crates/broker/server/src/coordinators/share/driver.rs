@@ -1,0 +1,251 @@
+//! The task of a [`Delivery`]: loads its state, stores its changes, expires its locks and writes its dead letters.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use coordinator::share_state::{StateError, StateUpdate};
+use futures::future::OptionFuture;
+use futures::{StreamExt, stream};
+use protocol::ErrorCode;
+use share_partition::{DeadRecords, OffsetReset, Settings, SharePartition, StateBatch, StateWrite};
+use storage::OffsetSpec;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep};
+
+use super::deliveries::settings;
+use super::delivery::{Delivery, Failure, Waiter};
+use super::{dead_letters, persister};
+use crate::Broker;
+use crate::coordinators::groups::check_share_groups;
+
+/// The pause after a failure that can repeat at once.
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+/// The number of concurrent writes of dead letters for one partition.
+const DEAD_LETTER_WRITES_MAX: usize = 256;
+
+/// Runs until the group stops using the partition, the leadership ends, or the share coordinator fences this broker.
+pub(super) async fn run(broker: Arc<Broker>, delivery: Arc<Delivery>) {
+    let mut stopping = broker.stopping.clone();
+    let driver = Driver { broker, delivery, has_dead_records: Notify::new() };
+    let failure = tokio::select! {
+        biased;
+        _ = stopping.wait_for(|stopping| *stopping) => ErrorCode::NotLeaderOrFollower.into(),
+        error = driver.leadership_ended() => error.into(),
+        result = driver.store() => result.err().unwrap_or_else(|| ErrorCode::NotLeaderOrFollower.into()),
+        never = driver.archive() => match never {},
+    };
+    driver.broker.deliveries.remove(&driver.delivery);
+    driver.delivery.end(failure);
+}
+
+struct Driver {
+    broker: Arc<Broker>,
+    delivery: Arc<Delivery>,
+    has_dead_records: Notify,
+}
+
+impl Driver {
+    async fn leadership_ended(&self) -> ErrorCode {
+        let (mut published, key) = (self.broker.published.clone(), &self.delivery.key);
+        loop {
+            let offset = published.get().offset;
+            let continues = match self.broker.partition_by_id(key.topic_id, key.partition) {
+                Ok(current) => self.delivery.follow(&current) && check_share_groups(&self.broker).is_ok(),
+                Err(error) => return error,
+            };
+            if !continues || published.wait_for(|image| image.offset != offset).await.is_err() {
+                return ErrorCode::NotLeaderOrFollower;
+            }
+        }
+    }
+
+    /// Reads and writes take turns, so that the share coordinator sees them in order.
+    async fn store(&self) -> Result<(), Failure> {
+        let mut state_epoch = -1;
+        loop {
+            if self.delivery.is_loading() {
+                tokio::select! {
+                    biased;
+                    () = self.retired() => return Ok(()),
+                    loaded = self.load(&mut state_epoch) => loaded?,
+                }
+            }
+            if let Some((write, waiters)) = self.begin_write() {
+                self.write(state_epoch, write, waiters).await?;
+            } else if self.broker.deliveries.retire(&self.delivery) {
+                return Ok(());
+            } else if !self.delivery.is_loading() {
+                self.await_work().await;
+            }
+        }
+    }
+
+    /// Completes when no session uses the partition. Loads must end then, or short sessions of many groups could accumulate them.
+    async fn retired(&self) {
+        while !self.broker.deliveries.retire(&self.delivery) {
+            self.delivery.work.notified().await;
+        }
+    }
+
+    async fn await_work(&self) {
+        let due_ms = {
+            let state = self.delivery.state.lock();
+            let lock_expiry_ms = state.records.as_ref().and_then(SharePartition::next_expiry_ms);
+            lock_expiry_ms.into_iter().chain(state.window.as_ref().map(|kept| kept.expires_ms)).min()
+        };
+        let delay = |due_ms: i64| due_ms.saturating_sub(self.broker.host.clock.uptime_ms()).max(0).unsigned_abs();
+        tokio::select! {
+            biased;
+            () = self.delivery.work.notified() => {}
+            Some(()) = OptionFuture::from(due_ms.map(|due_ms| sleep(Duration::from_millis(delay(due_ms))))) => {}
+        }
+    }
+
+    fn settings(&self) -> Settings {
+        settings(&self.broker, &self.delivery.key.group_id)
+    }
+
+    /// Reads the stored state. It replaces the state in memory if there is none, or if somebody has reset or deleted the group.
+    async fn load(&self, state_epoch: &mut i32) -> Result<(), Failure> {
+        let (begun, is_loaded) = (Instant::now(), self.delivery.inspect(|_| ()).is_some());
+        let read = persister::read(&self.broker, &self.delivery.key, self.delivery.partition().leader_epoch).await;
+        match read.map_err(failure) {
+            Ok(stored) => {
+                let continues =
+                    self.delivery.inspect(|records| records.continues(stored.start_offset, &stored.batches));
+                if stored.state_epoch != *state_epoch || continues != Some(true) {
+                    self.replace(self.restore(stored.start_offset, &stored.batches).await?);
+                    *state_epoch = stored.state_epoch;
+                    self.broker.deliveries.meters.load_time.note_duration(begun.elapsed());
+                }
+            }
+            Err(failure) if failure.code != ErrorCode::CoordinatorNotAvailable => return Err(failure),
+            Err(_) if is_loaded => {}
+            // In a fetch, this error would end Java's consumer with an exception. The members wait instead.
+            Err(failure) => {
+                self.warn("load", &failure);
+                sleep(RETRY_DELAY).await;
+                return Ok(());
+            }
+        }
+        self.delivery.state.lock().must_read = false;
+        self.delivery.changed.notify_waiters();
+        Ok(())
+    }
+
+    fn replace(&self, records: SharePartition) {
+        let mut state = self.delivery.state.lock();
+        state.records = Some(records);
+        state.waiters.clear();
+        self.has_dead_records.notify_one();
+    }
+
+    async fn restore(&self, start_offset: i64, batches: &[StateBatch]) -> Result<SharePartition, ErrorCode> {
+        let settings = self.settings();
+        if start_offset < 0 {
+            return self.reset_offset(settings.offset_reset).await.map(SharePartition::new);
+        }
+        Ok(SharePartition::restore(start_offset, batches, &settings))
+    }
+
+    async fn reset_offset(&self, reset: OffsetReset) -> Result<i64, ErrorCode> {
+        let partition = self.delivery.partition();
+        if reset == OffsetReset::Earliest {
+            return Ok(partition.log.log_start_offset());
+        }
+        partition.check(replica::Replica::check_latest_offset)?;
+        let end = partition.log.high_watermark();
+        let OffsetReset::ByDuration(age_ms) = reset else { return Ok(end) };
+        let spec = OffsetSpec::Timestamp(self.broker.host.clock.now_ms().saturating_sub(age_ms).max(0));
+        let found = quorum::spawn_blocking(move || partition.log.offset_for_timestamp(spec)).await;
+        let found = found.map_err(|_| ErrorCode::UnknownServerError)?.map_err(|error| error.code())?;
+        Ok(found.map_or(end, |found| found.offset.min(end)))
+    }
+
+    /// Expires locks and the kept window, and returns all changes since the last write.
+    fn begin_write(&self) -> Option<(StateWrite, Vec<Waiter>)> {
+        let now_ms = self.broker.host.clock.uptime_ms();
+        let state = &mut *self.delivery.state.lock();
+        state.window.take_if(|kept| kept.expires_ms <= now_ms);
+        let records = state.records.as_mut()?;
+        if records.next_expiry_ms().is_some_and(|expiry_ms| expiry_ms <= now_ms) {
+            records.expire_locks(&self.settings(), now_ms);
+        }
+        Some((records.begin_write()?, std::mem::take(&mut state.waiters)))
+    }
+
+    /// Fails if the share coordinator will reject all further writes.
+    async fn write(&self, state_epoch: i32, write: StateWrite, waiters: Vec<Waiter>) -> Result<(), Failure> {
+        let update = update(&write, state_epoch, self.delivery.partition().leader_epoch);
+        let result = persister::write(&self.broker, &self.delivery.key, update).await.map_err(failure);
+        let fenced = result.clone().err().filter(|failure| is_final(failure.code));
+        match (&fenced, &result) {
+            // Before the responses, so that the next request loads the state again.
+            (Some(failure), _) => self.delivery.end(failure.clone()),
+            (None, Err(failure)) => self.warn("store", failure),
+            (None, Ok(())) => {}
+        }
+        if let Some(records) = &mut self.delivery.state.lock().records {
+            records.end_write(&write, result.is_ok());
+        }
+        waiters.into_iter().for_each(|waiter| drop(waiter.send(result.clone())));
+        self.delivery.changed.notify_waiters();
+        self.has_dead_records.notify_one();
+        fenced.map_or(Ok(()), Err)
+    }
+
+    fn warn(&self, action: &str, failure: &Failure) {
+        let partition = self.delivery.partition();
+        let id = partition.log.id();
+        tracing::warn!(
+            group = &*self.delivery.key.group_id,
+            topic = &*id.topic,
+            partition = id.partition,
+            error = failure.code.name(),
+            reason = failure.message,
+            "the broker cannot {action} the state of a share group. Check that __share_group_state has enough in-sync replicas"
+        );
+    }
+
+    async fn archive(&self) -> Infallible {
+        loop {
+            self.has_dead_records.notified().await;
+            let dead = self.delivery.inspect(SharePartition::dead_records).unwrap_or_default();
+            stream::iter(dead).for_each_concurrent(DEAD_LETTER_WRITES_MAX, |dead| self.write_dead_letters(dead)).await;
+        }
+    }
+
+    async fn write_dead_letters(&self, dead: DeadRecords) {
+        // The next leader continues. If this broker stays the leader, it tries again.
+        if dead_letters::write(&self.broker, &self.delivery.key, dead).await == Err(ErrorCode::NotLeaderOrFollower) {
+            sleep(RETRY_DELAY).await;
+            return self.has_dead_records.notify_one();
+        }
+        if let Some(records) = &mut self.delivery.state.lock().records {
+            records.archive(&dead);
+        }
+        self.delivery.work.notify_one();
+    }
+}
+
+fn update(write: &StateWrite, state_epoch: i32, leader_epoch: i32) -> StateUpdate {
+    let StateWrite { start_offset, delivery_complete_count, .. } = *write;
+    StateUpdate { state_epoch, leader_epoch, start_offset, delivery_complete_count, batches: write.batches.clone() }
+}
+
+/// Translates an error of the share coordinator for a member, as Kafka does.
+fn failure(error: StateError) -> Failure {
+    use ErrorCode::*;
+    let code = match error.code {
+        NotCoordinator | CoordinatorNotAvailable | CoordinatorLoadInProgress => CoordinatorNotAvailable,
+        FencedLeaderEpoch | FencedStateEpoch => NotLeaderOrFollower,
+        GroupIdNotFound | UnknownTopicOrPartition => error.code,
+        _ => UnknownServerError,
+    };
+    Failure { code, message: Some(error.message) }
+}
+
+fn is_final(code: ErrorCode) -> bool {
+    matches!(code, ErrorCode::NotLeaderOrFollower | ErrorCode::GroupIdNotFound | ErrorCode::UnknownTopicOrPartition)
+}

@@ -1,0 +1,173 @@
+//! Delivers the messages of the transaction coordinators, and reports each outcome once. The coordinators retry after failures.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use coordinator::transactions::{Marker, Message, Partition, Partitions, Request};
+use futures::future::{BoxFuture, join_all};
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
+use metadata::Image;
+use protocol::ErrorCode;
+
+use super::incidents;
+use super::marker_queue::{Attempt, MarkerBatch, MarkerQueue};
+use crate::coordinators::shell::Sender;
+use crate::{Broker, api};
+
+/// Starts the task, which ends when the broker stops.
+pub(crate) fn start(broker: &Arc<Broker>) {
+    let (broker, mut stopping) = (Arc::clone(broker), broker.stopping.clone());
+    tokio::spawn(async move {
+        tokio::select! {
+            biased;
+            _ = stopping.wait_for(|stopping| *stopping) => {}
+            () = Delivery::new(&broker).run() => {}
+        }
+    });
+}
+
+struct Delivery<'a> {
+    broker: &'a Arc<Broker>,
+    /// The markers for other brokers, by node id.
+    queues: BTreeMap<i32, MarkerQueue>,
+    /// The requests to other brokers. Each returns its node id and its markers.
+    requests: FuturesUnordered<BoxFuture<'a, (i32, MarkerBatch)>>,
+    local_work: FuturesUnordered<BoxFuture<'a, ()>>,
+}
+
+impl<'a> Delivery<'a> {
+    fn new(broker: &'a Arc<Broker>) -> Self {
+        Delivery {
+            broker,
+            queues: BTreeMap::new(),
+            requests: FuturesUnordered::new(),
+            local_work: FuturesUnordered::new(),
+        }
+    }
+
+    async fn run(mut self) {
+        loop {
+            tokio::select! {
+                biased;
+                Some(()) = self.local_work.next() => continue,
+                Some((leader, batch)) = self.requests.next() => self.queue(leader).finish(&batch),
+                messages = self.broker.transactions.messages() => {
+                    messages.into_iter().for_each(|(sender, message)| self.accept(sender, message));
+                }
+            }
+            self.send_batches();
+        }
+    }
+
+    fn accept(&mut self, sender: Sender, message: Message) {
+        match message {
+            Message::AllocateProducerId(id) => {
+                self.local_work.push(allocate_producer_id(self.broker, sender, id).boxed())
+            }
+            Message::WriteMarker(marker, partitions) => self.route(sender, &marker, partitions),
+            Message::Log(id, incident) => incidents::log(self.broker, &id, incident),
+        }
+    }
+
+    fn route(&mut self, sender: Sender, marker: &Arc<Marker>, partitions: Partitions) {
+        let broker = self.broker;
+        for (leader, partitions) in by_leader(&broker.published().image, partitions) {
+            let attempt = Attempt { sender, marker: Arc::clone(marker), partitions };
+            match leader {
+                None => self.local_work.push(skip_deleted(broker, attempt).boxed()),
+                Some(..0) => report(broker, &attempt, attempt.outcomes(|_| ErrorCode::LeaderNotAvailable)),
+                Some(leader) if leader == broker.node_id => {
+                    self.local_work.push(write_locally(broker, attempt).boxed())
+                }
+                Some(leader) => self.queue(leader).push(attempt),
+            }
+        }
+    }
+
+    fn queue(&mut self, leader: i32) -> &mut MarkerQueue {
+        self.queues.entry(leader).or_default()
+    }
+
+    fn send_batches(&mut self) {
+        for (&leader, queue) in &mut self.queues {
+            while let Some(batch) = queue.next_batch() {
+                self.requests.push(write_remotely(self.broker, leader, batch).boxed());
+            }
+        }
+    }
+}
+
+async fn allocate_producer_id(broker: &Broker, sender: Sender, transactional_id: Arc<str>) {
+    if let Ok(producer_id) = broker.producer_ids.next(broker).await {
+        broker.transactions.report(sender, Request::ProducerIdAllocated(transactional_id, producer_id));
+    }
+}
+
+/// Returns `None` for an unknown partition, and -1 for a partition without a leader.
+fn leader_of(image: &Image, (topic, index): &Partition) -> Option<i32> {
+    Some(image.topics.by_name(topic)?.partition(*index)?.leader)
+}
+
+fn by_leader(image: &Image, partitions: Partitions) -> BTreeMap<Option<i32>, Partitions> {
+    let mut leaders = BTreeMap::<_, Partitions>::new();
+    for partition in partitions {
+        leaders.entry(leader_of(image, &partition)).or_default().insert(partition);
+    }
+    leaders
+}
+
+/// A deleted topic needs no marker. Only current metadata can distinguish it from a new topic.
+async fn skip_deleted(broker: &Broker, attempt: Attempt) {
+    let is_current = broker.is_active_controller() || broker.catch_up().await.is_ok();
+    let committed = broker.quorum.image();
+    let outcomes = attempt.outcomes(|partition| match leader_of(&committed.image, partition) {
+        None if is_current => ErrorCode::None,
+        _ => ErrorCode::UnknownTopicOrPartition,
+    });
+    report(broker, &attempt, outcomes);
+}
+
+async fn write_locally(broker: &Arc<Broker>, attempt: Attempt) {
+    let marker = attempt.to_request();
+    let writes = attempt.partitions.iter().map(|(topic, index)| api::write_marker(broker, topic, *index, &marker));
+    let errors = join_all(writes).await;
+    report(broker, &attempt, attempt.partitions.iter().cloned().zip(errors).collect());
+}
+
+async fn write_remotely(broker: &Broker, leader: i32, batch: MarkerBatch) -> (i32, MarkerBatch) {
+    let response = broker.ask_broker(leader, &batch.to_request()).await;
+    batch.outcomes(&response.unwrap_or_default()).for_each(|(attempt, outcomes)| report(broker, attempt, outcomes));
+    (leader, batch)
+}
+
+fn report(broker: &Broker, attempt: &Attempt, outcomes: Vec<(Partition, ErrorCode)>) {
+    if let Some((partition, error)) = outcomes.iter().find(|(_, error)| error.is_error() && !error.is_retriable()) {
+        log_rejection(broker, &attempt.marker, partition, *error);
+    }
+    broker.transactions.report(attempt.sender, Request::MarkerOutcome(Arc::clone(&attempt.marker), outcomes));
+}
+
+fn log_rejection(broker: &Broker, marker: &Marker, (topic, partition): &Partition, error: ErrorCode) {
+    if broker.meters.rejected_markers.admit(broker.host.clock.monotonic()).is_some() {
+        tracing::warn!(
+            transactional_id = &*marker.transactional_id,
+            %topic,
+            partition,
+            error = error.name(),
+            cause = rejection_cause(error),
+            producer_id = marker.producer.id,
+            producer_epoch = marker.producer.epoch,
+            hint = "compare the epochs in `yeoul transactions describe` and `yeoul transactions describe-producers`",
+            "a partition rejected a transaction marker; the coordinator retries until its leadership ends"
+        );
+    }
+}
+
+/// Only the coordinator raises the epoch of a transactional producer, so a higher epoch in a partition has another origin.
+fn rejection_cause(error: ErrorCode) -> Option<&'static str> {
+    (error == ErrorCode::InvalidProducerEpoch).then_some(
+        "the partition has a higher epoch for this producer id than the coordinator has assigned. Another client with Write on the \
+         topic has probably forged it. Give the producer a new transactional.id",
+    )
+}

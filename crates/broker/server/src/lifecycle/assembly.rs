@@ -1,0 +1,254 @@
+//! Creates the parts of a node and connects them.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicI64;
+
+use arc_swap::ArcSwap;
+use config::{BrokerConfig, Listener};
+use coordinator::share_state::ShareCoordinatorState;
+use host::threads::{self, JoinHandle, Receiver};
+use host::{HashMap, Host};
+use net::Sockets;
+use protocol::Uuid;
+use quorum::{CommittedImage, Endpoint, Quorum, QuorumNetwork, QuorumSettings, watch};
+use storage::DestageMode;
+use tokio::sync::mpsc::UnboundedSender;
+use tokio::task::JoinSet;
+
+use super::{Server, ServerOptions, StartError, log_dirs};
+use crate::api::client_metrics::ClientMetrics;
+use crate::coordinators::groups::{self, Groups};
+use crate::coordinators::share::coordinators::ShareStates;
+use crate::coordinators::transactions::producer_ids::ProducerIds;
+use crate::coordinators::transactions::{self, Transactions};
+use crate::lifecycle::publisher::{Publisher, Queue, Update};
+use crate::log_dirs::directories::Directories;
+use crate::membership::assignments::Event;
+use crate::membership::{Incarnation, Membership};
+use crate::meters::Meters;
+use crate::meters::traces::Tracer;
+use crate::monitoring::changes::ChangeLog;
+use crate::monitoring::http::HttpListener;
+use crate::monitoring::sampling::Start;
+use crate::monitoring::status::BrokerStatus;
+use crate::network::Network;
+use crate::node::listeners::Listeners;
+use crate::node::memory::{MemoryShares, inflated_bytes};
+use crate::node::outgoing::{Outgoing, Route};
+use crate::partitions::fetch_sessions::FetchSessions;
+use crate::partitions::moves::Moves;
+use crate::partitions::replication::Replicas;
+use crate::security::access::Authorizer;
+use crate::security::audit::AuditTrail;
+use crate::security::certificates::Certificates;
+use crate::security::client_state::ClientState;
+use crate::security::logins::Logins;
+use crate::security::quotas::Quotas;
+use crate::{Broker, api};
+
+/// Each lookup can decompress a whole batch.
+const TIMESTAMP_LOOKUPS_MAX: usize = 4;
+
+/// The resources of a node.
+pub(super) struct Assembly<'a> {
+    pub(super) host: Host,
+    pub(super) sockets: Arc<dyn Sockets>,
+    pub(super) outgoing: Outgoing,
+    pub(super) config: BrokerConfig,
+    pub(super) options: &'a ServerOptions,
+    pub(super) logins: Logins,
+    pub(super) cluster_id: String,
+    pub(super) audit: Option<Arc<AuditTrail>>,
+    pub(super) directories: Arc<Directories>,
+    pub(super) listeners: &'a Listeners,
+    pub(super) certificates: Certificates,
+}
+
+impl Assembly<'_> {
+    /// Returns a node that takes part in the quorum, but serves no listener yet.
+    pub(super) async fn finish(
+        self,
+        events: UnboundedSender<Event>,
+        status: Arc<BrokerStatus>,
+        http: Option<HttpListener>,
+    ) -> Result<Server, StartError> {
+        let (sender, updates) = threads::channel();
+        let queue = Arc::new(Queue::new(sender));
+        self.directories.opened().for_each(|opened| queue.watch(&opened.dir));
+        let quorum = self.join_quorum(Arc::clone(&queue)).await?;
+        let (publish, published) = watch::channel(Arc::default());
+        let (stopping, stopped) = watch::channel(false);
+        let listeners = self.listeners;
+        let broker = Arc::new(self.into_broker(quorum, published, stopped));
+        Ok(Server {
+            publisher: spawn_publisher(publisher(&broker, publish, events), updates).map_err(StartError::Thread)?,
+            network: Network::new(Arc::new(api::Requests::new(Arc::clone(&broker)))),
+            broker,
+            cleaner: None,
+            queue,
+            movers: Vec::new(),
+            stopping,
+            retention: None,
+            heartbeats: None,
+            membership_tasks: JoinSet::new(),
+            addresses: listeners.clients.iter().map(|bound| (bound.listener.name.clone(), bound.address)).collect(),
+            advertised: listeners.advertised.clone(),
+            status,
+            http,
+        })
+    }
+
+    async fn join_quorum(&self, queue: Arc<Queue>) -> Result<Arc<Quorum>, StartError> {
+        let (metadata, config) = (self.directories.metadata(), self.config.clone());
+        let settings = QuorumSettings::of(&config, metadata.id);
+        let endpoint = |Listener { name, host, port, .. }| Endpoint { name, host, port };
+        let network = QuorumNetwork {
+            endpoints: self.listeners.advertised_controllers.iter().cloned().map(endpoint).collect(),
+            ..QuorumNetwork::of(
+                &config,
+                self.cluster_id.clone(),
+                Arc::clone(&self.sockets),
+                self.outgoing.security(Route::Controller),
+            )
+        };
+        let first_records = move |formatted| controller::bootstrap(formatted, &config);
+        let joined =
+            Quorum::join(self.host.clone(), Arc::clone(&metadata.dir), settings, network, first_records, queue).await;
+        if joined.is_err() {
+            // The program that wrote the metadata can then use the directories again.
+            let directories = Arc::clone(&self.directories);
+            let _ = quorum::spawn_blocking(move || log_dirs::close(&directories, -1)).await;
+        }
+        Ok(joined?)
+    }
+
+    fn into_broker(
+        self,
+        quorum: Arc<Quorum>,
+        published: watch::Receiver<Arc<CommittedImage>>,
+        stopping: watch::Receiver<bool>,
+    ) -> Broker {
+        let Assembly {
+            host,
+            sockets,
+            outgoing,
+            config,
+            options,
+            logins,
+            cluster_id,
+            audit,
+            directories,
+            certificates,
+            listeners,
+        } = self;
+        let (node_id, listeners) = (config.node.id, listeners.kinds());
+        let current_config = Arc::new(ArcSwap::from_pointee(config));
+        let config = current_config.load_full();
+        let client_state = ClientState::new(&current_config, host::memory_bytes(), &host.clock);
+        Broker {
+            sockets,
+            outgoing,
+            cluster_id,
+            certificates,
+            node_id,
+            quorum,
+            membership: Membership::new(Incarnation { node_id, id: random_uuid(&host) }),
+            authorizer: config.authorization.clone().map(|rules| Authorizer::new(rules, Arc::clone(&host.clock))),
+            partitions: Arc::default(),
+            replicas: Replicas::new(node_id, Arc::clone(&host.clock)),
+            directories,
+            moves: Moves::default(),
+            groups: Arc::new(Groups::limited(
+                host.clone(),
+                groups::empty_state(&config),
+                config.offsets_topic.partitions,
+                Some(Arc::clone(&client_state.groups)),
+            )),
+            transactions: Arc::new(Transactions::limited(
+                host.clone(),
+                transactions::empty_state(),
+                config.transaction_topic.partitions,
+                Some(Arc::clone(&client_state.transactional_ids)),
+            )),
+            share_states: Arc::new(ShareStates::new(
+                host.clone(),
+                ShareCoordinatorState::new(config.share_topic.clone()),
+                config.share_topic.partitions,
+            )),
+            share_state_channel: Default::default(),
+            dead_letters: Default::default(),
+            hanging_transactions: Default::default(),
+            regex_resolver: groups::RegexResolver::default(),
+            pattern_turn: Default::default(),
+            timestamp_lookups: Arc::new(tokio::sync::Semaphore::new(TIMESTAMP_LOOKUPS_MAX)),
+            controller_channel: Default::default(),
+            broker_channel: Default::default(),
+            automatic_topics: Default::default(),
+            producer_ids: ProducerIds::default(),
+            fetch_sessions: FetchSessions::new(
+                config.limits.fetch_sessions_max,
+                Arc::clone(&client_state.fetch_sessions),
+            ),
+            client_state,
+            memory: MemoryShares::of(host::memory_bytes()),
+            producer_memory: Default::default(),
+            deliveries: Default::default(),
+            client_metrics: ClientMetrics::default(),
+            audit,
+            changes: options.console.map(|_| ChangeLog::new(&host)),
+            start: Start::now(&*host.clock),
+            quotas: Arc::new(Quotas::new(&config, Arc::clone(&host.clock))),
+            logins,
+            meters: Meters::new(listeners.len()),
+            tracer: Tracer::start(&config, &host),
+            loggers: options.loggers.clone(),
+            published,
+            config: current_config,
+            listeners,
+            epoch: AtomicI64::new(-1),
+            bypass_page_cache: options.destage == DestageMode::Direct,
+            stopping,
+            host,
+        }
+    }
+}
+
+fn publisher(
+    broker: &Broker,
+    published: watch::Sender<Arc<CommittedImage>>,
+    events: UnboundedSender<Event>,
+) -> Publisher {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    Publisher {
+        inflated_bytes: inflated_bytes(&broker.config(), host::memory_bytes(), cores),
+        node_id: broker.node_id,
+        clock: Arc::clone(&broker.host.clock),
+        incarnation: broker.membership.incarnation,
+        directories: Arc::clone(&broker.directories),
+        partitions: Arc::clone(&broker.partitions),
+        replicas: Arc::clone(&broker.replicas),
+        groups: Arc::clone(&broker.groups),
+        transactions: Arc::clone(&broker.transactions),
+        share_states: Arc::clone(&broker.share_states),
+        quotas: Arc::clone(&broker.quotas),
+        config: Arc::clone(&broker.config),
+        published,
+        events,
+        unusable: HashMap::default(),
+    }
+}
+
+fn spawn_publisher(publisher: Publisher, updates: Receiver<Update>) -> std::io::Result<JoinHandle<()>> {
+    let runtime = tokio::runtime::Handle::current();
+    threads::spawn("yeoul-publisher", move || {
+        // Simulated threads share the thread of the runtime.
+        let _inside = (!threads::is_simulated()).then(|| runtime.enter());
+        publisher.run(&updates);
+    })
+}
+
+fn random_uuid(host: &Host) -> Uuid {
+    let mut bytes = [0; 16];
+    host.random.fill(&mut bytes);
+    Uuid::from_random(bytes)
+}

@@ -1,0 +1,123 @@
+//! The startup and shutdown of a node: a broker, a controller, or both.
+
+pub(crate) mod publisher;
+pub(crate) mod replacement;
+
+mod assembly;
+mod error;
+mod log_dirs;
+mod start;
+mod stop;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use config::Listener;
+use host::threads::JoinHandle;
+use quorum::watch;
+use storage::{Cleaner, DestageMode, Log, LogDirOptions};
+use tokio::sync::Notify;
+use tokio::task::{JoinHandle as JoinTask, JoinSet};
+
+pub use error::StartError;
+
+use crate::lifecycle::publisher::Queue;
+use crate::membership::assignments;
+use crate::membership::heartbeats::Heartbeats;
+use crate::monitoring::http::{self, Console, HttpListener};
+use crate::monitoring::inspection::LoginMode;
+use crate::monitoring::status::BrokerStatus;
+use crate::network::Network;
+use crate::node::loggers::Loggers;
+use crate::{Broker, Replacement, api};
+
+/// Options of a broker that are not part of its configuration.
+#[derive(Clone, Debug, Default)]
+pub struct ServerOptions {
+    /// How batches are written to segment files.
+    pub destage: DestageMode,
+    /// The sizes and intervals of the log directories that no setting determines. Small values let a short simulation reach them.
+    pub log_dirs: LogDirOptions,
+    /// The loggers whose levels clients can read and change. None if the process log does not belong to the broker.
+    pub loggers: Option<Loggers>,
+    /// `notify_one` ends a start that waits for other nodes, with [`StartError::Interrupted`].
+    pub interrupt: Arc<Notify>,
+    /// Receives a description about every 10 seconds while the start waits for the metadata quorum.
+    pub on_wait: Option<fn(&str)>,
+    /// If set, the node takes the place of a dead node with the same node id, and formats its new log directories itself.
+    pub replacement: Option<Replacement>,
+    /// With a console, the node notes changes for it, and the HTTP listener has a default address.
+    pub console: Option<Console>,
+}
+
+/// A running node.
+pub struct Server {
+    broker: Arc<Broker>,
+    network: Network<api::Requests>,
+    cleaner: Option<Arc<Cleaner>>,
+    queue: Arc<Queue>,
+    publisher: JoinHandle<()>,
+    movers: Vec<JoinHandle<()>>,
+    stopping: watch::Sender<bool>,
+    retention: Option<JoinTask<()>>,
+    heartbeats: Option<Heartbeats>,
+    membership_tasks: JoinSet<()>,
+    addresses: Vec<(String, SocketAddr)>,
+    advertised: Vec<Listener>,
+    status: Arc<BrokerStatus>,
+    /// Serves HTTP until everything else has stopped.
+    http: Option<HttpListener>,
+}
+
+impl Server {
+    /// Returns the client listeners with their bound addresses.
+    pub fn addresses(&self) -> &[(String, SocketAddr)] {
+        &self.addresses
+    }
+
+    /// Returns the addresses that clients receive from the broker, and to which they connect.
+    pub fn advertised(&self) -> &[Listener] {
+        &self.advertised
+    }
+
+    /// Returns the address that serves metrics and health, if HTTP is enabled.
+    pub fn http_address(&self) -> Option<SocketAddr> {
+        self.http.as_ref().map(HttpListener::address)
+    }
+
+    /// Returns the address of the console for a browser. `None` if this node shows no console, or only a page about its settings.
+    pub fn console_url(&self) -> Option<String> {
+        let (config, address) = (self.broker.config(), self.http_address()?);
+        let mode = LoginMode::of(&config, address.ip().to_canonical().is_loopback()).ok()?;
+        let is_shown = config.monitoring.has_console && !matches!(mode, LoginMode::Unavailable(_));
+        let advertised = self.advertised.first().filter(|_| is_shown)?;
+        let host = if address.ip().is_unspecified() { advertised.host.clone() } else { address.ip().to_string() };
+        Some(http::url(&config, &host, address.port()))
+    }
+
+    /// Returns the cluster id.
+    pub fn cluster_id(&self) -> &str {
+        &self.broker.cluster_id
+    }
+
+    /// Returns the logs in the online directories of `log.dirs`.
+    pub fn logs(&self) -> Vec<Arc<Log>> {
+        self.broker.directories.online().flat_map(|opened| opened.dir.logs()).collect()
+    }
+
+    /// Returns whether a directory of `log.dirs` is offline. It stays so until the next start.
+    pub fn has_offline_directory(&self) -> bool {
+        self.broker.directories.online().count() < self.broker.directories.all().len()
+    }
+
+    /// Waits until a failure requires the node to stop, and returns the reason with advice. The caller must then stop the node.
+    pub async fn failed(&self) -> String {
+        tokio::select! {
+            biased;
+            reason = self.broker.membership.failed() => reason,
+            error = self.broker.quorum.ended() => {
+                assignments::fatal_reason(&self.broker).unwrap_or_else(|| error.to_string())
+            }
+        }
+    }
+}

@@ -1,0 +1,559 @@
+//! Applies committed metadata on this broker: settings, logs and coordinators.
+//!
+//! A separate thread applies the metadata, because creating and deleting logs blocks on the disk. Clients see a change only after it has
+//! been applied.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::sync::mpsc::RecvTimeoutError;
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use config::{BrokerConfig, TopicConfig};
+use controller::Assignment;
+use host::threads::{Mutex, Receiver, Sender};
+use host::{Clock, HashMap};
+use metadata::{ConfigResource, Delta, Index, ResourceType, Topic};
+use protocol::Uuid;
+use quorum::{CommittedImage, MetadataListener, watch};
+use storage::{AppendError, Log, LogDir, StorageError, TopicIdPartition, TopicPartition};
+use tokio::sync::mpsc::UnboundedSender;
+
+use crate::broker::overrides_in;
+use crate::coordinators::groups::Groups;
+use crate::coordinators::share::coordinators::ShareStates;
+use crate::coordinators::shell::{CoordinatedTopic, PartitionLog};
+use crate::coordinators::transactions::Transactions;
+use crate::log_dirs::directories::{Directories, LogLocation, MissingRecords, OpenDirectory};
+use crate::log_dirs::log_settings;
+use crate::membership::assignments::Event;
+use crate::membership::{Incarnation, stored_epoch};
+use crate::node::internal_topics::METADATA;
+use crate::partitions::replication::{LocalReplica, Replicas, Role, complete_truncation};
+use crate::partitions::{Partition, Partitions};
+use crate::security::quotas::Quotas;
+
+/// The delay before an unusable log is tried again.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// An event for the publisher.
+pub(crate) enum Update {
+    /// A metadata image and its changes. No changes are given for the first image, which contains everything that was loaded.
+    Metadata(Arc<CommittedImage>, Option<Delta>),
+    /// A log directory went offline.
+    Offline(Arc<LogDir>),
+}
+
+/// The queue between the quorum and the publisher.
+pub(crate) struct Queue(Mutex<Option<Sender<Update>>>);
+
+impl Queue {
+    pub(crate) fn new(sender: Sender<Update>) -> Queue {
+        Queue(Mutex::new(Some(sender)))
+    }
+
+    fn send(&self, update: Update) {
+        if let Some(sender) = &*self.0.lock() {
+            // The publisher has ended if the broker is stopping.
+            let _ = sender.send(update);
+        }
+    }
+
+    /// Notifies the publisher when a log directory goes offline.
+    pub(crate) fn watch(self: &Arc<Self>, dir: &Arc<LogDir>) {
+        let (queue, watched) = (Arc::clone(self), Arc::downgrade(dir));
+        let report = move |_| {
+            if let Some(dir) = watched.upgrade() {
+                queue.send(Update::Offline(dir));
+            }
+        };
+        dir.when_offline(Box::new(report));
+    }
+
+    /// Closes the queue. The publisher ends after the queued events.
+    pub(crate) fn close(&self) {
+        self.0.lock().take();
+    }
+}
+
+impl MetadataListener for Queue {
+    fn loaded(&self, image: &Arc<CommittedImage>) {
+        self.send(Update::Metadata(Arc::clone(image), None));
+    }
+
+    fn committed(&self, image: &Arc<CommittedImage>, delta: Delta) {
+        self.send(Update::Metadata(Arc::clone(image), Some(delta)));
+    }
+}
+
+/// The thread that applies committed metadata.
+pub(crate) struct Publisher {
+    /// See [`inflated_bytes`](crate::node::memory::inflated_bytes).
+    pub(crate) inflated_bytes: RangeInclusive<usize>,
+    pub(crate) node_id: i32,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) incarnation: Incarnation,
+    pub(crate) directories: Arc<Directories>,
+    pub(crate) partitions: Arc<Partitions>,
+    pub(crate) replicas: Arc<Replicas>,
+    pub(crate) groups: Arc<Groups>,
+    pub(crate) transactions: Arc<Transactions>,
+    pub(crate) share_states: Arc<ShareStates>,
+    pub(crate) quotas: Arc<Quotas>,
+    pub(crate) config: Arc<ArcSwap<BrokerConfig>>,
+    pub(crate) published: watch::Sender<Arc<CommittedImage>>,
+    /// Sends changes of the log directories to the task that reports them to the controller.
+    pub(crate) events: UnboundedSender<Event>,
+    /// Partitions whose logs are unusable. They are retried.
+    pub(crate) unusable: HashMap<(Uuid, i32), Unusable>,
+}
+
+/// A partition whose log is unusable.
+pub(crate) struct Unusable {
+    is_new: bool,
+    reason: String,
+}
+
+impl Publisher {
+    /// Applies events until the queue is closed.
+    pub(crate) fn run(mut self, updates: &Receiver<Update>) {
+        let mut has_partitions = false;
+        let mut retry_at = None;
+        while let Some(update) = self.next(updates, &mut retry_at) {
+            match update {
+                None => self.retry(),
+                Some(Update::Offline(dir)) => self.remove_directory(&dir),
+                Some(Update::Metadata(image, delta)) => {
+                    stored_epoch::update(&self.directories, self.incarnation, &image.image);
+                    if delta.as_ref().is_none_or(|delta| delta.quotas_changed) {
+                        self.quotas.apply(&image.image.quotas);
+                    }
+                    let delta = delta.filter(|_| has_partitions);
+                    // Older metadata contains the leaderships of the previous process, and may lack partitions that are on disk.
+                    has_partitions |= self.incarnation.registration(&image.image).is_some();
+                    // A coordinator that starts with this image must already know its topics.
+                    self.groups.set_image(&self.published.get().image, &image.image, delta.as_ref());
+                    self.share_states.set_image(&image.image);
+                    match delta {
+                        Some(delta) => self.publish(&image, &delta),
+                        None if has_partitions => self.publish_all(&image),
+                        None => self.apply_broker_settings(&image),
+                    }
+                    self.published.send_replace(image);
+                }
+            }
+        }
+    }
+
+    /// Waits for the next event. Returns `Some(None)` when unusable logs must be retried, and `None` when the queue is closed.
+    fn next(&self, updates: &Receiver<Update>, retry_at: &mut Option<Duration>) -> Option<Option<Update>> {
+        if self.unusable.is_empty() {
+            return updates.recv().ok().map(Some);
+        }
+        // Frequent updates must not postpone the retry.
+        let now = self.clock.monotonic();
+        let wait = retry_at.get_or_insert(now + RETRY).saturating_sub(now);
+        match if wait.is_zero() { Err(RecvTimeoutError::Timeout) } else { updates.recv_timeout(wait) } {
+            Ok(update) => Some(Some(update)),
+            Err(RecvTimeoutError::Timeout) => {
+                *retry_at = None;
+                Some(None)
+            }
+            Err(RecvTimeoutError::Disconnected) => None,
+        }
+    }
+
+    /// Tries again to use the unusable logs.
+    fn retry(&mut self) {
+        let committed = self.published.get();
+        let unusable: Vec<_> = self.unusable.iter().map(|(key, unusable)| (*key, unusable.is_new)).collect();
+        for ((topic_id, number), is_new) in unusable {
+            match committed.image.topics.by_id(topic_id) {
+                Some(topic) => self.apply_partitions(&committed, topic, &BTreeSet::from([number]), is_new),
+                None => drop(self.unusable.remove(&(topic_id, number))),
+            }
+        }
+    }
+
+    /// Stops serving all partitions in a log directory.
+    fn remove_directory(&mut self, dir: &Arc<LogDir>) {
+        for partition in self.partitions.remove_in(dir) {
+            self.resign(&partition.log.id().topic, partition.log.id().partition);
+        }
+        self.replicas.remove_in(dir);
+        self.report(Event::Offline);
+    }
+
+    /// The receiver is gone if the broker is stopping.
+    fn report(&self, event: Event) {
+        let _ = self.events.send(event);
+    }
+
+    /// Applies the metadata that was loaded at startup, or from the snapshot of a controller.
+    fn publish_all(&mut self, committed: &CommittedImage) {
+        let before = self.published.get();
+        let deleted = before.image.topics.iter().filter(|topic| committed.image.topics.by_id(topic.id).is_none());
+        let deleted_topics = deleted.map(|topic| (topic.id, Arc::clone(topic))).collect();
+        self.delete_topics(&Delta { deleted_topics, ..Delta::default() });
+        self.rename_strays(committed);
+        self.apply_broker_settings(committed);
+        self.apply_local_topics(committed);
+    }
+
+    fn publish(&mut self, committed: &CommittedImage, delta: &Delta) {
+        self.update_broker_settings(committed, delta);
+        if delta.features_changed {
+            self.transactions.apply_settings(&self.config.load(), &committed.image);
+        }
+        self.delete_topics(delta);
+        for (topic_id, numbers) in &delta.changed_partitions {
+            if let Some(topic) = committed.image.topics.by_id(*topic_id) {
+                self.apply_partitions(committed, topic, numbers, true);
+            }
+        }
+        self.replicas.brokers_changed(&committed.image, &delta.changed_brokers);
+        for resource in &delta.changed_configs {
+            if resource.resource_type == ResourceType::TOPIC
+                && let Some(topic) = committed.image.topics.by_name(&resource.name)
+            {
+                self.apply_topic(committed, topic);
+            }
+        }
+    }
+
+    fn update_broker_settings(&mut self, committed: &CommittedImage, delta: &Delta) {
+        let (own, all) = (ConfigResource::broker(self.node_id), ConfigResource::all_brokers());
+        if !delta.changed_configs.contains(&own) && !delta.changed_configs.contains(&all) {
+            return;
+        }
+        self.apply_broker_settings(committed);
+        self.apply_local_topics(committed);
+    }
+
+    fn apply_broker_settings(&self, committed: &CommittedImage) {
+        let of = |resource| overrides_in(committed, &resource);
+        let (own, all) = (of(ConfigResource::broker(self.node_id)), of(ConfigResource::all_brokers()));
+        self.config.store(Arc::new(self.config.load().with_dynamic(&all, &own)));
+        self.transactions.apply_settings(&self.config.load(), &committed.image);
+        self.groups.configure(|state| state.reconfigure(&self.config.load()));
+    }
+
+    /// Applies the partitions that this broker has or should have, and the topics of the coordinators. Skips the rest of a large cluster.
+    fn apply_local_topics(&mut self, committed: &CommittedImage) {
+        let topics = &committed.image.topics;
+        let logs: Vec<_> = self.directories.online().flat_map(|opened| opened.dir.logs()).collect();
+        let stored = logs.iter().map(|log| (&*log.id().topic, log.id().partition));
+        let assigned = topics.indexed(Index::Broker(self.node_id)).map(|(topic, number, _)| (&*topic.name, number));
+        let mut local = BTreeMap::from(self.coordinated_topics().map(|topic| (topic.name(), BTreeSet::new())));
+        for (name, number) in stored.chain(assigned) {
+            local.entry(name).or_default().insert(number);
+        }
+        for (name, numbers) in local {
+            topics.by_name(name).inspect(|topic| self.apply_partitions(committed, topic, &numbers, false));
+        }
+    }
+
+    fn apply_topic(&mut self, committed: &CommittedImage, topic: &Topic) {
+        let numbers = topic.partitions().map(|(number, _)| number).collect();
+        self.apply_partitions(committed, topic, &numbers, false);
+    }
+
+    fn delete_topics(&mut self, delta: &Delta) {
+        let mut deleted = Vec::new();
+        for topic in delta.deleted_topics.values() {
+            topic.partitions().for_each(|(number, _)| deleted.extend(self.remove_replica(topic, number)));
+            self.partitions.remove_topic(topic.id);
+            self.directories.forget_preferences(&topic.name);
+        }
+        let names: Vec<String> = delta.deleted_topics.values().map(|topic| topic.name.to_string()).collect();
+        if !names.is_empty() {
+            self.groups.topics_deleted(&names);
+            self.share_states.topics_deleted(delta.deleted_topics.keys().copied().collect());
+        }
+        self.delete_logs(&deleted);
+    }
+
+    /// Ends the role of a replica that this broker no longer has, and deletes its copies. Returns the log to delete.
+    fn remove_replica(&mut self, topic: &Topic, number: i32) -> Option<Arc<Log>> {
+        self.unusable.remove(&(topic.id, number));
+        let name = TopicPartition::new(Arc::clone(&topic.name), number);
+        // The role ends first, because the disk of a copy can be slow.
+        let ended = self.end_role(topic, number);
+        self.delete_copies(&name, topic.id);
+        let mut stored = self.directories.online().filter_map(|opened| opened.dir.log(&name));
+        ended.or_else(|| stored.find(|log| log.id().topic_id == topic.id))
+    }
+
+    /// The logs of a directory share a flush.
+    fn delete_logs(&self, logs: &[Arc<Log>]) {
+        for OpenDirectory { dir, .. } in self.directories.online() {
+            let inside = logs.iter().filter(|log| log.dir().parent() == Some(dir.path()));
+            let partitions: Vec<_> = inside.map(|log| log.id().topic_partition()).collect();
+            if !partitions.is_empty()
+                && let Err(error) = dir.delete_logs(&partitions)
+            {
+                tracing::error!(%error, "cannot delete the logs of deleted topics");
+            }
+        }
+    }
+
+    /// Deletes the unfinished copies of a log. If this fails, the thread that moves the replica tries again.
+    fn delete_copies(&self, partition: &TopicPartition, topic_id: Uuid) {
+        for OpenDirectory { dir, .. } in self.directories.online() {
+            if dir.future_log(partition).is_some_and(|copy| copy.id().topic_id == topic_id)
+                && let Err(error) = dir.delete_future_log(partition)
+            {
+                tracing::warn!(%partition, %error, "cannot delete the copy of a removed replica");
+            }
+        }
+    }
+
+    /// `may_be_new` allows partitions at epoch 0 to be new. The logs of new partitions do not exist in any directory yet.
+    fn apply_partitions(
+        &mut self,
+        committed: &CommittedImage,
+        topic: &Topic,
+        numbers: &BTreeSet<i32>,
+        may_be_new: bool,
+    ) {
+        let overrides = overrides_in(committed, &ConfigResource::topic(&*topic.name));
+        let settings = TopicConfig::resolve(&self.config.load(), &overrides);
+        if let Some(coordinators) = self.coordinators_of(&topic.name) {
+            coordinators.set_partition_count(i32::try_from(topic.partition_count()).unwrap_or(i32::MAX));
+        }
+        let mut removed = Vec::new();
+        for &number in numbers {
+            let Some(known) = topic.partition(number) else { continue };
+            if !known.replicas.contains(&self.node_id) {
+                removed.extend(self.remove_replica(topic, number));
+                continue;
+            }
+            let is_new = may_be_new && known.partition_epoch == 0;
+            match self.apply_replica(&Assigned { committed, topic, settings: &settings, number, known, is_new }) {
+                Ok(()) => drop(self.unusable.remove(&(topic.id, number))),
+                Err(error) => self.note_unusable(topic, number, is_new, &error),
+            }
+        }
+        self.delete_logs(&removed);
+    }
+
+    fn apply_replica(&self, assigned: &Assigned<'_>) -> Result<(), AppendError> {
+        let Assigned { topic, number, known, .. } = *assigned;
+        if known.leader < 0 {
+            // A request may still hold the log.
+            return Ok(self.end_role(topic, number).map_or(Ok(()), |log| log.become_follower(known.leader_epoch))?);
+        }
+        if known.leader != self.node_id {
+            // Resign first. Otherwise the next leader's high watermark would release the coordinator's waiting replies.
+            self.stop_leading(topic, number);
+        }
+        let LocatedLog { log, directory, former } = self.log_of(assigned)?;
+        let (name, replica) = (log.id().topic_partition(), self.begin_role(assigned, &log, &directory)?);
+        self.serve(assigned, log, directory, replica);
+        // No reader uses the former directory any more.
+        former.iter().for_each(|former| delete_former(former, &name));
+        Ok(())
+    }
+
+    /// Lets the log lead or follow. Returns `None` if the partition has a single replica.
+    fn begin_role(
+        &self,
+        assigned: &Assigned<'_>,
+        log: &Arc<Log>,
+        directory: &OpenDirectory,
+    ) -> Result<Option<Arc<LocalReplica>>, AppendError> {
+        let Assigned { committed, topic, settings, number, known, .. } = *assigned;
+        complete_truncation(log, directory, known.leader_epoch)?;
+        if known.replicas.len() == 1 {
+            self.replicas.remove((topic.id, number));
+            log.become_leader(known.leader_epoch)?;
+            return Ok(None);
+        }
+        let role = Role::of(&committed.image, number, known, settings, &self.config.load());
+        Ok(Some(self.replicas.assign((topic.id, number), log, directory, &role)?))
+    }
+
+    /// Serves the clients of a partition.
+    fn serve(
+        &self,
+        assigned: &Assigned<'_>,
+        log: Arc<Log>,
+        directory: OpenDirectory,
+        replica: Option<Arc<LocalReplica>>,
+    ) {
+        let Assigned { topic, settings, number, known, .. } = *assigned;
+        let leads = known.leader == self.node_id;
+        let partition = Partition {
+            leads,
+            topic_id: topic.id,
+            log: Arc::clone(&log),
+            log_dir: directory.dir,
+            acknowledgements: directory.acknowledgements,
+            leader_epoch: known.leader_epoch,
+            replica,
+            in_sync: known.isr.len(),
+            in_sync_min: in_sync_min(settings, known.replicas.len().saturating_sub(known.incomplete_new_replicas())),
+            meter: self.partitions.meter(topic.id, number),
+        };
+        let has_enough_in_sync = partition.has_enough_in_sync();
+        self.partitions.put(topic.id, number, Arc::new(partition));
+        if leads && let Some(coordinators) = self.coordinators_of(&topic.name) {
+            coordinators.lead(number, PartitionLog { log, leader_epoch: known.leader_epoch, has_enough_in_sync });
+        }
+    }
+
+    fn stop_leading(&self, topic: &Topic, number: i32) {
+        self.partitions.stop_leading(topic.id, number);
+        self.resign(&topic.name, number);
+    }
+
+    /// Stops to lead or to follow. Returns the log if it had a role.
+    fn end_role(&self, topic: &Topic, number: i32) -> Option<Arc<Log>> {
+        let served = self.partitions.in_any_role(topic.id, number).map(|partition| Arc::clone(&partition.log));
+        self.partitions.remove(topic.id, number);
+        self.resign(&topic.name, number);
+        self.replicas.remove((topic.id, number)).map(|replica| replica.log()).or(served)
+    }
+
+    fn resign(&self, topic: &str, number: i32) {
+        if let Some(coordinators) = self.coordinators_of(topic) {
+            coordinators.resign(number);
+        }
+    }
+
+    fn coordinators_of(&self, topic: &str) -> Option<&dyn CoordinatedTopic> {
+        self.coordinated_topics().into_iter().find(|coordinated| coordinated.name() == topic)
+    }
+
+    fn coordinated_topics(&self) -> [&dyn CoordinatedTopic; 3] {
+        [&*self.groups, &*self.transactions, &*self.share_states]
+    }
+
+    /// Marks a partition as unusable, so that it is retried. Logs each reason once.
+    fn note_unusable(&mut self, topic: &Topic, number: i32, is_new: bool, error: &AppendError) {
+        self.end_role(topic, number);
+        self.replicas.withdraw((topic.id, number));
+        let (key, reason) = ((topic.id, number), error.to_string());
+        let before = self.unusable.insert(key, Unusable { is_new, reason: reason.clone() });
+        // The log directory has already logged the logs that it could not open.
+        let is_named = matches!(error, AppendError::Storage(StorageError::Unopened { .. }));
+        if !is_named && before.is_none_or(|before| before.reason != reason) {
+            tracing::error!(topic = %topic.name, partition = number, %error, "the log of a partition is unusable; retrying every second");
+        }
+    }
+
+    /// Returns the log of a partition. Creates it if it does not exist.
+    fn log_of(&self, replica: &Assigned<'_>) -> Result<LocatedLog, StorageError> {
+        let Assigned { topic, settings, number, known, .. } = *replica;
+        let assigned = known.directory_of(self.node_id);
+        let config = log_settings::of_topic(&topic.name, settings, &self.inflated_bytes);
+        let id = TopicIdPartition::new(Arc::clone(&topic.name), topic.id, number);
+        let partition = id.topic_partition();
+        let mut former = None;
+        let cordoned = self.directories.ids_of(&self.config.load().logs.cordoned_dirs);
+        let directory = match self.directories.locate(
+            &partition,
+            assigned,
+            replica.missing_records(self.node_id),
+            &cordoned,
+        )? {
+            LogLocation::Found(directory) => directory,
+            LogLocation::New(directory) => {
+                // The journal cannot tell a log from the copy of a former replica.
+                directory.dir.delete_future_log(&partition)?;
+                directory
+            }
+            LogLocation::Copied(copy, original) => {
+                copy.dir.promote_future_log(&partition)?;
+                tracing::info!(%partition, dir = %copy.dir.path().display(), "moved the replica to another log directory");
+                former = original.cloned();
+                copy
+            }
+        };
+        if former.is_none() {
+            for other in self.directories.other_holders(&partition, directory.id) {
+                other.dir.rename_strays(std::slice::from_ref(&partition))?;
+            }
+        }
+        let log = match directory.dir.create_log(&id, config.clone()) {
+            Err(StorageError::OtherTopic(_)) => {
+                directory.dir.rename_strays(&[partition])?;
+                directory.dir.create_log(&id, config.clone())
+            }
+            made => made,
+        }?;
+        if directory.id != assigned {
+            let (topic_id, partition, directory) = (topic.id, number, directory.id);
+            self.report(Event::Assigned(Assignment { topic_id, partition, directory }));
+        }
+        Ok(LocatedLog { log, directory: directory.clone(), former })
+    }
+
+    /// Marks logs as stray if the metadata does not know their partitions, for example because the topic was deleted while this broker was
+    /// down.
+    fn rename_strays(&self, committed: &CommittedImage) {
+        for OpenDirectory { dir, .. } in self.directories.online() {
+            let strays: Vec<TopicPartition> = dir
+                .logs()
+                .iter()
+                .filter(|log| &*log.id().topic != METADATA && !is_known(committed, log.id()))
+                .map(|log| log.id().topic_partition())
+                .collect();
+            if let Err(error) = dir.rename_strays(&strays) {
+                tracing::error!(%error, "cannot rename stray partition directories");
+            }
+        }
+    }
+}
+
+/// Returns the number of in-sync replicas that acks=all requires: `min.insync.replicas`, but at most the number of replicas.
+fn in_sync_min(settings: &TopicConfig, replicas: usize) -> usize {
+    usize::try_from(settings.min_insync_replicas).unwrap_or(0).min(replicas)
+}
+
+/// A replica that the metadata assigns to this broker.
+#[derive(Clone, Copy)]
+struct Assigned<'a> {
+    committed: &'a CommittedImage,
+    topic: &'a Topic,
+    settings: &'a TopicConfig,
+    number: i32,
+    known: &'a metadata::Partition,
+    is_new: bool,
+}
+
+impl Assigned<'_> {
+    fn missing_records(&self, node_id: i32) -> MissingRecords {
+        match self.known.has_committed_records(node_id) {
+            _ if self.is_new => MissingRecords::None,
+            true => MissingRecords::Unknown,
+            false if self.known.adding_replicas.contains(&node_id) => MissingRecords::NotCopied,
+            false => MissingRecords::AtLeader,
+        }
+    }
+}
+
+/// The log of a partition and its directory.
+struct LocatedLog {
+    log: Arc<Log>,
+    directory: OpenDirectory,
+    /// The previous directory, if the log has just moved.
+    former: Option<OpenDirectory>,
+}
+
+/// Deletes the original of a log that has moved.
+fn delete_former(former: &OpenDirectory, partition: &TopicPartition) {
+    if let Err(error) = former.dir.delete_log(partition) {
+        // The next start marks it as stray.
+        tracing::error!(%error, %partition, "cannot delete the log in the previous directory");
+    }
+}
+
+fn is_known(committed: &CommittedImage, id: &TopicIdPartition) -> bool {
+    let topic = committed.image.topics.by_name(&id.topic);
+    topic.is_some_and(|topic| {
+        let same = id.topic_id.is_zero() || id.topic_id == topic.id;
+        same && topic.partition(id.partition).is_some()
+    })
+}

@@ -1,0 +1,122 @@
+//! Completes a replacement while the node runs.
+
+use std::error::Error;
+use std::sync::Arc;
+use std::time::Duration;
+
+use config::Listener;
+use metadata::{Image, Index};
+use protocol::ErrorCode;
+use protocol::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest, add_raft_voter_request};
+use quorum::VoterStatus;
+use tokio::time::sleep;
+
+use super::{REQUEST_TIMEOUT, RETRY, survey};
+use crate::Broker;
+use crate::meters::LogLimiter;
+use crate::node::outgoing::Route;
+
+const REPORT_INTERVAL: Duration = Duration::from_secs(2);
+
+type Failure = Box<dyn Error + Send + Sync>;
+
+/// Makes a controller a voter, and waits for the replicas of a broker. `endpoints` are the advertised controller listeners.
+pub(crate) async fn complete(broker: Arc<Broker>, endpoints: Vec<Listener>) {
+    if broker.config().node.roles.controller && broker.quorum.voter_status().get() == VoterStatus::Observer {
+        become_voter(&broker, &endpoints).await;
+    }
+    let (id, leaderless) = (broker.node_id, wait_for_replicas(&broker).await.leaderless);
+    if leaderless > 0 {
+        let hint = "`yeoul topics --describe --unavailable-partitions` lists them";
+        tracing::warn!(
+            partitions = leaderless,
+            hint,
+            "replacing node {id}: cannot copy partitions that have no leader"
+        );
+    }
+    tracing::info!("replacing node {id}: complete");
+}
+
+async fn become_voter(broker: &Broker, endpoints: &[Listener]) {
+    let warnings = LogLimiter::each_minute();
+    while let Err(reason) = replace_voter(broker, endpoints).await {
+        if warnings.admit(broker.host.clock.monotonic()).is_some() {
+            tracing::warn!(%reason, "replacing node {}: cannot join the voters; retrying", broker.node_id);
+        }
+        sleep(RETRY).await;
+    }
+}
+
+/// Removes the predecessor first, because two voters cannot have the same node id.
+async fn replace_voter(broker: &Broker, endpoints: &[Listener]) -> Result<(), Failure> {
+    let (voter_id, own_directory) = (broker.node_id, broker.quorum.directory_id());
+    let options = broker.client_options(Route::Controller, voter_id.to_string(), REQUEST_TIMEOUT);
+    let survey = survey(&broker.quorum, &broker.config(), &options).await?;
+    survey.check_vacancy(voter_id, Some(own_directory))?;
+    if let Some(voter_directory_id) = survey.voter_directory(voter_id) {
+        if voter_directory_id == own_directory {
+            return Ok(());
+        }
+        let request =
+            RemoveRaftVoterRequest { cluster_id: Some(broker.cluster_id.clone()), voter_id, voter_directory_id };
+        let response = broker.ask_controller(&request).await?;
+        check(response.error_code, response.error_message)?;
+    }
+    let response = broker.ask_controller(&addition(broker, endpoints)).await?;
+    check(response.error_code, response.error_message)
+}
+
+fn addition(broker: &Broker, endpoints: &[Listener]) -> AddRaftVoterRequest {
+    let listener = |Listener { name, host, port, .. }| add_raft_voter_request::Listener { name, host, port };
+    AddRaftVoterRequest {
+        cluster_id: Some(broker.cluster_id.clone()),
+        timeout_ms: REQUEST_TIMEOUT.as_millis() as i32,
+        voter_id: broker.node_id,
+        voter_directory_id: broker.quorum.directory_id(),
+        listeners: endpoints.iter().cloned().map(listener).collect(),
+        ack_when_committed: true,
+    }
+}
+
+fn check(error_code: i16, message: Option<String>) -> Result<(), Failure> {
+    match ErrorCode::from(error_code) {
+        ErrorCode::None => Ok(()),
+        error => Err(format!("{}: {}", error.name(), message.as_deref().unwrap_or(error.message())).into()),
+    }
+}
+
+/// The replicas of a broker, by state.
+#[derive(Default)]
+struct ReplicaCounts {
+    in_sync: usize,
+    copying: usize,
+    leaderless: usize,
+}
+
+impl ReplicaCounts {
+    fn of(image: &Image, node_id: i32) -> ReplicaCounts {
+        let mut counts = ReplicaCounts::default();
+        for (_, _, partition) in image.topics.indexed(Index::Broker(node_id)) {
+            match partition.isr.contains(&node_id) {
+                _ if partition.leader < 0 => counts.leaderless += 1,
+                true => counts.in_sync += 1,
+                false => counts.copying += 1,
+            }
+        }
+        counts
+    }
+}
+
+async fn wait_for_replicas(broker: &Broker) -> ReplicaCounts {
+    loop {
+        let counts = ReplicaCounts::of(&broker.published().image, broker.node_id);
+        if counts.copying == 0 {
+            return counts;
+        }
+        let logs = broker.directories.online().flat_map(|opened| opened.dir.logs());
+        let megabytes = logs.map(|log| log.size_bytes()).sum::<u64>() / 1_000_000;
+        let (id, in_sync, total) = (broker.node_id, counts.in_sync, counts.in_sync + counts.copying);
+        tracing::info!("replacing node {id}: {in_sync} of {total} replicas are in sync, {megabytes} MB on disk");
+        sleep(REPORT_INTERVAL).await;
+    }
+}

@@ -1,0 +1,176 @@
+//! Prepares the log directories of a replacement.
+//!
+//! A static quorum cannot distinguish a new disk from the lost disk. A voter with an empty log could therefore elect a leader that lacks
+//! committed records. So the node first copies the metadata log without a node id, and formats last. Until then, it cannot start as a voter.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use client::{ClientOptions, Security};
+use config::BrokerConfig;
+use futures::future::join_all;
+use host::Host;
+use metadata::Delta;
+use net::Sockets;
+use protocol::Uuid;
+use quorum::{
+    Address, CommittedImage, Formatting, MetadataListener, Quorum, QuorumNetwork, QuorumSettings, VerifyError,
+};
+use storage::LogDir;
+use storage::files::names;
+use tokio::time::{Instant, sleep};
+
+use super::rules::{self, Obstacle};
+use super::{REQUEST_TIMEOUT, RETRY, Replacement, survey};
+use crate::log_dirs::log_settings;
+use crate::membership::voters::cluster_id_at;
+use crate::node::memory::MemoryShares;
+use crate::{ServerOptions, StartError};
+
+/// The time in which the other controllers must show a working majority. An election takes much less.
+const QUORUM_WAIT_MAX: Duration = Duration::from_secs(20);
+/// The leader does not count the fetches of this node id.
+const NO_NODE: i32 = -1;
+
+/// The resources of a node before its start.
+pub(crate) struct Preparation<'a> {
+    pub(crate) host: &'a Host,
+    pub(crate) sockets: &'a Arc<dyn Sockets>,
+    /// For the connections to controllers.
+    pub(crate) security: Security,
+    pub(crate) config: &'a BrokerConfig,
+    pub(crate) options: &'a ServerOptions,
+    pub(crate) replacement: Replacement,
+}
+
+impl Preparation<'_> {
+    /// Formats the new log directories if the replacement is safe. Does nothing if all directories are formatted.
+    pub(crate) async fn run(&self) -> Result<(), StartError> {
+        let node = &self.config.node;
+        let loaded = quorum::load_directories(self.host, &node.log_dirs, &node.metadata_log_dir, node.id);
+        if !matches!(loaded, Err(VerifyError::NotFormatted(_))) {
+            return Ok(());
+        }
+        let network = self.find_cluster().await?;
+        let formatting = Formatting::of(self.config, network.cluster_id.clone());
+        let remaining = formatting.formatted_directory_ids(self.host)?;
+        tracing::info!(cluster = network.cluster_id, "replacing node {}: copying the metadata log", node.id);
+        let copy = node.metadata_log_dir.join(names::METADATA_DIR);
+        let is_new = !self.host.disk.exists(&copy);
+        let copied = self.copy_metadata(network, &remaining).await;
+        // After a storage error, another process may hold the lock of the directory.
+        if copied.is_err() && is_new && !matches!(copied, Err(StartError::Storage(_))) {
+            // The operator may format this directory for another cluster next.
+            let _ = self.host.disk.remove_dir_all(&copy);
+        }
+        copied?;
+        quorum::format(self.host, &formatting, true).map_err(|error| self.refusal(&error))?;
+        tracing::info!("replacing node {}: formatted the new log directories", node.id);
+        Ok(())
+    }
+
+    /// Learns the cluster id from the other controllers.
+    async fn find_cluster(&self) -> Result<QuorumNetwork, StartError> {
+        let network = QuorumNetwork::of(self.config, String::new(), Arc::clone(self.sockets), self.security.clone());
+        let bootstrap_servers = network.servers_to_ask(&QuorumSettings::of(self.config, Uuid::ZERO));
+        let cluster_id = self.retry(|| self.cluster_id(&bootstrap_servers)).await?;
+        Ok(QuorumNetwork { cluster_id, bootstrap_servers, endpoints: Vec::new(), ..network })
+    }
+
+    async fn cluster_id(&self, servers: &[Address]) -> Result<String, Obstacle> {
+        let ids = join_all(servers.iter().map(|address| cluster_id_at(address, self.client_options()))).await;
+        let mut ids = ids.into_iter().flatten();
+        let first = ids.next().ok_or(Obstacle::NoLeader)?;
+        ids.all(|id| id == first).then_some(first).ok_or(Obstacle::SeveralClusters)
+    }
+
+    async fn copy_metadata(&self, network: QuorumNetwork, remaining: &[Uuid]) -> Result<(), StartError> {
+        let options = log_settings::of_directory(self.config, self.options, MemoryShares::of(host::memory_bytes()));
+        let (log_dir, _) = LogDir::open(self.host.clone(), &self.config.node.metadata_log_dir, options)?;
+        let observed = self.observe(Arc::clone(&log_dir), network, remaining).await;
+        quorum::spawn_blocking(move || log_dir.close()).await.map_err(|error| self.refusal(&error))??;
+        observed
+    }
+
+    /// Follows the quorum until the rules allow or forbid the replacement.
+    async fn observe(
+        &self,
+        log_dir: Arc<LogDir>,
+        network: QuorumNetwork,
+        remaining: &[Uuid],
+    ) -> Result<(), StartError> {
+        let settings =
+            QuorumSettings { node_id: NO_NODE, voters: Vec::new(), ..QuorumSettings::of(self.config, Uuid::ZERO) };
+        let quorum =
+            Quorum::join(self.host.clone(), log_dir, settings, network, |records| records, Arc::new(Unpublished))
+                .await?;
+        let checked = tokio::select! {
+            biased;
+            error = quorum.ended() => Err(error.into()),
+            checked = self.retry(|| self.check(&quorum, remaining)) => checked,
+        };
+        quorum.stop().await;
+        checked
+    }
+
+    async fn check(&self, quorum: &Quorum, remaining: &[Uuid]) -> Result<(), Obstacle> {
+        let survey = survey(quorum, self.config, &self.client_options()).await?;
+        let (node_id, copy) = (self.config.node.id, quorum.image());
+        survey.check_vacancy(node_id, None)?;
+        survey.check_copy(node_id, &copy)?;
+        if self.replacement.accepts_data_loss { Ok(()) } else { rules::check_records(&copy.image, node_id, remaining) }
+    }
+
+    /// Repeats an attempt while its obstacle can end by itself.
+    async fn retry<T, F: Future<Output = Result<T, Obstacle>>>(
+        &self,
+        attempt: impl Fn() -> F,
+    ) -> Result<T, StartError> {
+        let mut deadline = Instant::now() + QUORUM_WAIT_MAX;
+        loop {
+            let result = tokio::select! {
+                biased;
+                () = self.options.interrupt.notified() => return Err(StartError::Interrupted),
+                result = attempt() => result,
+            };
+            match result {
+                Err(Obstacle::NoLeader | Obstacle::NoMajority) if Instant::now() < deadline => sleep(RETRY).await,
+                Err(obstacle @ (Obstacle::Copying | Obstacle::Unfenced)) => {
+                    self.report_wait(&obstacle);
+                    deadline = Instant::now() + QUORUM_WAIT_MAX;
+                }
+                result => return result.map_err(|obstacle| self.refusal(&obstacle)),
+            }
+        }
+    }
+
+    fn report_wait(&self, obstacle: &Obstacle) {
+        let status = format!("replacing node {}: waiting, because {obstacle}", self.config.node.id);
+        tracing::info!("{status}");
+        self.options.on_wait.into_iter().for_each(|report| report(&status));
+    }
+
+    fn refusal(&self, reason: &dyn std::fmt::Display) -> StartError {
+        StartError::Join(format!("cannot replace node {}: {reason}", self.config.node.id))
+    }
+
+    fn client_options(&self) -> ClientOptions {
+        let sockets = Arc::clone(self.sockets);
+        ClientOptions {
+            sockets,
+            security: self.security.clone(),
+            connect_timeout: REQUEST_TIMEOUT,
+            request_timeout: REQUEST_TIMEOUT,
+            ..Default::default()
+        }
+    }
+}
+
+/// Ignores the metadata, because the node has no partitions yet.
+struct Unpublished;
+
+impl MetadataListener for Unpublished {
+    fn loaded(&self, _: &Arc<CommittedImage>) {}
+
+    fn committed(&self, _: &Arc<CommittedImage>, _: Delta) {}
+}

@@ -1,0 +1,268 @@
+//! The start of a node: log directories, quorum, controller listeners, registration, client listeners.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use config::{BrokerConfig, Listener, SecurityProtocol};
+use host::Host;
+use net::{Budget, Sockets};
+use storage::{Cleaner, DestageMode, LogDir};
+use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+
+use super::assembly::Assembly;
+use super::{Server, ServerOptions, StartError, log_dirs};
+use crate::coordinators::groups::group_replicas;
+use crate::coordinators::transactions;
+use crate::lifecycle::replacement::{self, Preparation};
+use crate::log_dirs::{journal_watch, log_settings, producer_expiry, producer_memory, retention};
+use crate::membership::assignments::{self, Event};
+use crate::membership::heartbeats::Heartbeats;
+use crate::membership::{active_controller, registration, single_node, stored_epoch, voters};
+use crate::monitoring::http;
+use crate::monitoring::status::{BrokerStatus, Serving, Stage};
+use crate::network::{Gate, Limits, connection_limits};
+use crate::node::listeners::{Bound, Listeners};
+use crate::node::memory::{MemoryShares, queued_bytes_max, result_bytes_max};
+use crate::node::outgoing::{Outgoing, Route};
+use crate::partitions::fetch_sessions;
+use crate::partitions::moves::Mover;
+use crate::partitions::replication;
+use crate::security::audit::AuditTrail;
+use crate::security::certificates::{self, Certificates};
+use crate::security::logins::Logins;
+use crate::security::{access, delegation_tokens};
+
+/// The time for which clients can wait in the listen backlog while the node waits for the quorum.
+const BACKLOG_WAIT_MAX: Duration = Duration::from_secs(1);
+/// The memory of each listener for large requests before the login.
+const LOGIN_BYTES_MAX: usize = 8 * 1024 * 1024;
+
+impl Server {
+    /// Starts a node on formatted log directories. When this returns, a broker serves clients and a controller has the current metadata.
+    ///
+    /// Waits for a majority of the controllers without a time limit, so start the nodes of a cluster concurrently.
+    pub async fn start(
+        host: Host,
+        sockets: Arc<dyn Sockets>,
+        config: BrokerConfig,
+        options: ServerOptions,
+    ) -> Result<Server, StartError> {
+        let outgoing = Outgoing::new(&config).map_err(StartError::Join)?;
+        let logins = Logins::start(&config)?;
+        if let Some(replacement) = options.replacement {
+            let security = outgoing.security(Route::Controller);
+            Preparation { host: &host, sockets: &sockets, security, config: &config, options: &options, replacement }
+                .run()
+                .await?;
+        }
+        let certificates = Certificates::load(&config, host.clock.now_ms())?;
+        let loaded =
+            quorum::load_directories(&host, &config.node.log_dirs, &config.node.metadata_log_dir, config.node.id)?;
+        // Bind first: a port conflict must not leave changes on disk.
+        let listeners = Listeners::bind(&*sockets, &config).await?;
+        let audit = AuditTrail::start(&config, &host.clock)?;
+        let status = BrokerStatus::new(Arc::clone(&host.clock));
+        // Health checks are available before the logs are loaded.
+        let http = http::start(&host, &config, &status, &certificates, options.console).await?;
+        let directories = Arc::new(log_dirs::open(&host, &config, &loaded, &options)?);
+        let cluster_id = loaded.directories.into_iter().next().map(|first| first.cluster_id).unwrap_or_default();
+        let (event_sender, events) = unbounded_channel();
+        let assembly = Assembly {
+            host,
+            sockets,
+            outgoing,
+            config,
+            options: &options,
+            logins,
+            cluster_id,
+            audit,
+            directories,
+            listeners: &listeners,
+            certificates,
+        };
+        let mut server = assembly.finish(event_sender, status, http).await?;
+        let Err(error) = server.serve(listeners, events, &options).await else { return Ok(server) };
+        match (error, server.stop().await) {
+            (StartError::Interrupted, Err(unclean)) => Err(unclean.into()),
+            (error, _) => Err(error),
+        }
+    }
+
+    async fn serve(
+        &mut self,
+        mut listeners: Listeners,
+        events: UnboundedReceiver<Event>,
+        options: &ServerOptions,
+    ) -> Result<(), StartError> {
+        let broker = Arc::clone(&self.broker);
+        let roles = broker.config().node.roles;
+        let request = || registration::of_broker(&broker, &listeners.advertised);
+        journal_watch::start(&self.log_dirs());
+        if roles.broker && self.is_single_node().await? {
+            // No other broker can register meanwhile, because the controller listeners are not served yet.
+            single_node::register(&broker, &request(), &listeners.advertised_controllers).await?;
+        } else {
+            // The markers of the clean shutdown are gone, and the wait for the quorum can be long.
+            let directories = Arc::clone(&broker.directories);
+            let _ = quorum::spawn_blocking(move || stored_epoch::store(&directories)).await;
+        }
+        connection_limits::follow(&broker, self.network.bounds()).await;
+        if roles.controller {
+            self.start_controller(listeners.controllers, listeners.advertised_controllers.clone());
+        }
+        self.catch_up(&mut listeners.clients, options).await?;
+        // The first client must already get the certificates of the dynamic settings.
+        certificates::follow(&broker).await;
+        if roles.broker {
+            registration::prepare(&broker).await;
+            self.heartbeats = Some(Heartbeats::start(&broker, request()));
+            self.wait_until_unfenced(options).await?;
+            self.start_broker(listeners.clients, options.destage).map_err(StartError::Thread)?;
+        }
+        if options.replacement.is_some() {
+            self.membership_tasks.spawn(replacement::complete(Arc::clone(&broker), listeners.advertised_controllers));
+        }
+        drop(tokio::spawn(assignments::run(Arc::clone(&broker), events)));
+        self.status.advance(Stage::Serving(Arc::new(Serving { broker, log_dirs: self.log_dirs() })));
+        Ok(())
+    }
+
+    fn log_dirs(&self) -> Vec<Arc<LogDir>> {
+        self.broker.directories.opened().map(|opened| Arc::clone(&opened.dir)).collect()
+    }
+
+    async fn is_single_node(&self) -> Result<bool, StartError> {
+        if !self.broker.quorum.is_only_voter() {
+            return Ok(false);
+        }
+        self.load_metadata().await?;
+        Ok(single_node::is_single(&self.broker))
+    }
+
+    /// Waits until the metadata is current and its settings are in effect.
+    async fn load_metadata(&self) -> Result<(), StartError> {
+        self.broker.quorum.caught_up().await?;
+        let _ = self.broker.published.clone().wait_for(|published| published.offset > 0).await;
+        Ok(())
+    }
+
+    async fn catch_up(&self, clients: &mut [Bound], options: &ServerOptions) -> Result<(), StartError> {
+        // The only voter waits for its own disk. `--daemon` must not return during that wait.
+        let has_peers = !self.broker.quorum.is_only_voter();
+        tokio::select! {
+            biased;
+            loaded = self.load_metadata() => loaded,
+            () = options.interrupt.notified() => Err(StartError::Interrupted),
+            reason = voters::explain_wait(&self.broker, options.on_wait), if has_peers => Err(StartError::Join(reason)),
+            never = close_connections(clients) => match never {},
+        }
+    }
+
+    async fn wait_until_unfenced(&self, options: &ServerOptions) -> Result<(), StartError> {
+        let heartbeats = self.heartbeats.as_ref().expect("the heartbeats start first");
+        tokio::select! {
+            biased;
+            () = heartbeats.unfenced(&self.broker) => Ok(()),
+            () = options.interrupt.notified() => Err(StartError::Interrupted),
+            reason = self.failed() => Err(StartError::Join(reason)),
+        }
+    }
+
+    fn start_controller(&mut self, listeners: Vec<Bound>, advertised: Vec<Listener>) {
+        self.membership_tasks.spawn(active_controller::run(Arc::clone(&self.broker)));
+        self.membership_tasks.spawn(registration::register_controller(Arc::clone(&self.broker), advertised));
+        self.membership_tasks.spawn(voters::warn_while_observer(Arc::clone(&self.broker)));
+        self.membership_tasks.spawn(delegation_tokens::remove_expired(Arc::clone(&self.broker)));
+        // Changes wait for the fetches of the voters, so a limit on requests would block their commit. The memory budget still applies.
+        self.listen(listeners, self.addresses.len(), usize::MAX);
+    }
+
+    fn start_broker(&mut self, listeners: Vec<Bound>, destage: DestageMode) -> std::io::Result<()> {
+        let broker = Arc::clone(&self.broker);
+        access::warn_at_start(&broker);
+        // The other brokers of a cluster may register later.
+        if broker.quorum.is_only_voter() {
+            group_replicas::warn_at_start(&broker);
+        }
+        self.movers = Mover::start(&broker)?;
+        self.retention = Some(retention::spawn(self.log_dirs(), &broker.config().logs, broker.stopping.clone()));
+        producer_expiry::start(&broker);
+        producer_memory::start(&broker);
+        fetch_sessions::expiry::start(&broker);
+        replication::start(&broker);
+        crate::coordinators::groups::start(&broker);
+        transactions::start(&broker);
+        crate::coordinators::share::coordinators::start(&broker);
+        let limits = self.listen(listeners, 0, broker.config().limits.queued_requests_max);
+        broker.meters.client_limits.get_or_init(|| limits);
+        // Compaction needs the topic configurations, which are known only now.
+        self.cleaner = start_cleaner(self, destage)?;
+        Ok(())
+    }
+
+    fn listen(&mut self, listeners: Vec<Bound>, first_index: usize, requests_max: usize) -> Arc<Limits> {
+        let limits = Arc::new(limits(&self.broker.config(), self.broker.memory, requests_max));
+        for (index, bound) in (first_index..).zip(listeners) {
+            let gate = self.gate(&bound.listener, &limits);
+            self.network.listen_behind(gate, bound.acceptor, index, &limits);
+        }
+        limits
+    }
+
+    /// Returns the steps before the first request of a connection. None for PLAINTEXT.
+    fn gate(&self, listener: &Listener, limits: &Limits) -> Option<Gate> {
+        if listener.protocol == SecurityProtocol::Plaintext {
+            return None;
+        }
+        let config = self.broker.config();
+        let timeout_ms = u64::try_from(config.values().long("yeoul.login.timeout.ms")).unwrap_or_default();
+        let request_bytes_max = self.broker.logins.request_bytes_max(&listener.name);
+        let bytes = Budget::new(LOGIN_BYTES_MAX.max(request_bytes_max));
+        Some(Gate {
+            has_sasl: matches!(listener.protocol, SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl),
+            tls: self.broker.certificates.of_listener(&listener.name),
+            timeout: Duration::from_millis(timeout_ms),
+            limits: Arc::new(Limits { request_bytes_max, bytes, ..limits.separate() }),
+        })
+    }
+}
+
+/// Closes the connections of clients, so that they try another broker before their request timeout.
+async fn close_connections(listeners: &mut [Bound]) -> Infallible {
+    tokio::time::sleep(BACKLOG_WAIT_MAX).await;
+    let close_all = async |bound: &mut Bound| while let Some(Ok(_)) = bound.acceptor.accept().await {};
+    futures::future::join_all(listeners.iter_mut().map(close_all)).await;
+    std::future::pending().await
+}
+
+/// Starts the log cleaner threads, unless the log cleaner is disabled.
+fn start_cleaner(server: &Server, destage: DestageMode) -> std::io::Result<Option<Arc<Cleaner>>> {
+    let (config, broker) = (Arc::clone(&server.broker.config), &server.broker);
+    if !config.load().log_cleaner.enabled {
+        return Ok(None);
+    }
+    let dirs = broker.directories.online().map(|opened| Arc::clone(&opened.dir)).collect();
+    let memory = broker.memory;
+    let settings = move || log_settings::of_cleaner(&config.load(), destage, memory);
+    let cleaner = Cleaner::new(broker.host.clone(), dirs, settings);
+    cleaner.start()?;
+    Ok(Some(cleaner))
+}
+
+fn limits(config: &BrokerConfig, memory: MemoryShares, requests_max: usize) -> Limits {
+    let limits = &config.limits;
+    let queued_bytes_max = queued_bytes_max(config, memory);
+    let idle_max = limits.connection_idle_max_ms.and_then(|ms| u64::try_from(ms).ok());
+    let of_clients = Limits {
+        request_bytes_max: limits.request_bytes_max.min(queued_bytes_max),
+        // Without an idle timeout: a year, because timers cannot wait for ever.
+        idle_max: idle_max.map_or(Duration::from_secs(60 * 60 * 24 * 365), Duration::from_millis),
+        bytes: Budget::new(queued_bytes_max),
+        results: Budget::new(result_bytes_max(config, memory)),
+        responses: Budget::new(memory.response_bytes),
+        requests: Budget::new(requests_max),
+        trusted: None,
+    };
+    Limits { trusted: Some(Arc::new(of_clients.separate())), ..of_clients }
+}

@@ -1,0 +1,77 @@
+//! The shutdown of a node: first the broker, which needs the quorum for it, then the controller, then the log directories.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use storage::StorageError;
+
+use super::{Server, log_dirs};
+use crate::Broker;
+use crate::membership::{single_node, voters};
+use crate::monitoring::status::Stage;
+
+/// The time that connections have to receive their last responses when the broker stops.
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+
+impl Server {
+    /// Shuts down cleanly: hands leaderships to other nodes, finishes pending requests, and writes all batches to segment files.
+    pub async fn stop(mut self) -> Result<(), StorageError> {
+        self.status.advance(Stage::Stopping);
+        self.stop_broker().await;
+        self.membership_tasks.shutdown().await;
+        let Server { broker, network, cleaner, queue, publisher, http, .. } = self;
+        stop_quorum(&broker).await;
+        network.stop(STOP_TIMEOUT).await;
+        if let Some(audit) = &broker.audit {
+            audit.stop().await;
+        }
+        queue.close();
+        broker.partitions.clear();
+        let epoch = broker.epoch();
+        let directories = Arc::clone(&broker.directories);
+        let closed = quorum::spawn_blocking(move || {
+            let _ = publisher.join();
+            cleaner.iter().for_each(|cleaner| cleaner.stop());
+            log_dirs::close(&directories, epoch)
+        });
+        let closed = closed.await.unwrap_or(Err(StorageError::Closed));
+        drop(http);
+        closed
+    }
+
+    async fn stop_broker(&mut self) {
+        let broker = Arc::clone(&self.broker);
+        let Some(heartbeats) = self.heartbeats.take() else { return self.stop_serving().await };
+        if single_node::is_single(&broker) {
+            heartbeats.cancel().await;
+            self.stop_serving().await;
+            single_node::leave(&broker).await;
+        } else {
+            heartbeats.shut_down(&broker).await;
+            self.stop_serving().await;
+        }
+    }
+
+    async fn stop_serving(&mut self) {
+        self.stopping.send_replace(true);
+        self.broker.groups.stop();
+        self.broker.transactions.stop();
+        self.broker.share_states.stop();
+        // A retention run may be in progress.
+        if let Some(retention) = self.retention.take() {
+            let _ = retention.await;
+        }
+        self.network.stop_listeners(0..self.addresses.len(), STOP_TIMEOUT).await;
+        self.broker.moves.stop();
+        let movers = std::mem::take(&mut self.movers);
+        let _ = quorum::spawn_blocking(move || movers.into_iter().for_each(|mover| drop(mover.join()))).await;
+    }
+}
+
+async fn stop_quorum(broker: &Broker) {
+    tokio::select! {
+        biased;
+        () = broker.quorum.stop() => {}
+        () = voters::majority_ended(broker) => broker.quorum.stop_without_successor().await,
+    }
+}

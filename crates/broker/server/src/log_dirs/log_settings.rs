@@ -1,0 +1,183 @@
+//! Converts topic settings to log settings. Pure.
+
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use config::{BrokerConfig, CompressionType, Overrides, TimestampType, TopicConfig};
+use protocol::compression::{Compression, Compressor};
+use storage::{CleanerSettings, CompactionRules, DestageMode, LogConfig, LogDirOptions, RetentionRules};
+
+use crate::ServerOptions;
+use crate::node::internal_topics::is_internal;
+use crate::node::memory::MemoryShares;
+
+/// Returns the settings for the logs of a topic. Internal topics always acknowledge after the flush.
+///
+/// `inflated_bytes` limits the decompressed size of a batch.
+pub(crate) fn of_topic(name: &str, topic: &TopicConfig, inflated_bytes: &RangeInclusive<usize>) -> LogConfig {
+    let config = of(topic);
+    LogConfig {
+        ack_from_memory: config.ack_from_memory && !is_internal(name),
+        inflated_bytes_max: config.inflated_bytes_max.clamp(*inflated_bytes.start(), *inflated_bytes.end()),
+        ..config
+    }
+}
+
+/// Returns the settings of a log directory. All log directories share the memory for tails.
+pub(crate) fn of_directory(broker: &BrokerConfig, options: &ServerOptions, memory: MemoryShares) -> LogDirOptions {
+    let directories = broker.node.log_dirs.len().max(1) as u64;
+    let share = usize::try_from(memory.tail_bytes / directories).unwrap_or(usize::MAX);
+    LogDirOptions {
+        journal_bytes_max: broker.logs.journal_bytes_max,
+        tail_bytes_max: broker.logs.tail_bytes_max.unwrap_or(share),
+        queue_bytes_max: memory.journal_queue_bytes,
+        destage: options.destage,
+        // Retention starts only when the topic's own settings are known.
+        default_config: LogConfig {
+            retention: RetentionRules::KEEP,
+            ..of(&TopicConfig::resolve(broker, &Overrides::new()))
+        },
+        ..options.log_dirs.clone()
+    }
+}
+
+/// Returns the settings of the log cleaner. If the memory allows less than `log.cleaner.dedupe.buffer.size`, compaction needs more passes.
+pub(crate) fn of_cleaner(broker: &BrokerConfig, destage: DestageMode, memory: MemoryShares) -> CleanerSettings {
+    let cleaner = &broker.log_cleaner;
+    CleanerSettings {
+        threads: cleaner.threads,
+        dedupe_buffer_bytes: cleaner.dedupe_buffer_bytes.min(memory.compaction_bytes),
+        load_factor: cleaner.load_factor,
+        io_buffer_bytes: cleaner.io_buffer_bytes,
+        bytes_per_second: cleaner.io_bytes_per_second_max,
+        backoff: Duration::from_millis(u64::try_from(cleaner.backoff_ms).unwrap_or(0)),
+        direct: destage == DestageMode::Direct,
+    }
+}
+
+fn of(topic: &TopicConfig) -> LogConfig {
+    LogConfig {
+        segment_bytes: topic.segment_bytes,
+        segment_ms: segment_ms(topic),
+        segment_jitter_ms: topic.segment_jitter_ms,
+        index_bytes: topic.segment_index_bytes,
+        index_interval_bytes: topic.index_interval_bytes,
+        batch_bytes_max: topic.max_message_bytes,
+        // Compression must not keep out a record that the topic accepts without it.
+        inflated_bytes_max: topic.max_message_bytes as usize,
+        compacted: topic.cleanup_policy.compact,
+        compaction: CompactionRules {
+            delete_retention_ms: topic.delete_retention_ms,
+            min_cleanable_dirty_ratio: topic.min_cleanable_dirty_ratio,
+            min_compaction_lag_ms: topic.min_compaction_lag_ms,
+            max_compaction_lag_ms: topic.max_compaction_lag_ms,
+        },
+        retention: RetentionRules {
+            delete: topic.cleanup_policy.delete,
+            ms: topic.retention_ms,
+            bytes: topic.retention_bytes,
+        },
+        file_delete_delay_ms: topic.file_delete_delay_ms,
+        compression: match topic.compression_type {
+            CompressionType::Producer => None,
+            CompressionType::Always(compression) => {
+                Some(Compressor { compression, level: level_of(topic, compression) })
+            }
+        },
+        timestamp_type: match topic.message_timestamp_type {
+            TimestampType::CreateTime => protocol::records::TimestampType::CreateTime,
+            TimestampType::LogAppendTime => protocol::records::TimestampType::LogAppendTime,
+        },
+        timestamp_before_max_ms: topic.message_timestamp_before_max_ms,
+        timestamp_after_max_ms: topic.message_timestamp_after_max_ms,
+        ack_from_memory: !topic.acks_flush,
+    }
+}
+
+/// Returns `segment.ms`, limited by `max.compaction.lag.ms` for compacted topics, because active segments are not compacted.
+fn segment_ms(topic: &TopicConfig) -> i64 {
+    if topic.cleanup_policy.compact && topic.max_compaction_lag_ms > 0 {
+        topic.segment_ms.min(topic.max_compaction_lag_ms)
+    } else {
+        topic.segment_ms
+    }
+}
+
+/// Returns the compression level for recompressed batches.
+fn level_of(topic: &TopicConfig, compression: Compression) -> Option<i32> {
+    match compression {
+        Compression::None | Compression::Snappy => None,
+        // -1 selects the codec's default.
+        Compression::Gzip => Some(topic.compression_gzip_level).filter(|level| *level > 0),
+        Compression::Lz4 => Some(topic.compression_lz4_level),
+        Compression::Zstd => Some(topic.compression_zstd_level),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn broker() -> BrokerConfig {
+        let mut properties = BrokerConfig::standalone(std::path::Path::new("/data"));
+        properties.set("yeoul.acks.flush", "false");
+        BrokerConfig::new(&properties).unwrap().0
+    }
+
+    #[test]
+    fn internal_topics_always_acknowledge_after_the_flush() {
+        let topic = TopicConfig::resolve(&broker(), &Overrides::new());
+        assert!(of_topic("orders", &topic, &(0..=0)).ack_from_memory);
+        assert!(!of_topic("__consumer_offsets", &topic, &(0..=0)).ack_from_memory);
+    }
+
+    #[test]
+    fn the_memory_limits_a_decompressed_batch_unless_the_topic_and_a_request_allow_a_larger_one() {
+        let limit = |batch_bytes_max: &str| {
+            let own = [("max.message.bytes".to_owned(), batch_bytes_max.to_owned())].into_iter().collect();
+            let of_memory = crate::node::memory::inflated_bytes(&broker(), 512 << 20, 2);
+            of_topic("orders", &TopicConfig::resolve(&broker(), &own), &of_memory).inflated_bytes_max
+        };
+        assert_eq!(limit("1000000"), 32 << 20);
+        assert_eq!(limit("50000000"), 50_000_000);
+        assert_eq!(limit("268435456"), 64 << 20);
+    }
+
+    #[test]
+    fn the_tail_is_a_share_of_the_machines_memory_by_default() {
+        let tail = |broker: &BrokerConfig, memory| {
+            of_directory(broker, &ServerOptions::default(), MemoryShares::of(memory)).tail_bytes_max
+        };
+        assert_eq!(tail(&broker(), 16 << 30), 2 << 30);
+        assert_eq!(tail(&broker(), 256 << 20), 32 << 20);
+        let mut properties = BrokerConfig::standalone(std::path::Path::new("/data"));
+        properties.set("yeoul.tail.bytes.max", "5000000");
+        assert_eq!(tail(&BrokerConfig::new(&properties).unwrap().0, 16 << 30), 5_000_000);
+    }
+
+    #[test]
+    fn the_compression_level_belongs_to_the_topics_codec() {
+        let level = |settings: &[(&str, &str)]| {
+            let own = settings.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+            let topic = TopicConfig::resolve(&broker(), &own);
+            of_topic("orders", &topic, &(0..=0)).compression.map(|compressor| compressor.level)
+        };
+        assert_eq!(level(&[]), None);
+        assert_eq!(level(&[("compression.type", "gzip")]), Some(None));
+        assert_eq!(level(&[("compression.type", "gzip"), ("compression.gzip.level", "7")]), Some(Some(7)));
+        assert_eq!(level(&[("compression.type", "zstd"), ("compression.zstd.level", "-5")]), Some(Some(-5)));
+        assert_eq!(level(&[("compression.type", "lz4")]), Some(Some(9)));
+        assert_eq!(level(&[("compression.type", "snappy")]), Some(None));
+    }
+
+    #[test]
+    fn the_default_log_settings_are_those_of_kafka() {
+        let standalone = BrokerConfig::standalone(std::path::Path::new("/data"));
+        let (broker, _) = BrokerConfig::new(&standalone).unwrap();
+        let topic = TopicConfig::resolve(&broker, &Overrides::new());
+        let inflated = LogConfig::default().inflated_bytes_max;
+        assert_eq!(of_topic("orders", &topic, &(inflated..=inflated)), LogConfig::default());
+        let memory = MemoryShares::of(16 << 30);
+        assert_eq!(of_cleaner(&broker, DestageMode::Direct, memory), CleanerSettings::default());
+    }
+}

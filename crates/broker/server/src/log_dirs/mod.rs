@@ -1,0 +1,18 @@
+//! Layer 5: the log directories, and the work on their logs that is the same for leaders and followers. The crate [`storage`] has the logs.
+//!
+//! | module | task |
+//! |---|---|
+//! | `directories`, `replica_log` | choose the directory of a partition, and find its log |
+//! | `log_settings` | converts settings for `storage` (pure) |
+//! | `acknowledgements` | waits for the journal |
+//! | `producer_memory`, `producer_expiry` | limit and expire the producer ids in the logs |
+//! | `retention`, `journal_watch` | tasks that delete old records, and that report a stuck journal |
+
+pub(crate) mod acknowledgements;
+pub(crate) mod directories;
+pub(crate) mod journal_watch;
+pub(crate) mod log_settings;
+pub(crate) mod producer_expiry;
+pub(crate) mod producer_memory;
+pub(crate) mod replica_log;
+pub(crate) mod retention;

@@ -1,0 +1,144 @@
+//! Limits the producer ids in the logs of this broker.
+//!
+//! The broker rejects the first batch of a producer, and never evicts a producer, because it could then append a retry again.
+//! Replication, recovery and markers add producers without a check. A background task counts them, and frees the leases of expired producers.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use coordinator::transactions::Partitions;
+use host::threads::Mutex;
+use host::{HashMap, HashSet};
+use protocol::ErrorCode;
+use quota::{Holder, OTHER_BROKERS};
+use storage::Log;
+use tokio::time::timeout;
+
+use crate::Broker;
+use crate::security::client_state::Lease;
+
+/// The state of a producer in a partition, with its lease.
+const PRODUCER_BYTES: usize = 320;
+/// The pause between two recounts.
+const RECOUNT_PAUSE: Duration = Duration::from_secs(5);
+/// The time for which a lease waits for the first batch of its producer.
+const APPEND_WAIT_MS: i64 = 1_000;
+/// Clients do not retry after this error. After a retriable error, a later batch could overtake the rejected one.
+pub(crate) const NO_ROOM: ErrorCode = ErrorCode::PolicyViolation;
+/// The message for [`NO_ROOM`].
+pub(crate) const NO_ROOM_MESSAGE: &str = "the producers of this principal have used up their memory on the broker: reuse producers, or raise yeoul.state.producer.ids.bytes.max";
+
+/// The leases of all producers, by topic and partition. A thread that holds this lock does not lock a log.
+#[derive(Default)]
+pub(crate) struct ProducerMemory(Mutex<HashMap<(Arc<str>, i32), LogLeases>>);
+
+#[derive(Default)]
+struct LogLeases {
+    /// Each lease lasts at least until its uptime, even if the log does not know the producer.
+    admitted: HashMap<i64, (Lease, i64)>,
+    /// The producers without a known principal.
+    others: Option<Lease>,
+}
+
+/// Fails with [`NO_ROOM`] if the producer is new in the log, and its holder has no room.
+pub(crate) fn admit(
+    broker: &Broker,
+    log: &Log,
+    producer_id: i64,
+    holder: impl FnOnce() -> Holder,
+) -> Result<(), ErrorCode> {
+    if log.has_producer(producer_id) { Ok(()) } else { lease(broker, log, producer_id, &holder(), APPEND_WAIT_MS) }
+}
+
+/// Like [`admit`], for the partitions of a transaction that this broker leads. Its markers add the producer even without a batch.
+pub(crate) fn admit_markers(
+    broker: &Broker,
+    partitions: &Partitions,
+    producer_id: i64,
+    holder: &Holder,
+) -> Result<(), ErrorCode> {
+    let timeout_ms = broker.config().transactions.timeout_max_ms.into();
+    let led = partitions.iter().filter_map(|(topic, number)| broker.partition_by_name(topic, *number).ok());
+    led.filter(|partition| !partition.log.has_producer(producer_id))
+        .try_for_each(|partition| lease(broker, &partition.log, producer_id, holder, timeout_ms))
+}
+
+fn lease(broker: &Broker, log: &Log, producer_id: i64, holder: &Holder, for_ms: i64) -> Result<(), ErrorCode> {
+    let mut leases = broker.producer_memory.0.lock();
+    let admitted = &mut leases.entry(key_of(log)).or_default().admitted;
+    if admitted.contains_key(&producer_id) {
+        return Ok(());
+    }
+    let mut lease = broker.client_state.producer_ids.lease();
+    if !lease.try_resize(PRODUCER_BYTES, holder) {
+        return Err(NO_ROOM);
+    }
+    admitted.insert(producer_id, (lease, broker.host.clock.uptime_ms() + for_ms));
+    Ok(())
+}
+
+fn key_of(log: &Log) -> (Arc<str>, i32) {
+    (Arc::clone(&log.id().topic), log.id().partition)
+}
+
+/// Counts the loaded producers now, and then recounts periodically until the broker stops.
+pub(crate) fn start(broker: &Arc<Broker>) {
+    recount(broker);
+    let (broker, mut stopping) = (Arc::downgrade(broker), broker.stopping.clone());
+    tokio::spawn(async move {
+        while timeout(RECOUNT_PAUSE, stopping.wait_for(|stopping| *stopping)).await.is_err()
+            && let Some(broker) = broker.upgrade()
+        {
+            recount(&broker);
+        }
+    });
+}
+
+/// Brings the table up to date. Each log blocks new producers only for its own update.
+pub(crate) fn recount(broker: &Broker) {
+    let logs = broker.directories.online().flat_map(|opened| opened.dir.logs());
+    let counted: HashSet<_> = logs.filter(|log| recount_log(broker, log)).map(|log| key_of(&log)).collect();
+    // The other logs are deleted or have no producers, unless a batch is on its way.
+    let uptime_ms = broker.host.clock.uptime_ms();
+    broker.producer_memory.0.lock().retain(|key, leases| {
+        counted.contains(key) || leases.admitted.values().any(|(_, until_ms)| uptime_ms < *until_ms)
+    });
+}
+
+/// Returns whether the log has producers.
+fn recount_log(broker: &Broker, log: &Log) -> bool {
+    let (count, key, memory) = (log.producer_count(), key_of(log), &broker.producer_memory.0);
+    if count == 0 && !memory.lock().contains_key(&key) {
+        return false;
+    }
+    let mut gone = memory.lock().entry(key.clone()).or_default().doubtful(count, broker.host.clock.uptime_ms());
+    gone.retain(|id| !log.has_producer(*id));
+    let holder = has_other_leader(broker, log).then(|| OTHER_BROKERS.into());
+    let mut others = broker.client_state.producer_ids.lease();
+    let mut all = memory.lock();
+    let leases = all.entry(key).or_default();
+    gone.iter().for_each(|id| drop(leases.admitted.remove(id)));
+    leases.admitted.shrink_to(2 * leases.admitted.len());
+    // A new lease follows a change of the leader.
+    leases.others = None;
+    others.resize(count.saturating_sub(leases.admitted.len()) * PRODUCER_BYTES, holder.as_ref());
+    leases.others = Some(others);
+    count > 0
+}
+
+fn has_other_leader(broker: &Broker, log: &Log) -> bool {
+    let published = broker.published();
+    let partition =
+        published.image.topics.by_name(&log.id().topic).and_then(|topic| topic.partition(log.id().partition));
+    partition.is_some_and(|partition| partition.leader >= 0 && partition.leader != broker.node_id)
+}
+
+impl LogLeases {
+    /// Returns the producers that may have left a log that now has `count` producers.
+    fn doubtful(&self, count: usize, uptime_ms: i64) -> Vec<i64> {
+        if count == self.admitted.len() + self.others.as_ref().map_or(0, Lease::bytes) / PRODUCER_BYTES {
+            return Vec::new();
+        }
+        self.admitted.iter().filter(|(_, (_, until_ms))| *until_ms <= uptime_ms).map(|(id, _)| *id).collect()
+    }
+}

@@ -1,0 +1,200 @@
+//! The limits of the console's requests. They leave connections and cores for metrics, health checks and Kafka clients.
+
+use std::io;
+use std::net::IpAddr;
+use std::pin::pin;
+use std::sync::{Arc, Weak};
+use std::task::Poll;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::{Body, HttpBody};
+use axum::extract::{Request, State};
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt};
+use host::threads::Mutex;
+use http_body_util::Limited;
+use hyper::service::Service;
+use hyper_util::service::TowerToHyperService;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout_at};
+
+use super::connections::CONNECTIONS_MAX;
+use super::serve::holding;
+use crate::monitoring::inspection::HttpPeer;
+use crate::node::long_work;
+
+/// The limit for requests in progress, including their responses.
+const REQUESTS_MAX: usize = CONNECTIONS_MAX * 3 / 4;
+/// The limit for requests with a body. A client needs no login to delay a body, so pages must keep some places.
+const UPLOADS_MAX: usize = REQUESTS_MAX * 3 / 4;
+/// The share of a single address, which leaves places for the logins of other addresses.
+const UPLOADS_PER_ADDRESS_MAX: usize = REQUESTS_MAX / 2;
+/// The largest body, in bytes. A form triples a message of 1 MiB at worst.
+const BODY_BYTES_MAX: usize = 4 << 20;
+const BODY_TIMEOUT: Duration = Duration::from_secs(10);
+/// The limit for the responses that clients have not received yet, in MiB. A response below 1 MiB does not count.
+const UNSENT_MIB_MAX: usize = 128;
+/// The connection takes a piece of a response only after it has sent the previous piece.
+const PIECE_BYTES: usize = 64 << 10;
+
+struct Console {
+    routes: TowerToHyperService<Router>,
+    requests: Arc<Semaphore>,
+    uploads: Uploads,
+    /// A permit for each MiB of the responses.
+    unsent: Arc<Semaphore>,
+    /// The handlers that can compute at the same time.
+    turns: Semaphore,
+}
+
+/// The addresses of the requests with a body that are in progress.
+#[derive(Default)]
+struct Uploads(Mutex<Vec<Weak<IpAddr>>>);
+
+impl Uploads {
+    /// Returns a place, which is free again when it is dropped. Returns `None` at a limit.
+    fn admit(&self, address: IpAddr) -> Option<Arc<IpAddr>> {
+        let mut places = self.0.lock();
+        places.retain(|place| place.strong_count() > 0);
+        let of_address = places.iter().filter_map(Weak::upgrade).filter(|other| **other == address).count();
+        let place = (places.len() < UPLOADS_MAX && of_address < UPLOADS_PER_ADDRESS_MAX).then(|| Arc::new(address))?;
+        places.push(Arc::downgrade(&place));
+        Some(place)
+    }
+}
+
+/// Passes all requests that `routes` does not know to the console.
+pub(super) fn with_console(routes: Router, console: Router) -> Router {
+    let cores = tokio::runtime::Handle::current().metrics().num_workers();
+    let (requests, turns) = (Arc::new(Semaphore::new(REQUESTS_MAX)), Semaphore::new((cores / 2).clamp(1, 4)));
+    let unsent = Arc::new(Semaphore::new(UNSENT_MIB_MAX));
+    let console = Arc::new(Console {
+        routes: TowerToHyperService::new(console),
+        requests,
+        uploads: Uploads::default(),
+        unsent,
+        turns,
+    });
+    routes.fallback_service(Router::new().fallback(respond).with_state(console))
+}
+
+async fn respond(State(console): State<Arc<Console>>, request: Request) -> Response {
+    let Ok(place) = Arc::clone(&console.requests).try_acquire_owned() else {
+        return busy();
+    };
+    if request.body().size_hint().lower() > BODY_BYTES_MAX as u64 {
+        return refusal(StatusCode::PAYLOAD_TOO_LARGE, "The body of the request exceeds 4 MiB.");
+    }
+    let sender = request.extensions().get::<HttpPeer>().filter(|_| !request.body().is_end_stream());
+    let upload = sender.map(|peer| console.uploads.admit(peer.address.ip()));
+    if upload == Some(None) {
+        return busy();
+    }
+    let is_read = request.method().is_safe();
+    let Ok(response) = in_turns(console.routes.call(request.map(limited)), &console.turns).await;
+    holding(counted(response, &console.unsent, is_read), place)
+}
+
+/// Counts a large response until the client has received it, so that slow clients cannot fill the memory.
+fn counted(mut response: Response, unsent: &Arc<Semaphore>, is_read: bool) -> Response {
+    let Some(len) = response.body().size_hint().exact().filter(|len| *len >= 1 << 20) else { return response };
+    let permits = Arc::clone(unsent).try_acquire_many_owned(u32::try_from(len >> 20).unwrap_or(u32::MAX));
+    // The client must learn of a completed change.
+    if permits.is_err() && (is_read || !response.status().is_success()) {
+        return busy();
+    }
+    response.headers_mut().insert(header::CONTENT_LENGTH, len.into());
+    holding(response.map(in_pieces), permits)
+}
+
+fn in_pieces(body: Body) -> Body {
+    let pieces = |mut rest: Bytes| {
+        let next = move || (!rest.is_empty()).then(|| Ok::<_, axum::Error>(rest.split_to(rest.len().min(PIECE_BYTES))));
+        futures::stream::iter(std::iter::from_fn(next))
+    };
+    Body::from_stream(body.into_data_stream().map_ok(pieces).try_flatten())
+}
+
+fn busy() -> Response {
+    let reason =
+        "The console has too many requests or too large responses. Try again in a second, or with a smaller limit.";
+    ([(header::RETRY_AFTER, "1")], refusal(StatusCode::SERVICE_UNAVAILABLE, reason)).into_response()
+}
+
+fn refusal(status: StatusCode, reason: &str) -> Response {
+    let headers = [
+        (header::CONNECTION, "close"),
+        (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+        (header::CONTENT_SECURITY_POLICY, "default-src 'none'; frame-ancestors 'none'"),
+    ];
+    (status, headers, format!("{reason}\n")).into_response()
+}
+
+/// The handler reads the body only after the login, so the limits must travel with it.
+fn limited(body: Body) -> Body {
+    if body.is_end_stream() {
+        return body;
+    }
+    let (chunks, deadline) =
+        (Body::new(Limited::new(body, BODY_BYTES_MAX)).into_data_stream(), Instant::now() + BODY_TIMEOUT);
+    Body::from_stream(futures::stream::try_unfold(chunks, move |mut chunks| async move {
+        let chunk = timeout_at(deadline, chunks.next()).await?.transpose().map_err(io::Error::other)?;
+        Ok::<_, io::Error>(chunk.map(|chunk| (chunk, chunks)))
+    }))
+}
+
+/// Polls a handler only during a turn, while another thread serves the worker's tasks. A page can compute for many milliseconds.
+async fn in_turns<F: Future>(handler: F, turns: &Semaphore) -> F::Output {
+    let mut handler = pin!(handler);
+    loop {
+        let turn = turns.acquire().await;
+        let polled =
+            std::future::poll_fn(|cx| Poll::Ready(long_work::run_blocking(|| handler.as_mut().poll(cx)))).await;
+        drop(turn);
+        match polled {
+            Poll::Ready(output) => return output,
+            Poll::Pending => futures::pending!(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use http_body_util::BodyExt;
+
+    use super::*;
+
+    #[test]
+    fn uploads_leave_places_for_other_addresses_and_for_pages() {
+        let uploads = Uploads::default();
+        let fill = |last: u8| std::iter::from_fn(|| uploads.admit([10, 0, 0, last].into())).collect::<Vec<_>>();
+        let (first, second) = (fill(1), fill(2));
+        assert_eq!([first.len(), second.len(), fill(3).len()], [24, 12, 0]);
+        drop(first);
+        assert_eq!(fill(3).len(), 24);
+    }
+
+    #[tokio::test]
+    async fn a_large_response_is_rejected_until_earlier_responses_are_sent() {
+        let unsent = Arc::new(Semaphore::new(3));
+        let answer = |len: usize, is_read| counted(Response::new(vec![7; len].into()), &unsent, is_read);
+        let first = answer((2 << 20) + 1, true);
+        let statuses = [answer(2 << 20, true), answer(2 << 20, false), answer(1000, true)].map(|it| it.status());
+        assert_eq!(statuses, [503, 200, 200]);
+        assert!(first.into_body().collect().await.unwrap().to_bytes() == vec![7; (2 << 20) + 1]);
+        assert_eq!(answer(2 << 20, true).status(), 200);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_body_fails_if_it_is_too_slow_or_too_large() {
+        let chunks = || futures::stream::repeat_with(|| Ok::<_, io::Error>(Bytes::from(vec![0; 1 << 20])));
+        assert!(limited(Body::from_stream(chunks().take(4))).collect().await.is_ok());
+        assert!(limited(Body::from_stream(chunks())).collect().await.is_err());
+        assert!(
+            limited(Body::from_stream(chunks().take(1).chain(futures::stream::pending()))).collect().await.is_err()
+        );
+    }
+}

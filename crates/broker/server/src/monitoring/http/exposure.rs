@@ -1,0 +1,192 @@
+//! Protects names: `/metrics` and `/cache` need a login on a secured node, and a loopback listener checks `Host`.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+use authorizer::{Operation, ResourceType};
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::http::request::Parts;
+use axum::http::{StatusCode, header};
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::{IntoResponse, Response};
+use config::{BrokerConfig, ConfigError, SecurityProtocol};
+use protocol::{ApiKey, Principal};
+
+use crate::Broker;
+use crate::monitoring::inspection::{
+    BASIC_CHALLENGE, HttpPeer, Inspector, LoginError, LoginMode, Viewer, basic_login, is_secured, tls_listener,
+};
+use crate::monitoring::metrics::Names;
+use crate::monitoring::status::{BrokerStatus, Stage};
+use crate::security::access::Access;
+
+/// The principal of a connection's client certificate. Each request has it as an extension.
+#[derive(Clone)]
+pub(super) struct ClientCertificate(pub(super) Option<Principal>);
+
+/// Decides whether a request may see the names in `/metrics` and `/cache`.
+pub(super) struct Guard {
+    status: Arc<BrokerStatus>,
+    inspector: Inspector,
+    is_secured: bool,
+    /// On a listener with SASL, a certificate alone identifies no user.
+    accepts_certificates: bool,
+}
+
+/// The reason why a request gets no response of its route.
+enum Refusal {
+    NoLogin,
+    Login(LoginError),
+    Denied(Principal),
+}
+
+impl Guard {
+    pub(super) fn new(
+        config: &BrokerConfig,
+        status: &Arc<BrokerStatus>,
+        inspector: Inspector,
+    ) -> Result<Guard, ConfigError> {
+        let accepts_certificates = tls_listener(config)?.is_some_and(|it| it.protocol == SecurityProtocol::Ssl);
+        Ok(Guard { status: Arc::clone(status), inspector, is_secured: is_secured(config), accepts_certificates })
+    }
+
+    /// A node that cannot check a login hides the names instead of refusing the request, so that Prometheus can still watch it.
+    async fn names(&self, request: &Parts) -> Result<Names, Refusal> {
+        let Some(address) = request.extensions.get::<HttpPeer>().map(|peer| peer.address) else {
+            return Ok(Names::Hidden);
+        };
+        let user = match self.broker() {
+            Some(_) => self.user(request, address).await?,
+            None => None,
+        };
+        match user {
+            Some(user) if self.may_describe(&user) => Ok(Names::Shown),
+            Some(user) => Err(Refusal::Denied(user.principal)),
+            None if !self.is_secured && self.may_describe(&Viewer::anonymous(address)) => Ok(Names::Shown),
+            None => Ok(Names::Hidden),
+        }
+    }
+
+    /// Returns the user of the password if the console has a login, and otherwise the user of the certificate.
+    async fn user(&self, request: &Parts, address: SocketAddr) -> Result<Option<Viewer>, Refusal> {
+        if !matches!(self.inspector.login_mode(), LoginMode::Password { .. }) {
+            let certificate = request.extensions.get::<ClientCertificate>().filter(|_| self.accepts_certificates);
+            return Ok(certificate.and_then(|it| it.0.clone()).map(|principal| Viewer { principal, address }));
+        }
+        let login = request.headers.get(header::AUTHORIZATION).and_then(|value| basic_login(value.to_str().ok()?));
+        let (name, password) = login.ok_or(Refusal::NoLogin)?;
+        let credential = self.inspector.log_in(&name, password.into(), address).await.map_err(Refusal::Login)?;
+        Ok(Some(credential.viewer(address)))
+    }
+
+    /// With this permission, a Kafka client can list the same names: with DescribeLogDirs, ListGroups and DescribeAcls.
+    fn may_describe(&self, viewer: &Viewer) -> bool {
+        let access = self.broker().map(|broker| Access::of(&broker, &viewer.peer(&broker), ApiKey::METADATA));
+        access.is_some_and(|access| access.allows_operation(Operation::Describe, ResourceType::Cluster, ""))
+    }
+
+    /// Unlike the console, a node that is only a controller has metrics too.
+    fn broker(&self) -> Option<Arc<Broker>> {
+        let Stage::Serving(serving) = self.status.stage() else { return None };
+        Some(Arc::clone(&serving.broker))
+    }
+}
+
+impl IntoResponse for Refusal {
+    fn into_response(self) -> Response {
+        let (status, reason) = match self {
+            Refusal::NoLogin => (
+                StatusCode::UNAUTHORIZED,
+                "send the name and password of a Kafka user with HTTP Basic: `curl -u`, or `basic_auth` in Prometheus"
+                    .to_owned(),
+            ),
+            Refusal::Login(error @ LoginError::Rejected) => (StatusCode::UNAUTHORIZED, error.to_string()),
+            Refusal::Login(error @ LoginError::TooManyFailures { .. }) => {
+                (StatusCode::TOO_MANY_REQUESTS, error.to_string())
+            }
+            Refusal::Login(error) => (StatusCode::SERVICE_UNAVAILABLE, error.to_string()),
+            Refusal::Denied(principal) => (
+                StatusCode::FORBIDDEN,
+                format!(
+                    "{principal} lacks Describe on the cluster. Grant it with `yeoul acls --bootstrap-server HOST:PORT --command-config \
+                     ADMIN.properties --add --cluster --operation Describe --allow-principal {principal}`"
+                ),
+            ),
+        };
+        let challenge = (status == StatusCode::UNAUTHORIZED).then_some([(header::WWW_AUTHENTICATE, BASIC_CHALLENGE)]);
+        (status, challenge, reason + "\n").into_response()
+    }
+}
+
+/// Refuses a request, or passes it on with the extension [`Names`].
+pub(super) async fn admit(State(guard): State<Arc<Guard>>, request: Request, next: Next) -> Response {
+    let (mut head, body) = request.into_parts();
+    match guard.names(&head).await {
+        Ok(names) => head.extensions.insert(names),
+        Err(refusal) => return refusal.into_response(),
+    };
+    next.run(Request::from_parts(head, body)).await
+}
+
+/// Protects a loopback listener from web sites that point their own name at 127.0.0.1 (DNS rebinding).
+pub(super) fn with_host_check(routes: Router, listener_host: &str) -> Router {
+    routes.layer(from_fn_with_state(Arc::<str>::from(listener_host), check_host))
+}
+
+async fn check_host(State(listener_host): State<Arc<str>>, request: Request, next: Next) -> Response {
+    let host = request.headers().get(header::HOST).map(|host| host.to_str().unwrap_or_default());
+    // Health checks show no names, and load balancers send any host.
+    let is_health_check = matches!(request.uri().path(), "/health/live" | "/health/ready");
+    if is_health_check || host.is_none_or(|host| is_trusted_host(host, &listener_host)) {
+        return next.run(request).await;
+    }
+    let reason = "A listener on the loopback interface answers only to localhost and to IP addresses. A proxy must send `Host: localhost`.\n";
+    (StatusCode::FORBIDDEN, reason).into_response()
+}
+
+/// Whether no foreign DNS server can point this `Host` at the broker. The port does not matter, because tunnels change it.
+fn is_trusted_host(host: &str, listener_host: &str) -> bool {
+    let without_port = host.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok());
+    let name = without_port.map_or(host, |(name, _)| name).to_ascii_lowercase();
+    let name = name.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(&name);
+    name.parse::<IpAddr>().is_ok()
+        || name == "localhost"
+        || name.ends_with(".localhost")
+        || (!name.is_empty() && name.eq_ignore_ascii_case(listener_host))
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::body::Body;
+    use hyper::service::Service;
+    use hyper_util::service::TowerToHyperService;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_foreign_host_reaches_only_the_health_checks() {
+        let routes = TowerToHyperService::new(with_host_check(Router::new().fallback(async || ()), "box"));
+        for (host, path, status) in [
+            ("localhost:9095", "/metrics", 200),
+            ("box:9095", "/metrics", 200),
+            ("rebound.example:9095", "/metrics", 403),
+            ("rebound.example:9095", "/login", 403),
+            ("rebound.example:9095", "/health/other", 403),
+            ("proxy.example", "/health/live", 200),
+        ] {
+            let request = Request::get(path).header(header::HOST, host).body(Body::empty()).unwrap();
+            assert_eq!(routes.call(request).await.unwrap().status(), status, "{host} {path}");
+        }
+    }
+
+    #[test]
+    fn only_addresses_and_local_names_are_trusted_hosts() {
+        for host in ["127.0.0.1:9095", "LOCALHOST:1", "localhost", "[::1]:8080", "[::1]", "a.localhost", "box:80"] {
+            assert!(is_trusted_host(host, "box"), "{host}");
+        }
+        for host in ["example.com:9095", "localhost.example.com", "127.0.0.1.example.com", "evillocalhost", "", ":1"] {
+            assert!(!is_trusted_host(host, ""), "{host}");
+        }
+    }
+}

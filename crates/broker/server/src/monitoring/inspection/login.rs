@@ -1,0 +1,297 @@
+//! Checks a name and a password against the SCRAM and PLAIN users of the console's listener.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use data_encoding::BASE64;
+use host::Random;
+use host::threads::Mutex;
+use protocol::scram::{ITERATIONS_MIN, ScramMechanism};
+use protocol::{Principal, Secret};
+use sasl::server::{Credentials, Mechanism};
+use thiserror::Error;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep_until, timeout};
+
+use super::failures::Failures;
+use super::{Inspector, LoginMode, Viewer};
+use crate::Broker;
+use crate::security::logins::{Accounts, Outcome};
+
+/// The value of the header `WWW-Authenticate` in a response that demands a login.
+pub const BASIC_CHALLENGE: &str = "Basic realm=\"Yeoul\", charset=\"UTF-8\"";
+/// Addresses share this many queues, so that their number does not affect the memory.
+const QUEUES: usize = 32;
+/// The checks that a queue runs at once. A failure keeps its place during the delay, which limits the rate of guesses.
+const CHECKS_PER_QUEUE: usize = 2;
+/// The longest wait for a place.
+const WAIT_MAX: Duration = Duration::from_secs(5);
+/// The shortest duration of a failed login. It hides which steps of the check have run.
+const FAILURE_TIME_MIN: Duration = Duration::from_millis(250);
+/// The limit for remembered successes. Scripts send their password with each request.
+const VERIFIED_MAX: usize = 256;
+/// The limit for a name or a password, in bytes.
+const TEXT_BYTES_MAX: usize = 4096;
+/// The limit for a name in the log, in characters.
+const LOGGED_CHARS_MAX: usize = 128;
+
+/// The reason why a login has failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum LoginError {
+    /// The name or the password is wrong, or the console has no login.
+    #[error("the name or the password is wrong")]
+    Rejected,
+    /// The address has sent too many wrong passwords, so the broker has not checked this one.
+    #[error("too many wrong passwords; try again in {} s", wait_ms.unsigned_abs().div_ceil(1000))]
+    TooManyFailures {
+        /// The time until the next attempt.
+        wait_ms: i64,
+    },
+    /// Too many checks wait.
+    #[error("too many logins are in progress; try again in a few seconds")]
+    Busy,
+    /// The broker is starting or stopping.
+    #[error("the broker does not serve clients at the moment")]
+    NotServing,
+}
+
+/// Reads the name and the password in the header `Authorization` (RFC 7617). `None` for any other value.
+pub fn basic_login(value: &str) -> Option<(String, Vec<u8>)> {
+    let (_, encoded) = value.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"))?;
+    let mut user = BASE64.decode(encoded.trim().as_bytes()).ok()?;
+    let password = user.split_off(user.iter().position(|byte| *byte == b':')? + 1);
+    user.pop();
+    Some((String::from_utf8(user).ok()?, password))
+}
+
+/// The proof of a successful login. A session keeps it instead of the password.
+#[derive(Clone, Debug)]
+pub struct Credential {
+    principal: Principal,
+    /// The stored key that the password matched. `None` for PLAIN, whose users change only with a restart.
+    scram: Option<(ScramMechanism, Secret)>,
+}
+
+impl Credential {
+    /// Returns the user.
+    pub fn principal(&self) -> &Principal {
+        &self.principal
+    }
+
+    /// Returns the user as the sender of a request from this address.
+    pub fn viewer(&self, address: SocketAddr) -> Viewer {
+        Viewer { principal: self.principal.clone(), address }
+    }
+
+    fn is_current(&self, broker: &Broker) -> bool {
+        self.scram.as_ref().is_none_or(|(mechanism, stored_key)| {
+            let committed = broker.quorum.image();
+            let record = committed.image.security.scram(mechanism.code(), self.principal.name());
+            record.is_some_and(|record| stored_key.matches(&record.stored_key))
+        })
+    }
+}
+
+/// The limits and the cache of password checks.
+pub(super) struct PasswordChecks {
+    queues: [Semaphore; QUEUES],
+    /// Password hashes use at most one core.
+    hashing: Semaphore,
+    /// A random key for the digests of addresses and passwords.
+    key: Secret,
+    /// By the digest of name and password.
+    verified: Mutex<BTreeMap<Vec<u8>, Credential>>,
+    failures: Mutex<Failures>,
+}
+
+impl PasswordChecks {
+    pub(super) fn new(random: &dyn Random) -> PasswordChecks {
+        let mut key = vec![0; 32];
+        random.fill(&mut key);
+        let queues = std::array::from_fn(|_| Semaphore::new(CHECKS_PER_QUEUE));
+        PasswordChecks {
+            queues,
+            hashing: Semaphore::new(1),
+            key: key.into(),
+            verified: Mutex::default(),
+            failures: Mutex::default(),
+        }
+    }
+
+    fn digest(&self, name: &str, password: &Secret) -> Vec<u8> {
+        let keyed = |key: &[u8], text: &[u8]| ScramMechanism::Sha256.keyed(key, text);
+        keyed(&keyed(self.key.expose(), name.as_bytes()), password.expose())
+    }
+
+    /// A client with IPv6 can choose the second half of its address.
+    fn queue(&self, address: IpAddr) -> &Semaphore {
+        let network = match address.to_canonical() {
+            IpAddr::V4(address) => address.octets().to_vec(),
+            IpAddr::V6(address) => address.octets()[..8].to_vec(),
+        };
+        &self.queues[usize::from(ScramMechanism::Sha256.keyed(self.key.expose(), &network)[0]) % QUEUES]
+    }
+
+    fn remember(&self, digest: Vec<u8>, credential: &Credential) {
+        let mut verified = self.verified.lock();
+        if verified.len() >= VERIFIED_MAX {
+            verified.pop_first();
+        }
+        verified.insert(digest, credential.clone());
+    }
+}
+
+/// A login in progress.
+struct Attempt {
+    broker: Arc<Broker>,
+    /// The index of the listener.
+    listener: usize,
+    name: String,
+    password: Secret,
+    address: SocketAddr,
+}
+
+/// Counts a failure when it is dropped. A client that hangs up during the delay of a failure thus cannot escape the limit.
+struct Guess<'a> {
+    inspector: &'a Inspector,
+    address: IpAddr,
+    name: &'a str,
+    is_wrong: bool,
+}
+
+impl Drop for Guess<'_> {
+    fn drop(&mut self) {
+        let shared = &self.inspector.0;
+        if self.is_wrong {
+            shared.password_checks.failures.lock().add(self.address, self.name, shared.host.clock.uptime_ms());
+        }
+    }
+}
+
+impl Inspector {
+    /// Checks a name and a password. Failures are delayed, logged and counted like those of Kafka clients.
+    ///
+    /// An unknown name and a wrong password have the same result and duration. A repeated success takes microseconds.
+    pub async fn log_in(&self, name: &str, password: Secret, address: SocketAddr) -> Result<Credential, LoginError> {
+        let wait_ms = self.0.password_checks.failures.lock().wait_ms(address.ip(), name, self.0.host.clock.uptime_ms());
+        if let Some(wait_ms) = wait_ms {
+            return Err(LoginError::TooManyFailures { wait_ms });
+        }
+        let mut guess = Guess { inspector: self, address: address.ip(), name, is_wrong: true };
+        let result = self.check_password(name, password, address).await;
+        guess.is_wrong = matches!(result, Err(LoginError::Rejected));
+        result
+    }
+
+    async fn check_password(
+        &self,
+        name: &str,
+        password: Secret,
+        address: SocketAddr,
+    ) -> Result<Credential, LoginError> {
+        let broker = self.broker().ok_or(LoginError::NotServing)?;
+        let LoginMode::Password { listener } = self.login_mode() else { return Err(LoginError::Rejected) };
+        let listener = broker.listeners.iter().position(|(name, _)| name == listener).ok_or(LoginError::Rejected)?;
+        if [name.len(), password.expose().len()].iter().any(|len| !(1..=TEXT_BYTES_MAX).contains(len)) {
+            return Err(LoginError::Rejected);
+        }
+        let attempt = Attempt { broker, listener, name: name.to_owned(), password, address };
+        let (shared, (reply, result)) = (Arc::clone(&self.0), tokio::sync::oneshot::channel());
+        // The check has its own task, so that a client cannot shorten the delay by closing its connection.
+        tokio::spawn(async move {
+            let (checks, mut reply) = (&shared.password_checks, reply);
+            let _place = tokio::select! {
+                biased;
+                () = reply.closed() => return,
+                place = timeout(WAIT_MAX, checks.queue(address.ip()).acquire()) => match place {
+                    Ok(place) => place,
+                    Err(_) => return,
+                },
+            };
+            let _ = reply.send(attempt.run(checks).await);
+        });
+        result.await.unwrap_or(Err(LoginError::Busy))
+    }
+
+    /// Whether a session may continue. False after the user's SCRAM credential was deleted or replaced, and while the broker is not serving.
+    pub fn is_current(&self, credential: &Credential) -> bool {
+        self.broker().is_some_and(|broker| credential.is_current(&broker))
+    }
+}
+
+impl Attempt {
+    async fn run(self, checks: &PasswordChecks) -> Result<Credential, LoginError> {
+        let digest = checks.digest(&self.name, &self.password);
+        let known = checks.verified.lock().get(&digest).cloned();
+        if let Some(credential) = known.filter(|credential| credential.is_current(&self.broker)) {
+            return Ok(credential);
+        }
+        let turn = checks.hashing.acquire().await;
+        let failure_ends = Instant::now() + self.broker.logins.failure_delay.max(FAILURE_TIME_MIN);
+        let checked = quorum::spawn_blocking(move || self.check()).await.ok().flatten();
+        drop(turn);
+        match &checked {
+            Some(credential) => checks.remember(digest, credential),
+            None => sleep_until(failure_ends).await,
+        }
+        checked.ok_or(LoginError::Rejected)
+    }
+
+    /// Tries all mechanisms of the listener, and records the result.
+    fn check(&self) -> Option<Credential> {
+        let listener = self.broker.logins.listener(self.listener)?;
+        let accounts = Accounts { broker: &self.broker, listener };
+        let credential = listener.rules.mechanisms.iter().find_map(|mechanism| self.verify(*mechanism, &accounts));
+        listener.note(if credential.is_some() { Outcome::Authenticated } else { Outcome::FailedAuthentication });
+        match &credential {
+            Some(known) => {
+                tracing::debug!(address = %self.address, principal = %known.principal, "a viewer has logged in")
+            }
+            None => self.log_failure(),
+        }
+        credential
+    }
+
+    fn verify(&self, mechanism: Mechanism, accounts: &Accounts<'_>) -> Option<Credential> {
+        let scram = match mechanism {
+            Mechanism::Plain => {
+                accounts.listener.rules.passwords.get(&self.name).filter(|it| it.matches(self.password.expose()))?;
+                None
+            }
+            Mechanism::Scram(scram) => Some((scram, self.verify_scram(scram, accounts)?)),
+            Mechanism::OAuthBearer => return None,
+        };
+        Some(Credential { principal: Principal::user(&self.name), scram })
+    }
+
+    /// Returns the stored key if the password matches. Hashes the password for an unknown user too.
+    fn verify_scram(&self, mechanism: ScramMechanism, accounts: &Accounts<'_>) -> Option<Secret> {
+        let keys = accounts.scram(mechanism, &self.name);
+        let (salt, iterations) = keys.as_ref().map_or((&[][..], ITERATIONS_MIN), |keys| (&keys.salt, keys.iterations));
+        let salted = Secret::from(mechanism.salted_password(self.password.expose(), salt, iterations.unsigned_abs()));
+        let derived = mechanism.stored_key(salted.expose());
+        keys.map(|keys| keys.stored_key).filter(|stored_key| stored_key.matches(&derived))
+    }
+
+    fn log_failure(&self) {
+        let Some(suppressed) = self.broker.logins.failure_log.admit(self.broker.host.clock.monotonic()) else { return };
+        let user: String = self.name.chars().take(LOGGED_CHARS_MAX).collect();
+        let (listener, cause) =
+            (self.broker.listener_name(self.listener), "wrong name or password in the console or for metrics");
+        tracing::warn!(listener, address = %self.address, user, cause, suppressed, "failed authentication");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_password_of_http_basic_can_contain_colons() {
+        let header = format!("basic {}", BASE64.encode("미나:a:b".as_bytes()));
+        assert_eq!(basic_login(&header), Some(("미나".to_owned(), b"a:b".to_vec())));
+        assert_eq!(["Basic", "Basic !", "Basic YQ==", "Bearer YTpi"].map(basic_login), [None, None, None, None]);
+    }
+}

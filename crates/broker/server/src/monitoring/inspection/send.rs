@@ -1,0 +1,166 @@
+//! Runs Kafka requests as a viewer, on this broker or on another one.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use protocol::messages::FindCoordinatorRequest;
+use protocol::{ApiKey, ErrorCode, Request};
+use thiserror::Error;
+use tokio::time::sleep;
+
+use super::wire::Kind;
+use super::{Inspector, Viewer};
+use crate::Broker;
+use crate::api::inspect;
+use crate::coordinators::shell::partition_in;
+use crate::node::controller_channel::has_error;
+use crate::node::internal_topics::CONSUMER_OFFSETS;
+
+/// The client id of all requests of the console, for quotas and the audit trail.
+pub const CLIENT_ID: &str = "yeoul-console";
+const TIMEOUT: Duration = Duration::from_secs(15);
+/// The pauses before further attempts, in milliseconds.
+const RETRY_PAUSES_MS: [u64; 6] = [10, 40, 150, 300, 500, 1000];
+/// The errors of a broker that does not lead the partition yet, or no longer.
+const LEADER_ERRORS: [ErrorCode; 5] = [
+    ErrorCode::NotLeaderOrFollower,
+    ErrorCode::LeaderNotAvailable,
+    ErrorCode::OffsetNotAvailable,
+    ErrorCode::UnknownTopicOrPartition,
+    ErrorCode::UnknownLeaderEpoch,
+];
+const COORDINATOR_ERRORS: [ErrorCode; 3] =
+    [ErrorCode::NotCoordinator, ErrorCode::CoordinatorLoadInProgress, ErrorCode::CoordinatorNotAvailable];
+
+/// The reason why a request has no response. Kafka's error codes are in the response instead.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum SendError {
+    /// The broker of the console is starting or stopping.
+    #[error("the broker does not serve clients at the moment")]
+    NotServing,
+    /// The partition is offline.
+    #[error("the partition has no leader")]
+    NoLeader,
+    /// The group's partition of `__consumer_offsets` is offline, or the topic cannot be created yet.
+    #[error("the group has no coordinator")]
+    NoCoordinator,
+    /// The broker is down, too slow, or Apache Kafka. The request may have taken effect.
+    #[error("broker {node_id} did not answer")]
+    Unanswered {
+        /// The broker.
+        node_id: i32,
+    },
+    /// The broker did not process the request.
+    #[error("broker {node_id} rejected the request: {reason}")]
+    Rejected {
+        /// The broker.
+        node_id: i32,
+        /// The cause, in English.
+        reason: String,
+    },
+}
+
+impl Inspector {
+    /// Sends a request once as the viewer, and waits up to 15 s. Send admin requests to [`node_id`](Inspector::node_id), which forwards them.
+    ///
+    /// Produce, Fetch, OffsetCommit and OffsetFetch use the last version that names topics. Other requests use the last stable version.
+    /// Produce needs `acks` other than 0. The records of a Fetch response are in memory.
+    pub async fn send<R: Request>(&self, viewer: &Viewer, node_id: i32, request: &R) -> Result<R::Response, SendError> {
+        self.send_within(viewer, node_id, request, TIMEOUT).await
+    }
+
+    /// Like [`send`](Inspector::send), with another time limit.
+    pub async fn send_within<R: Request>(
+        &self,
+        viewer: &Viewer,
+        node_id: i32,
+        request: &R,
+        time_limit: Duration,
+    ) -> Result<R::Response, SendError> {
+        let broker = self.broker().ok_or(SendError::NotServing)?;
+        let (version, invalid) = (version_of::<R>(), |reason| SendError::Rejected { node_id, reason });
+        let frame = inspect::encode(request, version).map_err(|error| invalid(error.to_string()))?;
+        let response = exchange(&broker, viewer, node_id, frame, time_limit).await;
+        self.sampler().note_request(R::API_KEY);
+        inspect::decode::<R>(response?, version).map_err(|error| invalid(error.to_string()))
+    }
+
+    /// Sends a request to the leader of a partition. Repeats it for up to 2 s while the response reports another leader.
+    ///
+    /// A Produce request should contain only this partition. For an unknown partition, this broker responds with Kafka's error.
+    pub async fn send_to_leader<R: Request>(
+        &self,
+        viewer: &Viewer,
+        topic: &str,
+        partition: i32,
+        request: &R,
+    ) -> Result<R::Response, SendError> {
+        let mut pauses = RETRY_PAUSES_MS.into_iter();
+        loop {
+            let leader = self.image().topics.by_name(topic).and_then(|it| it.partition(partition)).map(|it| it.leader);
+            let response = match leader {
+                None => return self.send(viewer, self.node_id(), request).await,
+                Some(..0) => return Err(SendError::NoLeader),
+                Some(leader) => self.send(viewer, leader, request).await?,
+            };
+            match pauses.next().filter(|_| LEADER_ERRORS.iter().any(|error| has_error(&response, *error))) {
+                Some(pause_ms) => sleep(Duration::from_millis(pause_ms)).await,
+                None => return Ok(response),
+            }
+        }
+    }
+
+    /// Sends a request to the coordinator of a group. Repeats it for up to 2 s while the coordinator moves or loads.
+    pub async fn send_to_coordinator<R: Request>(
+        &self,
+        viewer: &Viewer,
+        group: &str,
+        request: &R,
+    ) -> Result<R::Response, SendError> {
+        let mut pauses = RETRY_PAUSES_MS.into_iter();
+        loop {
+            let response = self.send(viewer, self.coordinator(viewer, group).await?, request).await?;
+            match pauses.next().filter(|_| COORDINATOR_ERRORS.iter().any(|error| has_error(&response, *error))) {
+                Some(pause_ms) => sleep(Duration::from_millis(pause_ms)).await,
+                None => return Ok(response),
+            }
+        }
+    }
+
+    /// The first FindCoordinator of a cluster creates `__consumer_offsets`. If the viewer may not send it, this broker denies the request.
+    async fn coordinator(&self, viewer: &Viewer, group: &str) -> Result<i32, SendError> {
+        let leader = || partition_in(&self.image(), CONSUMER_OFFSETS, group).map(|partition| partition.leader);
+        if leader().is_none() {
+            let find = FindCoordinatorRequest { coordinator_keys: vec![group.to_owned()], ..Default::default() };
+            if has_error(&self.send(viewer, self.node_id(), &find).await?, ErrorCode::GroupAuthorizationFailed) {
+                return Ok(self.node_id());
+            }
+        }
+        leader().filter(|leader| *leader >= 0).ok_or(SendError::NoCoordinator)
+    }
+}
+
+async fn exchange(
+    broker: &Arc<Broker>,
+    viewer: &Viewer,
+    node_id: i32,
+    frame: Bytes,
+    time_limit: Duration,
+) -> Result<Bytes, SendError> {
+    let (peer, rejected) = (viewer.peer(broker), |reason| SendError::Rejected { node_id, reason });
+    if node_id != broker.node_id {
+        let envelope = inspect::seal(frame, &peer).map_err(|error| rejected(error.to_string()))?;
+        return broker.inspect(node_id, Kind::Request, envelope, time_limit).await;
+    }
+    let response = tokio::time::timeout(time_limit, inspect::run(broker, peer, frame, None)).await;
+    response.map_err(|_| SendError::Unanswered { node_id })?.map_err(|reason| rejected(reason.0))
+}
+
+fn version_of<R: Request>() -> i16 {
+    match R::API_KEY {
+        ApiKey::PRODUCE | ApiKey::FETCH => 12,
+        ApiKey::OFFSET_COMMIT | ApiKey::OFFSET_FETCH => 9,
+        key => R::MAX_VERSION - i16::from(key.is_latest_version_unstable()),
+    }
+}

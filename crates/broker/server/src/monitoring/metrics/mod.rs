@@ -1,0 +1,94 @@
+//! Metrics as OpenMetrics text, collected when they are requested. `docs/metrics.md` describes the names, which are Kafka's.
+
+mod audit;
+mod budgets;
+mod certificates;
+mod client_state;
+mod cluster;
+mod dead_letters;
+mod directories;
+mod family;
+mod groups;
+mod partitions;
+mod quotas;
+mod remote_ends;
+mod requests;
+mod share_delivery;
+mod transactions;
+
+use std::fmt;
+use std::sync::Arc;
+
+pub(crate) use groups::{GroupOffsets, NextRecords, groups_of};
+
+use crate::monitoring::status::{BrokerStatus, Serving, Stage};
+use family::Family;
+use remote_ends::RemoteEnds;
+
+/// The limit for partitions with their own series, and for partitions of groups. Sums include the others.
+const SERIES_MAX: usize = 10_000;
+/// A group with a longer id has no series, because each of them would copy the id.
+const GROUP_ID_BYTES_MAX: usize = 512;
+
+/// Whether a response may contain the names of topics, groups, users and clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Names {
+    Shown,
+    Hidden,
+}
+
+/// Returns all metrics as text. Scrapes run one at a time.
+pub(crate) async fn scrape(status: &Arc<BrokerStatus>, names: Names) -> Result<String, fmt::Error> {
+    let mut next_records = status.next_records.lock().await;
+    let mut families = cluster::of_process(status);
+    if let Stage::Serving(serving) = status.stage() {
+        let (groups, transactions) = futures::future::join(
+            groups::with_share_positions(&serving.broker),
+            transactions::of_coordinators(&serving.broker),
+        )
+        .await;
+        families.extend(transactions);
+        let ends = RemoteEnds::ask(&serving.broker, &groups).await;
+        let known = std::mem::take(&mut *next_records);
+        let now_ms = status.now_ms();
+        // Looking up the next records of slow groups can wait for the disk.
+        let gathered = quorum::spawn_blocking(move || {
+            let mut known = known;
+            let families = of_serving(&serving, &groups, &ends, &mut known, now_ms);
+            (families, known)
+        });
+        let (more, known) = gathered.await.unwrap_or_default();
+        *next_records = known;
+        families.extend(more);
+    }
+    if names == Names::Hidden {
+        families.iter_mut().for_each(Family::remove_names);
+    }
+    family::text(families)
+}
+
+fn of_serving(
+    serving: &Serving,
+    groups: &[GroupOffsets],
+    ends: &RemoteEnds,
+    next_records: &mut NextRecords,
+    now_ms: i64,
+) -> Vec<Family> {
+    let broker = &serving.broker;
+    let mut families = requests::of_apis(&broker.meters);
+    families.extend(requests::of_connections(broker));
+    families.extend(budgets::of_budgets(broker));
+    families.extend(broker.audit.iter().flat_map(|trail| audit::of_trail(trail)));
+    families.extend(quotas::of_quotas(broker));
+    families.extend(client_state::of_tables(broker));
+    families.extend(requests::of_logins(broker));
+    families.extend(certificates::of_listeners(&broker.certificates));
+    families.extend(partitions::of_partitions(broker));
+    families.extend(share_delivery::of_deliveries(broker));
+    families.extend(cluster::of_cluster(broker));
+    families.extend(cluster::of_quorum(broker));
+    families.extend(directories::of_directories(&serving.log_dirs));
+    families.extend(dead_letters::of_groups(broker));
+    families.extend(groups::of_groups(broker, groups, ends, next_records, now_ms));
+    families
+}

@@ -1,0 +1,219 @@
+//! Metrics of topics, partitions and logs.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use storage::Log;
+
+use super::family::{Family, Labels, Value};
+use super::{SERIES_MAX, transactions};
+use crate::Broker;
+use crate::meters::{PartitionCounts, SourcesReading};
+use crate::node::internal_topics::METADATA;
+use crate::partitions::{IsrChanges, Partition};
+
+/// A metric of BrokerTopicMetrics: name, help text and value.
+type TopicMetric = (&'static str, &'static str, fn(&PartitionCounts) -> u64);
+
+const TOPIC_METRICS: [TopicMetric; 8] = [
+    ("kafka_server_brokertopicmetrics_messagesin", "Records appended", |counts| counts.records_in),
+    ("kafka_server_brokertopicmetrics_bytesin", "Bytes of batches appended", |counts| counts.bytes_in),
+    ("kafka_server_brokertopicmetrics_bytesout", "Bytes of records sent to consumers", |counts| counts.bytes_out),
+    ("kafka_server_brokertopicmetrics_bytesrejected", "Bytes of batches rejected as too large", |counts| {
+        counts.rejected_bytes
+    }),
+    (
+        "kafka_server_brokertopicmetrics_totalproducerequests",
+        "Produce requests, counted for each partition",
+        |counts| counts.produce_requests,
+    ),
+    (
+        "kafka_server_brokertopicmetrics_failedproducerequests",
+        "Produce requests that failed because of the broker, counted for each partition",
+        |counts| counts.failed_produce,
+    ),
+    ("kafka_server_brokertopicmetrics_totalfetchrequests", "Fetch requests, counted for each partition", |counts| {
+        counts.fetch_requests
+    }),
+    (
+        "kafka_server_brokertopicmetrics_failedfetchrequests",
+        "Fetch requests that failed because of the broker, counted for each partition",
+        |counts| counts.failed_fetch,
+    ),
+];
+
+/// A metric of a log: name, help text and value.
+type LogMetric = (&'static str, &'static str, fn(&Log) -> Value);
+
+const LOG_METRICS: [LogMetric; 4] = [
+    ("kafka_log_log_size", "Size of the log in bytes", |log| Value::whole(log.size_bytes())),
+    ("kafka_log_log_logstartoffset", "Offset of the first record", |log| Value::whole(log.log_start_offset())),
+    ("kafka_log_log_logendoffset", "Offset after the last record", |log| Value::whole(log.log_end_offset())),
+    ("kafka_log_log_numlogsegments", "Segments", |log| Value::whole(log.segment_count())),
+];
+
+/// Returns the metrics of topics, logs and replicas.
+pub(super) fn of_partitions(broker: &Broker) -> Vec<Family> {
+    let (mut partitions, past) = broker.partitions.all_and_past();
+    let name = |partition: &Arc<Partition>| {
+        let id = partition.log.id();
+        (Arc::clone(&id.topic), id.partition)
+    };
+    partitions.sort_by_cached_key(name);
+    let mut families = of_topics(&partitions, past);
+    partitions.retain(|partition| partition.leads);
+    let logs = logs(broker);
+    families.extend(of_logs(&logs));
+    families.extend(of_in_sync_replicas(broker, &partitions));
+    families.extend(transactions::of_leaders(broker, &partitions));
+    families.extend(of_replicas(broker, &partitions, logs.len()));
+    families
+}
+
+/// The sums over the partitions of a topic.
+#[derive(Default)]
+struct TopicSum {
+    counts: PartitionCounts,
+    reads: SourcesReading,
+}
+
+fn of_topics(partitions: &[Arc<Partition>], past: PartitionCounts) -> Vec<Family> {
+    let mut total = past;
+    let mut topics: BTreeMap<&str, TopicSum> = BTreeMap::new();
+    for partition in partitions {
+        let counts = partition.counts();
+        total += counts;
+        let topic = topics.entry(&partition.log.id().topic).or_default();
+        topic.counts += counts;
+        if let Some(reads) = partition.meter.reads_so_far() {
+            topic.reads.add(&reads.total());
+        }
+    }
+    let traffic = TOPIC_METRICS.iter().map(|(name, help, of)| {
+        let mut family = Family::counter(name, help).with(Vec::new(), Value::Counter(of(&total)));
+        for (topic, sum) in topics.iter().take(SERIES_MAX) {
+            family.add(vec![("topic", (*topic).to_owned())], Value::Counter(of(&sum.counts)));
+        }
+        family
+    });
+    traffic.chain([of_reads(&topics)]).collect()
+}
+
+fn of_reads(topics: &BTreeMap<&str, TopicSum>) -> Family {
+    let mut family = Family::counter("yeoul_read_bytes", "Bytes of records sent to consumers, by source");
+    for (topic, TopicSum { reads, .. }) in topics.iter().take(SERIES_MAX) {
+        let sources = [("tail", reads.tail_bytes), ("page_cache", reads.page_cache_bytes), ("disk", reads.disk_bytes)];
+        for (source, bytes) in sources {
+            let labels = vec![("topic", (*topic).to_owned()), ("source", source.to_owned())];
+            family.add(labels, Value::Counter(bytes));
+        }
+    }
+    family
+}
+
+/// Returns the logs of leaders and followers, sorted by partition.
+fn logs(broker: &Broker) -> Vec<Arc<Log>> {
+    let logs = broker.directories.online().flat_map(|opened| opened.dir.logs());
+    let by_name = logs
+        .filter(|log| &*log.id().topic != METADATA)
+        .map(|log| ((Arc::clone(&log.id().topic), log.id().partition), log));
+    BTreeMap::from_iter(by_name).into_values().collect()
+}
+
+pub(super) fn labels(log: &Log) -> Labels {
+    vec![("topic", log.id().topic.to_string()), ("partition", log.id().partition.to_string())]
+}
+
+fn of_in_sync_replicas(broker: &Broker, partitions: &[Arc<Partition>]) -> [Family; 3] {
+    let mut under_min = Family::gauge(
+        "kafka_cluster_partition_underminisr",
+        "Whether fewer replicas are in sync than min.insync.replicas",
+    );
+    for partition in partitions.iter().take(SERIES_MAX) {
+        under_min.add(labels(&partition.log), Value::flag(!partition.has_enough_in_sync()));
+    }
+    let counter = |name, help, count: &AtomicU64| {
+        Family::counter(name, help).with(Vec::new(), Value::Counter(count.load(Ordering::Relaxed)))
+    };
+    let IsrChanges { shrinks, expands } = &broker.partitions.isr_changes;
+    [
+        under_min,
+        counter("kafka_server_replicamanager_isrshrinks", "Changes that made the ISR of a leader smaller", shrinks),
+        counter("kafka_server_replicamanager_isrexpands", "Changes that made the ISR of a leader larger", expands),
+    ]
+}
+
+fn of_throttles(broker: &Broker) -> [Family; 2] {
+    let (sent, received) = broker.replicas.throttled_bytes();
+    let counter = |name, help, bytes| Family::counter(name, help).with(Vec::new(), Value::Counter(bytes));
+    [
+        counter("yeoul_replication_throttled_sent_bytes", "Bytes sent under leader.replication.throttled.rate", sent),
+        counter(
+            "yeoul_replication_throttled_received_bytes",
+            "Bytes received under follower.replication.throttled.rate",
+            received,
+        ),
+    ]
+}
+
+fn of_logs(logs: &[Arc<Log>]) -> Vec<Family> {
+    let family = |(name, help, of): &LogMetric| {
+        let mut family = Family::gauge(name, help);
+        logs.iter().take(SERIES_MAX).for_each(|log| family.add(labels(log), of(log)));
+        family
+    };
+    let left_out = logs.len().saturating_sub(SERIES_MAX);
+    let left = Family::gauge(
+        "yeoul_partitions_without_series",
+        "Partitions without series of their own, because there are too many",
+    );
+    LOG_METRICS.iter().map(family).chain([left.with(Vec::new(), Value::whole(left_out))]).collect()
+}
+
+fn of_replicas(broker: &Broker, partitions: &[Arc<Partition>], log_count: usize) -> Vec<Family> {
+    let published = broker.published();
+    let assigned: Vec<_> = published
+        .image
+        .topics
+        .indexed(metadata::Index::Broker(broker.node_id))
+        .map(|(_, _, partition)| partition)
+        .collect();
+    let count_where =
+        |wanted: &dyn Fn(&Partition) -> bool| partitions.iter().filter(|partition| wanted(partition)).count();
+    let led = || assigned.iter().filter(|partition| partition.leader == broker.node_id);
+    let under_replicated = led()
+        .filter(|partition| partition.isr.len() + partition.adding_replicas.len() < partition.replicas.len())
+        .count();
+    let counts = [
+        (
+            "kafka_server_replicamanager_reassigningpartitions",
+            "Partitions led by this broker with a reassignment in progress",
+            led().filter(|partition| partition.is_reassigning()).count(),
+        ),
+        ("kafka_server_replicamanager_partitioncount", "Replicas on this broker", assigned.len()),
+        ("kafka_server_replicamanager_leadercount", "Partitions that this broker leads", partitions.len()),
+        (
+            "kafka_server_replicamanager_offlinereplicacount",
+            "Replicas whose log is unavailable",
+            assigned.len().saturating_sub(log_count),
+        ),
+        (
+            "kafka_server_replicamanager_underreplicatedpartitions",
+            "Partitions led by this broker with out-of-sync replicas",
+            under_replicated,
+        ),
+        (
+            "kafka_server_replicamanager_underminisrpartitioncount",
+            "Partitions led by this broker with fewer in-sync replicas than min.insync.replicas",
+            count_where(&|partition| partition.in_sync < partition.in_sync_min),
+        ),
+        (
+            "kafka_server_replicamanager_atminisrpartitioncount",
+            "Partitions led by this broker with exactly min.insync.replicas in-sync replicas",
+            count_where(&|partition| partition.in_sync == partition.in_sync_min),
+        ),
+    ];
+    let family = |(name, help, count)| Family::gauge(name, help).with(Vec::new(), Value::whole(count));
+    counts.into_iter().map(family).chain(of_throttles(broker)).collect()
+}

@@ -1,0 +1,102 @@
+//! Reads the groups that this broker coordinates.
+
+use std::sync::Arc;
+
+use coordinator::{GroupCoordinatorState, GroupSummary, LiveGroups, MemberSummary, Offsets};
+use diagnostics::{Commit, GroupReading, GroupType, Member, MemberReading};
+use tokio::task::yield_now;
+
+use crate::Broker;
+use crate::coordinators::groups::share_progress;
+
+/// A slice ends after this many groups, offsets and members, because the coordinator's requests wait meanwhile.
+const SLICE_ENTRIES: usize = 1_000;
+/// A client can choose ids of 32 kB, and the API repeats them for each partition.
+const ID_BYTES_MAX: usize = 512;
+
+/// Returns the groups, and whether some are missing because a coordinator loads its log.
+pub(super) async fn read(broker: &Arc<Broker>) -> (Vec<GroupReading>, bool) {
+    let (mut groups, mut is_loading) = (Vec::<GroupReading>::new(), false);
+    for partition in broker.groups.partitions_led() {
+        let mut after: Option<Arc<str>> = None;
+        loop {
+            let slice = broker.groups.peek(partition, |state, live| slice(state, live, after.as_deref()));
+            is_loading |= slice.is_none();
+            let Some(slice) = slice.filter(|slice| !slice.is_empty()) else { break };
+            after = slice.last().map(|group| group.id.clone());
+            groups.extend(slice);
+            yield_now().await;
+        }
+    }
+    let mut shares: Vec<_> = groups.iter_mut().filter(|group| group.group_type == GroupType::Share).collect();
+    let progress = share_progress::read(broker, shares.iter().map(|group| group.id.clone()).collect()).await;
+    shares.iter_mut().zip(progress).for_each(|(group, offsets)| group.share_offsets = offsets);
+    (groups, is_loading)
+}
+
+/// Returns the size of a group, as a measure of the work for it.
+pub(super) fn entries(group: &GroupReading) -> usize {
+    let members: usize = group.members.iter().map(|member| member.assignment.len().max(1)).sum();
+    let shared: usize = group.share_offsets.iter().map(|(_, offsets)| offsets.len()).sum();
+    1 + members + shared + group.commits.iter().map(|(_, commits)| commits.len()).sum::<usize>()
+}
+
+fn slice(state: &GroupCoordinatorState, live: &LiveGroups, after: Option<&str>) -> Vec<GroupReading> {
+    let (mut slice, mut size) = (Vec::new(), 0);
+    for (summary, offsets) in state.summaries(live, after) {
+        let group = of_group(summary, offsets);
+        size += entries(&group);
+        slice.push(group);
+        if size >= SLICE_ENTRIES {
+            break;
+        }
+    }
+    slice
+}
+
+fn of_group(summary: GroupSummary, offsets: Option<&Offsets>) -> GroupReading {
+    let mut commits: Vec<(String, Vec<Commit>)> = Vec::new();
+    for (topic, partition, committed) in offsets.into_iter().flat_map(Offsets::iter) {
+        let commit = Commit { partition, offset: committed.offset, at_ms: committed.commit_timestamp_ms };
+        match commits.last_mut() {
+            Some((name, of_topic)) if name == topic => of_topic.push(commit),
+            _ => commits.push((topic.to_owned(), vec![commit])),
+        }
+    }
+    GroupReading {
+        id: summary.id,
+        group_type: match summary.group_type {
+            coordinator::GroupType::Classic => GroupType::Classic,
+            coordinator::GroupType::Consumer => GroupType::Consumer,
+            coordinator::GroupType::Share => GroupType::Share,
+            coordinator::GroupType::Streams => GroupType::Streams,
+        },
+        state: summary.state.into(),
+        state_since_ms: summary.state_since_ms,
+        protocol_type: summary.protocol_type.into(),
+        members: summary.members.into_iter().map(of_member).collect(),
+        commits,
+        share_offsets: Vec::new(),
+    }
+}
+
+fn of_member(summary: MemberSummary) -> MemberReading {
+    let member = Member {
+        member_id: abridged(&summary.id),
+        instance_id: summary.instance_id.as_deref().map(abridged),
+        client_id: abridged(&summary.client_id),
+        host: summary.client_host.trim_start_matches('/').to_owned(),
+        software: summary.client_software.as_deref().map(abridged),
+        joined_ms: summary.joined_ms,
+    };
+    MemberReading { member, assignment: summary.assignment }
+}
+
+/// Removes the middle of a long id. The end of a member id makes it unique.
+fn abridged(id: &str) -> String {
+    if id.len() <= ID_BYTES_MAX {
+        return id.to_owned();
+    }
+    let [end, start] = [ID_BYTES_MAX / 2, id.len() - ID_BYTES_MAX / 2].map(|at| id.floor_char_boundary(at));
+    format!("{}…{}", &id[..end], &id[start..])
+}

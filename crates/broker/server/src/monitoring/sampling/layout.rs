@@ -1,0 +1,47 @@
+//! Extracts the brokers and topics from the metadata.
+
+use diagnostics::{Layout, PartitionLayout, TopicLayout};
+use metadata::{Image, Partition, Topic};
+
+use crate::node::internal_topics::is_internal;
+
+pub(super) fn of(image: &Image) -> Layout {
+    let ids = image.cluster.brokers().map(|known| known.broker_id);
+    let brokers: Vec<_> = ids.map(|id| (id, image.cluster.is_active(id))).collect();
+    let is_active = |id: i32| brokers.binary_search(&(id, true)).is_ok();
+    let topics = image.topics.iter().map(|topic| of_topic(topic, &is_active)).collect();
+    Layout { brokers, topics }
+}
+
+fn of_topic(topic: &Topic, is_active: &impl Fn(i32) -> bool) -> TopicLayout {
+    let mut partitions = Vec::with_capacity(topic.partition_count());
+    let mut absent_replicas = Vec::new();
+    for (number, partition) in topic.partitions() {
+        let replicas = || expected_replicas(partition);
+        let is_in_sync = |id: &i32| partition.isr.contains(id) && is_active(*id);
+        absent_replicas.extend(replicas().filter(|id| !is_in_sync(id)).map(|id| (number, id)));
+        partitions.push(PartitionLayout {
+            partition: number,
+            // A partition with a single replica keeps its leader while the broker is away.
+            leader: Some(partition.leader).filter(|id| is_active(*id)),
+            replicas: replicas().count().try_into().unwrap_or(u16::MAX),
+            in_sync: replicas().filter(is_in_sync).count().try_into().unwrap_or(u16::MAX),
+        });
+    }
+    TopicLayout {
+        name: topic.name.clone(),
+        id: topic.id,
+        is_internal: is_internal(&topic.name),
+        partitions,
+        absent_replicas,
+    }
+}
+
+/// As in Kafka's metrics, a replica that a reassignment still copies does not make its partition under-replicated.
+fn expected_replicas(partition: &Partition) -> impl Iterator<Item = i32> {
+    partition
+        .replicas
+        .iter()
+        .copied()
+        .filter(|id| !partition.adding_replicas.contains(id) || partition.isr.contains(id))
+}

@@ -1,0 +1,48 @@
+//! Looks up the next messages of groups in the logs that this broker leads.
+
+use std::time::Duration;
+
+use diagnostics::{Lookup, Position};
+use host::threads::uptime;
+use storage::{Log, NextMessage};
+
+use super::by_size;
+use crate::Broker;
+use crate::node::long_work::run_blocking;
+
+/// The limit for the lookups on disk of a sample. The merge estimates the other lags.
+const DISK_LOOKUPS_MAX: usize = 1_000;
+/// The limit for the time of all lookups, so that a slow disk does not make this broker look silent.
+const TIME_MAX: Duration = Duration::from_millis(200);
+/// A lookup can decompress a batch, so it counts as this many entries.
+const LOOKUP_ENTRIES: usize = 100;
+
+/// Returns a result for each position. If the limits do not suffice, the first positions win.
+pub(super) fn at(broker: &Broker, positions: &[Position]) -> Vec<Lookup> {
+    let deadline = uptime() + TIME_MAX;
+    let mut lookups = vec![Lookup::Skipped; positions.len()];
+    let mut on_disk = Vec::new();
+    by_size(positions.len().saturating_mul(LOOKUP_ENTRIES), || {
+        for (position, lookup) in positions.iter().zip(&mut lookups).take_while(|_| uptime() < deadline) {
+            let Some(led) = broker.partitions.get(position.topic_id, position.partition) else { continue };
+            if !led.log.is_cold(position.offset) {
+                *lookup = next_message(&led.log, position.offset);
+            } else if on_disk.len() < DISK_LOOKUPS_MAX {
+                on_disk.push((led, position.offset, lookup));
+            }
+        }
+    });
+    if !on_disk.is_empty() {
+        let in_time = on_disk.into_iter().take_while(|_| uptime() < deadline);
+        run_blocking(|| in_time.for_each(|(led, offset, lookup)| *lookup = next_message(&led.log, offset)));
+    }
+    lookups
+}
+
+fn next_message(log: &Log, offset: i64) -> Lookup {
+    match log.next_message(offset) {
+        Some(NextMessage::At(timestamp)) => Lookup::Timestamp(timestamp),
+        Some(NextMessage::Absent) => Lookup::NoMessage,
+        None => Lookup::Skipped,
+    }
+}

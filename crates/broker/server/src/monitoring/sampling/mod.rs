@@ -1,0 +1,147 @@
+//! Takes the console's sample: every minute, and every 5 seconds while somebody looks.
+//!
+//! A single task asks each broker for a reading, merges the readings, and asks the leaders for the timestamps of the groups' next messages.
+//! Crate `sample` has the rules. See `docs/decisions/console-sample.md`.
+
+mod groups;
+mod layout;
+mod lookups;
+mod reading;
+mod round;
+mod schedule;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use authorizer::{Operation, ResourceType};
+use diagnostics::Sample;
+use host::threads::Mutex;
+use protocol::ApiKey;
+use quorum::watch;
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout, timeout_at};
+
+pub(crate) use reading::Start;
+pub(crate) use round::{answer_lookups, answer_reading};
+
+use crate::monitoring::inspection::{Inspector, Permissions, State};
+use crate::node::long_work::run_blocking;
+use round::Rounds;
+use schedule::{Cost, SMALL_ENTRIES};
+
+/// A page waits for a running sample and for the next sample. Each of them can wait a second for a silent broker.
+const PAGE_WAIT_MAX: Duration = Duration::from_secs(3);
+
+/// The state that pages share with the sampling task.
+pub(crate) struct Sampler {
+    newest: watch::Sender<Option<Taken>>,
+    /// Counts the demands for a new sample. A sample satisfies the demands that preceded its start.
+    demands: AtomicU64,
+    /// The demand of the last change. No page shows an older sample.
+    change_demand: AtomicU64,
+    last_look: Mutex<Option<Instant>>,
+    wake: Notify,
+}
+
+#[derive(Clone)]
+struct Taken {
+    sample: Arc<Sample>,
+    started: Instant,
+    demands: u64,
+    cost: Cost,
+}
+
+impl Default for Sampler {
+    fn default() -> Sampler {
+        Sampler {
+            newest: watch::channel(None).0,
+            demands: AtomicU64::new(0),
+            change_demand: AtomicU64::new(0),
+            last_look: Mutex::new(None),
+            wake: Notify::new(),
+        }
+    }
+}
+
+impl Sampler {
+    /// Makes the next page wait for a new sample, unless the request only reads.
+    pub(crate) fn note_request(&self, key: ApiKey) {
+        if schedule::changes_sample(key) {
+            self.change_demand.fetch_max(self.demand(), Ordering::AcqRel);
+        }
+    }
+
+    fn demand(&self) -> u64 {
+        self.demands.fetch_add(1, Ordering::AcqRel) + 1
+    }
+
+    /// Returns the sample for a page. `topic_count` is the number of topics in the current metadata.
+    async fn look(&self, topic_count: usize) -> Option<Arc<Sample>> {
+        *self.last_look.lock() = Some(Instant::now());
+        let is_usable =
+            |taken: &Taken| taken.sample.topics.len() == topic_count && taken.cost.accepts(taken.started.elapsed());
+        let is_fresh = self.newest.get().as_ref().is_some_and(is_usable);
+        let demand = if is_fresh { self.change_demand.load(Ordering::Acquire) } else { self.demand() };
+        self.wake.notify_one();
+        let mut newest = self.newest.subscribe();
+        let satisfied = newest.wait_for(|taken| taken.as_ref().is_some_and(|taken| taken.demands >= demand));
+        // After the time limit, the page shows an older sample with its time.
+        drop(timeout(PAGE_WAIT_MAX, satisfied).await);
+        self.newest.get().map(|taken| taken.sample)
+    }
+
+    /// Waits until the next sample is due. `since` is the start of the last sample, and `satisfied` counts its demands.
+    async fn until_due(&self, since: Instant, satisfied: u64) {
+        loop {
+            let looked_ago = self.last_look.lock().map(|look| look.elapsed());
+            let due = since + self.newest.get().map(|taken| taken.cost).unwrap_or_default().interval(looked_ago);
+            if timeout_at(due, self.wake.notified()).await.is_err() || self.demands.load(Ordering::Acquire) > satisfied
+            {
+                return;
+            }
+        }
+    }
+}
+
+/// Takes samples until the broker stops. Takes none at the start, because the first page demands it.
+pub(crate) async fn run(inspector: Inspector) {
+    let (sampler, mut rounds) = (inspector.sampler(), Rounds::default());
+    let (mut started, mut demands) = (Instant::now(), 0);
+    while matches!(inspector.state(), State::Starting | State::Serving) {
+        sampler.until_due(started, demands).await;
+        (started, demands) = (Instant::now(), sampler.demands.load(Ordering::Acquire));
+        let Some(serving) = inspector.serving() else { continue };
+        let (sample, cost) = rounds.next(&serving.broker).await;
+        let before = sampler.newest.send_replace(Some(Taken { sample, started, demands, cost }));
+        by_size(cost.entries, || drop(before));
+        if !cost.pause().is_zero() {
+            tokio::time::sleep(cost.pause()).await;
+        }
+    }
+}
+
+/// Runs work on this many partitions, offsets and members. Large work leaves the worker's connections to another thread.
+fn by_size<T>(entries: usize, work: impl FnOnce() -> T) -> T {
+    if entries <= SMALL_ENTRIES { work() } else { run_blocking(work) }
+}
+
+impl Inspector {
+    /// Returns the newest sample, without the resources that the viewer may not describe. `None` unless the broker serves clients.
+    ///
+    /// Waits for a new sample after a change through [`send`](Inspector::send), after a change of the number of topics, and if a sample is cheap.
+    /// Call it once for each page. For the next 30 seconds, the broker takes a sample every 5 seconds.
+    pub async fn sample(&self, permissions: &Permissions) -> Option<Arc<Sample>> {
+        let topic_count = self.serving()?.broker.published().image.topics.len();
+        let sample = self.sampler().look(topic_count).await?;
+        if !permissions.is_restricted() {
+            return Some(sample);
+        }
+        let describes = |resource, name: &str| permissions.allows(Operation::Describe, resource, name);
+        Some(sample.visible_to(diagnostics::Permissions {
+            topic: &|name| describes(ResourceType::Topic, name),
+            group: &|id| describes(ResourceType::Group, id),
+            cluster: describes(ResourceType::Cluster, ""),
+        }))
+    }
+}

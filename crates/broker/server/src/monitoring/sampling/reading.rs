@@ -1,0 +1,146 @@
+//! Reads the counters, offsets and disks of this broker. Takes no writer's lock and reads no file.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+use std::time::Duration;
+
+use diagnostics::{
+    Counters, DiskReading, DiskState, LARGEST_TOPICS, LogExtent, LogReading, Process, Reading, Retention, TopicReading,
+};
+use host::Clock;
+use protocol::ApiKey;
+use storage::Log;
+
+use super::{by_size, groups};
+use crate::Broker;
+use crate::log_dirs::directories::ConfiguredDirectory;
+use crate::partitions::Partition;
+
+/// The time at which a broker's counters began.
+pub(crate) struct Start {
+    wall_ms: i64,
+    monotonic: Duration,
+}
+
+impl Start {
+    pub(crate) fn now(clock: &dyn Clock) -> Start {
+        Start { wall_ms: clock.now_ms(), monotonic: clock.monotonic() }
+    }
+}
+
+pub(super) async fn take(broker: &Arc<Broker>) -> Reading {
+    // The groups come first, so that no committed offset is newer than its high watermark.
+    let (groups, is_loading_groups) = groups::read(broker).await;
+    let uptime = broker.host.clock.monotonic().saturating_sub(broker.start.monotonic);
+    let logs = broker.directories.online().map(|opened| opened.dir.log_count()).sum();
+    let (topics, disks) = by_size(logs, || read_logs(broker));
+    Reading {
+        process: Process {
+            started_ms: broker.start.wall_ms,
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            connections: broker.meters.connections().map(|open| u64::try_from(open).unwrap_or(0)).sum(),
+            shortage: broker.meters.shortages.recent(broker.host.clock.monotonic()).pop(),
+        },
+        uptime_ms: uptime.as_millis().try_into().unwrap_or(u64::MAX),
+        produce_latency: produce_latency(broker),
+        disks,
+        topics,
+        groups,
+        is_loading_groups,
+    }
+}
+
+/// Returns the number of groups, offsets and members.
+pub(super) fn group_entries(reading: &Reading) -> usize {
+    reading.groups.iter().map(groups::entries).sum()
+}
+
+/// The last bucket has no bound, and continues the series of the others.
+fn produce_latency(broker: &Broker) -> Vec<(u64, u64)> {
+    let bounds = || meter::Scale::DURATION.bounds();
+    let meter = broker.meters.used_apis().find(|(key, _)| *key == ApiKey::PRODUCE);
+    let counts = meter.map(|(_, meter)| meter.total.read().counts).unwrap_or_default();
+    bounds().chain(bounds().last().map(|last| last * 2)).zip(counts.into_iter().chain(std::iter::repeat(0))).collect()
+}
+
+fn read_logs(broker: &Broker) -> (Vec<TopicReading>, Vec<DiskReading>) {
+    let directories = broker.directories.all();
+    let log_dirs: Vec<_> = directories.iter().map(|directory| directory.online().map(|opened| &opened.dir)).collect();
+    let mut disks: Vec<_> = directories.iter().map(|directory| read_disk(broker, directory)).collect();
+    let mut topics = Vec::new();
+    for id in broker.partitions.topic_ids() {
+        let replicas = broker.partitions.of_topic(id);
+        let mut logs = Vec::with_capacity(replicas.iter().filter(|replica| replica.leads).count());
+        for replica in &replicas {
+            let size_bytes = replica.log.size_bytes();
+            let disk = log_dirs.iter().position(|dir| dir.is_some_and(|dir| Arc::ptr_eq(dir, &replica.log_dir)));
+            if let Some(disk) = disk.map(|index| &mut disks[index]) {
+                disk.partitions += 1;
+                match disk.largest_topics.last_mut() {
+                    Some((last, bytes)) if *last == id => *bytes += size_bytes,
+                    _ => disk.largest_topics.push((id, size_bytes)),
+                }
+            }
+            logs.extend(replica.leads.then(|| read_log(replica, size_bytes)));
+        }
+        if !logs.is_empty() {
+            topics.push(TopicReading { id, retention: retention(&replicas[0].log), logs });
+        }
+    }
+    for disk in &mut disks {
+        disk.largest_topics.sort_unstable_by_key(|(_, bytes)| Reverse(*bytes));
+        disk.largest_topics.truncate(LARGEST_TOPICS);
+    }
+    (topics, disks)
+}
+
+fn read_log(led: &Partition, size_bytes: u64) -> LogReading {
+    let (log, counts) = (&led.log, led.counts());
+    let (memory_offset, in_memory_since_ms) = log.memory_start();
+    LogReading {
+        partition: log.id().partition,
+        in_sync_min: led.in_sync_min.try_into().unwrap_or(u16::MAX),
+        extent: LogExtent {
+            first_offset: log.log_start_offset(),
+            next_offset: log.high_watermark(),
+            size_bytes,
+            last_append_ms: log.last_append_ms(),
+            in_memory_since_ms,
+        },
+        memory_offset,
+        counters: Counters {
+            messages: counts.records_in,
+            produced_bytes: counts.bytes_in,
+            consumed_bytes: counts.bytes_out,
+        },
+    }
+}
+
+fn retention(log: &Log) -> Retention {
+    let config = log.config();
+    let rules = &config.retention;
+    Retention {
+        ms: rules.ms.filter(|_| rules.delete),
+        bytes: rules.bytes.filter(|_| rules.delete),
+        compacted: config.compacted,
+    }
+}
+
+fn read_disk(broker: &Broker, directory: &ConfiguredDirectory) -> DiskReading {
+    let path = directory.absolute_path().display().to_string();
+    let Some(opened) = directory.online() else {
+        let opened = broker.directories.opened().find(|opened| Some(opened.id) == directory.id);
+        let failure = opened.and_then(|opened| opened.dir.failure());
+        let error = failure.map_or_else(|| "the broker could not open it".to_owned(), |failure| failure.to_string());
+        let partitions = opened.map_or(0, |opened| opened.dir.log_count()).try_into().unwrap_or(u32::MAX);
+        return DiskReading {
+            path,
+            state: DiskState::Failed { error, since_ms: None },
+            partitions,
+            ..DiskReading::default()
+        };
+    };
+    let state = if opened.is_full() { DiskState::Full } else { DiskState::Online };
+    let space = opened.dir.space().ok().map(|space| (space.total_bytes, space.usable_bytes));
+    DiskReading { path, state, space, ..DiskReading::default() }
+}

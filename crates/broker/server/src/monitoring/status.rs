@@ -1,0 +1,100 @@
+//! The broker state that the HTTP endpoints show, from startup to shutdown.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use host::Clock;
+use host::threads::Mutex;
+use storage::LogDir;
+
+use crate::Broker;
+use crate::monitoring::metrics::NextRecords;
+
+/// The status of a broker. Available before the broker serves clients and until it has stopped.
+pub(crate) struct BrokerStatus {
+    stage: Mutex<Stage>,
+    clock: Arc<dyn Clock>,
+    started: Duration,
+    /// Cached between scrapes. The lock also makes scrapes run one at a time.
+    pub(crate) next_records: tokio::sync::Mutex<NextRecords>,
+    /// Held while the page cache is examined, so that only one scan runs at a time.
+    pub(crate) cache_scan: tokio::sync::Mutex<()>,
+}
+
+/// The lifecycle stage of a broker.
+#[derive(Clone)]
+pub(crate) enum Stage {
+    /// The logs and the metadata are being loaded.
+    Starting,
+    /// The broker serves clients.
+    Serving(Arc<Serving>),
+    /// The broker is stopping.
+    Stopping,
+}
+
+/// A broker that serves clients.
+pub(crate) struct Serving {
+    pub(crate) broker: Arc<Broker>,
+    pub(crate) log_dirs: Vec<Arc<LogDir>>,
+}
+
+impl BrokerStatus {
+    pub(crate) fn new(clock: Arc<dyn Clock>) -> Arc<BrokerStatus> {
+        let started = clock.monotonic();
+        Arc::new(BrokerStatus {
+            stage: Mutex::new(Stage::Starting),
+            clock,
+            started,
+            next_records: tokio::sync::Mutex::default(),
+            cache_scan: tokio::sync::Mutex::default(),
+        })
+    }
+
+    pub(crate) fn advance(&self, stage: Stage) {
+        // Dropping the old stage may take long, so drop it after releasing the lock.
+        let before = std::mem::replace(&mut *self.stage.lock(), stage);
+        drop(before);
+    }
+
+    pub(crate) fn stage(&self) -> Stage {
+        self.stage.lock().clone()
+    }
+
+    /// Returns the time since the process started.
+    pub(crate) fn uptime(&self) -> Duration {
+        self.clock.monotonic().saturating_sub(self.started)
+    }
+
+    /// Returns the current time in milliseconds since 1970.
+    pub(crate) fn now_ms(&self) -> i64 {
+        self.clock.now_ms()
+    }
+
+    /// Returns the reasons why the broker is not ready. Empty if it serves clients.
+    pub(crate) fn not_ready_reasons(&self) -> Vec<String> {
+        match self.stage() {
+            Stage::Starting => {
+                vec!["the broker is starting: loading logs and metadata".into()]
+            }
+            Stage::Stopping => vec!["the broker is stopping".into()],
+            Stage::Serving(serving) => serving.problems(),
+        }
+    }
+}
+
+impl Serving {
+    fn problems(&self) -> Vec<String> {
+        // Health checks need no login, and the path in an error can contain the name of a topic.
+        let failing = self.log_dirs.iter().filter(|dir| dir.refusal().is_some()).map(|dir| {
+            format!("cannot write to the journal of {}: the broker's log has the cause", dir.path().display())
+        });
+        failing.chain(self.registration_problem().map(str::to_owned)).collect()
+    }
+
+    fn registration_problem(&self) -> Option<&'static str> {
+        match self.broker.membership.incarnation.registration(&self.broker.published().image) {
+            Some(known) => known.fenced.then_some("the broker is fenced"),
+            None => self.broker.config().node.roles.broker.then_some("the broker is not registered"),
+        }
+    }
+}

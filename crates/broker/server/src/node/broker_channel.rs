@@ -1,0 +1,110 @@
+//! Sends the requests of this broker to other brokers.
+//!
+//! A request has a connection for itself, because a broker answers the requests of a connection in order. Each API has its own
+//! connections, because AddPartitionsToTxn can wait for WriteTxnMarkers. Followers do not use this channel.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use host::threads::Mutex;
+use protocol::{ApiKey, ErrorCode, Request};
+use quorum::{Address, CommittedImage};
+use tokio::time::timeout;
+
+use crate::Broker;
+use crate::monitoring::inspection::wire::{BROKER_CLIENT_ID, Kind};
+use crate::node::connection_pool::{ConnectionPool, Destination};
+use crate::node::outgoing::Route;
+
+/// The limit for the requests in flight, for each broker and API.
+const CONNECTIONS_MAX: usize = 64;
+/// The same limit for each kind of Inspect.
+const INSPECTIONS_MAX: usize = 8;
+/// The time for a request, with the wait for a connection. Clients wait 30 seconds by default, and must receive an error before that.
+const TIMEOUT: Duration = Duration::from_secs(25);
+
+/// The connections to other brokers, by node id and API.
+#[derive(Default)]
+pub(crate) struct BrokerChannel {
+    pools: Mutex<BTreeMap<(i32, ApiKey), Arc<ConnectionPool>>>,
+    /// Each kind of Inspect has its own connections, so that searches for messages do not delay the sample.
+    inspection_pools: Mutex<BTreeMap<(i32, Kind), Arc<ConnectionPool>>>,
+}
+
+impl BrokerChannel {
+    fn pool(&self, node_id: i32, key: ApiKey) -> Arc<ConnectionPool> {
+        let new = || Arc::new(ConnectionPool::new(Route::InterBroker, CONNECTIONS_MAX));
+        Arc::clone(self.pools.lock().entry((node_id, key)).or_insert_with(new))
+    }
+
+    pub(crate) fn inspection_pool(&self, node_id: i32, kind: Kind) -> Arc<ConnectionPool> {
+        let new =
+            || Arc::new(ConnectionPool::new(Route::InterBroker, INSPECTIONS_MAX).with_client_id(BROKER_CLIENT_ID));
+        Arc::clone(self.inspection_pools.lock().entry((node_id, kind)).or_insert_with(new))
+    }
+}
+
+impl Broker {
+    /// Sends a request once to the inter-broker listener of another broker.
+    ///
+    /// # Errors
+    /// `NETWORK_EXCEPTION` if there is no response. The request may still take effect.
+    pub(crate) async fn ask_broker<R: Request>(&self, node_id: i32, request: &R) -> Result<R::Response, ErrorCode> {
+        self.ask_through(&self.broker_channel.pool(node_id, R::API_KEY), node_id, request, TIMEOUT).await
+    }
+
+    /// Like [`ask_broker`](Broker::ask_broker), with other connections and another time limit.
+    pub(crate) async fn ask_through<R: Request>(
+        &self,
+        pool: &ConnectionPool,
+        node_id: i32,
+        request: &R,
+        time_limit: Duration,
+    ) -> Result<R::Response, ErrorCode> {
+        let destination = self.destination(node_id).ok_or(ErrorCode::NetworkException)?;
+        let exchange = async { pool.lease(self, &destination).await?.call(request, time_limit).await };
+        let (mut published, mut stopping) = (self.published.clone(), self.stopping.clone());
+        let reason = tokio::select! {
+            biased;
+            outcome = timeout(time_limit, exchange) => match outcome {
+                Ok(Ok(response)) => return Ok(response),
+                Ok(Err(error)) => error.to_string(),
+                Err(_) => "it did not respond in time".to_owned(),
+            },
+            // A paused or unreachable broker does not close its connections.
+            _ = published.wait_for(|image| active_epoch(image, node_id) != Some(destination.epoch)) => "it is fenced".to_owned(),
+            _ = stopping.wait_for(|stopping| *stopping) => "this broker is stopping".to_owned(),
+        };
+        tracing::debug!(api = %R::API_KEY, broker = node_id, reason, "a request to another broker failed");
+        Err(ErrorCode::NetworkException)
+    }
+
+    /// Like [`ask_broker`](Broker::ask_broker), but calls `handle` without a connection if the node is this broker.
+    pub(crate) async fn ask_broker_or_self<R: Request, F: Future<Output = R::Response>>(
+        &self,
+        node_id: i32,
+        request: R,
+        handle: impl FnOnce(R) -> F,
+    ) -> Result<R::Response, ErrorCode> {
+        if node_id == self.node_id { Ok(handle(request).await) } else { self.ask_broker(node_id, &request).await }
+    }
+
+    fn destination(&self, node_id: i32) -> Option<Destination> {
+        let published = self.published();
+        let address = self.inter_broker_address(&published, node_id)?;
+        Some(Destination { epoch: active_epoch(&published, node_id)?, address })
+    }
+
+    /// Returns the address at which this broker reaches another broker.
+    pub(crate) fn inter_broker_address(&self, committed: &CommittedImage, node_id: i32) -> Option<Address> {
+        let (config, endpoints) = (self.config(), &committed.image.cluster.broker(node_id)?.end_points);
+        let endpoint = endpoints.iter().find(|endpoint| endpoint.name == config.network.inter_broker_listener)?;
+        Some(Address { host: endpoint.host.clone(), port: endpoint.port })
+    }
+}
+
+/// Returns the epoch of a broker that is registered and not fenced.
+fn active_epoch(committed: &CommittedImage, node_id: i32) -> Option<i64> {
+    committed.image.cluster.broker(node_id).filter(|known| !known.fenced).map(|known| known.broker_epoch)
+}

@@ -1,0 +1,169 @@
+//! Sends the requests of this broker to the active controller.
+//!
+//! A request has a connection for itself, because a controller answers the requests of a connection in order. Heartbeats do not use this
+//! channel: the controller watches their connection.
+
+use std::future::pending;
+use std::time::Duration;
+
+use client::ClientError;
+use controller::{Context, Decision};
+use protocol::messages::DescribeQuorumRequest;
+use protocol::messages::describe_quorum_request::{PartitionData, TopicData};
+use protocol::{ApiKey, ErrorCode, Request, Struct};
+use quorum::{Leadership, QuorumError};
+use tokio::time::timeout;
+
+use crate::node::connection_pool::{ConnectionPool, Destination};
+use crate::node::internal_topics::METADATA;
+use crate::node::outgoing::Route;
+use crate::{Broker, ChangeError};
+
+/// The limit for the connections of a pool.
+const CONNECTIONS_MAX: usize = 4;
+/// The pause before another attempt with the same controller.
+const RETRY: Duration = Duration::from_millis(50);
+/// The time for a client's request. Clients wait 30 seconds by default, and must receive the reason of a failure before that.
+const FORWARDED_TIMEOUT: Duration = Duration::from_secs(25);
+/// The time for a request of the broker itself. Its sender tries again.
+const OWN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The connections to the active controller. The requests in one pool cannot delay those in another.
+pub(crate) struct ControllerChannel {
+    in_sync_replicas: ConnectionPool,
+    forwarded: ConnectionPool,
+    others: ConnectionPool,
+}
+
+impl Default for ControllerChannel {
+    fn default() -> ControllerChannel {
+        let pool = || ConnectionPool::new(Route::Controller, CONNECTIONS_MAX);
+        ControllerChannel { in_sync_replicas: pool(), forwarded: pool(), others: pool() }
+    }
+}
+
+impl ControllerChannel {
+    fn pool_and_timeout(&self, key: ApiKey) -> (&ConnectionPool, Duration) {
+        match key {
+            ApiKey::ALTER_PARTITION => (&self.in_sync_replicas, OWN_TIMEOUT),
+            ApiKey::ENVELOPE | ApiKey::CREATE_TOPICS => (&self.forwarded, FORWARDED_TIMEOUT),
+            _ => (&self.others, OWN_TIMEOUT),
+        }
+    }
+}
+
+fn leader_of(leadership: &Leadership) -> Option<Destination> {
+    Some(Destination { epoch: leadership.epoch.into(), address: leadership.address.clone()? })
+}
+
+impl Broker {
+    /// Whether this node decides changes itself.
+    pub(crate) fn is_active_controller(&self) -> bool {
+        self.quorum.leadership().get().is_active
+    }
+
+    /// Decides a request here if this node is the active controller, and otherwise [sends](Broker::ask_controller) it.
+    pub(crate) async fn change_or_ask<R: Request<Response: Send> + Sync>(
+        &self,
+        request: &R,
+        decide: impl FnOnce(&mut Context<'_>) -> Decision<R::Response> + Send,
+    ) -> Result<R::Response, ChangeError> {
+        if self.is_active_controller() {
+            return self.change(|context, _| decide(context)).await;
+        }
+        self.ask_controller(request).await
+    }
+
+    /// Sends a request to the controller listener of the active controller. This broker may apply the change after the response.
+    ///
+    /// Repeats the request after NOT_CONTROLLER, a lost connection or an election, until a timeout. Sends AlterPartition at most once,
+    /// because a rejected repetition would hide the success of the first request. After any error, the change may still be committed.
+    pub(crate) async fn ask_controller<R: Request>(&self, request: &R) -> Result<R::Response, ChangeError> {
+        let (pool, time_max) = self.controller_channel.pool_and_timeout(R::API_KEY);
+        let failure = "the metadata quorum has no leader; check that a majority of the controllers runs".to_owned();
+        let mut exchange = Exchange { broker: self, pool, is_sent: false, failure };
+        let mut stopping = self.stopping.clone();
+        let response = tokio::select! {
+            biased;
+            response = timeout(time_max, exchange.run(request)) => response.ok().flatten(),
+            _ = stopping.wait_for(|stopping| *stopping) => return Err(ChangeError::Stopping),
+            error = self.quorum.ended() => return Err(error.into()),
+        };
+        response.ok_or(ChangeError::Unanswered(exchange.failure))
+    }
+
+    /// Waits until this broker has applied all changes that were committed before this call.
+    pub(crate) async fn catch_up(&self) -> Result<(), ChangeError> {
+        let response = self.ask_controller(&describe_quorum_request()).await?;
+        let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+        let described = partitions.find(|partition| partition.error_code == 0 && partition.high_watermark >= 0);
+        let (offset, mut stopping) =
+            (described.ok_or(QuorumError::NotController)?.high_watermark, self.stopping.clone());
+        tokio::select! {
+            biased;
+            applied = self.await_published(offset) => applied,
+            _ = stopping.wait_for(|stopping| *stopping) => Err(ChangeError::Stopping),
+        }
+    }
+
+    /// Waits until this node knows a leader other than `previous`.
+    async fn next_leader(&self, previous: Option<&Destination>) -> Destination {
+        let other = |leadership: &Leadership| leader_of(leadership).filter(|leader| Some(leader) != previous);
+        let found = self.quorum.leadership().wait_for(|leadership| other(leadership).is_some()).await;
+        match found.ok().as_ref().and_then(other) {
+            Some(leader) => leader,
+            None => pending().await,
+        }
+    }
+}
+
+/// The attempts to send one request.
+struct Exchange<'a> {
+    broker: &'a Broker,
+    pool: &'a ConnectionPool,
+    /// Whether a controller may have received the request.
+    is_sent: bool,
+    /// The reason why there is no response so far.
+    failure: String,
+}
+
+impl Exchange<'_> {
+    async fn run<R: Request>(&mut self, request: &R) -> Option<R::Response> {
+        let broker = self.broker;
+        while !(self.is_sent && R::API_KEY == ApiKey::ALTER_PARTITION) {
+            let leader = broker.next_leader(None).await;
+            self.failure = format!("the controller at {} did not respond in time", leader.address);
+            self.failure = tokio::select! {
+                biased;
+                attempt = self.attempt(&leader, request) => match attempt {
+                    Ok(response) if !has_error(&response, ErrorCode::NotController) => return Some(response),
+                    Ok(_) => format!("{} responds: {}", leader.address, QuorumError::NotController),
+                    Err(error) => error.to_string(),
+                },
+                // A paused or unreachable leader does not close its connections.
+                _ = broker.next_leader(Some(&leader)) => "the metadata quorum has a new leader".to_owned(),
+            };
+            tracing::debug!(api = %R::API_KEY, reason = self.failure, "a request to the active controller failed");
+            let _ = timeout(RETRY, broker.next_leader(Some(&leader))).await;
+        }
+        None
+    }
+
+    async fn attempt<R: Request>(&mut self, leader: &Destination, request: &R) -> Result<R::Response, ClientError> {
+        let lease = self.pool.lease(self.broker, leader).await?;
+        self.is_sent = true;
+        lease.call(request, FORWARDED_TIMEOUT).await
+    }
+}
+
+pub(crate) fn describe_quorum_request() -> DescribeQuorumRequest {
+    let topic = TopicData { topic_name: METADATA.to_owned(), partitions: vec![PartitionData::default()] };
+    DescribeQuorumRequest { topics: vec![topic] }
+}
+
+/// Whether any part of a response has this error code.
+pub(crate) fn has_error(response: &impl Struct, error: ErrorCode) -> bool {
+    let mut is_found = false;
+    response.visit_errors(&mut |code| is_found |= code == error.code());
+    is_found
+}

@@ -1,0 +1,438 @@
+//! Connects the rules of a partition's replica with its log.
+
+use std::sync::{Arc, Weak};
+
+use arc_swap::ArcSwap;
+use bytes::Bytes;
+use config::{BrokerConfig, TopicConfig};
+use host::threads::Mutex;
+use metadata::Image;
+use protocol::ErrorCode;
+use replica::{
+    AlteredIsr, Effect, EpochEnd, FetchAnswer, FetchPosition, FollowerFetch, LogOffsets, Now, PartitionState, Replica,
+    Settings,
+};
+use storage::{AppendError, LeadershipError, Log, Lsn, Position, Watch};
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
+
+use super::fetch_plan::FAILURES_BEFORE_WARNING;
+use super::fetcher::FetcherId;
+use super::lanes::{FetcherLink, Lane};
+use super::proposals::Proposal;
+use super::truncations::Truncation;
+use super::{PartitionId, Shared};
+use crate::log_dirs::directories::OpenDirectory;
+
+/// The metadata and the settings that determine the role of a replica.
+pub(crate) struct Role {
+    pub(super) partition: PartitionState,
+    pub(super) settings: Settings,
+    /// `num.replica.fetchers`
+    fetchers: u32,
+    lane: Lane,
+    /// Whether `leader.replication.throttled.replicas` contains this replica.
+    throttles_followers: bool,
+}
+
+impl Role {
+    pub(crate) fn of(
+        image: &Image,
+        number: i32,
+        known: &metadata::Partition,
+        topic: &TopicConfig,
+        broker: &BrokerConfig,
+    ) -> Role {
+        let (node_id, config) = (broker.node.id, &broker.replication);
+        let partition = PartitionState {
+            leader: (known.leader >= 0).then_some(known.leader),
+            leader_epoch: known.leader_epoch,
+            partition_epoch: known.partition_epoch,
+            replicas: known.replicas.iter().map(|id| broker_in(image, *id)).collect(),
+            isr: known.isr.clone(),
+            elr: known.elr.clone(),
+            incomplete_new_replicas: known.incomplete_new_replicas(),
+        };
+        let settings = Settings {
+            min_insync_replicas: usize::try_from(topic.min_insync_replicas).unwrap_or(0),
+            replica_lag_time_max_ms: i64::try_from(config.lag_time_max.as_millis()).unwrap_or(i64::MAX),
+        };
+        let is_listed = topic.follower_throttled_replicas.contains(number, node_id);
+        let lane = Lane::of(known, node_id, is_listed && config.follower_throttled_rate.is_some());
+        let throttles_followers = topic.leader_throttled_replicas.contains(number, node_id);
+        Role { partition, settings, fetchers: config.fetchers, lane, throttles_followers }
+    }
+}
+
+pub(super) fn broker_in(image: &Image, id: i32) -> replica::Broker {
+    let known = image.cluster.broker(id);
+    replica::Broker {
+        id,
+        epoch: known.map_or(-1, |known| known.broker_epoch),
+        fenced: known.is_none_or(|known| known.fenced),
+        shutting_down: known.is_some_and(|known| known.in_controlled_shutdown),
+    }
+}
+
+/// This broker's replica of a partition.
+pub(crate) struct LocalReplica {
+    pub(super) id: PartitionId,
+    /// Changes only under the lock of `state`, and only on a leader.
+    location: ArcSwap<Location>,
+    shared: Arc<Shared>,
+    /// Acquired before the locks of the log.
+    state: Mutex<State>,
+    /// Wakes the requests that wait for the followers.
+    changed: Notify,
+}
+
+/// The log of a replica, and its log directory.
+struct Location {
+    log: Arc<Log>,
+    directory: OpenDirectory,
+    _flushes: Watch,
+}
+
+impl Location {
+    fn new(replica: Weak<LocalReplica>, log: &Arc<Log>, directory: &OpenDirectory) -> Arc<Location> {
+        let _flushes = log.watch(Arc::new(move || replica.upgrade().iter().for_each(|replica| replica.log_flushed())));
+        Arc::new(Location { log: Arc::clone(log), directory: directory.clone(), _flushes })
+    }
+}
+
+struct State {
+    rules: Replica,
+    leads: bool,
+    throttles_followers: bool,
+    /// The log before a move. Requests read it until the publisher serves the new log.
+    former_log: Weak<Log>,
+    /// The fetcher of a follower in this leader epoch.
+    fetcher: Option<FetcherLink>,
+    /// The number of fetches that failed in a row.
+    failures: u32,
+    /// The journal entry of a new log start offset. The next fetch request waits for it.
+    new_log_start: Option<Lsn>,
+}
+
+/// Work on the disk that must end before a follower fetches again.
+pub(super) enum DiskWork {
+    Flush(Position),
+    Truncate(Truncation),
+}
+
+impl LocalReplica {
+    pub(super) fn new(
+        id: PartitionId,
+        log: &Arc<Log>,
+        directory: &OpenDirectory,
+        shared: &Arc<Shared>,
+        settings: Settings,
+        high_watermark: i64,
+    ) -> Arc<LocalReplica> {
+        let rules = Replica::new(shared.node_id, settings, high_watermark);
+        Arc::new_cyclic(|this: &Weak<LocalReplica>| LocalReplica {
+            id,
+            location: ArcSwap::new(Location::new(Weak::clone(this), log, directory)),
+            shared: Arc::clone(shared),
+            state: Mutex::new(State {
+                rules,
+                leads: false,
+                throttles_followers: false,
+                former_log: Weak::new(),
+                fetcher: None,
+                failures: 0,
+                new_log_start: None,
+            }),
+            changed: Notify::new(),
+        })
+    }
+
+    pub(crate) fn log(&self) -> Arc<Log> {
+        Arc::clone(&self.location.load().log)
+    }
+
+    pub(super) fn directory(&self) -> OpenDirectory {
+        self.location.load().directory.clone()
+    }
+
+    /// Lets a leader continue with the complete copy of its log, so that producers keep waiting for the followers. After an error, they
+    /// would send their records again. Returns whether the replica uses `log` now.
+    pub(super) fn continue_with(self: &Arc<Self>, log: &Arc<Log>, directory: &OpenDirectory) -> bool {
+        let (mut state, former) = (self.state.lock(), self.log());
+        if Arc::ptr_eq(&former, log) {
+            return true;
+        }
+        let is_copy = former.is_frozen() && log.acknowledged_end() == former.log_end_offset();
+        // A follower starts anew, because its fetches and truncations belong to a log directory.
+        if !state.leads || !is_copy || log.lead_followers(state.rules.leader_epoch()).is_err() {
+            return false;
+        }
+        log.raise_high_watermark(state.rules.high_watermark());
+        state.former_log = Arc::downgrade(&former);
+        self.location.store(Location::new(Arc::downgrade(self), log, directory));
+        true
+    }
+
+    /// Applies new metadata or settings.
+    pub(super) fn assign(&self, role: &Role) -> Result<(), LeadershipError> {
+        let mut state = self.state.lock();
+        let is_new_epoch = role.partition.leader_epoch != state.rules.leader_epoch();
+        if is_new_epoch {
+            self.begin_epoch(&mut state, role)?;
+        }
+        state.throttles_followers = role.throttles_followers;
+        state.fetcher.iter_mut().for_each(|fetcher| fetcher.assign(&self.shared, role.lane));
+        let now = self.now(&state);
+        state.rules.role_changed(now, &role.partition);
+        state.rules.configure(now, role.settings);
+        if is_new_epoch {
+            self.log().raise_high_watermark(state.rules.high_watermark());
+        }
+        self.execute(&mut state, &Bytes::new());
+        self.wake_requests();
+        Ok(())
+    }
+
+    fn begin_epoch(&self, state: &mut State, role: &Role) -> Result<(), LeadershipError> {
+        let PartitionState { leader, leader_epoch, .. } = role.partition;
+        let leads = leader == Some(self.shared.node_id);
+        if leads { self.log().lead_followers(leader_epoch) } else { self.log().become_follower(leader_epoch) }?;
+        let id = |leader| FetcherId::of(self.id, leader, self.directory().id, role.fetchers, role.lane);
+        let fetcher = |leader| FetcherLink::new(&self.shared, self.id, id(leader));
+        (state.leads, state.failures, state.fetcher) = (leads, 0, leader.filter(|_| !leads).map(fetcher));
+        Ok(())
+    }
+
+    /// Ends the role for good.
+    pub(super) fn retire(&self) {
+        let mut state = self.state.lock();
+        state.rules.directory_failed();
+        state.fetcher = None;
+        self.wake_requests();
+    }
+
+    fn wake_requests(&self) {
+        self.changed.notify_waiters();
+        self.log().wake_watchers();
+    }
+
+    /// Passes an input to the rules, and executes the effects.
+    fn input<T>(&self, input: impl FnOnce(&mut Replica, Now) -> T) -> T {
+        let mut state = self.state.lock();
+        let now = self.now(&state);
+        let output = input(&mut state.rules, now);
+        let work = self.execute(&mut state, &Bytes::new());
+        assert!(work.is_none(), "only the answer of a leader appends or truncates");
+        output
+    }
+
+    /// A leader hides its unflushed records from the followers. A full disk can still remove them, and other records would then have the
+    /// same offsets and the same leader epoch.
+    fn now(&self, state: &State) -> Now {
+        let log = &self.location.load().log;
+        let flushed = log.acknowledged_end();
+        let end = if state.leads { flushed } else { log.log_end_offset() };
+        // A truncation on another thread changes the offsets separately.
+        let (start, flushed) = (log.log_start_offset().min(end), flushed.min(end));
+        let log = LogOffsets { start, end, flushed, latest_epoch: log.latest_epoch() };
+        Now { uptime_ms: self.shared.clock.uptime_ms(), log }
+    }
+
+    /// `records` are the records in the leader's answer, if the input was an answer.
+    fn execute(&self, state: &mut State, records: &Bytes) -> Option<DiskWork> {
+        let mut work = None;
+        while let Some(effect) = state.rules.next_effect() {
+            match effect {
+                Effect::Fetch { position, backoff, .. } => {
+                    state.failures = state.failures.saturating_add(u32::from(backoff));
+                    state.fetcher.iter_mut().for_each(|fetcher| fetcher.fetch(&self.shared, position, state.failures));
+                }
+                Effect::AppendFetched { leader_epoch } => work = self.append(state, records, leader_epoch),
+                Effect::Truncate { offset, leader_epoch } | Effect::StartAgainAt { offset, leader_epoch } => {
+                    let restarts = matches!(effect, Effect::StartAgainAt { .. });
+                    work = Some(DiskWork::Truncate(Truncation { offset, leader_epoch, restarts }));
+                }
+                Effect::RaiseLogStart { offset } => {
+                    // After a failure, the next tick repeats the effect.
+                    state.new_log_start = self.log().follow_log_start(offset).ok().flatten();
+                }
+                Effect::RaiseHighWatermark { offset } => {
+                    self.log().raise_high_watermark(offset);
+                    state.former_log.upgrade().inspect(|former| former.raise_high_watermark(offset));
+                    self.changed.notify_waiters();
+                }
+                Effect::AlterPartition { request, leader_epoch, partition_epoch, isr } => {
+                    self.shared.proposals.put(self.id, Proposal { request, leader_epoch, partition_epoch, isr });
+                }
+            }
+        }
+        work
+    }
+
+    fn append(&self, state: &mut State, records: &Bytes, leader_epoch: i32) -> Option<DiskWork> {
+        let end = self.log().log_end_offset();
+        match self.log().append_fetched(records.clone(), leader_epoch) {
+            Ok(position) if self.log().log_end_offset() > end => {
+                state.failures = 0;
+                return Some(DiskWork::Flush(position));
+            }
+            Err(AppendError::Leadership(_)) => {}
+            Err(_) if self.location.load().directory.is_full() => self.shared.withdrawals.put(self.id, ()),
+            _ if state.failures != FAILURES_BEFORE_WARNING => {}
+            Ok(_) => self.report_damage("the batch is incomplete, or has a future leader epoch"),
+            Err(error @ AppendError::Invalid(_)) => self.report_damage(&error.to_string()),
+            Err(error) => {
+                tracing::warn!(partition = %self.log().id(), %error, "the follower cannot append the leader's records; retrying");
+            }
+        }
+        state.failures = state.failures.saturating_add(1);
+        None
+    }
+
+    fn report_damage(&self, reason: &str) {
+        tracing::error!(
+            partition = %self.log().id(), offset = self.log().log_end_offset(), reason,
+            "the follower cannot copy a damaged batch of the leader. Stop the leader's broker, so that another in-sync replica leads"
+        );
+    }
+
+    pub(super) fn log_flushed(&self) {
+        self.input(Replica::log_flushed);
+    }
+
+    pub(super) fn tick(&self) {
+        self.input(|rules, now| {
+            // The log calls no watcher when it discards appends after a disk error.
+            rules.log_flushed(now);
+            rules.tick(now);
+            if rules.low_watermark(now.log.start).is_ok_and(|low| low < Some(now.log.start)) {
+                // Retention calls no watcher, and the followers must learn the new log start offset.
+                self.log().wake_watchers();
+            }
+            // A follower withdraws only when it misses records. Otherwise its next fetch would return it to the ISR.
+            if self.location.load().directory.is_full() && rules.check_leader(None).is_ok() {
+                self.shared.withdrawals.put(self.id, ());
+            }
+        });
+    }
+
+    pub(crate) fn is_readable(&self, leader_epoch: i32) -> bool {
+        self.state.lock().rules.is_readable(leader_epoch)
+    }
+
+    /// Returns the end of a leader epoch in the records that this replica has stored.
+    pub(super) fn epoch_end(&self, epoch: i32) -> Option<EpochEnd> {
+        let log = &self.location.load().log;
+        let (epoch, end_offset) = log.end_offset_for_epoch(epoch)?;
+        Some(EpochEnd { epoch, end_offset: end_offset.min(log.acknowledged_end()) })
+    }
+}
+
+/// The follower.
+impl LocalReplica {
+    /// Handles the leader's answer. The caller does the returned work, and then calls `log_flushed` or `truncated`.
+    pub(super) fn fetch_answered(
+        &self,
+        position: &FetchPosition,
+        answer: FetchAnswer,
+        records: &Bytes,
+    ) -> Option<DiskWork> {
+        let mut state = self.state.lock();
+        match answer {
+            FetchAnswer::Records { empty: true, .. } => state.failures = 0,
+            FetchAnswer::Error(error) if state.failures == FAILURES_BEFORE_WARNING => {
+                tracing::warn!(partition = %self.log().id(), error = error.name(), "the leader rejects the follower's fetches; retrying");
+            }
+            _ => {}
+        }
+        let now = self.now(&state);
+        state.fetcher.iter_mut().for_each(|fetcher| fetcher.answered(position, answer));
+        state.rules.fetch_answered(now, position, answer);
+        self.execute(&mut state, records)
+    }
+
+    pub(super) fn take_new_log_start(&self) -> Option<Lsn> {
+        self.state.lock().new_log_start.take()
+    }
+
+    pub(super) fn is_in_epoch(&self, leader_epoch: i32) -> bool {
+        self.state.lock().rules.check_leader_epoch(Some(leader_epoch)).is_ok()
+    }
+
+    pub(super) fn is_electable(&self) -> bool {
+        self.state.lock().rules.is_electable()
+    }
+
+    pub(super) fn truncated(&self, leader_epoch: i32) {
+        self.input(|rules, now| rules.truncated(now, leader_epoch));
+    }
+}
+
+/// The leader.
+impl LocalReplica {
+    /// Notes the position of a follower. Returns the end of the last common epoch if the follower must truncate its log.
+    pub(crate) fn follower_fetched(&self, fetch: &FollowerFetch) -> Result<Option<EpochEnd>, ErrorCode> {
+        self.input(|rules, now| {
+            let low_watermark = rules.low_watermark(now.log.start);
+            let epoch_end = fetch.position.last_fetched_epoch.and_then(|epoch| self.epoch_end(epoch));
+            let diverging = rules.follower_fetched(now, fetch, epoch_end);
+            if rules.low_watermark(now.log.start) != low_watermark {
+                self.changed.notify_waiters();
+            }
+            diverging
+        })
+    }
+
+    /// Whether `leader.replication.throttled.rate` applies to a follower now.
+    pub(crate) fn throttles(&self, follower: i32) -> bool {
+        let state = self.state.lock();
+        state.throttles_followers && state.rules.is_catching_up(self.now(&state), follower)
+    }
+
+    pub(super) fn broker_changed(&self, broker: replica::Broker) {
+        self.input(|rules, now| rules.broker_changed(now, broker));
+        self.wake_requests();
+    }
+
+    pub(super) fn isr_answered(&self, request: u64, answer: Result<AlteredIsr, ErrorCode>) {
+        self.input(|rules, now| rules.isr_answered(now, request, answer));
+        self.changed.notify_waiters();
+    }
+
+    /// Checks a client's request against the rules. A replica that no longer leads sends the client to the new leader.
+    pub(crate) fn check<T>(&self, check: impl FnOnce(&Replica) -> Result<T, ErrorCode>) -> Result<T, ErrorCode> {
+        let state = self.state.lock();
+        state.rules.check_leader(None).map_err(|_| ErrorCode::NotLeaderOrFollower)?;
+        check(&state.rules)
+    }
+
+    /// Waits until all in-sync replicas have the records below `end_offset`, which this leader has flushed in `leader_epoch`.
+    pub(crate) async fn committed(
+        &self,
+        leader_epoch: i32,
+        end_offset: i64,
+        deadline: Instant,
+    ) -> Result<(), ErrorCode> {
+        self.wait_until(deadline, |rules| rules.is_committed(leader_epoch, end_offset)).await
+    }
+
+    /// Waits until all live replicas have deleted the records below the leader's log start offset.
+    pub(crate) async fn deleted_below(&self, log_start: i64, deadline: Instant) -> Result<(), ErrorCode> {
+        self.log().wake_watchers();
+        self.wait_until(deadline, |rules| Ok(rules.low_watermark(log_start)? == Some(log_start))).await
+    }
+
+    async fn wait_until(
+        &self,
+        deadline: Instant,
+        is_reached: impl Fn(&Replica) -> Result<bool, ErrorCode>,
+    ) -> Result<(), ErrorCode> {
+        loop {
+            let changed = self.changed.notified();
+            if self.check(&is_reached)? {
+                return Ok(());
+            }
+            timeout_at(deadline, changed).await.map_err(|_| ErrorCode::RequestTimedOut)?;
+        }
+    }
+}

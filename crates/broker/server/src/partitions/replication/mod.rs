@@ -1,0 +1,221 @@
+//! Replication between brokers. This module does the I/O for the decisions of the crate [`replica`].
+//!
+//! | module | task |
+//! |---|---|
+//! | `local_replica` | connects the rules of a partition's replica with its log |
+//! | `fetcher` | a task for each leader, log directory and lane: fetches records, appends them, and waits for the flush |
+//! | `lanes` | separates the fetchers of in-sync replicas from those of replicas that catch up |
+//! | `fetch_plan` | the next request of a fetcher (pure) |
+//! | `truncations` | removes the records that the leader does not have |
+//! | `proposals` | a task that sends changes of the in-sync replicas (ISR) to the controller |
+//! | `withdrawals` | a task that leaves the ISR while the disk is full |
+//!
+//! A partition with a single replica uses none of this: its high watermark follows the disk.
+
+mod fetch_plan;
+mod fetcher;
+mod lanes;
+mod local_replica;
+mod move_pace;
+mod proposals;
+mod truncations;
+mod withdrawals;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join3;
+use host::Clock;
+use host::threads::{Mutex, RwLock};
+use metadata::{Image, Index};
+use protocol::Uuid;
+use replica::Quota;
+use storage::{LeadershipError, Log, LogDir};
+use tokio::task::JoinSet;
+
+use self::fetcher::{FetcherId, FetcherInbox};
+pub(crate) use self::local_replica::{LocalReplica, Role};
+use self::move_pace::MovePace;
+use self::proposals::Proposal;
+pub(crate) use self::truncations::complete as complete_truncation;
+use crate::Broker;
+use crate::log_dirs::directories::OpenDirectory;
+use crate::node::inbox::Inbox;
+
+/// The longest interval between two checks for lagging followers.
+const TICK_MAX: Duration = Duration::from_secs(1);
+/// The shortest interval of periodic work, because the settings allow 0.
+const INTERVAL_MIN: Duration = Duration::from_millis(10);
+
+/// A topic id and a partition number.
+pub(crate) type PartitionId = (Uuid, i32);
+
+/// This broker's replicas of the partitions that have several replicas.
+pub(crate) struct Replicas {
+    by_id: RwLock<BTreeMap<PartitionId, Arc<LocalReplica>>>,
+    shared: Arc<Shared>,
+    /// `leader.replication.throttled.rate`, which the followers share.
+    pub(crate) leader_quota: Mutex<Quota<i32>>,
+    /// `follower.replication.throttled.rate`, which the fetchers share.
+    follower_quota: Mutex<Quota<FetcherId>>,
+    move_pace: Mutex<MovePace>,
+}
+
+/// The parts that all replicas share. The inboxes pass effects to the tasks that use the network.
+struct Shared {
+    node_id: i32,
+    clock: Arc<dyn Clock>,
+    fetchers: Mutex<BTreeMap<FetcherId, Arc<FetcherInbox>>>,
+    /// The fetchers that have no task yet.
+    new_fetchers: Inbox<FetcherId, Arc<FetcherInbox>>,
+    proposals: Inbox<PartitionId, Proposal>,
+    withdrawals: Inbox<PartitionId, ()>,
+}
+
+impl Shared {
+    fn fetcher(&self, id: FetcherId) -> Arc<FetcherInbox> {
+        let create = || {
+            let inbox = Arc::default();
+            self.new_fetchers.put(id, Arc::clone(&inbox));
+            inbox
+        };
+        Arc::clone(self.fetchers.lock().entry(id).or_insert_with(create))
+    }
+}
+
+impl Replicas {
+    pub(crate) fn new(node_id: i32, clock: Arc<dyn Clock>) -> Arc<Replicas> {
+        let (fetchers, new_fetchers, proposals, withdrawals) = Default::default();
+        let shared = Arc::new(Shared { node_id, clock, fetchers, new_fetchers, proposals, withdrawals });
+        Arc::new(Replicas {
+            by_id: RwLock::default(),
+            shared,
+            leader_quota: Mutex::default(),
+            follower_quota: Mutex::default(),
+            move_pace: Mutex::default(),
+        })
+    }
+
+    fn get(&self, id: PartitionId) -> Option<Arc<LocalReplica>> {
+        self.by_id.read().get(&id).cloned()
+    }
+
+    fn all(&self) -> Vec<Arc<LocalReplica>> {
+        self.by_id.read().values().cloned().collect()
+    }
+
+    /// Returns the bytes that this broker has sent and received under a throttle.
+    pub(crate) fn throttled_bytes(&self) -> (u64, u64) {
+        let sent = self.leader_quota.lock().copied_bytes();
+        (sent, self.follower_quota.lock().copied_bytes())
+    }
+
+    /// Lets a log lead or follow. The caller has called [`complete_truncation`].
+    pub(crate) fn assign(
+        &self,
+        id: PartitionId,
+        log: &Arc<Log>,
+        directory: &OpenDirectory,
+        role: &Role,
+    ) -> Result<Arc<LocalReplica>, LeadershipError> {
+        let known = self.get(id).filter(|replica| replica.continue_with(log, directory));
+        let replica = known.unwrap_or_else(|| {
+            // A follower that has moved to another directory continues with the high watermark of its original.
+            let high_watermark =
+                self.remove(id).map_or(log.known_high_watermark(), |former| former.log().high_watermark());
+            let replica = LocalReplica::new(id, log, directory, &self.shared, role.settings, high_watermark);
+            self.by_id.write().insert(id, Arc::clone(&replica));
+            replica
+        });
+        replica.assign(role)?;
+        Ok(replica)
+    }
+
+    /// Ends the replication of a partition. Waiting requests fail.
+    pub(crate) fn remove(&self, id: PartitionId) -> Option<Arc<LocalReplica>> {
+        let removed = self.by_id.write().remove(&id);
+        removed.inspect(|replica| replica.retire())
+    }
+
+    /// Ends the replication of all partitions in a log directory.
+    pub(crate) fn remove_in(&self, dir: &Arc<LogDir>) {
+        for replica in self.all().iter().filter(|replica| Arc::ptr_eq(&replica.directory().dir, dir)) {
+            self.remove(replica.id);
+        }
+    }
+
+    /// Asks the controller to continue a partition without this broker, if the partition has enough other in-sync replicas.
+    pub(crate) fn withdraw(&self, id: PartitionId) {
+        self.shared.withdrawals.put(id, ());
+    }
+
+    /// Informs the leaders about brokers that were registered, fenced or unfenced.
+    pub(crate) fn brokers_changed(&self, image: &Image, broker_ids: &BTreeSet<i32>) {
+        for broker in broker_ids.iter().map(|id| local_replica::broker_in(image, *id)) {
+            let partitions = image.topics.indexed(Index::Broker(broker.id));
+            let replicas = partitions.filter_map(|(topic, number, _)| self.get((topic.id, number)));
+            replicas.for_each(|replica| replica.broker_changed(broker));
+        }
+    }
+}
+
+/// Runs the tasks of the replication until the broker stops.
+pub(crate) fn start(broker: &Arc<Broker>) {
+    broker.config().replication.selector.warning().inspect(|warning| tracing::warn!("{warning}"));
+    let (broker, mut stopping) = (Arc::clone(broker), broker.stopping.clone());
+    tokio::spawn(async move {
+        let requests = join3(start_fetchers(&broker), proposals::run(&broker), withdrawals::run(&broker));
+        tokio::select! {
+            biased;
+            _ = stopping.wait_for(|stopping| *stopping) => {}
+            _ = join3(requests, tick(&broker), store_high_watermarks(&broker)) => {}
+        }
+        broker.replicas.all().iter().for_each(|replica| replica.retire());
+    });
+}
+
+async fn start_fetchers(broker: &Arc<Broker>) {
+    let (mut tasks, new_fetchers) = (JoinSet::new(), &broker.replicas.shared.new_fetchers);
+    loop {
+        new_fetchers.filled().await;
+        for (id, inbox) in new_fetchers.take() {
+            tasks.spawn(fetcher::run(Arc::clone(broker), id, inbox));
+        }
+    }
+}
+
+async fn tick(broker: &Broker) {
+    let interval = (broker.config().replication.lag_time_max / 2).clamp(INTERVAL_MIN, TICK_MAX);
+    loop {
+        tokio::time::sleep(interval).await;
+        broker.replicas.all().iter().for_each(|replica| replica.tick());
+    }
+}
+
+/// After a crash, consumers can read up to the stored high watermark even while the partition has too few in-sync replicas.
+async fn store_high_watermarks(broker: &Broker) {
+    loop {
+        tokio::time::sleep(broker.config().replication.high_watermark_checkpoint_interval.max(INTERVAL_MIN)).await;
+        if broker.replicas.by_id.read().is_empty() {
+            continue;
+        }
+        let dirs: Vec<_> = broker.directories.online().map(|opened| Arc::clone(&opened.dir)).collect();
+        for dir in dirs {
+            // An older checkpoint is valid too, and the directory reports a failed disk itself.
+            let _ = quorum::spawn_blocking(move || dir.store_high_watermarks()).await;
+        }
+    }
+}
+
+/// Builds the topics of a request. Consecutive partitions of a topic share an entry.
+fn by_topic<K: PartialEq, P, T>(partitions: impl Iterator<Item = (K, P)>, topic: impl Fn(K, Vec<P>) -> T) -> Vec<T> {
+    let mut topics: Vec<(K, Vec<P>)> = Vec::new();
+    for (key, partition) in partitions {
+        match topics.last_mut().filter(|(last, _)| *last == key) {
+            Some((_, partitions)) => partitions.push(partition),
+            None => topics.push((key, vec![partition])),
+        }
+    }
+    topics.into_iter().map(|(key, partitions)| topic(key, partitions)).collect()
+}

@@ -1,0 +1,100 @@
+//! Removes the records of followers that their leader does not have.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use storage::{AppendError, Log};
+
+use super::LocalReplica;
+use crate::log_dirs::directories::OpenDirectory;
+
+/// The delay before a failed truncation is repeated.
+const RETRY: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Copy)]
+pub(super) struct Truncation {
+    /// The new log end offset.
+    pub(super) offset: i64,
+    pub(super) leader_epoch: i32,
+    /// Whether the log loses all records, and also starts at the offset.
+    pub(super) restarts: bool,
+}
+
+/// Truncations in the same log directory.
+pub(super) type Truncations = Vec<(Arc<LocalReplica>, Truncation)>;
+
+/// Repeats the truncations until they succeed or their leader epochs end.
+pub(super) async fn run(truncations: Truncations) {
+    truncations.iter().for_each(|(replica, truncation)| report(&replica.log(), truncation));
+    let mut has_warned = false;
+    loop {
+        let attempt = truncations.clone();
+        match quorum::spawn_blocking(move || execute(&attempt)).await {
+            Ok(Ok(())) => break,
+            Ok(Err(error)) if !std::mem::replace(&mut has_warned, true) => {
+                tracing::warn!(%error, "the follower cannot truncate its logs; retrying every second");
+            }
+            _ => {}
+        }
+        tokio::time::sleep(RETRY).await;
+    }
+    truncations.iter().for_each(|(replica, truncation)| replica.truncated(truncation.leader_epoch));
+}
+
+fn report(log: &Log, truncation: &Truncation) {
+    let (partition, from, to) = (log.id(), log.log_end_offset(), truncation.offset);
+    if to < log.high_watermark() {
+        tracing::warn!(%partition, from, to, "the follower truncates committed records, which an uncleanly elected leader does not have");
+    } else if to < from {
+        tracing::info!(%partition, from, to, "the follower truncates records that the leader does not have");
+    } else if truncation.restarts {
+        tracing::info!(%partition, from, to, "the follower continues at the leader's log start offset");
+    }
+}
+
+fn execute(truncations: &Truncations) -> Result<(), AppendError> {
+    let Some((first, _)) = truncations.first() else { return Ok(()) };
+    let directory = first.directory();
+    let _truncating = directory.truncating.lock();
+    let mut shortened = Vec::new();
+    let current = truncations.iter().filter(|(replica, truncation)| replica.is_in_epoch(truncation.leader_epoch));
+    for (replica, Truncation { offset, leader_epoch, restarts }) in current {
+        let start = if *restarts { Some(*offset) } else { start_of_new_copy(replica, *offset)? };
+        match start.map(|start| replica.log().restart_at(start, *leader_epoch)) {
+            None => shortened.push((replica.log(), *offset, *leader_epoch)),
+            Some(Ok(()) | Err(AppendError::Leadership(_))) => {}
+            Some(error) => return error,
+        }
+    }
+    Ok(directory.dir.truncate_logs(&shortened)?)
+}
+
+/// Returns the offset from which a follower must copy its log again, if a truncation at `offset` would lose keys. Blocks on disk I/O.
+fn start_of_new_copy(replica: &LocalReplica, offset: i64) -> Result<Option<i64>, AppendError> {
+    let log = replica.log();
+    if !log.truncation_loses_keys(offset)? {
+        return Ok(None);
+    }
+    // With an empty log, this replica would lose all records if it became the leader.
+    if replica.is_electable() {
+        tracing::error!(
+            partition = %log.id(), offset,
+            "the leader has lost committed records of a compacted topic, so this follower can lack older values of their keys. \
+             Move the replica to another broker with `yeoul reassign-partitions`"
+        );
+        return Ok(None);
+    }
+    tracing::warn!(partition = %log.id(), offset, "the follower copies its log again, because compaction may have replaced older values with the truncated records");
+    Ok(Some(log.log_start_offset()))
+}
+
+/// Prevents further truncations of earlier leader epochs, and completes a truncation that has begun. Otherwise a follower could report
+/// records to its new leader and remove them afterwards. Blocks on disk I/O.
+pub(crate) fn complete(log: &Arc<Log>, directory: &OpenDirectory, leader_epoch: i32) -> Result<(), AppendError> {
+    if log.fence_truncations(leader_epoch) {
+        let _truncating = directory.truncating.lock();
+        // This removes no further records.
+        log.truncate(i64::MAX, leader_epoch)?;
+    }
+    Ok(())
+}

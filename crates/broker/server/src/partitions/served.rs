@@ -1,0 +1,228 @@
+//! The partitions that this broker leads or follows, and their logs.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use host::HashMap;
+use host::threads::{Mutex, RwLock};
+use protocol::{ErrorCode, Uuid};
+use replica::Replica;
+use storage::{Log, LogDir};
+use tokio::time::Instant;
+
+use crate::log_dirs::acknowledgements::Acknowledgements;
+use crate::meters::{PartitionCounts, PartitionMeter};
+use crate::partitions::replication::LocalReplica;
+
+/// A partition that this broker leads or follows.
+#[derive(Clone)]
+pub(crate) struct Partition {
+    /// A follower serves only the fetches of consumers (KIP-392).
+    pub(crate) leads: bool,
+    /// From the metadata. The log lacks this id if its `partition.metadata` is missing.
+    pub(crate) topic_id: Uuid,
+    pub(crate) log: Arc<Log>,
+    /// The log directory that contains the log.
+    pub(crate) log_dir: Arc<LogDir>,
+    /// The requests that wait for the journal of this directory.
+    pub(crate) acknowledgements: Arc<Acknowledgements>,
+    pub(crate) leader_epoch: i32,
+    /// `None` if the partition has a single replica.
+    pub(crate) replica: Option<Arc<LocalReplica>>,
+    /// The number of in-sync replicas, including this one.
+    pub(crate) in_sync: usize,
+    /// `min.insync.replicas`.
+    pub(crate) in_sync_min: usize,
+    /// The counters of the partition.
+    pub(crate) meter: Arc<PartitionMeter>,
+}
+
+impl Partition {
+    /// Checks a request against the rules of the replication. A single replica passes all checks.
+    pub(crate) fn check(&self, check: impl FnOnce(&Replica) -> Result<(), ErrorCode>) -> Result<(), ErrorCode> {
+        self.replica.as_ref().map_or(Ok(()), |replica| replica.check(check))
+    }
+
+    /// Fails if the leader epoch has ended since the request found the partition.
+    pub(crate) fn check_still_leads(&self) -> Result<(), ErrorCode> {
+        self.check(|rules| rules.check_leader(Some(self.leader_epoch)).map_err(|_| ErrorCode::NotLeaderOrFollower))
+    }
+
+    /// Fails if the leader epoch has ended since the request found the partition, or if this follower is not in sync.
+    pub(crate) fn check_readable(&self) -> Result<(), ErrorCode> {
+        let is_readable = self.replica.as_ref().map_or(self.leads, |replica| replica.is_readable(self.leader_epoch));
+        is_readable.then_some(()).ok_or(ErrorCode::NotLeaderOrFollower)
+    }
+
+    /// Whether acks=all requests are accepted.
+    pub(crate) fn has_enough_in_sync(&self) -> bool {
+        self.in_sync >= self.in_sync_min
+    }
+
+    /// Returns the counts since this broker began to serve the partition.
+    pub(crate) fn counts(&self) -> PartitionCounts {
+        self.meter.read(&self.log)
+    }
+
+    /// Like [`check_leader_epoch`](Partition::check_leader_epoch), but only -1 means no epoch. Lower numbers count as an old epoch.
+    pub(crate) fn check_claimed_epoch(&self, claimed: i32) -> Result<(), ErrorCode> {
+        if claimed < -1 { Err(ErrorCode::FencedLeaderEpoch) } else { self.check_leader_epoch(claimed) }
+    }
+
+    /// Compares the client's leader epoch with the current one (KIP-320). Negative numbers mean that the client sent no epoch.
+    pub(crate) fn check_leader_epoch(&self, claimed: i32) -> Result<(), ErrorCode> {
+        match claimed {
+            ..0 => Ok(()),
+            older if older < self.leader_epoch => Err(ErrorCode::FencedLeaderEpoch),
+            newer if newer > self.leader_epoch => Err(ErrorCode::UnknownLeaderEpoch),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// The partitions by topic and number. The lock for reading is never held during disk access.
+///
+/// A change of an entry wakes the watchers of its log, because a fetch session does not look up its parked partitions.
+#[derive(Default)]
+pub(crate) struct Partitions {
+    topics: RwLock<HashMap<Uuid, Vec<Option<Arc<Partition>>>>>,
+    /// The counts of partitions that this broker no longer serves, so that the broker's totals never decrease.
+    past: Mutex<PartitionCounts>,
+    pub(crate) isr_changes: IsrChanges,
+}
+
+/// Counts the changes of in-sync replicas during leaderships of this broker.
+#[derive(Default)]
+pub(crate) struct IsrChanges {
+    pub(crate) shrinks: AtomicU64,
+    pub(crate) expands: AtomicU64,
+}
+
+impl IsrChanges {
+    fn note(&self, before: &Partition, after: &Partition) {
+        self.shrinks.fetch_add((after.in_sync < before.in_sync).into(), Ordering::Relaxed);
+        self.expands.fetch_add((after.in_sync > before.in_sync).into(), Ordering::Relaxed);
+    }
+}
+
+impl Partitions {
+    /// Returns a partition that this broker leads.
+    pub(crate) fn get(&self, topic_id: Uuid, number: i32) -> Option<Arc<Partition>> {
+        self.in_any_role(topic_id, number).filter(|partition| partition.leads)
+    }
+
+    /// Looks up a partition again. Returns `None` if this broker no longer leads it.
+    pub(crate) fn current(&self, earlier: &Partition) -> Option<Arc<Partition>> {
+        self.get(earlier.topic_id, earlier.log.id().partition)
+    }
+
+    pub(crate) fn in_any_role(&self, topic_id: Uuid, number: i32) -> Option<Arc<Partition>> {
+        let topics = self.topics.read();
+        topics.get(&topic_id)?.get(usize::try_from(number).ok()?)?.clone()
+    }
+
+    /// Waits until all in-sync followers have the records below `end_offset`. The leader must have flushed them.
+    pub(crate) async fn committed(&self, led: &Partition, end_offset: i64, deadline: Instant) -> Result<(), ErrorCode> {
+        match self.replica_of(led)? {
+            Some(replica) => replica.committed(led.leader_epoch, end_offset, deadline).await,
+            None => Ok(()),
+        }
+    }
+
+    /// A reassignment can add followers to a single replica during a flush. They can join the ISR and lead without the flushed records.
+    fn replica_of(&self, led: &Partition) -> Result<Option<Arc<LocalReplica>>, ErrorCode> {
+        if led.replica.is_some() {
+            return Ok(led.replica.clone());
+        }
+        match self.current(led) {
+            Some(current) if current.leader_epoch == led.leader_epoch => Ok(current.replica.clone()),
+            _ => Err(ErrorCode::NotLeaderOrFollower),
+        }
+    }
+
+    pub(crate) fn put(&self, topic_id: Uuid, number: i32, partition: Arc<Partition>) {
+        let Ok(index) = usize::try_from(number) else { return };
+        let mut topics = self.topics.write();
+        let topic = topics.entry(topic_id).or_default();
+        if topic.len() <= index {
+            topic.resize(index + 1, None);
+        }
+        let Some(before) = topic[index].replace(Arc::clone(&partition)) else { return };
+        drop(topics);
+        if before.leads && partition.leads {
+            self.isr_changes.note(&before, &partition);
+        }
+        before.log.wake_watchers();
+    }
+
+    /// Rejects the requests that need the leader from now on.
+    pub(crate) fn stop_leading(&self, topic_id: Uuid, number: i32) {
+        if let Some(led) = self.get(topic_id, number) {
+            self.put(topic_id, number, Arc::new(Partition { leads: false, ..Partition::clone(&led) }));
+        }
+    }
+
+    pub(crate) fn remove(&self, topic_id: Uuid, number: i32) {
+        let Ok(index) = usize::try_from(number) else { return };
+        let mut topics = self.topics.write();
+        let Some(removed) = topics.get_mut(&topic_id).and_then(|topic| topic.get_mut(index)?.take()) else { return };
+        self.keep_counts([&*removed]);
+        drop(topics);
+        removed.log.wake_watchers();
+    }
+
+    fn keep_counts<'a>(&self, partitions: impl IntoIterator<Item = &'a Partition>) {
+        let mut past = self.past.lock();
+        partitions.into_iter().for_each(|partition| *past += partition.counts());
+    }
+
+    /// Returns the meter of a partition. The meter is kept while this broker serves the partition.
+    pub(crate) fn meter(&self, topic_id: Uuid, number: i32) -> Arc<PartitionMeter> {
+        self.in_any_role(topic_id, number).map_or_else(Arc::default, |known| Arc::clone(&known.meter))
+    }
+
+    /// Returns all partitions, in no particular order.
+    pub(crate) fn all(&self) -> Vec<Arc<Partition>> {
+        self.topics.read().values().flatten().flatten().cloned().collect()
+    }
+
+    /// Returns the ids of the topics with a partition on this broker.
+    pub(crate) fn topic_ids(&self) -> Vec<Uuid> {
+        self.topics.read().keys().copied().collect()
+    }
+
+    /// Returns the partitions of a topic, ordered by number.
+    pub(crate) fn of_topic(&self, topic_id: Uuid) -> Vec<Arc<Partition>> {
+        self.topics.read().get(&topic_id).map(|topic| topic.iter().flatten().cloned().collect()).unwrap_or_default()
+    }
+
+    /// Returns all partitions, and the counts of the partitions that this broker no longer serves.
+    pub(crate) fn all_and_past(&self) -> (Vec<Arc<Partition>>, PartitionCounts) {
+        let topics = self.topics.read();
+        let all = topics.values().flatten().flatten().cloned().collect();
+        (all, *self.past.lock())
+    }
+
+    /// Removes and returns the partitions whose logs are in this directory.
+    pub(crate) fn remove_in(&self, log_dir: &Arc<LogDir>) -> Vec<Arc<Partition>> {
+        let mut topics = self.topics.write();
+        let slots = topics.values_mut().flatten();
+        let is_there = |slot: &&mut Option<Arc<Partition>>| {
+            slot.as_ref().is_some_and(|partition| Arc::ptr_eq(&partition.log_dir, log_dir))
+        };
+        let removed: Vec<_> = slots.filter(is_there).filter_map(Option::take).collect();
+        drop(topics);
+        self.keep_counts(removed.iter().map(|partition| &**partition));
+        removed.iter().for_each(|partition| partition.log.wake_watchers());
+        removed
+    }
+
+    /// Frees the entry of a topic whose partitions were removed.
+    pub(crate) fn remove_topic(&self, topic_id: Uuid) {
+        self.topics.write().remove(&topic_id);
+    }
+
+    pub(crate) fn clear(&self) {
+        self.topics.write().clear();
+    }
+}
