@@ -18,7 +18,7 @@ use quorum::{Changed, CommittedImage, Quorum, QuorumError, watch};
 use thiserror::Error;
 
 use crate::api::AutomaticTopics;
-use crate::api::client_metrics::ClientMetrics;
+use crate::api::telemetry::client_metrics::ClientMetrics;
 use crate::coordinators::groups::{Groups, RegexResolver};
 use crate::coordinators::share::StateChannel;
 use crate::coordinators::share::coordinators::ShareStates;

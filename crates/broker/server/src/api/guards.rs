@@ -7,8 +7,11 @@ use authorizer::{Check, checks};
 use protocol::messages::{self as m, FetchResponse};
 use protocol::{ErrorCode, Listener, Request};
 
+use super::Call;
 use super::forwarding::Forwardable;
-use super::{Call, add_partitions_to_txn, alter_replica_log_dirs, offset_commit, txn_offset_commit};
+use super::groups::offset_commit;
+use super::topics::alter_replica_log_dirs;
+use super::transactions::{add_partitions_to_txn, txn_offset_commit};
 use crate::security::access::Access;
 
 /// The checks of a whole request.
@@ -161,7 +164,7 @@ impl Guard for m::FetchRequest {
         }
         // This check precedes the session, because the session of a follower replaces and evicts other sessions.
         crate::partitions::fetch_sessions::follower_id(self)?;
-        Some(super::fetch::refused_request(self, access.check_cluster(checks::fetch::FOLLOWER).err()?))
+        Some(super::records::fetch::refused_request(self, access.check_cluster(checks::fetch::FOLLOWER).err()?))
     }
 }
 
@@ -189,7 +192,7 @@ impl Guard for m::InitProducerIdRequest {
             }
             Some(id) => access.check(TRANSACTION, id),
         };
-        checked.err().map(super::init_producer_id::refused)
+        checked.err().map(super::transactions::init_producer_id::refused)
     }
 }
 
@@ -214,7 +217,10 @@ impl Guard for m::AddPartitionsToTxnRequest {
 
 impl Guard for m::WriteTxnMarkersRequest {
     fn denial(&self, access: &Access, _: &Call) -> Option<m::WriteTxnMarkersResponse> {
-        Some(super::write_txn_markers::refused(self, access.check_cluster(checks::write_txn_markers::CLUSTER).err()?))
+        Some(super::transactions::write_txn_markers::refused(
+            self,
+            access.check_cluster(checks::write_txn_markers::CLUSTER).err()?,
+        ))
     }
 }
 

@@ -2,89 +2,38 @@
 //!
 //! An API is enabled only by its row in the table: the table dispatches requests, and the ApiVersions response is built from it. Each
 //! request type implements [`Handle`]. [`Call`] encodes the response in the version of the request.
+//!
+//! The handlers are in a folder for each area: `records`, `topics`, `groups`, `share`, `transactions`, `configs`, `security`, `cluster` and
+//! `telemetry`. The other modules serve several areas:
+//!
+//! | module | task |
+//! |---|---|
+//! | `lists`, `guards` | before a handler: the memory of a request, and the permissions for it as a whole |
+//! | `throttling`, `auditing`, `finished` | around and after a handler: quotas, the audit trail, metrics |
+//! | `forwarding`, `envelope`, `inspect` | requests that another node or the console passes on |
+//! | `cluster_view`, `new_leaders`, `operations` | parts of responses |
 
-pub(crate) mod client_metrics;
+mod cluster;
+mod configs;
+mod groups;
+mod records;
+mod security;
+mod share;
+pub(crate) mod telemetry;
+mod topics;
+mod transactions;
 
-mod acls;
-mod add_offsets_to_txn;
-mod add_partitions_to_txn;
-mod alter_configs;
-mod alter_partition_reassignments;
-mod alter_replica_log_dirs;
-mod alter_share_group_offsets;
-mod api_versions;
 mod auditing;
-mod automatic_topics;
-mod client_quotas;
 mod cluster_view;
-mod consumer_group_describe;
-mod consumer_group_heartbeat;
-mod create_partitions;
-mod create_topics;
-mod delegation_tokens;
-mod delete_groups;
-mod delete_records;
-mod delete_share_group_offsets;
-mod delete_topics;
-mod describe_cluster;
-mod describe_configs;
-mod describe_groups;
-mod describe_log_dirs;
-mod describe_producers;
-mod describe_quorum;
-mod describe_share_group_offsets;
-mod describe_topic_partitions;
-mod describe_transactions;
-mod elect_leaders;
-mod end_txn;
 mod envelope;
-mod fetch;
-mod find_coordinator;
 mod finished;
 mod forwarding;
-mod get_telemetry_subscriptions;
 mod guards;
-mod heartbeat;
-mod incremental_alter_configs;
-mod init_producer_id;
 pub(crate) mod inspect;
-mod join_group;
-mod leave_group;
-mod list_config_resources;
-mod list_groups;
-mod list_offsets;
-mod list_partition_reassignments;
-mod list_transactions;
 mod lists;
-mod metadata;
-mod metadata_quorum;
 mod new_leaders;
-mod nodes;
-mod offset_commit;
-mod offset_delete;
-mod offset_fetch;
-mod offset_for_leader_epoch;
 mod operations;
-mod produce;
-mod push_telemetry;
-mod raft_voters;
-mod sasl;
-mod scram_credentials;
-mod share_acknowledge;
-mod share_fetch;
-mod share_group_describe;
-mod share_group_heartbeat;
-mod share_group_state;
-mod streams_group_describe;
-mod streams_group_heartbeat;
-mod streams_group_topology_description_update;
-mod sync_group;
 mod throttling;
-mod txn_offset_commit;
-mod unregister_broker;
-mod unregister_controller;
-mod update_features;
-mod write_txn_markers;
 
 use std::future::Future;
 use std::net::{IpAddr, SocketAddr};
@@ -130,20 +79,23 @@ use protocol::{
 };
 use tokio::time::Instant;
 
-pub(crate) use add_partitions_to_txn::add_partitions_to_txn;
 use auditing::{Noting, Recording};
-pub(crate) use automatic_topics::{AutomaticTopics, request_topic};
+use cluster::{api_versions, metadata_quorum};
 use cluster_view::ClusterView;
-pub(crate) use describe_transactions::describe_transactions;
 use finished::{RequestInfo, Ticket};
 use guards::Guard;
-pub(crate) use list_transactions::list_transactions;
 use lists::{Estimator, Listing, OFFSET_WEIGHTS, SETTINGS_BYTES, WEIGHTS};
+use records::produce;
+use security::sasl;
+use telemetry::client_metrics::Client;
 use throttling::Throttle;
-pub(crate) use write_txn_markers::write_marker;
+pub(crate) use topics::automatic_topics::{AutomaticTopics, request_topic};
+pub(crate) use transactions::add_partitions_to_txn::add_partitions_to_txn;
+pub(crate) use transactions::describe_transactions::describe_transactions;
+pub(crate) use transactions::list_transactions::list_transactions;
+pub(crate) use transactions::write_txn_markers::write_marker;
 
 use crate::Broker;
-use crate::api::client_metrics::Client;
 use crate::coordinators::share::deliveries::Deliveries;
 use crate::membership::active_controller;
 use crate::monitoring::inspection::wire::INSPECT;
@@ -453,7 +405,7 @@ impl Call {
     }
 
     /// Returns the cluster as this client sees it.
-    fn view<'a>(&self, broker: &'a Broker, image: &'a ::metadata::Image) -> ClusterView<'a> {
+    fn view<'a>(&self, broker: &'a Broker, image: &'a metadata::Image) -> ClusterView<'a> {
         ClusterView { image, listener_name: broker.listener_name(self.peer.listener) }
     }
 

@@ -16,7 +16,7 @@ use tokio::sync::mpsc::UnboundedSender;
 use tokio::task::JoinSet;
 
 use super::{Server, ServerOptions, StartError, log_dirs};
-use crate::api::client_metrics::ClientMetrics;
+use crate::api::telemetry::client_metrics::ClientMetrics;
 use crate::coordinators::groups::{self, Groups};
 use crate::coordinators::share::coordinators::ShareStates;
 use crate::coordinators::transactions::producer_ids::ProducerIds;

@@ -11,7 +11,7 @@ use protocol::messages::{
 use protocol::scram::ScramMechanism;
 
 use super::{Audited, Before, Results, cut};
-use crate::api::delegation_tokens::new_token;
+use crate::api::security::delegation_tokens::new_token;
 use crate::security::audit::{Acl, Change, Entries, Resource};
 use crate::security::delegation_tokens::{find_by_hmac, secret_key};
 

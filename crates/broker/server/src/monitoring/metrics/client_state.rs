@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use super::family::{Family, Value};
 use crate::Broker;
-use crate::api::client_metrics::{INSTANCE_BYTES, INSTANCES_MAX};
+use crate::api::telemetry::client_metrics::{INSTANCE_BYTES, INSTANCES_MAX};
 use crate::security::delegation_tokens;
 
 pub(super) fn of_tables(broker: &Broker) -> [Family; 4] {

@@ -1,6 +1,6 @@
 //! SASL on the listeners: their settings, the sources of credentials, and the counters of logins.
 //!
-//! [`sasl::server`] contains the rules, and `api::sasl` executes their steps.
+//! [`sasl::server`] contains the rules, and `api::security::sasl` executes their steps.
 
 mod settings;
 mod signing_keys;

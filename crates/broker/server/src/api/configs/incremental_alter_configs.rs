@@ -1,0 +1,124 @@
+//! IncrementalAlterConfigs (KIP-339): the controller decides, and the response is sent when this broker has applied the settings.
+
+use authorizer::{Check, checks};
+use config::LogLevel;
+use controller::SecurityChange;
+use metadata::ResourceType;
+use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
+use protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
+use protocol::{ErrorCode, Listener};
+
+use super::alter_configs::{Outcome, RemoteOutcomes, outcome, undecided, warn_unsupported};
+use crate::api::Call;
+use crate::api::forwarding::{Forwardable, forward_change};
+use crate::security::access::Access;
+use crate::{Broker, ChangeError};
+
+/// Removes a setting.
+const DELETE: i8 = 1;
+
+impl Forwardable for IncrementalAlterConfigsRequest {
+    async fn decide(&self, broker: &Broker, call: &Call) -> Result<IncrementalAlterConfigsResponse, ChangeError> {
+        let response =
+            broker.change(|context, _| controller::incremental_alter_configs(context, self, call.listener)).await?;
+        carry_out(broker, self, &response);
+        Ok(response)
+    }
+
+    async fn delegate(&self, broker: &Broker, call: &Call) -> IncrementalAlterConfigsResponse {
+        let local = controller::precheck_incremental_alter_configs(
+            &broker.published().image,
+            &broker.config(),
+            self,
+            call.listener,
+        );
+        let rest = Self { resources: undecided(&self.resources, &local), ..*self };
+        let mut remote = RemoteOutcomes::new();
+        if !rest.resources.is_empty() {
+            for result in forward_change(&rest, broker, call).await.responses {
+                remote.insert((result.resource_type, result.resource_name), (result.error_code, result.error_message));
+            }
+        }
+        let merged = self.resources.iter().zip(local).map(|(resource, local)| {
+            result(resource, outcome(local, remote.remove(&(resource.resource_type, resource.resource_name.clone()))))
+        });
+        let response = IncrementalAlterConfigsResponse { responses: merged.collect(), ..Default::default() };
+        carry_out(broker, self, &response);
+        response
+    }
+
+    fn take_denied(&mut self, access: &Access, call: &Call) -> Option<IncrementalAlterConfigsResponse> {
+        let mut responses = Vec::new();
+        // No node parses the values of a denied resource (CVE-2026-112375).
+        self.resources.retain(|resource| {
+            let checked = access.check(check_of(resource, call.listener), &resource.resource_name);
+            checked.inspect_err(|error| responses.push(result(resource, (error.code(), None)))).is_ok()
+        });
+        Some(IncrementalAlterConfigsResponse { responses, ..Default::default() })
+    }
+
+    fn add_denied(response: &mut IncrementalAlterConfigsResponse, denied: IncrementalAlterConfigsResponse) {
+        response.responses.extend(denied.responses);
+    }
+
+    fn security_change(&self, broker: &Broker) -> Option<SecurityChange> {
+        SecurityChange::of_incremental(&broker.published().image, &broker.config(), self)
+    }
+
+    fn take_invalid(&mut self, index: usize, message: String) -> Option<IncrementalAlterConfigsResponse> {
+        let invalid = result(&self.resources.remove(index), (ErrorCode::InvalidRequest.code(), Some(message)));
+        Some(IncrementalAlterConfigsResponse { responses: vec![invalid], ..Default::default() })
+    }
+
+    fn refused(&self, _: i16, error: ErrorCode, error_message: Option<String>) -> IncrementalAlterConfigsResponse {
+        let responses = self.resources.iter().map(|resource| result(resource, (error.code(), error_message.clone())));
+        IncrementalAlterConfigsResponse { responses: responses.collect(), ..Default::default() }
+    }
+}
+
+fn check_of(resource: &AlterConfigsResource, listener: Listener) -> Check {
+    use checks::incremental_alter_configs::{CLUSTER, CONTROLLER_LOGGER, GROUP, TOPIC};
+    match ResourceType(resource.resource_type) {
+        ResourceType::TOPIC => TOPIC,
+        ResourceType::GROUP => GROUP,
+        ResourceType::BROKER_LOGGER if listener == Listener::Controller => CONTROLLER_LOGGER,
+        _ => CLUSTER,
+    }
+}
+
+/// Applies changes of log levels, which are not part of the metadata. Logs a warning for settings without effect.
+fn carry_out(broker: &Broker, request: &IncrementalAlterConfigsRequest, response: &IncrementalAlterConfigsResponse) {
+    let changed = request
+        .resources
+        .iter()
+        .zip(&response.responses)
+        .filter(|(_, result)| !request.validate_only && result.error_code == ErrorCode::None.code());
+    for (resource, _) in changed {
+        if ResourceType(resource.resource_type) == ResourceType::BROKER_LOGGER {
+            set_levels(broker, resource);
+            continue;
+        }
+        let set = resource.configs.iter().filter(|config| config.config_operation != DELETE);
+        let names = set.map(|config| config.name.as_str());
+        warn_unsupported(ResourceType(resource.resource_type), &resource.resource_name, names);
+    }
+}
+
+fn set_levels(broker: &Broker, resource: &AlterConfigsResource) {
+    let Some(loggers) = &broker.loggers else { return };
+    let change = |config: &AlterableConfig| match config.config_operation {
+        DELETE => None,
+        _ => config.value.as_deref().and_then(LogLevel::from_name),
+    };
+    loggers.set(resource.configs.iter().map(|config| (config.name.as_str(), change(config))));
+    for config in &resource.configs {
+        let level = change(config).map_or("inherited from the root logger", LogLevel::name);
+        tracing::info!(logger = config.name, level, "changed the level of a logger");
+    }
+}
+
+fn result(resource: &AlterConfigsResource, (error_code, error_message): Outcome) -> AlterConfigsResourceResponse {
+    let (resource_type, resource_name) = (resource.resource_type, resource.resource_name.clone());
+    AlterConfigsResourceResponse { error_code, error_message, resource_type, resource_name }
+}

@@ -1,0 +1,7 @@
+//! Describes and changes settings and client quotas.
+
+mod alter_configs;
+mod client_quotas;
+mod describe_configs;
+mod incremental_alter_configs;
+mod list_config_resources;

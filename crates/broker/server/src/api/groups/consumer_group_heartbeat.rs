@@ -1,0 +1,75 @@
+//! ConsumerGroupHeartbeat (KIP-848, KIP-1082).
+
+use std::sync::Arc;
+
+use authorizer::checks;
+use coordinator::{Rejection, Reply, Request, validate_heartbeat};
+use protocol::ErrorCode;
+use protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
+
+use crate::Broker;
+use crate::api::guards::Guard;
+use crate::api::{Call, Handle};
+use crate::coordinators::groups;
+use crate::coordinators::shell::error_code_of;
+use crate::monitoring::changes;
+use crate::network::Started;
+use crate::node::long_work::run_blocking;
+use crate::security::access::Access;
+
+/// A longer regular expression, in bytes, can take milliseconds to compile.
+const SHORT_REGEX_BYTES_MAX: usize = 256;
+
+impl Guard for ConsumerGroupHeartbeatRequest {
+    fn denial(&self, access: &Access, _: &Call) -> Option<ConsumerGroupHeartbeatResponse> {
+        let mut topics = self.subscribed_topic_names.iter().flatten();
+        let checked = access.check(checks::consumer_group_heartbeat::GROUP, &self.group_id);
+        let checked = checked
+            .and_then(|()| topics.try_for_each(|topic| access.check(checks::consumer_group_heartbeat::TOPIC, topic)));
+        checked.err().map(|error| Rejection::from(error).into())
+    }
+}
+
+impl Handle for ConsumerGroupHeartbeatRequest {
+    fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
+        if let Err(rejection) = check(&self, broker, &call) {
+            return call.done(&ConsumerGroupHeartbeatResponse::from(rejection));
+        }
+        let (group_id, caller) = (self.group_id.clone(), call.caller(broker));
+        let newcomer = (self.member_epoch == 0).then(|| Arc::clone(&call.client_id));
+        let holder = call.holder();
+        let reply = broker.groups.request_for(Some(&holder), Request::ConsumerGroupHeartbeat { caller, request: self });
+        let (broker, peer) = (Arc::clone(broker), Arc::clone(&call.peer));
+        call.settling(async move {
+            match reply.await {
+                Ok(Reply::ConsumerGroupHeartbeat(response, regex)) => {
+                    if let Some(client_id) = newcomer.filter(|_| response.error_code == 0) {
+                        changes::note_join(&broker, &group_id, &client_id);
+                    }
+                    if let Some(regex) = regex {
+                        groups::resolve(broker, peer, holder, group_id, regex);
+                    }
+                    response
+                }
+                other => ConsumerGroupHeartbeatResponse { error_code: error_code_of(&other), ..Default::default() },
+            }
+        })
+    }
+}
+
+fn check(request: &ConsumerGroupHeartbeatRequest, broker: &Broker, call: &Call) -> Result<(), Rejection> {
+    if let Err(remedy) = groups::check_consumer_protocol(broker) {
+        let problem = "the consumer group protocol is disabled";
+        let hint = format!("set group.protocol=classic on the consumer, or {remedy}");
+        if broker.meters.rejected_protocols.admit(broker.host.clock.monotonic()).is_some() {
+            let (client, group) = (call.peer.address, &request.group_id);
+            tracing::warn!(%client, group, hint, "the broker rejected a consumer, because {problem}");
+        }
+        return Err(Rejection::new(ErrorCode::UnsupportedVersion, format!("{problem}: {hint}")));
+    }
+    let validate = || validate_heartbeat(call.version, request, &broker.config().consumer_groups.assignors);
+    match &request.subscribed_topic_regex {
+        Some(regex) if regex.len() > SHORT_REGEX_BYTES_MAX => run_blocking(validate),
+        _ => validate(),
+    }
+}

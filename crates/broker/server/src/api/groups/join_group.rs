@@ -1,0 +1,93 @@
+//! JoinGroup (KIP-62, KIP-345, KIP-394, KIP-559, KIP-800): the response is sent when all members of the next generation have joined.
+
+use std::net::{IpAddr, Ipv6Addr};
+use std::sync::Arc;
+
+use coordinator::{Caller, Reply, Request};
+use host::Random;
+use protocol::ErrorCode;
+use protocol::messages::{JoinGroupRequest, JoinGroupResponse};
+
+use crate::Broker;
+use crate::api::{Call, Handle};
+use crate::coordinators::shell::error_code_of;
+use crate::monitoring::changes;
+use crate::network::Started;
+
+impl Handle for JoinGroupRequest {
+    fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
+        let caller = call.caller(broker);
+        if let Some(reason) = self.reason.as_deref() {
+            tracing::debug!(group = self.group_id, member = self.member_id, reason, "a member joins a group");
+        }
+        let newcomer =
+            self.member_id.is_empty().then(|| (Arc::clone(broker), self.group_id.clone(), Arc::clone(&call.client_id)));
+        let reply = broker
+            .groups
+            .request_for(Some(&call.holder()), Request::JoinGroup { version: call.version, caller, request: self });
+        call.gathering(async move {
+            match reply.await {
+                Ok(Reply::JoinGroup(response)) => {
+                    let is_admitted =
+                        matches!(response.error_code.into(), ErrorCode::None | ErrorCode::MemberIdRequired);
+                    if let Some((broker, group, client_id)) = newcomer.filter(|_| is_admitted) {
+                        changes::note_join(&broker, &group, &client_id);
+                    }
+                    response
+                }
+                other => JoinGroupResponse {
+                    error_code: error_code_of(&other),
+                    protocol_name: Some(String::new()),
+                    ..Default::default()
+                },
+            }
+        })
+    }
+}
+
+impl Call {
+    /// Returns the client as a group coordinator sees it.
+    pub(in crate::api) fn caller(&self, broker: &Broker) -> Caller {
+        let librdkafka = self.peer.software.get().filter(|software| software.is_librdkafka());
+        let round_trip = librdkafka.and_then(|software| software.round_trip.get());
+        Caller {
+            librdkafka_round_trip_ms: round_trip.map_or(0, |time| u32::try_from(time.as_millis()).unwrap_or(u32::MAX)),
+            client_id: self.client_id.to_string(),
+            client_host: client_host(self.peer.address.ip()),
+            client_software: self.peer.software.get().map(|known| format!("{} {}", known.name, known.version).into()),
+            random: draw(&*broker.host.random),
+        }
+    }
+}
+
+fn draw(random: &dyn Random) -> u128 {
+    let mut bytes = [0; 16];
+    random.fill(&mut bytes);
+    u128::from_ne_bytes(bytes)
+}
+
+/// Formats an address without a host name as Java does: after a slash, and IPv6 without abbreviation.
+fn client_host(address: IpAddr) -> String {
+    match address.to_canonical() {
+        IpAddr::V4(address) => format!("/{address}"),
+        IpAddr::V6(address) => format!("/{}", groups_of(address)),
+    }
+}
+
+fn groups_of(address: Ipv6Addr) -> String {
+    address.segments().map(|group| format!("{group:x}")).join(":")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn addresses_are_formatted_as_in_java() {
+        let host = |address: &str| client_host(address.parse().unwrap());
+        assert_eq!(host("127.0.0.1"), "/127.0.0.1");
+        assert_eq!(host("::ffff:10.0.0.7"), "/10.0.0.7");
+        assert_eq!(host("::1"), "/0:0:0:0:0:0:0:1");
+        assert_eq!(host("2001:db8::a0:1"), "/2001:db8:0:0:0:0:a0:1");
+    }
+}

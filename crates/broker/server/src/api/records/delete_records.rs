@@ -1,0 +1,102 @@
+//! DeleteRecords (KIP-107): advances log start offsets. The response is sent when the new offsets are durable on all live replicas.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use authorizer::checks;
+use protocol::ErrorCode;
+use protocol::messages::delete_records_request::DeleteRecordsTopic;
+use protocol::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
+use protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+use crate::Broker;
+use crate::api::{Call, Handle};
+use crate::network::Started;
+use crate::node::internal_topics::is_internal;
+use crate::partitions::Partition;
+
+/// The response contains this if the request failed.
+const NO_LOW_WATERMARK: i64 = -1;
+
+/// The requested offsets by topic and partition. If a partition occurs several times, the last one counts, as in Kafka.
+type RequestedOffsets = BTreeMap<String, BTreeMap<i32, i64>>;
+
+/// A partition, and the result of the flush of its new log start offset.
+type Submitted = (Arc<Partition>, Option<oneshot::Receiver<bool>>);
+
+impl Handle for DeleteRecordsRequest {
+    fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
+        let access = call.access(broker);
+        let submitted: Vec<_> = requested_offsets(self.topics)
+            .into_iter()
+            .map(|(topic, offsets)| {
+                let checked = access.check(checks::delete_records::TOPIC, &topic);
+                let submit = |(number, offset)| (number, checked.and_then(|()| submit(broker, &topic, number, offset)));
+                let partitions: Vec<_> = offsets.into_iter().map(submit).collect();
+                (topic, partitions)
+            })
+            .collect();
+        let deadline = Instant::now() + Duration::from_millis(u64::try_from(self.timeout_ms).unwrap_or(0));
+        // The followers can take long, and their fetches must not wait behind this request.
+        Started::Waiting(Box::pin(async move {
+            let mut response = DeleteRecordsResponse::default();
+            for (name, submitted) in submitted {
+                let mut partitions = Vec::new();
+                for (number, submitted) in submitted {
+                    partitions.push(settle(number, submitted, deadline).await);
+                }
+                response.topics.push(DeleteRecordsTopicResult { name, partitions });
+            }
+            call.respond(&response)
+        }))
+    }
+}
+
+fn requested_offsets(topics: Vec<DeleteRecordsTopic>) -> RequestedOffsets {
+    let mut requested = RequestedOffsets::new();
+    for topic in topics.into_iter().filter(|topic| !topic.partitions.is_empty()) {
+        let offsets = topic.partitions.iter().map(|partition| (partition.partition_index, partition.offset));
+        requested.entry(topic.name).or_default().extend(offsets);
+    }
+    requested
+}
+
+fn submit(broker: &Broker, topic: &str, number: i32, offset: i64) -> Result<Submitted, ErrorCode> {
+    let partition = broker.partition_by_name(topic, number);
+    if is_internal(topic) && !matches!(partition, Err(ErrorCode::UnknownTopicOrPartition)) {
+        return Err(ErrorCode::InvalidTopicException);
+    }
+    let partition = partition?;
+    let lsn = partition.log.delete_records(offset).map_err(|error| error.code())?;
+    let waits = lsn.map(|lsn| partition.acknowledgements.wait_for_journal(lsn));
+    Ok((partition, waits))
+}
+
+async fn settle(
+    number: i32,
+    submitted: Result<Submitted, ErrorCode>,
+    deadline: Instant,
+) -> DeleteRecordsPartitionResult {
+    let (low_watermark, error) = match low_watermark(submitted, deadline).await {
+        Ok(offset) => (offset, ErrorCode::None),
+        Err(error) => (NO_LOW_WATERMARK, error),
+    };
+    DeleteRecordsPartitionResult { partition_index: number, low_watermark, error_code: error.code() }
+}
+
+async fn low_watermark(submitted: Result<Submitted, ErrorCode>, deadline: Instant) -> Result<i64, ErrorCode> {
+    let (partition, waits) = submitted?;
+    if let Some(flushed) = waits
+        && !flushed.await.unwrap_or(false)
+    {
+        return Err(ErrorCode::KafkaStorageError);
+    }
+    let log_start = partition.log.log_start_offset();
+    if let Some(replica) = &partition.replica {
+        replica.deleted_below(log_start, deadline).await?;
+    }
+    Ok(log_start)
+}

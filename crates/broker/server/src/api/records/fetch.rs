@@ -1,0 +1,712 @@
+//! Fetch (KIP-227, KIP-320, KIP-392, KIP-516, KIP-951): responds when enough records are available or the maximum wait time has passed.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use authorizer::checks;
+use futures::future::OptionFuture;
+use protocol::messages::fetch_response::{AbortedTransaction, EpochEndOffset, FetchableTopicResponse, PartitionData};
+use protocol::messages::{FetchRequest, FetchResponse};
+use protocol::{ErrorCode, Records, Uuid};
+use quorum::watch;
+use replica::{EpochEnd, FetchPosition, FollowerFetch};
+use storage::{Log, LogSlice, ReadLimit, ReadRequest, SliceData};
+use tokio::time::Instant;
+
+use self::delayed::DelayedFetch;
+use self::throttle::Throttled;
+use crate::Broker;
+use crate::api::{Call, Handle, new_leaders};
+use crate::meters::{Counted, Reader, SliceReads};
+use crate::network::{Done, FileSlice, ReadObserver, Started};
+use crate::partitions::Partition;
+use crate::partitions::fetch_sessions::{
+    Changes, Owner, PartitionKey, Plan, RequestedPartition, SentPartition, Subscription, TopicKey, follower_id,
+    remembered_bytes,
+};
+use crate::security::access::Access;
+
+mod delayed;
+mod nearest;
+mod throttle;
+
+const READ_COMMITTED: i8 = 1;
+/// The number of threads that look up the partitions of one fetch in files.
+const COLD_THREADS: usize = 4;
+/// The memory of a session for denied and unknown partitions. Above it, the consumer continues without a session.
+const USELESS_SESSION_BYTES_MAX: usize = 32 << 10;
+
+impl Handle for FetchRequest {
+    fn start(self, broker: &Arc<Broker>, mut call: Call) -> Started {
+        if follower_id(&self).is_some() {
+            call.exempt_from_quotas();
+        }
+        let draw = broker.host.random.next_u64();
+        let uptime_ms = broker.host.clock.uptime_ms();
+        let access = call.access(broker);
+        if follower_id(&self).is_some() && access.allows(checks::fetch::FOLLOWER, "") {
+            call.peer.is_follower.store(true, Ordering::Relaxed);
+        }
+        let slot = &call.slot();
+        let owner = Owner { principal: &call.peer.identity.principal, slot, acl_fingerprint: access.fingerprint() };
+        let plan = match broker.fetch_sessions.begin(&self, call.version, owner, uptime_ms, draw) {
+            Ok(plan) => plan,
+            Err(error) => {
+                return call.done(&FetchResponse { error_code: error.code(), ..Default::default() });
+            }
+        };
+        let mut fetch = Fetch::new(broker, call, &access, self, plan);
+        if fetch.has_wasteful_session() {
+            broker.fetch_sessions.close(fetch.plan.session_id);
+            if fetch.plan.is_incremental {
+                let error_code = ErrorCode::FetchSessionIdNotFound.code();
+                return fetch.call.done(&FetchResponse { error_code, ..Default::default() });
+            }
+            (fetch.plan.session, fetch.plan.session_id) = (None, 0);
+        }
+        let read = (!is_cold(&fetch.targets)).then(|| read_all(&fetch.targets, fetch.bounds));
+        match read {
+            Some(reading) if fetch.is_complete_with(&reading) => Started::Done(fetch.respond(reading)),
+            read => Started::Waiting(Box::pin(fetch.run(read))),
+        }
+    }
+}
+
+/// Returns the same error for all partitions, without a session.
+pub(in crate::api) fn refused_request(request: &FetchRequest, error: ErrorCode) -> FetchResponse {
+    let responses = request.topics.iter().map(|topic| FetchableTopicResponse {
+        topic: topic.topic.clone(),
+        topic_id: topic.topic_id,
+        partitions: topic.partitions.iter().map(|requested| failed(requested.partition, error)).collect(),
+    });
+    FetchResponse { responses: responses.collect(), ..Default::default() }
+}
+
+fn check_permission(access: &Access, request: &FetchRequest, (topic, _): &PartitionKey) -> Result<(), ErrorCode> {
+    match topic {
+        _ if follower_id(request).is_some() => access.check_cluster(checks::fetch::FOLLOWER),
+        TopicKey::Name(name) => access.check(checks::fetch::TOPIC, name),
+        TopicKey::Id(id) => access.check_topic_id(checks::fetch::TOPIC, *id),
+    }
+}
+
+/// A partition to read.
+#[derive(Clone)]
+struct Target {
+    key: PartitionKey,
+    requested: RequestedPartition,
+    partition: Result<Arc<Partition>, ErrorCode>,
+    /// The end of the last common epoch, if a follower must truncate its log.
+    diverging: Option<EpochEnd>,
+    /// The follower from which a consumer should read instead.
+    preferred_replica: Option<i32>,
+    /// Whether the throttle keeps the records out of this response.
+    is_withheld: bool,
+}
+
+impl Target {
+    /// Finds the partition. The request of a follower also tells the leader which records the follower has.
+    fn new(
+        broker: &Broker,
+        call: &Call,
+        access: &Access,
+        request: &FetchRequest,
+        key: PartitionKey,
+        requested: RequestedPartition,
+    ) -> Target {
+        let is_nearest_allowed = nearest::is_allowed(call, request);
+        let found =
+            check_permission(access, request, &key).and_then(|()| find(broker, &key, &requested, is_nearest_allowed));
+        let noted = match (&found, follower_id(request)) {
+            (Ok(partition), Some(id)) => note_follower(partition, id, request.replica_state.replica_epoch, &requested),
+            _ => Ok(None),
+        };
+        let preferred = |partition: &Arc<Partition>| {
+            nearest::preferred_replica(broker, call, &request.rack_id, partition, requested.fetch_offset)
+        };
+        let preferred_replica = found.as_ref().ok().filter(|_| is_nearest_allowed).and_then(preferred);
+        Target {
+            key,
+            requested,
+            partition: noted.and(found),
+            diverging: noted.ok().flatten(),
+            preferred_replica,
+            is_withheld: false,
+        }
+    }
+
+    /// Reports the changes of a partition whose reader has all records.
+    fn subscribe(&self, changes: &Changes, up_to: ReadLimit) -> Option<Subscription> {
+        let (partition, key, changes) = (self.partition.as_ref().ok()?, self.key.clone(), Arc::clone(changes));
+        let watch = partition.log.watch(Arc::new(move || changes.put(key.clone(), ())));
+        // The next request of the session can have another isolation level.
+        let has_all =
+            self.requested.fetch_offset == partition.log.readable_end(up_to).max(partition.log.high_watermark());
+        (has_all && partition.check_readable().is_ok()).then(|| Box::new(watch) as Subscription)
+    }
+}
+
+fn note_follower(
+    partition: &Partition,
+    broker_id: i32,
+    broker_epoch: i64,
+    requested: &RequestedPartition,
+) -> Result<Option<EpochEnd>, ErrorCode> {
+    let position = FetchPosition {
+        leader_epoch: partition.leader_epoch,
+        offset: requested.fetch_offset,
+        last_fetched_epoch: Some(requested.last_fetched_epoch).filter(|epoch| *epoch >= 0),
+        log_start: requested.log_start_offset,
+    };
+    // Without a leader epoch, the request could describe the log of an earlier leader.
+    let replica = partition.replica.as_ref().filter(|_| requested.current_leader_epoch >= 0);
+    replica.ok_or(ErrorCode::NotLeaderOrFollower)?.follower_fetched(&FollowerFetch {
+        broker_id,
+        broker_epoch,
+        position,
+    })
+}
+
+/// A fetch in progress.
+struct Fetch {
+    broker: Arc<Broker>,
+    call: Call,
+    /// The request without its partitions.
+    request: FetchRequest,
+    plan: Plan,
+    /// The [fingerprint](Access::fingerprint) of the permissions at the start.
+    acl_fingerprint: u128,
+    targets: Arc<Vec<Target>>,
+    throttled: Option<Throttled>,
+    bounds: Bounds,
+    bytes_min: usize,
+    wait_max: Duration,
+    stopping: watch::Receiver<bool>,
+    /// The time that the fetch has waited for records.
+    awaited: Duration,
+}
+
+/// The reason why a waiting fetch continues.
+#[derive(PartialEq, Eq)]
+enum Wakeup {
+    /// The fetch has enough records, its time has passed, it is hurried, or the broker is stopping.
+    Respond,
+    /// An idle partition of the session has changed.
+    IdlePartition,
+}
+
+/// The limits for reads.
+#[derive(Clone, Copy)]
+struct Bounds {
+    bytes_max: usize,
+    up_to: ReadLimit,
+}
+
+impl Bounds {
+    /// Whether the response for a follower is full enough. Searching the files of all partitions for a batch that fits would only delay it.
+    fn is_nearly_reached(self, bytes: usize, partition_bytes_max: usize) -> bool {
+        self.up_to == ReadLimit::Acknowledged && self.bytes_max.saturating_sub(bytes) < bytes.min(partition_bytes_max)
+    }
+}
+
+/// The result of reading one partition.
+struct Read {
+    slice: LogSlice,
+    aborted: Option<Vec<AbortedTransaction>>,
+    diverging: Option<EpochEndOffset>,
+    preferred_replica: Option<i32>,
+}
+
+impl Read {
+    /// Whether the client must continue at another offset or at another broker.
+    fn redirects(&self) -> bool {
+        self.diverging.is_some() || self.preferred_replica.is_some()
+    }
+}
+
+/// The results of reading all partitions.
+#[derive(Default)]
+struct Reading {
+    partitions: Vec<Result<Read, ErrorCode>>,
+    bytes: usize,
+}
+
+impl Reading {
+    /// Whether the response must be sent at once, because of an error or a redirection.
+    fn is_urgent(&self) -> bool {
+        self.partitions.iter().any(|read| read.as_ref().map_or(true, Read::redirects))
+    }
+}
+
+impl Fetch {
+    fn new(broker: &Arc<Broker>, call: Call, access: &Access, request: FetchRequest, mut plan: Plan) -> Fetch {
+        let partitions = std::mem::take(&mut plan.partitions).into_iter();
+        let targets = partitions.map(|(key, requested)| Target::new(broker, &call, access, &request, key, requested));
+        let mut targets: Vec<Target> = targets.collect();
+        let throttled = follower_id(&request).and_then(|follower| Throttled::apply(broker, follower, &mut targets));
+        let delay = throttled.as_ref().and_then(|throttled| throttled.delay).unwrap_or(Duration::MAX);
+        let size = |bytes: i32| usize::try_from(bytes).unwrap_or(0);
+        let up_to = match follower_id(&request) {
+            Some(_) => ReadLimit::Acknowledged,
+            None if request.isolation_level == READ_COMMITTED => ReadLimit::LastStable,
+            None => ReadLimit::HighWatermark,
+        };
+        let admitted_max = call.throttle.as_ref().and_then(|throttle| throttle.fetch_bytes_max()).unwrap_or(usize::MAX);
+        let bytes_max = size(request.max_bytes).min(broker.config().limits.fetch_bytes_max).min(admitted_max);
+        Fetch {
+            targets: Arc::new(targets),
+            throttled,
+            call,
+            plan,
+            acl_fingerprint: access.fingerprint(),
+            bounds: Bounds { bytes_max, up_to },
+            bytes_min: size(request.min_bytes).min(bytes_max),
+            wait_max: crate::api::wait_max(broker, request.max_wait_ms).min(delay),
+            stopping: broker.stopping.clone(),
+            awaited: Duration::ZERO,
+            broker: Arc::clone(broker),
+            request: FetchRequest { topics: Vec::new(), forgotten_topics_data: Vec::new(), ..request },
+        }
+    }
+
+    fn logs(&self) -> impl Iterator<Item = (&Arc<Log>, &RequestedPartition)> {
+        logs(&self.targets)
+    }
+
+    /// Whether the session of a consumer keeps too many denied or unknown partitions. The metadata limits only the other partitions.
+    fn has_wasteful_session(&self) -> bool {
+        use ErrorCode::{TopicAuthorizationFailed, UnknownTopicId, UnknownTopicOrPartition};
+        let is_useless = |target: &&Target| {
+            matches!(target.partition, Err(TopicAuthorizationFailed | UnknownTopicId | UnknownTopicOrPartition))
+        };
+        let useless_bytes =
+            || self.targets.iter().filter(is_useless).map(|target| remembered_bytes(&target.key)).sum::<usize>();
+        self.plan.session.is_some()
+            && follower_id(&self.request).is_none()
+            && useless_bytes() > USELESS_SESSION_BYTES_MAX
+    }
+
+    /// Whether the response can be sent without waiting.
+    fn is_complete_with(&self, reading: &Reading) -> bool {
+        // A session can consist of parked partitions only.
+        let is_empty = self.targets.is_empty() && !self.plan.is_incremental;
+        self.wait_max.is_zero() || is_empty || reading.bytes >= self.bytes_min || reading.is_urgent()
+    }
+
+    /// Waits until there are enough records, then responds. `read` contains the first read, if it was already done.
+    async fn run(mut self, read: Option<Reading>) -> Done {
+        let deadline = Instant::now() + self.wait_max;
+        let mut reading = match read {
+            Some(reading) => reading,
+            None => read_anywhere(&self.targets, self.bounds).await,
+        };
+        if !self.is_complete_with(&reading) {
+            self.wait(reading, deadline).await;
+            self.follow_moves();
+            reading = read_anywhere(&self.targets, self.bounds).await;
+        }
+        self.withhold_revoked(&mut reading);
+        self.respond(reading)
+    }
+
+    /// Continues with the new logs of partitions that have moved to another log directory. After an error, a follower would pause, and
+    /// producers would wait for it.
+    fn follow_moves(&mut self) {
+        if self.logs().any(|(log, _)| log.is_deleted()) {
+            for partition in Arc::make_mut(&mut self.targets).iter_mut().flat_map(|target| &mut target.partition) {
+                let current = self.broker.partitions.current(partition);
+                if let Some(current) = current.filter(|current| current.leader_epoch == partition.leader_epoch) {
+                    *partition = current;
+                }
+            }
+        }
+    }
+
+    /// Repeats the checks if the ACLs have changed. Otherwise a waiting client would receive records from after the end of its permission.
+    fn withhold_revoked(&self, reading: &mut Reading) {
+        let access = self.call.access(&self.broker);
+        if access.fingerprint() == self.acl_fingerprint {
+            return;
+        }
+        for (target, read) in self.targets.iter().zip(&mut reading.partitions) {
+            if let Err(error) = check_permission(&access, &self.request, &target.key) {
+                reading.bytes -= std::mem::replace(read, Err(error)).map_or(0, |read| read.slice.data.len());
+            }
+        }
+    }
+
+    /// Waits until the fetch must respond. The parked partitions of a consumer join the fetch when they change.
+    async fn wait(&mut self, reading: Reading, deadline: Instant) {
+        let delayed = DelayedFetch::new(self.bounds.up_to, self.bytes_min);
+        let mut watches = delayed.watch(&self.targets, reading);
+        // A follower must send a new request. Its old position could return it to the ISR after its disk has failed.
+        while self.wait_for(&delayed, deadline).await == Wakeup::IdlePartition && follower_id(&self.request).is_none() {
+            let unparked = Arc::new(self.unpark_changed());
+            let reading = read_anywhere(&unparked, self.bounds).await;
+            Arc::make_mut(&mut self.targets).extend_from_slice(&unparked);
+            if reading.is_urgent() {
+                return;
+            }
+            watches.extend(delayed.watch(&unparked, reading));
+        }
+    }
+
+    fn unpark_changed(&self) -> Vec<Target> {
+        let unparked = self.plan.session.iter().flat_map(|session| session.lock().unpark_changed());
+        let access = self.call.access(&self.broker);
+        unparked
+            .map(|(key, requested)| Target::new(&self.broker, &self.call, &access, &self.request, key, requested))
+            .collect()
+    }
+
+    async fn wait_for(&mut self, delayed: &DelayedFetch, deadline: Instant) -> Wakeup {
+        let _waiting = Counted::new(&self.broker.meters.waiting_fetches);
+        let begun = Instant::now();
+        let changes = self.plan.session.as_ref().map(|session| session.lock().changes());
+        let wakeup = tokio::select! {
+            biased;
+            () = delayed.completed() => Wakeup::Respond,
+            () = tokio::time::sleep_until(deadline) => Wakeup::Respond,
+            () = self.call.peer.hurried() => Wakeup::Respond,
+            _ = self.stopping.wait_for(|stopping| *stopping) => Wakeup::Respond,
+            Some(()) = OptionFuture::from(changes.as_ref().map(|changes| changes.filled())) => Wakeup::IdlePartition,
+        };
+        self.awaited += begun.elapsed();
+        wakeup
+    }
+
+    /// Responds without partitions, because the client exceeds a quota. The session must not note anything as sent.
+    fn respond_throttled(&self) -> Done {
+        // After an empty response to a full request, clients start a new session.
+        let session_id = if self.plan.is_incremental { self.plan.session_id } else { 0 };
+        if session_id != self.plan.session_id {
+            self.broker.fetch_sessions.close(self.plan.session_id);
+        }
+        let response = FetchResponse { session_id, ..Default::default() };
+        self.call.respond(&response).noting(|notes| notes.awaited = self.awaited)
+    }
+
+    fn respond(&self, reading: Reading) -> Done {
+        if self.call.throttle.as_ref().is_some_and(|throttle| !throttle.admit_fetch(reading.bytes)) {
+            return self.respond_throttled();
+        }
+        self.throttled.iter().for_each(|throttled| throttled.record(&self.broker, &reading));
+        let mut files = Vec::new();
+        let mut response = FetchResponse { session_id: self.plan.session_id, ..Default::default() };
+        let changed = self.changed(&reading);
+        let reader = (reading.bytes > 0).then(|| self.reader(&reading));
+        for ((target, read), changed) in self.targets.iter().zip(reading.partitions).zip(changed) {
+            let observer = self.note(target, &read, reader.as_ref());
+            if changed {
+                let file_options = FileOptions { bypass_page_cache: self.broker.bypass_page_cache, observer };
+                let data = match read {
+                    Ok(read) => partition_data(target.key.1, read, file_options, &mut files),
+                    Err(error) => refused(target, error),
+                };
+                topic_of(&mut response, &target.key.0).partitions.push(data);
+            }
+        }
+        new_leaders::add_to_fetch(&self.broker, &self.call, &mut response);
+        self.call.respond_with_files(&response, &files).noting(|notes| {
+            notes.subject = self.logs().next().map(|(log, _)| Arc::clone(&log.id().topic));
+            notes.awaited = self.awaited;
+        })
+    }
+
+    fn now_seconds(&self) -> u64 {
+        self.broker.host.clock.monotonic().as_secs()
+    }
+
+    /// Returns the reader that will receive the records.
+    fn reader(&self, reading: &Reading) -> Arc<Reader> {
+        let now = self.now_seconds();
+        let address = self.call.peer.address.ip();
+        let reader = self.broker.meters.readers.of(&self.call.client_id, address, now);
+        reader.sources.add_response(reading.partitions.iter().map(tail_bytes).sum(), now);
+        reader
+    }
+
+    /// Counts a read. Bytes in files are counted when they are sent.
+    fn note(
+        &self,
+        target: &Target,
+        read: &Result<Read, ErrorCode>,
+        reader: Option<&Arc<Reader>>,
+    ) -> Option<Arc<dyn ReadObserver>> {
+        let partition = target.partition.as_ref().ok()?;
+        let meter = &partition.meter;
+        let slice = match read {
+            Ok(read) => &read.slice,
+            Err(error) => {
+                meter.fetch_failed(*error);
+                return None;
+            }
+        };
+        // As in Kafka, the bytes for followers do not count as consumed.
+        meter.fetched(if self.bounds.up_to == ReadLimit::Acknowledged { 0 } else { slice.data.len() });
+        let in_file = match &slice.data {
+            SliceData::Empty => return None,
+            SliceData::Memory(_) => false,
+            SliceData::File { .. } => true,
+        };
+        let (now, tail_bytes) = (self.now_seconds(), if in_file { 0 } else { slice.data.len() });
+        meter.reads().add_response(tail_bytes, now);
+        let reader = Arc::clone(reader?);
+        let of_both = self.broker.meters.readers.of_partition(&reader, partition.log.id(), now);
+        of_both.iter().for_each(|both| both.add_response(tail_bytes, now));
+        let clock = Arc::clone(&self.broker.host.clock);
+        let reads = SliceReads { partition: Arc::clone(meter), reader, of_both, clock };
+        let sent_slice = || SentSlice { log: Arc::clone(&partition.log), reads };
+        in_file.then(|| Arc::new(sent_slice()) as Arc<dyn ReadObserver>)
+    }
+
+    /// Returns which partitions the response must contain.
+    fn changed(&self, reading: &Reading) -> Vec<bool> {
+        let Some(session) = &self.plan.session else { return vec![true; self.targets.len()] };
+        let sent = self.targets.iter().zip(&reading.partitions);
+        let sent: Vec<_> = sent.map(|(target, read)| (target.key.clone(), sent_partition(read))).collect();
+        let mut session = session.lock();
+        let changed = session.note(&sent);
+        session.park_idle(sent.iter().map(|(key, _)| key), |index, changes| {
+            self.targets[index].subscribe(changes, self.bounds.up_to)
+        });
+        if self.plan.is_incremental { changed } else { vec![true; self.targets.len()] }
+    }
+}
+
+fn find(
+    broker: &Broker,
+    key @ (topic, number): &PartitionKey,
+    requested: &RequestedPartition,
+    is_nearest_allowed: bool,
+) -> Result<Arc<Partition>, ErrorCode> {
+    let led = match topic {
+        TopicKey::Name(name) => broker.partition_by_name(name, *number),
+        TopicKey::Id(id) => broker.partition_by_id(*id, *number),
+    };
+    let partition = match led {
+        Err(ErrorCode::NotLeaderOrFollower) if is_nearest_allowed => nearest::follower(broker, key),
+        led => led,
+    }?;
+    partition.check_leader_epoch(requested.current_leader_epoch)?;
+    Ok(partition)
+}
+
+fn logs(targets: &[Target]) -> impl Iterator<Item = (&Arc<Log>, &RequestedPartition)> {
+    targets.iter().filter_map(|target| Some((&target.partition.as_ref().ok()?.log, &target.requested)))
+}
+
+/// Whether reading may wait for the disk.
+fn is_cold(targets: &[Target]) -> bool {
+    let is_cold =
+        |target: &Target| target.partition.as_ref().is_ok_and(|found| found.log.is_cold(target.requested.fetch_offset));
+    targets.iter().any(|target| !target.is_withheld && is_cold(target))
+}
+
+/// Reads all partitions, on blocking threads if the disk may be needed.
+async fn read_anywhere(targets: &Arc<Vec<Target>>, bounds: Bounds) -> Reading {
+    if !is_cold(targets) {
+        return read_all(targets, bounds);
+    }
+    let requested: usize = logs(targets).map(|(_, requested)| requested.bytes_max).sum();
+    // If all requested bytes fit into the response, the partitions can be read in parallel.
+    let threads = if requested <= bounds.bytes_max { COLD_THREADS } else { 1 };
+    let share = targets.len().div_ceil(threads).max(1);
+    let shares = (0..targets.len()).step_by(share).map(|from| {
+        let targets = Arc::clone(targets);
+        let to = targets.len().min(from + share);
+        quorum::spawn_blocking(move || read_all(&targets[from..to], bounds))
+    });
+    let mut all = Reading { partitions: Vec::with_capacity(targets.len()), bytes: 0 };
+    for read in futures::future::join_all(shares).await {
+        let read = read.unwrap_or_default();
+        all.bytes += read.bytes;
+        all.partitions.extend(read.partitions);
+    }
+    all.partitions.resize_with(targets.len(), || Err(ErrorCode::UnknownServerError));
+    all
+}
+
+/// Reads the partitions in order until the response is full.
+fn read_all(targets: &[Target], mut bounds: Bounds) -> Reading {
+    let mut reading = Reading { partitions: Vec::with_capacity(targets.len()), bytes: 0 };
+    for target in targets {
+        let read = read_one(target, bounds, reading.bytes);
+        reading.bytes += read.as_ref().map_or(0, |read| read.slice.data.len());
+        reading.partitions.push(read);
+        if bounds.is_nearly_reached(reading.bytes, target.requested.bytes_max) {
+            bounds.bytes_max = reading.bytes;
+        }
+    }
+    reading
+}
+
+fn read_one(target: &Target, bounds: Bounds, bytes_before: usize) -> Result<Read, ErrorCode> {
+    let partition = target.partition.as_ref().map_err(|error| *error)?;
+    let read = read_log(&partition.log, target, bounds, bytes_before);
+    // Check after the read, because a truncation by the next leader can overtake it.
+    partition.check_readable().and(read)
+}
+
+fn read_log(log: &Log, target: &Target, bounds: Bounds, bytes_before: usize) -> Result<Read, ErrorCode> {
+    let RequestedPartition { fetch_offset: offset, bytes_max, last_fetched_epoch, .. } = target.requested;
+    let left = bounds.bytes_max.saturating_sub(bytes_before);
+    let diverging = match target.diverging {
+        Some(EpochEnd { epoch, end_offset }) => Some(EpochEndOffset { epoch, end_offset }),
+        // The rules of the replica have already checked a follower's position.
+        None if bounds.up_to == ReadLimit::Acknowledged => None,
+        None => diverging(log, last_fetched_epoch, offset)?,
+    };
+    // A diverging reader must truncate first, and a redirected consumer reads from the follower.
+    let needs_records = diverging.is_none() && target.preferred_replica.is_none() && !target.is_withheld;
+    let max_bytes = if needs_records { bytes_max.min(left) } else { 0 };
+    let offset = diverging.as_ref().map_or(offset, |diverging| diverging.end_offset);
+    // The first batch is always returned as a whole, so that readers with small limits make progress.
+    let min_one_batch = bytes_before == 0 && needs_records;
+    let request = ReadRequest { offset, max_bytes, min_one_batch, up_to: bounds.up_to };
+    let (slice, aborted) = if bounds.up_to == ReadLimit::LastStable {
+        let (slice, aborted) = log.read_with_aborted(request).map_err(|error| error.code())?;
+        (slice, Some(aborted.iter().map(aborted_transaction).collect()))
+    } else {
+        (log.read(request).map_err(|error| error.code())?, None)
+    };
+    Ok(Read { slice, aborted, diverging, preferred_replica: target.preferred_replica })
+}
+
+/// Returns the end of the reader's last epoch, if the reader has read past it: it then has records that this log does not contain
+/// (KIP-595). Fails with `OFFSET_OUT_OF_RANGE` if the log cannot know the epoch.
+fn diverging(log: &Log, last_fetched_epoch: i32, fetch_offset: i64) -> Result<Option<EpochEndOffset>, ErrorCode> {
+    if last_fetched_epoch < 0 {
+        return Ok(None);
+    }
+    let known = log.end_offset_for_epoch(last_fetched_epoch);
+    let (epoch, end_offset) = known.ok_or(ErrorCode::OffsetOutOfRange)?;
+    let agrees = epoch == last_fetched_epoch && end_offset >= fetch_offset;
+    Ok((!agrees).then_some(EpochEndOffset { epoch, end_offset }))
+}
+
+fn aborted_transaction(entry: &storage::AbortedTransaction) -> AbortedTransaction {
+    AbortedTransaction { producer_id: entry.producer_id, first_offset: entry.first_offset }
+}
+
+fn sent_partition(read: &Result<Read, ErrorCode>) -> SentPartition {
+    match read {
+        Ok(read @ Read { slice, .. }) => SentPartition {
+            high_watermark: slice.high_watermark,
+            log_start_offset: slice.log_start_offset,
+            has_records: !slice.data.is_empty(),
+            has_failed: read.redirects(),
+        },
+        Err(_) => SentPartition { high_watermark: -1, log_start_offset: -1, has_records: false, has_failed: true },
+    }
+}
+
+/// Returns the topic's entry in the response. Consecutive partitions of a topic share one entry.
+fn topic_of<'a>(response: &'a mut FetchResponse, key: &TopicKey) -> &'a mut FetchableTopicResponse {
+    let (topic, topic_id) = match key {
+        TopicKey::Name(name) => (&**name, Uuid::ZERO),
+        TopicKey::Id(id) => ("", *id),
+    };
+    let responses = &mut response.responses;
+    if responses.last().is_none_or(|last| last.topic != topic || last.topic_id != topic_id) {
+        let topic = topic.to_owned();
+        responses.push(FetchableTopicResponse { topic, topic_id, ..Default::default() });
+    }
+    let last = responses.len() - 1;
+    &mut responses[last]
+}
+
+/// Returns the number of bytes that were read from memory.
+fn tail_bytes(read: &Result<Read, ErrorCode>) -> usize {
+    match read {
+        Ok(Read { slice: LogSlice { data: SliceData::Memory(batches), .. }, .. }) => {
+            batches.iter().map(bytes::Bytes::len).sum()
+        }
+        _ => 0,
+    }
+}
+
+/// Reports how a slice of a log file was read while it is sent.
+struct SentSlice {
+    log: Arc<Log>,
+    reads: SliceReads,
+}
+
+impl ReadObserver for SentSlice {
+    fn was_in_page_cache(&self, bytes: usize) {
+        self.reads.was_in_page_cache(bytes);
+    }
+
+    fn was_on_disk(&self, bytes: usize, waited: Duration) {
+        self.reads.was_on_disk(bytes, waited);
+    }
+
+    fn was_unreadable(&self, error: &io::Error) {
+        self.log.note_unreadable(error);
+    }
+}
+
+/// The options for sending a slice of a file.
+struct FileOptions {
+    bypass_page_cache: bool,
+    observer: Option<Arc<dyn ReadObserver>>,
+}
+
+fn partition_data(
+    partition_index: i32,
+    read: Read,
+    file_options: FileOptions,
+    files: &mut Vec<FileSlice>,
+) -> PartitionData {
+    let Read { slice, aborted, diverging, preferred_replica } = read;
+    PartitionData {
+        partition_index,
+        high_watermark: slice.high_watermark,
+        last_stable_offset: slice.last_stable_offset,
+        log_start_offset: slice.log_start_offset,
+        diverging_epoch: diverging.unwrap_or_default(),
+        aborted_transactions: aborted,
+        preferred_read_replica: preferred_replica.unwrap_or(-1),
+        records: records(slice.data, file_options, files),
+        ..Default::default()
+    }
+}
+
+fn refused(target: &Target, error: ErrorCode) -> PartitionData {
+    // Like Kafka: an empty list if the partition is unknown or denied, otherwise null.
+    let is_hidden = is_unknown(error) || error == ErrorCode::TopicAuthorizationFailed;
+    PartitionData {
+        aborted_transactions: (target.partition.is_err() && is_hidden).then(Vec::new),
+        ..failed(target.key.1, error)
+    }
+}
+
+fn failed(partition_index: i32, error: ErrorCode) -> PartitionData {
+    PartitionData {
+        partition_index,
+        error_code: error.code(),
+        high_watermark: -1,
+        records: Records::Bytes(bytes::Bytes::new()),
+        ..Default::default()
+    }
+}
+
+fn is_unknown(error: ErrorCode) -> bool {
+    matches!(error, ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId)
+}
+
+fn records(data: SliceData, file_options: FileOptions, files: &mut Vec<FileSlice>) -> Records {
+    match data {
+        SliceData::Empty => Records::Bytes(bytes::Bytes::new()),
+        SliceData::Memory(batches) => Records::Chunks(batches),
+        SliceData::File { file, position, len, cold_reads, .. } => {
+            let id = u32::try_from(files.len()).unwrap_or(u32::MAX);
+            let FileOptions { bypass_page_cache, observer } = file_options;
+            let cold_reads = bypass_page_cache.then_some(cold_reads);
+            files.push(FileSlice { file, position, len, cold_reads, observer });
+            Records::External { len, id }
+        }
+    }
+}

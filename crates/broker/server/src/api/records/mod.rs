@@ -1,0 +1,9 @@
+//! Writes and reads the records of partitions.
+
+pub(super) mod fetch;
+pub(super) mod produce;
+
+mod delete_records;
+mod describe_producers;
+mod list_offsets;
+mod offset_for_leader_epoch;

@@ -1,0 +1,472 @@
+//! Produce (KIP-98, KIP-219, KIP-467, KIP-516): appends each batch to its log, and responds after the flush. With acks=all,
+//! it also waits for the flush of all in-sync followers.
+
+mod late_retry;
+mod records;
+mod rules;
+mod transaction;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use protocol::messages::produce_request::TopicProduceData;
+use protocol::messages::produce_response::{BatchIndexAndErrorMessage, PartitionProduceResponse, TopicProduceResponse};
+use protocol::messages::{ProduceRequest, ProduceResponse};
+use protocol::{ErrorCode, Message, Reader, Uuid};
+use storage::{AppendError, AppendInfo, Appended, Log, LogDir, Origin, Position};
+use tokio::sync::{Notify, oneshot};
+use tokio::time::Instant;
+
+use self::rules::{ACKS_ALL, Rules};
+use crate::Broker;
+use crate::api::{Call, new_leaders};
+use crate::coordinators::transactions::verification::Verification;
+use crate::log_dirs::acknowledgements::Acknowledgements;
+use crate::log_dirs::producer_memory::{NO_ROOM, NO_ROOM_MESSAGE};
+use crate::network::{CloseReason, Done, Replicating, Started};
+use crate::node::long_work::{self, TURN_MAX};
+use crate::partitions::Partition;
+
+/// Decodes and starts a request. The log then changes the batches in place, in the memory of the frame.
+pub(in crate::api) fn start(broker: &Arc<Broker>, call: Call, reader: Reader) -> Started {
+    let frame = reader.into_rest();
+    let mut request = match ProduceRequest::decode(&mut Reader::new(frame.clone()), call.version) {
+        Ok(request) => request,
+        Err(error) => return Started::Done(Done::Close(error.into())),
+    };
+    call.throttle.iter().for_each(|throttle| throttle.charge_bytes(call.request_bytes));
+    let records = records::take(&mut request, frame);
+    let mut work = Work::new(broker, &call, request, records);
+    if work.needs_coordinator() {
+        return Started::Asking(Box::pin(async move { work.append_when_ready(&call).await.replicate(call) }));
+    }
+    work.append(None);
+    if work.is_waiting() {
+        return Started::Working(Box::pin(work.finish_when_ready(call)));
+    }
+    match work.into_outcome(&call) {
+        outcome if outcome.unacknowledged.is_empty() => Started::Done(outcome.finish(&call)),
+        outcome if !outcome.has_followers() => Started::Settling(Box::pin(outcome.settle(call))),
+        outcome => Started::Done(outcome.replicate(call)),
+    }
+}
+
+/// The batch for a partition, and its state.
+struct PartitionBatch {
+    topic: usize,
+    index: i32,
+    bytes: usize,
+    state: BatchState,
+}
+
+impl PartitionBatch {
+    fn append_if_ready(&mut self, turn: Option<&Turn>, now_ms: i64) {
+        let is_ready =
+            |dir: &Arc<LogDir>| turn.is_some_and(|turn| Arc::ptr_eq(&turn.log_dir, dir)) || !dir.journal().is_busy();
+        self.state = match self.take_state() {
+            BatchState::Waiting(pending) if is_ready(&pending.partition.log_dir) => append(pending, self.index, now_ms),
+            unchanged => unchanged,
+        };
+    }
+
+    /// Starts again if the partition has another log or leader epoch now. A verification does not survive such a change.
+    fn refresh(&mut self, broker: &Broker, verification: Option<&Verification>) {
+        let successor = self.waiting().and_then(|pending| pending.successor(broker));
+        self.state = match (self.take_state(), successor) {
+            (BatchState::Waiting(pending), Some(partition)) => {
+                BatchState::begin(broker, verification, partition, pending.records)
+                    .unwrap_or_else(|error| BatchState::Refused(refused(self.index, error)))
+            }
+            (unchanged, _) => unchanged,
+        };
+    }
+
+    fn waiting(&self) -> Option<&Pending> {
+        if let BatchState::Waiting(pending) = &self.state { Some(pending) } else { None }
+    }
+
+    fn take_state(&mut self) -> BatchState {
+        std::mem::replace(&mut self.state, BatchState::Refused(PartitionProduceResponse::default()))
+    }
+}
+
+/// A batch before its append.
+struct Pending {
+    partition: Arc<Partition>,
+    records: BytesMut,
+    origin: Origin,
+}
+
+impl Pending {
+    fn successor(&self, broker: &Broker) -> Option<Arc<Partition>> {
+        let Partition { log, leader_epoch, .. } = &*self.partition;
+        let current = broker.partitions.current(&self.partition)?;
+        (current.leader_epoch != *leader_epoch || !Arc::ptr_eq(&current.log, log)).then_some(current)
+    }
+}
+
+enum BatchState {
+    /// The batch waits for the transaction coordinator.
+    Unverified(Pending),
+    /// The batch waits: the journal is busy, or the log is moving to another log directory.
+    Waiting(Pending),
+    Appended(Arc<Partition>, Appended),
+    Refused(PartitionProduceResponse),
+}
+
+/// A request whose batches are being appended.
+struct Work {
+    broker: Arc<Broker>,
+    acks: i16,
+    deadline: Instant,
+    /// Topic names and ids, in the order of the request.
+    topics: Vec<(String, Uuid)>,
+    batches: Vec<PartitionBatch>,
+    verification: Option<Verification>,
+}
+
+impl Work {
+    /// `records` contains the records of all partitions, in the order of the request.
+    fn new(broker: &Arc<Broker>, call: &Call, request: ProduceRequest, records: Vec<BytesMut>) -> Work {
+        let rules = Rules::of(broker, call, &request, &records);
+        let mut records = records.into_iter();
+        let mut topics = Vec::with_capacity(request.topic_data.len());
+        let mut batches = Vec::new();
+        // The response omits topics without partitions.
+        for topic in request.topic_data.into_iter().filter(|topic| !topic.partition_data.is_empty()) {
+            let topic_index = topics.len();
+            topics.push((topic.name.clone(), topic.topic_id));
+            batches.extend(split(broker, call, &rules, &topic, topic_index, &mut records));
+        }
+        let deadline = Instant::now() + Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
+        let verification = rules.verification.unwrap_or_default();
+        Work { broker: Arc::clone(broker), acks: request.acks, deadline, topics, batches, verification }
+    }
+
+    fn needs_coordinator(&self) -> bool {
+        self.verification.is_some() && self.batches.iter().any(|batch| matches!(batch.state, BatchState::Unverified(_)))
+    }
+
+    fn is_waiting(&self) -> bool {
+        self.batches.iter().any(|batch| matches!(batch.state, BatchState::Waiting(..)))
+    }
+
+    /// Appends all waiting batches. Some may have to wait longer, because the journal is busy or the log is moving. `turn` is the turn in one
+    /// of the log directories.
+    fn append(&mut self, turn: Option<Turn>) {
+        let clock = &self.broker.host.clock;
+        let (now_ms, begun) = (clock.now_ms(), clock.monotonic());
+        let mut batches = self.batches.iter_mut();
+        while let Some(batch) = batches.next() {
+            batch.append_if_ready(turn.as_ref(), now_ms);
+            // Decompressing a batch of some kilobytes can produce hundreds of megabytes.
+            if batches.len() > 0 && clock.monotonic() - begun > TURN_MAX {
+                return long_work::run_blocking(|| {
+                    batches.for_each(|batch| batch.append_if_ready(turn.as_ref(), now_ms))
+                });
+            }
+        }
+    }
+
+    async fn finish_when_ready(self, call: Call) -> Done {
+        let outcome = self.append_when_ready(&call).await;
+        if outcome.has_followers() { outcome.replicate(call) } else { outcome.settle(call).await }
+    }
+
+    /// Appends the remaining batches as soon as possible, until the request times out.
+    async fn append_when_ready(mut self, call: &Call) -> Outcome {
+        loop {
+            let mut turn = None;
+            if self.needs_coordinator() {
+                self.verify().await;
+            } else if let Some(partition) = self.first_waiting() {
+                turn = self.await_turn(&partition).await;
+            } else {
+                return self.into_outcome(call);
+            }
+            self.batches.iter_mut().for_each(|batch| batch.refresh(&self.broker, self.verification.as_ref()));
+            self.append(turn);
+        }
+    }
+
+    async fn await_turn(&mut self, partition: &Partition) -> Option<Turn> {
+        let ready = ready(partition, self.waiting_bytes(&partition.log_dir));
+        tokio::time::timeout_at(self.deadline, ready).await.inspect_err(|_| self.time_out()).ok()?
+    }
+
+    fn first_waiting(&self) -> Option<Arc<Partition>> {
+        self.batches.iter().find_map(PartitionBatch::waiting).map(|pending| Arc::clone(&pending.partition))
+    }
+
+    /// Returns the size of the records that wait for a log directory.
+    fn waiting_bytes(&self, log_dir: &Arc<LogDir>) -> usize {
+        let waiting = self.batches.iter().filter_map(PartitionBatch::waiting);
+        waiting
+            .filter(|pending| Arc::ptr_eq(&pending.partition.log_dir, log_dir))
+            .map(|pending| pending.records.len())
+            .sum()
+    }
+
+    fn time_out(&mut self) {
+        for batch in &mut self.batches {
+            if matches!(batch.state, BatchState::Waiting(..)) {
+                batch.state = BatchState::Refused(refused(batch.index, ErrorCode::RequestTimedOut));
+            }
+        }
+    }
+
+    fn into_outcome(self, call: &Call) -> Outcome {
+        let (mut unacknowledged, mut uncommitted) = (Unacknowledged::default(), Vec::new());
+        let mut responses: Vec<TopicProduceResponse> = self
+            .topics
+            .into_iter()
+            .map(|(name, topic_id)| TopicProduceResponse { name, topic_id, ..Default::default() })
+            .collect();
+        for batch in self.batches {
+            let response = match batch.state {
+                BatchState::Appended(partition, appended) => {
+                    unacknowledged.add(self.acks, &partition, &appended);
+                    uncommitted.extend((self.acks == ACKS_ALL).then(|| Uncommitted {
+                        place: (batch.topic, responses[batch.topic].partition_responses.len()),
+                        partition,
+                        end_offset: appended.last_offset + 1,
+                        bytes: batch.bytes,
+                    }));
+                    accepted(batch.index, &appended)
+                }
+                BatchState::Refused(response) => response,
+                BatchState::Unverified(_) | BatchState::Waiting(_) => refused(batch.index, ErrorCode::RequestTimedOut),
+            };
+            responses[batch.topic].partition_responses.push(response);
+        }
+        // A transactional producer aborts before it changes its epoch, so it writes no duplicates.
+        if self.verification.is_none() {
+            call.peer.rejected_batches.revise(&mut responses);
+        }
+        let response = ProduceResponse { responses, ..Default::default() };
+        Outcome { broker: self.broker, acks: self.acks, deadline: self.deadline, response, unacknowledged, uncommitted }
+    }
+}
+
+/// Returns the batches of a topic, or errors for those that are rejected.
+fn split(
+    broker: &Broker,
+    call: &Call,
+    rules: &Rules,
+    topic: &TopicProduceData,
+    topic_index: usize,
+    records: &mut impl Iterator<Item = BytesMut>,
+) -> Vec<PartitionBatch> {
+    let batches = topic.partition_data.iter().zip(records).map(|(data, records)| {
+        let bytes = records.len();
+        let admitted = rules.admit(broker, call, topic, data.index, records);
+        let state = admitted.unwrap_or_else(|error| BatchState::Refused(refused(data.index, error)));
+        PartitionBatch { topic: topic_index, index: data.index, bytes, state }
+    });
+    batches.collect()
+}
+
+fn append(Pending { partition, records, origin }: Pending, index: i32, now_ms: i64) -> BatchState {
+    let info = AppendInfo { leader_epoch: partition.leader_epoch, now_ms, origin };
+    let size = records.len();
+    let appended = match late_retry::append_or_find(&partition.log, records, info) {
+        Err(AppendError::Frozen(records)) => return BatchState::Waiting(Pending { partition, records, origin }),
+        done => done,
+    };
+    partition.meter.produced();
+    match appended {
+        Ok(appended) => BatchState::Appended(partition, appended),
+        // The request contains no leader epoch, so the client must not learn which epoch was wrong.
+        Err(AppendError::Leadership(_)) => BatchState::Refused(refused(index, ErrorCode::NotLeaderOrFollower)),
+        Err(error) => {
+            partition.meter.produce_failed(error.code(), size);
+            BatchState::Refused(append_error(&partition.log, index, &error))
+        }
+    }
+}
+
+/// The turn of a request to append records to a log directory.
+struct Turn {
+    log_dir: Arc<LogDir>,
+    bytes: usize,
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        self.log_dir.journal().end_turn(self.bytes);
+    }
+}
+
+/// Waits until a partition accepts `bytes` again. Returns `None` if it was moving to another log directory.
+async fn ready(partition: &Partition, bytes: usize) -> Option<Turn> {
+    let moved = Arc::new(Notify::new());
+    let notice = Arc::clone(&moved);
+    let _watch = partition.log.watch(Arc::new(move || notice.notify_one()));
+    if partition.log.is_frozen() {
+        moved.notified().await;
+        return None;
+    }
+    let (sender, begun) = oneshot::channel();
+    let log_dir = Arc::clone(&partition.log_dir);
+    // If the request has timed out already, this ends the turn.
+    let begin = move || drop(sender.send(Turn { log_dir, bytes }));
+    partition.log_dir.journal().wait_for_turn(bytes, Box::new(begin));
+    begun.await.ok()
+}
+
+fn accepted(index: i32, appended: &Appended) -> PartitionProduceResponse {
+    PartitionProduceResponse {
+        index,
+        base_offset: appended.base_offset,
+        log_append_time_ms: appended.log_append_time_ms,
+        log_start_offset: appended.log_start_offset,
+        ..Default::default()
+    }
+}
+
+fn refused(index: i32, error: ErrorCode) -> PartitionProduceResponse {
+    let error_message = (error == NO_ROOM).then(|| NO_ROOM_MESSAGE.to_owned());
+    PartitionProduceResponse { index, error_code: error.code(), error_message, base_offset: -1, ..Default::default() }
+}
+
+fn append_error(log: &Log, index: i32, error: &AppendError) -> PartitionProduceResponse {
+    let faults = error.record_errors().iter();
+    let record_errors = faults.map(|fault| BatchIndexAndErrorMessage {
+        batch_index: fault.batch_index,
+        batch_index_error_message: Some(fault.message_for(log.id())),
+    });
+    let log_start_offset = if includes_log_start(error.code()) { log.log_start_offset() } else { -1 };
+    PartitionProduceResponse {
+        log_start_offset,
+        record_errors: record_errors.collect(),
+        error_message: Some(error.message_for(log.id())),
+        ..refused(index, error.code())
+    }
+}
+
+/// Whether Kafka's response contains the log start offset for this error.
+fn includes_log_start(error: ErrorCode) -> bool {
+    !matches!(
+        error,
+        ErrorCode::CorruptMessage
+            | ErrorCode::MessageTooLarge
+            | ErrorCode::RecordListTooLarge
+            | ErrorCode::KafkaStorageError
+    )
+}
+
+/// The positions that must be acknowledged before the response is sent, by log directory.
+#[derive(Default)]
+struct Unacknowledged {
+    /// The first topic with an appended batch.
+    topic: Option<Arc<str>>,
+    positions: Vec<(Arc<Acknowledgements>, Vec<Position>)>,
+}
+
+impl Unacknowledged {
+    fn is_empty(&self) -> bool {
+        self.positions.is_empty()
+    }
+
+    fn add(&mut self, acks: i16, partition: &Partition, appended: &Appended) {
+        self.topic.get_or_insert_with(|| Arc::clone(&partition.log.id().topic));
+        if acks != 0 {
+            let (acknowledgements, position) = (&partition.acknowledgements, appended.position.clone());
+            match self.positions.iter_mut().find(|(known, _)| Arc::ptr_eq(known, acknowledgements)) {
+                Some((_, positions)) => positions.push(position),
+                None => self.positions.push((Arc::clone(acknowledgements), vec![position])),
+            }
+        }
+    }
+
+    /// Returns whether all records were acknowledged.
+    async fn acknowledged(&mut self) -> bool {
+        let wait = |(acknowledgements, positions): (Arc<Acknowledgements>, _)| acknowledgements.wait(positions);
+        let waits: Vec<_> = std::mem::take(&mut self.positions).into_iter().map(wait).collect();
+        let mut all = true;
+        for wait in waits {
+            all &= wait.await.unwrap_or(false);
+        }
+        all
+    }
+}
+
+/// A batch that must reach all in-sync replicas.
+struct Uncommitted {
+    /// The indexes of the topic and the partition in the response.
+    place: (usize, usize),
+    partition: Arc<Partition>,
+    end_offset: i64,
+    bytes: usize,
+}
+
+/// A request whose batches are appended or rejected.
+struct Outcome {
+    broker: Arc<Broker>,
+    acks: i16,
+    deadline: Instant,
+    /// The response for the case that all replicas store the appended batches.
+    response: ProduceResponse,
+    unacknowledged: Unacknowledged,
+    uncommitted: Vec<Uncommitted>,
+}
+
+impl Outcome {
+    fn has_followers(&self) -> bool {
+        self.uncommitted.iter().any(|batch| batch.partition.replica.is_some())
+    }
+
+    fn replicate(self, call: Call) -> Done {
+        let appended_bytes = self.uncommitted.iter().map(|batch| batch.bytes).sum();
+        let listed: usize = self.response.responses.iter().map(|topic| topic.partition_responses.len()).sum();
+        let result_bytes = (listed - self.uncommitted.len()) * size_of::<PartitionProduceResponse>();
+        Done::Replicating(Replicating { appended_bytes, result_bytes, response: Box::pin(self.settle(call)) })
+    }
+
+    /// Sends the response after all records were acknowledged or lost.
+    async fn settle(mut self, call: Call) -> Done {
+        if !self.unacknowledged.acknowledged().await {
+            let partitions = self.response.responses.iter_mut().flat_map(|topic| &mut topic.partition_responses);
+            for partition in partitions.filter(|partition| partition.error_code == 0) {
+                *partition = refused(partition.index, ErrorCode::KafkaStorageError);
+            }
+        } else if self.has_followers() {
+            let flushed = Instant::now();
+            self.await_followers().await;
+            return self.finish(&call).noting(|notes| notes.followers = flushed.elapsed());
+        } else {
+            self.await_followers().await;
+        }
+        self.finish(&call)
+    }
+
+    async fn await_followers(&mut self) {
+        for Uncommitted { place, partition, end_offset, .. } in &self.uncommitted {
+            if let Err(error) = self.broker.partitions.committed(partition, *end_offset, self.deadline).await {
+                partition.log.expect_late_retries();
+                self.response.responses[place.0].partition_responses[place.1].error_code = error.code();
+            }
+        }
+    }
+
+    fn finish(mut self, call: &Call) -> Done {
+        if self.acks == 0 {
+            return without_response(&self.response);
+        }
+        new_leaders::add_to_produce(&self.broker, call, &mut self.response);
+        call.respond(&self.response).noting(|notes| notes.subject = self.unacknowledged.topic)
+    }
+}
+
+/// With acks=0 there is no response, and an error closes the connection instead.
+fn without_response(response: &ProduceResponse) -> Done {
+    let mut partitions = response.responses.iter().flat_map(|topic| &topic.partition_responses);
+    match partitions.find(|partition| partition.error_code != 0) {
+        None => Done::NoResponse,
+        Some(failed) => {
+            let error = ErrorCode::from(failed.error_code);
+            Done::Close(CloseReason(format!("a batch with acks=0 was rejected with {}", error.name())))
+        }
+    }
+}

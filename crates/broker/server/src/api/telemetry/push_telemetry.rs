@@ -1,0 +1,20 @@
+//! PushTelemetry (KIP-714): accepts metrics of a client. They are checked and dropped, because there is no receiver yet.
+
+use std::sync::Arc;
+
+use protocol::ErrorCode;
+use protocol::messages::{PushTelemetryRequest, PushTelemetryResponse};
+
+use crate::Broker;
+use crate::api::{Call, Handle};
+use crate::network::Started;
+
+impl Handle for PushTelemetryRequest {
+    fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
+        let bytes_max = broker.config().values().size("telemetry.max.bytes");
+        let (client, uptime_ms) = (call.client(self.client_instance_id), broker.host.clock.uptime_ms());
+        let pushed = broker.client_metrics.push(&broker.published(), &client, &self, bytes_max, uptime_ms);
+        let error = pushed.err().unwrap_or(ErrorCode::None);
+        call.done(&PushTelemetryResponse { error_code: error.code(), ..Default::default() })
+    }
+}

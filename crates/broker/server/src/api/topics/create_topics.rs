@@ -1,0 +1,61 @@
+//! CreateTopics: the controller decides, and the response is sent when the topics accept writes.
+
+use authorizer::checks;
+use protocol::ErrorCode;
+use protocol::messages::create_topics_request::CreatableTopic;
+use protocol::messages::create_topics_response::CreatableTopicResult;
+use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
+
+use crate::api::Call;
+use crate::api::forwarding::Forwardable;
+use crate::api::throttling::Mutations;
+use crate::security::access::Access;
+use crate::{Broker, ChangeError};
+
+impl Forwardable for CreateTopicsRequest {
+    async fn decide(&self, broker: &Broker, call: &Call) -> Result<CreateTopicsResponse, ChangeError> {
+        if self.timeout_ms <= 0 {
+            return Ok(self.refused(call.version, ErrorCode::RequestTimedOut, None));
+        }
+        let mutations = Mutations::of(broker, call);
+        let decided = broker.change(|context, _| {
+            mutations.limit(controller::create_topics(context, self), controller::limit_created_topics)
+        });
+        Ok(without_hidden_configs(decided.await?, &call.access(broker)))
+    }
+
+    fn take_denied(&mut self, access: &Access, call: &Call) -> Option<CreateTopicsResponse> {
+        let check = checks::create_topics::TOPIC;
+        let mut topics: Vec<_> =
+            self.topics.extract_if(.., |topic| access.check(check, &topic.name).is_err()).collect();
+        topics.sort_by(|a, b| a.name.cmp(&b.name));
+        topics.dedup_by(|a, b| a.name == b.name);
+        Some(Self { topics, ..*self }.refused(call.version, check.error, Some("Authorization failed.".to_owned())))
+    }
+
+    fn add_denied(response: &mut CreateTopicsResponse, denied: CreateTopicsResponse) {
+        response.topics.extend(denied.topics);
+    }
+
+    fn refused(&self, _: i16, error: ErrorCode, error_message: Option<String>) -> CreateTopicsResponse {
+        let refused = |topic: &CreatableTopic| CreatableTopicResult {
+            name: topic.name.clone(),
+            error_code: error.code(),
+            error_message: error_message.clone(),
+            configs: Some(Vec::new()),
+            ..Default::default()
+        };
+        CreateTopicsResponse { topics: self.topics.iter().map(refused).collect(), ..Default::default() }
+    }
+}
+
+/// Removes the settings and counts of the new topics whose settings the client may not read (KIP-525).
+fn without_hidden_configs(mut response: CreateTopicsResponse, access: &Access) -> CreateTopicsResponse {
+    let check = checks::create_topics::CONFIGS;
+    for topic in response.topics.iter_mut().filter(|topic| topic.error_code == 0 && !access.allows(check, &topic.name))
+    {
+        topic.topic_config_error_code = check.error.code();
+        (topic.num_partitions, topic.replication_factor, topic.configs) = (-1, -1, Some(Vec::new()));
+    }
+    response
+}
