@@ -14,10 +14,11 @@ mod meters;
 mod node;
 mod partitions;
 
-pub use broker::{Broker, ChangeError};
+pub use broker::Broker;
 pub use controller::is_sasl_setting;
 pub use lifecycle::replacement::Replacement;
 pub use lifecycle::{Server, ServerOptions, StartError};
+pub use node::ChangeError;
 pub use node::listeners::BindError;
 pub use node::loggers::Loggers;
 pub use security::preflight::{Secrets, security_errors};

@@ -94,7 +94,7 @@ struct Before {
 
 impl Before {
     fn of(broker: &Broker) -> Before {
-        Before { committed: broker.quorum.image(), config: broker.config() }
+        Before { committed: broker.node.quorum.image(), config: broker.node.config() }
     }
 
     fn image(&self) -> &Image {
@@ -214,7 +214,7 @@ pub(super) fn record_automatic_topics(
         if let Some(changes) = &broker.changes {
             changes.note_request(
                 origin(broker, call, None),
-                start_offset..broker.quorum.high_watermark(),
+                start_offset..broker.node.quorum.high_watermark(),
                 describe.clone(),
             );
         }
@@ -229,8 +229,8 @@ fn origin(broker: &Broker, call: &Call, forwarder: Option<&Peer>) -> Origin {
     let forwarder =
         forwarder.map(|peer| Forwarder { principal: peer.identity.principal.to_string(), address: address(peer) });
     Origin {
-        time: time_text(broker.host.clock.now_ms()),
-        node: broker.node_id,
+        time: time_text(broker.node.host.clock.now_ms()),
+        node: broker.node.id,
         principal: cut(call.peer.identity.principal.as_str()),
         by_token: call.peer.identity.is_from_token,
         address: address(&call.peer),

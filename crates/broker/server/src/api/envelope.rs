@@ -12,8 +12,9 @@ use protocol::{
 };
 
 use super::{Call, Handle, rows_on};
+use crate::Broker;
 use crate::network::{Done, Identity, Peer, Started};
-use crate::{Broker, ChangeError};
+use crate::node::ChangeError;
 
 /// The version of the principal's encoding.
 const PRINCIPAL_VERSION: i16 = 0;
@@ -82,7 +83,7 @@ fn refused(error: ErrorCode) -> EnvelopeResponse {
 /// Sends a request to the active controller in the name of a client, in the version of the call.
 pub(super) async fn send<R: Request>(request: &R, broker: &Broker, call: &Call) -> Result<R::Response, ChangeError> {
     let envelope = seal(request, call).map_err(|_| ChangeError::Rejected(ErrorCode::InvalidRequest))?;
-    let response = broker.ask_controller(&envelope).await?;
+    let response = broker.node.ask_controller(&envelope).await?;
     let decoded = match ErrorCode::from(response.error_code) {
         ErrorCode::None => decode_response::<R>(response.response_data.unwrap_or_default(), call.version),
         error => return Err(ChangeError::Rejected(error)),

@@ -29,7 +29,7 @@ pub(crate) struct RequestInfo {
 pub(super) fn note(broker: &Broker, peer: &Peer, request: &RequestInfo, finish: &Finish) {
     broker.meters.api(request.key).note(request.version, request.request_bytes, finish);
     if let Some(tracer) = &broker.tracer {
-        tracer.offer(&*broker.host.random, || span(broker, peer, request, finish));
+        tracer.offer(&*broker.node.host.random, || span(broker, peer, request, finish));
     }
     log_if_slow(broker, peer, request, finish);
 }
@@ -42,7 +42,7 @@ fn span(broker: &Broker, peer: &Peer, request: &RequestInfo, finish: &Finish) ->
         client_id: Arc::clone(&request.client_id),
         address: peer.address,
         topic: finish.notes.subject.clone(),
-        ended_ms: broker.host.clock.now_ms(),
+        ended_ms: broker.node.host.clock.now_ms(),
         phases: [
             ("request queue", timing.request_queue()),
             ("local", timing.local()),
@@ -57,7 +57,7 @@ fn span(broker: &Broker, peer: &Peer, request: &RequestInfo, finish: &Finish) ->
 }
 
 fn log_if_slow(broker: &Broker, peer: &Peer, request: &RequestInfo, finish: &Finish) {
-    let Some(slow_from) = broker.config.load().monitoring.slow_request else { return };
+    let Some(slow_from) = broker.node.config.load().monitoring.slow_request else { return };
     // Check the total time first: it is short for most requests.
     if finish.timing.total() < slow_from {
         return;
@@ -65,7 +65,7 @@ fn log_if_slow(broker: &Broker, peer: &Peer, request: &RequestInfo, finish: &Fin
     let slowness = slowness(request.key, finish);
     if slowness.took >= slow_from {
         broker.meters.slow_requests.fetch_add(1, Ordering::Relaxed);
-        if let Some(suppressed) = broker.meters.slow.admit(broker.host.clock.monotonic()) {
+        if let Some(suppressed) = broker.meters.slow.admit(broker.node.host.clock.monotonic()) {
             log_slow_request(peer, request, finish, &slowness, suppressed);
         }
     }

@@ -9,11 +9,12 @@ use quorum::QuorumError;
 use tokio::time::timeout;
 
 use super::{Call, Handle, envelope};
+use crate::Broker;
 use crate::network::Started;
+use crate::node::ChangeError;
 use crate::node::controller_channel::has_error;
 use crate::security::access::Access;
 use crate::security::certificates;
-use crate::{Broker, ChangeError};
 
 /// The time that a response waits until this broker has applied the change.
 const APPLY_WAIT_MAX: Duration = Duration::from_secs(2);
@@ -66,7 +67,7 @@ impl<R: Forwardable> Handle for R {
 }
 
 async fn answer<R: Forwardable>(request: &R, broker: &Broker, call: &Call) -> R::Response {
-    if broker.is_active_controller() {
+    if broker.node.is_active_controller() {
         match request.decide(broker, call).await {
             Ok(response) => return response,
             Err(ChangeError::Quorum(QuorumError::NotController)) => {}
@@ -83,7 +84,7 @@ async fn answer_security_change<R: Forwardable>(
     broker: &Arc<Broker>,
     call: &Call,
 ) -> R::Response {
-    let invalid = match broker.logins.check_unchanged(&broker.config(), &change.proposed) {
+    let invalid = match broker.logins.check_unchanged(&broker.node.config(), &change.proposed) {
         Ok(()) => certificates::validate(broker, change.proposed).await.err(),
         Err(message) => Some(message),
     };
@@ -104,13 +105,13 @@ pub(super) async fn forward_change<R: Forwardable>(request: &R, broker: &Broker,
 /// Like [`forward_change`], but the controller checks the permissions of this broker.
 pub(super) async fn send_change<R: Forwardable>(request: &R, broker: &Broker) -> R::Response {
     let failed = |error: ChangeError| request.refused(R::MAX_VERSION, error.code(), Some(error.to_string()));
-    applied(broker.ask_controller(request).await.unwrap_or_else(failed), broker).await
+    applied(broker.node.ask_controller(request).await.unwrap_or_else(failed), broker).await
 }
 
 async fn applied<R: Struct>(response: R, broker: &Broker) -> R {
     if may_be_unapplied(&response) {
         // The change is committed, so the response is correct also if this wait fails.
-        let _ = timeout(APPLY_WAIT_MAX, broker.catch_up()).await;
+        let _ = timeout(APPLY_WAIT_MAX, broker.node.catch_up()).await;
     }
     response
 }
@@ -153,7 +154,7 @@ fn may_be_unapplied(response: &impl Struct) -> bool {
 
 /// Returns Kafka's message for NOT_CONTROLLER.
 fn active_controller_hint(broker: &Broker) -> String {
-    match broker.quorum.leadership().get().leader_id {
+    match broker.node.quorum.leadership().get().leader_id {
         Some(id) => format!("The active controller appears to be node {id}."),
         None => "No controller appears to be active.".to_owned(),
     }

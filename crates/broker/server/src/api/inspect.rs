@@ -30,7 +30,7 @@ const THROTTLE_MAX: Duration = Duration::from_secs(5);
 
 /// Whether a call comes from a connection that another broker has opened for Inspect, as far as its header shows.
 pub(super) fn is_offered(broker: &Broker, call: &Call) -> bool {
-    &*call.client_id == BROKER_CLIENT_ID && broker.inter_broker_listener() == Some(call.peer.listener)
+    &*call.client_id == BROKER_CLIENT_ID && broker.node.inter_broker_listener() == Some(call.peer.listener)
 }
 
 /// Returns the entry of Inspect for an ApiVersions response.
@@ -54,7 +54,7 @@ pub(super) fn start(broker: &Arc<Broker>, call: Call, mut reader: Reader) -> Res
 
 fn check_sender(broker: &Broker, call: &Call, request: &InspectRequest) -> Result<(), ErrorCode> {
     call.access(broker).check_cluster(checks::envelope::CLUSTER)?;
-    let committed = broker.quorum.image();
+    let committed = broker.node.quorum.image();
     let registered = committed.image.cluster.broker(request.broker_id).map(|known| known.incarnation_id);
     let is_proven = registered.is_some_and(|id| Secret::from(&id.0[..]).matches(&request.incarnation_id.0));
     if is_proven { Ok(()) } else { Err(ErrorCode::ClusterAuthorizationFailed) }

@@ -29,10 +29,11 @@ pub(super) type Estimator = fn(&Reader, i16, Weights, usize) -> Option<usize>;
 /// Returns the memory that a request needs beside its frame. Fails if that is more than the whole budget, but a request can always name
 /// all partitions of the cluster.
 pub(super) fn estimate(broker: &Broker, row: &Row, body: &Reader, version: i16) -> Result<usize, CloseReason> {
-    let bytes_max = result_bytes_max(&broker.config.load(), broker.memory);
+    let bytes_max = result_bytes_max(&broker.node.config.load(), broker.node.memory);
     let within = |bytes_max| (row.estimate)(body, version, row.weights, bytes_max);
     let with_partitions = || {
-        let partitions: usize = broker.quorum.image().image.topics.iter().map(|topic| topic.partition_count()).sum();
+        let partitions: usize =
+            broker.node.quorum.image().image.topics.iter().map(|topic| topic.partition_count()).sum();
         // Twice the weights leave room for names and replicas.
         within(bytes_max.saturating_add(partitions * 2 * (row.weights.outer + row.weights.inner)))
     };

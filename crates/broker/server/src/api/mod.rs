@@ -289,7 +289,8 @@ impl Row {
     /// Returns the versions in the schema. An unstable latest version needs `unstable.api.versions.enable`.
     fn versions(&self, broker: &Broker) -> VersionRange {
         let VersionRange { min, max } = self.key.versions().unwrap_or(VersionRange { min: 0, max: -1 });
-        let hides_latest = self.key.is_latest_version_unstable() && !broker.config().limits.allows_unstable_versions;
+        let hides_latest =
+            self.key.is_latest_version_unstable() && !broker.node.config().limits.allows_unstable_versions;
         VersionRange { min, max: max - i16::from(hides_latest) }
     }
 }
@@ -301,7 +302,7 @@ fn rows_on(listener: Listener) -> impl Iterator<Item = &'static Row> {
 
 /// Returns how long a fetch can wait. The idle limit also applies, because a client can vanish without closing its connection.
 fn wait_max(broker: &Broker, max_wait_ms: i32) -> Duration {
-    let idle_max_ms = broker.config.load().limits.connection_idle_max_ms.filter(|ms| *ms >= 0);
+    let idle_max_ms = broker.node.config.load().limits.connection_idle_max_ms.filter(|ms| *ms >= 0);
     Duration::from_millis(u64::try_from(i64::from(max_wait_ms).min(idle_max_ms.unwrap_or(i64::MAX))).unwrap_or(0))
 }
 
@@ -406,7 +407,7 @@ impl Call {
 
     /// Returns the cluster as this client sees it.
     fn view<'a>(&self, broker: &'a Broker, image: &'a metadata::Image) -> ClusterView<'a> {
-        ClusterView { image, listener_name: broker.listener_name(self.peer.listener) }
+        ClusterView { image, listener_name: broker.node.listener_name(self.peer.listener) }
     }
 
     /// Completes the request with this response.
@@ -446,7 +447,7 @@ impl Call {
     where
         F: Future<Output = Done> + Send + 'static,
     {
-        let is_forwarded = !broker.is_active_controller();
+        let is_forwarded = !broker.node.is_active_controller();
         let counts = !is_forwarded || self.request_bytes > LARGE_REQUEST_BYTES;
         let answer = answer(Arc::clone(broker), self);
         let pending = Box::pin(async move { answer.await.noting(|notes| notes.is_forwarded = is_forwarded) });
@@ -500,10 +501,13 @@ impl Requests {
         let request_bytes = frame.len();
         let mut reader = Reader::new(frame);
         let header = decode_request_header(&mut reader)?;
-        let mut call = Call::new(header, Arc::clone(peer), self.broker.listener_kind(peer.listener), request_bytes);
+        let mut call =
+            Call::new(header, Arc::clone(peer), self.broker.node.listener_kind(peer.listener), request_bytes);
         tracing::trace!(api = %call.key, version = call.version, client = &*call.client_id, "request");
         if let Some(software) = peer.software.get() {
-            software.round_trip.get_or_init(|| self.broker.host.clock.monotonic().saturating_sub(software.named_at));
+            software
+                .round_trip
+                .get_or_init(|| self.broker.node.host.clock.monotonic().saturating_sub(software.named_at));
         }
         if call.key == INSPECT && inspect::is_offered(&self.broker, &call) {
             return inspect::start(&self.broker, call, reader);
@@ -539,7 +543,7 @@ impl Service for Requests {
     fn estimate(&self, peer: &Peer, frame: &Bytes) -> Result<usize, CloseReason> {
         let mut body = Reader::new(frame.clone());
         let Ok(header) = decode_request_header(&mut body) else { return Ok(0) };
-        let mut rows = rows_on(self.broker.listener_kind(peer.listener));
+        let mut rows = rows_on(self.broker.node.listener_kind(peer.listener));
         let Some(row) = rows.find(|row| row.key.0 == header.request_api_key) else { return Ok(0) };
         peer.is_follower.fetch_and(row.key == ApiKey::FETCH, Ordering::Relaxed);
         let client_id = header.client_id.unwrap_or_default();
@@ -550,7 +554,7 @@ impl Service for Requests {
 
     fn is_trusted(&self, peer: &Arc<Peer>) -> bool {
         if self.broker.authorizer.is_none() {
-            return connection_limits::role(&self.broker.config(), &self.broker.listeners, peer.listener)
+            return connection_limits::role(&self.broker.node.config(), &self.broker.node.listeners, peer.listener)
                 == Role::Brokers;
         }
         let access = Access::of(&self.broker, peer, ApiKey::ENVELOPE);
@@ -560,7 +564,7 @@ impl Service for Requests {
     }
 
     fn exhausted(&self, shortage: &Shortage) {
-        self.broker.meters.shortages.note(shortage, self.broker.host.clock.monotonic());
+        self.broker.meters.shortages.note(shortage, self.broker.node.host.clock.monotonic());
     }
 
     fn start(&self, peer: &Arc<Peer>, frame: Bytes) -> (Ticket, Started) {
@@ -582,7 +586,7 @@ impl Service for Requests {
 
     fn admit_connection(&self, listener: usize, address: IpAddr) -> Result<(), Duration> {
         // A default for all addresses must not keep the nodes from reaching the quorum.
-        match self.broker.listener_kind(listener) {
+        match self.broker.node.listener_kind(listener) {
             Listener::Controller => Ok(()),
             Listener::Broker => self.broker.quotas.connect(address),
         }
@@ -595,11 +599,11 @@ impl Service for Requests {
 
     fn refused(&self, listener: usize, address: Option<SocketAddr>, principal: Option<&Principal>, refusal: &Refusal) {
         // A stopped quorum closes the connections of other nodes, which have done nothing wrong.
-        if self.broker.stopping.get() {
+        if self.broker.node.stopping.get() {
             return;
         }
-        let now = self.broker.host.clock.monotonic();
-        let name = self.broker.listener_name(listener);
+        let now = self.broker.node.host.clock.monotonic();
+        let name = self.broker.node.listener_name(listener);
         self.broker.meters.refusals.note(name, address, principal, refusal, now);
     }
 
@@ -611,7 +615,7 @@ impl Service for Requests {
         self.broker.meters.connections_changed(peer.listener, -1);
         self.broker.client_metrics.forget_connection(peer.connection_id);
         Deliveries::with_sessions(&self.broker, |sessions| sessions.disconnect(peer.connection_id));
-        if self.broker.listener_kind(peer.listener) == Listener::Controller {
+        if self.broker.node.listener_kind(peer.listener) == Listener::Controller {
             active_controller::connection_closed(&self.broker, peer.connection_id);
         }
     }

@@ -83,17 +83,17 @@ fn has_moved(error_code: i16) -> bool {
 }
 
 fn find(broker: &Broker, call: &Call, topic: (&str, Uuid), number: i32) -> Option<Leader> {
-    find_any(broker, call, topic, number).filter(|leader| leader.id != broker.node_id)
+    find_any(broker, call, topic, number).filter(|leader| leader.id != broker.node.id)
 }
 
 /// Includes this broker. It stays the leader when the share coordinator fences its state, and the member must not look for another.
 fn find_any(broker: &Broker, call: &Call, topic: (&str, Uuid), number: i32) -> Option<Leader> {
     // The publisher ends a leadership before it publishes the image with the new leader.
-    let committed = broker.quorum.image();
+    let committed = broker.node.quorum.image();
     let partition = topic_in(&committed.image, topic)?.partition(number)?;
     let (id, epoch) = (partition.leader, partition.leader_epoch);
     let leader = committed.image.cluster.broker(id).filter(|leader| !leader.fenced)?;
-    let endpoint = broker.endpoint_of(leader, call.peer.listener)?;
+    let endpoint = broker.node.endpoint_of(leader, call.peer.listener)?;
     Some(Leader { id, epoch, host: endpoint.host.clone(), port: endpoint.port.into(), rack: leader.rack.clone() })
 }
 

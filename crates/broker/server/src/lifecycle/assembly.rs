@@ -32,6 +32,7 @@ use crate::monitoring::http::HttpListener;
 use crate::monitoring::sampling::Start;
 use crate::monitoring::status::BrokerStatus;
 use crate::network::Network;
+use crate::node::Node;
 use crate::node::listeners::Listeners;
 use crate::node::memory::{MemoryShares, inflated_bytes};
 use crate::node::outgoing::{Outgoing, Route};
@@ -145,13 +146,25 @@ impl Assembly<'_> {
         let current_config = Arc::new(ArcSwap::from_pointee(config));
         let config = current_config.load_full();
         let client_state = ClientState::new(&current_config, host::memory_bytes(), &host.clock);
-        Broker {
+        let node = Arc::new(Node {
+            id: node_id,
+            cluster_id,
+            epoch: AtomicI64::new(-1),
+            host: host.clone(),
+            memory: MemoryShares::of(host::memory_bytes()),
+            config: current_config,
+            quorum,
+            published,
+            listeners,
             sockets,
             outgoing,
-            cluster_id,
+            controller_channel: Default::default(),
+            broker_channel: Default::default(),
+            loggers: options.loggers.clone(),
+            stopping,
+        });
+        Broker {
             certificates,
-            node_id,
-            quorum,
             membership: Membership::new(Incarnation { node_id, id: random_uuid(&host) }),
             authorizer: config.authorization.clone().map(|rules| Authorizer::new(rules, Arc::clone(&host.clock))),
             partitions: Arc::default(),
@@ -181,8 +194,6 @@ impl Assembly<'_> {
             regex_resolver: groups::RegexResolver::default(),
             pattern_turn: Default::default(),
             timestamp_lookups: Arc::new(tokio::sync::Semaphore::new(TIMESTAMP_LOOKUPS_MAX)),
-            controller_channel: Default::default(),
-            broker_channel: Default::default(),
             automatic_topics: Default::default(),
             producer_ids: ProducerIds::default(),
             fetch_sessions: FetchSessions::new(
@@ -190,7 +201,6 @@ impl Assembly<'_> {
                 Arc::clone(&client_state.fetch_sessions),
             ),
             client_state,
-            memory: MemoryShares::of(host::memory_bytes()),
             producer_memory: Default::default(),
             deliveries: Default::default(),
             client_metrics: ClientMetrics::default(),
@@ -199,16 +209,11 @@ impl Assembly<'_> {
             start: Start::now(&*host.clock),
             quotas: Arc::new(Quotas::new(&config, Arc::clone(&host.clock))),
             logins,
-            meters: Meters::new(listeners.len()),
+            meters: Meters::new(node.listeners.len()),
             tracer: Tracer::start(&config, &host),
-            loggers: options.loggers.clone(),
-            published,
-            config: current_config,
-            listeners,
-            epoch: AtomicI64::new(-1),
+
             bypass_page_cache: options.destage == DestageMode::Direct,
-            stopping,
-            host,
+            node,
         }
     }
 }
@@ -220,9 +225,9 @@ fn publisher(
 ) -> Publisher {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     Publisher {
-        inflated_bytes: inflated_bytes(&broker.config(), host::memory_bytes(), cores),
-        node_id: broker.node_id,
-        clock: Arc::clone(&broker.host.clock),
+        inflated_bytes: inflated_bytes(&broker.node.config(), host::memory_bytes(), cores),
+        node_id: broker.node.id,
+        clock: Arc::clone(&broker.node.host.clock),
         incarnation: broker.membership.incarnation,
         directories: Arc::clone(&broker.directories),
         partitions: Arc::clone(&broker.partitions),
@@ -231,7 +236,7 @@ fn publisher(
         transactions: Arc::clone(&broker.transactions),
         share_states: Arc::clone(&broker.share_states),
         quotas: Arc::clone(&broker.quotas),
-        config: Arc::clone(&broker.config),
+        config: Arc::clone(&broker.node.config),
         published,
         events,
         unusable: HashMap::default(),

@@ -4,7 +4,8 @@ use quorum::{QuorumError, VerifyError};
 use storage::StorageError;
 use thiserror::Error;
 
-use crate::{BindError, ChangeError};
+use crate::BindError;
+use crate::node::ChangeError;
 
 /// The reason why a broker did not start, with advice.
 #[derive(Debug, Error)]

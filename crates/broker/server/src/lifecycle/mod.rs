@@ -87,7 +87,7 @@ impl Server {
 
     /// Returns the address of the console for a browser. `None` if this node shows no console, or only a page about its settings.
     pub fn console_url(&self) -> Option<String> {
-        let (config, address) = (self.broker.config(), self.http_address()?);
+        let (config, address) = (self.broker.node.config(), self.http_address()?);
         let mode = LoginMode::of(&config, address.ip().to_canonical().is_loopback()).ok()?;
         let is_shown = config.monitoring.has_console && !matches!(mode, LoginMode::Unavailable(_));
         let advertised = self.advertised.first().filter(|_| is_shown)?;
@@ -97,7 +97,7 @@ impl Server {
 
     /// Returns the cluster id.
     pub fn cluster_id(&self) -> &str {
-        &self.broker.cluster_id
+        &self.broker.node.cluster_id
     }
 
     /// Returns the logs in the online directories of `log.dirs`.
@@ -115,7 +115,7 @@ impl Server {
         tokio::select! {
             biased;
             reason = self.broker.membership.failed() => reason,
-            error = self.broker.quorum.ended() => {
+            error = self.broker.node.quorum.ended() => {
                 assignments::fatal_reason(&self.broker).unwrap_or_else(|| error.to_string())
             }
         }

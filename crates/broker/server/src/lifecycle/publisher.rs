@@ -20,7 +20,6 @@ use quorum::{CommittedImage, MetadataListener, watch};
 use storage::{AppendError, Log, LogDir, StorageError, TopicIdPartition, TopicPartition};
 use tokio::sync::mpsc::UnboundedSender;
 
-use crate::broker::overrides_in;
 use crate::coordinators::groups::Groups;
 use crate::coordinators::share::coordinators::ShareStates;
 use crate::coordinators::shell::{CoordinatedTopic, PartitionLog};
@@ -30,6 +29,7 @@ use crate::log_dirs::log_settings;
 use crate::membership::assignments::Event;
 use crate::membership::{Incarnation, stored_epoch};
 use crate::node::internal_topics::METADATA;
+use crate::node::overrides_in;
 use crate::partitions::replication::{LocalReplica, Replicas, Role, complete_truncation};
 use crate::partitions::{Partition, Partitions};
 use crate::security::quotas::Quotas;

@@ -96,7 +96,7 @@ impl Server {
         options: &ServerOptions,
     ) -> Result<(), StartError> {
         let broker = Arc::clone(&self.broker);
-        let roles = broker.config().node.roles;
+        let roles = broker.node.config().node.roles;
         let request = || registration::of_broker(&broker, &listeners.advertised);
         journal_watch::start(&self.log_dirs());
         if roles.broker && self.is_single_node().await? {
@@ -133,7 +133,7 @@ impl Server {
     }
 
     async fn is_single_node(&self) -> Result<bool, StartError> {
-        if !self.broker.quorum.is_only_voter() {
+        if !self.broker.node.quorum.is_only_voter() {
             return Ok(false);
         }
         self.load_metadata().await?;
@@ -142,14 +142,14 @@ impl Server {
 
     /// Waits until the metadata is current and its settings are in effect.
     async fn load_metadata(&self) -> Result<(), StartError> {
-        self.broker.quorum.caught_up().await?;
-        let _ = self.broker.published.clone().wait_for(|published| published.offset > 0).await;
+        self.broker.node.quorum.caught_up().await?;
+        let _ = self.broker.node.published.clone().wait_for(|published| published.offset > 0).await;
         Ok(())
     }
 
     async fn catch_up(&self, clients: &mut [Bound], options: &ServerOptions) -> Result<(), StartError> {
         // The only voter waits for its own disk. `--daemon` must not return during that wait.
-        let has_peers = !self.broker.quorum.is_only_voter();
+        let has_peers = !self.broker.node.quorum.is_only_voter();
         tokio::select! {
             biased;
             loaded = self.load_metadata() => loaded,
@@ -182,11 +182,12 @@ impl Server {
         let broker = Arc::clone(&self.broker);
         access::warn_at_start(&broker);
         // The other brokers of a cluster may register later.
-        if broker.quorum.is_only_voter() {
+        if broker.node.quorum.is_only_voter() {
             group_replicas::warn_at_start(&broker);
         }
         self.movers = Mover::start(&broker)?;
-        self.retention = Some(retention::spawn(self.log_dirs(), &broker.config().logs, broker.stopping.clone()));
+        self.retention =
+            Some(retention::spawn(self.log_dirs(), &broker.node.config().logs, broker.node.stopping.clone()));
         producer_expiry::start(&broker);
         producer_memory::start(&broker);
         fetch_sessions::expiry::start(&broker);
@@ -194,7 +195,7 @@ impl Server {
         crate::coordinators::groups::start(&broker);
         transactions::start(&broker);
         crate::coordinators::share::coordinators::start(&broker);
-        let limits = self.listen(listeners, 0, broker.config().limits.queued_requests_max);
+        let limits = self.listen(listeners, 0, broker.node.config().limits.queued_requests_max);
         broker.meters.client_limits.get_or_init(|| limits);
         // Compaction needs the topic configurations, which are known only now.
         self.cleaner = start_cleaner(self, destage)?;
@@ -202,7 +203,7 @@ impl Server {
     }
 
     fn listen(&mut self, listeners: Vec<Bound>, first_index: usize, requests_max: usize) -> Arc<Limits> {
-        let limits = Arc::new(limits(&self.broker.config(), self.broker.memory, requests_max));
+        let limits = Arc::new(limits(&self.broker.node.config(), self.broker.node.memory, requests_max));
         for (index, bound) in (first_index..).zip(listeners) {
             let gate = self.gate(&bound.listener, &limits);
             self.network.listen_behind(gate, bound.acceptor, index, &limits);
@@ -215,7 +216,7 @@ impl Server {
         if listener.protocol == SecurityProtocol::Plaintext {
             return None;
         }
-        let config = self.broker.config();
+        let config = self.broker.node.config();
         let timeout_ms = u64::try_from(config.values().long("yeoul.login.timeout.ms")).unwrap_or_default();
         let request_bytes_max = self.broker.logins.request_bytes_max(&listener.name);
         let bytes = Budget::new(LOGIN_BYTES_MAX.max(request_bytes_max));
@@ -238,14 +239,14 @@ async fn close_connections(listeners: &mut [Bound]) -> Infallible {
 
 /// Starts the log cleaner threads, unless the log cleaner is disabled.
 fn start_cleaner(server: &Server, destage: DestageMode) -> std::io::Result<Option<Arc<Cleaner>>> {
-    let (config, broker) = (Arc::clone(&server.broker.config), &server.broker);
+    let (config, broker) = (Arc::clone(&server.broker.node.config), &server.broker);
     if !config.load().log_cleaner.enabled {
         return Ok(None);
     }
     let dirs = broker.directories.online().map(|opened| Arc::clone(&opened.dir)).collect();
-    let memory = broker.memory;
+    let memory = broker.node.memory;
     let settings = move || log_settings::of_cleaner(&config.load(), destage, memory);
-    let cleaner = Cleaner::new(broker.host.clone(), dirs, settings);
+    let cleaner = Cleaner::new(broker.node.host.clone(), dirs, settings);
     cleaner.start()?;
     Ok(Some(cleaner))
 }

@@ -27,7 +27,7 @@ impl Server {
         }
         queue.close();
         broker.partitions.clear();
-        let epoch = broker.epoch();
+        let epoch = broker.node.epoch();
         let directories = Arc::clone(&broker.directories);
         let closed = quorum::spawn_blocking(move || {
             let _ = publisher.join();
@@ -71,7 +71,7 @@ impl Server {
 async fn stop_quorum(broker: &Broker) {
     tokio::select! {
         biased;
-        () = broker.quorum.stop() => {}
-        () = voters::majority_ended(broker) => broker.quorum.stop_without_successor().await,
+        () = broker.node.quorum.stop() => {}
+        () = voters::majority_ended(broker) => broker.node.quorum.stop_without_successor().await,
     }
 }

@@ -12,8 +12,8 @@ pub(crate) fn start(broker: &Arc<Broker>) {
 
 async fn run(broker: Weak<Broker>) {
     while let Some((pause, mut stopping)) = broker.upgrade().map(|broker| {
-        let pause_ms = broker.config().logs.producer_id_expiration_check_interval_ms;
-        (Duration::from_millis(u64::try_from(pause_ms).unwrap_or(1)), broker.stopping.clone())
+        let pause_ms = broker.node.config().logs.producer_id_expiration_check_interval_ms;
+        (Duration::from_millis(u64::try_from(pause_ms).unwrap_or(1)), broker.node.stopping.clone())
     }) {
         tokio::select! {
             biased;
@@ -29,7 +29,7 @@ async fn run(broker: Weak<Broker>) {
 /// Expires the inactive producers of all partitions. Each log is locked while its producers are checked.
 fn expire(broker: &Broker) {
     let (now_ms, expiration_ms) =
-        (broker.host.clock.now_ms(), i64::from(broker.config().logs.producer_id_expiration_ms));
+        (broker.node.host.clock.now_ms(), i64::from(broker.node.config().logs.producer_id_expiration_ms));
     let logs = broker.directories.online().flat_map(|opened| opened.dir.logs());
     let expired: usize = logs.map(|log| log.expire_producers(now_ms, expiration_ms)).sum();
     if expired > 0 {

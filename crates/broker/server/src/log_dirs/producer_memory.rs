@@ -57,7 +57,7 @@ pub(crate) fn admit_markers(
     producer_id: i64,
     holder: &Holder,
 ) -> Result<(), ErrorCode> {
-    let timeout_ms = broker.config().transactions.timeout_max_ms.into();
+    let timeout_ms = broker.node.config().transactions.timeout_max_ms.into();
     let led = partitions.iter().filter_map(|(topic, number)| broker.partition_by_name(topic, *number).ok());
     led.filter(|partition| !partition.log.has_producer(producer_id))
         .try_for_each(|partition| lease(broker, &partition.log, producer_id, holder, timeout_ms))
@@ -73,7 +73,7 @@ fn lease(broker: &Broker, log: &Log, producer_id: i64, holder: &Holder, for_ms: 
     if !lease.try_resize(PRODUCER_BYTES, holder) {
         return Err(NO_ROOM);
     }
-    admitted.insert(producer_id, (lease, broker.host.clock.uptime_ms() + for_ms));
+    admitted.insert(producer_id, (lease, broker.node.host.clock.uptime_ms() + for_ms));
     Ok(())
 }
 
@@ -84,7 +84,7 @@ fn key_of(log: &Log) -> (Arc<str>, i32) {
 /// Counts the loaded producers now, and then recounts periodically until the broker stops.
 pub(crate) fn start(broker: &Arc<Broker>) {
     recount(broker);
-    let (broker, mut stopping) = (Arc::downgrade(broker), broker.stopping.clone());
+    let (broker, mut stopping) = (Arc::downgrade(broker), broker.node.stopping.clone());
     tokio::spawn(async move {
         while timeout(RECOUNT_PAUSE, stopping.wait_for(|stopping| *stopping)).await.is_err()
             && let Some(broker) = broker.upgrade()
@@ -99,7 +99,7 @@ pub(crate) fn recount(broker: &Broker) {
     let logs = broker.directories.online().flat_map(|opened| opened.dir.logs());
     let counted: HashSet<_> = logs.filter(|log| recount_log(broker, log)).map(|log| key_of(&log)).collect();
     // The other logs are deleted or have no producers, unless a batch is on its way.
-    let uptime_ms = broker.host.clock.uptime_ms();
+    let uptime_ms = broker.node.host.clock.uptime_ms();
     broker.producer_memory.0.lock().retain(|key, leases| {
         counted.contains(key) || leases.admitted.values().any(|(_, until_ms)| uptime_ms < *until_ms)
     });
@@ -111,7 +111,7 @@ fn recount_log(broker: &Broker, log: &Log) -> bool {
     if count == 0 && !memory.lock().contains_key(&key) {
         return false;
     }
-    let mut gone = memory.lock().entry(key.clone()).or_default().doubtful(count, broker.host.clock.uptime_ms());
+    let mut gone = memory.lock().entry(key.clone()).or_default().doubtful(count, broker.node.host.clock.uptime_ms());
     gone.retain(|id| !log.has_producer(*id));
     let holder = has_other_leader(broker, log).then(|| OTHER_BROKERS.into());
     let mut others = broker.client_state.producer_ids.lease();
@@ -127,10 +127,10 @@ fn recount_log(broker: &Broker, log: &Log) -> bool {
 }
 
 fn has_other_leader(broker: &Broker, log: &Log) -> bool {
-    let published = broker.published();
+    let published = broker.node.published();
     let partition =
         published.image.topics.by_name(&log.id().topic).and_then(|topic| topic.partition(log.id().partition));
-    partition.is_some_and(|partition| partition.leader >= 0 && partition.leader != broker.node_id)
+    partition.is_some_and(|partition| partition.leader >= 0 && partition.leader != broker.node.id)
 }
 
 impl LogLeases {

@@ -19,10 +19,10 @@ pub(crate) struct ReplicaLog {
 impl ReplicaLog {
     /// Returns `None` if this broker has no replica of the partition, or if its log directory is offline.
     pub(crate) fn find(broker: &Broker, name: &TopicPartition) -> Option<ReplicaLog> {
-        let committed = broker.quorum.image();
+        let committed = broker.node.quorum.image();
         let topic = committed.image.topics.by_name(&name.topic)?;
-        let partition = topic.partition(name.partition).filter(|known| known.replicas.contains(&broker.node_id))?;
-        let assigned = partition.directory_of(broker.node_id);
+        let partition = topic.partition(name.partition).filter(|known| known.replicas.contains(&broker.node.id))?;
+        let assigned = partition.directory_of(broker.node.id);
         let in_directory = |opened: &OpenDirectory| {
             let log = opened.dir.log(name).filter(|log| log.id().topic_id == topic.id)?;
             Some(ReplicaLog { log, directory: opened.id, assigned })

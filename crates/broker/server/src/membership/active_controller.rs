@@ -13,8 +13,9 @@ use tokio::sync::Notify;
 use tokio::time::sleep;
 
 use super::{sleep_until, voters};
+use crate::Broker;
 use crate::meters::LogLimiter;
-use crate::{Broker, ChangeError};
+use crate::node::ChangeError;
 
 /// A timer that is later than this shows that the process was paused or overloaded.
 const LATE_MS: i64 = 100;
@@ -45,8 +46,8 @@ async fn commit<R: Send>(
     broker: &Broker,
     decide: impl FnOnce(&mut ActiveController, &Context<'_>, Arrival) -> Decision<R> + Send,
 ) -> Result<R, QuorumError> {
-    let committed = broker.commit(|context, next_offset| {
-        let (epoch, now_ms) = (broker.quorum.leader_epoch(), broker.host.clock.uptime_ms());
+    let committed = broker.node.commit(|context, next_offset| {
+        let (epoch, now_ms) = (broker.node.quorum.leader_epoch(), broker.node.host.clock.uptime_ms());
         let mut active = broker.membership.controller.active.lock();
         active.take_if(|(known, _)| *known != epoch);
         let (_, controller) = active.get_or_insert_with(|| (epoch, activate(broker, context, now_ms)));
@@ -56,10 +57,10 @@ async fn commit<R: Send>(
 }
 
 fn activate(broker: &Broker, context: &Context<'_>, now_ms: i64) -> ActiveController {
-    let mut controller = ActiveController::new(context, &broker.cluster_id, now_ms);
+    let mut controller = ActiveController::new(context, &broker.node.cluster_id, now_ms);
     // The previous process of this node has ended, because this process holds the lock of the metadata log.
     if context.config.node.roles.broker && broker.membership.incarnation.registration(context.image).is_none() {
-        controller.broker_died(broker.node_id);
+        controller.broker_died(broker.node.id);
     }
     controller
 }
@@ -68,14 +69,14 @@ fn activate(broker: &Broker, context: &Context<'_>, now_ms: i64) -> ActiveContro
 pub(crate) async fn register(broker: &Broker, request: &BrokerRegistrationRequest) -> BrokerRegistrationResponse {
     let committed = commit(broker, |controller, context, arrival| {
         controller.detect_restart(context.image, request);
-        controller.register_broker(context, request, broker.quorum.kraft_version(), arrival)
+        controller.register_broker(context, request, broker.node.quorum.kraft_version(), arrival)
     });
     let (response, refusal) = match committed.await {
         Ok(reply) => reply,
         Err(error) => return BrokerRegistrationResponse { error_code: error_code(error), ..Default::default() },
     };
     if let Some(refusal) = refusal
-        && broker.membership.controller.refusals.admit(broker.host.clock.monotonic()).is_some()
+        && broker.membership.controller.refusals.admit(broker.node.host.clock.monotonic()).is_some()
     {
         tracing::warn!(broker = request.broker_id, reason = refusal.message, "rejected the registration of a broker");
     }
@@ -109,19 +110,19 @@ pub(crate) fn error_code(error: QuorumError) -> i16 {
 pub(crate) fn connection_closed(broker: &Broker, connection_id: u64) {
     let state = &broker.membership.controller;
     if let Some((_, controller)) = &mut *state.active.lock() {
-        controller.connection_closed(connection_id, broker.host.clock.uptime_ms());
+        controller.connection_closed(connection_id, broker.node.host.clock.uptime_ms());
         state.sessions_changed.notify_one();
     }
 }
 
 /// Runs the ticks whenever this node is the active controller.
 pub(crate) async fn run(broker: Arc<Broker>) {
-    let mut leadership = broker.quorum.leadership();
+    let mut leadership = broker.node.quorum.leadership();
     let mut predecessor = None;
     loop {
         let current = leadership.get();
         let Leadership { leader_id, address, is_active, .. } = current.clone();
-        predecessor = leader_id.filter(|id| *id != broker.node_id).zip(address).or(predecessor);
+        predecessor = leader_id.filter(|id| *id != broker.node.id).zip(address).or(predecessor);
         tokio::select! {
             biased;
             _ = leadership.wait_for(|next| *next != current) => {}
@@ -146,7 +147,7 @@ async fn lead(broker: &Broker, predecessor: Option<(i32, Address)>) {
 /// Returns the broker in the process of the previous leader, if this process has ended. It had no connection to this controller.
 async fn dead_broker(broker: &Broker, predecessor: Option<(i32, Address)>) -> Option<i32> {
     let (id, address) = predecessor?;
-    broker.quorum.image().image.cluster.broker(id).filter(|known| !known.fenced)?;
+    broker.node.quorum.image().image.cluster.broker(id).filter(|known| !known.fenced)?;
     voters::has_ended(broker, &address).await.then_some(id)
 }
 
@@ -170,7 +171,7 @@ async fn wait_for_tick(broker: &Broker, due_ms: i64) {
         () = broker.membership.controller.sessions_changed.notified() => {}
         () = sleep_until(broker, due_ms) => {}
     }
-    if broker.host.clock.uptime_ms().saturating_sub(due_ms) > LATE_MS {
+    if broker.node.host.clock.uptime_ms().saturating_sub(due_ms) > LATE_MS {
         sleep(PAUSE).await;
     }
 }

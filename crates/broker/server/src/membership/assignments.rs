@@ -29,7 +29,7 @@ type Unreported = BTreeMap<(Uuid, i32), Assignment>;
 
 /// Reports changes until the broker stops.
 pub(crate) async fn run(broker: Arc<Broker>, events: UnboundedReceiver<Event>) {
-    let mut stopping = broker.stopping.clone();
+    let mut stopping = broker.node.stopping.clone();
     tokio::select! {
         biased;
         _ = stopping.wait_for(|stopping| *stopping) => {}
@@ -69,8 +69,9 @@ pub(crate) fn fatal_reason(broker: &Broker) -> Option<String> {
 /// Sends one request. Errors of single partitions need no retry: they mean that the replica no longer exists.
 async fn report_some(broker: &Broker, unreported: &mut Unreported) -> Result<(), String> {
     let assignments = unreported.values().copied().take(ASSIGNMENTS_MAX).collect();
-    let request = controller::assignment_request(broker.node_id, broker.epoch(), assignments);
-    let response = broker.change_or_ask(&request, |context| controller::assign_replicas_to_dirs(context, &request));
+    let request = controller::assignment_request(broker.node.id, broker.node.epoch(), assignments);
+    let response =
+        broker.node.change_or_ask(&request, |context| controller::assign_replicas_to_dirs(context, &request));
     match ErrorCode::from(response.await.map_err(|error| error.to_string())?.error_code) {
         // An old `metadata.version` has no directories, and a stale epoch never becomes valid.
         ErrorCode::None | ErrorCode::UnsupportedVersion | ErrorCode::StaleBrokerEpoch => {}

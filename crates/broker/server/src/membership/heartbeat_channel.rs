@@ -40,8 +40,8 @@ impl HeartbeatChannel {
     pub(super) fn new(broker: Arc<Broker>) -> HeartbeatChannel {
         // A second attempt must fit into the session.
         let timeout =
-            Duration::from_millis(broker.config().values().long("broker.session.timeout.ms").unsigned_abs() / 2);
-        HeartbeatChannel { leader: broker.quorum.leadership().get(), broker, connection: None, timeout }
+            Duration::from_millis(broker.node.config().values().long("broker.session.timeout.ms").unsigned_abs() / 2);
+        HeartbeatChannel { leader: broker.node.quorum.leadership().get(), broker, connection: None, timeout }
     }
 
     /// Waits until the idle connection closes or the quorum has another leader.
@@ -71,7 +71,7 @@ impl HeartbeatChannel {
     }
 
     async fn exchange(&mut self, request: LifecycleRequest) -> Result<LifecycleResponse, String> {
-        if self.leader.leader_id == Some(self.broker.node_id) {
+        if self.leader.leader_id == Some(self.broker.node.id) {
             return Ok(decide_locally(&self.broker, &request).await);
         }
         let address = self.leader.address.clone().ok_or("the metadata quorum has no leader")?;
@@ -79,7 +79,8 @@ impl HeartbeatChannel {
     }
 
     async fn call(&mut self, address: &Address, request: LifecycleRequest) -> Result<LifecycleResponse, ClientError> {
-        let options = || self.broker.client_options(Route::Controller, self.broker.node_id.to_string(), self.timeout);
+        let options =
+            || self.broker.node.client_options(Route::Controller, self.broker.node.id.to_string(), self.timeout);
         let connection = match &self.connection {
             Some(connection) => connection,
             None => self.connection.insert(Connection::open(&address.to_string(), options()).await?),
@@ -110,7 +111,7 @@ async fn decide_locally(broker: &Broker, request: &LifecycleRequest) -> Lifecycl
 }
 
 async fn next_leader(broker: &Broker, known: Leadership) -> Leadership {
-    match broker.quorum.leadership().wait_for(|next| next.leader_id.is_some() && *next != known).await {
+    match broker.node.quorum.leadership().wait_for(|next| next.leader_id.is_some() && *next != known).await {
         Ok(next) => next,
         Err(_) => pending().await,
     }

@@ -38,9 +38,9 @@ impl Heartbeats {
         let (epoch_sender, epoch) = watch::channel(None);
         let shutdown = Arc::new(Notify::new());
         let mut shell = LifecycleShell {
-            lifecycle: Lifecycle::new(&broker.config(), registration, broker.host.clock.uptime_ms()),
+            lifecycle: Lifecycle::new(&broker.node.config(), registration, broker.node.host.clock.uptime_ms()),
             channel: HeartbeatChannel::new(Arc::clone(broker)),
-            published: broker.published.clone(),
+            published: broker.node.published.clone(),
             known: Arc::default(),
             broker: Arc::clone(broker),
             shutdown: Arc::clone(&shutdown),
@@ -48,9 +48,9 @@ impl Heartbeats {
             failing_since_ms: None,
             warnings: LogLimiter::each_minute(),
         };
-        if broker.epoch() >= 0 {
+        if broker.node.epoch() >= 0 {
             shell.registration_answered(&BrokerRegistrationResponse {
-                broker_epoch: broker.epoch(),
+                broker_epoch: broker.node.epoch(),
                 ..Default::default()
             });
         }
@@ -63,7 +63,7 @@ impl Heartbeats {
     pub(crate) async fn unfenced(&self, broker: &Broker) {
         let _ = self.epoch.clone().wait_for(Option::is_some).await;
         let incarnation = broker.membership.incarnation;
-        let _ = broker.published.clone().wait_for(|published| incarnation.is_unfenced(&published.image)).await;
+        let _ = broker.node.published.clone().wait_for(|published| incarnation.is_unfenced(&published.image)).await;
     }
 
     /// Ends the heartbeats without a controlled shutdown.
@@ -77,7 +77,7 @@ impl Heartbeats {
         let reason = tokio::select! {
             biased;
             _ = self.task.join_next() => return,
-            _ = broker.quorum.ended() => "this node cannot read the metadata",
+            _ = broker.node.quorum.ended() => "this node cannot read the metadata",
             () = voters::majority_ended(broker) => "a majority of the controllers does not run",
             () = sleep(SHUTDOWN_MAX) => "the active controller did not confirm it in time",
         };
@@ -116,7 +116,7 @@ impl LifecycleShell {
     }
 
     fn now_ms(&self) -> i64 {
-        self.broker.host.clock.uptime_ms()
+        self.broker.node.host.clock.uptime_ms()
     }
 
     fn is_registered(&self, image: &Image) -> bool {
@@ -147,7 +147,7 @@ impl LifecycleShell {
         let directories = &self.broker.directories;
         let failed = directories.opened().filter(|opened| opened.dir.failure().is_some());
         failed.for_each(|opened| self.lifecycle.directory_failed(opened.id));
-        self.lifecycle.cordon(directories.ids_of(&self.broker.config().logs.cordoned_dirs));
+        self.lifecycle.cordon(directories.ids_of(&self.broker.node.config().logs.cordoned_dirs));
     }
 
     async fn wait(&mut self) {
@@ -179,9 +179,9 @@ impl LifecycleShell {
         self.lifecycle.registration_answered(response, self.now_ms());
         self.note_result(response.error_code.into());
         if let Some(epoch) = self.lifecycle.broker_epoch().filter(|_| response.error_code == ErrorCode::None.code()) {
-            self.broker.epoch.store(epoch, Ordering::Release);
+            self.broker.node.epoch.store(epoch, Ordering::Release);
             self.epoch.send_replace(Some(epoch));
-            tracing::info!(broker = self.broker.node_id, epoch, cluster = %self.broker.cluster_id, "registered");
+            tracing::info!(broker = self.broker.node.id, epoch, cluster = %self.broker.node.cluster_id, "registered");
         }
     }
 
@@ -195,7 +195,7 @@ impl LifecycleShell {
     fn note_failure(&mut self, reason: &str) {
         let now_ms = self.now_ms();
         let is_lasting = now_ms - *self.failing_since_ms.get_or_insert(now_ms) >= QUIET_FAILURE_MS;
-        if is_lasting && self.warnings.admit(self.broker.host.clock.monotonic()).is_some() {
+        if is_lasting && self.warnings.admit(self.broker.node.host.clock.monotonic()).is_some() {
             let request = if self.lifecycle.broker_epoch().is_some() { "heartbeat" } else { "registration" };
             tracing::warn!(reason, "the {request} of this broker fails; retrying");
         }
@@ -203,7 +203,7 @@ impl LifecycleShell {
 
     /// An unregistered broker continues to run, as in Apache Kafka. A service manager would otherwise restart and so register it.
     fn registration_lost(&self, image: &Image) {
-        let id = self.broker.node_id;
+        let id = self.broker.node.id;
         match image.cluster.broker(id) {
             Some(_) => self
                 .broker

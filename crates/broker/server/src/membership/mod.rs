@@ -74,7 +74,7 @@ impl Membership {
 
 /// Sleeps until an uptime. Timers cannot wait for ever, so this returns after a day at the latest.
 async fn sleep_until(broker: &Broker, uptime_ms: i64) {
-    let pause_ms = uptime_ms.saturating_sub(broker.host.clock.uptime_ms()).min(24 * 60 * 60 * 1000);
+    let pause_ms = uptime_ms.saturating_sub(broker.node.host.clock.uptime_ms()).min(24 * 60 * 60 * 1000);
     if pause_ms > 0 {
         tokio::time::sleep(Duration::from_millis(pause_ms.unsigned_abs())).await;
     }

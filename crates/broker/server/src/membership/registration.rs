@@ -30,12 +30,12 @@ pub(crate) fn of_broker(broker: &Broker, advertised: &[Listener]) -> BrokerRegis
         max_supported_version,
     };
     BrokerRegistrationRequest {
-        broker_id: broker.node_id,
-        cluster_id: broker.cluster_id.clone(),
+        broker_id: broker.node.id,
+        cluster_id: broker.node.cluster_id.clone(),
         incarnation_id: broker.membership.incarnation.id,
         listeners: advertised.iter().map(endpoint).collect(),
         features: metadata::readable_features().map(feature).collect(),
-        rack: broker.config().node.rack.clone(),
+        rack: broker.node.config().node.rack.clone(),
         log_dirs: broker.directories.online_ids(),
         previous_broker_epoch: stored_epoch::previous(&broker.directories),
         ..Default::default()
@@ -44,9 +44,9 @@ pub(crate) fn of_broker(broker: &Broker, advertised: &[Listener]) -> BrokerRegis
 
 /// Prepares the log directories for the registration, unless the broker has registered as a single node. The metadata must be current.
 pub(crate) async fn prepare(broker: &Broker) {
-    if broker.epoch() < 0 {
+    if broker.node.epoch() < 0 {
         let (directories, incarnation) = (Arc::clone(&broker.directories), broker.membership.incarnation);
-        let committed = broker.quorum.image();
+        let committed = broker.node.quorum.image();
         let prepare = move || stored_epoch::prepare_registration(&directories, incarnation, &committed.image);
         let _ = quorum::spawn_blocking(prepare).await;
     }
@@ -71,7 +71,7 @@ fn of_controller(broker: &Broker, advertised: &[Listener]) -> ControllerRegistra
         controller_registration_request::Feature { name: name.to_owned(), min_supported_version, max_supported_version }
     };
     ControllerRegistrationRequest {
-        controller_id: broker.node_id,
+        controller_id: broker.node.id,
         incarnation_id: broker.membership.incarnation.id,
         listeners: controller_endpoints(advertised).into_iter().map(listener).collect(),
         features: metadata::readable_features().map(feature).collect(),
@@ -86,13 +86,13 @@ pub(crate) async fn register_controller(broker: Arc<Broker>, advertised: Vec<Lis
         image.features.metadata_version().has_controller_registrations()
             && image
                 .cluster
-                .controller(broker.node_id)
+                .controller(broker.node.id)
                 .is_none_or(|known| known.incarnation_id != request.incarnation_id)
     };
-    let mut published = broker.published.clone();
+    let mut published = broker.node.published.clone();
     while published.wait_for(|published| published.offset > 0 && is_due(&published.image)).await.is_ok() {
         let response =
-            broker.change_or_ask(&request, |context| controller::controller_registration(context.image, &request));
+            broker.node.change_or_ask(&request, |context| controller::controller_registration(context.image, &request));
         match response.await.map_or_else(|error| error.code(), |response| response.error_code.into()) {
             ErrorCode::None => return,
             error => tracing::debug!(error = error.name(), "cannot register this controller; retrying"),

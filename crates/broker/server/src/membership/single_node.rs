@@ -11,10 +11,10 @@ use crate::{Broker, StartError};
 
 /// Whether this node is the whole cluster. A single node keeps its leader epochs over a restart, which is safe only without followers.
 pub(crate) fn is_single(broker: &Broker) -> bool {
-    let image = &broker.quorum.image().image;
+    let image = &broker.node.quorum.image().image;
     let mut partitions = image.topics.iter().flat_map(|topic| topic.partitions());
-    broker.quorum.is_only_voter()
-        && image.cluster.brokers().all(|known| known.broker_id == broker.node_id)
+    broker.node.quorum.is_only_voter()
+        && image.cluster.brokers().all(|known| known.broker_id == broker.node.id)
         && partitions.all(|(_, partition)| partition.replicas.len() == 1)
 }
 
@@ -24,27 +24,28 @@ pub(crate) async fn register(
     request: &BrokerRegistrationRequest,
     controllers: &[Listener],
 ) -> Result<(), StartError> {
-    let (id, cluster_id, incarnation_id) = (broker.node_id, &broker.cluster_id, request.incarnation_id);
-    let cordoned = broker.directories.ids_of(&broker.config().logs.cordoned_dirs);
+    let (id, cluster_id, incarnation_id) = (broker.node.id, &broker.node.cluster_id, request.incarnation_id);
+    let cordoned = broker.directories.ids_of(&broker.node.config().logs.cordoned_dirs);
     let end_points = registration::controller_endpoints(controllers);
     let controller =
-        broker.change(|context, _| controller::register_controller(context.image, id, incarnation_id, end_points));
+        broker.node.change(|context, _| controller::register_controller(context.image, id, incarnation_id, end_points));
     // The previous process with this node id has ended, because this process holds the lock of the log directory.
-    let fenced = broker.change(|context, _| match context.image.cluster.broker(id) {
+    let fenced = broker.node.change(|context, _| match context.image.cluster.broker(id) {
         Some(known) => controller::fence_broker(context.image, id, known.broker_epoch),
         None => Decision::unchanged(Ok(())),
     });
     let registered = broker
+        .node
         .change(|context, next_offset| controller::register_broker(context.image, cluster_id, request, next_offset));
-    let reassigned = broker.change(|context, _| match context.image.cluster.broker(id) {
+    let reassigned = broker.node.change(|context, _| match context.image.cluster.broker(id) {
         Some(known) => controller::set_online_directories(context, id, known.broker_epoch, &request.log_dirs),
         None => Decision::unchanged(Ok(0)),
     });
-    let cordoned = broker.change(|context, _| match context.image.cluster.broker(id) {
+    let cordoned = broker.node.change(|context, _| match context.image.cluster.broker(id) {
         Some(known) => controller::cordon_directories(context.image, id, known.broker_epoch, &cordoned),
         None => Decision::unchanged(Ok(())),
     });
-    let unfenced = broker.change(|context, _| match context.image.cluster.broker(id) {
+    let unfenced = broker.node.change(|context, _| match context.image.cluster.broker(id) {
         Some(known) => controller::unfence_broker(context, id, known.broker_epoch),
         None => Decision::unchanged(Ok(())),
     });
@@ -65,14 +66,14 @@ pub(crate) async fn register(
             "some partitions are offline because their log directories are missing: restore the directories or delete the topics"
         );
     }
-    broker.epoch.store(epoch, Ordering::Release);
+    broker.node.epoch.store(epoch, Ordering::Release);
     Ok(())
 }
 
 /// Fences this broker in the metadata. Failures are only logged, because registration at the next start does the same.
 pub(crate) async fn leave(broker: &Broker) {
-    let (id, epoch) = (broker.node_id, broker.epoch());
-    let left = broker.change(|context, _| controller::fence_broker(context.image, id, epoch)).await;
+    let (id, epoch) = (broker.node.id, broker.node.epoch());
+    let left = broker.node.change(|context, _| controller::fence_broker(context.image, id, epoch)).await;
     match left {
         Ok(Ok(())) => {}
         Ok(Err(refusal)) => {

@@ -26,7 +26,7 @@ const OBSERVER_WARNING_INTERVAL: Duration = Duration::from_secs(600);
 const CONTROLLERS: i8 = 2;
 
 fn probe_options(broker: &Broker) -> ClientOptions {
-    broker.client_options(Route::Controller, broker.node_id.to_string(), PROBE_TIMEOUT)
+    broker.node.client_options(Route::Controller, broker.node.id.to_string(), PROBE_TIMEOUT)
 }
 
 /// Whether no process serves a controller's address.
@@ -49,7 +49,7 @@ fn shows_end(error: &ClientError, is_plaintext: bool) -> bool {
 pub(crate) async fn majority_ended(broker: &Broker) {
     loop {
         sleep(STOP_INTERVAL).await;
-        let voters = broker.quorum.other_voters().await.unwrap_or_default();
+        let voters = broker.node.quorum.other_voters().await.unwrap_or_default();
         let ended = join_all(voters.nodes.iter().map(|(_, address)| has_ended(broker, address))).await;
         if ended.into_iter().filter(|has_ended| *has_ended).count() > voters.failures_max {
             return;
@@ -61,10 +61,10 @@ pub(crate) async fn majority_ended(broker: &Broker) {
 pub(crate) async fn explain_wait(broker: &Broker, on_wait: Option<fn(&str)>) -> String {
     sleep(FIRST_REPORT).await;
     loop {
-        let voters = broker.quorum.other_voters().await.unwrap_or_default();
+        let voters = broker.node.quorum.other_voters().await.unwrap_or_default();
         let cluster_ids =
             join_all(voters.nodes.iter().map(|(_, address)| cluster_id_at(address, probe_options(broker)))).await;
-        let status = match diagnose(&broker.cluster_id, &voters, &cluster_ids) {
+        let status = match diagnose(&broker.node.cluster_id, &voters, &cluster_ids) {
             Ok(status) => status,
             Err(reason) => return reason,
         };
@@ -76,8 +76,8 @@ pub(crate) async fn explain_wait(broker: &Broker, on_wait: Option<fn(&str)>) -> 
 
 /// Warns periodically while this controller is an observer, because its operator may rely on its vote.
 pub(crate) async fn warn_while_observer(broker: Arc<Broker>) {
-    let _ = broker.quorum.caught_up().await;
-    let mut status = broker.quorum.voter_status();
+    let _ = broker.node.quorum.caught_up().await;
+    let mut status = broker.node.quorum.voter_status();
     while status.wait_for(|status| *status == VoterStatus::Observer).await.is_ok() {
         let mut pause = OBSERVER_QUIET;
         while timeout(pause, status.wait_for(|status| *status != VoterStatus::Observer)).await.is_err() {

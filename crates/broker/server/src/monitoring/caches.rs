@@ -101,8 +101,8 @@ fn partitions(broker: &Broker) -> Vec<PartitionView> {
         files.extend(segments.iter().map(log_file).take(if is_within { segments.len() } else { 0 }));
         ranges.push(is_within.then_some(begin..files.len()));
     }
-    let resident = broker.host.disk.resident_bytes(&files);
-    let now = broker.host.clock.monotonic().as_secs();
+    let resident = broker.node.host.disk.resident_bytes(&files);
+    let now = broker.node.host.clock.monotonic().as_secs();
     let views = all.iter().zip(segments).zip(ranges).map(|((partition, segments), range)| {
         let page_cache_bytes = range.and_then(|range| resident.get(range)?.iter().copied().sum());
         let segment_bytes = segments.iter().map(|(_, bytes)| bytes).sum();
@@ -141,7 +141,7 @@ type Memberships = HashMap<(String, String), Vec<String>>;
 
 async fn readers(broker: &Broker) -> Vec<ReaderView> {
     let memberships = memberships(broker).await;
-    let now = broker.host.clock.monotonic().as_secs();
+    let now = broker.node.host.clock.monotonic().as_secs();
     let mut readers: Vec<ReaderView> = broker
         .meters
         .readers

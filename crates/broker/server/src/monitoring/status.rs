@@ -92,9 +92,9 @@ impl Serving {
     }
 
     fn registration_problem(&self) -> Option<&'static str> {
-        match self.broker.membership.incarnation.registration(&self.broker.published().image) {
+        match self.broker.membership.incarnation.registration(&self.broker.node.published().image) {
             Some(known) => known.fenced.then_some("the broker is fenced"),
-            None => self.broker.config().node.roles.broker.then_some("the broker is not registered"),
+            None => self.broker.node.config().node.roles.broker.then_some("the broker is not registered"),
         }
     }
 }

@@ -13,16 +13,16 @@ use crate::node::memory::MemoryShares;
 
 /// Sets the limits now and after each change of the settings, until the broker stops.
 pub(crate) async fn follow(broker: &Arc<Broker>, bounds: Bounds) {
-    let mut published = broker.published.clone();
-    let mut known = broker.config();
-    bounds.set(resolved(&known, &broker.listeners).await);
+    let mut published = broker.node.published.clone();
+    let mut known = broker.node.config();
+    bounds.set(resolved(&known, &broker.node.listeners).await);
     let broker = Arc::downgrade(broker);
     tokio::spawn(async move {
         while published.changed().await.is_ok() {
             let Some(broker) = broker.upgrade() else { return };
-            let config = broker.config();
+            let config = broker.node.config();
             if config.limits != known.limits || config.values() != known.values() {
-                bounds.set(resolved(&config, &broker.listeners).await);
+                bounds.set(resolved(&config, &broker.node.listeners).await);
                 known = config;
             }
         }

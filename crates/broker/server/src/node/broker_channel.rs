@@ -12,10 +12,10 @@ use protocol::{ApiKey, ErrorCode, Request};
 use quorum::{Address, CommittedImage};
 use tokio::time::timeout;
 
-use crate::Broker;
+use super::Node;
+use super::connection_pool::{ConnectionPool, Destination};
+use super::outgoing::Route;
 use crate::monitoring::inspection::wire::{BROKER_CLIENT_ID, Kind};
-use crate::node::connection_pool::{ConnectionPool, Destination};
-use crate::node::outgoing::Route;
 
 /// The limit for the requests in flight, for each broker and API.
 const CONNECTIONS_MAX: usize = 64;
@@ -45,7 +45,7 @@ impl BrokerChannel {
     }
 }
 
-impl Broker {
+impl Node {
     /// Sends a request once to the inter-broker listener of another broker.
     ///
     /// # Errors
@@ -54,7 +54,7 @@ impl Broker {
         self.ask_through(&self.broker_channel.pool(node_id, R::API_KEY), node_id, request, TIMEOUT).await
     }
 
-    /// Like [`ask_broker`](Broker::ask_broker), with other connections and another time limit.
+    /// Like [`ask_broker`](Node::ask_broker), with other connections and another time limit.
     pub(crate) async fn ask_through<R: Request>(
         &self,
         pool: &ConnectionPool,
@@ -80,14 +80,14 @@ impl Broker {
         Err(ErrorCode::NetworkException)
     }
 
-    /// Like [`ask_broker`](Broker::ask_broker), but calls `handle` without a connection if the node is this broker.
+    /// Like [`ask_broker`](Node::ask_broker), but calls `handle` without a connection if the node is this broker.
     pub(crate) async fn ask_broker_or_self<R: Request, F: Future<Output = R::Response>>(
         &self,
         node_id: i32,
         request: R,
         handle: impl FnOnce(R) -> F,
     ) -> Result<R::Response, ErrorCode> {
-        if node_id == self.node_id { Ok(handle(request).await) } else { self.ask_broker(node_id, &request).await }
+        if node_id == self.id { Ok(handle(request).await) } else { self.ask_broker(node_id, &request).await }
     }
 
     fn destination(&self, node_id: i32) -> Option<Destination> {

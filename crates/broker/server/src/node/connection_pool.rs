@@ -8,8 +8,8 @@ use protocol::Request;
 use quorum::Address;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use crate::Broker;
-use crate::node::outgoing::Route;
+use super::Node;
+use super::outgoing::Route;
 
 /// The time for each step of opening a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -41,10 +41,10 @@ impl ConnectionPool {
     }
 
     /// Returns a connection for one request. Waits while all connections are in use.
-    pub(crate) async fn lease(&self, broker: &Broker, destination: &Destination) -> Result<Lease<'_>, ClientError> {
+    pub(crate) async fn lease(&self, node: &Node, destination: &Destination) -> Result<Lease<'_>, ClientError> {
         let _permit = self.permits.acquire().await.expect("the pool never closes its semaphore");
-        let client_id = || self.client_id.map_or_else(|| broker.node_id.to_string(), str::to_owned);
-        let options = || broker.client_options(self.route, client_id(), CONNECT_TIMEOUT);
+        let client_id = || self.client_id.map_or_else(|| node.id.to_string(), str::to_owned);
+        let options = || node.client_options(self.route, client_id(), CONNECT_TIMEOUT);
         let connection = match self.take(destination) {
             Some(connection) => connection,
             None => Connection::open(&destination.address.to_string(), options()).await?,

@@ -14,10 +14,10 @@ use protocol::{ApiKey, ErrorCode, Request, Struct};
 use quorum::{Leadership, QuorumError};
 use tokio::time::timeout;
 
-use crate::node::connection_pool::{ConnectionPool, Destination};
-use crate::node::internal_topics::METADATA;
-use crate::node::outgoing::Route;
-use crate::{Broker, ChangeError};
+use super::connection_pool::{ConnectionPool, Destination};
+use super::internal_topics::METADATA;
+use super::outgoing::Route;
+use super::{ChangeError, Node};
 
 /// The limit for the connections of a pool.
 const CONNECTIONS_MAX: usize = 4;
@@ -56,13 +56,13 @@ fn leader_of(leadership: &Leadership) -> Option<Destination> {
     Some(Destination { epoch: leadership.epoch.into(), address: leadership.address.clone()? })
 }
 
-impl Broker {
+impl Node {
     /// Whether this node decides changes itself.
     pub(crate) fn is_active_controller(&self) -> bool {
         self.quorum.leadership().get().is_active
     }
 
-    /// Decides a request here if this node is the active controller, and otherwise [sends](Broker::ask_controller) it.
+    /// Decides a request here if this node is the active controller, and otherwise [sends](Node::ask_controller) it.
     pub(crate) async fn change_or_ask<R: Request<Response: Send> + Sync>(
         &self,
         request: &R,
@@ -81,7 +81,7 @@ impl Broker {
     pub(crate) async fn ask_controller<R: Request>(&self, request: &R) -> Result<R::Response, ChangeError> {
         let (pool, time_max) = self.controller_channel.pool_and_timeout(R::API_KEY);
         let failure = "the metadata quorum has no leader; check that a majority of the controllers runs".to_owned();
-        let mut exchange = Exchange { broker: self, pool, is_sent: false, failure };
+        let mut exchange = Exchange { node: self, pool, is_sent: false, failure };
         let mut stopping = self.stopping.clone();
         let response = tokio::select! {
             biased;
@@ -119,7 +119,7 @@ impl Broker {
 
 /// The attempts to send one request.
 struct Exchange<'a> {
-    broker: &'a Broker,
+    node: &'a Node,
     pool: &'a ConnectionPool,
     /// Whether a controller may have received the request.
     is_sent: bool,
@@ -129,9 +129,9 @@ struct Exchange<'a> {
 
 impl Exchange<'_> {
     async fn run<R: Request>(&mut self, request: &R) -> Option<R::Response> {
-        let broker = self.broker;
+        let node = self.node;
         while !(self.is_sent && R::API_KEY == ApiKey::ALTER_PARTITION) {
-            let leader = broker.next_leader(None).await;
+            let leader = node.next_leader(None).await;
             self.failure = format!("the controller at {} did not respond in time", leader.address);
             self.failure = tokio::select! {
                 biased;
@@ -141,16 +141,16 @@ impl Exchange<'_> {
                     Err(error) => error.to_string(),
                 },
                 // A paused or unreachable leader does not close its connections.
-                _ = broker.next_leader(Some(&leader)) => "the metadata quorum has a new leader".to_owned(),
+                _ = node.next_leader(Some(&leader)) => "the metadata quorum has a new leader".to_owned(),
             };
             tracing::debug!(api = %R::API_KEY, reason = self.failure, "a request to the active controller failed");
-            let _ = timeout(RETRY, broker.next_leader(Some(&leader))).await;
+            let _ = timeout(RETRY, node.next_leader(Some(&leader))).await;
         }
         None
     }
 
     async fn attempt<R: Request>(&mut self, leader: &Destination, request: &R) -> Result<R::Response, ClientError> {
-        let lease = self.pool.lease(self.broker, leader).await?;
+        let lease = self.pool.lease(self.node, leader).await?;
         self.is_sent = true;
         lease.call(request, FORWARDED_TIMEOUT).await
     }

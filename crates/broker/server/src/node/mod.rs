@@ -1,4 +1,5 @@
 //! Layer 1: what every part of a node needs: its identity, settings and metadata, and the way to other nodes.
+//! [`Node`] holds them.
 //!
 //! | module | task |
 //! |---|---|
@@ -19,3 +20,154 @@ pub(crate) mod loggers;
 pub(crate) mod long_work;
 pub(crate) mod memory;
 pub(crate) mod outgoing;
+
+mod change_error;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use client::ClientOptions;
+use config::{BrokerConfig, Overrides};
+use controller::{Context, Decision};
+use host::Host;
+use metadata::ConfigResource;
+use net::Sockets;
+use protocol::Listener;
+use protocol::messages::RegisterBrokerRecord;
+use protocol::messages::register_broker_record::BrokerEndpoint;
+use quorum::{Changed, CommittedImage, Quorum, QuorumError, watch};
+
+use broker_channel::BrokerChannel;
+pub use change_error::ChangeError;
+use controller_channel::ControllerChannel;
+use loggers::Loggers;
+use memory::MemoryShares;
+use outgoing::{Outgoing, Route};
+
+/// The identity of this process in its cluster, and its view of the cluster.
+pub(crate) struct Node {
+    /// `node.id`.
+    pub(crate) id: i32,
+    pub(crate) cluster_id: String,
+    pub(crate) epoch: AtomicI64,
+    pub(crate) host: Host,
+    pub(crate) memory: MemoryShares,
+    pub(crate) config: Arc<ArcSwap<BrokerConfig>>,
+    pub(crate) quorum: Arc<Quorum>,
+    pub(crate) published: watch::Receiver<Arc<CommittedImage>>,
+    /// The bound listeners by listener index: first the client listeners, then the controller listeners.
+    pub(crate) listeners: Vec<(String, Listener)>,
+    /// Opens the connections to other nodes.
+    pub(crate) sockets: Arc<dyn Sockets>,
+    pub(crate) outgoing: Outgoing,
+    pub(crate) controller_channel: ControllerChannel,
+    pub(crate) broker_channel: BrokerChannel,
+    /// None if the process log does not belong to the broker.
+    pub(crate) loggers: Option<Loggers>,
+    /// Becomes true when the broker stops.
+    pub(crate) stopping: watch::Receiver<bool>,
+}
+
+impl Node {
+    /// Returns the last metadata image that this broker has applied: its logs exist and its settings are in effect.
+    pub(crate) fn published(&self) -> Arc<CommittedImage> {
+        self.published.get()
+    }
+
+    /// Returns the current configuration.
+    pub(crate) fn config(&self) -> Arc<BrokerConfig> {
+        self.config.load_full()
+    }
+
+    /// Returns the options of a connection to another node. `timeout` limits the connection attempt and each request.
+    pub(crate) fn client_options(&self, route: Route, client_id: String, timeout: Duration) -> ClientOptions {
+        let (sockets, security) = (Arc::clone(&self.sockets), self.outgoing.security(route));
+        ClientOptions {
+            client_id,
+            connect_timeout: timeout,
+            request_timeout: timeout,
+            sockets,
+            security,
+            ..Default::default()
+        }
+    }
+
+    /// Returns the dynamic configuration of a resource.
+    pub(crate) fn overrides(&self, resource: &ConfigResource) -> Overrides {
+        overrides_in(&self.published(), resource)
+    }
+
+    /// Returns the epoch of this broker's registration, or -1 before the registration.
+    pub(crate) fn epoch(&self) -> i64 {
+        self.epoch.load(Ordering::Acquire)
+    }
+
+    /// Lets the controller decide a change, and waits until the change is committed and applied by this broker.
+    pub(crate) async fn change<R: Send>(
+        &self,
+        decide: impl FnOnce(&mut Context<'_>, i64) -> Decision<R> + Send,
+    ) -> Result<R, ChangeError> {
+        let changed = self.commit(decide).await?;
+        self.await_published(changed.offset).await?;
+        Ok(changed.reply)
+    }
+
+    /// Like [`change`](Node::change), but does not wait for the publisher, which a slow log directory can delay.
+    pub(crate) async fn commit<R: Send>(
+        &self,
+        decide: impl FnOnce(&mut Context<'_>, i64) -> Decision<R> + Send,
+    ) -> Result<Changed<R>, QuorumError> {
+        let (config, random) = (self.config(), Arc::clone(&self.host.random));
+        self.quorum
+            .change(move |image, next_offset| {
+                let mut draw = || random.next_u64();
+                let mut context = Context { image, config: &config, random: &mut draw };
+                let Decision { records, reply } = decide(&mut context, next_offset);
+                (records, reply)
+            })
+            .await
+    }
+
+    pub(crate) async fn await_published(&self, offset: i64) -> Result<(), ChangeError> {
+        let mut published = self.published.clone();
+        let reached = published.wait_for(|image| image.offset >= offset).await;
+        reached.map(drop).map_err(|_| ChangeError::Stopping)
+    }
+
+    /// Returns the kind of a listener by its index.
+    pub(crate) fn listener_kind(&self, listener: usize) -> Listener {
+        self.listeners.get(listener).map_or(Listener::Broker, |(_, kind)| *kind)
+    }
+
+    /// Returns the name of a listener by its index.
+    pub(crate) fn listener_name(&self, listener: usize) -> &str {
+        self.listeners.get(listener).map_or("", |(name, _)| name)
+    }
+
+    /// Returns the index of the inter-broker listener. None on a node that is not a broker.
+    pub(crate) fn inter_broker_listener(&self) -> Option<usize> {
+        let config = self.config.load();
+        let is_it = |(name, kind): &(String, Listener)| {
+            *kind == Listener::Broker && *name == config.network.inter_broker_listener
+        };
+        self.listeners.iter().position(is_it)
+    }
+
+    /// Returns the endpoint of a broker for clients that connect through this listener.
+    pub(crate) fn endpoint_of<'a>(
+        &self,
+        registered: &'a RegisterBrokerRecord,
+        listener: usize,
+    ) -> Option<&'a BrokerEndpoint> {
+        let name = self.listener_name(listener);
+        registered.end_points.iter().find(|endpoint| endpoint.name == name)
+    }
+}
+
+/// Returns the dynamic configuration of a resource in a metadata image.
+pub(crate) fn overrides_in(committed: &CommittedImage, resource: &ConfigResource) -> Overrides {
+    let of = committed.image.configs.of(resource);
+    of.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+}

@@ -17,9 +17,9 @@ use thiserror::Error;
 use tokio::runtime::Handle;
 
 use crate::Broker;
-use crate::broker::ChangeError;
 use crate::log_dirs::directories::OpenDirectory;
 use crate::log_dirs::replica_log::ReplicaLog;
+use crate::node::ChangeError;
 
 /// Appends to the original are blocked once fewer bytes than this remain to be copied. Appends in the meantime can add some.
 const FINAL_COPY_BYTES_MAX: usize = 128 * 1024;
@@ -210,7 +210,7 @@ impl Mover {
     pub(crate) fn start(broker: &Arc<Broker>) -> std::io::Result<Vec<JoinHandle<()>>> {
         let mover = Mover { broker: Arc::clone(broker), runtime: Handle::current() };
         mover.resume();
-        let threads = broker.config().logs.moving_threads.unwrap_or(broker.directories.all().len());
+        let threads = broker.node.config().logs.moving_threads.unwrap_or(broker.directories.all().len());
         let spawn = |number: usize| {
             let mover = mover.clone();
             threads::spawn(&format!("yeoul-mover-{number}"), move || mover.run())
@@ -254,8 +254,8 @@ impl Mover {
 
     /// Returns how long copying must pause after this many more bytes (`replica.alter.log.dirs.io.max.bytes.per.second`).
     fn throttle_wait(&self, copied: usize) -> Duration {
-        let rate = self.broker.config().logs.moving_bytes_per_second_max;
-        self.broker.moves.copy_rate.lock().note(self.broker.host.clock.monotonic(), copied, rate)
+        let rate = self.broker.node.config().logs.moving_bytes_per_second_max;
+        self.broker.moves.copy_rate.lock().note(self.broker.node.host.clock.monotonic(), copied, rate)
     }
 
     /// Performs the next step of a move. Returns the number of copied bytes, or none if the move is finished.
@@ -292,9 +292,9 @@ impl Mover {
 
     /// Whether the committed metadata assigns the partition to this broker.
     fn is_replica(&self, Move { partition, topic_id, .. }: &Move) -> bool {
-        let committed = self.broker.quorum.image();
+        let committed = self.broker.node.quorum.image();
         let known = committed.image.topics.by_id(*topic_id).and_then(|topic| topic.partition(partition.partition));
-        known.is_some_and(|known| known.replicas.contains(&self.broker.node_id))
+        known.is_some_and(|known| known.replicas.contains(&self.broker.node.id))
     }
 
     /// Whether the publisher may replace the original with a copy. After a restart, only the metadata shows this.
@@ -322,8 +322,8 @@ impl Mover {
     /// Blocks appends to the original, copies the rest, and reports the new directory to the controller.
     fn switch(&self, original: &Arc<Log>, copy: &Arc<Log>, to: &OpenDirectory) -> Result<(), MoveError> {
         // The log stays frozen until a controller responds, so do not start while none does.
-        if !self.broker.is_active_controller() {
-            self.wait_for(|broker| async move { broker.catch_up().await })??;
+        if !self.broker.node.is_active_controller() {
+            self.wait_for(|broker| async move { broker.node.catch_up().await })??;
         }
         let frozen = original.freeze();
         let complete = || {
@@ -388,16 +388,16 @@ impl Mover {
 
 fn assignment(broker: &Broker, id: &TopicIdPartition, directory: Uuid) -> AssignReplicasToDirsRequest {
     let assignment = controller::Assignment { topic_id: id.topic_id, partition: id.partition, directory };
-    controller::assignment_request(broker.node_id, broker.epoch(), vec![assignment])
+    controller::assignment_request(broker.node.id, broker.node.epoch(), vec![assignment])
 }
 
 /// Reports the new directory, and waits until the publisher has replaced the original with the copy.
 async fn report(broker: Arc<Broker>, request: AssignReplicasToDirsRequest) -> Result<(), MoveError> {
-    let response = if broker.is_active_controller() {
-        broker.change(|context, _| controller::assign_replicas_to_dirs(context, &request)).await?
+    let response = if broker.node.is_active_controller() {
+        broker.node.change(|context, _| controller::assign_replicas_to_dirs(context, &request)).await?
     } else {
-        let response = broker.ask_controller(&request).await?;
-        broker.catch_up().await?;
+        let response = broker.node.ask_controller(&request).await?;
+        broker.node.catch_up().await?;
         response
     };
     let mut codes = Vec::new();

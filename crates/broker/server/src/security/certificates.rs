@@ -90,10 +90,10 @@ impl Certificates {
 
 /// Applies the dynamic settings, and then follows the settings and the files until the broker stops.
 pub(crate) async fn follow(broker: &Arc<Broker>) {
-    if endpoints(broker, &broker.config()).is_empty() {
+    if endpoints(broker, &broker.node.config()).is_empty() {
         return;
     }
-    let (mut published, mut known) = (broker.published.clone(), broker.config());
+    let (mut published, mut known) = (broker.node.published.clone(), broker.node.config());
     reload(broker, Stage::Starting).await;
     let broker = Arc::downgrade(broker);
     tokio::spawn(async move {
@@ -101,7 +101,7 @@ pub(crate) async fn follow(broker: &Arc<Broker>) {
         loop {
             let changed = tokio::time::timeout_at(due, published.changed()).await;
             let Some(broker) = broker.upgrade().filter(|_| !matches!(changed, Ok(Err(_)))) else { return };
-            let (config, now) = (broker.config(), tokio::time::Instant::now());
+            let (config, now) = (broker.node.config(), tokio::time::Instant::now());
             if now >= due || !Arc::ptr_eq(&config, &known) {
                 (known, due) = (config, now + CHECK_INTERVAL);
                 renew(&broker).await;
@@ -119,7 +119,7 @@ async fn reload(broker: &Arc<Broker>, stage: Stage) {
     let broker = Arc::clone(broker);
     let renew_all = move || {
         let mut states = broker.certificates.states.lock();
-        let config = broker.config();
+        let config = broker.node.config();
         for endpoint in endpoints(&broker, &config) {
             endpoint.renew(config.values(), states.entry(endpoint.name.to_owned()).or_default(), stage);
         }
@@ -155,7 +155,7 @@ fn endpoints<'a>(broker: &'a Broker, config: &'a BrokerConfig) -> Vec<Endpoint<'
             .iter()
             .find(|(listener, _)| listener.name == *name)
             .map(|(listener, tls)| (listener, &**tls)),
-        connector: broker.outgoing.connector(name),
+        connector: broker.node.outgoing.connector(name),
     };
     names.into_iter().map(endpoint).filter(|one| one.listener.is_some() || one.connector.is_some()).collect()
 }

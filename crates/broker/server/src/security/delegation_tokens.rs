@@ -41,13 +41,13 @@ pub(crate) fn has_room(broker: &Broker, image: &Image, token: &NewToken) -> bool
 
 /// Removes expired tokens from the metadata while this node is the active controller. Logins check the expiry themselves.
 pub(crate) async fn remove_expired(broker: Arc<Broker>) {
-    let interval_ms = broker.config().values().long("delegation.token.expiry.check.interval.ms");
-    while secret_key(&broker.config()).is_some() {
+    let interval_ms = broker.node.config().values().long("delegation.token.expiry.check.interval.ms");
+    while secret_key(&broker.node.config()).is_some() {
         tokio::time::sleep(Duration::from_millis(interval_ms.unsigned_abs())).await;
-        let now_ms = broker.host.clock.now_ms();
-        while broker.is_active_controller()
+        let now_ms = broker.node.host.clock.now_ms();
+        while broker.node.is_active_controller()
             && let Ok(removed) =
-                broker.commit(|context, _| controller::remove_expired_tokens(context.image, now_ms)).await
+                broker.node.commit(|context, _| controller::remove_expired_tokens(context.image, now_ms)).await
             && removed.reply > 0
         {
             tracing::info!(count = removed.reply, "removed expired delegation tokens");

@@ -51,7 +51,7 @@ impl Noting {
             && response.notes.successes > 0
         {
             exchange.response = Some(response.without_length());
-            let offsets = exchange.before.committed.offset..broker.quorum.high_watermark();
+            let offsets = exchange.before.committed.offset..broker.node.quorum.high_watermark();
             let is_long = exchange.request.remaining() > LARGE_REQUEST_BYTES;
             let note = || changes.note_request(origin, offsets, Box::new(move |entries| describe(exchange, entries)));
             if is_long { long_work::run_blocking(note) } else { note() }

@@ -41,7 +41,7 @@ fn answer(request: ApiVersionsRequest, broker: &Broker, call: &Call) -> ApiVersi
     if call.version >= SOFTWARE_SINCE {
         let [name, version] = [request.client_software_name, request.client_software_version].map(shortened);
         let software =
-            Software { name, version, named_at: broker.host.clock.monotonic(), round_trip: Default::default() };
+            Software { name, version, named_at: broker.node.host.clock.monotonic(), round_trip: Default::default() };
         // Fails if the client has sent its software before, which changes nothing.
         let _ = call.peer.software.set(software);
     }
@@ -58,8 +58,8 @@ fn refusal(request: &ApiVersionsRequest, broker: &Broker, call: &Call) -> Option
     if call.version >= SOFTWARE_SINCE && !named {
         return Some(ErrorCode::InvalidRequest);
     }
-    let other_cluster = request.cluster_id.as_ref().is_some_and(|id| *id != broker.cluster_id);
-    let other_node = request.node_id != -1 && request.node_id != broker.node_id;
+    let other_cluster = request.cluster_id.as_ref().is_some_and(|id| *id != broker.node.cluster_id);
+    let other_node = request.node_id != -1 && request.node_id != broker.node.id;
     (call.version >= TARGET_SINCE && (other_cluster || other_node)).then_some(ErrorCode::RebootstrapRequired)
 }
 
@@ -73,7 +73,7 @@ fn is_software_name(name: &str) -> bool {
 }
 
 fn supported(broker: &Broker, call: &Call) -> ApiVersionsResponse {
-    let committed = broker.published();
+    let committed = broker.node.published();
     let feature = |(name, min_version, max_version): (&str, i16, i16)| SupportedFeatureKey {
         name: name.to_owned(),
         min_version,
@@ -85,7 +85,7 @@ fn supported(broker: &Broker, call: &Call) -> ApiVersionsResponse {
         min_version_level: level,
     };
     // `kraft.version` is not in the metadata records. Like all features, it is omitted at level 0.
-    let kraft_version = Some(("kraft.version", broker.quorum.kraft_version())).filter(|(_, level)| *level > 0);
+    let kraft_version = Some(("kraft.version", broker.node.quorum.kraft_version())).filter(|(_, level)| *level > 0);
     let shown = |feature: &(&str, i16, i16)| feature.1 > 0 || call.version >= LEVEL_ZERO_SINCE;
     let apis = rows_on(call.listener).filter(|row| row.advertised).map(|row| advertised(broker, row));
     ApiVersionsResponse {

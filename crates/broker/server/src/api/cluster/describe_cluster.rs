@@ -27,7 +27,7 @@ impl Handle for DescribeClusterRequest {
         };
         call.done(&DescribeClusterResponse {
             endpoint_type: if call.version > 0 { expected } else { BROKERS },
-            cluster_id: broker.cluster_id.clone(),
+            cluster_id: broker.node.cluster_id.clone(),
             controller_id: controller_id(broker, &call, &brokers),
             brokers,
             cluster_authorized_operations: operations::on_cluster(
@@ -43,8 +43,8 @@ impl Handle for DescribeClusterRequest {
 /// Returns the listed node to which the client must send admin requests, or -1.
 fn controller_id(broker: &Broker, call: &Call, nodes: &[DescribeClusterBroker]) -> i32 {
     let id = match call.listener {
-        Listener::Broker => call.view(broker, &broker.published().image).controller_id(broker.node_id),
-        Listener::Controller => broker.quorum.leadership().get().leader_id.unwrap_or(-1),
+        Listener::Broker => call.view(broker, &broker.node.published().image).controller_id(broker.node.id),
+        Listener::Controller => broker.node.quorum.leadership().get().leader_id.unwrap_or(-1),
     };
     if nodes.iter().any(|node| node.broker_id == id) { id } else { -1 }
 }
@@ -64,9 +64,9 @@ fn mismatch(request: &DescribeClusterRequest, expected: i8) -> DescribeClusterRe
 }
 
 fn brokers(broker: &Broker, call: &Call, with_fenced: bool) -> Vec<DescribeClusterBroker> {
-    let committed = broker.published();
+    let committed = broker.node.published();
     let described = |registered: &Arc<RegisterBrokerRecord>| {
-        let endpoint = broker.endpoint_of(registered, call.peer.listener)?;
+        let endpoint = broker.node.endpoint_of(registered, call.peer.listener)?;
         Some(DescribeClusterBroker {
             broker_id: registered.broker_id,
             host: endpoint.host.clone(),
@@ -80,8 +80,8 @@ fn brokers(broker: &Broker, call: &Call, with_fenced: bool) -> Vec<DescribeClust
 }
 
 fn controllers(broker: &Broker, call: &Call) -> Vec<DescribeClusterBroker> {
-    let committed = broker.published();
-    let name = broker.listener_name(call.peer.listener);
+    let committed = broker.node.published();
+    let name = broker.node.listener_name(call.peer.listener);
     let controllers = committed.image.cluster.controllers();
     let described = controllers.filter_map(|known| {
         let endpoint = known.end_points.iter().find(|endpoint| endpoint.name == name)?;

@@ -3,13 +3,14 @@
 use protocol::ErrorCode;
 use protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse};
 
+use crate::Broker;
 use crate::api::Call;
 use crate::api::forwarding::{Forwardable, forward_to_leader};
-use crate::{Broker, ChangeError};
+use crate::node::ChangeError;
 
 impl Forwardable for DescribeQuorumRequest {
     async fn decide(&self, broker: &Broker, call: &Call) -> Result<DescribeQuorumResponse, ChangeError> {
-        Ok(broker.quorum.describe_quorum(self, call.quorum_context(broker)).await?)
+        Ok(broker.node.quorum.describe_quorum(self, call.quorum_context(broker)).await?)
     }
 
     async fn delegate(&self, broker: &Broker, call: &Call) -> DescribeQuorumResponse {

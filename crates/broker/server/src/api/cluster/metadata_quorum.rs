@@ -16,7 +16,7 @@ use crate::network::{Done, Started};
 
 impl Call {
     pub(super) fn quorum_context<'a>(&self, broker: &'a Broker) -> RequestContext<'a> {
-        RequestContext { version: self.version, listener_name: broker.listener_name(self.peer.listener) }
+        RequestContext { version: self.version, listener_name: broker.node.listener_name(self.peer.listener) }
     }
 }
 
@@ -25,7 +25,7 @@ macro_rules! answer {
     ($broker:ident, $call:ident, $method:ident, $request:ident) => {{
         let broker = Arc::clone($broker);
         Box::pin(async move {
-            match broker.quorum.$method(&$request, $call.quorum_context(&broker)).await {
+            match broker.node.quorum.$method(&$request, $call.quorum_context(&broker)).await {
                 Ok(response) => $call.respond(&response),
                 Err(error) => Done::Close(error.into()),
             }

@@ -24,7 +24,7 @@ fn commit<R: Message + Send + Sync + 'static>(
 ) -> Started {
     let broker = Arc::clone(broker);
     call.working(async move {
-        let committed = broker.commit(|context, _| decide(context)).await;
+        let committed = broker.node.commit(|context, _| decide(context)).await;
         committed.map_or_else(|error| rejection(active_controller::error_code(error)), |changed| changed.reply)
     })
 }

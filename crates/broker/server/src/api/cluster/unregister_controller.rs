@@ -3,13 +3,14 @@
 use protocol::messages::{UnregisterControllerRequest, UnregisterControllerResponse};
 use protocol::{ErrorCode, Listener};
 
+use crate::Broker;
 use crate::api::Call;
 use crate::api::forwarding::{Forwardable, forward_change, relay};
-use crate::{Broker, ChangeError};
+use crate::node::ChangeError;
 
 impl Forwardable for UnregisterControllerRequest {
     async fn decide(&self, broker: &Broker, _: &Call) -> Result<UnregisterControllerResponse, ChangeError> {
-        broker.change(|context, _| controller::unregister_controller(context, self.controller_id)).await
+        broker.node.change(|context, _| controller::unregister_controller(context, self.controller_id)).await
     }
 
     async fn delegate(&self, broker: &Broker, call: &Call) -> UnregisterControllerResponse {

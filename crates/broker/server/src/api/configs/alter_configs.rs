@@ -12,10 +12,11 @@ use protocol::messages::alter_configs_request::AlterConfigsResource;
 use protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 
+use crate::Broker;
 use crate::api::Call;
 use crate::api::forwarding::{Forwardable, forward_change};
+use crate::node::ChangeError;
 use crate::security::access::Access;
-use crate::{Broker, ChangeError};
 
 /// The error code and message for a resource.
 pub(super) type Outcome = (i16, Option<String>);
@@ -24,14 +25,18 @@ pub(super) type RemoteOutcomes = BTreeMap<(i8, String), Outcome>;
 
 impl Forwardable for AlterConfigsRequest {
     async fn decide(&self, broker: &Broker, call: &Call) -> Result<AlterConfigsResponse, ChangeError> {
-        let response = broker.change(|context, _| controller::alter_configs(context, self, call.listener)).await?;
+        let response = broker.node.change(|context, _| controller::alter_configs(context, self, call.listener)).await?;
         warn_unsupported_in(self, &response);
         Ok(response)
     }
 
     async fn delegate(&self, broker: &Broker, call: &Call) -> AlterConfigsResponse {
-        let local =
-            controller::precheck_alter_configs(&broker.published().image, &broker.config(), self, call.listener);
+        let local = controller::precheck_alter_configs(
+            &broker.node.published().image,
+            &broker.node.config(),
+            self,
+            call.listener,
+        );
         let rest = Self { resources: undecided(&self.resources, &local), ..*self };
         let mut remote = RemoteOutcomes::new();
         if !rest.resources.is_empty() {
@@ -62,7 +67,7 @@ impl Forwardable for AlterConfigsRequest {
     }
 
     fn security_change(&self, broker: &Broker) -> Option<SecurityChange> {
-        SecurityChange::of_replacing(&broker.published().image, &broker.config(), self)
+        SecurityChange::of_replacing(&broker.node.published().image, &broker.node.config(), self)
     }
 
     fn take_invalid(&mut self, index: usize, message: String) -> Option<AlterConfigsResponse> {

@@ -10,16 +10,20 @@ use protocol::messages::{
     alter_client_quotas_request as requested,
 };
 
+use crate::Broker;
 use crate::api::forwarding::Forwardable;
 use crate::api::{Call, Handle};
 use crate::network::Started;
-use crate::{Broker, ChangeError};
+use crate::node::ChangeError;
 
 impl Forwardable for AlterClientQuotasRequest {
     async fn decide(&self, broker: &Broker, call: &Call) -> Result<AlterClientQuotasResponse, ChangeError> {
         let rejection =
             |refusal: Refusal| Decision::unchanged(self.refused(call.version, refusal.error, Some(refusal.message)));
-        broker.change(|context, _| controller::alter_client_quotas(context.image, self).unwrap_or_else(rejection)).await
+        broker
+            .node
+            .change(|context, _| controller::alter_client_quotas(context.image, self).unwrap_or_else(rejection))
+            .await
     }
 
     fn refused(&self, _: i16, error: ErrorCode, error_message: Option<String>) -> AlterClientQuotasResponse {
@@ -38,7 +42,7 @@ impl Forwardable for AlterClientQuotasRequest {
 
 impl Handle for DescribeClientQuotasRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        let described = controller::describe_client_quotas(&broker.published().image, &self);
+        let described = controller::describe_client_quotas(&broker.node.published().image, &self);
         call.done(&described.unwrap_or_else(|refusal| undescribed(refusal.error, Some(refusal.message))))
     }
 }

@@ -79,7 +79,7 @@ fn check_of(resource: &DescribeConfigsResource) -> Check {
 }
 
 fn rows(broker: &Broker, resource: &DescribeConfigsResource) -> Result<Vec<ConfigRow>, Refused> {
-    let (config, name) = (broker.config(), &resource.resource_name);
+    let (config, name) = (broker.node.config(), &resource.resource_name);
     match ResourceType(resource.resource_type) {
         ResourceType::TOPIC => topic_rows(broker, name),
         ResourceType::BROKER if name.is_empty() => Ok(config::describe_cluster_defaults(&config)),
@@ -89,7 +89,7 @@ fn rows(broker: &Broker, resource: &DescribeConfigsResource) -> Result<Vec<Confi
         }
         ResourceType::BROKER_LOGGER => {
             check_logger_broker_id(broker, name)?;
-            let levels = broker.loggers.as_ref().map(Loggers::levels);
+            let levels = broker.node.loggers.as_ref().map(Loggers::levels);
             Ok(levels.map_or_else(Vec::new, |levels| config::describe_loggers(&levels)))
         }
         ResourceType::GROUP if name.is_empty() => {
@@ -110,23 +110,23 @@ fn rows(broker: &Broker, resource: &DescribeConfigsResource) -> Result<Vec<Confi
 
 fn overrides(broker: &Broker, resource: &DescribeConfigsResource) -> Overrides {
     let (resource_type, name) = (ResourceType(resource.resource_type), resource.resource_name.clone());
-    broker.overrides(&ConfigResource { resource_type, name })
+    broker.node.overrides(&ConfigResource { resource_type, name })
 }
 
 fn topic_rows(broker: &Broker, name: &str) -> Result<Vec<ConfigRow>, Refused> {
     if let Err(refusal) = controller::validate_topic_name(name) {
         return Err((refusal.error, refusal.message));
     }
-    if broker.published().image.topics.by_name(name).is_none() {
+    if broker.node.published().image.topics.by_name(name).is_none() {
         let unknown = ErrorCode::UnknownTopicOrPartition;
         return Err((unknown, unknown.message().to_owned()));
     }
-    let overrides = broker.overrides(&ConfigResource::topic(name));
-    Ok(config::describe_topic(&broker.config(), &overrides))
+    let overrides = broker.node.overrides(&ConfigResource::topic(name));
+    Ok(config::describe_topic(&broker.node.config(), &overrides))
 }
 
 fn check_broker_id(broker: &Broker, name: &str) -> Result<(), Refused> {
-    let own = broker.node_id;
+    let own = broker.node.id;
     match name.parse::<i32>() {
         Ok(id) if id == own => Ok(()),
         Ok(_) => {
@@ -138,7 +138,7 @@ fn check_broker_id(broker: &Broker, name: &str) -> Result<(), Refused> {
 }
 
 fn check_logger_broker_id(broker: &Broker, name: &str) -> Result<(), Refused> {
-    let own = broker.node_id;
+    let own = broker.node.id;
     let why = match name.parse::<i32>() {
         Ok(id) if id == own => return Ok(()),
         Ok(id) => format!("Unexpected broker id, expected {own} but received {id}"),

@@ -10,26 +10,29 @@ use protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigs
 use protocol::{ErrorCode, Listener};
 
 use super::alter_configs::{Outcome, RemoteOutcomes, outcome, undecided, warn_unsupported};
+use crate::Broker;
 use crate::api::Call;
 use crate::api::forwarding::{Forwardable, forward_change};
+use crate::node::ChangeError;
 use crate::security::access::Access;
-use crate::{Broker, ChangeError};
 
 /// Removes a setting.
 const DELETE: i8 = 1;
 
 impl Forwardable for IncrementalAlterConfigsRequest {
     async fn decide(&self, broker: &Broker, call: &Call) -> Result<IncrementalAlterConfigsResponse, ChangeError> {
-        let response =
-            broker.change(|context, _| controller::incremental_alter_configs(context, self, call.listener)).await?;
+        let response = broker
+            .node
+            .change(|context, _| controller::incremental_alter_configs(context, self, call.listener))
+            .await?;
         carry_out(broker, self, &response);
         Ok(response)
     }
 
     async fn delegate(&self, broker: &Broker, call: &Call) -> IncrementalAlterConfigsResponse {
         let local = controller::precheck_incremental_alter_configs(
-            &broker.published().image,
-            &broker.config(),
+            &broker.node.published().image,
+            &broker.node.config(),
             self,
             call.listener,
         );
@@ -63,7 +66,7 @@ impl Forwardable for IncrementalAlterConfigsRequest {
     }
 
     fn security_change(&self, broker: &Broker) -> Option<SecurityChange> {
-        SecurityChange::of_incremental(&broker.published().image, &broker.config(), self)
+        SecurityChange::of_incremental(&broker.node.published().image, &broker.node.config(), self)
     }
 
     fn take_invalid(&mut self, index: usize, message: String) -> Option<IncrementalAlterConfigsResponse> {
@@ -106,7 +109,7 @@ fn carry_out(broker: &Broker, request: &IncrementalAlterConfigsRequest, response
 }
 
 fn set_levels(broker: &Broker, resource: &AlterConfigsResource) {
-    let Some(loggers) = &broker.loggers else { return };
+    let Some(loggers) = &broker.node.loggers else { return };
     let change = |config: &AlterableConfig| match config.config_operation {
         DELETE => None,
         _ => config.value.as_deref().and_then(LogLevel::from_name),

@@ -30,7 +30,7 @@ impl Handle for ListConfigResourcesRequest {
         };
         call.done(&match types {
             Ok(types) => ListConfigResourcesResponse {
-                config_resources: listed(&broker.published(), &types),
+                config_resources: listed(&broker.node.published(), &types),
                 ..Default::default()
             },
             Err(error) => ListConfigResourcesResponse { error_code: error.code(), ..Default::default() },

@@ -61,13 +61,13 @@ fn check(request: &ConsumerGroupHeartbeatRequest, broker: &Broker, call: &Call) 
     if let Err(remedy) = groups::check_consumer_protocol(broker) {
         let problem = "the consumer group protocol is disabled";
         let hint = format!("set group.protocol=classic on the consumer, or {remedy}");
-        if broker.meters.rejected_protocols.admit(broker.host.clock.monotonic()).is_some() {
+        if broker.meters.rejected_protocols.admit(broker.node.host.clock.monotonic()).is_some() {
             let (client, group) = (call.peer.address, &request.group_id);
             tracing::warn!(%client, group, hint, "the broker rejected a consumer, because {problem}");
         }
         return Err(Rejection::new(ErrorCode::UnsupportedVersion, format!("{problem}: {hint}")));
     }
-    let validate = || validate_heartbeat(call.version, request, &broker.config().consumer_groups.assignors);
+    let validate = || validate_heartbeat(call.version, request, &broker.node.config().consumer_groups.assignors);
     match &request.subscribed_topic_regex {
         Some(regex) if regex.len() > SHORT_REGEX_BYTES_MAX => run_blocking(validate),
         _ => validate(),

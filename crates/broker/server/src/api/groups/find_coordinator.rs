@@ -76,7 +76,7 @@ fn allows_any_key(broker: &Broker, call: &Call, request: &FindCoordinatorRequest
 }
 
 fn should_create(broker: &Broker, topic: &str) -> bool {
-    let is_missing = broker.published().image.topics.by_name(topic).is_none();
+    let is_missing = broker.node.published().image.topics.by_name(topic).is_none();
     is_missing && !(topic == CONSUMER_OFFSETS && groups_wait(broker))
 }
 
@@ -125,7 +125,7 @@ fn key_message(key_type: i8, error: ErrorCode) -> &'static str {
 
 /// Returns the leader of the key's partition, with its endpoint for this client.
 fn coordinator_of(broker: &Broker, call: &Call, topic: &str, key: &str) -> Result<Coordinator, ErrorCode> {
-    let image = &broker.published().image;
+    let image = &broker.node.published().image;
     let find = || {
         let (cluster, partition) = (call.view(broker, image), partition_in(image, topic, key)?);
         let leader = cluster.leader(partition).ok()?;

@@ -55,7 +55,7 @@ impl Call {
             client_id: self.client_id.to_string(),
             client_host: client_host(self.peer.address.ip()),
             client_software: self.peer.software.get().map(|known| format!("{} {}", known.name, known.version).into()),
-            random: draw(&*broker.host.random),
+            random: draw(&*broker.node.host.random),
         }
     }
 }

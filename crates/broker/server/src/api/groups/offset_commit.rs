@@ -38,7 +38,7 @@ impl Handle for OffsetCommitRequest {
             access: call.access(broker),
             check: checks::offset_commit::TOPIC,
         };
-        let response = commit(&broker.published().image, &rules, self, send);
+        let response = commit(&broker.node.published().image, &rules, self, send);
         call.settling(response)
     }
 }

@@ -18,7 +18,7 @@ use crate::security::access::Access;
 
 impl Handle for OffsetDeleteRequest {
     fn start(mut self, broker: &Arc<Broker>, call: Call) -> Started {
-        let unknown = take_unknown(&broker.published().image, &call.access(broker), &mut self);
+        let unknown = take_unknown(&broker.node.published().image, &call.access(broker), &mut self);
         // The coordinator checks the group even if no topic is left: an error of the group takes precedence.
         let reply = broker.groups.request(Request::OffsetDelete(self));
         call.settling(async move {

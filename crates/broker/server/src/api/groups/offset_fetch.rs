@@ -52,7 +52,7 @@ fn fetch(
 ) -> impl Future<Output = OffsetFetchResponseGroup> + use<> {
     let with_ids = version >= TOPIC_IDS_SINCE;
     let denied = take_denied(access, with_ids, &mut group);
-    let (published, is_for_all, access) = (broker.published(), group.topics.is_none(), access.clone());
+    let (published, is_for_all, access) = (broker.node.published(), group.topics.is_none(), access.clone());
     let unknown = match with_ids {
         true => name_topics(&published.image, &mut group),
         false => identify_topics(&published.image, &mut group),
@@ -68,7 +68,7 @@ fn fetch(
         };
         fetched.topics.retain(|topic| !is_for_all || access.allows(checks::offset_fetch::TOPIC, &topic.name));
         if with_ids {
-            fill_in_ids(&broker.published().image, &mut fetched.topics);
+            fill_in_ids(&broker.node.published().image, &mut fetched.topics);
         }
         fetched.topics.extend(unknown.into_iter().chain(denied));
         fetched

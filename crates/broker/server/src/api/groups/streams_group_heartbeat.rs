@@ -64,7 +64,7 @@ fn check(request: &StreamsGroupHeartbeatRequest, broker: &Broker, call: &Call) -
     if let Err(remedy) = groups::check_streams_protocol(broker) {
         let problem = "the streams group protocol is disabled";
         let hint = format!("set group.protocol=classic in the application, or {remedy}");
-        if broker.meters.rejected_protocols.admit(broker.host.clock.monotonic()).is_some() {
+        if broker.meters.rejected_protocols.admit(broker.node.host.clock.monotonic()).is_some() {
             let (client, group) = (call.peer.address, &request.group_id);
             tracing::warn!(%client, group, hint, "the broker rejected a Kafka Streams application, because {problem}");
         }

@@ -50,13 +50,13 @@ fn refusal(broker: &Broker, access: &Access, topic: &str) -> Option<(ErrorCode, 
         return Some((error, "Topic authorization failed.".to_owned()));
     }
     let message = "This server does not host this topic-partition.";
-    let is_missing = broker.published().image.topics.by_name(topic).is_none();
+    let is_missing = broker.node.published().image.topics.by_name(topic).is_none();
     is_missing.then(|| (ErrorCode::UnknownTopicOrPartition, message.to_owned()))
 }
 
 fn describe_partition(broker: &Broker, topic: &str, partition_index: i32) -> PartitionResponse {
     // As in Kafka, followers also answer.
-    let topic_id = broker.published().image.topics.by_name(topic).map(|known| known.id);
+    let topic_id = broker.node.published().image.topics.by_name(topic).map(|known| known.id);
     let replica = topic_id.and_then(|id| broker.partitions.in_any_role(id, partition_index));
     match replica.map_or_else(|| broker.partition_by_name(topic, partition_index), Ok) {
         Ok(partition) => PartitionResponse {

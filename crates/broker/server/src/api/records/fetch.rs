@@ -43,8 +43,8 @@ impl Handle for FetchRequest {
         if follower_id(&self).is_some() {
             call.exempt_from_quotas();
         }
-        let draw = broker.host.random.next_u64();
-        let uptime_ms = broker.host.clock.uptime_ms();
+        let draw = broker.node.host.random.next_u64();
+        let uptime_ms = broker.node.host.clock.uptime_ms();
         let access = call.access(broker);
         if follower_id(&self).is_some() && access.allows(checks::fetch::FOLLOWER, "") {
             call.peer.is_follower.store(true, Ordering::Relaxed);
@@ -254,7 +254,7 @@ impl Fetch {
             None => ReadLimit::HighWatermark,
         };
         let admitted_max = call.throttle.as_ref().and_then(|throttle| throttle.fetch_bytes_max()).unwrap_or(usize::MAX);
-        let bytes_max = size(request.max_bytes).min(broker.config().limits.fetch_bytes_max).min(admitted_max);
+        let bytes_max = size(request.max_bytes).min(broker.node.config().limits.fetch_bytes_max).min(admitted_max);
         Fetch {
             targets: Arc::new(targets),
             throttled,
@@ -264,7 +264,7 @@ impl Fetch {
             bounds: Bounds { bytes_max, up_to },
             bytes_min: size(request.min_bytes).min(bytes_max),
             wait_max: crate::api::wait_max(broker, request.max_wait_ms).min(delay),
-            stopping: broker.stopping.clone(),
+            stopping: broker.node.stopping.clone(),
             awaited: Duration::ZERO,
             broker: Arc::clone(broker),
             request: FetchRequest { topics: Vec::new(), forgotten_topics_data: Vec::new(), ..request },
@@ -416,7 +416,7 @@ impl Fetch {
     }
 
     fn now_seconds(&self) -> u64 {
-        self.broker.host.clock.monotonic().as_secs()
+        self.broker.node.host.clock.monotonic().as_secs()
     }
 
     /// Returns the reader that will receive the records.
@@ -456,7 +456,7 @@ impl Fetch {
         let reader = Arc::clone(reader?);
         let of_both = self.broker.meters.readers.of_partition(&reader, partition.log.id(), now);
         of_both.iter().for_each(|both| both.add_response(tail_bytes, now));
-        let clock = Arc::clone(&self.broker.host.clock);
+        let clock = Arc::clone(&self.broker.node.host.clock);
         let reads = SliceReads { partition: Arc::clone(meter), reader, of_both, clock };
         let sent_slice = || SentSlice { log: Arc::clone(&partition.log), reads };
         in_file.then(|| Arc::new(sent_slice()) as Arc<dyn ReadObserver>)

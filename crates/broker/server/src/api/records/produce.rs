@@ -155,7 +155,7 @@ impl Work {
     /// Appends all waiting batches. Some may have to wait longer, because the journal is busy or the log is moving. `turn` is the turn in one
     /// of the log directories.
     fn append(&mut self, turn: Option<Turn>) {
-        let clock = &self.broker.host.clock;
+        let clock = &self.broker.node.host.clock;
         let (now_ms, begun) = (clock.now_ms(), clock.monotonic());
         let mut batches = self.batches.iter_mut();
         while let Some(batch) = batches.next() {

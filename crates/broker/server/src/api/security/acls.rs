@@ -12,11 +12,11 @@ use protocol::messages::{
     DescribeAclsResponse,
 };
 
+use crate::Broker;
 use crate::api::forwarding::Forwardable;
 use crate::api::{Call, Handle};
 use crate::network::Started;
-use crate::node::long_work;
-use crate::{Broker, ChangeError};
+use crate::node::{ChangeError, long_work};
 
 impl Handle for DescribeAclsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
@@ -25,7 +25,7 @@ impl Handle for DescribeAclsRequest {
             let error_code = ErrorCode::SecurityDisabled.code();
             return call.done(&DescribeAclsResponse { error_code, error_message, ..Default::default() });
         }
-        long_work::run_blocking(|| call.done(&controller::describe_acls(&broker.quorum.image().image, &self)))
+        long_work::run_blocking(|| call.done(&controller::describe_acls(&broker.node.quorum.image().image, &self)))
     }
 }
 
@@ -38,7 +38,7 @@ impl Forwardable for CreateAclsRequest {
         if broker.authorizer.is_none() {
             return Ok(disabled(self, call));
         }
-        broker.change(|context, _| controller::create_acls(context, self)).await
+        broker.node.change(|context, _| controller::create_acls(context, self)).await
     }
 
     fn refused(&self, _: i16, error: ErrorCode, error_message: Option<String>) -> CreateAclsResponse {
@@ -52,7 +52,7 @@ impl Forwardable for DeleteAclsRequest {
         if broker.authorizer.is_none() {
             return Ok(disabled(self, call));
         }
-        broker.change(|context, _| controller::delete_acls(context.image, self)).await
+        broker.node.change(|context, _| controller::delete_acls(context.image, self)).await
     }
 
     fn refused(&self, _: i16, error: ErrorCode, error_message: Option<String>) -> DeleteAclsResponse {

@@ -18,12 +18,12 @@ use protocol::messages::{
 };
 use protocol::{ErrorCode, Principal, Secret};
 
+use crate::Broker;
 use crate::api::forwarding::{Forwardable, forward_change};
 use crate::api::{Call, Handle};
 use crate::network::Started;
-use crate::node::long_work;
+use crate::node::{ChangeError, long_work};
 use crate::security::delegation_tokens::{find_by_hmac, has_room, recount, secret_key};
-use crate::{Broker, ChangeError};
 
 /// The first version in which a token can have another owner than its requester.
 const REQUESTER_SINCE: i16 = 3;
@@ -40,7 +40,7 @@ fn check_login(call: &Call) -> Result<(), ErrorCode> {
 }
 
 fn enabled_key(broker: &Broker) -> Result<Secret, ErrorCode> {
-    secret_key(&broker.config()).ok_or(ErrorCode::DelegationTokenAuthDisabled)
+    secret_key(&broker.node.config()).ok_or(ErrorCode::DelegationTokenAuthDisabled)
 }
 
 /// Commits a decision, or returns its error.
@@ -48,7 +48,7 @@ async fn commit<R: Send>(
     broker: &Broker,
     decide: impl FnOnce(&mut Context<'_>, i64) -> Result<Decision<R>, ErrorCode> + Send,
 ) -> Result<Result<R, ErrorCode>, ChangeError> {
-    let decided = broker.change(|context, _| match decide(context, broker.host.clock.now_ms()) {
+    let decided = broker.node.change(|context, _| match decide(context, broker.node.host.clock.now_ms()) {
         Ok(Decision { records, reply }) => Decision { records, reply: Ok(reply) },
         Err(error) => Decision::unchanged(Err(error)),
     });
@@ -185,7 +185,7 @@ async fn change_expiry(
     }
     let Ok(key) = enabled_key(broker) else { return Ok((ErrorCode::DelegationTokenAuthDisabled.code(), 0)) };
     // The search runs before the decision, so that it does not delay other changes. A client knows only committed tokens.
-    let committed = broker.quorum.image();
+    let committed = broker.node.quorum.image();
     let token_id = long_work::run_blocking(|| find_by_hmac(&committed.image, &key, hmac));
     let change = TokenChange { token_id, principal: &call.peer.identity.principal, period_ms };
     let changed = commit(broker, |context, now_ms| rule(context, change, now_ms)).await?;
@@ -267,7 +267,7 @@ fn visible_tokens(
                 || access.allows(checks::describe_delegation_token::TOKEN, &token.token_id)
                 || access.allows(checks::describe_delegation_token::USER, &token.owner))
     };
-    let published = broker.published();
+    let published = broker.node.published();
     let tokens = published.image.security.tokens().filter(|token| is_visible(token));
     tokens.map(|token| described(token, call, key)).collect()
 }

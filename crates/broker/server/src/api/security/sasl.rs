@@ -37,7 +37,7 @@ impl Handle for SaslAuthenticateRequest {
 /// Handles a frame that belongs to a login. None if the client may send ordinary requests, and the frame is one of them.
 pub(in crate::api) fn intercept(broker: &Arc<Broker>, peer: &Arc<Peer>, frame: &Bytes) -> Option<Started> {
     let session = peer.session.as_ref()?;
-    if session.lock().permits(frame, || broker.host.clock.uptime_ms()) {
+    if session.lock().permits(frame, || broker.node.host.clock.uptime_ms()) {
         return None;
     }
     let (broker, peer, session, frame) = (Arc::clone(broker), Arc::clone(peer), Arc::clone(session), frame.clone());
@@ -83,13 +83,13 @@ impl Exchange<'_> {
 
     fn next_step(&self, frame: &Bytes) -> Step {
         let Exchange { broker, listener, .. } = *self;
-        let now = Now { wall_ms: broker.host.clock.now_ms(), uptime_ms: broker.host.clock.uptime_ms() };
+        let now = Now { wall_ms: broker.node.host.clock.now_ms(), uptime_ms: broker.node.host.clock.uptime_ms() };
         self.session.lock().receive(frame, &listener.rules, &Accounts { broker, listener }, now)
     }
 
     fn api_versions(&self, frame: Bytes) -> Result<Done, CloseReason> {
         let (request_bytes, mut reader) = (frame.len(), Reader::new(frame));
-        let (header, kind) = (decode_request_header(&mut reader)?, self.broker.listener_kind(self.peer.listener));
+        let (header, kind) = (decode_request_header(&mut reader)?, self.broker.node.listener_kind(self.peer.listener));
         let call = Call::new(header, Arc::clone(self.peer), kind, request_bytes);
         let done = api_versions::before_login(self.broker, &call, reader)?;
         if matches!(&done, Done::Response(response) if response.notes.errors.is_empty()) {
@@ -133,8 +133,10 @@ impl Exchange<'_> {
     }
 
     fn log(&self, user: Option<&str>, cause: &str) {
-        let Some(suppressed) = self.broker.logins.failure_log.admit(self.broker.host.clock.monotonic()) else { return };
-        let (listener, address) = (self.broker.listener_name(self.peer.listener), self.peer.address);
+        let Some(suppressed) = self.broker.logins.failure_log.admit(self.broker.node.host.clock.monotonic()) else {
+            return;
+        };
+        let (listener, address) = (self.broker.node.listener_name(self.peer.listener), self.peer.address);
         let mechanism = self.session.lock().mechanism().map(Mechanism::name);
         let phase = if self.is_renewal { "re-authentication" } else { "authentication" };
         tracing::warn!(listener, %address, user, mechanism, cause, suppressed, "failed {phase}");

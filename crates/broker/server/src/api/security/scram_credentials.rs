@@ -10,16 +10,18 @@ use protocol::messages::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, DescribeUserScramCredentialsRequest,
 };
 
+use crate::Broker;
 use crate::api::forwarding::Forwardable;
 use crate::api::{Call, Handle};
 use crate::network::Started;
-use crate::{Broker, ChangeError};
+use crate::node::ChangeError;
 
 impl Forwardable for AlterUserScramCredentialsRequest {
     async fn decide(&self, broker: &Broker, call: &Call) -> Result<AlterUserScramCredentialsResponse, ChangeError> {
         let rejection =
             |refusal: Refusal| Decision::unchanged(self.refused(call.version, refusal.error, Some(refusal.message)));
         broker
+            .node
             .change(|context, _| controller::alter_scram_credentials(context.image, self).unwrap_or_else(rejection))
             .await
     }
@@ -38,6 +40,6 @@ impl Forwardable for AlterUserScramCredentialsRequest {
 
 impl Handle for DescribeUserScramCredentialsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        call.done(&controller::describe_scram_credentials(&broker.published().image, &self))
+        call.done(&controller::describe_scram_credentials(&broker.node.published().image, &self))
     }
 }

@@ -44,7 +44,7 @@ async fn alter(
     mut request: AlterShareGroupOffsetsRequest,
 ) -> Result<Vec<TopicResult>, Rejection> {
     groups::check_share_groups(broker)?;
-    let (published, mut results, mut accepted) = (broker.published(), Vec::new(), Vec::new());
+    let (published, mut results, mut accepted) = (broker.node.published(), Vec::new(), Vec::new());
     for topic in std::mem::take(&mut request.topics) {
         let find = || published.image.topics.by_name(&topic.topic_name).ok_or(ErrorCode::UnknownTopicOrPartition);
         match access.check(TOPIC, &topic.topic_name).and_then(|()| find()) {

@@ -54,7 +54,7 @@ async fn delete(
 }
 
 fn without_state(broker: &Broker, topic_name: String) -> TopicResult {
-    let rejection = match broker.published().image.topics.by_name(&topic_name) {
+    let rejection = match broker.node.published().image.topics.by_name(&topic_name) {
         Some(_) => Rejection::new(ErrorCode::UnknownTopicOrPartition, "There is no offset information to delete."),
         None => ErrorCode::UnknownTopicOrPartition.into(),
     };

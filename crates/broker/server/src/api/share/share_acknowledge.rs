@@ -163,7 +163,7 @@ impl Acknowledger<'_> {
             &self.member.member_id,
             &acknowledgements,
             self.settings,
-            self.broker.host.clock.uptime_ms(),
+            self.broker.node.host.clock.uptime_ms(),
         )
     }
 }

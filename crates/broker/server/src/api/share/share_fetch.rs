@@ -48,7 +48,7 @@ impl Handle for ShareFetchRequest {
             Ok((fetch, applied)) => Started::Waiting(Box::pin(fetch.run(applied))),
             // Clients repeat the request at once.
             Err(error @ ErrorCode::ShareSessionLimitReached) => {
-                let mut stopping = broker.stopping.clone();
+                let mut stopping = broker.node.stopping.clone();
                 Started::Waiting(Box::pin(async move {
                     tokio::select! {
                         biased;
@@ -269,7 +269,7 @@ impl ShareFetch {
         let size = |bytes: i32| usize::try_from(bytes).unwrap_or(0);
         let admitted_max = call.throttle.as_ref().and_then(|throttle| throttle.fetch_bytes_max()).unwrap_or(usize::MAX);
         let bytes_max = size(request.max_bytes)
-            .min(broker.config().limits.fetch_bytes_max)
+            .min(broker.node.config().limits.fetch_bytes_max)
             .min(admitted_max)
             .min(RESPONSE_BYTES_MAX);
         let fetch = ShareFetch {

@@ -51,7 +51,7 @@ impl Handle for ShareGroupHeartbeatRequest {
 fn check(request: &ShareGroupHeartbeatRequest, broker: &Broker, call: &Call) -> Result<(), Rejection> {
     // Clients replace the message of this error with their own text, so only the log can name the remedy.
     groups::check_share_groups(broker).inspect_err(|rejection| {
-        if broker.meters.rejected_protocols.admit(broker.host.clock.monotonic()).is_some() {
+        if broker.meters.rejected_protocols.admit(broker.node.host.clock.monotonic()).is_some() {
             let (client, group) = (call.peer.address, &request.group_id);
             let reason = rejection.message.as_deref().unwrap_or_default();
             tracing::warn!(%client, group, "the broker rejected a share consumer, because {reason}");

@@ -17,13 +17,13 @@ const COMPRESSIONS: [Compression; 4] = [Compression::Zstd, Compression::Lz4, Com
 impl Handle for GetTelemetrySubscriptionsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
         let requested_id = self.client_instance_id;
-        let id = if requested_id.is_zero() { draw_instance_id(&*broker.host.random) } else { requested_id };
-        let uptime_ms = broker.host.clock.uptime_ms();
-        let subscribed = broker.client_metrics.get(&broker.published(), &call.client(id), uptime_ms);
+        let id = if requested_id.is_zero() { draw_instance_id(&*broker.node.host.random) } else { requested_id };
+        let uptime_ms = broker.node.host.clock.uptime_ms();
+        let subscribed = broker.client_metrics.get(&broker.node.published(), &call.client(id), uptime_ms);
         call.done(&match subscribed {
             Ok(subscribed) => GetTelemetrySubscriptionsResponse {
                 client_instance_id: id,
-                telemetry_max_bytes: broker.config().values().int("telemetry.max.bytes"),
+                telemetry_max_bytes: broker.node.config().values().int("telemetry.max.bytes"),
                 ..response(subscribed)
             },
             Err(error) => failed(error),

@@ -7,9 +7,10 @@ use protocol::messages::alter_partition_reassignments_response::{
 };
 use protocol::messages::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse};
 
+use crate::Broker;
 use crate::api::Call;
 use crate::api::forwarding::Forwardable;
-use crate::{Broker, ChangeError};
+use crate::node::ChangeError;
 
 impl Forwardable for AlterPartitionReassignmentsRequest {
     async fn decide(&self, broker: &Broker, call: &Call) -> Result<AlterPartitionReassignmentsResponse, ChangeError> {
@@ -23,7 +24,7 @@ impl Forwardable for AlterPartitionReassignmentsRequest {
         if self.timeout_ms <= 0 {
             return Ok(self.refused(call.version, ErrorCode::RequestTimedOut, None));
         }
-        broker.change(|context, _| controller::alter_partition_reassignments(context, self)).await
+        broker.node.change(|context, _| controller::alter_partition_reassignments(context, self)).await
     }
 
     fn refused(&self, _: i16, error: ErrorCode, error_message: Option<String>) -> AlterPartitionReassignmentsResponse {

@@ -63,7 +63,7 @@ fn begin(broker: &Broker, path: &str, topic: &str, partition: i32) -> Result<(),
     let directories = &broker.directories;
     let directory = directories.by_path(Path::new(path)).ok_or(ErrorCode::LogDirNotFound)?;
     let to = directory.online().ok_or(ErrorCode::KafkaStorageError)?;
-    if directories.ids_of(&broker.config().logs.cordoned_dirs).contains(&to.id) {
+    if directories.ids_of(&broker.node.config().logs.cordoned_dirs).contains(&to.id) {
         return Err(ErrorCode::InvalidReplicaAssignment);
     }
     let name = TopicPartition { topic: topic.into(), partition };

@@ -75,7 +75,7 @@ pub(in crate::api) enum Creator {
 
 /// Creates topics for a client. If this fails or takes long, the topics are still unknown when the response is built.
 pub(in crate::api) async fn create(broker: &Arc<Broker>, call: &Call, creator: Creator, names: Vec<String>) {
-    if broker.is_active_controller() {
+    if broker.node.is_active_controller() {
         create_here(broker, call, creator, &request(broker, names)).await;
         return;
     }
@@ -96,9 +96,10 @@ pub(crate) fn request_topic(broker: &Arc<Broker>, topic: CreatableTopic) {
     let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: TIMEOUT_MS, validate_only: false };
     let broker = Arc::clone(broker);
     tokio::spawn(async move {
-        if !broker.is_active_controller() {
+        if !broker.node.is_active_controller() {
             log_failures(&broker, &send_change(&request, &broker).await);
-        } else if let Ok(response) = broker.change(|context, _| controller::create_topics(context, &request)).await {
+        } else if let Ok(response) = broker.node.change(|context, _| controller::create_topics(context, &request)).await
+        {
             log_failures(&broker, &response);
         }
         broker.automatic_topics.release(&name);
@@ -113,7 +114,7 @@ pub(in crate::api) fn create_in_background(
     topics: &[CreatableTopic],
     retry_after: Duration,
 ) -> BTreeMap<String, String> {
-    let failures = broker.automatic_topics.failures_of(topics, broker.host.clock.monotonic());
+    let failures = broker.automatic_topics.failures_of(topics, broker.node.host.clock.monotonic());
     let names = topics.iter().map(|topic| &topic.name).filter(|name| !failures.contains_key(*name));
     let claimed = BTreeSet::from_iter(broker.automatic_topics.claim(names.cloned().collect()));
     if !claimed.is_empty() {
@@ -125,11 +126,11 @@ pub(in crate::api) fn create_in_background(
 }
 
 async fn create_claimed(broker: Arc<Broker>, call: Call, request: CreateTopicsRequest, retry_after: Duration) {
-    let response = match broker.is_active_controller() {
+    let response = match broker.node.is_active_controller() {
         true => create_here(&broker, &call, Creator::Client, &request).await,
         false => forward(&broker, call, Creator::Client, &request).await,
     };
-    broker.automatic_topics.note_failures(&response, broker.host.clock.monotonic() + retry_after);
+    broker.automatic_topics.note_failures(&response, broker.node.host.clock.monotonic() + retry_after);
     request.topics.iter().for_each(|topic| broker.automatic_topics.release(&topic.name));
 }
 
@@ -140,8 +141,8 @@ async fn create_here(
     creator: Creator,
     request: &CreateTopicsRequest,
 ) -> CreateTopicsResponse {
-    let start_offset = broker.quorum.high_watermark();
-    let decided = broker.change(|context, _| {
+    let start_offset = broker.node.quorum.high_watermark();
+    let decided = broker.node.change(|context, _| {
         let decision = controller::create_topics(context, request);
         match creator {
             Creator::Client => Mutations::of(broker, call).limit(decision, controller::limit_created_topics),
@@ -155,14 +156,14 @@ async fn create_here(
 }
 
 fn request(broker: &Broker, names: Vec<String>) -> CreateTopicsRequest {
-    let config = broker.config();
+    let config = broker.node.config();
     let topics = names.into_iter().map(|name| internal_topics::creatable(&config, name)).collect();
     CreateTopicsRequest { topics, timeout_ms: TIMEOUT_MS, validate_only: false }
 }
 
 async fn forward(broker: &Broker, call: Call, creator: Creator, request: &CreateTopicsRequest) -> CreateTopicsResponse {
     let (call, start_offset) =
-        (Call { version: CreateTopicsRequest::MAX_VERSION, ..call }, broker.quorum.high_watermark());
+        (Call { version: CreateTopicsRequest::MAX_VERSION, ..call }, broker.node.quorum.high_watermark());
     let response = match creator {
         Creator::Client => forward_change(request, broker, &call).await,
         Creator::Broker => send_change(request, broker).await,
@@ -193,7 +194,7 @@ fn has_failed(topic: &CreatableTopicResult) -> bool {
 
 /// Clients request a missing topic again and again, and may wait for it without an error.
 fn log_uncreated(broker: &Broker, topic: &CreatableTopicResult) {
-    if broker.meters.uncreated_topics.admit(broker.host.clock.monotonic()).is_none() {
+    if broker.meters.uncreated_topics.admit(broker.node.host.clock.monotonic()).is_none() {
         return;
     }
     let needs_brokers = topic.error_code == ErrorCode::InvalidReplicationFactor.code();

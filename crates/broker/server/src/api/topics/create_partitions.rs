@@ -6,11 +6,12 @@ use protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 
+use crate::Broker;
 use crate::api::Call;
 use crate::api::forwarding::Forwardable;
 use crate::api::throttling::Mutations;
+use crate::node::ChangeError;
 use crate::security::access::Access;
-use crate::{Broker, ChangeError};
 
 impl Forwardable for CreatePartitionsRequest {
     async fn decide(&self, broker: &Broker, call: &Call) -> Result<CreatePartitionsResponse, ChangeError> {
@@ -18,7 +19,7 @@ impl Forwardable for CreatePartitionsRequest {
             return Ok(self.refused(call.version, ErrorCode::RequestTimedOut, None));
         }
         let mutations = Mutations::of(broker, call);
-        let decided = broker.change(|context, _| {
+        let decided = broker.node.change(|context, _| {
             mutations.limit(controller::create_partitions(context, self), |decision, admit| {
                 controller::limit_created_partitions(context.image, self, decision, admit)
             })

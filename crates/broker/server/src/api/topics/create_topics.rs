@@ -6,11 +6,12 @@ use protocol::messages::create_topics_request::CreatableTopic;
 use protocol::messages::create_topics_response::CreatableTopicResult;
 use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 
+use crate::Broker;
 use crate::api::Call;
 use crate::api::forwarding::Forwardable;
 use crate::api::throttling::Mutations;
+use crate::node::ChangeError;
 use crate::security::access::Access;
-use crate::{Broker, ChangeError};
 
 impl Forwardable for CreateTopicsRequest {
     async fn decide(&self, broker: &Broker, call: &Call) -> Result<CreateTopicsResponse, ChangeError> {
@@ -18,7 +19,7 @@ impl Forwardable for CreateTopicsRequest {
             return Ok(self.refused(call.version, ErrorCode::RequestTimedOut, None));
         }
         let mutations = Mutations::of(broker, call);
-        let decided = broker.change(|context, _| {
+        let decided = broker.node.change(|context, _| {
             mutations.limit(controller::create_topics(context, self), controller::limit_created_topics)
         });
         Ok(without_hidden_configs(decided.await?, &call.access(broker)))

@@ -7,11 +7,12 @@ use protocol::messages::delete_topics_response::DeletableTopicResult;
 use protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 use protocol::{ErrorCode, Uuid};
 
+use crate::Broker;
 use crate::api::Call;
 use crate::api::forwarding::Forwardable;
 use crate::api::throttling::Mutations;
+use crate::node::ChangeError;
 use crate::security::access::Access;
-use crate::{Broker, ChangeError};
 
 impl Forwardable for DeleteTopicsRequest {
     async fn decide(&self, broker: &Broker, call: &Call) -> Result<DeleteTopicsResponse, ChangeError> {
@@ -19,7 +20,7 @@ impl Forwardable for DeleteTopicsRequest {
             return Ok(self.refused(call.version, ErrorCode::RequestTimedOut, None));
         }
         let mutations = Mutations::of(broker, call);
-        let decided = broker.change(|context, _| {
+        let decided = broker.node.change(|context, _| {
             mutations.limit(controller::delete_topics(context, self, call.version), |decision, admit| {
                 controller::limit_deleted_topics(context.image, decision, admit)
             })

@@ -35,7 +35,7 @@ impl Handle for DescribeLogDirsRequest {
 }
 
 fn describe(broker: &Broker, topics: Option<&[DescribableLogDirTopic]>) -> Vec<DescribeLogDirsResult> {
-    let cordoned = broker.directories.ids_of(&broker.config().logs.cordoned_dirs);
+    let cordoned = broker.directories.ids_of(&broker.node.config().logs.cordoned_dirs);
     let describe = |directory: &ConfiguredDirectory| {
         let (log_dir, is_cordoned) =
             (directory.absolute_path().display().to_string(), directory.id.is_some_and(|id| cordoned.contains(&id)));

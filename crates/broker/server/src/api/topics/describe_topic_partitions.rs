@@ -20,8 +20,8 @@ use crate::security::access::Access;
 impl Handle for DescribeTopicPartitionsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
         let limit = usize::try_from(self.response_partition_limit).unwrap_or(0);
-        let limit = limit.min(broker.config().limits.request_partitions_max).max(1);
-        let committed = broker.published();
+        let limit = limit.min(broker.node.config().limits.request_partitions_max).max(1);
+        let committed = broker.node.published();
         call.done(&match check(&self) {
             Ok(()) => Page::new(call.view(broker, &committed.image), call.access(broker), limit).fill(&self),
             Err(error) => refused(&self, error),

@@ -6,9 +6,10 @@ use protocol::messages::elect_leaders_request::TopicPartitions;
 use protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 
+use crate::Broker;
 use crate::api::Call;
 use crate::api::forwarding::Forwardable;
-use crate::{Broker, ChangeError};
+use crate::node::ChangeError;
 
 /// The first version with an error code for the whole request.
 const ERROR_CODE_SINCE: i16 = 1;
@@ -20,7 +21,7 @@ impl Forwardable for ElectLeadersRequest {
             return Ok(refused(ErrorCode::RequestTimedOut, ErrorCode::RequestTimedOut.message().to_owned()));
         }
         let rejection = |refusal: Refusal| Decision::unchanged(refused(refusal.error, refusal.message));
-        broker.change(|context, _| controller::elect_leaders(context, self).unwrap_or_else(rejection)).await
+        broker.node.change(|context, _| controller::elect_leaders(context, self).unwrap_or_else(rejection)).await
     }
 
     fn refused(&self, version: i16, error: ErrorCode, error_message: Option<String>) -> ElectLeadersResponse {

@@ -3,13 +3,14 @@
 use protocol::ErrorCode;
 use protocol::messages::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse};
 
+use crate::Broker;
 use crate::api::Call;
 use crate::api::forwarding::{Forwardable, forward};
-use crate::{Broker, ChangeError};
+use crate::node::ChangeError;
 
 impl Forwardable for ListPartitionReassignmentsRequest {
     async fn decide(&self, broker: &Broker, _: &Call) -> Result<ListPartitionReassignmentsResponse, ChangeError> {
-        Ok(controller::list_partition_reassignments(&broker.quorum.image().image, self))
+        Ok(controller::list_partition_reassignments(&broker.node.quorum.image().image, self))
     }
 
     async fn delegate(&self, broker: &Broker, call: &Call) -> ListPartitionReassignmentsResponse {

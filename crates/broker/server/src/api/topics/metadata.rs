@@ -77,7 +77,7 @@ fn missing_topics(broker: &Broker, call: &Call, request: &MetadataRequest) -> Ve
     else {
         return Vec::new();
     };
-    let (committed, access) = (broker.published(), call.access(broker));
+    let (committed, access) = (broker.node.published(), call.access(broker));
     let allowed =
         |name: &&str| access.allows(checks::metadata::TOPIC, name) && access.allows(checks::metadata::CREATION, name);
     let missing =
@@ -86,11 +86,11 @@ fn missing_topics(broker: &Broker, call: &Call, request: &MetadataRequest) -> Ve
 }
 
 fn creates_topics(broker: &Broker, request: &MetadataRequest) -> bool {
-    request.allow_auto_topic_creation && broker.config().topics.auto_create
+    request.allow_auto_topic_creation && broker.node.config().topics.auto_create
 }
 
 fn respond(broker: &Broker, call: &Call, request: &MetadataRequest) -> MetadataResponse {
-    let committed = broker.published();
+    let committed = broker.node.published();
     let (access, creates_topics) = (call.access(broker), creates_topics(broker, request));
     let view =
         View { cluster: call.view(broker, &committed.image), access, creates_topics, request, version: call.version };
@@ -100,8 +100,8 @@ fn respond(broker: &Broker, call: &Call, request: &MetadataRequest) -> MetadataR
     };
     MetadataResponse {
         brokers: brokers(broker, call, &committed.image),
-        cluster_id: Some(broker.cluster_id.clone()),
-        controller_id: view.cluster.controller_id(broker.node_id),
+        cluster_id: Some(broker.node.cluster_id.clone()),
+        controller_id: view.cluster.controller_id(broker.node.id),
         topics,
         cluster_authorized_operations: operations::on_cluster(
             request.include_cluster_authorized_operations,
@@ -131,7 +131,7 @@ fn refused(request: &MetadataRequest, error: ErrorCode) -> MetadataResponse {
 
 fn brokers(broker: &Broker, call: &Call, image: &Image) -> Vec<MetadataResponseBroker> {
     let described = |registered: &Arc<RegisterBrokerRecord>| {
-        let endpoint = broker.endpoint_of(registered, call.peer.listener)?;
+        let endpoint = broker.node.endpoint_of(registered, call.peer.listener)?;
         Some(MetadataResponseBroker {
             node_id: registered.broker_id,
             host: endpoint.host.clone(),

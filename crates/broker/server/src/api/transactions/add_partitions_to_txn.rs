@@ -85,7 +85,7 @@ fn add(
     transaction: AddPartitionsToTxnTransaction,
     may_wait: bool,
 ) -> impl Future<Output = AddPartitionsToTxnResult> + use<> {
-    let published = broker.published();
+    let published = broker.node.published();
     let Some(partitions) = known_partitions(&published.image, &transaction.topics) else {
         return ready(unattempted(&published.image, transaction)).left_future();
     };

@@ -45,7 +45,7 @@ async fn list(
     access: &Access,
     request: ListTransactionsRequest,
 ) -> Result<ListTransactionsResponse, ErrorCode> {
-    let filter = Arc::new(run_blocking(|| ListFilter::new(request, broker.host.clock.now_ms()))?);
+    let filter = Arc::new(run_blocking(|| ListFilter::new(request, broker.node.host.clock.now_ms()))?);
     let replies = run_blocking(|| broker.transactions.request_in_all(&Request::List(Arc::clone(&filter)))).await;
     let transaction_states = run_blocking(|| matching(broker, access, &filter, merged(replies)?))?;
     Ok(ListTransactionsResponse {
@@ -61,8 +61,8 @@ fn matching(
     filter: &ListFilter,
     mut states: Vec<TransactionState>,
 ) -> Result<Vec<TransactionState>, ErrorCode> {
-    let deadline = broker.host.clock.monotonic() + MATCH_TIME_MAX;
-    let has_time = || broker.host.clock.monotonic() < deadline;
+    let deadline = broker.node.host.clock.monotonic() + MATCH_TIME_MAX;
+    let has_time = || broker.node.host.clock.monotonic() < deadline;
     states.retain(|state| access.allows(checks::list_transactions::TRANSACTION, &state.transactional_id));
     states.retain(|state| has_time() && filter.matches(&state.transactional_id));
     if has_time() { Ok(states) } else { Err(ErrorCode::RequestTimedOut) }

@@ -40,7 +40,7 @@ impl Handle for TxnOffsetCommitRequest {
         let request = txn_offset_commit_request(self);
         let (access, check) = (call.access(broker), checks::txn_offset_commit::TOPIC);
         let rules = offset_commit::TopicRules { with_ids: version >= TOPIC_IDS_SINCE, access, check };
-        let response = offset_commit::commit(&broker.published().image, &rules, request, send);
+        let response = offset_commit::commit(&broker.node.published().image, &rules, request, send);
         Started::Asking(Box::pin(async move { call.respond(&txn_offset_commit_response(version, response.await)) }))
     }
 }
@@ -89,7 +89,7 @@ async fn verify(
         sequence: NO_SEQUENCE,
         is_v2: api.is_v2(),
     };
-    let guard = log.begin_verification(write, broker.host.clock.now_ms()).map_err(ProducerError::code)?;
+    let guard = log.begin_verification(write, broker.node.host.clock.now_ms()).map_err(ProducerError::code)?;
     if guard.is_some() && verification.is_required(broker) {
         let partition = (Arc::clone(&log.id().topic), log.id().partition);
         let verdict = verification.run(broker, &[partition.clone()].into()).await;

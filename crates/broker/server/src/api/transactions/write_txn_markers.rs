@@ -101,7 +101,7 @@ fn append(
 ) -> Result<(Arc<Partition>, Appended), ErrorCode> {
     partition.check(replica::Replica::check_produce)?;
     let WritableTxnMarker { producer_id, producer_epoch, transaction_result, coordinator_epoch, .. } = *marker;
-    let now_ms = broker.host.clock.now_ms();
+    let now_ms = broker.node.host.clock.now_ms();
     let batch = end_txn_marker(now_ms, producer_id, producer_epoch, transaction_result, coordinator_epoch);
     let origin = Origin::Marker { is_v2: marker.transaction_version >= 2 };
     match partition.log.append(batch, AppendInfo { leader_epoch: partition.leader_epoch, now_ms, origin }) {

@@ -8,7 +8,7 @@ use crate::node::internal_topics::CONSUMER_OFFSETS;
 /// Whether all groups have to wait, because the topic does not exist and cannot be created. Logs it once a minute.
 pub(crate) fn groups_wait(broker: &Broker) -> bool {
     let Some(reason) = missing_replicas(broker) else { return false };
-    if broker.meters.waiting_groups.admit(broker.host.clock.monotonic()).is_some() {
+    if broker.meters.waiting_groups.admit(broker.node.host.clock.monotonic()).is_some() {
         log("a consumer group waits", &reason);
     }
     true
@@ -29,7 +29,7 @@ fn log(effect: &str, reason: &str) {
 }
 
 fn missing_replicas(broker: &Broker) -> Option<String> {
-    reason(&broker.published().image, broker.config().offsets_topic.replication_factor)
+    reason(&broker.node.published().image, broker.node.config().offsets_topic.replication_factor)
 }
 
 fn reason(image: &Image, factor: i16) -> Option<String> {

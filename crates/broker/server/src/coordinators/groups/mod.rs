@@ -127,9 +127,9 @@ impl CoordinatorState for GroupCoordinatorState {
 
 /// Checks that consumers may use the protocol of KIP-848. The error says how to enable it.
 pub(crate) fn check_consumer_protocol(broker: &Broker) -> Result<(), &'static str> {
-    if !broker.config().consumer_groups.accepts_consumer_protocol {
+    if !broker.node.config().consumer_groups.accepts_consumer_protocol {
         Err("add consumer to group.coordinator.rebalance.protocols of the brokers")
-    } else if broker.published().image.features.level("group.version") < 1 {
+    } else if broker.node.published().image.features.level("group.version") < 1 {
         Err("run `yeoul features upgrade --feature group.version=1`")
     } else {
         Ok(())
@@ -138,7 +138,7 @@ pub(crate) fn check_consumer_protocol(broker: &Broker) -> Result<(), &'static st
 
 /// Checks that the cluster has share groups (KIP-932).
 pub(crate) fn check_share_groups(broker: &Broker) -> Result<(), Rejection> {
-    if broker.published().image.features.level("share.version") >= 1 {
+    if broker.node.published().image.features.level("share.version") >= 1 {
         return Ok(());
     }
     let message = "share groups are disabled: run `yeoul features upgrade --feature share.version=1`";
@@ -147,9 +147,9 @@ pub(crate) fn check_share_groups(broker: &Broker) -> Result<(), Rejection> {
 
 /// Checks that Kafka Streams may use the protocol of KIP-1071. The error says how to enable it.
 pub(crate) fn check_streams_protocol(broker: &Broker) -> Result<(), &'static str> {
-    if !broker.config().streams_groups.accepts_streams_protocol {
+    if !broker.node.config().streams_groups.accepts_streams_protocol {
         Err("add streams to group.coordinator.rebalance.protocols of the brokers")
-    } else if broker.published().image.features.level("streams.version") < 1 {
+    } else if broker.node.published().image.features.level("streams.version") < 1 {
         Err("run `yeoul features upgrade --feature streams.version=1`")
     } else {
         Ok(())

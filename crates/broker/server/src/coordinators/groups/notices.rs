@@ -20,7 +20,7 @@ impl RebalanceCounts {
 
 /// Starts the task that receives the notices.
 pub(crate) fn start(broker: &Arc<Broker>) {
-    let (broker, mut stopping) = (Arc::clone(broker), broker.stopping.clone());
+    let (broker, mut stopping) = (Arc::clone(broker), broker.node.stopping.clone());
     tokio::spawn(async move {
         loop {
             tokio::select! {

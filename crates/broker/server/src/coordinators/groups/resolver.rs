@@ -88,7 +88,7 @@ pub(crate) fn resolve(broker: Arc<Broker>, peer: Arc<Peer>, holder: Holder, grou
 
 fn resolve_now(broker: &Broker, peer: &Arc<Peer>, holder: &Holder, group_id: String, regex: Arc<str>) {
     // This image is at least as new as the image of the coordinator.
-    let committed = broker.quorum.image();
+    let committed = broker.node.quorum.image();
     let access = Access::of(broker, peer, ApiKey::CONSUMER_GROUP_HEARTBEAT);
     match matching_topics(broker, &committed.image, &regex) {
         Ok(mut topics) => {
@@ -110,10 +110,10 @@ fn resolve_now(broker: &Broker, peer: &Arc<Peer>, holder: &Holder, group_id: Str
 }
 
 fn matching_topics(broker: &Broker, image: &Image, regex: &str) -> Result<Vec<String>, &'static str> {
-    let (regex, started) = (TopicRegex::new(regex)?, broker.host.clock.monotonic());
+    let (regex, started) = (TopicRegex::new(regex)?, broker.node.host.clock.monotonic());
     let mut topics = Vec::new();
     for topic in image.topics.iter() {
-        if broker.host.clock.monotonic() - started > DURATION_MAX {
+        if broker.node.host.clock.monotonic() - started > DURATION_MAX {
             return Err("matching takes too long");
         }
         if regex.is_match(&topic.name) {

@@ -38,7 +38,7 @@ pub(crate) async fn describe_all(broker: &Arc<Broker>, group_id: &str) -> Descri
         Ok(_) => return failed_group(group_id, ErrorCode::UnknownServerError),
         Err(rejection) => return failed_group(group_id, rejection.error),
     };
-    let published = broker.published();
+    let published = broker.node.published();
     let topics = partitions.chunk_by(|first, second| first.0 == second.0).filter_map(|chunk| {
         let topic_name = published.image.topics.by_id(chunk[0].0)?.name.to_string();
         Some(RequestedTopic { topic_name, partitions: chunk.iter().map(|(_, number)| *number).collect() })
@@ -49,7 +49,7 @@ pub(crate) async fn describe_all(broker: &Arc<Broker>, group_id: &str) -> Descri
 
 /// Describes these partitions. A partition that has no state, or does not exist, has the start offset -1.
 pub(crate) async fn describe(broker: &Arc<Broker>, group_id: &str, topics: &[RequestedTopic]) -> DescribedGroup {
-    let published = broker.published();
+    let published = broker.node.published();
     let summaries = summarize(broker, &published.image, group_id.into(), topics).await;
     let started = summaries.iter().filter(|(_, summary)| summary.as_ref().is_ok_and(has_lag));
     let started: Vec<Key> = started.map(|(key, _)| *key).collect();
@@ -139,12 +139,12 @@ async fn end_offsets<'a>(broker: &Broker, image: &Image, partitions: Vec<Key<'a>
 }
 
 async fn ask_leader<'a>(broker: &Broker, leader: Option<i32>, keys: BTreeSet<Key<'a>>) -> EndOffsets<'a> {
-    if leader == Some(broker.node_id) {
+    if leader == Some(broker.node.id) {
         let own_end = |(topic, number)| broker.partition_by_name(topic, number).map(|led| led.log.high_watermark());
         return keys.into_iter().map(|key| (key, own_end(key))).collect();
     }
     let response = match leader {
-        Some(leader) => broker.ask_broker(leader, &list_offsets(&keys)).await,
+        Some(leader) => broker.node.ask_broker(leader, &list_offsets(&keys)).await,
         None => Err(ErrorCode::LeaderNotAvailable),
     };
     let mut found = EndOffsets::new();

@@ -33,7 +33,7 @@ async fn of_group(broker: &Arc<Broker>, group_id: Arc<str>, deadline: Instant) -
     let keys: Vec<SharePartitionKey> = partitions.into_iter().map(key).collect();
     let offsets: Vec<_> = keys.iter().map(|key| of_partition(broker, key, deadline)).collect();
     let mut offsets = join_many(offsets).await.into_iter();
-    let published = broker.published();
+    let published = broker.node.published();
     let of_topic = |keys: &[SharePartitionKey]| {
         let offsets = offsets.by_ref().take(keys.len()).flatten().collect();
         Some((published.image.topics.by_id(keys[0].topic_id)?.name.to_string(), offsets))

@@ -65,14 +65,18 @@ pub(crate) fn start(
 
 async fn execute(broker: Arc<Broker>, change: StateChange) -> Result<Failures, Rejection> {
     // The group coordinator learns of new partitions before the rest of the broker.
-    broker.await_published(broker.quorum.image().offset).await.map_err(|_| ErrorCode::CoordinatorNotAvailable)?;
+    broker
+        .node
+        .await_published(broker.node.quorum.image().offset)
+        .await
+        .map_err(|_| ErrorCode::CoordinatorNotAvailable)?;
     let operations = change.topics.iter().flat_map(|(topic_id, topic)| {
         let offsets = topic.start_offsets.iter();
         offsets.map(|(number, start_offset)| change_partition(&broker, &change, (*topic_id, *number), *start_offset))
     });
     let operations: Vec<_> = operations.collect();
     let failures: Failures = join_many(operations).await.into_iter().flatten().collect();
-    if let Some(error) = failures.values().next().filter(|_| !broker.stopping.get()) {
+    if let Some(error) = failures.values().next().filter(|_| !broker.node.stopping.get()) {
         warn(&change, error);
     }
     request(&broker, ShareRequest::StateChanged(change, failures.keys().copied().collect())).await?;

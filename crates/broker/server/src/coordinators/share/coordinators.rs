@@ -90,7 +90,7 @@ impl CoordinatorState for ShareCoordinatorState {
 
 /// Starts the task that deletes the records which the coordinators no longer need.
 pub(crate) fn start(broker: &Arc<Broker>) {
-    let (broker, mut stopping) = (Arc::clone(broker), broker.stopping.clone());
+    let (broker, mut stopping) = (Arc::clone(broker), broker.node.stopping.clone());
     tokio::spawn(async move {
         loop {
             let messages = tokio::select! {

@@ -158,7 +158,7 @@ impl Deliveries {
 impl Registry {
     /// If the broker has its maximum number of sessions, a client with more than its share loses a session.
     fn open(&mut self, broker: &Broker, member: &Member, slot: &Slot) -> Result<(), ErrorCode> {
-        let sessions_max = broker.config().share_groups.sessions_max;
+        let sessions_max = broker.node.config().share_groups.sessions_max;
         if self.sessions.count() >= sessions_max && !self.leases.contains_key(member) {
             let slots: Vec<_> = self.leases.iter().map(|(member, (slot, _))| (member, slot.clone())).collect();
             self.sessions.close(slot_to_free(&slots, slot).ok_or(ErrorCode::ShareSessionLimitReached)?);
@@ -191,7 +191,7 @@ fn id_of(partition: &Partition) -> TopicPartition {
 
 /// Returns the current settings of a group: its own, or else the broker's defaults.
 pub(crate) fn settings(broker: &Broker, group_id: &str) -> Settings {
-    let defaults = &broker.config().share_groups;
+    let defaults = &broker.node.config().share_groups;
     let mut settings = Settings {
         lock_duration_ms: defaults.lock_duration_ms,
         deliveries_max: i16::try_from(defaults.deliveries_max).unwrap_or(i16::MAX),
@@ -200,6 +200,6 @@ pub(crate) fn settings(broker: &Broker, group_id: &str) -> Settings {
         ..Settings::default()
     };
     let resource = ConfigResource { resource_type: ResourceType::GROUP, name: group_id.to_owned() };
-    broker.published().image.configs.of(&resource).for_each(|(name, value)| settings.set(name, value));
+    broker.node.published().image.configs.of(&resource).for_each(|(name, value)| settings.set(name, value));
     settings
 }

@@ -218,7 +218,7 @@ impl Delivery {
     }
 
     async fn window_at(&self, broker: &Broker, offset: i64, up_to: ReadLimit) -> Result<Arc<Window>, ErrorCode> {
-        let now_ms = broker.host.clock.uptime_ms();
+        let now_ms = broker.node.host.clock.uptime_ms();
         let permit = {
             let mut state = self.state.lock();
             if let Some(window) = state.window.as_mut().and_then(|kept| kept.reuse(offset, up_to, now_ms)) {
@@ -241,7 +241,7 @@ impl Delivery {
         settings: &Settings,
     ) -> Delivered {
         let batches = window.batches_from(offset, portion.bytes_max, portion.min_one_batch);
-        let now_ms = broker.host.clock.uptime_ms();
+        let now_ms = broker.node.host.clock.uptime_ms();
         let acquire = |records: &mut SharePartition| records.acquire(portion.demand, offset, batches, settings, now_ms);
         let acquisition = self.state.lock().records.as_mut().map(acquire).unwrap_or_default();
         self.work.notify_one();

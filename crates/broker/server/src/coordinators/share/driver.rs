@@ -26,7 +26,7 @@ const DEAD_LETTER_WRITES_MAX: usize = 256;
 
 /// Runs until the group stops using the partition, the leadership ends, or the share coordinator fences this broker.
 pub(super) async fn run(broker: Arc<Broker>, delivery: Arc<Delivery>) {
-    let mut stopping = broker.stopping.clone();
+    let mut stopping = broker.node.stopping.clone();
     let driver = Driver { broker, delivery, has_dead_records: Notify::new() };
     let failure = tokio::select! {
         biased;
@@ -47,7 +47,7 @@ struct Driver {
 
 impl Driver {
     async fn leadership_ended(&self) -> ErrorCode {
-        let (mut published, key) = (self.broker.published.clone(), &self.delivery.key);
+        let (mut published, key) = (self.broker.node.published.clone(), &self.delivery.key);
         loop {
             let offset = published.get().offset;
             let continues = match self.broker.partition_by_id(key.topic_id, key.partition) {
@@ -94,7 +94,7 @@ impl Driver {
             let lock_expiry_ms = state.records.as_ref().and_then(SharePartition::next_expiry_ms);
             lock_expiry_ms.into_iter().chain(state.window.as_ref().map(|kept| kept.expires_ms)).min()
         };
-        let delay = |due_ms: i64| due_ms.saturating_sub(self.broker.host.clock.uptime_ms()).max(0).unsigned_abs();
+        let delay = |due_ms: i64| due_ms.saturating_sub(self.broker.node.host.clock.uptime_ms()).max(0).unsigned_abs();
         tokio::select! {
             biased;
             () = self.delivery.work.notified() => {}
@@ -157,7 +157,7 @@ impl Driver {
         partition.check(replica::Replica::check_latest_offset)?;
         let end = partition.log.high_watermark();
         let OffsetReset::ByDuration(age_ms) = reset else { return Ok(end) };
-        let spec = OffsetSpec::Timestamp(self.broker.host.clock.now_ms().saturating_sub(age_ms).max(0));
+        let spec = OffsetSpec::Timestamp(self.broker.node.host.clock.now_ms().saturating_sub(age_ms).max(0));
         let found = quorum::spawn_blocking(move || partition.log.offset_for_timestamp(spec)).await;
         let found = found.map_err(|_| ErrorCode::UnknownServerError)?.map_err(|error| error.code())?;
         Ok(found.map_or(end, |found| found.offset.min(end)))
@@ -165,7 +165,7 @@ impl Driver {
 
     /// Expires locks and the kept window, and returns all changes since the last write.
     fn begin_write(&self) -> Option<(StateWrite, Vec<Waiter>)> {
-        let now_ms = self.broker.host.clock.uptime_ms();
+        let now_ms = self.broker.node.host.clock.uptime_ms();
         let state = &mut *self.delivery.state.lock();
         state.window.take_if(|kept| kept.expires_ms <= now_ms);
         let records = state.records.as_mut()?;

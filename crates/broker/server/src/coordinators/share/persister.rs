@@ -85,7 +85,7 @@ async fn execute<R: StateRequest>(broker: &Arc<Broker>, key: &SharePartitionKey,
 /// Returns the error after the last attempt.
 fn unavailable(broker: &Broker) -> StateError {
     let code = ErrorCode::CoordinatorNotAvailable;
-    if broker.published().image.topics.by_name(SHARE_GROUP_STATE).is_some() {
+    if broker.node.published().image.topics.by_name(SHARE_GROUP_STATE).is_some() {
         return code.into();
     }
     let settings = internal_topics::single_node_settings(SHARE_GROUP_STATE);
@@ -103,16 +103,16 @@ async fn retry<R: StateRequest>(
 ) -> Option<StateResult> {
     let mut pause = PAUSE_MIN;
     loop {
-        let metadata_offset = broker.published().offset;
+        let metadata_offset = broker.node.published().offset;
         match attempt::<R>(broker, key, operation.clone()).await {
             Err(error) if is_temporary(broker, key, error.code) => {}
             result => return Some(result),
         }
-        let mut stopping = broker.stopping.clone();
+        let mut stopping = broker.node.stopping.clone();
         tokio::select! {
             biased;
             _ = stopping.wait_for(|stopping| *stopping) => return None,
-            published = timeout(pause, broker.await_published(metadata_offset + 1)) => published.unwrap_or(Ok(())).ok()?,
+            published = timeout(pause, broker.node.await_published(metadata_offset + 1)) => published.unwrap_or(Ok(())).ok()?,
         }
         pause = PAUSE_MAX.min(2 * pause);
     }
@@ -120,16 +120,16 @@ async fn retry<R: StateRequest>(
 
 async fn attempt<R: StateRequest>(broker: &Arc<Broker>, key: &SharePartitionKey, operation: Operation) -> StateResult {
     match find_coordinator(broker, key).ok_or(ErrorCode::CoordinatorNotAvailable)? {
-        node_id if node_id == broker.node_id => broker.share_states.execute(key.clone(), operation).await,
+        node_id if node_id == broker.node.id => broker.share_states.execute(key.clone(), operation).await,
         node_id => state_channel::send::<R>(broker, node_id, key, operation).await,
     }
 }
 
 /// Returns the node id of the coordinator. Requests the topic if it does not exist.
 fn find_coordinator(broker: &Arc<Broker>, key: &SharePartitionKey) -> Option<i32> {
-    let published = broker.published();
+    let published = broker.node.published();
     let Some(partition) = partition_in(&published.image, SHARE_GROUP_STATE, &key.to_string()) else {
-        api::request_topic(broker, internal_topics::creatable(&broker.config(), SHARE_GROUP_STATE.to_owned()));
+        api::request_topic(broker, internal_topics::creatable(&broker.node.config(), SHARE_GROUP_STATE.to_owned()));
         return None;
     };
     Some(partition.leader).filter(|leader| *leader >= 0)
@@ -141,7 +141,7 @@ fn is_temporary(broker: &Broker, key: &SharePartitionKey, error: ErrorCode) -> b
         CoordinatorNotAvailable | CoordinatorLoadInProgress | NotCoordinator | NetworkException => true,
         // The coordinator's metadata can be older than the metadata of this broker.
         UnknownTopicOrPartition => {
-            let published = broker.published();
+            let published = broker.node.published();
             published.image.topics.by_id(key.topic_id).is_some_and(|topic| topic.partition(key.partition).is_some())
         }
         _ => false,

@@ -76,7 +76,7 @@ async fn run_sender<R: StateRequest>(broker: Arc<Broker>, id: LaneId) {
             replies.insert((topic_id, index), reply);
         }
         let request = R::new(id.group_id.to_string(), operations);
-        let response = broker.ask_broker(id.node_id, &request).await;
+        let response = broker.node.ask_broker(id.node_id, &request).await;
         for (topic_id, results) in response.map(R::results).unwrap_or_default() {
             for (index, result) in results {
                 // The caller may have given up.

@@ -17,7 +17,7 @@ use crate::{Broker, api};
 
 /// Starts the task, which ends when the broker stops.
 pub(crate) fn start(broker: &Arc<Broker>) {
-    let (broker, mut stopping) = (Arc::clone(broker), broker.stopping.clone());
+    let (broker, mut stopping) = (Arc::clone(broker), broker.node.stopping.clone());
     tokio::spawn(async move {
         tokio::select! {
             biased;
@@ -72,12 +72,12 @@ impl<'a> Delivery<'a> {
 
     fn route(&mut self, sender: Sender, marker: &Arc<Marker>, partitions: Partitions) {
         let broker = self.broker;
-        for (leader, partitions) in by_leader(&broker.published().image, partitions) {
+        for (leader, partitions) in by_leader(&broker.node.published().image, partitions) {
             let attempt = Attempt { sender, marker: Arc::clone(marker), partitions };
             match leader {
                 None => self.local_work.push(skip_deleted(broker, attempt).boxed()),
                 Some(..0) => report(broker, &attempt, attempt.outcomes(|_| ErrorCode::LeaderNotAvailable)),
-                Some(leader) if leader == broker.node_id => {
+                Some(leader) if leader == broker.node.id => {
                     self.local_work.push(write_locally(broker, attempt).boxed())
                 }
                 Some(leader) => self.queue(leader).push(attempt),
@@ -119,8 +119,8 @@ fn by_leader(image: &Image, partitions: Partitions) -> BTreeMap<Option<i32>, Par
 
 /// A deleted topic needs no marker. Only current metadata can distinguish it from a new topic.
 async fn skip_deleted(broker: &Broker, attempt: Attempt) {
-    let is_current = broker.is_active_controller() || broker.catch_up().await.is_ok();
-    let committed = broker.quorum.image();
+    let is_current = broker.node.is_active_controller() || broker.node.catch_up().await.is_ok();
+    let committed = broker.node.quorum.image();
     let outcomes = attempt.outcomes(|partition| match leader_of(&committed.image, partition) {
         None if is_current => ErrorCode::None,
         _ => ErrorCode::UnknownTopicOrPartition,
@@ -136,7 +136,7 @@ async fn write_locally(broker: &Arc<Broker>, attempt: Attempt) {
 }
 
 async fn write_remotely(broker: &Broker, leader: i32, batch: MarkerBatch) -> (i32, MarkerBatch) {
-    let response = broker.ask_broker(leader, &batch.to_request()).await;
+    let response = broker.node.ask_broker(leader, &batch.to_request()).await;
     batch.outcomes(&response.unwrap_or_default()).for_each(|(attempt, outcomes)| report(broker, attempt, outcomes));
     (leader, batch)
 }
@@ -149,7 +149,7 @@ fn report(broker: &Broker, attempt: &Attempt, outcomes: Vec<(Partition, ErrorCod
 }
 
 fn log_rejection(broker: &Broker, marker: &Marker, (topic, partition): &Partition, error: ErrorCode) {
-    if broker.meters.rejected_markers.admit(broker.host.clock.monotonic()).is_some() {
+    if broker.meters.rejected_markers.admit(broker.node.host.clock.monotonic()).is_some() {
         tracing::warn!(
             transactional_id = &*marker.transactional_id,
             %topic,

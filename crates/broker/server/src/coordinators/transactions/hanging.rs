@@ -87,8 +87,8 @@ impl HangingTransactions {
 
 /// Checks periodically until the broker stops.
 pub(super) fn start(broker: &Arc<Broker>) {
-    let interval = Duration::from_millis(broker.config().transactions.timeout_check_interval_ms.unsigned_abs());
-    let (broker, mut stopping) = (Arc::downgrade(broker), broker.stopping.clone());
+    let interval = Duration::from_millis(broker.node.config().transactions.timeout_check_interval_ms.unsigned_abs());
+    let (broker, mut stopping) = (Arc::downgrade(broker), broker.node.stopping.clone());
     tokio::spawn(async move {
         while timeout(interval.max(INTERVAL_MIN), stopping.wait_for(|stopping| *stopping)).await.is_err()
             && let Some(broker) = broker.upgrade()
@@ -123,7 +123,7 @@ async fn ask_coordinators(broker: &Broker, producer_ids: &BTreeSet<i64>) -> Opti
 
 /// Returns the leaders of `__transaction_state`, with -1 for a partition without a leader.
 fn coordinators(broker: &Broker) -> BTreeSet<i32> {
-    let published = broker.published();
+    let published = broker.node.published();
     let topic = published.image.topics.by_name(TRANSACTION_STATE);
     topic.iter().flat_map(|topic| topic.partitions()).map(|(_, partition)| partition.leader).collect()
 }
@@ -132,20 +132,21 @@ async fn ask(broker: &Broker, node_id: i32, producer_ids: &BTreeSet<i64>) -> Opt
     let list =
         ListTransactionsRequest { producer_id_filters: producer_ids.iter().copied().collect(), ..Default::default() };
     let listed = broker
+        .node
         .ask_broker_or_self(node_id, list, |list| api::list_transactions(broker, &Access::UNRESTRICTED, list))
         .await;
     let listed = listed.ok().filter(|listed| listed.error_code == 0)?.transaction_states;
     let describe = DescribeTransactionsRequest {
         transactional_ids: listed.into_iter().map(|state| state.transactional_id).collect(),
     };
-    let described = broker.ask_broker_or_self(node_id, describe, |describe| {
+    let described = broker.node.ask_broker_or_self(node_id, describe, |describe| {
         api::describe_transactions(broker, &Access::UNRESTRICTED, &describe)
     });
     Some(described.await.ok()?.transaction_states)
 }
 
 fn warn(broker: &Broker, OpenTransaction { topic, partition, producer_id, start_offset }: &OpenTransaction) {
-    let address = broker.inter_broker_address(&broker.published(), broker.node_id);
+    let address = broker.node.inter_broker_address(&broker.node.published(), broker.node.id);
     let address = address.map_or("HOST:PORT".to_owned(), |address| address.to_string());
     tracing::warn!(
         partition = %format_args!("{topic}-{partition}"), producer_id, start_offset,

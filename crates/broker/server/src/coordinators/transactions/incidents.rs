@@ -5,7 +5,9 @@ use coordinator::transactions::Incident;
 use crate::Broker;
 
 pub(super) fn log(broker: &Broker, transactional_id: &str, incident: Incident) {
-    let Some(suppressed) = broker.meters.transaction_incidents.admit(broker.host.clock.monotonic()) else { return };
+    let Some(suppressed) = broker.meters.transaction_incidents.admit(broker.node.host.clock.monotonic()) else {
+        return;
+    };
     match incident {
         Incident::TimedOut(timeout_ms) => tracing::info!(
             transactional_id,
@@ -17,7 +19,7 @@ pub(super) fn log(broker: &Broker, transactional_id: &str, incident: Incident) {
         Incident::InvalidTimeout(timeout_ms) => tracing::info!(
             transactional_id,
             timeout_ms,
-            timeout_max_ms = broker.config().transactions.timeout_max_ms,
+            timeout_max_ms = broker.node.config().transactions.timeout_max_ms,
             suppressed,
             hint = "change the producer's transaction.timeout.ms, or raise the broker's transaction.max.timeout.ms",
             "the coordinator rejected a producer, because its timeout is out of range"

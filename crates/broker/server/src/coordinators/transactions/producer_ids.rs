@@ -21,7 +21,7 @@ pub(crate) struct ProducerIds {
 impl ProducerIds {
     /// Returns a new producer id.
     pub(crate) async fn next(&self, broker: &Broker) -> Result<i64, ErrorCode> {
-        if broker.is_active_controller() {
+        if broker.node.is_active_controller() {
             return self.take(broker).await;
         }
         timeout(WAIT_MAX, self.take(broker)).await.unwrap_or(Err(ErrorCode::CoordinatorLoadInProgress))
@@ -37,8 +37,9 @@ impl ProducerIds {
 }
 
 async fn allocate(broker: &Broker) -> Result<std::ops::Range<i64>, ErrorCode> {
-    let request = AllocateProducerIdsRequest { broker_id: broker.node_id, broker_epoch: broker.epoch() };
-    let block = broker.change_or_ask(&request, |context| controller::allocate_producer_ids(context.image, &request));
+    let request = AllocateProducerIdsRequest { broker_id: broker.node.id, broker_epoch: broker.node.epoch() };
+    let block =
+        broker.node.change_or_ask(&request, |context| controller::allocate_producer_ids(context.image, &request));
     match block.await {
         Ok(block) if block.error_code == ErrorCode::None.code() => {
             Ok(block.producer_id_start..block.producer_id_start.saturating_add(block.producer_id_len.into()))

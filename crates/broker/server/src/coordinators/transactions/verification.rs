@@ -25,7 +25,7 @@ pub(crate) struct Verification {
 impl Verification {
     /// Whether the write needs the coordinator. `transaction.partition.verification.enable` applies only to version 1.
     pub(crate) fn is_required(&self, broker: &Broker) -> bool {
-        self.api.is_v2() || broker.config().transactions.verifies_partitions
+        self.api.is_v2() || broker.node.config().transactions.verifies_partitions
     }
 
     /// Asks the coordinator about all partitions with one request.
@@ -41,11 +41,11 @@ impl Verification {
         let coordinator = self.coordinator(broker).ok_or(ErrorCode::CoordinatorNotAvailable)?;
         let handle =
             |request| api::add_partitions_to_txn(broker, None, AddPartitionsToTxnRequest::MAX_VERSION, request);
-        broker.ask_broker_or_self(coordinator, request, handle).await
+        broker.node.ask_broker_or_self(coordinator, request, handle).await
     }
 
     fn coordinator(&self, broker: &Broker) -> Option<i32> {
-        let published = broker.published();
+        let published = broker.node.published();
         let partition = partition_in(&published.image, TRANSACTION_STATE, &self.transactional_id)?;
         Some(partition.leader).filter(|leader| *leader >= 0)
     }

@@ -22,10 +22,10 @@ type Failure = Box<dyn Error + Send + Sync>;
 
 /// Makes a controller a voter, and waits for the replicas of a broker. `endpoints` are the advertised controller listeners.
 pub(crate) async fn complete(broker: Arc<Broker>, endpoints: Vec<Listener>) {
-    if broker.config().node.roles.controller && broker.quorum.voter_status().get() == VoterStatus::Observer {
+    if broker.node.config().node.roles.controller && broker.node.quorum.voter_status().get() == VoterStatus::Observer {
         become_voter(&broker, &endpoints).await;
     }
-    let (id, leaderless) = (broker.node_id, wait_for_replicas(&broker).await.leaderless);
+    let (id, leaderless) = (broker.node.id, wait_for_replicas(&broker).await.leaderless);
     if leaderless > 0 {
         let hint = "`yeoul topics --describe --unavailable-partitions` lists them";
         tracing::warn!(
@@ -40,8 +40,8 @@ pub(crate) async fn complete(broker: Arc<Broker>, endpoints: Vec<Listener>) {
 async fn become_voter(broker: &Broker, endpoints: &[Listener]) {
     let warnings = LogLimiter::each_minute();
     while let Err(reason) = replace_voter(broker, endpoints).await {
-        if warnings.admit(broker.host.clock.monotonic()).is_some() {
-            tracing::warn!(%reason, "replacing node {}: cannot join the voters; retrying", broker.node_id);
+        if warnings.admit(broker.node.host.clock.monotonic()).is_some() {
+            tracing::warn!(%reason, "replacing node {}: cannot join the voters; retrying", broker.node.id);
         }
         sleep(RETRY).await;
     }
@@ -49,30 +49,30 @@ async fn become_voter(broker: &Broker, endpoints: &[Listener]) {
 
 /// Removes the predecessor first, because two voters cannot have the same node id.
 async fn replace_voter(broker: &Broker, endpoints: &[Listener]) -> Result<(), Failure> {
-    let (voter_id, own_directory) = (broker.node_id, broker.quorum.directory_id());
-    let options = broker.client_options(Route::Controller, voter_id.to_string(), REQUEST_TIMEOUT);
-    let survey = survey(&broker.quorum, &broker.config(), &options).await?;
+    let (voter_id, own_directory) = (broker.node.id, broker.node.quorum.directory_id());
+    let options = broker.node.client_options(Route::Controller, voter_id.to_string(), REQUEST_TIMEOUT);
+    let survey = survey(&broker.node.quorum, &broker.node.config(), &options).await?;
     survey.check_vacancy(voter_id, Some(own_directory))?;
     if let Some(voter_directory_id) = survey.voter_directory(voter_id) {
         if voter_directory_id == own_directory {
             return Ok(());
         }
         let request =
-            RemoveRaftVoterRequest { cluster_id: Some(broker.cluster_id.clone()), voter_id, voter_directory_id };
-        let response = broker.ask_controller(&request).await?;
+            RemoveRaftVoterRequest { cluster_id: Some(broker.node.cluster_id.clone()), voter_id, voter_directory_id };
+        let response = broker.node.ask_controller(&request).await?;
         check(response.error_code, response.error_message)?;
     }
-    let response = broker.ask_controller(&addition(broker, endpoints)).await?;
+    let response = broker.node.ask_controller(&addition(broker, endpoints)).await?;
     check(response.error_code, response.error_message)
 }
 
 fn addition(broker: &Broker, endpoints: &[Listener]) -> AddRaftVoterRequest {
     let listener = |Listener { name, host, port, .. }| add_raft_voter_request::Listener { name, host, port };
     AddRaftVoterRequest {
-        cluster_id: Some(broker.cluster_id.clone()),
+        cluster_id: Some(broker.node.cluster_id.clone()),
         timeout_ms: REQUEST_TIMEOUT.as_millis() as i32,
-        voter_id: broker.node_id,
-        voter_directory_id: broker.quorum.directory_id(),
+        voter_id: broker.node.id,
+        voter_directory_id: broker.node.quorum.directory_id(),
         listeners: endpoints.iter().cloned().map(listener).collect(),
         ack_when_committed: true,
     }
@@ -109,13 +109,13 @@ impl ReplicaCounts {
 
 async fn wait_for_replicas(broker: &Broker) -> ReplicaCounts {
     loop {
-        let counts = ReplicaCounts::of(&broker.published().image, broker.node_id);
+        let counts = ReplicaCounts::of(&broker.node.published().image, broker.node.id);
         if counts.copying == 0 {
             return counts;
         }
         let logs = broker.directories.online().flat_map(|opened| opened.dir.logs());
         let megabytes = logs.map(|log| log.size_bytes()).sum::<u64>() / 1_000_000;
-        let (id, in_sync, total) = (broker.node_id, counts.in_sync, counts.in_sync + counts.copying);
+        let (id, in_sync, total) = (broker.node.id, counts.in_sync, counts.in_sync + counts.copying);
         tracing::info!("replacing node {id}: {in_sync} of {total} replicas are in sync, {megabytes} MB on disk");
         sleep(REPORT_INTERVAL).await;
     }

@@ -95,9 +95,9 @@ impl ChangeLog {
     fn start_update(self: &Arc<Self>, broker: &Arc<Broker>, node_id: i32) -> Shared<BoxFuture<'static, ()>> {
         let (log, broker) = (Arc::clone(self), Arc::clone(broker));
         let task = tokio::spawn(async move {
-            if node_id == broker.node_id {
+            if node_id == broker.node.id {
                 let log = Arc::clone(&log);
-                let _ = quorum::spawn_blocking(move || log.read_metadata(&broker.quorum)).await;
+                let _ = quorum::spawn_blocking(move || log.read_metadata(&broker.node.quorum)).await;
             } else {
                 log.ask(&broker, node_id).await;
             }
@@ -152,9 +152,9 @@ fn catch_up(history: &mut Option<History>, quorum: &Quorum) -> Result<(), Quorum
 /// Returns the changes of all brokers, for a viewer with all permissions.
 pub(crate) async fn of_cluster(broker: &Arc<Broker>) -> Changes {
     let Some(log) = &broker.changes else { return Changes::default() };
-    let mut node_ids: Vec<i32> = broker.published().image.cluster.brokers().map(|known| known.broker_id).collect();
-    node_ids.retain(|id| *id != broker.node_id);
-    log.update(broker, &[&node_ids[..], &[broker.node_id]].concat()).await;
+    let mut node_ids: Vec<i32> = broker.node.published().image.cluster.brokers().map(|known| known.broker_id).collect();
+    node_ids.retain(|id| *id != broker.node.id);
+    log.update(broker, &[&node_ids[..], &[broker.node.id]].concat()).await;
     let own = log.notes.lock().clone();
     let (logged, others) = {
         let sources = log.sources.lock();

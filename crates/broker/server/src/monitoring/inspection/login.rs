@@ -87,7 +87,7 @@ impl Credential {
 
     fn is_current(&self, broker: &Broker) -> bool {
         self.scram.as_ref().is_none_or(|(mechanism, stored_key)| {
-            let committed = broker.quorum.image();
+            let committed = broker.node.quorum.image();
             let record = committed.image.security.scram(mechanism.code(), self.principal.name());
             record.is_some_and(|record| stored_key.matches(&record.stored_key))
         })
@@ -193,7 +193,8 @@ impl Inspector {
     ) -> Result<Credential, LoginError> {
         let broker = self.broker().ok_or(LoginError::NotServing)?;
         let LoginMode::Password { listener } = self.login_mode() else { return Err(LoginError::Rejected) };
-        let listener = broker.listeners.iter().position(|(name, _)| name == listener).ok_or(LoginError::Rejected)?;
+        let listener =
+            broker.node.listeners.iter().position(|(name, _)| name == listener).ok_or(LoginError::Rejected)?;
         if [name.len(), password.expose().len()].iter().any(|len| !(1..=TEXT_BYTES_MAX).contains(len)) {
             return Err(LoginError::Rejected);
         }
@@ -276,10 +277,12 @@ impl Attempt {
     }
 
     fn log_failure(&self) {
-        let Some(suppressed) = self.broker.logins.failure_log.admit(self.broker.host.clock.monotonic()) else { return };
+        let Some(suppressed) = self.broker.logins.failure_log.admit(self.broker.node.host.clock.monotonic()) else {
+            return;
+        };
         let user: String = self.name.chars().take(LOGGED_CHARS_MAX).collect();
         let (listener, cause) =
-            (self.broker.listener_name(self.listener), "wrong name or password in the console or for metrics");
+            (self.broker.node.listener_name(self.listener), "wrong name or password in the console or for metrics");
         tracing::warn!(listener, address = %self.address, user, cause, suppressed, "failed authentication");
     }
 }

@@ -56,7 +56,11 @@ impl Viewer {
     /// Returns the viewer as a client of the inter-broker listener, which is the only listener that all brokers have.
     pub(crate) fn peer(&self, broker: &Broker) -> Arc<Peer> {
         let identity = Identity { principal: self.principal.clone(), is_from_token: false };
-        Arc::new(Peer::without_connection(self.address, broker.inter_broker_listener().unwrap_or_default(), identity))
+        Arc::new(Peer::without_connection(
+            self.address,
+            broker.node.inter_broker_listener().unwrap_or_default(),
+            identity,
+        ))
     }
 }
 
@@ -164,17 +168,17 @@ impl Inspector {
 
     /// Returns the cluster id, while the broker serves clients.
     pub fn cluster_id(&self) -> Option<String> {
-        self.broker().map(|broker| broker.cluster_id.clone())
+        self.broker().map(|broker| broker.node.cluster_id.clone())
     }
 
     /// Returns the current settings of this node. They contain passwords: show only the result of DescribeConfigs.
     pub fn config(&self) -> Arc<BrokerConfig> {
-        self.broker().map_or_else(|| Arc::clone(&self.0.initial_config), |broker| broker.config())
+        self.broker().map_or_else(|| Arc::clone(&self.0.initial_config), |broker| broker.node.config())
     }
 
     /// Returns the metadata that this broker has applied. The copy shares its memory with the broker.
     pub fn image(&self) -> Image {
-        self.broker().map(|broker| broker.published().image.clone()).unwrap_or_default()
+        self.broker().map(|broker| broker.node.published().image.clone()).unwrap_or_default()
     }
 
     /// Returns the clock and the source of random bytes.

@@ -149,7 +149,7 @@ async fn exchange(
     time_limit: Duration,
 ) -> Result<Bytes, SendError> {
     let (peer, rejected) = (viewer.peer(broker), |reason| SendError::Rejected { node_id, reason });
-    if node_id != broker.node_id {
+    if node_id != broker.node.id {
         let envelope = inspect::seal(frame, &peer).map_err(|error| rejected(error.to_string()))?;
         return broker.inspect(node_id, Kind::Request, envelope, time_limit).await;
     }

@@ -111,14 +111,14 @@ impl Broker {
         time_limit: Duration,
     ) -> Result<Bytes, SendError> {
         let incarnation_id = self.membership.incarnation.id;
-        let request = InspectRequest { broker_id: self.node_id, incarnation_id, kind: kind as i8, payload };
-        let pool = self.broker_channel.inspection_pool(node_id, kind);
-        let response = self.ask_through(&pool, node_id, &request, time_limit).await;
+        let request = InspectRequest { broker_id: self.node.id, incarnation_id, kind: kind as i8, payload };
+        let pool = self.node.broker_channel.inspection_pool(node_id, kind);
+        let response = self.node.ask_through(&pool, node_id, &request, time_limit).await;
         let response = response.map_err(|_| SendError::Unanswered { node_id })?;
         let reason = match ErrorCode::from(response.error_code) {
             ErrorCode::None => return Ok(response.payload),
             ErrorCode::ClusterAuthorizationFailed => {
-                format!("broker {} lacks ClusterAction, or its registration has not arrived there yet", self.node_id)
+                format!("broker {} lacks ClusterAction, or its registration has not arrived there yet", self.node.id)
             }
             error => error.name().to_owned(),
         };

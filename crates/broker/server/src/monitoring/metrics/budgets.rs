@@ -19,7 +19,7 @@ pub(super) fn of_budgets(broker: &Broker) -> Vec<Family> {
     }
     let mut holders =
         Family::gauge("yeoul_budget_holder", "Amount of the largest holder of a budget that was recently exhausted");
-    for shortage in shortages.recent(broker.host.clock.monotonic()) {
+    for shortage in shortages.recent(broker.node.host.clock.monotonic()) {
         let diagnostics::Shortage { budget, principal, address, client_id, holder_used, .. } = shortage;
         let labels = vec![("budget", budget), ("principal", principal), ("address", address), ("client_id", client_id)];
         holders.add(labels, Value::whole(holder_used));

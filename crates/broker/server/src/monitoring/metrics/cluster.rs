@@ -44,7 +44,7 @@ pub(super) fn of_process(status: &BrokerStatus) -> Vec<Family> {
 
 /// Returns Kafka's controller metrics, from the metadata that this broker has applied.
 pub(super) fn of_cluster(broker: &Broker) -> Vec<Family> {
-    let published = broker.published();
+    let published = broker.node.published();
     let (topics, cluster) = (&published.image.topics, &published.image.cluster);
     let partition_count = topics.iter().map(|topic| topic.partition_count()).sum();
     let registered = cluster.brokers().count();
@@ -53,7 +53,7 @@ pub(super) fn of_cluster(broker: &Broker) -> Vec<Family> {
         (
             "kafka_controller_kafkacontroller_activecontrollercount",
             "Whether this node is the active controller",
-            broker.is_active_controller().into(),
+            broker.node.is_active_controller().into(),
         ),
         ("kafka_controller_kafkacontroller_activebrokercount", "Active brokers", active),
         ("kafka_controller_kafkacontroller_fencedbrokercount", "Fenced brokers", registered - active),
@@ -76,14 +76,14 @@ pub(super) fn of_cluster(broker: &Broker) -> Vec<Family> {
         "Offset of the last metadata record that this broker has applied",
     );
     let epoch = Family::gauge("yeoul_broker_epoch", "Epoch of this broker's registration");
-    let lost_lines = broker.loggers.as_ref().map_or(0, Loggers::lost_lines);
+    let lost_lines = broker.node.loggers.as_ref().map_or(0, Loggers::lost_lines);
     let lost = Family::counter("yeoul_log_lines_lost", "Log lines that could not be written");
     counts
         .into_iter()
         .map(family)
         .chain([
             applied.with(Vec::new(), Value::whole(published.offset - 1)),
-            epoch.with(Vec::new(), Value::whole(broker.epoch())),
+            epoch.with(Vec::new(), Value::whole(broker.node.epoch())),
             lost.with(Vec::new(), Value::Counter(lost_lines)),
         ])
         .collect()
@@ -98,7 +98,7 @@ fn offline_partition_count(image: &Image) -> usize {
 
 /// Returns the state of this node in the metadata quorum.
 pub(super) fn of_quorum(broker: &Broker) -> [Family; 4] {
-    let (quorum, leadership) = (&broker.quorum, broker.quorum.leadership().get());
+    let (quorum, leadership) = (&broker.node.quorum, broker.node.quorum.leadership().get());
     let leader_id = leadership.leader_id.unwrap_or(-1);
     let values = [
         ("kafka_server_raft_metrics_current_leader", "Node id of the quorum's leader, or -1", leader_id.into()),

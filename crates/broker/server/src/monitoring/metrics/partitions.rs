@@ -172,16 +172,16 @@ fn of_logs(logs: &[Arc<Log>]) -> Vec<Family> {
 }
 
 fn of_replicas(broker: &Broker, partitions: &[Arc<Partition>], log_count: usize) -> Vec<Family> {
-    let published = broker.published();
+    let published = broker.node.published();
     let assigned: Vec<_> = published
         .image
         .topics
-        .indexed(metadata::Index::Broker(broker.node_id))
+        .indexed(metadata::Index::Broker(broker.node.id))
         .map(|(_, _, partition)| partition)
         .collect();
     let count_where =
         |wanted: &dyn Fn(&Partition) -> bool| partitions.iter().filter(|partition| wanted(partition)).count();
-    let led = || assigned.iter().filter(|partition| partition.leader == broker.node_id);
+    let led = || assigned.iter().filter(|partition| partition.leader == broker.node.id);
     let under_replicated = led()
         .filter(|partition| partition.isr.len() + partition.adding_replicas.len() < partition.replicas.len())
         .count();

@@ -25,11 +25,13 @@ pub(super) struct RemoteEnds(BTreeMap<String, BTreeMap<i32, i64>>);
 impl RemoteEnds {
     /// Sends ListOffsets to each other broker that leads a partition of these groups.
     pub(super) async fn ask(broker: &Broker, groups: &[GroupOffsets]) -> RemoteEnds {
-        let image = &broker.published().image;
-        let others = by_leader(image, groups).into_iter().filter(|(leader, _)| *leader != broker.node_id);
+        let image = &broker.node.published().image;
+        let others = by_leader(image, groups).into_iter().filter(|(leader, _)| *leader != broker.node.id);
         let requests: Vec<_> = others.map(|(leader, topics)| (leader, request(topics))).collect();
-        let responses: Vec<_> =
-            requests.iter().map(|(leader, request)| timeout(WAIT_MAX, broker.ask_broker(*leader, request))).collect();
+        let responses: Vec<_> = requests
+            .iter()
+            .map(|(leader, request)| timeout(WAIT_MAX, broker.node.ask_broker(*leader, request)))
+            .collect();
         let mut ends = BTreeMap::<_, BTreeMap<_, _>>::new();
         for topic in join_all(responses).await.into_iter().flatten().flatten().flat_map(|response| response.topics) {
             let found = topic.partitions.iter().filter(|partition| partition.error_code == 0);

@@ -71,7 +71,7 @@ const LOGINS: [(&str, &str, Outcome); 5] = [
 pub(super) fn of_logins(broker: &Broker) -> Vec<Family> {
     let family = |(name, help, outcome)| {
         let mut family = Family::counter(name, help);
-        for (index, (name, _)) in broker.listeners.iter().enumerate() {
+        for (index, (name, _)) in broker.node.listeners.iter().enumerate() {
             let Some(listener) = broker.logins.listener(index) else { continue };
             family.add(vec![("listener", name.clone())], Value::Counter(listener.count(outcome)));
         }
@@ -113,7 +113,7 @@ fn distribution(meters: &Meters, (name, help, of): &Phase, shown: impl Fn(Histog
 /// Returns the metrics of connections, waiting fetches and slow requests.
 pub(super) fn of_connections(broker: &Broker) -> Vec<Family> {
     let mut connections = Family::gauge("kafka_server_socket_server_metrics_connection_count", "Open connections");
-    for (open, (listener, _)) in broker.meters.connections().zip(&broker.listeners) {
+    for (open, (listener, _)) in broker.meters.connections().zip(&broker.node.listeners) {
         let labels: Labels = vec![("listener", listener.clone())];
         connections.add(labels, Value::whole(open));
     }

@@ -19,7 +19,7 @@ const UNFINISHED: [Phase; 3] = [Phase::Ongoing, Phase::PrepareCommit, Phase::Pre
 /// Returns the metrics of the partitions that this broker leads.
 pub(super) fn of_leaders(broker: &Broker, partitions: &[Arc<Partition>]) -> [Family; 3] {
     let late_before_ms =
-        broker.host.clock.now_ms() - i64::from(broker.config().transactions.timeout_max_ms) - LATE_MARGIN_MS;
+        broker.node.host.clock.now_ms() - i64::from(broker.node.config().transactions.timeout_max_ms) - LATE_MARGIN_MS;
     let hangs = |partition: &&Arc<Partition>| broker.hanging_transactions.blocks(partition);
     let is_late = |partition: &&Arc<Partition>| {
         let oldest = partition.log.oldest_open_transaction();

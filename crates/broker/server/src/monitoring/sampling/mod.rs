@@ -132,7 +132,7 @@ impl Inspector {
     /// Waits for a new sample after a change through [`send`](Inspector::send), after a change of the number of topics, and if a sample is cheap.
     /// Call it once for each page. For the next 30 seconds, the broker takes a sample every 5 seconds.
     pub async fn sample(&self, permissions: &Permissions) -> Option<Arc<Sample>> {
-        let topic_count = self.serving()?.broker.published().image.topics.len();
+        let topic_count = self.serving()?.broker.node.published().image.topics.len();
         let sample = self.sampler().look(topic_count).await?;
         if !permissions.is_restricted() {
             return Some(sample);

@@ -31,7 +31,7 @@ impl Start {
 pub(super) async fn take(broker: &Arc<Broker>) -> Reading {
     // The groups come first, so that no committed offset is newer than its high watermark.
     let (groups, is_loading_groups) = groups::read(broker).await;
-    let uptime = broker.host.clock.monotonic().saturating_sub(broker.start.monotonic);
+    let uptime = broker.node.host.clock.monotonic().saturating_sub(broker.start.monotonic);
     let logs = broker.directories.online().map(|opened| opened.dir.log_count()).sum();
     let (topics, disks) = by_size(logs, || read_logs(broker));
     Reading {
@@ -39,7 +39,7 @@ pub(super) async fn take(broker: &Arc<Broker>) -> Reading {
             started_ms: broker.start.wall_ms,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             connections: broker.meters.connections().map(|open| u64::try_from(open).unwrap_or(0)).sum(),
-            shortage: broker.meters.shortages.recent(broker.host.clock.monotonic()).pop(),
+            shortage: broker.meters.shortages.recent(broker.node.host.clock.monotonic()).pop(),
         },
         uptime_ms: uptime.as_millis().try_into().unwrap_or(u64::MAX),
         produce_latency: produce_latency(broker),

@@ -36,7 +36,7 @@ impl Rounds {
         let readings = self.readings(broker, &mut waited).await;
         let partitions: usize = self.layout.topics.iter().map(|topic| topic.partitions.len()).sum();
         let entries = partitions + readings.values().map(reading::group_entries).sum::<usize>();
-        let now_ms = broker.host.clock.now_ms();
+        let now_ms = broker.node.host.clock.now_ms();
         let (draft, positions) = by_size(entries, || {
             let draft = self.merger.draft(now_ms, &self.layout, readings);
             let positions = draft.positions().collect();
@@ -49,7 +49,7 @@ impl Rounds {
     }
 
     fn update_layout(&mut self, broker: &Broker) {
-        let published = broker.published();
+        let published = broker.node.published();
         if self.layout_offset.replace(published.offset) != Some(published.offset) {
             let partitions = published.image.topics.iter().map(|topic| topic.partition_count()).sum();
             self.layout = by_size(partitions, || layout::of(&published.image));
@@ -57,11 +57,11 @@ impl Rounds {
     }
 
     async fn readings(&self, broker: &Arc<Broker>, waited: &mut Duration) -> BTreeMap<i32, Reading> {
-        let others = self.layout.brokers.iter().filter(|(id, is_active)| *is_active && *id != broker.node_id);
+        let others = self.layout.brokers.iter().filter(|(id, is_active)| *is_active && *id != broker.node.id);
         let asked = ask(broker, Kind::Reading, others.map(|(id, _)| (*id, Bytes::new())));
         let own = reading::take(broker).await;
         let mut readings = answers(asked, waited).await;
-        readings.insert(broker.node_id, own);
+        readings.insert(broker.node.id, own);
         readings
     }
 }
@@ -71,12 +71,12 @@ async fn look_up(
     mut positions: BTreeMap<i32, Vec<Position>>,
     waited: &mut Duration,
 ) -> BTreeMap<i32, Vec<Lookup>> {
-    let own = positions.remove(&broker.node_id).unwrap_or_default();
+    let own = positions.remove(&broker.node.id).unwrap_or_default();
     let requests = positions.iter().map(|(id, positions)| (*id, encode(positions.len(), positions)));
     let asked = ask(broker, Kind::Lookups, requests);
     let own = lookups::at(broker, &own);
     let mut lookups = answers(asked, waited).await;
-    lookups.insert(broker.node_id, own);
+    lookups.insert(broker.node.id, own);
     lookups
 }
 

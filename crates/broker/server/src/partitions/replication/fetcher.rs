@@ -102,7 +102,7 @@ struct Fetcher {
 
 /// Runs until it is canceled.
 pub(super) async fn run(broker: Arc<Broker>, id: FetcherId, inbox: Arc<FetcherInbox>) {
-    let plan = FetchPlan::new(broker.config().replication.clone());
+    let plan = FetchPlan::new(broker.node.config().replication.clone());
     let mut fetcher =
         Fetcher { broker, id, plan, connection: None, failures: 0, work: None, next_report: Duration::ZERO };
     let mut was_interrupted = false;
@@ -110,7 +110,7 @@ pub(super) async fn run(broker: Arc<Broker>, id: FetcherId, inbox: Arc<FetcherIn
         let mut request = fetcher.next_request(&inbox).await;
         // The leader holds a request for `replica.fetch.wait.max.ms`. Producers of a new partition must not wait that long, so a change
         // interrupts the request. The next request is not held and has time to complete, so that frequent changes cannot starve the fetcher.
-        let grace = fetcher.broker.config().replication.fetch_wait_max * u32::from(was_interrupted);
+        let grace = fetcher.broker.node.config().replication.fetch_wait_max * u32::from(was_interrupted);
         if was_interrupted {
             request.max_wait_ms = 0;
         }
@@ -137,7 +137,7 @@ impl Fetcher {
     async fn next_request(&mut self, inbox: &FetcherInbox) -> FetchRequest {
         loop {
             let allowed_bytes = self.wait_for_quota().await;
-            let (now, changes) = (self.broker.host.clock.monotonic(), inbox.take());
+            let (now, changes) = (self.broker.node.host.clock.monotonic(), inbox.take());
             let producers = changes.values().flatten().map(|next| next.producers).max().unwrap_or(Producers::Idle);
             let is_slow = producers == Producers::Outpacing;
             for (id, next) in changes {
@@ -177,19 +177,19 @@ impl Fetcher {
     }
 
     fn response_bytes_max(&self, has_slow_replica: bool) -> i32 {
-        let config = &self.broker.config().replication;
+        let config = &self.broker.node.config().replication;
         let is_small = matches!(self.id.lane, Lane::Reassignment | Lane::Throttled) && !has_slow_replica;
         config.fetch_response_bytes_max.min(if is_small { config.fetch_partition_bytes_max } else { i32::MAX })
     }
 
     fn throttled_rate(&self) -> Option<u64> {
-        (self.id.lane == Lane::Throttled).then(|| self.broker.config().replication.follower_throttled_rate)?
+        (self.id.lane == Lane::Throttled).then(|| self.broker.node.config().replication.follower_throttled_rate)?
     }
 
     /// Returns the bytes that the throttle allows for the next response.
     async fn wait_for_quota(&self) -> i32 {
         while let Some(rate) = self.throttled_rate() {
-            let now = self.broker.host.clock.monotonic();
+            let now = self.broker.node.host.clock.monotonic();
             let allowance = self.broker.replicas.follower_quota.lock().allowance(self.id, now, rate);
             match allowance {
                 Allowance::Bytes(bytes) => return i32::try_from(bytes).unwrap_or(i32::MAX),
@@ -216,8 +216,8 @@ impl Fetcher {
 
     /// Adds the broker epoch (KIP-903), and the log start offsets that became durable after the replicas chose their positions.
     fn complete(&self, request: &mut FetchRequest) -> Result<(), Failure> {
-        let replica_epoch = Some(self.broker.epoch()).filter(|epoch| *epoch >= 0).ok_or(Failure::Unregistered)?;
-        request.replica_state = ReplicaState { replica_id: self.broker.node_id, replica_epoch };
+        let replica_epoch = Some(self.broker.node.epoch()).filter(|epoch| *epoch >= 0).ok_or(Failure::Unregistered)?;
+        request.replica_state = ReplicaState { replica_id: self.broker.node.id, replica_epoch };
         for topic in &mut request.topics {
             for partition in &mut topic.partitions {
                 let replica = self.broker.replicas.get((topic.topic_id, partition.partition));
@@ -228,11 +228,12 @@ impl Fetcher {
     }
 
     async fn connect(&self) -> Result<Connection, Failure> {
-        let (config, committed) = (self.broker.config(), self.broker.quorum.image());
-        let address = self.broker.inter_broker_address(&committed, self.id.leader);
+        let (config, committed) = (self.broker.node.config(), self.broker.node.quorum.image());
+        let address = self.broker.node.inter_broker_address(&committed, self.id.leader);
         let address = address.ok_or_else(|| Failure::NoListener(config.network.inter_broker_listener.clone()))?;
-        let client_id = format!("broker-{}-fetcher-{}", self.broker.node_id, self.id.number);
-        let mut options = self.broker.client_options(Route::InterBroker, client_id, config.replication.socket_timeout);
+        let client_id = format!("broker-{}-fetcher-{}", self.broker.node.id, self.id.number);
+        let mut options =
+            self.broker.node.client_options(Route::InterBroker, client_id, config.replication.socket_timeout);
         // The first batch of a response can exceed `replica.fetch.response.max.bytes`.
         let requested = usize::try_from(config.replication.fetch_response_bytes_max).unwrap_or(0);
         options.response_bytes_max += requested.max(config.limits.request_bytes_max);
@@ -256,7 +257,7 @@ impl Fetcher {
         let frame_bytes = sizes.clone().sum();
         let mut small_parts = SmallParts::new(frame_bytes, sizes);
         if let Some(rate) = self.throttled_rate() {
-            let now = self.broker.host.clock.monotonic();
+            let now = self.broker.node.host.clock.monotonic();
             self.broker.replicas.follower_quota.lock().record(self.id, now, rate, frame_bytes);
         }
         let mut answers = Vec::new();
@@ -303,7 +304,7 @@ impl Fetcher {
             )
         });
         let topics = by_topic(partitions, |name, partitions| ListOffsetsTopic { name, partitions });
-        let request = ListOffsetsRequest { replica_id: self.broker.node_id, topics, ..Default::default() };
+        let request = ListOffsetsRequest { replica_id: self.broker.node.id, topics, ..Default::default() };
         let mut offsets = BTreeMap::new();
         let Some(connection) = &self.connection else { return offsets };
         for topic in connection.call(&request).await.unwrap_or_default().topics {

@@ -162,8 +162,8 @@ impl Replicas {
 
 /// Runs the tasks of the replication until the broker stops.
 pub(crate) fn start(broker: &Arc<Broker>) {
-    broker.config().replication.selector.warning().inspect(|warning| tracing::warn!("{warning}"));
-    let (broker, mut stopping) = (Arc::clone(broker), broker.stopping.clone());
+    broker.node.config().replication.selector.warning().inspect(|warning| tracing::warn!("{warning}"));
+    let (broker, mut stopping) = (Arc::clone(broker), broker.node.stopping.clone());
     tokio::spawn(async move {
         let requests = join3(start_fetchers(&broker), proposals::run(&broker), withdrawals::run(&broker));
         tokio::select! {
@@ -186,7 +186,7 @@ async fn start_fetchers(broker: &Arc<Broker>) {
 }
 
 async fn tick(broker: &Broker) {
-    let interval = (broker.config().replication.lag_time_max / 2).clamp(INTERVAL_MIN, TICK_MAX);
+    let interval = (broker.node.config().replication.lag_time_max / 2).clamp(INTERVAL_MIN, TICK_MAX);
     loop {
         tokio::time::sleep(interval).await;
         broker.replicas.all().iter().for_each(|replica| replica.tick());
@@ -196,7 +196,7 @@ async fn tick(broker: &Broker) {
 /// After a crash, consumers can read up to the stored high watermark even while the partition has too few in-sync replicas.
 async fn store_high_watermarks(broker: &Broker) {
     loop {
-        tokio::time::sleep(broker.config().replication.high_watermark_checkpoint_interval.max(INTERVAL_MIN)).await;
+        tokio::time::sleep(broker.node.config().replication.high_watermark_checkpoint_interval.max(INTERVAL_MIN)).await;
         if broker.replicas.by_id.read().is_empty() {
             continue;
         }

@@ -41,7 +41,7 @@ pub(super) async fn run(broker: &Broker) {
 async fn propose(broker: &Broker, proposals: &[(PartitionId, Proposal)]) -> bool {
     // A replica that replaces another replica in the meantime must not receive its answer.
     let replicas: Vec<_> = proposals.iter().map(|(id, _)| broker.replicas.get(*id)).collect();
-    let mut answers = broker.ask_controller(&request(broker, proposals)).await.map(answers).unwrap_or_default();
+    let mut answers = broker.node.ask_controller(&request(broker, proposals)).await.map(answers).unwrap_or_default();
     let mut are_accepted = true;
     for ((id, proposal), replica) in proposals.iter().zip(replicas) {
         let Some(replica) = replica else { continue };
@@ -68,7 +68,7 @@ fn request(broker: &Broker, proposals: &[(PartitionId, Proposal)]) -> AlterParti
         (*topic_id, partition)
     });
     let topics = by_topic(partitions, |topic_id, partitions| TopicData { topic_id, partitions });
-    AlterPartitionRequest { broker_id: broker.node_id, broker_epoch: broker.epoch(), topics }
+    AlterPartitionRequest { broker_id: broker.node.id, broker_epoch: broker.node.epoch(), topics }
 }
 
 fn answers(response: AlterPartitionResponse) -> BTreeMap<PartitionId, Result<AlteredIsr, ErrorCode>> {

@@ -15,16 +15,17 @@ pub(super) async fn run(broker: &Broker) {
     let inbox = &broker.replicas.shared.withdrawals;
     loop {
         inbox.filled().await;
-        let committed = broker.quorum.image();
+        let committed = broker.node.quorum.image();
         let withdrawals = Vec::from_iter(inbox.take().into_keys().filter_map(|(topic_id, number)| {
             let partition = committed.image.topics.by_id(topic_id)?.partition(number)?;
-            Some((topic_id, controller::withdrawal(broker.node_id, number, partition)?))
+            Some((topic_id, controller::withdrawal(broker.node.id, number, partition)?))
         }));
         for withdrawals in withdrawals.chunks(PROPOSALS_MAX) {
             let topics =
                 by_topic(withdrawals.iter().cloned(), |topic_id, partitions| TopicData { topic_id, partitions });
-            let request = AlterPartitionRequest { broker_id: broker.node_id, broker_epoch: broker.epoch(), topics };
-            let topics = broker.ask_controller(&request).await.unwrap_or_default().topics;
+            let request =
+                AlterPartitionRequest { broker_id: broker.node.id, broker_epoch: broker.node.epoch(), topics };
+            let topics = broker.node.ask_controller(&request).await.unwrap_or_default().topics;
             let partitions =
                 topics.iter().flat_map(|topic| &topic.partitions).filter(|result| result.error_code == 0).count();
             if partitions > 0 {

@@ -46,7 +46,7 @@ impl Authorizer {
 
 /// Logs a warning if the metadata contains ACLs that this node ignores.
 pub(crate) fn warn_at_start(broker: &Broker) {
-    let acls = broker.published().image.security.acls().count();
+    let acls = broker.node.published().image.security.acls().count();
     if acls > 0 && broker.authorizer.is_none() {
         tracing::warn!(
             acls,
@@ -81,7 +81,7 @@ impl Access {
             authorizer: Arc::clone(authorizer),
             peer: Arc::clone(peer),
             api,
-            metadata: authorizer.metadata(&broker.quorum),
+            metadata: authorizer.metadata(&broker.node.quorum),
         }))
     }
 

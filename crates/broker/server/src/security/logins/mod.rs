@@ -142,14 +142,14 @@ impl Accounts<'_> {
 
 impl Credentials for Accounts<'_> {
     fn scram(&self, mechanism: ScramMechanism, user: &str) -> Option<ScramKeys> {
-        let committed = self.broker.quorum.image();
+        let committed = self.broker.node.quorum.image();
         let record = committed.image.security.scram(mechanism.code(), user)?;
         let (stored_key, server_key) = (Secret::from(&record.stored_key[..]), Secret::from(&record.server_key[..]));
         Some(ScramKeys { salt: record.salt.to_vec(), iterations: record.iterations, stored_key, server_key })
     }
 
     fn delegation_token(&self, mechanism: ScramMechanism, id: &str) -> Option<(Login, ScramKeys)> {
-        let committed = self.broker.quorum.image();
+        let committed = self.broker.node.quorum.image();
         let token = committed.image.security.token(id)?;
         // Apache Kafka stores owners of any type. Such a token must not log in as the user with that name.
         let principal = Principal::parse(&token.owner).filter(Principal::is_user)?;
@@ -163,10 +163,10 @@ impl Credentials for Accounts<'_> {
     }
 
     fn salt_key(&self) -> &[u8] {
-        self.broker.cluster_id.as_bytes()
+        self.broker.node.cluster_id.as_bytes()
     }
 
     fn fill_random(&self, buffer: &mut [u8]) {
-        self.broker.host.random.fill(buffer);
+        self.broker.node.host.random.fill(buffer);
     }
 }

@@ -22,7 +22,7 @@ pub(super) fn is_allowed(call: &Call, request: &FetchRequest) -> bool {
 /// Returns a partition that this broker follows, and notes that it has a consumer.
 pub(super) fn follower(broker: &Broker, (topic, number): &PartitionKey) -> Result<Arc<Partition>, ErrorCode> {
     let topic_id = match topic {
-        TopicKey::Name(name) => broker.published().image.topics.by_name(name).map(|topic| topic.id),
+        TopicKey::Name(name) => broker.node.published().image.topics.by_name(name).map(|topic| topic.id),
         TopicKey::Id(id) => Some(*id),
     };
     let partition = topic_id.and_then(|id| broker.partitions.in_any_role(id, *number));
@@ -39,14 +39,14 @@ pub(super) fn preferred_replica(
     partition: &Partition,
     offset: i64,
 ) -> Option<i32> {
-    if rack.is_empty() || broker.config().replication.selector != ReplicaSelector::RackAware {
+    if rack.is_empty() || broker.node.config().replication.selector != ReplicaSelector::RackAware {
         return None;
     }
-    let published = broker.published();
+    let published = broker.node.published();
     let is_near = |id: &i32| {
         let in_rack = published.image.cluster.broker(*id).filter(|known| known.rack.as_deref() == Some(rack));
-        in_rack.is_some_and(|known| broker.endpoint_of(known, call.peer.listener).is_some())
+        in_rack.is_some_and(|known| broker.node.endpoint_of(known, call.peer.listener).is_some())
     };
-    let replica = partition.replica.as_ref().filter(|_| !is_near(&broker.node_id))?;
+    let replica = partition.replica.as_ref().filter(|_| !is_near(&broker.node.id))?;
     replica.check(|rules| Ok(rules.followers_with(offset).find(is_near))).ok()?
 }

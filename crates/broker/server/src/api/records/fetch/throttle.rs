@@ -22,12 +22,12 @@ pub(super) struct Throttled {
 impl Throttled {
     /// Limits or withholds the records of the throttled targets. Returns `None` if there are no such targets.
     pub(super) fn apply(broker: &Broker, follower: i32, targets: &mut [Target]) -> Option<Throttled> {
-        let rate = broker.config().replication.leader_throttled_rate?;
+        let rate = broker.node.config().replication.leader_throttled_rate?;
         let indexes: Vec<usize> = (0..targets.len()).filter(|index| is_throttled(&targets[*index], follower)).collect();
         if indexes.is_empty() {
             return None;
         }
-        let now = broker.host.clock.monotonic();
+        let now = broker.node.host.clock.monotonic();
         let (allowed, delay) = match broker.replicas.leader_quota.lock().allowance(follower, now, rate) {
             Allowance::Bytes(bytes) => (bytes, None),
             Allowance::After(delay) => (0, Some(delay)),
@@ -47,7 +47,7 @@ impl Throttled {
     pub(super) fn record(&self, broker: &Broker, reading: &Reading) {
         let reads = self.indexes.iter().flat_map(|index| &reading.partitions[*index]);
         let bytes = reads.map(|read| read.slice.data.len()).sum();
-        broker.replicas.leader_quota.lock().record(self.follower, broker.host.clock.monotonic(), self.rate, bytes);
+        broker.replicas.leader_quota.lock().record(self.follower, broker.node.host.clock.monotonic(), self.rate, bytes);
     }
 }
 

@@ -53,7 +53,7 @@ impl BatchState {
             return Ok(BatchState::Waiting(Pending { partition, records, origin: Origin::Client }));
         };
         let guard =
-            partition.log.begin_verification(write, broker.host.clock.now_ms()).map_err(|error| error.code())?;
+            partition.log.begin_verification(write, broker.node.host.clock.now_ms()).map_err(|error| error.code())?;
         let pending = Pending { partition, records, origin: Origin::Transaction(guard) };
         Ok(if guard.is_some() { BatchState::Unverified(pending) } else { BatchState::Waiting(pending) })
     }

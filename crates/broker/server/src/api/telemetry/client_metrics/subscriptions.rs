@@ -6,7 +6,7 @@ use config::{ClientAttribute, ClientMetricsConfig, Overrides, PUSH_INTERVAL_DEFA
 use metadata::ResourceType;
 use quorum::CommittedImage;
 
-use crate::broker::overrides_in;
+use crate::node::overrides_in;
 
 /// All subscriptions, and a version that increases when one changes.
 #[derive(Default)]

@@ -47,7 +47,7 @@ fn copy_batch(header: &BatchHeader, batch: &[u8], letters: &mut LetterBatch) {
 pub(super) async fn produce(broker: &Broker, partition: LetterPartition, batch: Bytes) -> Result<(), ErrorCode> {
     match partition.leader {
         ..0 => Err(ErrorCode::LeaderNotAvailable),
-        leader if leader == broker.node_id => append(broker, partition, batch).await,
+        leader if leader == broker.node.id => append(broker, partition, batch).await,
         _ => send(broker, partition, batch).await,
     }
 }
@@ -55,7 +55,7 @@ pub(super) async fn produce(broker: &Broker, partition: LetterPartition, batch: 
 async fn append(broker: &Broker, destination: LetterPartition, batch: Bytes) -> Result<(), ErrorCode> {
     let partition = broker.partition_by_id(destination.topic_id, destination.index)?;
     partition.check(replica::Replica::check_produce)?;
-    let now_ms = broker.host.clock.now_ms();
+    let now_ms = broker.node.host.clock.now_ms();
     let info = AppendInfo { leader_epoch: partition.leader_epoch, now_ms, origin: Origin::Client };
     let appended = partition.log.append(batch, info).map_err(|error| match error {
         // A frozen log is moving to another log directory.
@@ -79,7 +79,7 @@ async fn send(broker: &Broker, destination: LetterPartition, batch: Bytes) -> Re
         topic_data: vec![TopicProduceData { topic_id, partition_data, ..Default::default() }],
         ..Default::default()
     };
-    let response = broker.ask_broker(leader, &request).await?;
+    let response = broker.node.ask_broker(leader, &request).await?;
     let result = response.responses.first().and_then(|topic| topic.partition_responses.first());
     match result.ok_or(ErrorCode::UnknownServerError)?.error_code {
         0 => Ok(()),

@@ -75,7 +75,7 @@ impl DeadLetters {
 
 /// Whether a group's records need a letter before they are archived.
 pub(crate) fn is_enabled(broker: &Broker, group_id: &str) -> bool {
-    let image = &broker.published().image;
+    let image = &broker.node.published().image;
     image.features.level("share.version") >= SHARE_VERSION_MIN && topic::name(image, group_id).is_some()
 }
 
@@ -132,14 +132,14 @@ impl Writer {
     async fn write_batch(&self, records: &[DeadRecords]) -> Result<Vec<DeadRecords>, WriteError> {
         let mut pauses = PAUSES_SECONDS.into_iter().map(Duration::from_secs);
         loop {
-            let destination = self.destination(&self.broker.published())?;
+            let destination = self.destination(&self.broker.node.published())?;
             let error = match self.attempt(&destination, records).await {
                 Err(WriteError::Produce(error)) => error,
                 result => return result,
             };
             self.source()?;
             let pause = pauses.next().filter(|_| error.is_retriable()).ok_or(WriteError::Produce(error))?;
-            let (mut published, mut stopping) = (self.broker.published.clone(), self.broker.stopping.clone());
+            let (mut published, mut stopping) = (self.broker.node.published.clone(), self.broker.node.stopping.clone());
             let has_changed = |image: &Arc<CommittedImage>| self.destination(image).as_ref() != Ok(&destination);
             tokio::select! {
                 biased;
@@ -169,10 +169,10 @@ impl Writer {
     }
 
     async fn build(&self, partition: LetterPartition, records: &[DeadRecords]) -> Result<Letters, WriteError> {
-        let (source, now_ms) = (self.source()?, self.broker.host.clock.now_ms());
+        let (source, now_ms) = (self.source()?, self.broker.node.host.clock.now_ms());
         let topic = source.id().topic.to_string();
         let mut batch = LetterBatch::new(self.key.clone(), topic, records, partition.batch_bytes_max, now_ms);
-        if !topic::copies_records(&self.broker.published().image, &self.key.group_id) {
+        if !topic::copies_records(&self.broker.node.published().image, &self.key.group_id) {
             return Ok(batch.finish());
         }
         let copied = quorum::spawn_blocking(move || {
@@ -183,12 +183,15 @@ impl Writer {
     }
 
     fn destination(&self, published: &CommittedImage) -> Result<Destination, TopicError> {
-        topic::destination(&published.image, &self.broker.config(), &self.key.group_id, self.key.partition)
+        topic::destination(&published.image, &self.broker.node.config(), &self.key.group_id, self.key.partition)
     }
 
     fn source(&self) -> Result<Arc<Log>, WriteError> {
         let partition = self.broker.partitions.get(self.key.topic_id, self.key.partition);
-        partition.filter(|_| !self.broker.stopping.get()).map(|led| Arc::clone(&led.log)).ok_or(WriteError::SourceLost)
+        partition
+            .filter(|_| !self.broker.node.stopping.get())
+            .map(|led| Arc::clone(&led.log))
+            .ok_or(WriteError::SourceLost)
     }
 
     /// Logs and counts a failure. Returns the error for the callers.
@@ -201,7 +204,7 @@ impl Writer {
         };
         let records: u64 = remaining.iter().map(|records| records.last_offset.abs_diff(records.first_offset) + 1).sum();
         self.count(|counts| (counts.failures, counts.dropped) = (counts.failures + 1, counts.dropped + records));
-        if let Some(suppressed) = self.broker.dead_letters.failures.admit(self.broker.host.clock.monotonic()) {
+        if let Some(suppressed) = self.broker.dead_letters.failures.admit(self.broker.node.host.clock.monotonic()) {
             let partition = self.source().ok().map(|log| log.id().to_string());
             let (group, first_offset) = (&*self.key.group_id, remaining.first().map(|records| records.first_offset));
             tracing::error!(group, partition, first_offset, records, suppressed, %error, "archiving records without dead letters");
