@@ -21,9 +21,9 @@ pub(crate) use super::envelope::decode_response as decode;
 use super::{Call, Throttle, envelope, rows_on};
 use crate::Broker;
 use crate::monitoring::inspection::CLIENT_ID;
-use crate::monitoring::inspection::wire::{BROKER_CLIENT_ID, INSPECT, InspectRequest, InspectResponse, Kind};
 use crate::monitoring::{changes, sampling};
 use crate::network::{CloseReason, Done, Peer, Started};
+use crate::node::inspect::{BROKER_CLIENT_ID, INSPECT, InspectRequest, InspectResponse, Kind};
 
 /// The longest delay of a response because of a quota. A longer one would turn a completed change into a timeout.
 const THROTTLE_MAX: Duration = Duration::from_secs(5);

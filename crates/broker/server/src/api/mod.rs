@@ -98,11 +98,11 @@ pub(crate) use transactions::write_txn_markers::write_marker;
 use crate::Broker;
 use crate::coordinators::share::deliveries::Deliveries;
 use crate::membership::active_controller;
-use crate::monitoring::inspection::wire::INSPECT;
 use crate::network::{
     CloseReason, Done, FileSlice, Finish, Notes, Peer, Pending, Refusal, Response, Role, Service, Shortage, Software,
     Started, connection_limits,
 };
+use crate::node::inspect::INSPECT;
 use crate::node::long_work::{self, LARGE_REQUEST_BYTES};
 use crate::security::access::Access;
 

@@ -7,9 +7,10 @@ use host::Host;
 use quorum::{LoadedDirectories, LoadedDirectory};
 use storage::{LogDir, StorageError};
 
-use super::{ServerOptions, StartError};
+use super::ServerOptions;
 use crate::log_dirs::directories::{ConfiguredDirectory, Directories, OpenDirectory};
 use crate::log_dirs::log_settings;
+use crate::node::StartError;
 use crate::node::memory::MemoryShares;
 
 /// Opens the log directories and the directory of the metadata log, which can be a separate one. A directory with a disk error is marked

@@ -4,7 +4,7 @@ pub(crate) mod publisher;
 pub(crate) mod replacement;
 
 mod assembly;
-mod error;
+
 mod log_dirs;
 mod start;
 mod stop;
@@ -18,8 +18,6 @@ use quorum::watch;
 use storage::{Cleaner, DestageMode, Log, LogDirOptions};
 use tokio::sync::Notify;
 use tokio::task::{JoinHandle as JoinTask, JoinSet};
-
-pub use error::StartError;
 
 use crate::lifecycle::publisher::Queue;
 use crate::membership::assignments;
@@ -40,7 +38,7 @@ pub struct ServerOptions {
     pub log_dirs: LogDirOptions,
     /// The loggers whose levels clients can read and change. None if the process log does not belong to the broker.
     pub loggers: Option<Loggers>,
-    /// `notify_one` ends a start that waits for other nodes, with [`StartError::Interrupted`].
+    /// `notify_one` ends a start that waits for other nodes, with [`StartError::Interrupted`](crate::StartError::Interrupted).
     pub interrupt: Arc<Notify>,
     /// Receives a description about every 10 seconds while the start waits for the metadata quorum.
     pub on_wait: Option<fn(&str)>,

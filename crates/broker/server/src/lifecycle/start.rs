@@ -11,7 +11,7 @@ use storage::{Cleaner, DestageMode, LogDir};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use super::assembly::Assembly;
-use super::{Server, ServerOptions, StartError, log_dirs};
+use super::{Server, ServerOptions, log_dirs};
 use crate::coordinators::groups::group_replicas;
 use crate::coordinators::transactions;
 use crate::lifecycle::replacement::{self, Preparation};
@@ -22,12 +22,12 @@ use crate::membership::{active_controller, registration, single_node, stored_epo
 use crate::monitoring::http;
 use crate::monitoring::status::{BrokerStatus, Serving, Stage};
 use crate::network::{Gate, Limits, connection_limits};
+use crate::node::StartError;
 use crate::node::listeners::{Bound, Listeners};
 use crate::node::memory::{MemoryShares, queued_bytes_max, result_bytes_max};
 use crate::node::outgoing::{Outgoing, Route};
-use crate::partitions::fetch_sessions;
 use crate::partitions::moves::Mover;
-use crate::partitions::replication;
+use crate::partitions::{fetch_sessions, replication};
 use crate::security::audit::AuditTrail;
 use crate::security::certificates::{self, Certificates};
 use crate::security::logins::Logins;

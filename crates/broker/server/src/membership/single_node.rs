@@ -7,7 +7,8 @@ use controller::Decision;
 use protocol::messages::BrokerRegistrationRequest;
 
 use super::registration;
-use crate::{Broker, StartError};
+use crate::Broker;
+use crate::node::StartError;
 
 /// Whether this node is the whole cluster. A single node keeps its leader epochs over a restart, which is safe only without followers.
 pub(crate) fn is_single(broker: &Broker) -> bool {

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use super::Node;
 use super::connection_pool::{ConnectionPool, Destination};
 use super::outgoing::Route;
-use crate::monitoring::inspection::wire::{BROKER_CLIENT_ID, Kind};
+use crate::node::inspect::{BROKER_CLIENT_ID, Kind};
 
 /// The limit for the requests in flight, for each broker and API.
 const CONNECTIONS_MAX: usize = 64;

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `controller_channel`, `broker_channel` | requests to the active controller and to other brokers |
 //! | `connection_pool`, `outgoing` | the connections for these requests, with TLS and SASL |
+//! | `inspect` | the messages with which a console reaches another broker |
 //! | `listeners` | binds the listeners |
 //! | `internal_topics`, `memory` | the settings of Kafka's internal topics, and the shares of the memory (pure) |
 //! | `loggers` | the log levels that clients can change |
@@ -14,6 +15,7 @@ pub(crate) mod broker_channel;
 pub(crate) mod connection_pool;
 pub(crate) mod controller_channel;
 pub(crate) mod inbox;
+pub(crate) mod inspect;
 pub(crate) mod internal_topics;
 pub(crate) mod listeners;
 pub(crate) mod loggers;
@@ -22,6 +24,7 @@ pub(crate) mod memory;
 pub(crate) mod outgoing;
 
 mod change_error;
+mod start_error;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -45,6 +48,7 @@ use controller_channel::ControllerChannel;
 use loggers::Loggers;
 use memory::MemoryShares;
 use outgoing::{Outgoing, Route};
+pub use start_error::StartError;
 
 /// The identity of this process in its cluster, and its view of the cluster.
 pub(crate) struct Node {

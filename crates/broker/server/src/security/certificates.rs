@@ -9,8 +9,10 @@ use host::threads::Mutex;
 use tls::{Acceptor, Connector, Handshakes, Settings};
 use tracing::{info, warn};
 
+use crate::Broker;
 use crate::network::ListenerTls;
-use crate::{Broker, Secrets, StartError};
+use crate::node::StartError;
+use crate::security::preflight::Secrets;
 
 /// The interval at which the node compares the content of its key stores and trust stores.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);

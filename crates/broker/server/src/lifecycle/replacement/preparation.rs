@@ -22,10 +22,11 @@ use tokio::time::{Instant, sleep};
 
 use super::rules::{self, Obstacle};
 use super::{REQUEST_TIMEOUT, RETRY, Replacement, survey};
+use crate::ServerOptions;
 use crate::log_dirs::log_settings;
 use crate::membership::voters::cluster_id_at;
+use crate::node::StartError;
 use crate::node::memory::MemoryShares;
-use crate::{ServerOptions, StartError};
 
 /// The time in which the other controllers must show a working majority. An election takes much less.
 const QUORUM_WAIT_MAX: Duration = Duration::from_secs(20);

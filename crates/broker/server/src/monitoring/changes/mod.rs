@@ -30,7 +30,7 @@ pub(crate) use groups::{PossibleReset, note_join};
 pub(crate) use requests::is_noted;
 
 use crate::Broker;
-use crate::monitoring::inspection::wire::Kind;
+use crate::node::inspect::Kind;
 use history::{History, Logged};
 use notes::Notes;
 

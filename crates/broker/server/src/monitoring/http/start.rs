@@ -16,8 +16,9 @@ use super::serve::HttpListener;
 use crate::monitoring::inspection::{Inspector, tls_listener};
 use crate::monitoring::sampling;
 use crate::monitoring::status::BrokerStatus;
+use crate::node::StartError;
+use crate::node::listeners::BindError;
 use crate::security::certificates::Certificates;
-use crate::{BindError, StartError};
 
 /// The port of the HTTP listener without `yeoul.http.listener`.
 pub const DEFAULT_PORT: u16 = 9095;

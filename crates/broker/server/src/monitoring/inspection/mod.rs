@@ -7,7 +7,6 @@ mod failures;
 mod login;
 mod login_mode;
 mod send;
-pub(crate) mod wire;
 
 use std::net::SocketAddr;
 use std::sync::Arc;

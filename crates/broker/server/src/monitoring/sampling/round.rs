@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::schedule::Cost;
 use super::{by_size, layout, lookups, reading};
 use crate::Broker;
-use crate::monitoring::inspection::wire::Kind;
+use crate::node::inspect::Kind;
 
 /// The time that each step waits for the other brokers.
 const WAIT_MAX: Duration = Duration::from_secs(1);

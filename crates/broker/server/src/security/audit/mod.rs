@@ -21,7 +21,7 @@ use tokio::sync::oneshot;
 pub use entry::{Acl, Change, Entry, Forwarder, Line, Origin, Outcome, Resource, Setting, SettingOperation};
 pub(crate) use writer::Entries;
 
-use crate::StartError;
+use crate::node::StartError;
 use file::AuditFile;
 use writer::Writer;
 

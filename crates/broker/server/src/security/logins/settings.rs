@@ -10,7 +10,7 @@ use sasl::LoginModule;
 use sasl::server::{JwtRules, Mechanism, Rules};
 
 use super::signing_keys::{Location, Provider};
-use crate::Secrets;
+use crate::security::preflight::Secrets;
 
 const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 const BEARER_MODULE: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule";

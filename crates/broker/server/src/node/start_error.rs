@@ -4,8 +4,8 @@ use quorum::{QuorumError, VerifyError};
 use storage::StorageError;
 use thiserror::Error;
 
-use crate::BindError;
 use crate::node::ChangeError;
+use crate::node::listeners::BindError;
 
 /// The reason why a broker did not start, with advice.
 #[derive(Debug, Error)]

@@ -3,13 +3,8 @@
 //! ApiVersions lists it only for the client id [`BROKER_CLIENT_ID`], and a broker sends only listed requests. Clients therefore never see
 //! it, and Apache Kafka never receives it. `api::inspect` has the checks of the receiver.
 
-use std::time::Duration;
-
 use bytes::Bytes;
-use protocol::{ApiKey, DecodeError, EncodeError, ErrorCode, Message, Reader, Request, Struct, Uuid, Writer};
-
-use super::SendError;
-use crate::Broker;
+use protocol::{ApiKey, DecodeError, EncodeError, Message, Reader, Request, Struct, Uuid, Writer};
 
 /// Far above the keys of Apache Kafka and of its distributions.
 pub(crate) const INSPECT: ApiKey = ApiKey(29_095);
@@ -98,30 +93,5 @@ impl Struct for InspectResponse {
     fn write(&self, writer: &mut Writer, _: i16) -> Result<(), EncodeError> {
         writer.i16(self.error_code);
         writer.bytes(false, &self.payload)
-    }
-}
-
-impl Broker {
-    /// Sends a payload once to another broker, and returns the payload of its response.
-    pub(crate) async fn inspect(
-        &self,
-        node_id: i32,
-        kind: Kind,
-        payload: Bytes,
-        time_limit: Duration,
-    ) -> Result<Bytes, SendError> {
-        let incarnation_id = self.membership.incarnation.id;
-        let request = InspectRequest { broker_id: self.node.id, incarnation_id, kind: kind as i8, payload };
-        let pool = self.node.broker_channel.inspection_pool(node_id, kind);
-        let response = self.node.ask_through(&pool, node_id, &request, time_limit).await;
-        let response = response.map_err(|_| SendError::Unanswered { node_id })?;
-        let reason = match ErrorCode::from(response.error_code) {
-            ErrorCode::None => return Ok(response.payload),
-            ErrorCode::ClusterAuthorizationFailed => {
-                format!("broker {} lacks ClusterAction, or its registration has not arrived there yet", self.node.id)
-            }
-            error => error.name().to_owned(),
-        };
-        Err(SendError::Rejected { node_id, reason })
     }
 }
