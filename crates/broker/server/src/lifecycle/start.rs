@@ -107,7 +107,7 @@ impl Server {
             let directories = Arc::clone(&broker.directories);
             let _ = quorum::spawn_blocking(move || stored_epoch::store(&directories)).await;
         }
-        connection_limits::follow(&broker, self.network.bounds()).await;
+        connection_limits::follow(&broker.node, self.network.bounds()).await;
         if roles.controller {
             self.start_controller(listeners.controllers, listeners.advertised_controllers.clone());
         }

@@ -7,22 +7,22 @@ use config::BrokerConfig;
 use host::HashMap;
 use protocol::Listener;
 
-use crate::Broker;
 use crate::network::{Bounds, ConnectionLimits, ListenerLimits, Role};
+use crate::node::Node;
 use crate::node::memory::MemoryShares;
 
 /// Sets the limits now and after each change of the settings, until the broker stops.
-pub(crate) async fn follow(broker: &Arc<Broker>, bounds: Bounds) {
-    let mut published = broker.node.published.clone();
-    let mut known = broker.node.config();
-    bounds.set(resolved(&known, &broker.node.listeners).await);
-    let broker = Arc::downgrade(broker);
+pub(crate) async fn follow(node: &Arc<Node>, bounds: Bounds) {
+    let mut published = node.published.clone();
+    let mut known = node.config();
+    bounds.set(resolved(&known, &node.listeners).await);
+    let node = Arc::downgrade(node);
     tokio::spawn(async move {
         while published.changed().await.is_ok() {
-            let Some(broker) = broker.upgrade() else { return };
-            let config = broker.node.config();
+            let Some(node) = node.upgrade() else { return };
+            let config = node.config();
             if config.limits != known.limits || config.values() != known.values() {
-                bounds.set(resolved(&config, &broker.node.listeners).await);
+                bounds.set(resolved(&config, &node.listeners).await);
                 known = config;
             }
         }

@@ -1,4 +1,4 @@
-//! The connections of clients: admission, memory, and the order of requests and responses.
+//! Layer 2: the connections of clients: admission, memory, and the order of requests and responses.
 //!
 //! It does not interpret requests: that is the task of a [`Service`]. Simulations replace [`Acceptor`](net::Acceptor) and
 //! [`Stream`](net::Stream).
