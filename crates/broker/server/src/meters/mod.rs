@@ -1,4 +1,6 @@
-//! Counters that handlers and connections update while they work: only atomics for each API, partition and reader.
+//! Layer 3: counters that handlers and connections update while they work: only atomics for each API, partition and reader.
+//!
+//! `slow` explains slow requests, and `traces` exports their spans. `monitoring::metrics` reads the counters.
 
 pub(crate) mod slow;
 pub(crate) mod traces;
@@ -7,6 +9,7 @@ mod api;
 mod log_limiter;
 mod partition;
 mod readers;
+mod rebalances;
 mod refusals;
 mod shortages;
 
@@ -19,10 +22,10 @@ pub(crate) use api::ApiMeter;
 pub(crate) use log_limiter::LogLimiter;
 pub(crate) use partition::{PartitionCounts, PartitionMeter};
 pub(crate) use readers::{PartitionReading, Reader, Readers, SliceReads, SourcesReading};
+pub(crate) use rebalances::RebalanceCounts;
 pub(crate) use refusals::Refusals;
 pub(crate) use shortages::Shortages;
 
-use crate::coordinators::groups::RebalanceCounts;
 use crate::network::Limits;
 use api::ApiMeters;
 

@@ -22,7 +22,7 @@ use protocol::messages::write_txn_markers_request::WritableTxnMarker;
 use protocol::records::{EndTxn, end_txn_marker};
 use protocol::{EncodeError, ErrorCode};
 
-pub(crate) use notices::{RebalanceCounts, start};
+pub(crate) use notices::start;
 pub(crate) use resolver::{RegexResolver, resolve};
 
 use crate::Broker;

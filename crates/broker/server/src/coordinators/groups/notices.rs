@@ -1,22 +1,10 @@
 //! Logs, counts and executes the notices of the group coordinators.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use coordinator::{Cause, GroupType, Notice};
-use host::threads::Mutex;
+use coordinator::Notice;
 
 use crate::Broker;
-
-/// The number of rebalances that the coordinators of this broker have started.
-#[derive(Default)]
-pub(crate) struct RebalanceCounts(Mutex<BTreeMap<(GroupType, Cause), u64>>);
-
-impl RebalanceCounts {
-    pub(crate) fn of(&self, group_type: GroupType, cause: Cause) -> u64 {
-        self.0.lock().get(&(group_type, cause)).copied().unwrap_or(0)
-    }
-}
 
 /// Starts the task that receives the notices.
 pub(crate) fn start(broker: &Arc<Broker>) {
@@ -35,7 +23,7 @@ pub(crate) fn start(broker: &Arc<Broker>) {
 fn report(broker: &Arc<Broker>, notice: Notice) {
     match notice {
         Notice::Rebalance(group, group_type, rebalance) => {
-            *broker.meters.rebalances.0.lock().entry((group_type, rebalance.cause)).or_default() += 1;
+            broker.meters.rebalances.note(group_type, rebalance.cause);
             let (protocol, cause) = (group_type.name(), rebalance.cause.name());
             tracing::info!(group = &*group, protocol, cause, "a group rebalances, because {rebalance}");
         }
