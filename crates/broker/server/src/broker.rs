@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use protocol::{ErrorCode, Uuid};
+use protocol::{ApiKey, ErrorCode, Uuid};
 
 use crate::api::AutomaticTopics;
 use crate::api::telemetry::client_metrics::ClientMetrics;
@@ -20,12 +20,13 @@ use crate::meters::Meters;
 use crate::meters::traces::Tracer;
 use crate::monitoring::changes::ChangeLog;
 use crate::monitoring::sampling::Start;
+use crate::network::Peer;
 use crate::node::Node;
 use crate::partitions::fetch_sessions::FetchSessions;
 use crate::partitions::moves::Moves;
 use crate::partitions::replication::Replicas;
 use crate::partitions::{Partition, Partitions};
-use crate::security::access::Authorizer;
+use crate::security::access::{Access, Authorizer};
 use crate::security::audit::AuditTrail;
 use crate::security::certificates::Certificates;
 use crate::security::client_state::ClientState;
@@ -36,7 +37,7 @@ use crate::security::quotas::Quotas;
 pub struct Broker {
     pub(crate) node: Arc<Node>,
     /// The listeners that use TLS.
-    pub(crate) certificates: Certificates,
+    pub(crate) certificates: Arc<Certificates>,
     pub(crate) membership: Membership,
     /// None if every client has all permissions.
     pub(crate) authorizer: Option<Arc<Authorizer>>,
@@ -78,6 +79,11 @@ pub struct Broker {
 }
 
 impl Broker {
+    /// Returns the current permissions of a client. A denial names `api` in the log.
+    pub(crate) fn access(&self, peer: &Arc<Peer>, api: ApiKey) -> Access {
+        Access::of(&self.node, self.authorizer.as_ref(), peer, api)
+    }
+
     /// Returns a partition that this broker leads.
     pub(crate) fn partition_by_name(&self, topic: &str, number: i32) -> Result<Arc<Partition>, ErrorCode> {
         let published = self.node.published();

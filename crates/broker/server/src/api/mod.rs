@@ -354,7 +354,7 @@ impl Call {
 
     /// Returns the client's current permissions.
     pub(crate) fn access(&self, broker: &Broker) -> Access {
-        Access::of(broker, &self.peer, self.key)
+        broker.access(&self.peer, self.key)
     }
 
     /// Returns an error message for each item of the response. `None` for a large request, because the copies would multiply its size.
@@ -557,7 +557,7 @@ impl Service for Requests {
             return connection_limits::role(&self.broker.node.config(), &self.broker.node.listeners, peer.listener)
                 == Role::Brokers;
         }
-        let access = Access::of(&self.broker, peer, ApiKey::ENVELOPE);
+        let access = self.broker.access(peer, ApiKey::ENVELOPE);
         [Operation::ClusterAction, Operation::Alter]
             .into_iter()
             .any(|operation| access.allows_operation(operation, ResourceType::Cluster, ""))

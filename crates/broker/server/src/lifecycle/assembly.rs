@@ -164,7 +164,7 @@ impl Assembly<'_> {
             stopping,
         });
         Broker {
-            certificates,
+            certificates: Arc::new(certificates),
             membership: Membership::new(Incarnation { node_id, id: random_uuid(&host) }),
             authorizer: config.authorization.clone().map(|rules| Authorizer::new(rules, Arc::clone(&host.clock))),
             partitions: Arc::default(),

@@ -113,7 +113,7 @@ impl Server {
         }
         self.catch_up(&mut listeners.clients, options).await?;
         // The first client must already get the certificates of the dynamic settings.
-        certificates::follow(&broker).await;
+        certificates::follow(&broker.node, &broker.certificates).await;
         if roles.broker {
             registration::prepare(&broker).await;
             self.heartbeats = Some(Heartbeats::start(&broker, request()));
@@ -173,14 +173,14 @@ impl Server {
         self.membership_tasks.spawn(active_controller::run(Arc::clone(&self.broker)));
         self.membership_tasks.spawn(registration::register_controller(Arc::clone(&self.broker), advertised));
         self.membership_tasks.spawn(voters::warn_while_observer(Arc::clone(&self.broker)));
-        self.membership_tasks.spawn(delegation_tokens::remove_expired(Arc::clone(&self.broker)));
+        self.membership_tasks.spawn(delegation_tokens::remove_expired(Arc::clone(&self.broker.node)));
         // Changes wait for the fetches of the voters, so a limit on requests would block their commit. The memory budget still applies.
         self.listen(listeners, self.addresses.len(), usize::MAX);
     }
 
     fn start_broker(&mut self, listeners: Vec<Bound>, destage: DestageMode) -> std::io::Result<()> {
         let broker = Arc::clone(&self.broker);
-        access::warn_at_start(&broker);
+        access::warn_at_start(&broker.node, broker.authorizer.as_deref());
         // The other brokers of a cluster may register later.
         if broker.node.quorum.is_only_voter() {
             group_replicas::warn_at_start(&broker);

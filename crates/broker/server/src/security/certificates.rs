@@ -9,9 +9,8 @@ use host::threads::Mutex;
 use tls::{Acceptor, Connector, Handshakes, Settings};
 use tracing::{info, warn};
 
-use crate::Broker;
 use crate::network::ListenerTls;
-use crate::node::StartError;
+use crate::node::{Node, StartError};
 use crate::security::preflight::Secrets;
 
 /// The interval at which the node compares the content of its key stores and trust stores.
@@ -91,38 +90,39 @@ impl Certificates {
 }
 
 /// Applies the dynamic settings, and then follows the settings and the files until the broker stops.
-pub(crate) async fn follow(broker: &Arc<Broker>) {
-    if endpoints(broker, &broker.node.config()).is_empty() {
+pub(crate) async fn follow(node: &Arc<Node>, certificates: &Arc<Certificates>) {
+    if endpoints(node, certificates, &node.config()).is_empty() {
         return;
     }
-    let (mut published, mut known) = (broker.node.published.clone(), broker.node.config());
-    reload(broker, Stage::Starting).await;
-    let broker = Arc::downgrade(broker);
+    let (mut published, mut known) = (node.published.clone(), node.config());
+    reload(node, certificates, Stage::Starting).await;
+    let (node, certificates) = (Arc::downgrade(node), Arc::downgrade(certificates));
     tokio::spawn(async move {
         let mut due = tokio::time::Instant::now() + CHECK_INTERVAL;
         loop {
             let changed = tokio::time::timeout_at(due, published.changed()).await;
-            let Some(broker) = broker.upgrade().filter(|_| !matches!(changed, Ok(Err(_)))) else { return };
-            let (config, now) = (broker.node.config(), tokio::time::Instant::now());
+            let parts = node.upgrade().zip(certificates.upgrade());
+            let Some((node, certificates)) = parts.filter(|_| !matches!(changed, Ok(Err(_)))) else { return };
+            let (config, now) = (node.config(), tokio::time::Instant::now());
             if now >= due || !Arc::ptr_eq(&config, &known) {
                 (known, due) = (config, now + CHECK_INTERVAL);
-                renew(&broker).await;
+                renew(&node, &certificates).await;
             }
         }
     });
 }
 
 /// Reads the stores again. An endpoint keeps its certificates if the new ones fail a check.
-pub(crate) async fn renew(broker: &Arc<Broker>) {
-    reload(broker, Stage::Serving).await;
+pub(crate) async fn renew(node: &Arc<Node>, certificates: &Arc<Certificates>) {
+    reload(node, certificates, Stage::Serving).await;
 }
 
-async fn reload(broker: &Arc<Broker>, stage: Stage) {
-    let broker = Arc::clone(broker);
+async fn reload(node: &Arc<Node>, certificates: &Arc<Certificates>, stage: Stage) {
+    let (node, certificates) = (Arc::clone(node), Arc::clone(certificates));
     let renew_all = move || {
-        let mut states = broker.certificates.states.lock();
-        let config = broker.node.config();
-        for endpoint in endpoints(&broker, &config) {
+        let mut states = certificates.states.lock();
+        let config = node.config();
+        for endpoint in endpoints(&node, &certificates, &config) {
             endpoint.renew(config.values(), states.entry(endpoint.name.to_owned()).or_default(), stage);
         }
     };
@@ -130,11 +130,15 @@ async fn reload(broker: &Arc<Broker>, stage: Stage) {
 }
 
 /// Checks the stores that `proposed` names, without using them.
-pub(crate) async fn validate(broker: &Arc<Broker>, proposed: BrokerConfig) -> Result<(), String> {
-    let broker = Arc::clone(broker);
+pub(crate) async fn validate(
+    node: &Arc<Node>,
+    certificates: &Arc<Certificates>,
+    proposed: BrokerConfig,
+) -> Result<(), String> {
+    let (node, certificates) = (Arc::clone(node), Arc::clone(certificates));
     let validate_all = move || {
-        let states = broker.certificates.states.lock();
-        endpoints(&broker, &proposed).iter().try_for_each(|endpoint| {
+        let states = certificates.states.lock();
+        endpoints(&node, &certificates, &proposed).iter().try_for_each(|endpoint| {
             let fingerprint = states.get(endpoint.name).map_or(&[][..], |state| &state.fingerprint);
             let prepared = endpoint.prepare(proposed.values(), fingerprint, Stage::Serving);
             prepared
@@ -145,8 +149,8 @@ pub(crate) async fn validate(broker: &Arc<Broker>, proposed: BrokerConfig) -> Re
     quorum::spawn_blocking(validate_all).await.map_err(|error| error.to_string())?
 }
 
-fn endpoints<'a>(broker: &'a Broker, config: &'a BrokerConfig) -> Vec<Endpoint<'a>> {
-    let (network, listeners) = (&config.network, &broker.certificates.listeners);
+fn endpoints<'a>(node: &'a Node, certificates: &'a Certificates, config: &'a BrokerConfig) -> Vec<Endpoint<'a>> {
+    let (network, listeners) = (&config.network, &certificates.listeners);
     let outgoing = network.controller_listener_names.iter().take(1).chain([&network.inter_broker_listener]);
     let mut names: Vec<&String> = listeners.iter().map(|(listener, _)| &listener.name).chain(outgoing).collect();
     names.sort();
@@ -157,7 +161,7 @@ fn endpoints<'a>(broker: &'a Broker, config: &'a BrokerConfig) -> Vec<Endpoint<'
             .iter()
             .find(|(listener, _)| listener.name == *name)
             .map(|(listener, tls)| (listener, &**tls)),
-        connector: broker.node.outgoing.connector(name),
+        connector: node.outgoing.connector(name),
     };
     names.into_iter().map(endpoint).filter(|one| one.listener.is_some() || one.connector.is_some()).collect()
 }

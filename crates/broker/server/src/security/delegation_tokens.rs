@@ -9,7 +9,8 @@ use metadata::{Image, token_bytes};
 use protocol::{Principal, Secret};
 use quota::{Charge, Ledger};
 
-use crate::Broker;
+use super::client_state::Table;
+use crate::node::Node;
 
 /// Returns `delegation.token.secret.key`. Without it, tokens are disabled.
 pub(crate) fn secret_key(config: &BrokerConfig) -> Option<Secret> {
@@ -23,31 +24,31 @@ pub(crate) fn find_by_hmac<'a>(image: &'a Image, secret_key: &Secret, hmac: &[u8
 }
 
 /// Copies the usage of each owner to the table of tokens, for the metrics and the log.
-pub(crate) fn recount(broker: &Broker, image: &Image) {
+pub(crate) fn recount(table: &Table, image: &Image) {
     let mut ledger = Ledger::default();
     for (owner, usage) in image.security.token_owners() {
         ledger.resize(&mut Charge::default(), usage.bytes, Some(&owner.into()));
     }
-    *broker.client_state.delegation_tokens.ledger.lock() = ledger;
+    *table.ledger.lock() = ledger;
 }
 
 /// Whether the owner of a new token has room for it. Expired tokens count until the controller removes them.
-pub(crate) fn has_room(broker: &Broker, image: &Image, token: &NewToken) -> bool {
+pub(crate) fn has_room(table: &Table, image: &Image, token: &NewToken) -> bool {
     let own_bytes = image.security.token_usage_of(token.owner.as_str()).bytes;
     let other_bytes = image.security.token_usage().bytes - own_bytes;
     let principals = token.renewers.iter().chain([&token.owner, &token.requester]).map(Principal::as_str);
-    token_bytes(principals) <= broker.client_state.delegation_tokens.limit().room(own_bytes, other_bytes)
+    token_bytes(principals) <= table.limit().room(own_bytes, other_bytes)
 }
 
 /// Removes expired tokens from the metadata while this node is the active controller. Logins check the expiry themselves.
-pub(crate) async fn remove_expired(broker: Arc<Broker>) {
-    let interval_ms = broker.node.config().values().long("delegation.token.expiry.check.interval.ms");
-    while secret_key(&broker.node.config()).is_some() {
+pub(crate) async fn remove_expired(node: Arc<Node>) {
+    let interval_ms = node.config().values().long("delegation.token.expiry.check.interval.ms");
+    while secret_key(&node.config()).is_some() {
         tokio::time::sleep(Duration::from_millis(interval_ms.unsigned_abs())).await;
-        let now_ms = broker.node.host.clock.now_ms();
-        while broker.node.is_active_controller()
+        let now_ms = node.host.clock.now_ms();
+        while node.is_active_controller()
             && let Ok(removed) =
-                broker.node.commit(|context, _| controller::remove_expired_tokens(context.image, now_ms)).await
+                node.commit(|context, _| controller::remove_expired_tokens(context.image, now_ms)).await
             && removed.reply > 0
         {
             tracing::info!(count = removed.reply, "removed expired delegation tokens");

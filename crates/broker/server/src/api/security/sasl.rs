@@ -84,7 +84,12 @@ impl Exchange<'_> {
     fn next_step(&self, frame: &Bytes) -> Step {
         let Exchange { broker, listener, .. } = *self;
         let now = Now { wall_ms: broker.node.host.clock.now_ms(), uptime_ms: broker.node.host.clock.uptime_ms() };
-        self.session.lock().receive(frame, &listener.rules, &Accounts { broker, listener }, now)
+        self.session.lock().receive(
+            frame,
+            &listener.rules,
+            &Accounts { node: &broker.node, logins: &broker.logins, listener },
+            now,
+        )
     }
 
     fn api_versions(&self, frame: Bytes) -> Result<Done, CloseReason> {

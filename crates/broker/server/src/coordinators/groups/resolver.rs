@@ -14,7 +14,6 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::Broker;
 use crate::network::Peer;
-use crate::security::access::Access;
 
 /// The limit for the waiting expressions of a connection. The coordinator requests a dropped expression again.
 const WAITING_MAX: usize = 32;
@@ -89,7 +88,7 @@ pub(crate) fn resolve(broker: Arc<Broker>, peer: Arc<Peer>, holder: Holder, grou
 fn resolve_now(broker: &Broker, peer: &Arc<Peer>, holder: &Holder, group_id: String, regex: Arc<str>) {
     // This image is at least as new as the image of the coordinator.
     let committed = broker.node.quorum.image();
-    let access = Access::of(broker, peer, ApiKey::CONSUMER_GROUP_HEARTBEAT);
+    let access = broker.access(peer, ApiKey::CONSUMER_GROUP_HEARTBEAT);
     match matching_topics(broker, &committed.image, &regex) {
         Ok(mut topics) => {
             topics.retain(|topic| access.allows(checks::consumer_group_heartbeat::TOPIC, topic));

@@ -19,7 +19,6 @@ use crate::monitoring::inspection::{
 };
 use crate::monitoring::metrics::Names;
 use crate::monitoring::status::{BrokerStatus, Stage};
-use crate::security::access::Access;
 
 /// The principal of a connection's client certificate. Each request has it as an extension.
 #[derive(Clone)]
@@ -82,7 +81,7 @@ impl Guard {
 
     /// With this permission, a Kafka client can list the same names: with DescribeLogDirs, ListGroups and DescribeAcls.
     fn may_describe(&self, viewer: &Viewer) -> bool {
-        let access = self.broker().map(|broker| Access::of(&broker, &viewer.peer(&broker), ApiKey::METADATA));
+        let access = self.broker().map(|broker| broker.access(&viewer.peer(&broker), ApiKey::METADATA));
         access.is_some_and(|access| access.allows_operation(Operation::Describe, ResourceType::Cluster, ""))
     }
 

@@ -243,7 +243,7 @@ impl Attempt {
     /// Tries all mechanisms of the listener, and records the result.
     fn check(&self) -> Option<Credential> {
         let listener = self.broker.logins.listener(self.listener)?;
-        let accounts = Accounts { broker: &self.broker, listener };
+        let accounts = Accounts { node: &self.broker.node, logins: &self.broker.logins, listener };
         let credential = listener.rules.mechanisms.iter().find_map(|mechanism| self.verify(*mechanism, &accounts));
         listener.note(if credential.is_some() { Outcome::Authenticated } else { Outcome::FailedAuthentication });
         match &credential {

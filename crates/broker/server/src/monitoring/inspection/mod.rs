@@ -211,7 +211,7 @@ impl Inspector {
 
     /// Returns the current permissions of a viewer. Use one result for all rows of a page.
     pub fn permissions(&self, viewer: &Viewer) -> Permissions {
-        Permissions(self.broker().map(|broker| Access::of(&broker, &viewer.peer(&broker), ApiKey::METADATA)))
+        Permissions(self.broker().map(|broker| broker.access(&viewer.peer(&broker), ApiKey::METADATA)))
     }
 
     /// Performs a single check of [`Permissions::allows`].

@@ -8,7 +8,7 @@ use crate::api::telemetry::client_metrics::{INSTANCE_BYTES, INSTANCES_MAX};
 use crate::security::delegation_tokens;
 
 pub(super) fn of_tables(broker: &Broker) -> [Family; 4] {
-    delegation_tokens::recount(broker, &broker.node.quorum.image().image);
+    delegation_tokens::recount(&broker.client_state.delegation_tokens, &broker.node.quorum.image().image);
     let labels = |table: &str| vec![("table", table.to_owned())];
     let mut used = Family::gauge("yeoul_state_used_bytes", "Estimated memory of the state that clients have created")
         .with(labels("telemetry_sessions"), Value::whole(broker.client_metrics.count() * INSTANCE_BYTES));

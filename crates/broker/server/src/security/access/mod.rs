@@ -13,9 +13,9 @@ use protocol::{ApiKey, ErrorCode, Uuid};
 use quorum::{CommittedImage, Quorum};
 
 use self::denial::Denial;
-use crate::Broker;
 use crate::meters::LogLimiter;
 use crate::network::Peer;
+use crate::node::Node;
 
 /// The log has this much of a denied name, because a client without permissions chooses it.
 const LOGGED_NAME_BYTES_MAX: usize = 255;
@@ -45,9 +45,9 @@ impl Authorizer {
 }
 
 /// Logs a warning if the metadata contains ACLs that this node ignores.
-pub(crate) fn warn_at_start(broker: &Broker) {
-    let acls = broker.node.published().image.security.acls().count();
-    if acls > 0 && broker.authorizer.is_none() {
+pub(crate) fn warn_at_start(node: &Node, authorizer: Option<&Authorizer>) {
+    let acls = node.published().image.security.acls().count();
+    if acls > 0 && authorizer.is_none() {
         tracing::warn!(
             acls,
             hint = "set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
@@ -74,14 +74,14 @@ impl Access {
     /// The permissions of this broker's own requests.
     pub(crate) const UNRESTRICTED: Access = Access(None);
 
-    pub(crate) fn of(broker: &Broker, peer: &Arc<Peer>, api: ApiKey) -> Access {
+    pub(crate) fn of(node: &Node, authorizer: Option<&Arc<Authorizer>>, peer: &Arc<Peer>, api: ApiKey) -> Access {
         let is_restricted =
             |authorizer: &&Arc<Authorizer>| !authorizer.settings.super_users.contains(&peer.identity.principal);
-        Access(broker.authorizer.as_ref().filter(is_restricted).map(|authorizer| Restricted {
+        Access(authorizer.filter(is_restricted).map(|authorizer| Restricted {
             authorizer: Arc::clone(authorizer),
             peer: Arc::clone(peer),
             api,
-            metadata: authorizer.metadata(&broker.node.quorum),
+            metadata: authorizer.metadata(&node.quorum),
         }))
     }
 

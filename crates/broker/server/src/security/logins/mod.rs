@@ -16,9 +16,8 @@ use protocol::scram::ScramMechanism;
 use protocol::{Principal, Secret};
 use sasl::server::{Credentials, KeySet, Login, Rules, ScramKeys, derived_salt};
 
-use crate::Broker;
 use crate::meters::LogLimiter;
-use crate::node::long_work;
+use crate::node::{Node, long_work};
 use crate::security::delegation_tokens;
 pub(crate) use settings::errors;
 use signing_keys::SigningKeys;
@@ -119,14 +118,15 @@ impl SaslListener {
 
 /// The credentials that a listener accepts.
 pub(crate) struct Accounts<'a> {
-    pub(crate) broker: &'a Broker,
+    pub(crate) node: &'a Node,
+    pub(crate) logins: &'a Logins,
     pub(crate) listener: &'a SaslListener,
 }
 
 impl Accounts<'_> {
     /// Derives the keys at the first login with a token, because each derivation takes milliseconds.
     fn token_keys(&self, mechanism: ScramMechanism, id: &str, security: &metadata::Security) -> Option<ScramKeys> {
-        let (logins, entry) = (&self.broker.logins, (mechanism, id.to_owned()));
+        let (logins, entry) = (self.logins, (mechanism, id.to_owned()));
         if let Some(keys) = logins.token_keys.lock().get(&entry) {
             return Some(keys.clone());
         }
@@ -142,14 +142,14 @@ impl Accounts<'_> {
 
 impl Credentials for Accounts<'_> {
     fn scram(&self, mechanism: ScramMechanism, user: &str) -> Option<ScramKeys> {
-        let committed = self.broker.node.quorum.image();
+        let committed = self.node.quorum.image();
         let record = committed.image.security.scram(mechanism.code(), user)?;
         let (stored_key, server_key) = (Secret::from(&record.stored_key[..]), Secret::from(&record.server_key[..]));
         Some(ScramKeys { salt: record.salt.to_vec(), iterations: record.iterations, stored_key, server_key })
     }
 
     fn delegation_token(&self, mechanism: ScramMechanism, id: &str) -> Option<(Login, ScramKeys)> {
-        let committed = self.broker.node.quorum.image();
+        let committed = self.node.quorum.image();
         let token = committed.image.security.token(id)?;
         // Apache Kafka stores owners of any type. Such a token must not log in as the user with that name.
         let principal = Principal::parse(&token.owner).filter(Principal::is_user)?;
@@ -163,10 +163,10 @@ impl Credentials for Accounts<'_> {
     }
 
     fn salt_key(&self) -> &[u8] {
-        self.broker.node.cluster_id.as_bytes()
+        self.node.cluster_id.as_bytes()
     }
 
     fn fill_random(&self, buffer: &mut [u8]) {
-        self.broker.node.host.random.fill(buffer);
+        self.node.host.random.fill(buffer);
     }
 }
