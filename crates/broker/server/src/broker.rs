@@ -13,8 +13,7 @@ use crate::coordinators::share::dead_letters::DeadLetters;
 use crate::coordinators::share::deliveries::Deliveries;
 use crate::coordinators::transactions::producer_ids::ProducerIds;
 use crate::coordinators::transactions::{HangingTransactions, Transactions};
-use crate::log_dirs::directories::Directories;
-use crate::log_dirs::producer_memory::ProducerMemory;
+use crate::log_dirs::LogDirs;
 use crate::membership::Membership;
 use crate::meters::Meters;
 use crate::meters::traces::Tracer;
@@ -43,7 +42,7 @@ pub struct Broker {
     pub(crate) authorizer: Option<Arc<Authorizer>>,
     pub(crate) partitions: Arc<Partitions>,
     pub(crate) replicas: Arc<Replicas>,
-    pub(crate) directories: Arc<Directories>,
+    pub(crate) log_dirs: Arc<LogDirs>,
     pub(crate) moves: Moves,
     pub(crate) groups: Arc<Groups>,
     pub(crate) transactions: Arc<Transactions>,
@@ -60,7 +59,6 @@ pub struct Broker {
     pub(crate) automatic_topics: AutomaticTopics,
     pub(crate) producer_ids: ProducerIds,
     pub(crate) client_state: ClientState,
-    pub(crate) producer_memory: ProducerMemory,
     pub(crate) fetch_sessions: FetchSessions,
     pub(crate) deliveries: Deliveries,
     pub(crate) client_metrics: ClientMetrics,
@@ -74,8 +72,6 @@ pub struct Broker {
     pub(crate) start: Start,
     /// The exporter of request spans. None if tracing is disabled.
     pub(crate) tracer: Option<Tracer>,
-    /// Whether segment files are written, and therefore read, with direct I/O.
-    pub(crate) bypass_page_cache: bool,
 }
 
 impl Broker {
@@ -118,6 +114,6 @@ impl Broker {
     /// Whether the log directory of this broker's replica is online. Also true if no directory is assigned.
     fn is_directory_online(&self, partition: &metadata::Partition) -> bool {
         let directory = partition.directory_of(self.node.id);
-        metadata::DirectoryId::is_reserved(directory) || self.directories.online_ids().contains(&directory)
+        metadata::DirectoryId::is_reserved(directory) || self.log_dirs.directories.online_ids().contains(&directory)
     }
 }

@@ -22,7 +22,9 @@ use crate::coordinators::share::coordinators::ShareStates;
 use crate::coordinators::transactions::producer_ids::ProducerIds;
 use crate::coordinators::transactions::{self, Transactions};
 use crate::lifecycle::publisher::{Publisher, Queue, Update};
+use crate::log_dirs::LogDirs;
 use crate::log_dirs::directories::Directories;
+use crate::log_dirs::producer_memory::ProducerMemory;
 use crate::membership::assignments::Event;
 use crate::membership::{Incarnation, Membership};
 use crate::meters::Meters;
@@ -169,7 +171,11 @@ impl Assembly<'_> {
             authorizer: config.authorization.clone().map(|rules| Authorizer::new(rules, Arc::clone(&host.clock))),
             partitions: Arc::default(),
             replicas: Replicas::new(node_id, Arc::clone(&host.clock)),
-            directories,
+            log_dirs: Arc::new(LogDirs {
+                directories,
+                producers: ProducerMemory::new(Arc::clone(&client_state.producer_ids)),
+                bypass_page_cache: options.destage == DestageMode::Direct,
+            }),
             moves: Moves::default(),
             groups: Arc::new(Groups::limited(
                 host.clone(),
@@ -201,7 +207,7 @@ impl Assembly<'_> {
                 Arc::clone(&client_state.fetch_sessions),
             ),
             client_state,
-            producer_memory: Default::default(),
+
             deliveries: Default::default(),
             client_metrics: ClientMetrics::default(),
             audit,
@@ -212,7 +218,6 @@ impl Assembly<'_> {
             meters: Meters::new(node.listeners.len()),
             tracer: Tracer::start(&config, &host),
 
-            bypass_page_cache: options.destage == DestageMode::Direct,
             node,
         }
     }
@@ -229,7 +234,7 @@ fn publisher(
         node_id: broker.node.id,
         clock: Arc::clone(&broker.node.host.clock),
         incarnation: broker.membership.incarnation,
-        directories: Arc::clone(&broker.directories),
+        directories: Arc::clone(&broker.log_dirs.directories),
         partitions: Arc::clone(&broker.partitions),
         replicas: Arc::clone(&broker.replicas),
         groups: Arc::clone(&broker.groups),

@@ -52,7 +52,8 @@ fn open_directory(
     identity: &LoadedDirectory,
     options: &ServerOptions,
 ) -> Result<OpenDirectory, StorageError> {
-    let settings = log_settings::of_directory(config, options, MemoryShares::of(host::memory_bytes()));
+    let memory = MemoryShares::of(host::memory_bytes());
+    let settings = log_settings::of_directory(config, options.destage, &options.log_dirs, memory);
     let (dir, report) = LogDir::open(host.clone(), &identity.path, settings)?;
     let path = identity.path.display();
     if report.follows_a_crash() {

@@ -100,12 +100,12 @@ impl Server {
 
     /// Returns the logs in the online directories of `log.dirs`.
     pub fn logs(&self) -> Vec<Arc<Log>> {
-        self.broker.directories.online().flat_map(|opened| opened.dir.logs()).collect()
+        self.broker.log_dirs.directories.online().flat_map(|opened| opened.dir.logs()).collect()
     }
 
     /// Returns whether a directory of `log.dirs` is offline. It stays so until the next start.
     pub fn has_offline_directory(&self) -> bool {
-        self.broker.directories.online().count() < self.broker.directories.all().len()
+        self.broker.log_dirs.directories.online().count() < self.broker.log_dirs.directories.all().len()
     }
 
     /// Waits until a failure requires the node to stop, and returns the reason with advice. The caller must then stop the node.

@@ -104,7 +104,7 @@ impl Server {
             single_node::register(&broker, &request(), &listeners.advertised_controllers).await?;
         } else {
             // The markers of the clean shutdown are gone, and the wait for the quorum can be long.
-            let directories = Arc::clone(&broker.directories);
+            let directories = Arc::clone(&broker.log_dirs.directories);
             let _ = quorum::spawn_blocking(move || stored_epoch::store(&directories)).await;
         }
         connection_limits::follow(&broker.node, self.network.bounds()).await;
@@ -129,7 +129,7 @@ impl Server {
     }
 
     fn log_dirs(&self) -> Vec<Arc<LogDir>> {
-        self.broker.directories.opened().map(|opened| Arc::clone(&opened.dir)).collect()
+        self.broker.log_dirs.directories.opened().map(|opened| Arc::clone(&opened.dir)).collect()
     }
 
     async fn is_single_node(&self) -> Result<bool, StartError> {
@@ -188,8 +188,8 @@ impl Server {
         self.movers = Mover::start(&broker)?;
         self.retention =
             Some(retention::spawn(self.log_dirs(), &broker.node.config().logs, broker.node.stopping.clone()));
-        producer_expiry::start(&broker);
-        producer_memory::start(&broker);
+        producer_expiry::start(&broker.node, &broker.log_dirs);
+        producer_memory::start(&broker.node, &broker.log_dirs);
         fetch_sessions::expiry::start(&broker);
         replication::start(&broker);
         crate::coordinators::groups::start(&broker);
@@ -243,7 +243,7 @@ fn start_cleaner(server: &Server, destage: DestageMode) -> std::io::Result<Optio
     if !config.load().log_cleaner.enabled {
         return Ok(None);
     }
-    let dirs = broker.directories.online().map(|opened| Arc::clone(&opened.dir)).collect();
+    let dirs = broker.log_dirs.directories.online().map(|opened| Arc::clone(&opened.dir)).collect();
     let memory = broker.node.memory;
     let settings = move || log_settings::of_cleaner(&config.load(), destage, memory);
     let cleaner = Cleaner::new(broker.node.host.clone(), dirs, settings);

@@ -28,7 +28,7 @@ impl Server {
         queue.close();
         broker.partitions.clear();
         let epoch = broker.node.epoch();
-        let directories = Arc::clone(&broker.directories);
+        let directories = Arc::clone(&broker.log_dirs.directories);
         let closed = quorum::spawn_blocking(move || {
             let _ = publisher.join();
             cleaner.iter().for_each(|cleaner| cleaner.stop());

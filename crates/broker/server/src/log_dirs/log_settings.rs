@@ -7,7 +7,6 @@ use config::{BrokerConfig, CompressionType, Overrides, TimestampType, TopicConfi
 use protocol::compression::{Compression, Compressor};
 use storage::{CleanerSettings, CompactionRules, DestageMode, LogConfig, LogDirOptions, RetentionRules};
 
-use crate::ServerOptions;
 use crate::node::internal_topics::is_internal;
 use crate::node::memory::MemoryShares;
 
@@ -23,21 +22,27 @@ pub(crate) fn of_topic(name: &str, topic: &TopicConfig, inflated_bytes: &RangeIn
     }
 }
 
-/// Returns the settings of a log directory. All log directories share the memory for tails.
-pub(crate) fn of_directory(broker: &BrokerConfig, options: &ServerOptions, memory: MemoryShares) -> LogDirOptions {
+/// Returns the settings of a log directory. All log directories share the memory for tails. `base` has the values that no setting
+/// determines.
+pub(crate) fn of_directory(
+    broker: &BrokerConfig,
+    destage: DestageMode,
+    base: &LogDirOptions,
+    memory: MemoryShares,
+) -> LogDirOptions {
     let directories = broker.node.log_dirs.len().max(1) as u64;
     let share = usize::try_from(memory.tail_bytes / directories).unwrap_or(usize::MAX);
     LogDirOptions {
         journal_bytes_max: broker.logs.journal_bytes_max,
         tail_bytes_max: broker.logs.tail_bytes_max.unwrap_or(share),
         queue_bytes_max: memory.journal_queue_bytes,
-        destage: options.destage,
+        destage,
         // Retention starts only when the topic's own settings are known.
         default_config: LogConfig {
             retention: RetentionRules::KEEP,
             ..of(&TopicConfig::resolve(broker, &Overrides::new()))
         },
-        ..options.log_dirs.clone()
+        ..base.clone()
     }
 }
 
@@ -146,7 +151,8 @@ mod tests {
     #[test]
     fn the_tail_is_a_share_of_the_machines_memory_by_default() {
         let tail = |broker: &BrokerConfig, memory| {
-            of_directory(broker, &ServerOptions::default(), MemoryShares::of(memory)).tail_bytes_max
+            of_directory(broker, DestageMode::default(), &LogDirOptions::default(), MemoryShares::of(memory))
+                .tail_bytes_max
         };
         assert_eq!(tail(&broker(), 16 << 30), 2 << 30);
         assert_eq!(tail(&broker(), 256 << 20), 32 << 20);

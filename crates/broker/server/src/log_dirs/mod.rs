@@ -16,3 +16,16 @@ pub(crate) mod producer_expiry;
 pub(crate) mod producer_memory;
 pub(crate) mod replica_log;
 pub(crate) mod retention;
+
+use std::sync::Arc;
+
+use directories::Directories;
+use producer_memory::ProducerMemory;
+
+/// The log directories of a broker, and the state that belongs to all their logs.
+pub(crate) struct LogDirs {
+    pub(crate) directories: Arc<Directories>,
+    pub(crate) producers: ProducerMemory,
+    /// Whether segment files are written, and therefore read, with direct I/O.
+    pub(crate) bypass_page_cache: bool,
+}

@@ -3,37 +3,37 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use crate::Broker;
+use super::LogDirs;
+use crate::node::Node;
 
 /// Checks periodically until the broker stops.
-pub(crate) fn start(broker: &Arc<Broker>) {
-    tokio::spawn(run(Arc::downgrade(broker)));
+pub(crate) fn start(node: &Arc<Node>, log_dirs: &Arc<LogDirs>) {
+    tokio::spawn(run(Arc::downgrade(node), Arc::downgrade(log_dirs)));
 }
 
-async fn run(broker: Weak<Broker>) {
-    while let Some((pause, mut stopping)) = broker.upgrade().map(|broker| {
-        let pause_ms = broker.node.config().logs.producer_id_expiration_check_interval_ms;
-        (Duration::from_millis(u64::try_from(pause_ms).unwrap_or(1)), broker.node.stopping.clone())
+async fn run(node: Weak<Node>, log_dirs: Weak<LogDirs>) {
+    while let Some((pause, mut stopping)) = node.upgrade().map(|node| {
+        let pause_ms = node.config().logs.producer_id_expiration_check_interval_ms;
+        (Duration::from_millis(u64::try_from(pause_ms).unwrap_or(1)), node.stopping.clone())
     }) {
         tokio::select! {
             biased;
             () = tokio::time::sleep(pause) => {}
             _ = stopping.wait_for(|stopping| *stopping) => return,
         }
-        if let Some(broker) = broker.upgrade() {
-            expire(&broker);
+        if let Some((node, log_dirs)) = node.upgrade().zip(log_dirs.upgrade()) {
+            expire(&node, &log_dirs);
         }
     }
 }
 
 /// Expires the inactive producers of all partitions. Each log is locked while its producers are checked.
-fn expire(broker: &Broker) {
-    let (now_ms, expiration_ms) =
-        (broker.node.host.clock.now_ms(), i64::from(broker.node.config().logs.producer_id_expiration_ms));
-    let logs = broker.directories.online().flat_map(|opened| opened.dir.logs());
+fn expire(node: &Node, log_dirs: &LogDirs) {
+    let (now_ms, expiration_ms) = (node.host.clock.now_ms(), i64::from(node.config().logs.producer_id_expiration_ms));
+    let logs = log_dirs.directories.online().flat_map(|opened| opened.dir.logs());
     let expired: usize = logs.map(|log| log.expire_producers(now_ms, expiration_ms)).sum();
     if expired > 0 {
         tracing::debug!(expired, "expired inactive producer ids");
-        crate::log_dirs::producer_memory::recount(broker);
+        log_dirs.producers.recount(node, &log_dirs.directories);
     }
 }

@@ -6,7 +6,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator::transactions::Partitions;
 use host::threads::Mutex;
 use host::{HashMap, HashSet};
 use protocol::ErrorCode;
@@ -14,8 +13,10 @@ use quota::{Holder, OTHER_BROKERS};
 use storage::Log;
 use tokio::time::timeout;
 
-use crate::Broker;
-use crate::security::client_state::Lease;
+use super::LogDirs;
+use super::directories::Directories;
+use crate::node::Node;
+use crate::security::client_state::{Lease, Table};
 
 /// The state of a producer in a partition, with its lease.
 const PRODUCER_BYTES: usize = 320;
@@ -28,9 +29,12 @@ pub(crate) const NO_ROOM: ErrorCode = ErrorCode::PolicyViolation;
 /// The message for [`NO_ROOM`].
 pub(crate) const NO_ROOM_MESSAGE: &str = "the producers of this principal have used up their memory on the broker: reuse producers, or raise yeoul.state.producer.ids.bytes.max";
 
-/// The leases of all producers, by topic and partition. A thread that holds this lock does not lock a log.
-#[derive(Default)]
-pub(crate) struct ProducerMemory(Mutex<HashMap<(Arc<str>, i32), LogLeases>>);
+/// The leases of all producers.
+pub(crate) struct ProducerMemory {
+    table: Arc<Table>,
+    /// By topic and partition. A thread that holds this lock does not lock a log.
+    leases: Mutex<HashMap<(Arc<str>, i32), LogLeases>>,
+}
 
 #[derive(Default)]
 struct LogLeases {
@@ -40,97 +44,107 @@ struct LogLeases {
     others: Option<Lease>,
 }
 
-/// Fails with [`NO_ROOM`] if the producer is new in the log, and its holder has no room.
-pub(crate) fn admit(
-    broker: &Broker,
-    log: &Log,
-    producer_id: i64,
-    holder: impl FnOnce() -> Holder,
-) -> Result<(), ErrorCode> {
-    if log.has_producer(producer_id) { Ok(()) } else { lease(broker, log, producer_id, &holder(), APPEND_WAIT_MS) }
+impl ProducerMemory {
+    pub(crate) fn new(table: Arc<Table>) -> ProducerMemory {
+        ProducerMemory { table, leases: Mutex::default() }
+    }
+
+    /// Fails with [`NO_ROOM`] if the producer is new in the log, and its holder has no room.
+    pub(crate) fn admit(
+        &self,
+        node: &Node,
+        log: &Log,
+        producer_id: i64,
+        holder: impl FnOnce() -> Holder,
+    ) -> Result<(), ErrorCode> {
+        if log.has_producer(producer_id) {
+            Ok(())
+        } else {
+            self.lease(node, log, producer_id, &holder(), APPEND_WAIT_MS)
+        }
+    }
+
+    /// Like [`admit`](Self::admit), for a partition of a transaction. Its marker adds the producer even without a batch.
+    pub(crate) fn admit_marker(
+        &self,
+        node: &Node,
+        log: &Log,
+        producer_id: i64,
+        holder: &Holder,
+    ) -> Result<(), ErrorCode> {
+        let timeout_ms = node.config().transactions.timeout_max_ms.into();
+        if log.has_producer(producer_id) { Ok(()) } else { self.lease(node, log, producer_id, holder, timeout_ms) }
+    }
+
+    fn lease(&self, node: &Node, log: &Log, producer_id: i64, holder: &Holder, for_ms: i64) -> Result<(), ErrorCode> {
+        let mut leases = self.leases.lock();
+        let admitted = &mut leases.entry(key_of(log)).or_default().admitted;
+        if admitted.contains_key(&producer_id) {
+            return Ok(());
+        }
+        let mut lease = self.table.lease();
+        if !lease.try_resize(PRODUCER_BYTES, holder) {
+            return Err(NO_ROOM);
+        }
+        admitted.insert(producer_id, (lease, node.host.clock.uptime_ms() + for_ms));
+        Ok(())
+    }
+
+    /// Brings the table up to date. Each log blocks new producers only for its own update.
+    pub(crate) fn recount(&self, node: &Node, directories: &Directories) {
+        let logs = directories.online().flat_map(|opened| opened.dir.logs());
+        let counted: HashSet<_> = logs.filter(|log| self.recount_log(node, log)).map(|log| key_of(&log)).collect();
+        // The other logs are deleted or have no producers, unless a batch is on its way.
+        let uptime_ms = node.host.clock.uptime_ms();
+        self.leases.lock().retain(|key, leases| {
+            counted.contains(key) || leases.admitted.values().any(|(_, until_ms)| uptime_ms < *until_ms)
+        });
+    }
+
+    /// Returns whether the log has producers.
+    fn recount_log(&self, node: &Node, log: &Log) -> bool {
+        let (count, key) = (log.producer_count(), key_of(log));
+        if count == 0 && !self.leases.lock().contains_key(&key) {
+            return false;
+        }
+        let mut gone = self.leases.lock().entry(key.clone()).or_default().doubtful(count, node.host.clock.uptime_ms());
+        gone.retain(|id| !log.has_producer(*id));
+        let holder = has_other_leader(node, log).then(|| OTHER_BROKERS.into());
+        let mut others = self.table.lease();
+        let mut all = self.leases.lock();
+        let leases = all.entry(key).or_default();
+        gone.iter().for_each(|id| drop(leases.admitted.remove(id)));
+        leases.admitted.shrink_to(2 * leases.admitted.len());
+        // A new lease follows a change of the leader.
+        leases.others = None;
+        others.resize(count.saturating_sub(leases.admitted.len()) * PRODUCER_BYTES, holder.as_ref());
+        leases.others = Some(others);
+        count > 0
+    }
 }
 
-/// Like [`admit`], for the partitions of a transaction that this broker leads. Its markers add the producer even without a batch.
-pub(crate) fn admit_markers(
-    broker: &Broker,
-    partitions: &Partitions,
-    producer_id: i64,
-    holder: &Holder,
-) -> Result<(), ErrorCode> {
-    let timeout_ms = broker.node.config().transactions.timeout_max_ms.into();
-    let led = partitions.iter().filter_map(|(topic, number)| broker.partition_by_name(topic, *number).ok());
-    led.filter(|partition| !partition.log.has_producer(producer_id))
-        .try_for_each(|partition| lease(broker, &partition.log, producer_id, holder, timeout_ms))
-}
-
-fn lease(broker: &Broker, log: &Log, producer_id: i64, holder: &Holder, for_ms: i64) -> Result<(), ErrorCode> {
-    let mut leases = broker.producer_memory.0.lock();
-    let admitted = &mut leases.entry(key_of(log)).or_default().admitted;
-    if admitted.contains_key(&producer_id) {
-        return Ok(());
-    }
-    let mut lease = broker.client_state.producer_ids.lease();
-    if !lease.try_resize(PRODUCER_BYTES, holder) {
-        return Err(NO_ROOM);
-    }
-    admitted.insert(producer_id, (lease, broker.node.host.clock.uptime_ms() + for_ms));
-    Ok(())
+/// Counts the loaded producers now, and then recounts periodically until the broker stops.
+pub(crate) fn start(node: &Arc<Node>, log_dirs: &Arc<LogDirs>) {
+    log_dirs.producers.recount(node, &log_dirs.directories);
+    let (node, log_dirs, mut stopping) = (Arc::downgrade(node), Arc::downgrade(log_dirs), node.stopping.clone());
+    tokio::spawn(async move {
+        while timeout(RECOUNT_PAUSE, stopping.wait_for(|stopping| *stopping)).await.is_err()
+            && let Some((node, log_dirs)) = node.upgrade().zip(log_dirs.upgrade())
+        {
+            log_dirs.producers.recount(&node, &log_dirs.directories);
+        }
+    });
 }
 
 fn key_of(log: &Log) -> (Arc<str>, i32) {
     (Arc::clone(&log.id().topic), log.id().partition)
 }
 
-/// Counts the loaded producers now, and then recounts periodically until the broker stops.
-pub(crate) fn start(broker: &Arc<Broker>) {
-    recount(broker);
-    let (broker, mut stopping) = (Arc::downgrade(broker), broker.node.stopping.clone());
-    tokio::spawn(async move {
-        while timeout(RECOUNT_PAUSE, stopping.wait_for(|stopping| *stopping)).await.is_err()
-            && let Some(broker) = broker.upgrade()
-        {
-            recount(&broker);
-        }
-    });
-}
-
-/// Brings the table up to date. Each log blocks new producers only for its own update.
-pub(crate) fn recount(broker: &Broker) {
-    let logs = broker.directories.online().flat_map(|opened| opened.dir.logs());
-    let counted: HashSet<_> = logs.filter(|log| recount_log(broker, log)).map(|log| key_of(&log)).collect();
-    // The other logs are deleted or have no producers, unless a batch is on its way.
-    let uptime_ms = broker.node.host.clock.uptime_ms();
-    broker.producer_memory.0.lock().retain(|key, leases| {
-        counted.contains(key) || leases.admitted.values().any(|(_, until_ms)| uptime_ms < *until_ms)
-    });
-}
-
-/// Returns whether the log has producers.
-fn recount_log(broker: &Broker, log: &Log) -> bool {
-    let (count, key, memory) = (log.producer_count(), key_of(log), &broker.producer_memory.0);
-    if count == 0 && !memory.lock().contains_key(&key) {
-        return false;
-    }
-    let mut gone = memory.lock().entry(key.clone()).or_default().doubtful(count, broker.node.host.clock.uptime_ms());
-    gone.retain(|id| !log.has_producer(*id));
-    let holder = has_other_leader(broker, log).then(|| OTHER_BROKERS.into());
-    let mut others = broker.client_state.producer_ids.lease();
-    let mut all = memory.lock();
-    let leases = all.entry(key).or_default();
-    gone.iter().for_each(|id| drop(leases.admitted.remove(id)));
-    leases.admitted.shrink_to(2 * leases.admitted.len());
-    // A new lease follows a change of the leader.
-    leases.others = None;
-    others.resize(count.saturating_sub(leases.admitted.len()) * PRODUCER_BYTES, holder.as_ref());
-    leases.others = Some(others);
-    count > 0
-}
-
-fn has_other_leader(broker: &Broker, log: &Log) -> bool {
-    let published = broker.node.published();
+fn has_other_leader(node: &Node, log: &Log) -> bool {
+    let published = node.published();
     let partition =
         published.image.topics.by_name(&log.id().topic).and_then(|topic| topic.partition(log.id().partition));
-    partition.is_some_and(|partition| partition.leader >= 0 && partition.leader != broker.node.id)
+    partition.is_some_and(|partition| partition.leader >= 0 && partition.leader != node.id)
 }
 
 impl LogLeases {

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use protocol::Uuid;
 use storage::{Log, TopicPartition};
 
-use crate::Broker;
-use crate::log_dirs::directories::OpenDirectory;
+use crate::log_dirs::directories::{Directories, OpenDirectory};
+use crate::node::Node;
 
 /// The log of a leader or follower on this broker.
 pub(crate) struct ReplicaLog {
@@ -18,16 +18,16 @@ pub(crate) struct ReplicaLog {
 
 impl ReplicaLog {
     /// Returns `None` if this broker has no replica of the partition, or if its log directory is offline.
-    pub(crate) fn find(broker: &Broker, name: &TopicPartition) -> Option<ReplicaLog> {
-        let committed = broker.node.quorum.image();
+    pub(crate) fn find(node: &Node, directories: &Directories, name: &TopicPartition) -> Option<ReplicaLog> {
+        let committed = node.quorum.image();
         let topic = committed.image.topics.by_name(&name.topic)?;
-        let partition = topic.partition(name.partition).filter(|known| known.replicas.contains(&broker.node.id))?;
-        let assigned = partition.directory_of(broker.node.id);
+        let partition = topic.partition(name.partition).filter(|known| known.replicas.contains(&node.id))?;
+        let assigned = partition.directory_of(node.id);
         let in_directory = |opened: &OpenDirectory| {
             let log = opened.dir.log(name).filter(|log| log.id().topic_id == topic.id)?;
             Some(ReplicaLog { log, directory: opened.id, assigned })
         };
         // At the end of a move, two directories contain the log for a moment.
-        broker.directories.online().filter_map(in_directory).min_by_key(|found| found.directory != assigned)
+        directories.online().filter_map(in_directory).min_by_key(|found| found.directory != assigned)
     }
 }

@@ -60,7 +60,7 @@ fn report_failure(broker: &Broker) {
 
 /// Explains why the node cannot run with its remaining log directories.
 pub(crate) fn fatal_reason(broker: &Broker) -> Option<String> {
-    let error = broker.directories.fatal_failure()?;
+    let error = broker.log_dirs.directories.fatal_failure()?;
     Some(format!(
         "{error}; the broker cannot run without this log directory: repair or replace the disk and start the broker again"
     ))

@@ -144,7 +144,7 @@ impl LifecycleShell {
     }
 
     fn read_directories(&mut self) {
-        let directories = &self.broker.directories;
+        let directories = &self.broker.log_dirs.directories;
         let failed = directories.opened().filter(|opened| opened.dir.failure().is_some());
         failed.for_each(|opened| self.lifecycle.directory_failed(opened.id));
         self.lifecycle.cordon(directories.ids_of(&self.broker.node.config().logs.cordoned_dirs));

@@ -36,8 +36,8 @@ pub(crate) fn of_broker(broker: &Broker, advertised: &[Listener]) -> BrokerRegis
         listeners: advertised.iter().map(endpoint).collect(),
         features: metadata::readable_features().map(feature).collect(),
         rack: broker.node.config().node.rack.clone(),
-        log_dirs: broker.directories.online_ids(),
-        previous_broker_epoch: stored_epoch::previous(&broker.directories),
+        log_dirs: broker.log_dirs.directories.online_ids(),
+        previous_broker_epoch: stored_epoch::previous(&broker.log_dirs.directories),
         ..Default::default()
     }
 }
@@ -45,7 +45,7 @@ pub(crate) fn of_broker(broker: &Broker, advertised: &[Listener]) -> BrokerRegis
 /// Prepares the log directories for the registration, unless the broker has registered as a single node. The metadata must be current.
 pub(crate) async fn prepare(broker: &Broker) {
     if broker.node.epoch() < 0 {
-        let (directories, incarnation) = (Arc::clone(&broker.directories), broker.membership.incarnation);
+        let (directories, incarnation) = (Arc::clone(&broker.log_dirs.directories), broker.membership.incarnation);
         let committed = broker.node.quorum.image();
         let prepare = move || stored_epoch::prepare_registration(&directories, incarnation, &committed.image);
         let _ = quorum::spawn_blocking(prepare).await;

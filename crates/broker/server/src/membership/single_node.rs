@@ -26,7 +26,7 @@ pub(crate) async fn register(
     controllers: &[Listener],
 ) -> Result<(), StartError> {
     let (id, cluster_id, incarnation_id) = (broker.node.id, &broker.node.cluster_id, request.incarnation_id);
-    let cordoned = broker.directories.ids_of(&broker.node.config().logs.cordoned_dirs);
+    let cordoned = broker.log_dirs.directories.ids_of(&broker.node.config().logs.cordoned_dirs);
     let end_points = registration::controller_endpoints(controllers);
     let controller =
         broker.node.change(|context, _| controller::register_controller(context.image, id, incarnation_id, end_points));

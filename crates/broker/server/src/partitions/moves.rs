@@ -151,7 +151,7 @@ pub(crate) fn begin(broker: &Broker, original: &ReplicaLog, to: &OpenDirectory) 
             error.code()
         })?;
     }
-    let is_moving = stays && broker.directories.online().any(|other| other.dir.future_log(&name).is_some());
+    let is_moving = stays && broker.log_dirs.directories.online().any(|other| other.dir.future_log(&name).is_some());
     if !stays || is_moving {
         broker.moves.set(Move { partition: name, topic_id: id.topic_id, to: (!stays).then_some(to.id) });
     }
@@ -210,7 +210,7 @@ impl Mover {
     pub(crate) fn start(broker: &Arc<Broker>) -> std::io::Result<Vec<JoinHandle<()>>> {
         let mover = Mover { broker: Arc::clone(broker), runtime: Handle::current() };
         mover.resume();
-        let threads = broker.node.config().logs.moving_threads.unwrap_or(broker.directories.all().len());
+        let threads = broker.node.config().logs.moving_threads.unwrap_or(broker.log_dirs.directories.all().len());
         let spawn = |number: usize| {
             let mover = mover.clone();
             threads::spawn(&format!("yeoul-mover-{number}"), move || mover.run())
@@ -244,7 +244,7 @@ impl Mover {
 
     /// Resumes the moves that were unfinished at the last shutdown.
     fn resume(&self) {
-        for opened in self.broker.directories.online() {
+        for opened in self.broker.log_dirs.directories.online() {
             for copy in opened.dir.future_logs() {
                 let (partition, topic_id) = (copy.id().topic_partition(), copy.id().topic_id);
                 self.broker.moves.set(Move { partition, topic_id, to: Some(opened.id) });
@@ -262,13 +262,16 @@ impl Mover {
     fn advance(&self, current: &Move) -> Result<Option<usize>, MoveError> {
         let Move { partition: name, topic_id, to } = current;
         // The previous move is committed, but the publisher waits for a leader or for space. It still needs that copy.
-        if ReplicaLog::find(&self.broker, name).is_some_and(|original| self.awaits_publisher(&original)) {
+        if ReplicaLog::find(&self.broker.node, &self.broker.log_dirs.directories, name)
+            .is_some_and(|original| self.awaits_publisher(&original))
+        {
             return Err(StorageError::Closed.into());
         }
         self.delete_copies(name, *to)?;
         // Search first, so that the metadata is new enough to explain a missing original.
-        let original = ReplicaLog::find(&self.broker, name).filter(|found| found.log.id().topic_id == *topic_id);
-        let directories = &self.broker.directories;
+        let original = ReplicaLog::find(&self.broker.node, &self.broker.log_dirs.directories, name)
+            .filter(|found| found.log.id().topic_id == *topic_id);
+        let directories = &self.broker.log_dirs.directories;
         let to = to.and_then(|id| directories.online().find(|opened| opened.id == id));
         let Some(to) = to.filter(|_| self.is_replica(current)) else {
             self.delete_copies(name, None)?;
@@ -300,7 +303,7 @@ impl Mover {
     /// Whether the publisher may replace the original with a copy. After a restart, only the metadata shows this.
     fn awaits_publisher(&self, original: &ReplicaLog) -> bool {
         let name = original.log.id().topic_partition();
-        let mut others = self.broker.directories.online().filter(|opened| opened.id != original.directory);
+        let mut others = self.broker.log_dirs.directories.online().filter(|opened| opened.id != original.directory);
         original.log.is_frozen()
             || others.any(|opened| opened.id == original.assigned && opened.dir.future_log(&name).is_some())
     }
@@ -375,7 +378,7 @@ impl Mover {
 
     /// Deletes the copies of a partition in all directories except one. Returns only the errors that a retry can overcome.
     fn delete_copies(&self, partition: &TopicPartition, except: Option<Uuid>) -> Result<(), MoveError> {
-        for opened in self.broker.directories.online().filter(|opened| Some(opened.id) != except) {
+        for opened in self.broker.log_dirs.directories.online().filter(|opened| Some(opened.id) != except) {
             match opened.dir.delete_future_log(partition).map_err(MoveError::from) {
                 Err(error) if error.is_retriable() => return Err(error),
                 Err(error) => tracing::warn!(%partition, %error, "cannot delete the copy of a cancelled move"),

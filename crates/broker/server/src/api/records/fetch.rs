@@ -400,7 +400,7 @@ impl Fetch {
         for ((target, read), changed) in self.targets.iter().zip(reading.partitions).zip(changed) {
             let observer = self.note(target, &read, reader.as_ref());
             if changed {
-                let file_options = FileOptions { bypass_page_cache: self.broker.bypass_page_cache, observer };
+                let file_options = FileOptions { bypass_page_cache: self.broker.log_dirs.bypass_page_cache, observer };
                 let data = match read {
                     Ok(read) => partition_data(target.key.1, read, file_options, &mut files),
                     Err(error) => refused(target, error),

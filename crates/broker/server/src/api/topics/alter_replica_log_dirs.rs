@@ -60,14 +60,14 @@ fn alter(request: &AlterReplicaLogDirsRequest, begin: &dyn Fn(&str, &str, i32) -
 
 /// Checks the directory before the replica, as Kafka does.
 fn begin(broker: &Broker, path: &str, topic: &str, partition: i32) -> Result<(), ErrorCode> {
-    let directories = &broker.directories;
+    let directories = &broker.log_dirs.directories;
     let directory = directories.by_path(Path::new(path)).ok_or(ErrorCode::LogDirNotFound)?;
     let to = directory.online().ok_or(ErrorCode::KafkaStorageError)?;
     if directories.ids_of(&broker.node.config().logs.cordoned_dirs).contains(&to.id) {
         return Err(ErrorCode::InvalidReplicaAssignment);
     }
     let name = TopicPartition { topic: topic.into(), partition };
-    match ReplicaLog::find(broker, &name) {
+    match ReplicaLog::find(&broker.node, &broker.log_dirs.directories, &name) {
         Some(original) => moves::begin(broker, &original, to),
         None => Err(match broker.partition_by_name(topic, partition) {
             Ok(_) | Err(ErrorCode::NotLeaderOrFollower) => {

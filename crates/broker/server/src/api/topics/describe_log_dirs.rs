@@ -35,7 +35,7 @@ impl Handle for DescribeLogDirsRequest {
 }
 
 fn describe(broker: &Broker, topics: Option<&[DescribableLogDirTopic]>) -> Vec<DescribeLogDirsResult> {
-    let cordoned = broker.directories.ids_of(&broker.node.config().logs.cordoned_dirs);
+    let cordoned = broker.log_dirs.directories.ids_of(&broker.node.config().logs.cordoned_dirs);
     let describe = |directory: &ConfiguredDirectory| {
         let (log_dir, is_cordoned) =
             (directory.absolute_path().display().to_string(), directory.id.is_some_and(|id| cordoned.contains(&id)));
@@ -45,7 +45,7 @@ fn describe(broker: &Broker, topics: Option<&[DescribableLogDirTopic]>) -> Vec<D
             .unwrap_or_else(|error| DescribeLogDirsResult { error_code: error.code().code(), ..Default::default() });
         DescribeLogDirsResult { log_dir, is_cordoned, ..described }
     };
-    broker.directories.all().iter().map(describe).collect()
+    broker.log_dirs.directories.all().iter().map(describe).collect()
 }
 
 fn describe_one(
@@ -88,6 +88,6 @@ fn is_wanted(topics: Option<&[DescribableLogDirTopic]>, name: &str, partition: i
 
 /// Returns the number of offsets that a copy is behind its original.
 fn lag(broker: &Broker, copy: &Log) -> i64 {
-    let original = ReplicaLog::find(broker, &copy.id().topic_partition());
+    let original = ReplicaLog::find(&broker.node, &broker.log_dirs.directories, &copy.id().topic_partition());
     original.map_or(0, |original| (original.log.log_end_offset() - copy.log_end_offset()).max(0))
 }

@@ -17,7 +17,6 @@ use quota::Holder;
 
 use crate::Broker;
 use crate::api::{Call, Handle};
-use crate::log_dirs::producer_memory;
 use crate::network::Started;
 use crate::node::long_work::join_many;
 
@@ -89,9 +88,7 @@ fn add(
     let Some(partitions) = known_partitions(&published.image, &transaction.topics) else {
         return ready(unattempted(&published.image, transaction)).left_future();
     };
-    if let Some(Err(error)) =
-        client.map(|client| producer_memory::admit_markers(broker, &partitions, transaction.producer_id, client))
-    {
+    if let Some(Err(error)) = client.map(|client| admit_markers(broker, &partitions, transaction.producer_id, client)) {
         return ready(result(transaction, |_, _| error)).left_future();
     }
     let action = match transaction.verify_only {
@@ -101,6 +98,14 @@ fn add(
     let producer = Producer::new(transaction.producer_id, transaction.producer_epoch);
     let reply = broker.transactions.act(client, &transaction.transactional_id, producer, version, action);
     reply.map(|reply| result(transaction, |topic, index| error_of(&reply, topic, index))).right_future()
+}
+
+/// Reserves the producer's memory in those partitions of a transaction that this broker leads.
+fn admit_markers(broker: &Broker, partitions: &Partitions, producer_id: i64, holder: &Holder) -> Result<(), ErrorCode> {
+    let mut led = partitions.iter().filter_map(|(topic, number)| broker.partition_by_name(topic, *number).ok());
+    led.try_for_each(|partition| {
+        broker.log_dirs.producers.admit_marker(&broker.node, &partition.log, producer_id, holder)
+    })
 }
 
 fn find(image: &Image, topic: &str, index: i32) -> Option<Partition> {

@@ -17,7 +17,6 @@ use crate::api::groups::offset_commit;
 use crate::api::{Call, Handle};
 use crate::coordinators::shell::PartitionLog;
 use crate::coordinators::transactions::verification::Verification;
-use crate::log_dirs::producer_memory;
 use crate::network::Started;
 use crate::node::internal_topics::CONSUMER_OFFSETS;
 
@@ -63,7 +62,7 @@ async fn commit(
     let group_id = request.group_id().filter(|id| !id.is_empty()).ok_or(ErrorCode::InvalidGroupId)?;
     let number = broker.groups.partition_of(group_id).ok_or(ErrorCode::NotCoordinator)?;
     let verified = broker.partition_by_name(CONSUMER_OFFSETS, number).map_err(|_| ErrorCode::NotCoordinator)?;
-    producer_memory::admit(&broker, &verified.log, verification.producer.id, || holder.clone())?;
+    broker.log_dirs.producers.admit(&broker.node, &verified.log, verification.producer.id, || holder.clone())?;
     let guard = verify(&broker, &verification, &verified.log).await?;
     let Producer { id, epoch } = verification.producer;
     let check = |current: &PartitionLog| {

@@ -162,7 +162,7 @@ async fn load(broker: &Broker, log: &Log, data: SliceData) -> Result<Vec<Bytes>,
         SliceData::Empty => Ok(Vec::new()),
         SliceData::Memory(batches) => Ok(batches),
         SliceData::File { file, position, len, cold_reads, .. } => {
-            let cold_reads = broker.bypass_page_cache.then_some(cold_reads);
+            let cold_reads = broker.log_dirs.bypass_page_cache.then_some(cold_reads);
             let loaded = FileSlice { file, position, len, cold_reads, observer: None }.load().await;
             let bytes =
                 loaded.inspect_err(|error| log.note_unreadable(error)).map_err(|_| ErrorCode::KafkaStorageError)?;

@@ -113,7 +113,7 @@ async fn wait_for_replicas(broker: &Broker) -> ReplicaCounts {
         if counts.copying == 0 {
             return counts;
         }
-        let logs = broker.directories.online().flat_map(|opened| opened.dir.logs());
+        let logs = broker.log_dirs.directories.online().flat_map(|opened| opened.dir.logs());
         let megabytes = logs.map(|log| log.size_bytes()).sum::<u64>() / 1_000_000;
         let (id, in_sync, total) = (broker.node.id, counts.in_sync, counts.in_sync + counts.copying);
         tracing::info!("replacing node {id}: {in_sync} of {total} replicas are in sync, {megabytes} MB on disk");

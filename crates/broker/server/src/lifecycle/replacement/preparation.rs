@@ -86,7 +86,8 @@ impl Preparation<'_> {
     }
 
     async fn copy_metadata(&self, network: QuorumNetwork, remaining: &[Uuid]) -> Result<(), StartError> {
-        let options = log_settings::of_directory(self.config, self.options, MemoryShares::of(host::memory_bytes()));
+        let memory = MemoryShares::of(host::memory_bytes());
+        let options = log_settings::of_directory(self.config, self.options.destage, &self.options.log_dirs, memory);
         let (log_dir, _) = LogDir::open(self.host.clone(), &self.config.node.metadata_log_dir, options)?;
         let observed = self.observe(Arc::clone(&log_dir), network, remaining).await;
         quorum::spawn_blocking(move || log_dir.close()).await.map_err(|error| self.refusal(&error))??;

@@ -222,7 +222,11 @@ fn lags(
         let own_end = broker.partition_by_name(topic, *number).ok().map(|led| led.log.high_watermark());
         let Some(end) = own_end.or_else(|| ends.of(topic, *number)) else { continue };
         records.add(labels(), Value::whole(lag(*offset, end)));
-        let replica = ReplicaLog::find(broker, &TopicPartition { topic: topic.as_str().into(), partition: *number });
+        let replica = ReplicaLog::find(
+            &broker.node,
+            &broker.log_dirs.directories,
+            &TopicPartition { topic: topic.as_str().into(), partition: *number },
+        );
         let next = (*offset).max(replica.as_ref().map_or(0, |replica| replica.log.log_start_offset()));
         let age = if next >= end {
             Some(0.0)

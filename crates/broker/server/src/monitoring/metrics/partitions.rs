@@ -114,7 +114,7 @@ fn of_reads(topics: &BTreeMap<&str, TopicSum>) -> Family {
 
 /// Returns the logs of leaders and followers, sorted by partition.
 fn logs(broker: &Broker) -> Vec<Arc<Log>> {
-    let logs = broker.directories.online().flat_map(|opened| opened.dir.logs());
+    let logs = broker.log_dirs.directories.online().flat_map(|opened| opened.dir.logs());
     let by_name = logs
         .filter(|log| &*log.id().topic != METADATA)
         .map(|log| ((Arc::clone(&log.id().topic), log.id().partition), log));

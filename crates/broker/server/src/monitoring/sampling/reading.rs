@@ -32,7 +32,7 @@ pub(super) async fn take(broker: &Arc<Broker>) -> Reading {
     // The groups come first, so that no committed offset is newer than its high watermark.
     let (groups, is_loading_groups) = groups::read(broker).await;
     let uptime = broker.node.host.clock.monotonic().saturating_sub(broker.start.monotonic);
-    let logs = broker.directories.online().map(|opened| opened.dir.log_count()).sum();
+    let logs = broker.log_dirs.directories.online().map(|opened| opened.dir.log_count()).sum();
     let (topics, disks) = by_size(logs, || read_logs(broker));
     Reading {
         process: Process {
@@ -64,7 +64,7 @@ fn produce_latency(broker: &Broker) -> Vec<(u64, u64)> {
 }
 
 fn read_logs(broker: &Broker) -> (Vec<TopicReading>, Vec<DiskReading>) {
-    let directories = broker.directories.all();
+    let directories = broker.log_dirs.directories.all();
     let log_dirs: Vec<_> = directories.iter().map(|directory| directory.online().map(|opened| &opened.dir)).collect();
     let mut disks: Vec<_> = directories.iter().map(|directory| read_disk(broker, directory)).collect();
     let mut topics = Vec::new();
@@ -129,7 +129,7 @@ fn retention(log: &Log) -> Retention {
 fn read_disk(broker: &Broker, directory: &ConfiguredDirectory) -> DiskReading {
     let path = directory.absolute_path().display().to_string();
     let Some(opened) = directory.online() else {
-        let opened = broker.directories.opened().find(|opened| Some(opened.id) == directory.id);
+        let opened = broker.log_dirs.directories.opened().find(|opened| Some(opened.id) == directory.id);
         let failure = opened.and_then(|opened| opened.dir.failure());
         let error = failure.map_or_else(|| "the broker could not open it".to_owned(), |failure| failure.to_string());
         let partitions = opened.map_or(0, |opened| opened.dir.log_count()).try_into().unwrap_or(u32::MAX);

@@ -200,7 +200,7 @@ async fn store_high_watermarks(broker: &Broker) {
         if broker.replicas.by_id.read().is_empty() {
             continue;
         }
-        let dirs: Vec<_> = broker.directories.online().map(|opened| Arc::clone(&opened.dir)).collect();
+        let dirs: Vec<_> = broker.log_dirs.directories.online().map(|opened| Arc::clone(&opened.dir)).collect();
         for dir in dirs {
             // An older checkpoint is valid too, and the directory reports a failed disk itself.
             let _ = quorum::spawn_blocking(move || dir.store_high_watermarks()).await;

@@ -14,7 +14,6 @@ use super::{BatchState, transaction};
 use crate::Broker;
 use crate::api::Call;
 use crate::coordinators::transactions::verification::Verification;
-use crate::log_dirs::producer_memory;
 use crate::node::internal_topics::is_internal;
 use crate::partitions::Partition;
 use crate::security::access::Access;
@@ -60,7 +59,7 @@ impl Rules {
         let verification = self.verification.as_ref().map_err(|error| *error)?;
         let partition = self.find(broker, topic, index, &records)?;
         if let Some(header) = BatchHeader::parse(&records).ok().filter(BatchHeader::has_producer_id) {
-            producer_memory::admit(broker, &partition.log, header.producer_id, || call.holder())?;
+            broker.log_dirs.producers.admit(&broker.node, &partition.log, header.producer_id, || call.holder())?;
         }
         let in_sync = if self.acks == ACKS_ALL { partition.check(replica::Replica::check_produce) } else { Ok(()) };
         // The log must also learn of a transaction's first batch that fails here, so that the second batch cannot overtake it.
