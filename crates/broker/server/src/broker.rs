@@ -37,7 +37,7 @@ pub struct Broker {
     pub(crate) node: Arc<Node>,
     /// The listeners that use TLS.
     pub(crate) certificates: Arc<Certificates>,
-    pub(crate) membership: Membership,
+    pub(crate) membership: Arc<Membership>,
     /// None if every client has all permissions.
     pub(crate) authorizer: Option<Arc<Authorizer>>,
     pub(crate) partitions: Arc<Partitions>,

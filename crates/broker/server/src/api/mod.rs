@@ -616,7 +616,7 @@ impl Service for Requests {
         self.broker.client_metrics.forget_connection(peer.connection_id);
         Deliveries::with_sessions(&self.broker, |sessions| sessions.disconnect(peer.connection_id));
         if self.broker.node.listener_kind(peer.listener) == Listener::Controller {
-            active_controller::connection_closed(&self.broker, peer.connection_id);
+            active_controller::connection_closed(&self.broker.node, &self.broker.membership, peer.connection_id);
         }
     }
 }

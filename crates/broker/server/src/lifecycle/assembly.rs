@@ -167,7 +167,7 @@ impl Assembly<'_> {
         });
         Broker {
             certificates: Arc::new(certificates),
-            membership: Membership::new(Incarnation { node_id, id: random_uuid(&host) }),
+            membership: Arc::new(Membership::new(Incarnation { node_id, id: random_uuid(&host) })),
             authorizer: config.authorization.clone().map(|rules| Authorizer::new(rules, Arc::clone(&host.clock))),
             partitions: Arc::default(),
             replicas: Replicas::new(node_id, Arc::clone(&host.clock)),

@@ -114,7 +114,7 @@ impl Server {
             biased;
             reason = self.broker.membership.failed() => reason,
             error = self.broker.node.quorum.ended() => {
-                assignments::fatal_reason(&self.broker).unwrap_or_else(|| error.to_string())
+                assignments::fatal_reason(&self.broker.log_dirs.directories).unwrap_or_else(|| error.to_string())
             }
         }
     }

@@ -96,34 +96,35 @@ impl Server {
         options: &ServerOptions,
     ) -> Result<(), StartError> {
         let broker = Arc::clone(&self.broker);
-        let roles = broker.node.config().node.roles;
-        let request = || registration::of_broker(&broker, &listeners.advertised);
+        let (node, membership, directories) = (&broker.node, &broker.membership, &broker.log_dirs.directories);
+        let roles = node.config().node.roles;
+        let request = || registration::of_broker(node, membership.incarnation, directories, &listeners.advertised);
         journal_watch::start(&self.log_dirs());
         if roles.broker && self.is_single_node().await? {
             // No other broker can register meanwhile, because the controller listeners are not served yet.
-            single_node::register(&broker, &request(), &listeners.advertised_controllers).await?;
+            single_node::register(node, directories, &request(), &listeners.advertised_controllers).await?;
         } else {
             // The markers of the clean shutdown are gone, and the wait for the quorum can be long.
-            let directories = Arc::clone(&broker.log_dirs.directories);
+            let directories = Arc::clone(directories);
             let _ = quorum::spawn_blocking(move || stored_epoch::store(&directories)).await;
         }
-        connection_limits::follow(&broker.node, self.network.bounds()).await;
+        connection_limits::follow(node, self.network.bounds()).await;
         if roles.controller {
             self.start_controller(listeners.controllers, listeners.advertised_controllers.clone());
         }
         self.catch_up(&mut listeners.clients, options).await?;
         // The first client must already get the certificates of the dynamic settings.
-        certificates::follow(&broker.node, &broker.certificates).await;
+        certificates::follow(node, &broker.certificates).await;
         if roles.broker {
-            registration::prepare(&broker).await;
-            self.heartbeats = Some(Heartbeats::start(&broker, request()));
+            registration::prepare(node, membership.incarnation, directories).await;
+            self.heartbeats = Some(Heartbeats::start(node, membership, directories, request()));
             self.wait_until_unfenced(options).await?;
             self.start_broker(listeners.clients, options.destage).map_err(StartError::Thread)?;
         }
         if options.replacement.is_some() {
             self.membership_tasks.spawn(replacement::complete(Arc::clone(&broker), listeners.advertised_controllers));
         }
-        drop(tokio::spawn(assignments::run(Arc::clone(&broker), events)));
+        drop(tokio::spawn(assignments::run(Arc::clone(node), Arc::clone(membership), Arc::clone(directories), events)));
         self.status.advance(Stage::Serving(Arc::new(Serving { broker, log_dirs: self.log_dirs() })));
         Ok(())
     }
@@ -137,7 +138,7 @@ impl Server {
             return Ok(false);
         }
         self.load_metadata().await?;
-        Ok(single_node::is_single(&self.broker))
+        Ok(single_node::is_single(&self.broker.node))
     }
 
     /// Waits until the metadata is current and its settings are in effect.
@@ -154,7 +155,7 @@ impl Server {
             biased;
             loaded = self.load_metadata() => loaded,
             () = options.interrupt.notified() => Err(StartError::Interrupted),
-            reason = voters::explain_wait(&self.broker, options.on_wait), if has_peers => Err(StartError::Join(reason)),
+            reason = voters::explain_wait(&self.broker.node, options.on_wait), if has_peers => Err(StartError::Join(reason)),
             never = close_connections(clients) => match never {},
         }
     }
@@ -163,17 +164,22 @@ impl Server {
         let heartbeats = self.heartbeats.as_ref().expect("the heartbeats start first");
         tokio::select! {
             biased;
-            () = heartbeats.unfenced(&self.broker) => Ok(()),
+            () = heartbeats.unfenced(&self.broker.node, self.broker.membership.incarnation) => Ok(()),
             () = options.interrupt.notified() => Err(StartError::Interrupted),
             reason = self.failed() => Err(StartError::Join(reason)),
         }
     }
 
     fn start_controller(&mut self, listeners: Vec<Bound>, advertised: Vec<Listener>) {
-        self.membership_tasks.spawn(active_controller::run(Arc::clone(&self.broker)));
-        self.membership_tasks.spawn(registration::register_controller(Arc::clone(&self.broker), advertised));
-        self.membership_tasks.spawn(voters::warn_while_observer(Arc::clone(&self.broker)));
-        self.membership_tasks.spawn(delegation_tokens::remove_expired(Arc::clone(&self.broker.node)));
+        let (node, membership) = (&self.broker.node, &self.broker.membership);
+        self.membership_tasks.spawn(active_controller::run(Arc::clone(node), Arc::clone(membership)));
+        self.membership_tasks.spawn(registration::register_controller(
+            Arc::clone(node),
+            membership.incarnation,
+            advertised,
+        ));
+        self.membership_tasks.spawn(voters::warn_while_observer(Arc::clone(node)));
+        self.membership_tasks.spawn(delegation_tokens::remove_expired(Arc::clone(node)));
         // Changes wait for the fetches of the voters, so a limit on requests would block their commit. The memory budget still applies.
         self.listen(listeners, self.addresses.len(), usize::MAX);
     }

@@ -6,9 +6,9 @@ use std::time::Duration;
 use storage::StorageError;
 
 use super::{Server, log_dirs};
-use crate::Broker;
 use crate::membership::{single_node, voters};
 use crate::monitoring::status::Stage;
+use crate::node::Node;
 
 /// The time that connections have to receive their last responses when the broker stops.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -20,7 +20,7 @@ impl Server {
         self.stop_broker().await;
         self.membership_tasks.shutdown().await;
         let Server { broker, network, cleaner, queue, publisher, http, .. } = self;
-        stop_quorum(&broker).await;
+        stop_quorum(&broker.node).await;
         network.stop(STOP_TIMEOUT).await;
         if let Some(audit) = &broker.audit {
             audit.stop().await;
@@ -42,12 +42,12 @@ impl Server {
     async fn stop_broker(&mut self) {
         let broker = Arc::clone(&self.broker);
         let Some(heartbeats) = self.heartbeats.take() else { return self.stop_serving().await };
-        if single_node::is_single(&broker) {
+        if single_node::is_single(&broker.node) {
             heartbeats.cancel().await;
             self.stop_serving().await;
-            single_node::leave(&broker).await;
+            single_node::leave(&broker.node).await;
         } else {
-            heartbeats.shut_down(&broker).await;
+            heartbeats.shut_down(&broker.node).await;
             self.stop_serving().await;
         }
     }
@@ -68,10 +68,10 @@ impl Server {
     }
 }
 
-async fn stop_quorum(broker: &Broker) {
+async fn stop_quorum(node: &Node) {
     tokio::select! {
         biased;
-        () = broker.node.quorum.stop() => {}
-        () = voters::majority_ended(broker) => broker.node.quorum.stop_without_successor().await,
+        () = node.quorum.stop() => {}
+        () = voters::majority_ended(node) => node.quorum.stop_without_successor().await,
     }
 }

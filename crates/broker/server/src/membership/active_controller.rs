@@ -12,10 +12,9 @@ use quorum::{Address, Leadership, QuorumError};
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
-use super::{sleep_until, voters};
-use crate::Broker;
+use super::{Membership, sleep_until, voters};
 use crate::meters::LogLimiter;
-use crate::node::ChangeError;
+use crate::node::{ChangeError, Node};
 
 /// A timer that is later than this shows that the process was paused or overloaded.
 const LATE_MS: i64 = 100;
@@ -43,40 +42,45 @@ impl Default for ControllerState {
 
 /// Commits a decision of the rules. The first decision of an epoch creates the rules.
 async fn commit<R: Send>(
-    broker: &Broker,
+    node: &Node,
+    membership: &Membership,
     decide: impl FnOnce(&mut ActiveController, &Context<'_>, Arrival) -> Decision<R> + Send,
 ) -> Result<R, QuorumError> {
-    let committed = broker.node.commit(|context, next_offset| {
-        let (epoch, now_ms) = (broker.node.quorum.leader_epoch(), broker.node.host.clock.uptime_ms());
-        let mut active = broker.membership.controller.active.lock();
+    let committed = node.commit(|context, next_offset| {
+        let (epoch, now_ms) = (node.quorum.leader_epoch(), node.host.clock.uptime_ms());
+        let mut active = membership.controller.active.lock();
         active.take_if(|(known, _)| *known != epoch);
-        let (_, controller) = active.get_or_insert_with(|| (epoch, activate(broker, context, now_ms)));
+        let (_, controller) = active.get_or_insert_with(|| (epoch, activate(node, membership, context, now_ms)));
         decide(controller, context, Arrival { now_ms, next_offset })
     });
     Ok(committed.await?.reply)
 }
 
-fn activate(broker: &Broker, context: &Context<'_>, now_ms: i64) -> ActiveController {
-    let mut controller = ActiveController::new(context, &broker.node.cluster_id, now_ms);
+fn activate(node: &Node, membership: &Membership, context: &Context<'_>, now_ms: i64) -> ActiveController {
+    let mut controller = ActiveController::new(context, &node.cluster_id, now_ms);
     // The previous process of this node has ended, because this process holds the lock of the metadata log.
-    if context.config.node.roles.broker && broker.membership.incarnation.registration(context.image).is_none() {
-        controller.broker_died(broker.node.id);
+    if context.config.node.roles.broker && membership.incarnation.registration(context.image).is_none() {
+        controller.broker_died(node.id);
     }
     controller
 }
 
 /// Answers BrokerRegistration.
-pub(crate) async fn register(broker: &Broker, request: &BrokerRegistrationRequest) -> BrokerRegistrationResponse {
-    let committed = commit(broker, |controller, context, arrival| {
+pub(crate) async fn register(
+    node: &Node,
+    membership: &Membership,
+    request: &BrokerRegistrationRequest,
+) -> BrokerRegistrationResponse {
+    let committed = commit(node, membership, |controller, context, arrival| {
         controller.detect_restart(context.image, request);
-        controller.register_broker(context, request, broker.node.quorum.kraft_version(), arrival)
+        controller.register_broker(context, request, node.quorum.kraft_version(), arrival)
     });
     let (response, refusal) = match committed.await {
         Ok(reply) => reply,
         Err(error) => return BrokerRegistrationResponse { error_code: error_code(error), ..Default::default() },
     };
     if let Some(refusal) = refusal
-        && broker.membership.controller.refusals.admit(broker.node.host.clock.monotonic()).is_some()
+        && membership.controller.refusals.admit(node.host.clock.monotonic()).is_some()
     {
         tracing::warn!(broker = request.broker_id, reason = refusal.message, "rejected the registration of a broker");
     }
@@ -85,14 +89,15 @@ pub(crate) async fn register(broker: &Broker, request: &BrokerRegistrationReques
 
 /// Answers BrokerHeartbeat.
 pub(crate) async fn heartbeat(
-    broker: &Broker,
+    node: &Node,
+    membership: &Membership,
     request: &BrokerHeartbeatRequest,
     connection: HeartbeatConnection,
 ) -> BrokerHeartbeatResponse {
-    let committed = commit(broker, |controller, context, arrival| {
+    let committed = commit(node, membership, |controller, context, arrival| {
         let decision = controller.heartbeat(context, request, connection, arrival);
         if !decision.records.is_empty() {
-            broker.membership.controller.sessions_changed.notify_one();
+            membership.controller.sessions_changed.notify_one();
         }
         decision
     });
@@ -107,35 +112,35 @@ pub(crate) fn error_code(error: QuorumError) -> i16 {
 }
 
 /// Reports that a connection of a controller listener has closed.
-pub(crate) fn connection_closed(broker: &Broker, connection_id: u64) {
-    let state = &broker.membership.controller;
+pub(crate) fn connection_closed(node: &Node, membership: &Membership, connection_id: u64) {
+    let state = &membership.controller;
     if let Some((_, controller)) = &mut *state.active.lock() {
-        controller.connection_closed(connection_id, broker.node.host.clock.uptime_ms());
+        controller.connection_closed(connection_id, node.host.clock.uptime_ms());
         state.sessions_changed.notify_one();
     }
 }
 
 /// Runs the ticks whenever this node is the active controller.
-pub(crate) async fn run(broker: Arc<Broker>) {
-    let mut leadership = broker.node.quorum.leadership();
+pub(crate) async fn run(node: Arc<Node>, membership: Arc<Membership>) {
+    let mut leadership = node.quorum.leadership();
     let mut predecessor = None;
     loop {
         let current = leadership.get();
         let Leadership { leader_id, address, is_active, .. } = current.clone();
-        predecessor = leader_id.filter(|id| *id != broker.node.id).zip(address).or(predecessor);
+        predecessor = leader_id.filter(|id| *id != node.id).zip(address).or(predecessor);
         tokio::select! {
             biased;
             _ = leadership.wait_for(|next| *next != current) => {}
-            () = lead(&broker, predecessor.clone()), if is_active => {}
+            () = lead(&node, &membership, predecessor.clone()), if is_active => {}
         }
     }
 }
 
-async fn lead(broker: &Broker, predecessor: Option<(i32, Address)>) {
-    let mut dead = dead_broker(broker, predecessor).await;
+async fn lead(node: &Node, membership: &Membership, predecessor: Option<(i32, Address)>) {
+    let mut dead = dead_broker(node, predecessor).await;
     loop {
-        match tick(broker, dead.take()).await {
-            Ok(due_ms) => wait_for_tick(broker, due_ms).await,
+        match tick(node, membership, dead.take()).await {
+            Ok(due_ms) => wait_for_tick(node, membership, due_ms).await,
             Err(error) => {
                 tracing::debug!(%error, "the controller cannot fence brokers or elect leaders");
                 sleep(PAUSE).await;
@@ -145,15 +150,15 @@ async fn lead(broker: &Broker, predecessor: Option<(i32, Address)>) {
 }
 
 /// Returns the broker in the process of the previous leader, if this process has ended. It had no connection to this controller.
-async fn dead_broker(broker: &Broker, predecessor: Option<(i32, Address)>) -> Option<i32> {
+async fn dead_broker(node: &Node, predecessor: Option<(i32, Address)>) -> Option<i32> {
     let (id, address) = predecessor?;
-    broker.node.quorum.image().image.cluster.broker(id).filter(|known| !known.fenced)?;
-    voters::has_ended(broker, &address).await.then_some(id)
+    node.quorum.image().image.cluster.broker(id).filter(|known| !known.fenced)?;
+    voters::has_ended(node, &address).await.then_some(id)
 }
 
 /// Returns the uptime of the next tick.
-async fn tick(broker: &Broker, dead: Option<i32>) -> Result<i64, QuorumError> {
-    let committed = commit(broker, |controller, context, arrival| {
+async fn tick(node: &Node, membership: &Membership, dead: Option<i32>) -> Result<i64, QuorumError> {
+    let committed = commit(node, membership, |controller, context, arrival| {
         dead.into_iter().for_each(|id| controller.broker_died(id));
         let Decision { records, reply } = controller.tick(context, arrival.now_ms);
         Decision { records, reply: (reply, controller.next_tick_ms(context.image).max(arrival.now_ms)) }
@@ -165,13 +170,13 @@ async fn tick(broker: &Broker, dead: Option<i32>) -> Result<i64, QuorumError> {
     Ok(due_ms)
 }
 
-async fn wait_for_tick(broker: &Broker, due_ms: i64) {
+async fn wait_for_tick(node: &Node, membership: &Membership, due_ms: i64) {
     tokio::select! {
         biased;
-        () = broker.membership.controller.sessions_changed.notified() => {}
-        () = sleep_until(broker, due_ms) => {}
+        () = membership.controller.sessions_changed.notified() => {}
+        () = sleep_until(node, due_ms) => {}
     }
-    if broker.node.host.clock.uptime_ms().saturating_sub(due_ms) > LATE_MS {
+    if node.host.clock.uptime_ms().saturating_sub(due_ms) > LATE_MS {
         sleep(PAUSE).await;
     }
 }

@@ -8,7 +8,9 @@ use controller::Assignment;
 use protocol::{ErrorCode, Uuid};
 use tokio::sync::mpsc::UnboundedReceiver;
 
-use crate::Broker;
+use super::Membership;
+use crate::log_dirs::directories::Directories;
+use crate::node::Node;
 
 /// The delay before a failed report is retried.
 const RETRY: Duration = Duration::from_secs(1);
@@ -28,50 +30,59 @@ pub(crate) enum Event {
 type Unreported = BTreeMap<(Uuid, i32), Assignment>;
 
 /// Reports changes until the broker stops.
-pub(crate) async fn run(broker: Arc<Broker>, events: UnboundedReceiver<Event>) {
-    let mut stopping = broker.node.stopping.clone();
+pub(crate) async fn run(
+    node: Arc<Node>,
+    membership: Arc<Membership>,
+    directories: Arc<Directories>,
+    events: UnboundedReceiver<Event>,
+) {
+    let mut stopping = node.stopping.clone();
     tokio::select! {
         biased;
         _ = stopping.wait_for(|stopping| *stopping) => {}
-        _ = report_all(&broker, events) => {}
+        _ = report_all(&node, &membership, &directories, events) => {}
     }
 }
 
-async fn report_all(broker: &Broker, mut events: UnboundedReceiver<Event>) -> Option<()> {
+async fn report_all(
+    node: &Node,
+    membership: &Membership,
+    directories: &Directories,
+    mut events: UnboundedReceiver<Event>,
+) -> Option<()> {
     let mut unreported = Unreported::new();
     loop {
         while unreported.is_empty() || !events.is_empty() {
             match events.recv().await? {
                 Event::Assigned(new) => drop(unreported.insert((new.topic_id, new.partition), new)),
-                Event::Offline => report_failure(broker),
+                Event::Offline => report_failure(membership, directories),
             }
         }
-        if let Err(error) = report_some(broker, &mut unreported).await {
+        if let Err(error) = report_some(node, &mut unreported).await {
             tracing::warn!(error, "cannot report the log directories to the controller; retrying");
             tokio::time::sleep(RETRY).await;
         }
     }
 }
 
-fn report_failure(broker: &Broker) {
-    broker.membership.directory_failed.notify_one();
-    fatal_reason(broker).into_iter().for_each(|reason| broker.membership.fail(reason));
+fn report_failure(membership: &Membership, directories: &Directories) {
+    membership.directory_failed.notify_one();
+    fatal_reason(directories).into_iter().for_each(|reason| membership.fail(reason));
 }
 
 /// Explains why the node cannot run with its remaining log directories.
-pub(crate) fn fatal_reason(broker: &Broker) -> Option<String> {
-    let error = broker.log_dirs.directories.fatal_failure()?;
+pub(crate) fn fatal_reason(directories: &Directories) -> Option<String> {
+    let error = directories.fatal_failure()?;
     Some(format!(
         "{error}; the broker cannot run without this log directory: repair or replace the disk and start the broker again"
     ))
 }
 
 /// Sends one request. Errors of single partitions need no retry: they mean that the replica no longer exists.
-async fn report_some(broker: &Broker, unreported: &mut Unreported) -> Result<(), String> {
+async fn report_some(node: &Node, unreported: &mut Unreported) -> Result<(), String> {
     let assignments = unreported.values().copied().take(ASSIGNMENTS_MAX).collect();
-    let request = controller::assignment_request(broker.node.id, broker.node.epoch(), assignments);
-    let response =
-        broker.node.change_or_ask(&request, |context| controller::assign_replicas_to_dirs(context, &request));
+    let request = controller::assignment_request(node.id, node.epoch(), assignments);
+    let response = node.change_or_ask(&request, |context| controller::assign_replicas_to_dirs(context, &request));
     match ErrorCode::from(response.await.map_err(|error| error.to_string())?.error_code) {
         // An old `metadata.version` has no directories, and a stale epoch never becomes valid.
         ErrorCode::None | ErrorCode::UnsupportedVersion | ErrorCode::StaleBrokerEpoch => {}

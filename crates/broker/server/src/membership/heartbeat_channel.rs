@@ -10,8 +10,8 @@ use protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse, Broker
 use quorum::{Address, Leadership};
 use tokio::time::timeout;
 
-use super::active_controller;
-use crate::Broker;
+use super::{Membership, active_controller};
+use crate::node::Node;
 use crate::node::outgoing::Route;
 
 /// The broker in the process of the active controller needs no connection.
@@ -29,7 +29,8 @@ pub(super) enum LifecycleResponse {
 
 /// Sends one request at a time to the active controller.
 pub(super) struct HeartbeatChannel {
-    broker: Arc<Broker>,
+    node: Arc<Node>,
+    membership: Arc<Membership>,
     /// The last known leader. It may still lead while this node knows no leader, so its connection stays open.
     leader: Leadership,
     connection: Option<Connection>,
@@ -37,18 +38,18 @@ pub(super) struct HeartbeatChannel {
 }
 
 impl HeartbeatChannel {
-    pub(super) fn new(broker: Arc<Broker>) -> HeartbeatChannel {
+    pub(super) fn new(node: Arc<Node>, membership: Arc<Membership>) -> HeartbeatChannel {
         // A second attempt must fit into the session.
         let timeout =
-            Duration::from_millis(broker.node.config().values().long("broker.session.timeout.ms").unsigned_abs() / 2);
-        HeartbeatChannel { leader: broker.node.quorum.leadership().get(), broker, connection: None, timeout }
+            Duration::from_millis(node.config().values().long("broker.session.timeout.ms").unsigned_abs() / 2);
+        HeartbeatChannel { leader: node.quorum.leadership().get(), node, membership, connection: None, timeout }
     }
 
     /// Waits until the idle connection closes or the quorum has another leader.
     pub(super) async fn disconnected(&mut self) {
         tokio::select! {
             biased;
-            leader = next_leader(&self.broker, self.leader.clone()) => self.leader = leader,
+            leader = next_leader(&self.node, self.leader.clone()) => self.leader = leader,
             Some(()) = async { self.connection.as_ref()?.closed().await; Some(()) } => {}
         }
         self.connection = None;
@@ -56,10 +57,10 @@ impl HeartbeatChannel {
 
     /// Returns the response, or the reason why there is none.
     pub(super) async fn send(&mut self, request: LifecycleRequest) -> Result<LifecycleResponse, String> {
-        let broker = Arc::clone(&self.broker);
+        let node = Arc::clone(&self.node);
         let response = tokio::select! {
             biased;
-            leader = next_leader(&broker, self.leader.clone()) => {
+            leader = next_leader(&node, self.leader.clone()) => {
                 self.leader = leader;
                 Err("the metadata quorum has a new leader".to_owned())
             }
@@ -71,16 +72,15 @@ impl HeartbeatChannel {
     }
 
     async fn exchange(&mut self, request: LifecycleRequest) -> Result<LifecycleResponse, String> {
-        if self.leader.leader_id == Some(self.broker.node.id) {
-            return Ok(decide_locally(&self.broker, &request).await);
+        if self.leader.leader_id == Some(self.node.id) {
+            return Ok(decide_locally(&self.node, &self.membership, &request).await);
         }
         let address = self.leader.address.clone().ok_or("the metadata quorum has no leader")?;
         self.call(&address, request).await.map_err(|error| error.to_string())
     }
 
     async fn call(&mut self, address: &Address, request: LifecycleRequest) -> Result<LifecycleResponse, ClientError> {
-        let options =
-            || self.broker.node.client_options(Route::Controller, self.broker.node.id.to_string(), self.timeout);
+        let options = || self.node.client_options(Route::Controller, self.node.id.to_string(), self.timeout);
         let connection = match &self.connection {
             Some(connection) => connection,
             None => self.connection.insert(Connection::open(&address.to_string(), options()).await?),
@@ -99,19 +99,19 @@ impl HeartbeatChannel {
     }
 }
 
-async fn decide_locally(broker: &Broker, request: &LifecycleRequest) -> LifecycleResponse {
+async fn decide_locally(node: &Node, membership: &Membership, request: &LifecycleRequest) -> LifecycleResponse {
     match request {
         LifecycleRequest::Registration(request) => {
-            LifecycleResponse::Registration(active_controller::register(broker, request).await)
+            LifecycleResponse::Registration(active_controller::register(node, membership, request).await)
         }
         LifecycleRequest::Heartbeat(request) => {
-            LifecycleResponse::Heartbeat(active_controller::heartbeat(broker, request, LOCAL).await)
+            LifecycleResponse::Heartbeat(active_controller::heartbeat(node, membership, request, LOCAL).await)
         }
     }
 }
 
-async fn next_leader(broker: &Broker, known: Leadership) -> Leadership {
-    match broker.node.quorum.leadership().wait_for(|next| next.leader_id.is_some() && *next != known).await {
+async fn next_leader(node: &Node, known: Leadership) -> Leadership {
+    match node.quorum.leadership().wait_for(|next| next.leader_id.is_some() && *next != known).await {
         Ok(next) => next,
         Err(_) => pending().await,
     }

@@ -14,9 +14,10 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::heartbeat_channel::{HeartbeatChannel, LifecycleResponse};
-use super::{sleep_until, voters};
-use crate::Broker;
+use super::{Incarnation, Membership, sleep_until, voters};
+use crate::log_dirs::directories::Directories;
 use crate::meters::LogLimiter;
+use crate::node::Node;
 
 /// The time for a controlled shutdown. The controller waits for all other brokers, so a silent broker delays it by a session of 9 s.
 const SHUTDOWN_MAX: Duration = Duration::from_secs(12);
@@ -34,23 +35,30 @@ pub(crate) struct Heartbeats {
 
 impl Heartbeats {
     /// Registers the broker unless it has an epoch, and then keeps its session alive.
-    pub(crate) fn start(broker: &Arc<Broker>, registration: BrokerRegistrationRequest) -> Heartbeats {
+    pub(crate) fn start(
+        node: &Arc<Node>,
+        membership: &Arc<Membership>,
+        directories: &Arc<Directories>,
+        registration: BrokerRegistrationRequest,
+    ) -> Heartbeats {
         let (epoch_sender, epoch) = watch::channel(None);
         let shutdown = Arc::new(Notify::new());
         let mut shell = LifecycleShell {
-            lifecycle: Lifecycle::new(&broker.node.config(), registration, broker.node.host.clock.uptime_ms()),
-            channel: HeartbeatChannel::new(Arc::clone(broker)),
-            published: broker.node.published.clone(),
+            lifecycle: Lifecycle::new(&node.config(), registration, node.host.clock.uptime_ms()),
+            channel: HeartbeatChannel::new(Arc::clone(node), Arc::clone(membership)),
+            published: node.published.clone(),
             known: Arc::default(),
-            broker: Arc::clone(broker),
+            node: Arc::clone(node),
+            membership: Arc::clone(membership),
+            directories: Arc::clone(directories),
             shutdown: Arc::clone(&shutdown),
             epoch: epoch_sender,
             failing_since_ms: None,
             warnings: LogLimiter::each_minute(),
         };
-        if broker.node.epoch() >= 0 {
+        if node.epoch() >= 0 {
             shell.registration_answered(&BrokerRegistrationResponse {
-                broker_epoch: broker.node.epoch(),
+                broker_epoch: node.epoch(),
                 ..Default::default()
             });
         }
@@ -60,10 +68,9 @@ impl Heartbeats {
     }
 
     /// Waits until the broker has its epoch, and has applied the metadata that unfences it.
-    pub(crate) async fn unfenced(&self, broker: &Broker) {
+    pub(crate) async fn unfenced(&self, node: &Node, incarnation: Incarnation) {
         let _ = self.epoch.clone().wait_for(Option::is_some).await;
-        let incarnation = broker.membership.incarnation;
-        let _ = broker.node.published.clone().wait_for(|published| incarnation.is_unfenced(&published.image)).await;
+        let _ = node.published.clone().wait_for(|published| incarnation.is_unfenced(&published.image)).await;
     }
 
     /// Ends the heartbeats without a controlled shutdown.
@@ -72,13 +79,13 @@ impl Heartbeats {
     }
 
     /// Asks the controller to move the leaderships of this broker, and waits for a limited time.
-    pub(crate) async fn shut_down(mut self, broker: &Broker) {
+    pub(crate) async fn shut_down(mut self, node: &Node) {
         self.shutdown.notify_one();
         let reason = tokio::select! {
             biased;
             _ = self.task.join_next() => return,
-            _ = broker.node.quorum.ended() => "this node cannot read the metadata",
-            () = voters::majority_ended(broker) => "a majority of the controllers does not run",
+            _ = node.quorum.ended() => "this node cannot read the metadata",
+            () = voters::majority_ended(node) => "a majority of the controllers does not run",
             () = sleep(SHUTDOWN_MAX) => "the active controller did not confirm it in time",
         };
         tracing::info!("the broker stops without a controlled shutdown, because {reason}");
@@ -86,7 +93,9 @@ impl Heartbeats {
 }
 
 struct LifecycleShell {
-    broker: Arc<Broker>,
+    node: Arc<Node>,
+    membership: Arc<Membership>,
+    directories: Arc<Directories>,
     lifecycle: Lifecycle,
     channel: HeartbeatChannel,
     published: watch::Receiver<Arc<CommittedImage>>,
@@ -116,11 +125,11 @@ impl LifecycleShell {
     }
 
     fn now_ms(&self) -> i64 {
-        self.broker.node.host.clock.uptime_ms()
+        self.node.host.clock.uptime_ms()
     }
 
     fn is_registered(&self, image: &Image) -> bool {
-        self.broker.membership.incarnation.registration(image).is_some()
+        self.membership.incarnation.registration(image).is_some()
     }
 
     fn read_metadata(&mut self, published: Arc<CommittedImage>) {
@@ -133,7 +142,7 @@ impl LifecycleShell {
         if !broker_states(before).eq(broker_states(after)) {
             self.lifecycle.brokers_changed();
         }
-        let incarnation = self.broker.membership.incarnation;
+        let incarnation = self.membership.incarnation;
         if incarnation.is_unfenced(before)
             && !incarnation.is_unfenced(after)
             && self.lifecycle.state() == BrokerState::Running
@@ -144,10 +153,10 @@ impl LifecycleShell {
     }
 
     fn read_directories(&mut self) {
-        let directories = &self.broker.log_dirs.directories;
+        let directories = &self.directories;
         let failed = directories.opened().filter(|opened| opened.dir.failure().is_some());
         failed.for_each(|opened| self.lifecycle.directory_failed(opened.id));
-        self.lifecycle.cordon(directories.ids_of(&self.broker.node.config().logs.cordoned_dirs));
+        self.lifecycle.cordon(directories.ids_of(&self.node.config().logs.cordoned_dirs));
     }
 
     async fn wait(&mut self) {
@@ -155,9 +164,9 @@ impl LifecycleShell {
             biased;
             () = self.shutdown.notified() => self.lifecycle.shut_down(),
             () = self.channel.disconnected() => self.lifecycle.disconnected(self.now_ms()),
-            () = self.broker.membership.directory_failed.notified() => {}
+            () = self.membership.directory_failed.notified() => {}
             Ok(()) = self.published.changed() => {}
-            () = sleep_until(&self.broker, self.lifecycle.next_request_ms().unwrap_or(0)) => {}
+            () = sleep_until(&self.node, self.lifecycle.next_request_ms().unwrap_or(0)) => {}
         }
     }
 
@@ -179,9 +188,9 @@ impl LifecycleShell {
         self.lifecycle.registration_answered(response, self.now_ms());
         self.note_result(response.error_code.into());
         if let Some(epoch) = self.lifecycle.broker_epoch().filter(|_| response.error_code == ErrorCode::None.code()) {
-            self.broker.node.epoch.store(epoch, Ordering::Release);
+            self.node.epoch.store(epoch, Ordering::Release);
             self.epoch.send_replace(Some(epoch));
-            tracing::info!(broker = self.broker.node.id, epoch, cluster = %self.broker.node.cluster_id, "registered");
+            tracing::info!(broker = self.node.id, epoch, cluster = %self.node.cluster_id, "registered");
         }
     }
 
@@ -195,7 +204,7 @@ impl LifecycleShell {
     fn note_failure(&mut self, reason: &str) {
         let now_ms = self.now_ms();
         let is_lasting = now_ms - *self.failing_since_ms.get_or_insert(now_ms) >= QUIET_FAILURE_MS;
-        if is_lasting && self.warnings.admit(self.broker.node.host.clock.monotonic()).is_some() {
+        if is_lasting && self.warnings.admit(self.node.host.clock.monotonic()).is_some() {
             let request = if self.lifecycle.broker_epoch().is_some() { "heartbeat" } else { "registration" };
             tracing::warn!(reason, "the {request} of this broker fails; retrying");
         }
@@ -203,10 +212,9 @@ impl LifecycleShell {
 
     /// An unregistered broker continues to run, as in Apache Kafka. A service manager would otherwise restart and so register it.
     fn registration_lost(&self, image: &Image) {
-        let id = self.broker.node.id;
+        let id = self.node.id;
         match image.cluster.broker(id) {
             Some(_) => self
-                .broker
                 .membership
                 .fail(format!("another process has registered as broker {id}: give each node its own node.id")),
             None => {
@@ -216,7 +224,7 @@ impl LifecycleShell {
     }
 
     async fn finish(mut self) {
-        let membership = &self.broker.membership;
+        let membership = &self.membership;
         if let BrokerState::Failed(error) = self.lifecycle.state() {
             return membership.fail(format!(
                 "the broker could not register within initial.broker.registration.timeout.ms: {}",

@@ -1,8 +1,9 @@
-//! The membership of this node in its cluster (KIP-631). The crate `controller` has the rules.
+//! Layer 6: the membership of this node in its cluster (KIP-631). The crate `controller` has the rules.
 //!
 //! | module | task |
 //! |---|---|
 //! | `active_controller` | the sessions of all brokers and the periodic elections, while this node leads the quorum |
+//! | `assignments` | reports the directory of each replica, and failed directories |
 //! | `heartbeats`, `heartbeat_channel` | the registration, the heartbeats and the controlled shutdown of this broker |
 //! | `registration` | the registration requests, and the registration of this controller |
 //! | `single_node` | the faster start and stop of a cluster with one node |
@@ -26,7 +27,7 @@ use protocol::messages::RegisterBrokerRecord;
 use quorum::watch;
 use tokio::sync::Notify;
 
-use crate::Broker;
+use crate::node::Node;
 
 /// A process of a node.
 #[derive(Clone, Copy, Debug)]
@@ -73,8 +74,8 @@ impl Membership {
 }
 
 /// Sleeps until an uptime. Timers cannot wait for ever, so this returns after a day at the latest.
-async fn sleep_until(broker: &Broker, uptime_ms: i64) {
-    let pause_ms = uptime_ms.saturating_sub(broker.node.host.clock.uptime_ms()).min(24 * 60 * 60 * 1000);
+async fn sleep_until(node: &Node, uptime_ms: i64) {
+    let pause_ms = uptime_ms.saturating_sub(node.host.clock.uptime_ms()).min(24 * 60 * 60 * 1000);
     if pause_ms > 0 {
         tokio::time::sleep(Duration::from_millis(pause_ms.unsigned_abs())).await;
     }

@@ -7,46 +7,46 @@ use controller::Decision;
 use protocol::messages::BrokerRegistrationRequest;
 
 use super::registration;
-use crate::Broker;
-use crate::node::StartError;
+use crate::log_dirs::directories::Directories;
+use crate::node::{Node, StartError};
 
 /// Whether this node is the whole cluster. A single node keeps its leader epochs over a restart, which is safe only without followers.
-pub(crate) fn is_single(broker: &Broker) -> bool {
-    let image = &broker.node.quorum.image().image;
+pub(crate) fn is_single(node: &Node) -> bool {
+    let image = &node.quorum.image().image;
     let mut partitions = image.topics.iter().flat_map(|topic| topic.partitions());
-    broker.node.quorum.is_only_voter()
-        && image.cluster.brokers().all(|known| known.broker_id == broker.node.id)
+    node.quorum.is_only_voter()
+        && image.cluster.brokers().all(|known| known.broker_id == node.id)
         && partitions.all(|(_, partition)| partition.replicas.len() == 1)
 }
 
 /// Registers the node as broker and controller and unfences it. The controller decides all changes in a row, so that they share one flush.
 pub(crate) async fn register(
-    broker: &Broker,
+    node: &Node,
+    directories: &Directories,
     request: &BrokerRegistrationRequest,
     controllers: &[Listener],
 ) -> Result<(), StartError> {
-    let (id, cluster_id, incarnation_id) = (broker.node.id, &broker.node.cluster_id, request.incarnation_id);
-    let cordoned = broker.log_dirs.directories.ids_of(&broker.node.config().logs.cordoned_dirs);
+    let (id, cluster_id, incarnation_id) = (node.id, &node.cluster_id, request.incarnation_id);
+    let cordoned = directories.ids_of(&node.config().logs.cordoned_dirs);
     let end_points = registration::controller_endpoints(controllers);
     let controller =
-        broker.node.change(|context, _| controller::register_controller(context.image, id, incarnation_id, end_points));
+        node.change(|context, _| controller::register_controller(context.image, id, incarnation_id, end_points));
     // The previous process with this node id has ended, because this process holds the lock of the log directory.
-    let fenced = broker.node.change(|context, _| match context.image.cluster.broker(id) {
+    let fenced = node.change(|context, _| match context.image.cluster.broker(id) {
         Some(known) => controller::fence_broker(context.image, id, known.broker_epoch),
         None => Decision::unchanged(Ok(())),
     });
-    let registered = broker
-        .node
+    let registered = node
         .change(|context, next_offset| controller::register_broker(context.image, cluster_id, request, next_offset));
-    let reassigned = broker.node.change(|context, _| match context.image.cluster.broker(id) {
+    let reassigned = node.change(|context, _| match context.image.cluster.broker(id) {
         Some(known) => controller::set_online_directories(context, id, known.broker_epoch, &request.log_dirs),
         None => Decision::unchanged(Ok(0)),
     });
-    let cordoned = broker.node.change(|context, _| match context.image.cluster.broker(id) {
+    let cordoned = node.change(|context, _| match context.image.cluster.broker(id) {
         Some(known) => controller::cordon_directories(context.image, id, known.broker_epoch, &cordoned),
         None => Decision::unchanged(Ok(())),
     });
-    let unfenced = broker.node.change(|context, _| match context.image.cluster.broker(id) {
+    let unfenced = node.change(|context, _| match context.image.cluster.broker(id) {
         Some(known) => controller::unfence_broker(context, id, known.broker_epoch),
         None => Decision::unchanged(Ok(())),
     });
@@ -67,14 +67,14 @@ pub(crate) async fn register(
             "some partitions are offline because their log directories are missing: restore the directories or delete the topics"
         );
     }
-    broker.node.epoch.store(epoch, Ordering::Release);
+    node.epoch.store(epoch, Ordering::Release);
     Ok(())
 }
 
 /// Fences this broker in the metadata. Failures are only logged, because registration at the next start does the same.
-pub(crate) async fn leave(broker: &Broker) {
-    let (id, epoch) = (broker.node.id, broker.node.epoch());
-    let left = broker.node.change(|context, _| controller::fence_broker(context.image, id, epoch)).await;
+pub(crate) async fn leave(node: &Node) {
+    let (id, epoch) = (node.id, node.epoch());
+    let left = node.change(|context, _| controller::fence_broker(context.image, id, epoch)).await;
     match left {
         Ok(Ok(())) => {}
         Ok(Err(refusal)) => {

@@ -10,7 +10,7 @@ use protocol::messages::DescribeClusterRequest;
 use quorum::{Address, OtherVoters, VoterStatus};
 use tokio::time::{sleep, timeout};
 
-use crate::Broker;
+use crate::node::Node;
 use crate::node::outgoing::Route;
 
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -25,13 +25,13 @@ const OBSERVER_WARNING_INTERVAL: Duration = Duration::from_secs(600);
 /// The endpoint type of controllers in DescribeCluster.
 const CONTROLLERS: i8 = 2;
 
-fn probe_options(broker: &Broker) -> ClientOptions {
-    broker.node.client_options(Route::Controller, broker.node.id.to_string(), PROBE_TIMEOUT)
+fn probe_options(node: &Node) -> ClientOptions {
+    node.client_options(Route::Controller, node.id.to_string(), PROBE_TIMEOUT)
 }
 
 /// Whether no process serves a controller's address.
-pub(super) async fn has_ended(broker: &Broker, address: &Address) -> bool {
-    let options = probe_options(broker);
+pub(super) async fn has_ended(node: &Node, address: &Address) -> bool {
+    let options = probe_options(node);
     let is_plaintext = options.security.is_plaintext();
     Connection::open(&address.to_string(), options).await.is_err_and(|error| shows_end(&error, is_plaintext))
 }
@@ -46,11 +46,11 @@ fn shows_end(error: &ClientError, is_plaintext: bool) -> bool {
 }
 
 /// Waits until so many controllers have ended that the others cannot commit a change.
-pub(crate) async fn majority_ended(broker: &Broker) {
+pub(crate) async fn majority_ended(node: &Node) {
     loop {
         sleep(STOP_INTERVAL).await;
-        let voters = broker.node.quorum.other_voters().await.unwrap_or_default();
-        let ended = join_all(voters.nodes.iter().map(|(_, address)| has_ended(broker, address))).await;
+        let voters = node.quorum.other_voters().await.unwrap_or_default();
+        let ended = join_all(voters.nodes.iter().map(|(_, address)| has_ended(node, address))).await;
         if ended.into_iter().filter(|has_ended| *has_ended).count() > voters.failures_max {
             return;
         }
@@ -58,13 +58,13 @@ pub(crate) async fn majority_ended(broker: &Broker) {
 }
 
 /// Logs periodically for which controllers this node waits. Returns only with a reason why the wait cannot end.
-pub(crate) async fn explain_wait(broker: &Broker, on_wait: Option<fn(&str)>) -> String {
+pub(crate) async fn explain_wait(node: &Node, on_wait: Option<fn(&str)>) -> String {
     sleep(FIRST_REPORT).await;
     loop {
-        let voters = broker.node.quorum.other_voters().await.unwrap_or_default();
+        let voters = node.quorum.other_voters().await.unwrap_or_default();
         let cluster_ids =
-            join_all(voters.nodes.iter().map(|(_, address)| cluster_id_at(address, probe_options(broker)))).await;
-        let status = match diagnose(&broker.node.cluster_id, &voters, &cluster_ids) {
+            join_all(voters.nodes.iter().map(|(_, address)| cluster_id_at(address, probe_options(node)))).await;
+        let status = match diagnose(&node.cluster_id, &voters, &cluster_ids) {
             Ok(status) => status,
             Err(reason) => return reason,
         };
@@ -75,9 +75,9 @@ pub(crate) async fn explain_wait(broker: &Broker, on_wait: Option<fn(&str)>) -> 
 }
 
 /// Warns periodically while this controller is an observer, because its operator may rely on its vote.
-pub(crate) async fn warn_while_observer(broker: Arc<Broker>) {
-    let _ = broker.node.quorum.caught_up().await;
-    let mut status = broker.node.quorum.voter_status();
+pub(crate) async fn warn_while_observer(node: Arc<Node>) {
+    let _ = node.quorum.caught_up().await;
+    let mut status = node.quorum.voter_status();
     while status.wait_for(|status| *status == VoterStatus::Observer).await.is_ok() {
         let mut pause = OBSERVER_QUIET;
         while timeout(pause, status.wait_for(|status| *status != VoterStatus::Observer)).await.is_err() {

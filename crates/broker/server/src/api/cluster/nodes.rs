@@ -60,7 +60,7 @@ impl Handle for ControllerRegistrationRequest {
 impl Handle for BrokerRegistrationRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
         let broker = Arc::clone(broker);
-        call.working(async move { active_controller::register(&broker, &self).await })
+        call.working(async move { active_controller::register(&broker.node, &broker.membership, &self).await })
     }
 }
 
@@ -69,6 +69,8 @@ impl Handle for BrokerHeartbeatRequest {
         let is_yeoul = call.peer.software.get().is_some_and(|software| software.name == "yeoul");
         let connection = HeartbeatConnection { id: call.peer.connection_id, is_yeoul };
         let broker = Arc::clone(broker);
-        call.working(async move { active_controller::heartbeat(&broker, &self, connection).await })
+        call.working(
+            async move { active_controller::heartbeat(&broker.node, &broker.membership, &self, connection).await },
+        )
     }
 }
