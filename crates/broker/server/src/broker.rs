@@ -43,7 +43,7 @@ pub struct Broker {
     pub(crate) partitions: Arc<Partitions>,
     pub(crate) replicas: Arc<Replicas>,
     pub(crate) log_dirs: Arc<LogDirs>,
-    pub(crate) moves: Moves,
+    pub(crate) moves: Arc<Moves>,
     pub(crate) groups: Arc<Groups>,
     pub(crate) transactions: Arc<Transactions>,
     pub(crate) share_states: Arc<ShareStates>,
@@ -59,7 +59,7 @@ pub struct Broker {
     pub(crate) automatic_topics: AutomaticTopics,
     pub(crate) producer_ids: ProducerIds,
     pub(crate) client_state: ClientState,
-    pub(crate) fetch_sessions: FetchSessions,
+    pub(crate) fetch_sessions: Arc<FetchSessions>,
     pub(crate) deliveries: Deliveries,
     pub(crate) client_metrics: ClientMetrics,
     /// None if the audit trail is off.

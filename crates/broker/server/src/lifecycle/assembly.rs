@@ -39,7 +39,6 @@ use crate::node::memory::{MemoryShares, inflated_bytes};
 use crate::node::outgoing::{Outgoing, Route};
 use crate::node::{Node, StartError};
 use crate::partitions::fetch_sessions::FetchSessions;
-use crate::partitions::moves::Moves;
 use crate::partitions::replication::Replicas;
 use crate::security::access::Authorizer;
 use crate::security::audit::AuditTrail;
@@ -176,7 +175,7 @@ impl Assembly<'_> {
                 producers: ProducerMemory::new(Arc::clone(&client_state.producer_ids)),
                 bypass_page_cache: options.destage == DestageMode::Direct,
             }),
-            moves: Moves::default(),
+            moves: Arc::default(),
             groups: Arc::new(Groups::limited(
                 host.clone(),
                 groups::empty_state(&config),
@@ -202,10 +201,10 @@ impl Assembly<'_> {
             timestamp_lookups: Arc::new(tokio::sync::Semaphore::new(TIMESTAMP_LOOKUPS_MAX)),
             automatic_topics: Default::default(),
             producer_ids: ProducerIds::default(),
-            fetch_sessions: FetchSessions::new(
+            fetch_sessions: Arc::new(FetchSessions::new(
                 config.limits.fetch_sessions_max,
                 Arc::clone(&client_state.fetch_sessions),
-            ),
+            )),
             client_state,
 
             deliveries: Default::default(),

@@ -191,13 +191,13 @@ impl Server {
         if broker.node.quorum.is_only_voter() {
             group_replicas::warn_at_start(&broker);
         }
-        self.movers = Mover::start(&broker)?;
+        self.movers = Mover::start(&broker.node, &broker.log_dirs.directories, &broker.moves)?;
         self.retention =
             Some(retention::spawn(self.log_dirs(), &broker.node.config().logs, broker.node.stopping.clone()));
         producer_expiry::start(&broker.node, &broker.log_dirs);
         producer_memory::start(&broker.node, &broker.log_dirs);
-        fetch_sessions::expiry::start(&broker);
-        replication::start(&broker);
+        fetch_sessions::expiry::start(&broker.node, &broker.fetch_sessions);
+        replication::start(&broker.node, &broker.replicas, &broker.log_dirs.directories);
         crate::coordinators::groups::start(&broker);
         transactions::start(&broker);
         crate::coordinators::share::coordinators::start(&broker);

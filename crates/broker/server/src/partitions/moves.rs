@@ -1,7 +1,7 @@
 //! Moves replicas between log directories while they are written to (KIP-113, KIP-858).
 //!
 //! A thread copies the records below the high watermark, about 1 MiB at a time. When the copy has nearly caught up, the thread blocks appends to the
-//! original, copies the rest, and reports the new directory to the controller. This commits the move: the [publisher](crate::lifecycle::publisher)
+//! original, copies the rest, and reports the new directory to the controller. This commits the move: the publisher
 //! then replaces the original with the copy, at once or after a crash.
 
 use std::collections::VecDeque;
@@ -16,10 +16,9 @@ use storage::{AppendError, Log, StorageError, Throttle, TopicIdPartition, TopicP
 use thiserror::Error;
 use tokio::runtime::Handle;
 
-use crate::Broker;
-use crate::log_dirs::directories::OpenDirectory;
+use crate::log_dirs::directories::{Directories, OpenDirectory};
 use crate::log_dirs::replica_log::ReplicaLog;
-use crate::node::ChangeError;
+use crate::node::{ChangeError, Node};
 
 /// Appends to the original are blocked once fewer bytes than this remain to be copied. Appends in the meantime can add some.
 const FINAL_COPY_BYTES_MAX: usize = 128 * 1024;
@@ -141,7 +140,12 @@ impl Moves {
 
 /// Starts the move of a replica to another log directory, or cancels a move if the replica is already there. The copy exists when this
 /// returns. Blocks on the disk.
-pub(crate) fn begin(broker: &Broker, original: &ReplicaLog, to: &OpenDirectory) -> Result<(), ErrorCode> {
+pub(crate) fn begin(
+    moves: &Moves,
+    directories: &Directories,
+    original: &ReplicaLog,
+    to: &OpenDirectory,
+) -> Result<(), ErrorCode> {
     let id = original.log.id();
     let name = id.topic_partition();
     let stays = original.directory == to.id;
@@ -151,9 +155,9 @@ pub(crate) fn begin(broker: &Broker, original: &ReplicaLog, to: &OpenDirectory) 
             error.code()
         })?;
     }
-    let is_moving = stays && broker.log_dirs.directories.online().any(|other| other.dir.future_log(&name).is_some());
+    let is_moving = stays && directories.online().any(|other| other.dir.future_log(&name).is_some());
     if !stays || is_moving {
-        broker.moves.set(Move { partition: name, topic_id: id.topic_id, to: (!stays).then_some(to.id) });
+        moves.set(Move { partition: name, topic_id: id.topic_id, to: (!stays).then_some(to.id) });
     }
     Ok(())
 }
@@ -201,16 +205,27 @@ impl MoveError {
 /// The state of a thread that moves replicas.
 #[derive(Clone)]
 pub(crate) struct Mover {
-    broker: Arc<Broker>,
+    node: Arc<Node>,
+    directories: Arc<Directories>,
+    moves: Arc<Moves>,
     runtime: Handle,
 }
 
 impl Mover {
     /// Starts `num.replica.alter.log.dirs.threads` threads. Must be called within a tokio runtime.
-    pub(crate) fn start(broker: &Arc<Broker>) -> std::io::Result<Vec<JoinHandle<()>>> {
-        let mover = Mover { broker: Arc::clone(broker), runtime: Handle::current() };
+    pub(crate) fn start(
+        node: &Arc<Node>,
+        directories: &Arc<Directories>,
+        moves: &Arc<Moves>,
+    ) -> std::io::Result<Vec<JoinHandle<()>>> {
+        let mover = Mover {
+            node: Arc::clone(node),
+            directories: Arc::clone(directories),
+            moves: Arc::clone(moves),
+            runtime: Handle::current(),
+        };
         mover.resume();
-        let threads = broker.node.config().logs.moving_threads.unwrap_or(broker.log_dirs.directories.all().len());
+        let threads = node.config().logs.moving_threads.unwrap_or(directories.all().len());
         let spawn = |number: usize| {
             let mover = mover.clone();
             threads::spawn(&format!("yeoul-mover-{number}"), move || mover.run())
@@ -220,7 +235,7 @@ impl Mover {
 
     /// Processes moves until the broker stops.
     fn run(self) {
-        let moves = &self.broker.moves;
+        let moves = &self.moves;
         while let Some(current) = moves.next(|| self.throttle_wait(0)) {
             match self.advance(&current) {
                 Ok(None) => moves.finish(&current),
@@ -244,34 +259,34 @@ impl Mover {
 
     /// Resumes the moves that were unfinished at the last shutdown.
     fn resume(&self) {
-        for opened in self.broker.log_dirs.directories.online() {
+        for opened in self.directories.online() {
             for copy in opened.dir.future_logs() {
                 let (partition, topic_id) = (copy.id().topic_partition(), copy.id().topic_id);
-                self.broker.moves.set(Move { partition, topic_id, to: Some(opened.id) });
+                self.moves.set(Move { partition, topic_id, to: Some(opened.id) });
             }
         }
     }
 
     /// Returns how long copying must pause after this many more bytes (`replica.alter.log.dirs.io.max.bytes.per.second`).
     fn throttle_wait(&self, copied: usize) -> Duration {
-        let rate = self.broker.node.config().logs.moving_bytes_per_second_max;
-        self.broker.moves.copy_rate.lock().note(self.broker.node.host.clock.monotonic(), copied, rate)
+        let rate = self.node.config().logs.moving_bytes_per_second_max;
+        self.moves.copy_rate.lock().note(self.node.host.clock.monotonic(), copied, rate)
     }
 
     /// Performs the next step of a move. Returns the number of copied bytes, or none if the move is finished.
     fn advance(&self, current: &Move) -> Result<Option<usize>, MoveError> {
         let Move { partition: name, topic_id, to } = current;
         // The previous move is committed, but the publisher waits for a leader or for space. It still needs that copy.
-        if ReplicaLog::find(&self.broker.node, &self.broker.log_dirs.directories, name)
+        if ReplicaLog::find(&self.node, &self.directories, name)
             .is_some_and(|original| self.awaits_publisher(&original))
         {
             return Err(StorageError::Closed.into());
         }
         self.delete_copies(name, *to)?;
         // Search first, so that the metadata is new enough to explain a missing original.
-        let original = ReplicaLog::find(&self.broker.node, &self.broker.log_dirs.directories, name)
-            .filter(|found| found.log.id().topic_id == *topic_id);
-        let directories = &self.broker.log_dirs.directories;
+        let original =
+            ReplicaLog::find(&self.node, &self.directories, name).filter(|found| found.log.id().topic_id == *topic_id);
+        let directories = &self.directories;
         let to = to.and_then(|id| directories.online().find(|opened| opened.id == id));
         let Some(to) = to.filter(|_| self.is_replica(current)) else {
             self.delete_copies(name, None)?;
@@ -295,15 +310,15 @@ impl Mover {
 
     /// Whether the committed metadata assigns the partition to this broker.
     fn is_replica(&self, Move { partition, topic_id, .. }: &Move) -> bool {
-        let committed = self.broker.node.quorum.image();
+        let committed = self.node.quorum.image();
         let known = committed.image.topics.by_id(*topic_id).and_then(|topic| topic.partition(partition.partition));
-        known.is_some_and(|known| known.replicas.contains(&self.broker.node.id))
+        known.is_some_and(|known| known.replicas.contains(&self.node.id))
     }
 
     /// Whether the publisher may replace the original with a copy. After a restart, only the metadata shows this.
     fn awaits_publisher(&self, original: &ReplicaLog) -> bool {
         let name = original.log.id().topic_partition();
-        let mut others = self.broker.log_dirs.directories.online().filter(|opened| opened.id != original.directory);
+        let mut others = self.directories.online().filter(|opened| opened.id != original.directory);
         original.log.is_frozen()
             || others.any(|opened| opened.id == original.assigned && opened.dir.future_log(&name).is_some())
     }
@@ -325,8 +340,8 @@ impl Mover {
     /// Blocks appends to the original, copies the rest, and reports the new directory to the controller.
     fn switch(&self, original: &Arc<Log>, copy: &Arc<Log>, to: &OpenDirectory) -> Result<(), MoveError> {
         // The log stays frozen until a controller responds, so do not start while none does.
-        if !self.broker.node.is_active_controller() {
-            self.wait_for(|broker| async move { broker.node.catch_up().await })??;
+        if !self.node.is_active_controller() {
+            self.wait_for(|node| async move { node.catch_up().await })??;
         }
         let frozen = original.freeze();
         let complete = || {
@@ -347,8 +362,8 @@ impl Mover {
     fn assign(&self, original: &Log, to: &OpenDirectory) -> Result<(), MoveError> {
         let mut is_unknown = false;
         loop {
-            let request = assignment(&self.broker, original.id(), to.id);
-            match self.wait_for(|broker| report(broker, request))? {
+            let request = assignment(&self.node, original.id(), to.id);
+            match self.wait_for(|node| report(node, request))? {
                 Err(error) if error.is_undecided() => return Err(error),
                 Err(error @ MoveError::Change(ChangeError::Quorum(QuorumError::DiskFull(_)))) if !is_unknown => {
                     return Err(error);
@@ -359,26 +374,26 @@ impl Mover {
                 outcome => return outcome,
             }
             is_unknown = true;
-            self.broker.moves.pause(RETRY);
-            if self.broker.moves.state.lock().is_stopping {
+            self.moves.pause(RETRY);
+            if self.moves.state.lock().is_stopping {
                 return Err(ChangeError::Stopping.into());
             }
         }
     }
 
     /// Runs a task and blocks this thread until it ends.
-    fn wait_for<F>(&self, task: impl FnOnce(Arc<Broker>) -> F) -> Result<F::Output, ChangeError>
+    fn wait_for<F>(&self, task: impl FnOnce(Arc<Node>) -> F) -> Result<F::Output, ChangeError>
     where
         F: Future<Output: Send> + Send + 'static,
     {
-        let (task, (sender, output)) = (task(Arc::clone(&self.broker)), channel());
+        let (task, (sender, output)) = (task(Arc::clone(&self.node)), channel());
         self.runtime.spawn(async move { drop(sender.send(task.await)) });
         output.recv().map_err(|_| ChangeError::Stopping)
     }
 
     /// Deletes the copies of a partition in all directories except one. Returns only the errors that a retry can overcome.
     fn delete_copies(&self, partition: &TopicPartition, except: Option<Uuid>) -> Result<(), MoveError> {
-        for opened in self.broker.log_dirs.directories.online().filter(|opened| Some(opened.id) != except) {
+        for opened in self.directories.online().filter(|opened| Some(opened.id) != except) {
             match opened.dir.delete_future_log(partition).map_err(MoveError::from) {
                 Err(error) if error.is_retriable() => return Err(error),
                 Err(error) => tracing::warn!(%partition, %error, "cannot delete the copy of a cancelled move"),
@@ -389,18 +404,18 @@ impl Mover {
     }
 }
 
-fn assignment(broker: &Broker, id: &TopicIdPartition, directory: Uuid) -> AssignReplicasToDirsRequest {
+fn assignment(node: &Node, id: &TopicIdPartition, directory: Uuid) -> AssignReplicasToDirsRequest {
     let assignment = controller::Assignment { topic_id: id.topic_id, partition: id.partition, directory };
-    controller::assignment_request(broker.node.id, broker.node.epoch(), vec![assignment])
+    controller::assignment_request(node.id, node.epoch(), vec![assignment])
 }
 
 /// Reports the new directory, and waits until the publisher has replaced the original with the copy.
-async fn report(broker: Arc<Broker>, request: AssignReplicasToDirsRequest) -> Result<(), MoveError> {
-    let response = if broker.node.is_active_controller() {
-        broker.node.change(|context, _| controller::assign_replicas_to_dirs(context, &request)).await?
+async fn report(node: Arc<Node>, request: AssignReplicasToDirsRequest) -> Result<(), MoveError> {
+    let response = if node.is_active_controller() {
+        node.change(|context, _| controller::assign_replicas_to_dirs(context, &request)).await?
     } else {
-        let response = broker.node.ask_controller(&request).await?;
-        broker.node.catch_up().await?;
+        let response = node.ask_controller(&request).await?;
+        node.catch_up().await?;
         response
     };
     let mut codes = Vec::new();

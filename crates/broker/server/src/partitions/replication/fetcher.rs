@@ -23,8 +23,8 @@ use super::fetch_plan::{FAILURES_BEFORE_WARNING, FetchPlan, NextFetch, Producers
 use super::lanes::Lane;
 use super::local_replica::DiskWork;
 use super::move_pace::REPORT_INTERVAL;
-use super::{LocalReplica, PartitionId, by_topic, truncations};
-use crate::Broker;
+use super::{LocalReplica, PartitionId, Replicas, by_topic, truncations};
+use crate::node::Node;
 use crate::node::inbox::Inbox;
 use crate::node::outgoing::Route;
 use crate::partitions::small_parts::SmallParts;
@@ -87,7 +87,8 @@ struct Answered {
 }
 
 struct Fetcher {
-    broker: Arc<Broker>,
+    node: Arc<Node>,
+    replicas: Arc<Replicas>,
     id: FetcherId,
     plan: FetchPlan,
     /// A connection without a request in flight.
@@ -101,16 +102,16 @@ struct Fetcher {
 }
 
 /// Runs until it is canceled.
-pub(super) async fn run(broker: Arc<Broker>, id: FetcherId, inbox: Arc<FetcherInbox>) {
-    let plan = FetchPlan::new(broker.node.config().replication.clone());
+pub(super) async fn run(node: Arc<Node>, replicas: Arc<Replicas>, id: FetcherId, inbox: Arc<FetcherInbox>) {
+    let plan = FetchPlan::new(node.config().replication.clone());
     let mut fetcher =
-        Fetcher { broker, id, plan, connection: None, failures: 0, work: None, next_report: Duration::ZERO };
+        Fetcher { node, replicas, id, plan, connection: None, failures: 0, work: None, next_report: Duration::ZERO };
     let mut was_interrupted = false;
     loop {
         let mut request = fetcher.next_request(&inbox).await;
         // The leader holds a request for `replica.fetch.wait.max.ms`. Producers of a new partition must not wait that long, so a change
         // interrupts the request. The next request is not held and has time to complete, so that frequent changes cannot starve the fetcher.
-        let grace = fetcher.broker.node.config().replication.fetch_wait_max * u32::from(was_interrupted);
+        let grace = fetcher.node.config().replication.fetch_wait_max * u32::from(was_interrupted);
         if was_interrupted {
             request.max_wait_ms = 0;
         }
@@ -137,7 +138,7 @@ impl Fetcher {
     async fn next_request(&mut self, inbox: &FetcherInbox) -> FetchRequest {
         loop {
             let allowed_bytes = self.wait_for_quota().await;
-            let (now, changes) = (self.broker.node.host.clock.monotonic(), inbox.take());
+            let (now, changes) = (self.node.host.clock.monotonic(), inbox.take());
             let producers = changes.values().flatten().map(|next| next.producers).max().unwrap_or(Producers::Idle);
             let is_slow = producers == Producers::Outpacing;
             for (id, next) in changes {
@@ -167,7 +168,7 @@ impl Fetcher {
 
     /// Returns the time until the turn of a reassignment. The fetchers of all lanes report their producers.
     fn pause_for(&mut self, producers: Producers, now: Duration) -> Duration {
-        let pace = &self.broker.replicas.move_pace;
+        let pace = &self.replicas.move_pace;
         if producers != Producers::Idle && self.next_report <= now {
             self.next_report = now + REPORT_INTERVAL;
             pace.lock().note_producers(now);
@@ -177,20 +178,20 @@ impl Fetcher {
     }
 
     fn response_bytes_max(&self, has_slow_replica: bool) -> i32 {
-        let config = &self.broker.node.config().replication;
+        let config = &self.node.config().replication;
         let is_small = matches!(self.id.lane, Lane::Reassignment | Lane::Throttled) && !has_slow_replica;
         config.fetch_response_bytes_max.min(if is_small { config.fetch_partition_bytes_max } else { i32::MAX })
     }
 
     fn throttled_rate(&self) -> Option<u64> {
-        (self.id.lane == Lane::Throttled).then(|| self.broker.node.config().replication.follower_throttled_rate)?
+        (self.id.lane == Lane::Throttled).then(|| self.node.config().replication.follower_throttled_rate)?
     }
 
     /// Returns the bytes that the throttle allows for the next response.
     async fn wait_for_quota(&self) -> i32 {
         while let Some(rate) = self.throttled_rate() {
-            let now = self.broker.node.host.clock.monotonic();
-            let allowance = self.broker.replicas.follower_quota.lock().allowance(self.id, now, rate);
+            let now = self.node.host.clock.monotonic();
+            let allowance = self.replicas.follower_quota.lock().allowance(self.id, now, rate);
             match allowance {
                 Allowance::Bytes(bytes) => return i32::try_from(bytes).unwrap_or(i32::MAX),
                 Allowance::After(delay) => tokio::time::sleep(delay.min(RATE_CHECK_INTERVAL)).await,
@@ -216,11 +217,11 @@ impl Fetcher {
 
     /// Adds the broker epoch (KIP-903), and the log start offsets that became durable after the replicas chose their positions.
     fn complete(&self, request: &mut FetchRequest) -> Result<(), Failure> {
-        let replica_epoch = Some(self.broker.node.epoch()).filter(|epoch| *epoch >= 0).ok_or(Failure::Unregistered)?;
-        request.replica_state = ReplicaState { replica_id: self.broker.node.id, replica_epoch };
+        let replica_epoch = Some(self.node.epoch()).filter(|epoch| *epoch >= 0).ok_or(Failure::Unregistered)?;
+        request.replica_state = ReplicaState { replica_id: self.node.id, replica_epoch };
         for topic in &mut request.topics {
             for partition in &mut topic.partitions {
-                let replica = self.broker.replicas.get((topic.topic_id, partition.partition));
+                let replica = self.replicas.get((topic.topic_id, partition.partition));
                 replica.inspect(|replica| add_offsets(partition, &replica.log()));
             }
         }
@@ -228,12 +229,11 @@ impl Fetcher {
     }
 
     async fn connect(&self) -> Result<Connection, Failure> {
-        let (config, committed) = (self.broker.node.config(), self.broker.node.quorum.image());
-        let address = self.broker.node.inter_broker_address(&committed, self.id.leader);
+        let (config, committed) = (self.node.config(), self.node.quorum.image());
+        let address = self.node.inter_broker_address(&committed, self.id.leader);
         let address = address.ok_or_else(|| Failure::NoListener(config.network.inter_broker_listener.clone()))?;
-        let client_id = format!("broker-{}-fetcher-{}", self.broker.node.id, self.id.number);
-        let mut options =
-            self.broker.node.client_options(Route::InterBroker, client_id, config.replication.socket_timeout);
+        let client_id = format!("broker-{}-fetcher-{}", self.node.id, self.id.number);
+        let mut options = self.node.client_options(Route::InterBroker, client_id, config.replication.socket_timeout);
         // The first batch of a response can exceed `replica.fetch.response.max.bytes`.
         let requested = usize::try_from(config.replication.fetch_response_bytes_max).unwrap_or(0);
         options.response_bytes_max += requested.max(config.limits.request_bytes_max);
@@ -257,8 +257,8 @@ impl Fetcher {
         let frame_bytes = sizes.clone().sum();
         let mut small_parts = SmallParts::new(frame_bytes, sizes);
         if let Some(rate) = self.throttled_rate() {
-            let now = self.broker.node.host.clock.monotonic();
-            self.broker.replicas.follower_quota.lock().record(self.id, now, rate, frame_bytes);
+            let now = self.node.host.clock.monotonic();
+            self.replicas.follower_quota.lock().record(self.id, now, rate, frame_bytes);
         }
         let mut answers = Vec::new();
         for topic in response.responses {
@@ -275,7 +275,7 @@ impl Fetcher {
 
     /// Returns a replica, unless it was deleted or has moved to another log directory.
     fn replica(&self, id: PartitionId) -> Option<Arc<LocalReplica>> {
-        self.broker.replicas.get(id).filter(|replica| replica.directory().id == self.id.directory)
+        self.replicas.get(id).filter(|replica| replica.directory().id == self.id.directory)
     }
 
     /// OFFSET_OUT_OF_RANGE contains no offsets, so the follower asks for them. If that fails, the answer remains an error.
@@ -304,7 +304,7 @@ impl Fetcher {
             )
         });
         let topics = by_topic(partitions, |name, partitions| ListOffsetsTopic { name, partitions });
-        let request = ListOffsetsRequest { replica_id: self.broker.node.id, topics, ..Default::default() };
+        let request = ListOffsetsRequest { replica_id: self.node.id, topics, ..Default::default() };
         let mut offsets = BTreeMap::new();
         let Some(connection) = &self.connection else { return offsets };
         for topic in connection.call(&request).await.unwrap_or_default().topics {

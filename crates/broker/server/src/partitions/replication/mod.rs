@@ -39,8 +39,8 @@ pub(crate) use self::local_replica::{LocalReplica, Role};
 use self::move_pace::MovePace;
 use self::proposals::Proposal;
 pub(crate) use self::truncations::complete as complete_truncation;
-use crate::Broker;
-use crate::log_dirs::directories::OpenDirectory;
+use crate::log_dirs::directories::{Directories, OpenDirectory};
+use crate::node::Node;
 use crate::node::inbox::Inbox;
 
 /// The longest interval between two checks for lagging followers.
@@ -161,46 +161,51 @@ impl Replicas {
 }
 
 /// Runs the tasks of the replication until the broker stops.
-pub(crate) fn start(broker: &Arc<Broker>) {
-    broker.node.config().replication.selector.warning().inspect(|warning| tracing::warn!("{warning}"));
-    let (broker, mut stopping) = (Arc::clone(broker), broker.node.stopping.clone());
+pub(crate) fn start(node: &Arc<Node>, replicas: &Arc<Replicas>, directories: &Arc<Directories>) {
+    node.config().replication.selector.warning().inspect(|warning| tracing::warn!("{warning}"));
+    let (node, replicas, directories) = (Arc::clone(node), Arc::clone(replicas), Arc::clone(directories));
+    let mut stopping = node.stopping.clone();
     tokio::spawn(async move {
-        let requests = join3(start_fetchers(&broker), proposals::run(&broker), withdrawals::run(&broker));
+        let requests = join3(
+            start_fetchers(&node, &replicas),
+            proposals::run(&node, &replicas),
+            withdrawals::run(&node, &replicas),
+        );
         tokio::select! {
             biased;
             _ = stopping.wait_for(|stopping| *stopping) => {}
-            _ = join3(requests, tick(&broker), store_high_watermarks(&broker)) => {}
+            _ = join3(requests, tick(&node, &replicas), store_high_watermarks(&node, &replicas, &directories)) => {}
         }
-        broker.replicas.all().iter().for_each(|replica| replica.retire());
+        replicas.all().iter().for_each(|replica| replica.retire());
     });
 }
 
-async fn start_fetchers(broker: &Arc<Broker>) {
-    let (mut tasks, new_fetchers) = (JoinSet::new(), &broker.replicas.shared.new_fetchers);
+async fn start_fetchers(node: &Arc<Node>, replicas: &Arc<Replicas>) {
+    let (mut tasks, new_fetchers) = (JoinSet::new(), &replicas.shared.new_fetchers);
     loop {
         new_fetchers.filled().await;
         for (id, inbox) in new_fetchers.take() {
-            tasks.spawn(fetcher::run(Arc::clone(broker), id, inbox));
+            tasks.spawn(fetcher::run(Arc::clone(node), Arc::clone(replicas), id, inbox));
         }
     }
 }
 
-async fn tick(broker: &Broker) {
-    let interval = (broker.node.config().replication.lag_time_max / 2).clamp(INTERVAL_MIN, TICK_MAX);
+async fn tick(node: &Node, replicas: &Replicas) {
+    let interval = (node.config().replication.lag_time_max / 2).clamp(INTERVAL_MIN, TICK_MAX);
     loop {
         tokio::time::sleep(interval).await;
-        broker.replicas.all().iter().for_each(|replica| replica.tick());
+        replicas.all().iter().for_each(|replica| replica.tick());
     }
 }
 
 /// After a crash, consumers can read up to the stored high watermark even while the partition has too few in-sync replicas.
-async fn store_high_watermarks(broker: &Broker) {
+async fn store_high_watermarks(node: &Node, replicas: &Replicas, directories: &Directories) {
     loop {
-        tokio::time::sleep(broker.node.config().replication.high_watermark_checkpoint_interval.max(INTERVAL_MIN)).await;
-        if broker.replicas.by_id.read().is_empty() {
+        tokio::time::sleep(node.config().replication.high_watermark_checkpoint_interval.max(INTERVAL_MIN)).await;
+        if replicas.by_id.read().is_empty() {
             continue;
         }
-        let dirs: Vec<_> = broker.log_dirs.directories.online().map(|opened| Arc::clone(&opened.dir)).collect();
+        let dirs: Vec<_> = directories.online().map(|opened| Arc::clone(&opened.dir)).collect();
         for dir in dirs {
             // An older checkpoint is valid too, and the directory reports a failed disk itself.
             let _ = quorum::spawn_blocking(move || dir.store_high_watermarks()).await;

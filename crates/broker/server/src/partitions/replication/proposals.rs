@@ -8,8 +8,8 @@ use protocol::messages::alter_partition_request::{BrokerState, PartitionData, To
 use protocol::messages::{AlterPartitionRequest, AlterPartitionResponse};
 use replica::{AlteredIsr, IsrMember};
 
-use super::{PartitionId, by_topic};
-use crate::Broker;
+use super::{PartitionId, Replicas, by_topic};
+use crate::node::Node;
 
 /// The delay after an error, because a leader repeats its proposal at once.
 const RETRY: Duration = Duration::from_millis(50);
@@ -25,12 +25,12 @@ pub(super) struct Proposal {
 }
 
 /// Sends a request at a time. The proposals that arrive in the meantime share the next request.
-pub(super) async fn run(broker: &Broker) {
-    let inbox = &broker.replicas.shared.proposals;
+pub(super) async fn run(node: &Node, replicas: &Replicas) {
+    let inbox = &replicas.shared.proposals;
     loop {
         inbox.filled().await;
         for proposals in Vec::from_iter(inbox.take()).chunks(PROPOSALS_MAX) {
-            if !propose(broker, proposals).await {
+            if !propose(node, replicas, proposals).await {
                 tokio::time::sleep(RETRY).await;
             }
         }
@@ -38,12 +38,12 @@ pub(super) async fn run(broker: &Broker) {
 }
 
 /// Returns whether the controller accepted all proposals.
-async fn propose(broker: &Broker, proposals: &[(PartitionId, Proposal)]) -> bool {
+async fn propose(node: &Node, replicas: &Replicas, proposals: &[(PartitionId, Proposal)]) -> bool {
     // A replica that replaces another replica in the meantime must not receive its answer.
-    let replicas: Vec<_> = proposals.iter().map(|(id, _)| broker.replicas.get(*id)).collect();
-    let mut answers = broker.node.ask_controller(&request(broker, proposals)).await.map(answers).unwrap_or_default();
+    let proposers: Vec<_> = proposals.iter().map(|(id, _)| replicas.get(*id)).collect();
+    let mut answers = node.ask_controller(&request(node, proposals)).await.map(answers).unwrap_or_default();
     let mut are_accepted = true;
-    for ((id, proposal), replica) in proposals.iter().zip(replicas) {
+    for ((id, proposal), replica) in proposals.iter().zip(proposers) {
         let Some(replica) = replica else { continue };
         let answer = answers.remove(id).unwrap_or(Err(ErrorCode::RequestTimedOut));
         if let Ok(AlteredIsr { isr, .. }) = &answer {
@@ -55,7 +55,7 @@ async fn propose(broker: &Broker, proposals: &[(PartitionId, Proposal)]) -> bool
     are_accepted
 }
 
-fn request(broker: &Broker, proposals: &[(PartitionId, Proposal)]) -> AlterPartitionRequest {
+fn request(node: &Node, proposals: &[(PartitionId, Proposal)]) -> AlterPartitionRequest {
     let member = |&IsrMember { broker_id, broker_epoch }| BrokerState { broker_id, broker_epoch };
     let partitions = proposals.iter().map(|((topic_id, number), proposal)| {
         let partition = PartitionData {
@@ -68,7 +68,7 @@ fn request(broker: &Broker, proposals: &[(PartitionId, Proposal)]) -> AlterParti
         (*topic_id, partition)
     });
     let topics = by_topic(partitions, |topic_id, partitions| TopicData { topic_id, partitions });
-    AlterPartitionRequest { broker_id: broker.node.id, broker_epoch: broker.node.epoch(), topics }
+    AlterPartitionRequest { broker_id: node.id, broker_epoch: node.epoch(), topics }
 }
 
 fn answers(response: AlterPartitionResponse) -> BTreeMap<PartitionId, Result<AlteredIsr, ErrorCode>> {

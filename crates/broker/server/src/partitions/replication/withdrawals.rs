@@ -6,26 +6,25 @@
 use protocol::messages::AlterPartitionRequest;
 use protocol::messages::alter_partition_request::TopicData;
 
-use super::by_topic;
 use super::proposals::PROPOSALS_MAX;
-use crate::Broker;
+use super::{Replicas, by_topic};
+use crate::node::Node;
 
 /// The replicas repeat their wish every second, so a lost or rejected request needs no handling.
-pub(super) async fn run(broker: &Broker) {
-    let inbox = &broker.replicas.shared.withdrawals;
+pub(super) async fn run(node: &Node, replicas: &Replicas) {
+    let inbox = &replicas.shared.withdrawals;
     loop {
         inbox.filled().await;
-        let committed = broker.node.quorum.image();
+        let committed = node.quorum.image();
         let withdrawals = Vec::from_iter(inbox.take().into_keys().filter_map(|(topic_id, number)| {
             let partition = committed.image.topics.by_id(topic_id)?.partition(number)?;
-            Some((topic_id, controller::withdrawal(broker.node.id, number, partition)?))
+            Some((topic_id, controller::withdrawal(node.id, number, partition)?))
         }));
         for withdrawals in withdrawals.chunks(PROPOSALS_MAX) {
             let topics =
                 by_topic(withdrawals.iter().cloned(), |topic_id, partitions| TopicData { topic_id, partitions });
-            let request =
-                AlterPartitionRequest { broker_id: broker.node.id, broker_epoch: broker.node.epoch(), topics };
-            let topics = broker.node.ask_controller(&request).await.unwrap_or_default().topics;
+            let request = AlterPartitionRequest { broker_id: node.id, broker_epoch: node.epoch(), topics };
+            let topics = node.ask_controller(&request).await.unwrap_or_default().topics;
             let partitions =
                 topics.iter().flat_map(|topic| &topic.partitions).filter(|result| result.error_code == 0).count();
             if partitions > 0 {
