@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use protocol::{ApiKey, ErrorCode, Uuid};
 
-use crate::api::AutomaticTopics;
+use crate::api::CreationFailures;
 use crate::api::telemetry::client_metrics::ClientMetrics;
 use crate::coordinators::groups::{Groups, RegexResolver};
 use crate::coordinators::share::StateChannel;
 use crate::coordinators::share::coordinators::ShareStates;
 use crate::coordinators::share::dead_letters::DeadLetters;
 use crate::coordinators::share::deliveries::Deliveries;
+use crate::coordinators::topic_creation::TopicCreations;
 use crate::coordinators::transactions::producer_ids::ProducerIds;
 use crate::coordinators::transactions::{HangingTransactions, Transactions};
 use crate::log_dirs::LogDirs;
@@ -56,7 +57,8 @@ pub struct Broker {
     pub(crate) pattern_turn: tokio::sync::Mutex<()>,
     /// The permits of requests that search records by their timestamp.
     pub(crate) timestamp_lookups: Arc<tokio::sync::Semaphore>,
-    pub(crate) automatic_topics: AutomaticTopics,
+    pub(crate) topic_creations: TopicCreations,
+    pub(crate) creation_failures: CreationFailures,
     pub(crate) producer_ids: ProducerIds,
     pub(crate) client_state: ClientState,
     pub(crate) fetch_sessions: Arc<FetchSessions>,

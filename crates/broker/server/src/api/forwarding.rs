@@ -1,23 +1,17 @@
 //! The admin requests that only the active controller decides. Other brokers forward them in an envelope (KIP-590).
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use controller::SecurityChange;
-use protocol::{ErrorCode, Listener, Request, Struct};
+use protocol::{ErrorCode, Listener, Request};
 use quorum::QuorumError;
-use tokio::time::timeout;
 
 use super::{Call, Handle, envelope};
 use crate::Broker;
 use crate::network::Started;
 use crate::node::ChangeError;
-use crate::node::controller_channel::has_error;
 use crate::security::access::Access;
 use crate::security::certificates;
-
-/// The time that a response waits until this broker has applied the change.
-const APPLY_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// Handles the requests of an API that only the active controller decides.
 pub(super) trait Forwardable: Request<Response: Send + Sync> + Send + Sync + 'static {
@@ -99,21 +93,7 @@ async fn answer_security_change<R: Forwardable>(
 
 /// Forwards a request, and waits until this broker has applied its change. Then the client's next request here sees the change.
 pub(super) async fn forward_change<R: Forwardable>(request: &R, broker: &Broker, call: &Call) -> R::Response {
-    applied(forward(request, broker, call).await, broker).await
-}
-
-/// Like [`forward_change`], but the controller checks the permissions of this broker.
-pub(super) async fn send_change<R: Forwardable>(request: &R, broker: &Broker) -> R::Response {
-    let failed = |error: ChangeError| request.refused(R::MAX_VERSION, error.code(), Some(error.to_string()));
-    applied(broker.node.ask_controller(request).await.unwrap_or_else(failed), broker).await
-}
-
-async fn applied<R: Struct>(response: R, broker: &Broker) -> R {
-    if may_be_unapplied(&response) {
-        // The change is committed, so the response is correct also if this wait fails.
-        let _ = timeout(APPLY_WAIT_MAX, broker.node.catch_up()).await;
-    }
-    response
+    broker.node.applied(forward(request, broker, call).await).await
 }
 
 /// Forwards a request of a client listener. A controller listener answers NOT_CONTROLLER, so that no request travels in a circle.
@@ -145,11 +125,6 @@ pub(super) async fn forward_to_leader<R: Forwardable>(request: &R, broker: &Brok
 
 fn failed<R: Forwardable>(request: &R, call: &Call, error: &ChangeError) -> R::Response {
     request.refused(call.version, error.code(), call.message_for_items(error.to_string()))
-}
-
-/// Whether the response reports a change, or a topic that another client may have created a moment ago.
-fn may_be_unapplied(response: &impl Struct) -> bool {
-    [ErrorCode::None, ErrorCode::TopicAlreadyExists].into_iter().any(|code| has_error(response, code))
 }
 
 /// Returns Kafka's message for NOT_CONTROLLER.

@@ -11,7 +11,8 @@ use super::Call;
 use super::forwarding::Forwardable;
 use super::groups::offset_commit;
 use super::topics::alter_replica_log_dirs;
-use super::transactions::{add_partitions_to_txn, txn_offset_commit};
+use super::transactions::txn_offset_commit;
+use crate::coordinators::transactions::add_partitions;
 use crate::security::access::Access;
 
 /// The checks of a whole request.
@@ -199,7 +200,7 @@ impl Guard for m::InitProducerIdRequest {
 impl Guard for m::AddPartitionsToTxnRequest {
     fn denial(&self, access: &Access, call: &Call) -> Option<m::AddPartitionsToTxnResponse> {
         use checks::add_partitions_to_txn::{BROKER, TOPIC, TRANSACTION};
-        if call.version >= add_partitions_to_txn::TRANSACTIONS_SINCE {
+        if call.version >= add_partitions::TRANSACTIONS_SINCE {
             let error = access.check_cluster(BROKER).err()?;
             return Some(m::AddPartitionsToTxnResponse { error_code: error.code(), ..Default::default() });
         }
@@ -211,7 +212,7 @@ impl Guard for m::AddPartitionsToTxnRequest {
         let errors: Vec<Option<ErrorCode>> =
             self.v3_and_below_topics.iter().map(|topic| check(&topic.name).err()).collect();
         let is_denied = transaction.is_err() || errors.iter().any(Option::is_some);
-        is_denied.then(|| add_partitions_to_txn::refused_topics(self, errors))
+        is_denied.then(|| add_partitions::refused_topics(self, errors))
     }
 }
 

@@ -89,11 +89,7 @@ use records::produce;
 use security::sasl;
 use telemetry::client_metrics::Client;
 use throttling::Throttle;
-pub(crate) use topics::automatic_topics::{AutomaticTopics, request_topic};
-pub(crate) use transactions::add_partitions_to_txn::add_partitions_to_txn;
-pub(crate) use transactions::describe_transactions::describe_transactions;
-pub(crate) use transactions::list_transactions::list_transactions;
-pub(crate) use transactions::write_txn_markers::write_marker;
+pub(crate) use topics::automatic_topics::CreationFailures;
 
 use crate::Broker;
 use crate::coordinators::share::deliveries::Deliveries;

@@ -199,7 +199,8 @@ impl Assembly<'_> {
             regex_resolver: groups::RegexResolver::default(),
             pattern_turn: Default::default(),
             timestamp_lookups: Arc::new(tokio::sync::Semaphore::new(TIMESTAMP_LOOKUPS_MAX)),
-            automatic_topics: Default::default(),
+            topic_creations: Default::default(),
+            creation_failures: Default::default(),
             producer_ids: ProducerIds::default(),
             fetch_sessions: Arc::new(FetchSessions::new(
                 config.limits.fetch_sessions_max,

@@ -27,6 +27,8 @@ const RETRY: Duration = Duration::from_millis(50);
 const FORWARDED_TIMEOUT: Duration = Duration::from_secs(25);
 /// The time for a request of the broker itself. Its sender tries again.
 const OWN_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time that a response waits until this broker has applied the change.
+const APPLY_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// The connections to the active controller. The requests in one pool cannot delay those in another.
 pub(crate) struct ControllerChannel {
@@ -106,6 +108,15 @@ impl Node {
         }
     }
 
+    /// Returns a response of the active controller when this broker has applied its change, or after [`APPLY_WAIT_MAX`].
+    pub(crate) async fn applied<R: Struct>(&self, response: R) -> R {
+        if may_be_unapplied(&response) {
+            // The change is committed, so the response is correct also if this wait fails.
+            let _ = timeout(APPLY_WAIT_MAX, self.catch_up()).await;
+        }
+        response
+    }
+
     /// Waits until this node knows a leader other than `previous`.
     async fn next_leader(&self, previous: Option<&Destination>) -> Destination {
         let other = |leadership: &Leadership| leader_of(leadership).filter(|leader| Some(leader) != previous);
@@ -159,6 +170,11 @@ impl Exchange<'_> {
 pub(crate) fn describe_quorum_request() -> DescribeQuorumRequest {
     let topic = TopicData { topic_name: METADATA.to_owned(), partitions: vec![PartitionData::default()] };
     DescribeQuorumRequest { topics: vec![topic] }
+}
+
+/// Whether the response reports a change, or a topic that another client may have created a moment ago.
+fn may_be_unapplied(response: &impl Struct) -> bool {
+    [ErrorCode::None, ErrorCode::TopicAlreadyExists].into_iter().any(|code| has_error(response, code))
 }
 
 /// Whether any part of a response has this error code.

@@ -2,14 +2,13 @@
 
 use authorizer::checks;
 use protocol::ErrorCode;
-use protocol::messages::create_topics_request::CreatableTopic;
-use protocol::messages::create_topics_response::CreatableTopicResult;
 use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 
 use crate::Broker;
 use crate::api::Call;
 use crate::api::forwarding::Forwardable;
 use crate::api::throttling::Mutations;
+use crate::coordinators::topic_creation;
 use crate::node::ChangeError;
 use crate::security::access::Access;
 
@@ -39,14 +38,7 @@ impl Forwardable for CreateTopicsRequest {
     }
 
     fn refused(&self, _: i16, error: ErrorCode, error_message: Option<String>) -> CreateTopicsResponse {
-        let refused = |topic: &CreatableTopic| CreatableTopicResult {
-            name: topic.name.clone(),
-            error_code: error.code(),
-            error_message: error_message.clone(),
-            configs: Some(Vec::new()),
-            ..Default::default()
-        };
-        CreateTopicsResponse { topics: self.topics.iter().map(refused).collect(), ..Default::default() }
+        topic_creation::refused(self, error, error_message)
     }
 }
 

@@ -1,27 +1,13 @@
 //! AddPartitionsToTxn (KIP-98, KIP-890): adds partitions to a transaction, or verifies that it contains them.
 
-use std::collections::BTreeMap;
-use std::future::ready;
 use std::sync::Arc;
 
-use coordinator::transactions::{Action, Partition, Partitions, Producer, Reply};
-use futures::FutureExt;
-use metadata::Image;
-use protocol::ErrorCode;
-use protocol::messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
-use protocol::messages::add_partitions_to_txn_response::{
-    AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult,
-};
-use protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
-use quota::Holder;
+use protocol::messages::AddPartitionsToTxnRequest;
 
 use crate::Broker;
 use crate::api::{Call, Handle};
+use crate::coordinators::transactions::add_partitions::{TRANSACTIONS_SINCE, add_partitions_to_txn};
 use crate::network::Started;
-use crate::node::long_work::join_many;
-
-/// The first version with several transactions. Only brokers send it.
-pub(in crate::api) const TRANSACTIONS_SINCE: i16 = 4;
 
 impl Handle for AddPartitionsToTxnRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
@@ -29,120 +15,4 @@ impl Handle for AddPartitionsToTxnRequest {
         let response = add_partitions_to_txn(broker, client.as_ref(), call.version, self);
         call.settling(response)
     }
-}
-
-/// Passes each transaction to its coordinator on this broker now. The future returns the response. `client` is `None` if a
-/// broker sends the request.
-pub(crate) fn add_partitions_to_txn(
-    broker: &Broker,
-    client: Option<&Holder>,
-    version: i16,
-    request: AddPartitionsToTxnRequest,
-) -> impl Future<Output = AddPartitionsToTxnResponse> + use<> {
-    let transactions =
-        if version >= TRANSACTIONS_SINCE { request.transactions } else { vec![only_transaction(request)] };
-    let may_wait = transactions.len() == 1;
-    let results =
-        join_many(transactions.into_iter().map(|transaction| add(broker, client, version, transaction, may_wait)));
-    results.map(move |results| response(version, results))
-}
-
-/// Returns the response to a producer whose request has an error for some topics. `errors` is in the order of the topics.
-pub(in crate::api) fn refused_topics(
-    request: &AddPartitionsToTxnRequest,
-    errors: Vec<Option<ErrorCode>>,
-) -> AddPartitionsToTxnResponse {
-    let names = request.v3_and_below_topics.iter().map(|topic| topic.name.as_str());
-    let errors: BTreeMap<&str, Option<ErrorCode>> = names.zip(errors).collect();
-    let error = |topic: &str, _| errors.get(topic).copied().flatten().unwrap_or(ErrorCode::OperationNotAttempted);
-    response(TRANSACTIONS_SINCE - 1, vec![result(only_transaction(request.clone()), error)])
-}
-
-fn only_transaction(request: AddPartitionsToTxnRequest) -> AddPartitionsToTxnTransaction {
-    AddPartitionsToTxnTransaction {
-        transactional_id: request.v3_and_below_transactional_id,
-        producer_id: request.v3_and_below_producer_id,
-        producer_epoch: request.v3_and_below_producer_epoch,
-        verify_only: false,
-        topics: request.v3_and_below_topics,
-    }
-}
-
-fn response(version: i16, results: Vec<AddPartitionsToTxnResult>) -> AddPartitionsToTxnResponse {
-    if version >= TRANSACTIONS_SINCE {
-        return AddPartitionsToTxnResponse { results_by_transaction: results, ..Default::default() };
-    }
-    let topics = results.into_iter().flat_map(|result| result.topic_results);
-    AddPartitionsToTxnResponse { results_by_topic_v3_and_below: topics.collect(), ..Default::default() }
-}
-
-/// Sends the request now, unless a partition is unknown. The future returns the result.
-fn add(
-    broker: &Broker,
-    client: Option<&Holder>,
-    version: i16,
-    transaction: AddPartitionsToTxnTransaction,
-    may_wait: bool,
-) -> impl Future<Output = AddPartitionsToTxnResult> + use<> {
-    let published = broker.node.published();
-    let Some(partitions) = known_partitions(&published.image, &transaction.topics) else {
-        return ready(unattempted(&published.image, transaction)).left_future();
-    };
-    if let Some(Err(error)) = client.map(|client| admit_markers(broker, &partitions, transaction.producer_id, client)) {
-        return ready(result(transaction, |_, _| error)).left_future();
-    }
-    let action = match transaction.verify_only {
-        true => Action::VerifyPartitions(partitions),
-        false => Action::AddPartitions { partitions, may_wait },
-    };
-    let producer = Producer::new(transaction.producer_id, transaction.producer_epoch);
-    let reply = broker.transactions.act(client, &transaction.transactional_id, producer, version, action);
-    reply.map(|reply| result(transaction, |topic, index| error_of(&reply, topic, index))).right_future()
-}
-
-/// Reserves the producer's memory in those partitions of a transaction that this broker leads.
-fn admit_markers(broker: &Broker, partitions: &Partitions, producer_id: i64, holder: &Holder) -> Result<(), ErrorCode> {
-    let mut led = partitions.iter().filter_map(|(topic, number)| broker.partition_by_name(topic, *number).ok());
-    led.try_for_each(|partition| {
-        broker.log_dirs.producers.admit_marker(&broker.node, &partition.log, producer_id, holder)
-    })
-}
-
-fn find(image: &Image, topic: &str, index: i32) -> Option<Partition> {
-    let topic = image.topics.by_name(topic)?;
-    topic.partition(index).map(|_| (Arc::clone(&topic.name), index))
-}
-
-/// Returns `None` if a partition is unknown.
-fn known_partitions(image: &Image, topics: &[AddPartitionsToTxnTopic]) -> Option<Partitions> {
-    topics.iter().flat_map(|topic| topic.partitions.iter().map(|index| find(image, &topic.name, *index))).collect()
-}
-
-fn unattempted(image: &Image, transaction: AddPartitionsToTxnTransaction) -> AddPartitionsToTxnResult {
-    result(transaction, |topic, index| match find(image, topic, index) {
-        Some(_) => ErrorCode::OperationNotAttempted,
-        None => ErrorCode::UnknownTopicOrPartition,
-    })
-}
-
-fn error_of(reply: &Result<Reply, ErrorCode>, topic: &str, index: i32) -> ErrorCode {
-    match reply {
-        Ok(Reply::Unverified(missing)) if missing.contains(&(topic.into(), index)) => ErrorCode::TransactionAbortable,
-        Ok(_) => ErrorCode::None,
-        Err(error) => *error,
-    }
-}
-
-fn result(
-    transaction: AddPartitionsToTxnTransaction,
-    error: impl Fn(&str, i32) -> ErrorCode,
-) -> AddPartitionsToTxnResult {
-    let topics = transaction.topics.into_iter().map(|AddPartitionsToTxnTopic { name, partitions }| {
-        let results = partitions.into_iter().map(|partition_index| AddPartitionsToTxnPartitionResult {
-            partition_index,
-            partition_error_code: error(&name, partition_index).code(),
-        });
-        AddPartitionsToTxnTopicResult { results_by_partition: results.collect(), name }
-    });
-    AddPartitionsToTxnResult { transactional_id: transaction.transactional_id, topic_results: topics.collect() }
 }

@@ -22,9 +22,10 @@ use tokio::time::timeout;
 
 use super::state_channel;
 use super::state_messages::{StateRequest, StateResult};
+use crate::Broker;
 use crate::coordinators::shell::partition_in;
+use crate::coordinators::topic_creation::request_topic;
 use crate::node::internal_topics::{self, SHARE_GROUP_STATE};
-use crate::{Broker, api};
 
 /// It outlasts the session of a crashed broker, and ends before the 30 seconds for which clients wait.
 const RETRY_TIME: Duration = Duration::from_secs(15);
@@ -129,7 +130,7 @@ async fn attempt<R: StateRequest>(broker: &Arc<Broker>, key: &SharePartitionKey,
 fn find_coordinator(broker: &Arc<Broker>, key: &SharePartitionKey) -> Option<i32> {
     let published = broker.node.published();
     let Some(partition) = partition_in(&published.image, SHARE_GROUP_STATE, &key.to_string()) else {
-        api::request_topic(broker, internal_topics::creatable(&broker.node.config(), SHARE_GROUP_STATE.to_owned()));
+        request_topic(broker, internal_topics::creatable(&broker.node.config(), SHARE_GROUP_STATE.to_owned()));
         return None;
     };
     Some(partition.leader).filter(|leader| *leader >= 0)

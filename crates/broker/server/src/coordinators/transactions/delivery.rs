@@ -12,8 +12,9 @@ use protocol::ErrorCode;
 
 use super::incidents;
 use super::marker_queue::{Attempt, MarkerBatch, MarkerQueue};
+use super::markers::write_marker;
+use crate::Broker;
 use crate::coordinators::shell::Sender;
-use crate::{Broker, api};
 
 /// Starts the task, which ends when the broker stops.
 pub(crate) fn start(broker: &Arc<Broker>) {
@@ -130,7 +131,7 @@ async fn skip_deleted(broker: &Broker, attempt: Attempt) {
 
 async fn write_locally(broker: &Arc<Broker>, attempt: Attempt) {
     let marker = attempt.to_request();
-    let writes = attempt.partitions.iter().map(|(topic, index)| api::write_marker(broker, topic, *index, &marker));
+    let writes = attempt.partitions.iter().map(|(topic, index)| write_marker(broker, topic, *index, &marker));
     let errors = join_all(writes).await;
     report(broker, &attempt, attempt.partitions.iter().cloned().zip(errors).collect());
 }

@@ -13,10 +13,12 @@ use protocol::messages::describe_transactions_response::TransactionState;
 use protocol::messages::{DescribeTransactionsRequest, ListTransactionsRequest};
 use tokio::time::timeout;
 
+use super::describe::describe_transactions;
+use super::list::list_transactions;
+use crate::Broker;
 use crate::node::internal_topics::TRANSACTION_STATE;
 use crate::partitions::Partition;
 use crate::security::access::Access;
-use crate::{Broker, api};
 
 /// Each check visits all partitions, so the setting cannot make checks more frequent than this.
 const INTERVAL_MIN: Duration = Duration::from_millis(500);
@@ -133,14 +135,14 @@ async fn ask(broker: &Broker, node_id: i32, producer_ids: &BTreeSet<i64>) -> Opt
         ListTransactionsRequest { producer_id_filters: producer_ids.iter().copied().collect(), ..Default::default() };
     let listed = broker
         .node
-        .ask_broker_or_self(node_id, list, |list| api::list_transactions(broker, &Access::UNRESTRICTED, list))
+        .ask_broker_or_self(node_id, list, |list| list_transactions(broker, &Access::UNRESTRICTED, list))
         .await;
     let listed = listed.ok().filter(|listed| listed.error_code == 0)?.transaction_states;
     let describe = DescribeTransactionsRequest {
         transactional_ids: listed.into_iter().map(|state| state.transactional_id).collect(),
     };
     let described = broker.node.ask_broker_or_self(node_id, describe, |describe| {
-        api::describe_transactions(broker, &Access::UNRESTRICTED, &describe)
+        describe_transactions(broker, &Access::UNRESTRICTED, &describe)
     });
     Some(described.await.ok()?.transaction_states)
 }

@@ -1,5 +1,9 @@
 //! The transaction coordinators of this broker. `docs/decisions/transactions.md` explains their design.
 
+pub(crate) mod add_partitions;
+pub(crate) mod describe;
+pub(crate) mod list;
+pub(crate) mod markers;
 pub(crate) mod producer_ids;
 pub(crate) mod verification;
 

@@ -10,9 +10,10 @@ use protocol::messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic,
 use protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 use protocol::{ErrorCode, Message};
 
+use super::add_partitions::add_partitions_to_txn;
+use crate::Broker;
 use crate::coordinators::shell::partition_in;
 use crate::node::internal_topics::TRANSACTION_STATE;
-use crate::{Broker, api};
 
 /// A producer's request that writes in a transaction.
 #[derive(Clone)]
@@ -39,8 +40,7 @@ impl Verification {
         request: AddPartitionsToTxnRequest,
     ) -> Result<AddPartitionsToTxnResponse, ErrorCode> {
         let coordinator = self.coordinator(broker).ok_or(ErrorCode::CoordinatorNotAvailable)?;
-        let handle =
-            |request| api::add_partitions_to_txn(broker, None, AddPartitionsToTxnRequest::MAX_VERSION, request);
+        let handle = |request| add_partitions_to_txn(broker, None, AddPartitionsToTxnRequest::MAX_VERSION, request);
         broker.node.ask_broker_or_self(coordinator, request, handle).await
     }
 

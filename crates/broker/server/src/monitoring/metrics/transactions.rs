@@ -8,9 +8,10 @@ use protocol::messages::ListTransactionsRequest;
 use super::SERIES_MAX;
 use super::family::{Family, Value};
 use super::partitions::labels;
+use crate::Broker;
+use crate::coordinators::transactions::list::list_transactions;
 use crate::partitions::Partition;
 use crate::security::access::Access;
-use crate::{Broker, api};
 
 /// As in Kafka, a transaction is late this long after `transaction.max.timeout.ms`.
 const LATE_MARGIN_MS: i64 = 5 * 60 * 1000;
@@ -55,7 +56,7 @@ fn of_last_stable_offsets(partitions: &[Arc<Partition>]) -> Family {
 /// Counts the unfinished transactions that this broker coordinates. Returns `None` while a coordinator is loading.
 pub(super) async fn of_coordinators(broker: &Broker) -> Option<Family> {
     let state_filters = UNFINISHED.map(|phase| phase.name().to_owned()).into();
-    let listed = api::list_transactions(
+    let listed = list_transactions(
         broker,
         &Access::UNRESTRICTED,
         ListTransactionsRequest { state_filters, ..Default::default() },

@@ -24,8 +24,9 @@ use letters::{LetterBatch, Letters};
 use topic::{Destination, LetterPartition, TopicError};
 
 use super::lanes::Lanes;
+use crate::Broker;
+use crate::coordinators::topic_creation::request_topic;
 use crate::meters::LogLimiter;
-use crate::{Broker, api};
 
 /// The first level of `share.version` with dead letters.
 const SHARE_VERSION_MIN: i16 = 2;
@@ -157,7 +158,7 @@ impl Writer {
         let partition = match destination {
             Destination::Partition(partition) => *partition,
             Destination::Missing(name) => {
-                api::request_topic(&self.broker, topic::creatable(name.clone()));
+                request_topic(&self.broker, topic::creatable(name.clone()));
                 return Err(WriteError::Produce(ErrorCode::UnknownTopicOrPartition));
             }
         };
