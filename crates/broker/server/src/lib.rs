@@ -1,4 +1,24 @@
 //! The broker: network, API handlers, metadata publisher, coordinators, metrics, startup and shutdown.
+//!
+//! The folders are layers. A numbered folder uses only lower numbers, and never `Broker`: its functions receive the `Node` and the parts
+//! that they need. The other folders use `Broker`, which has a field for each folder with state. The coordinators use only the numbered
+//! folders. `tests/all/layers.rs` checks these rules.
+//!
+//! | layer | folder | contents |
+//! |---|---|---|
+//! | 1 | `node` | identity, settings and metadata; requests to the active controller and to other brokers |
+//! | 2 | [`network`] | connections of clients: admission, framing, memory, and the order of requests and responses |
+//! | 3 | `meters` | counters, slow requests and traces |
+//! | 4 | [`security`] | TLS, logins, permissions, quotas and the audit trail |
+//! | 5 | `log_dirs` | log directories, acknowledgements, retention, and the producers in the logs |
+//! | 6 | `membership` | registration, heartbeats, fencing and controlled shutdown |
+//! | 7 | `partitions` | leaders and followers, moves between directories, and fetch sessions |
+//! | | [`coordinators`] | groups, transactions and share groups |
+//! | | [`monitoring`] | metrics, the HTTP endpoints, and the console's access to the broker |
+//! | | `api` | the table of supported APIs, and their handlers by area |
+//! | | `lifecycle` | startup and shutdown ([`Server`]), and the publisher that applies committed metadata |
+//!
+//! To follow a request, read `network::connection`, then `api`, then a handler such as `api::records::produce`.
 
 pub mod coordinators;
 pub mod monitoring;
@@ -14,7 +34,7 @@ mod meters;
 mod node;
 mod partitions;
 
-pub use broker::Broker;
+use broker::Broker;
 pub use controller::is_sasl_setting;
 pub use lifecycle::replacement::Replacement;
 pub use lifecycle::{Server, ServerOptions};

@@ -135,7 +135,7 @@ impl Recording {
         body: &Reader,
         forwarder: Option<&Peer>,
     ) -> Option<Box<Recording>> {
-        let trail = broker.audit.as_ref()?;
+        let trail = broker.security.audit.as_ref()?;
         let (_, describe) = TABLE.iter().find(|(key, _)| *key == call.key)?;
         let request = || body.peek(body.remaining()).ok();
         if call.key == ApiKey::OFFSET_COMMIT
@@ -211,14 +211,14 @@ pub(super) fn record_automatic_topics(
         let Some(result) = results.get(&*topic.name) else { continue };
         let (resource, change) = topics::creation(topic, Some(result));
         let describe = Box::new(|entries: &mut Entries<'_>| entries.add(resource, change, Some(0)));
-        if let Some(changes) = &broker.changes {
+        if let Some(changes) = &broker.monitoring.changes {
             changes.note_request(
                 origin(broker, call, None),
                 start_offset..broker.node.quorum.high_watermark(),
                 describe.clone(),
             );
         }
-        if let Some(trail) = &broker.audit {
+        if let Some(trail) = &broker.security.audit {
             trail.record(origin(broker, call, None), 0, describe);
         }
     }

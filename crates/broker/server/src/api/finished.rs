@@ -28,7 +28,7 @@ pub(crate) struct RequestInfo {
 /// Counts a finished request, and exports or logs it if configured.
 pub(super) fn note(broker: &Broker, peer: &Peer, request: &RequestInfo, finish: &Finish) {
     broker.meters.api(request.key).note(request.version, request.request_bytes, finish);
-    if let Some(tracer) = &broker.tracer {
+    if let Some(tracer) = &broker.meters.tracer {
         tracer.offer(&*broker.node.host.random, || span(broker, peer, request, finish));
     }
     log_if_slow(broker, peer, request, finish);

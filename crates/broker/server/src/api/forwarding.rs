@@ -78,15 +78,15 @@ async fn answer_security_change<R: Forwardable>(
     broker: &Arc<Broker>,
     call: &Call,
 ) -> R::Response {
-    let invalid = match broker.logins.check_unchanged(&broker.node.config(), &change.proposed) {
-        Ok(()) => certificates::validate(&broker.node, &broker.certificates, change.proposed).await.err(),
+    let invalid = match broker.security.logins.check_unchanged(&broker.node.config(), &change.proposed) {
+        Ok(()) => certificates::validate(&broker.node, &broker.security.certificates, change.proposed).await.err(),
         Err(message) => Some(message),
     };
     let invalid = invalid.and_then(|message| request.take_invalid(change.index, message));
     let mut response = answer(&request, broker, call).await;
     match invalid {
         Some(invalid) => R::add_denied(&mut response, invalid),
-        None => certificates::renew(&broker.node, &broker.certificates).await,
+        None => certificates::renew(&broker.node, &broker.security.certificates).await,
     }
     response
 }

@@ -49,8 +49,8 @@ pub(super) fn estimate(broker: &Broker, row: &Row, body: &Reader, version: i16) 
 /// Returns an upper bound for the memory that does not depend on lists: for a complete table, or for a regular expression.
 fn further_bytes(broker: &Broker, key: ApiKey, body: &Reader, version: i16) -> usize {
     match key {
-        ApiKey::LIST_GROUPS => broker.client_state.groups.ledger.lock().bytes(),
-        ApiKey::LIST_TRANSACTIONS => broker.client_state.transactional_ids.ledger.lock().bytes(),
+        ApiKey::LIST_GROUPS => broker.security.client_state.groups.ledger.lock().bytes(),
+        ApiKey::LIST_TRANSACTIONS => broker.security.client_state.transactional_ids.ledger.lock().bytes(),
         ApiKey::CONSUMER_GROUP_HEARTBEAT if body.remaining() > SHORT_HEARTBEAT_BYTES => {
             let decode = |mut body| m::ConsumerGroupHeartbeatRequest::decode(&mut body, version);
             let request = body.peek(body.remaining()).and_then(decode);

@@ -77,6 +77,7 @@ use protocol::{
     ApiKey, Listener, Message, Principal, Reader, Request, Uuid, VersionRange, Weights, Writer, decode_request_header,
     encode_response_header,
 };
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use auditing::{Noting, Recording};
@@ -87,9 +88,9 @@ use guards::Guard;
 use lists::{Estimator, Listing, OFFSET_WEIGHTS, SETTINGS_BYTES, WEIGHTS};
 use records::produce;
 use security::sasl;
-use telemetry::client_metrics::Client;
+use telemetry::client_metrics::{Client, ClientMetrics};
 use throttling::Throttle;
-pub(crate) use topics::automatic_topics::CreationFailures;
+use topics::automatic_topics::CreationFailures;
 
 use crate::Broker;
 use crate::coordinators::share::deliveries::Deliveries;
@@ -101,6 +102,27 @@ use crate::network::{
 use crate::node::inspect::INSPECT;
 use crate::node::long_work::{self, LARGE_REQUEST_BYTES};
 use crate::security::access::Access;
+
+/// Each lookup can decompress a whole batch.
+const TIMESTAMP_LOOKUPS_MAX: usize = 4;
+
+/// The state that belongs to the handlers themselves.
+pub(crate) struct ApiState {
+    /// The permits of requests that search records by their timestamp.
+    timestamp_lookups: Arc<Semaphore>,
+    creation_failures: CreationFailures,
+    pub(crate) client_metrics: ClientMetrics,
+}
+
+impl Default for ApiState {
+    fn default() -> ApiState {
+        ApiState {
+            timestamp_lookups: Arc::new(Semaphore::new(TIMESTAMP_LOOKUPS_MAX)),
+            creation_failures: CreationFailures::default(),
+            client_metrics: ClientMetrics::default(),
+        }
+    }
+}
 
 /// A supported API.
 pub(crate) struct Row {
@@ -549,7 +571,7 @@ impl Service for Requests {
     }
 
     fn is_trusted(&self, peer: &Arc<Peer>) -> bool {
-        if self.broker.authorizer.is_none() {
+        if self.broker.security.authorizer.is_none() {
             return connection_limits::role(&self.broker.node.config(), &self.broker.node.listeners, peer.listener)
                 == Role::Brokers;
         }
@@ -584,7 +606,7 @@ impl Service for Requests {
         // A default for all addresses must not keep the nodes from reaching the quorum.
         match self.broker.node.listener_kind(listener) {
             Listener::Controller => Ok(()),
-            Listener::Broker => self.broker.quotas.connect(address),
+            Listener::Broker => self.broker.security.quotas.connect(address),
         }
     }
 
@@ -609,7 +631,7 @@ impl Service for Requests {
 
     fn closed(&self, peer: &Peer) {
         self.broker.meters.connections_changed(peer.listener, -1);
-        self.broker.client_metrics.forget_connection(peer.connection_id);
+        self.broker.api.client_metrics.forget_connection(peer.connection_id);
         Deliveries::with_sessions(&self.broker, |sessions| sessions.disconnect(peer.connection_id));
         if self.broker.node.listener_kind(peer.listener) == Listener::Controller {
             active_controller::connection_closed(&self.broker.node, &self.broker.membership, peer.connection_id);

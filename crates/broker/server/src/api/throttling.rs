@@ -42,7 +42,7 @@ struct State {
 impl Throttle {
     /// Returns `None` if no quota applies to the request.
     pub(super) fn of(broker: &Broker, call: &Call) -> Option<Arc<Throttle>> {
-        if !broker.quotas.limits_clients() {
+        if !broker.security.quotas.limits_clients() {
             return None;
         }
         let quota = |kind| call.quota(broker, kind);
@@ -58,7 +58,7 @@ impl Throttle {
         (request_time.is_some() || bytes.is_some() || mutations.is_some()).then(|| {
             let running_since = Some(Instant::now());
             let state = State { request_time, running_since, time: Duration::ZERO, muted_until: None };
-            Arc::new(Throttle { quotas: Arc::clone(&broker.quotas), bytes, state: Mutex::new(state) })
+            Arc::new(Throttle { quotas: Arc::clone(&broker.security.quotas), bytes, state: Mutex::new(state) })
         })
     }
 
@@ -157,7 +157,7 @@ fn is_between_nodes(broker: &Broker, call: &Call) -> bool {
 
 impl Call {
     fn quota(&self, broker: &Broker, kind: Kind) -> Option<Quota> {
-        broker.quotas.of_client(kind, self.peer.identity.principal.name(), &self.client_id)
+        broker.security.quotas.of_client(kind, self.peer.identity.principal.name(), &self.client_id)
     }
 
     /// Returns the response with its throttle time, if that differs from the time in the response.
@@ -198,7 +198,7 @@ impl<'a> Mutations<'a> {
             _ => true,
         };
         let quota = call.quota(broker, Kind::ControllerMutation);
-        Mutations { quotas: &broker.quotas, quota, is_strict, time: Duration::ZERO }
+        Mutations { quotas: &broker.security.quotas, quota, is_strict, time: Duration::ZERO }
     }
 
     /// Rejects the topics of a decision that exceed the quota, and sets the throttle time of the response.

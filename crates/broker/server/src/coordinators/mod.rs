@@ -1,5 +1,7 @@
 //! The coordinators of groups, transactions and share groups. They store their state in internal topics.
 //!
+//! The handlers in `api` call the coordinators, never the reverse.
+//!
 //! | module | task |
 //! |---|---|
 //! | [`shell`] | loads, appends and resigns, in the same way for all coordinators |
@@ -13,3 +15,77 @@ pub(crate) mod share;
 pub mod shell;
 pub(crate) mod topic_creation;
 pub(crate) mod transactions;
+
+use std::sync::Arc;
+
+use coordinator::share_state::ShareCoordinatorState;
+
+use groups::{Groups, RegexResolver};
+use share::StateChannel;
+use share::coordinators::ShareStates;
+use share::dead_letters::DeadLetters;
+use share::deliveries::Deliveries;
+use topic_creation::TopicCreations;
+use transactions::producer_ids::ProducerIds;
+use transactions::{HangingTransactions, Transactions};
+
+use crate::node::Node;
+use crate::security::client_state::ClientState;
+
+/// All coordinators of a broker, and the state of the tasks that work for them.
+pub(crate) struct Coordinators {
+    pub(crate) groups: Arc<Groups>,
+    /// Matches the regular expressions of consumer groups.
+    regex_resolver: RegexResolver,
+    pub(crate) transactions: Arc<Transactions>,
+    pub(crate) producer_ids: ProducerIds,
+    pub(crate) hanging_transactions: HangingTransactions,
+    /// Lists of transactions with a regular expression take turns, so that they use at most one core.
+    pattern_turn: tokio::sync::Mutex<()>,
+    pub(crate) share_states: Arc<ShareStates>,
+    share_state_channel: StateChannel,
+    pub(crate) deliveries: Deliveries,
+    pub(crate) dead_letters: DeadLetters,
+    pub(crate) topic_creations: TopicCreations,
+}
+
+impl Coordinators {
+    /// Creates the coordinators without a partition. The publisher assigns the partitions.
+    pub(crate) fn new(node: &Node, client_state: &ClientState) -> Coordinators {
+        let (config, host) = (node.config(), &node.host);
+        Coordinators {
+            groups: Arc::new(Groups::limited(
+                host.clone(),
+                groups::empty_state(&config),
+                config.offsets_topic.partitions,
+                Some(Arc::clone(&client_state.groups)),
+            )),
+            regex_resolver: Default::default(),
+            transactions: Arc::new(Transactions::limited(
+                host.clone(),
+                transactions::empty_state(),
+                config.transaction_topic.partitions,
+                Some(Arc::clone(&client_state.transactional_ids)),
+            )),
+            producer_ids: Default::default(),
+            hanging_transactions: Default::default(),
+            pattern_turn: Default::default(),
+            share_states: Arc::new(ShareStates::new(
+                host.clone(),
+                ShareCoordinatorState::new(config.share_topic.clone()),
+                config.share_topic.partitions,
+            )),
+            share_state_channel: Default::default(),
+            deliveries: Default::default(),
+            dead_letters: Default::default(),
+            topic_creations: Default::default(),
+        }
+    }
+
+    /// Stops all coordinators. Waiting and later requests fail with `COORDINATOR_NOT_AVAILABLE`.
+    pub(crate) fn stop(&self) {
+        self.groups.stop();
+        self.transactions.stop();
+        self.share_states.stop();
+    }
+}

@@ -37,7 +37,7 @@ impl TopicCreations {
 
 /// Starts to create a topic that this broker needs, unless that is in progress. The caller waits for the metadata, and calls again.
 pub(crate) fn request_topic(broker: &Arc<Broker>, topic: CreatableTopic) {
-    let Some(name) = broker.topic_creations.claim(vec![topic.name.clone()]).pop() else { return };
+    let Some(name) = broker.coordinators.topic_creations.claim(vec![topic.name.clone()]).pop() else { return };
     let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: TIMEOUT_MS, validate_only: false };
     let broker = Arc::clone(broker);
     tokio::spawn(async move {
@@ -47,7 +47,7 @@ pub(crate) fn request_topic(broker: &Arc<Broker>, topic: CreatableTopic) {
         {
             log_failures(&broker, &response);
         }
-        broker.topic_creations.release(&name);
+        broker.coordinators.topic_creations.release(&name);
     });
 }
 

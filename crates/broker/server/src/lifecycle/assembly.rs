@@ -5,7 +5,6 @@ use std::sync::atomic::AtomicI64;
 
 use arc_swap::ArcSwap;
 use config::{BrokerConfig, Listener};
-use coordinator::share_state::ShareCoordinatorState;
 use host::threads::{self, JoinHandle, Receiver};
 use host::{HashMap, Host};
 use net::Sockets;
@@ -16,11 +15,9 @@ use tokio::sync::mpsc::UnboundedSender;
 use tokio::task::JoinSet;
 
 use super::{Server, ServerOptions, log_dirs};
-use crate::api::telemetry::client_metrics::ClientMetrics;
-use crate::coordinators::groups::{self, Groups};
-use crate::coordinators::share::coordinators::ShareStates;
-use crate::coordinators::transactions::producer_ids::ProducerIds;
-use crate::coordinators::transactions::{self, Transactions};
+use crate::Broker;
+use crate::api::{self, ApiState};
+use crate::coordinators::Coordinators;
 use crate::lifecycle::publisher::{Publisher, Queue, Update};
 use crate::log_dirs::LogDirs;
 use crate::log_dirs::directories::Directories;
@@ -29,27 +26,19 @@ use crate::membership::assignments::Event;
 use crate::membership::{Incarnation, Membership};
 use crate::meters::Meters;
 use crate::meters::traces::Tracer;
-use crate::monitoring::changes::ChangeLog;
+use crate::monitoring::Monitoring;
 use crate::monitoring::http::HttpListener;
-use crate::monitoring::sampling::Start;
 use crate::monitoring::status::BrokerStatus;
 use crate::network::Network;
 use crate::node::listeners::Listeners;
 use crate::node::memory::{MemoryShares, inflated_bytes};
 use crate::node::outgoing::{Outgoing, Route};
 use crate::node::{Node, StartError};
-use crate::partitions::fetch_sessions::FetchSessions;
-use crate::partitions::replication::Replicas;
-use crate::security::access::Authorizer;
+use crate::partitions::Partitions;
+use crate::security::Security;
 use crate::security::audit::AuditTrail;
 use crate::security::certificates::Certificates;
-use crate::security::client_state::ClientState;
 use crate::security::logins::Logins;
-use crate::security::quotas::Quotas;
-use crate::{Broker, api};
-
-/// Each lookup can decompress a whole batch.
-const TIMESTAMP_LOOKUPS_MAX: usize = 4;
 
 /// The resources of a node.
 pub(super) struct Assembly<'a> {
@@ -143,20 +132,16 @@ impl Assembly<'_> {
             certificates,
             listeners,
         } = self;
-        let (node_id, listeners) = (config.node.id, listeners.kinds());
-        let current_config = Arc::new(ArcSwap::from_pointee(config));
-        let config = current_config.load_full();
-        let client_state = ClientState::new(&current_config, host::memory_bytes(), &host.clock);
         let node = Arc::new(Node {
-            id: node_id,
+            id: config.node.id,
             cluster_id,
             epoch: AtomicI64::new(-1),
-            host: host.clone(),
+            host,
             memory: MemoryShares::of(host::memory_bytes()),
-            config: current_config,
+            config: Arc::new(ArcSwap::from_pointee(config)),
             quorum,
             published,
-            listeners,
+            listeners: listeners.kinds(),
             sockets,
             outgoing,
             controller_channel: Default::default(),
@@ -164,60 +149,18 @@ impl Assembly<'_> {
             loggers: options.loggers.clone(),
             stopping,
         });
+        let security = Security::new(&node, certificates, logins, audit);
+        let producers = ProducerMemory::new(Arc::clone(&security.client_state.producer_ids));
+        let bypass_page_cache = options.destage == DestageMode::Direct;
         Broker {
-            certificates: Arc::new(certificates),
-            membership: Arc::new(Membership::new(Incarnation { node_id, id: random_uuid(&host) })),
-            authorizer: config.authorization.clone().map(|rules| Authorizer::new(rules, Arc::clone(&host.clock))),
-            partitions: Arc::default(),
-            replicas: Replicas::new(node_id, Arc::clone(&host.clock)),
-            log_dirs: Arc::new(LogDirs {
-                directories,
-                producers: ProducerMemory::new(Arc::clone(&client_state.producer_ids)),
-                bypass_page_cache: options.destage == DestageMode::Direct,
-            }),
-            moves: Arc::default(),
-            groups: Arc::new(Groups::limited(
-                host.clone(),
-                groups::empty_state(&config),
-                config.offsets_topic.partitions,
-                Some(Arc::clone(&client_state.groups)),
-            )),
-            transactions: Arc::new(Transactions::limited(
-                host.clone(),
-                transactions::empty_state(),
-                config.transaction_topic.partitions,
-                Some(Arc::clone(&client_state.transactional_ids)),
-            )),
-            share_states: Arc::new(ShareStates::new(
-                host.clone(),
-                ShareCoordinatorState::new(config.share_topic.clone()),
-                config.share_topic.partitions,
-            )),
-            share_state_channel: Default::default(),
-            dead_letters: Default::default(),
-            hanging_transactions: Default::default(),
-            regex_resolver: groups::RegexResolver::default(),
-            pattern_turn: Default::default(),
-            timestamp_lookups: Arc::new(tokio::sync::Semaphore::new(TIMESTAMP_LOOKUPS_MAX)),
-            topic_creations: Default::default(),
-            creation_failures: Default::default(),
-            producer_ids: ProducerIds::default(),
-            fetch_sessions: Arc::new(FetchSessions::new(
-                config.limits.fetch_sessions_max,
-                Arc::clone(&client_state.fetch_sessions),
-            )),
-            client_state,
-
-            deliveries: Default::default(),
-            client_metrics: ClientMetrics::default(),
-            audit,
-            changes: options.console.map(|_| ChangeLog::new(&host)),
-            start: Start::now(&*host.clock),
-            quotas: Arc::new(Quotas::new(&config, Arc::clone(&host.clock))),
-            logins,
-            meters: Meters::new(node.listeners.len()),
-            tracer: Tracer::start(&config, &host),
-
+            log_dirs: Arc::new(LogDirs { directories, producers, bypass_page_cache }),
+            membership: Arc::new(Membership::new(Incarnation { node_id: node.id, id: random_uuid(&node.host) })),
+            partitions: Partitions::new(&node, &security.client_state),
+            coordinators: Coordinators::new(&node, &security.client_state),
+            monitoring: Monitoring::new(&node.host, options.console.is_some()),
+            meters: Meters::new(node.listeners.len(), Tracer::start(&node.config(), &node.host)),
+            api: ApiState::default(),
+            security,
             node,
         }
     }
@@ -235,12 +178,12 @@ fn publisher(
         clock: Arc::clone(&broker.node.host.clock),
         incarnation: broker.membership.incarnation,
         directories: Arc::clone(&broker.log_dirs.directories),
-        partitions: Arc::clone(&broker.partitions),
-        replicas: Arc::clone(&broker.replicas),
-        groups: Arc::clone(&broker.groups),
-        transactions: Arc::clone(&broker.transactions),
-        share_states: Arc::clone(&broker.share_states),
-        quotas: Arc::clone(&broker.quotas),
+        partitions: Arc::clone(&broker.partitions.served),
+        replicas: Arc::clone(&broker.partitions.replicas),
+        groups: Arc::clone(&broker.coordinators.groups),
+        transactions: Arc::clone(&broker.coordinators.transactions),
+        share_states: Arc::clone(&broker.coordinators.share_states),
+        quotas: Arc::clone(&broker.security.quotas),
         config: Arc::clone(&broker.node.config),
         published,
         events,

@@ -1,4 +1,11 @@
 //! The startup and shutdown of a node: a broker, a controller, or both.
+//!
+//! | module | task |
+//! |---|---|
+//! | `start`, `stop` | the order of the steps |
+//! | `assembly`, `log_dirs` | create the parts of the broker, and open and close its log directories |
+//! | `publisher` | applies committed metadata to settings, logs and coordinators |
+//! | `replacement` | lets a new node take the place of a dead one |
 
 pub(crate) mod publisher;
 pub(crate) mod replacement;

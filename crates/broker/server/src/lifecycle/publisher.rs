@@ -31,7 +31,7 @@ use crate::membership::{Incarnation, stored_epoch};
 use crate::node::internal_topics::METADATA;
 use crate::node::overrides_in;
 use crate::partitions::replication::{LocalReplica, Replicas, Role, complete_truncation};
-use crate::partitions::{Partition, Partitions};
+use crate::partitions::{Partition, ServedPartitions};
 use crate::security::quotas::Quotas;
 
 /// The delay before an unusable log is tried again.
@@ -95,7 +95,7 @@ pub(crate) struct Publisher {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) incarnation: Incarnation,
     pub(crate) directories: Arc<Directories>,
-    pub(crate) partitions: Arc<Partitions>,
+    pub(crate) partitions: Arc<ServedPartitions>,
     pub(crate) replicas: Arc<Replicas>,
     pub(crate) groups: Arc<Groups>,
     pub(crate) transactions: Arc<Transactions>,

@@ -114,7 +114,7 @@ impl Server {
         }
         self.catch_up(&mut listeners.clients, options).await?;
         // The first client must already get the certificates of the dynamic settings.
-        certificates::follow(node, &broker.certificates).await;
+        certificates::follow(node, &broker.security.certificates).await;
         if roles.broker {
             registration::prepare(node, membership.incarnation, directories).await;
             self.heartbeats = Some(Heartbeats::start(node, membership, directories, request()));
@@ -186,18 +186,18 @@ impl Server {
 
     fn start_broker(&mut self, listeners: Vec<Bound>, destage: DestageMode) -> std::io::Result<()> {
         let broker = Arc::clone(&self.broker);
-        access::warn_at_start(&broker.node, broker.authorizer.as_deref());
+        access::warn_at_start(&broker.node, broker.security.authorizer.as_deref());
         // The other brokers of a cluster may register later.
         if broker.node.quorum.is_only_voter() {
             group_replicas::warn_at_start(&broker);
         }
-        self.movers = Mover::start(&broker.node, &broker.log_dirs.directories, &broker.moves)?;
+        self.movers = Mover::start(&broker.node, &broker.log_dirs.directories, &broker.partitions.moves)?;
         self.retention =
             Some(retention::spawn(self.log_dirs(), &broker.node.config().logs, broker.node.stopping.clone()));
         producer_expiry::start(&broker.node, &broker.log_dirs);
         producer_memory::start(&broker.node, &broker.log_dirs);
-        fetch_sessions::expiry::start(&broker.node, &broker.fetch_sessions);
-        replication::start(&broker.node, &broker.replicas, &broker.log_dirs.directories);
+        fetch_sessions::expiry::start(&broker.node, &broker.partitions.fetch_sessions);
+        replication::start(&broker.node, &broker.partitions.replicas, &broker.log_dirs.directories);
         crate::coordinators::groups::start(&broker);
         transactions::start(&broker);
         crate::coordinators::share::coordinators::start(&broker);
@@ -224,11 +224,11 @@ impl Server {
         }
         let config = self.broker.node.config();
         let timeout_ms = u64::try_from(config.values().long("yeoul.login.timeout.ms")).unwrap_or_default();
-        let request_bytes_max = self.broker.logins.request_bytes_max(&listener.name);
+        let request_bytes_max = self.broker.security.logins.request_bytes_max(&listener.name);
         let bytes = Budget::new(LOGIN_BYTES_MAX.max(request_bytes_max));
         Some(Gate {
             has_sasl: matches!(listener.protocol, SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl),
-            tls: self.broker.certificates.of_listener(&listener.name),
+            tls: self.broker.security.certificates.of_listener(&listener.name),
             timeout: Duration::from_millis(timeout_ms),
             limits: Arc::new(Limits { request_bytes_max, bytes, ..limits.separate() }),
         })

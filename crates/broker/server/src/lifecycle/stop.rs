@@ -22,11 +22,11 @@ impl Server {
         let Server { broker, network, cleaner, queue, publisher, http, .. } = self;
         stop_quorum(&broker.node).await;
         network.stop(STOP_TIMEOUT).await;
-        if let Some(audit) = &broker.audit {
+        if let Some(audit) = &broker.security.audit {
             audit.stop().await;
         }
         queue.close();
-        broker.partitions.clear();
+        broker.partitions.served.clear();
         let epoch = broker.node.epoch();
         let directories = Arc::clone(&broker.log_dirs.directories);
         let closed = quorum::spawn_blocking(move || {
@@ -54,15 +54,13 @@ impl Server {
 
     async fn stop_serving(&mut self) {
         self.stopping.send_replace(true);
-        self.broker.groups.stop();
-        self.broker.transactions.stop();
-        self.broker.share_states.stop();
+        self.broker.coordinators.stop();
         // A retention run may be in progress.
         if let Some(retention) = self.retention.take() {
             let _ = retention.await;
         }
         self.network.stop_listeners(0..self.addresses.len(), STOP_TIMEOUT).await;
-        self.broker.moves.stop();
+        self.broker.partitions.moves.stop();
         let movers = std::mem::take(&mut self.movers);
         let _ = quorum::spawn_blocking(move || movers.into_iter().for_each(|mover| drop(mover.join()))).await;
     }

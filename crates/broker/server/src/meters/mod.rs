@@ -28,6 +28,7 @@ pub(crate) use shortages::Shortages;
 
 use crate::network::Limits;
 use api::ApiMeters;
+use traces::Tracer;
 
 /// The counters of a broker, except those of its partitions.
 pub(crate) struct Meters {
@@ -59,11 +60,13 @@ pub(crate) struct Meters {
     pub(crate) rebalances: RebalanceCounts,
     /// The number of slow requests.
     pub(crate) slow_requests: AtomicU64,
+    /// The exporter of request spans. None if tracing is disabled.
+    pub(crate) tracer: Option<Tracer>,
 }
 
 impl Meters {
     /// Creates the counters for this many listeners.
-    pub(crate) fn new(listeners: usize) -> Meters {
+    pub(crate) fn new(listeners: usize, tracer: Option<Tracer>) -> Meters {
         Meters {
             apis: ApiMeters::default(),
             readers: Readers::default(),
@@ -80,6 +83,7 @@ impl Meters {
             uncreated_topics: LogLimiter::each_minute(),
             rebalances: RebalanceCounts::default(),
             slow_requests: AtomicU64::new(0),
+            tracer,
         }
     }
 

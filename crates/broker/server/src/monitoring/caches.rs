@@ -87,7 +87,7 @@ pub(crate) async fn view(serving: &Arc<Serving>) -> CacheView {
 }
 
 fn partitions(broker: &Broker) -> Vec<PartitionView> {
-    let mut all = broker.partitions.all();
+    let mut all = broker.partitions.served.all();
     all.retain(|partition| partition.leads || partition.log.has_consumers());
     all.sort_by_cached_key(|partition| (Arc::clone(&partition.log.id().topic), partition.log.id().partition));
     let segments: Vec<Vec<(i64, u64)>> = all.iter().map(|partition| partition.log.segment_sizes()).collect();
@@ -174,7 +174,7 @@ async fn memberships(broker: &Broker) -> Memberships {
     let mut memberships = Memberships::default();
     for group in groups_of(broker).await {
         let request = Request::DescribeGroup { version: 5, group_id: group.id.clone() };
-        let Ok(Reply::DescribeGroup(described)) = broker.groups.request(request).await else { continue };
+        let Ok(Reply::DescribeGroup(described)) = broker.coordinators.groups.request(request).await else { continue };
         for member in described.members {
             let groups = memberships.entry((member.client_id, member.client_host)).or_default();
             if groups.last() != Some(&group.id) {

@@ -14,3 +14,22 @@ pub mod inspection;
 pub(crate) mod metrics;
 pub(crate) mod sampling;
 pub(crate) mod status;
+
+use std::sync::Arc;
+
+use changes::ChangeLog;
+use host::Host;
+use sampling::Start;
+
+/// The history that a broker keeps for the consoles.
+pub(crate) struct Monitoring {
+    /// None if the program has no console.
+    pub(crate) changes: Option<Arc<ChangeLog>>,
+    start: Start,
+}
+
+impl Monitoring {
+    pub(crate) fn new(host: &Host, has_console: bool) -> Monitoring {
+        Monitoring { changes: has_console.then(|| ChangeLog::new(host)), start: Start::now(&*host.clock) }
+    }
+}

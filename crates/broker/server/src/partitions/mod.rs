@@ -15,4 +15,32 @@ pub(crate) mod small_parts;
 
 mod served;
 
-pub(crate) use served::{IsrChanges, Partition, Partitions};
+use std::sync::Arc;
+
+use fetch_sessions::FetchSessions;
+use moves::Moves;
+use replication::Replicas;
+pub(crate) use served::{IsrChanges, Partition, ServedPartitions};
+
+use crate::node::Node;
+use crate::security::client_state::ClientState;
+
+/// The state of the partitions on a broker.
+pub(crate) struct Partitions {
+    pub(crate) served: Arc<ServedPartitions>,
+    pub(crate) replicas: Arc<Replicas>,
+    pub(crate) moves: Arc<Moves>,
+    pub(crate) fetch_sessions: Arc<FetchSessions>,
+}
+
+impl Partitions {
+    pub(crate) fn new(node: &Node, client_state: &ClientState) -> Partitions {
+        let sessions_max = node.config().limits.fetch_sessions_max;
+        Partitions {
+            served: Arc::default(),
+            replicas: Replicas::new(node.id, Arc::clone(&node.host.clock)),
+            moves: Arc::default(),
+            fetch_sessions: Arc::new(FetchSessions::new(sessions_max, Arc::clone(&client_state.fetch_sessions))),
+        }
+    }
+}

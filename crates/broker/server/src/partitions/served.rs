@@ -84,7 +84,7 @@ impl Partition {
 ///
 /// A change of an entry wakes the watchers of its log, because a fetch session does not look up its parked partitions.
 #[derive(Default)]
-pub(crate) struct Partitions {
+pub(crate) struct ServedPartitions {
     topics: RwLock<HashMap<Uuid, Vec<Option<Arc<Partition>>>>>,
     /// The counts of partitions that this broker no longer serves, so that the broker's totals never decrease.
     past: Mutex<PartitionCounts>,
@@ -105,7 +105,7 @@ impl IsrChanges {
     }
 }
 
-impl Partitions {
+impl ServedPartitions {
     /// Returns a partition that this broker leads.
     pub(crate) fn get(&self, topic_id: Uuid, number: i32) -> Option<Arc<Partition>> {
         self.in_any_role(topic_id, number).filter(|partition| partition.leads)

@@ -17,3 +17,47 @@ pub(crate) mod delegation_tokens;
 pub(crate) mod logins;
 pub(crate) mod preflight;
 pub(crate) mod quotas;
+
+use std::sync::Arc;
+
+use access::Authorizer;
+use audit::AuditTrail;
+use certificates::Certificates;
+use client_state::ClientState;
+use logins::Logins;
+use quotas::Quotas;
+
+use crate::node::Node;
+
+/// The state with which a node identifies, checks and limits its clients.
+pub(crate) struct Security {
+    /// The listeners that use TLS.
+    pub(crate) certificates: Arc<Certificates>,
+    pub(crate) logins: Logins,
+    /// None if every client has all permissions.
+    pub(crate) authorizer: Option<Arc<Authorizer>>,
+    pub(crate) quotas: Arc<Quotas>,
+    pub(crate) client_state: ClientState,
+    /// None if the audit trail is off.
+    pub(crate) audit: Option<Arc<AuditTrail>>,
+}
+
+impl Security {
+    /// Completes the parts that a start loads before it opens the log directories.
+    pub(crate) fn new(
+        node: &Node,
+        certificates: Certificates,
+        logins: Logins,
+        audit: Option<Arc<AuditTrail>>,
+    ) -> Security {
+        let (config, clock) = (node.config(), &node.host.clock);
+        Security {
+            certificates: Arc::new(certificates),
+            logins,
+            authorizer: config.authorization.clone().map(|rules| Authorizer::new(rules, Arc::clone(clock))),
+            quotas: Arc::new(Quotas::new(&config, Arc::clone(clock))),
+            client_state: ClientState::new(&node.config, host::memory_bytes(), clock),
+            audit,
+        }
+    }
+}

@@ -23,7 +23,7 @@ pub(in crate::api) struct Noting {
 impl Noting {
     /// Returns `None` if the list of changes does not contain such requests.
     pub(in crate::api) fn begin(broker: &Arc<Broker>, call: &Call, body: &Reader) -> Option<Box<Noting>> {
-        if !changes::is_noted(call.key) || broker.changes.is_none() {
+        if !changes::is_noted(call.key) || broker.monitoring.changes.is_none() {
             return None;
         }
         let (_, describe) = TABLE.iter().find(|(key, _)| *key == call.key)?;
@@ -47,7 +47,7 @@ impl Noting {
 
     fn finish(self: Box<Self>, done: Done) -> Done {
         let Noting { broker, origin, describe, mut exchange } = *self;
-        if let (Done::Response(response), Some(changes)) = (&done, &broker.changes)
+        if let (Done::Response(response), Some(changes)) = (&done, &broker.monitoring.changes)
             && response.notes.successes > 0
         {
             exchange.response = Some(response.without_length());

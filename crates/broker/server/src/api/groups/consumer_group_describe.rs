@@ -39,8 +39,10 @@ fn describe(
 ) -> impl Future<Output = DescribedGroup> + use<> {
     let checked = groups::check_consumer_protocol(broker).map_err(|_| ErrorCode::UnsupportedVersion);
     let checked = checked.and_then(|()| access.check(checks::consumer_group_describe::GROUP, &group_id));
-    let reply = checked.map(|()| broker.groups.request(Request::DescribeConsumerGroup { group_id: group_id.clone() }));
-    let rebalance = request.include_last_rebalance.then(|| broker.groups.last_rebalance(&group_id)).flatten();
+    let reply = checked
+        .map(|()| broker.coordinators.groups.request(Request::DescribeConsumerGroup { group_id: group_id.clone() }));
+    let rebalance =
+        request.include_last_rebalance.then(|| broker.coordinators.groups.last_rebalance(&group_id)).flatten();
     let (access, with_operations) = (access.clone(), request.include_authorized_operations);
     async move {
         match async { reply?.await }.await {

@@ -38,7 +38,10 @@ impl Handle for ConsumerGroupHeartbeatRequest {
         let (group_id, caller) = (self.group_id.clone(), call.caller(broker));
         let newcomer = (self.member_epoch == 0).then(|| Arc::clone(&call.client_id));
         let holder = call.holder();
-        let reply = broker.groups.request_for(Some(&holder), Request::ConsumerGroupHeartbeat { caller, request: self });
+        let reply = broker
+            .coordinators
+            .groups
+            .request_for(Some(&holder), Request::ConsumerGroupHeartbeat { caller, request: self });
         let (broker, peer) = (Arc::clone(broker), Arc::clone(&call.peer));
         call.settling(async move {
             match reply.await {

@@ -34,7 +34,8 @@ fn delete(
     group_id: String,
 ) -> impl Future<Output = DeletableGroupResult> + use<> {
     let checked = access.check(checks::delete_groups::GROUP, &group_id);
-    let reply = checked.map(|()| broker.groups.request(Request::DeleteGroup { group_id: group_id.clone() }));
+    let reply =
+        checked.map(|()| broker.coordinators.groups.request(Request::DeleteGroup { group_id: group_id.clone() }));
     let broker = Arc::clone(broker);
     async move {
         let reply = match async { reply?.await }.await {
@@ -55,7 +56,7 @@ fn delete(
 async fn delete_share_group(broker: &Arc<Broker>, change: StateChange) -> Result<Reply, ErrorCode> {
     let group_id = change.group_id.to_string();
     delete_share_state(broker, change).await?;
-    match broker.groups.request(Request::DeleteGroup { group_id }).await? {
+    match broker.coordinators.groups.request(Request::DeleteGroup { group_id }).await? {
         // The group has got new state in the meantime. Clients repeat the request after this error.
         Reply::Share(Ok(ShareReply::Change(change))) => {
             delete_share_state(broker, change).await.and(Err(ErrorCode::CoordinatorLoadInProgress))

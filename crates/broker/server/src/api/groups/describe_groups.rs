@@ -32,8 +32,10 @@ fn describe(
     group_id: String,
 ) -> impl Future<Output = DescribedGroup> + use<> {
     let checked = access.check(checks::describe_groups::GROUP, &group_id);
-    let reply = checked.map(|()| broker.groups.request(Request::DescribeGroup { version, group_id: group_id.clone() }));
-    let rebalance = request.include_last_rebalance.then(|| broker.groups.last_rebalance(&group_id)).flatten();
+    let reply = checked
+        .map(|()| broker.coordinators.groups.request(Request::DescribeGroup { version, group_id: group_id.clone() }));
+    let rebalance =
+        request.include_last_rebalance.then(|| broker.coordinators.groups.last_rebalance(&group_id)).flatten();
     let (access, with_operations) = (access.clone(), request.include_authorized_operations);
     async move {
         match async { reply?.await }.await {

@@ -12,7 +12,7 @@ use crate::network::Started;
 
 impl Handle for HeartbeatRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        let reply = broker.groups.request(Request::Heartbeat(self));
+        let reply = broker.coordinators.groups.request(Request::Heartbeat(self));
         call.settling(async move {
             match reply.await {
                 Ok(Reply::Heartbeat(response)) => response,

@@ -23,6 +23,7 @@ impl Handle for JoinGroupRequest {
         let newcomer =
             self.member_id.is_empty().then(|| (Arc::clone(broker), self.group_id.clone(), Arc::clone(&call.client_id)));
         let reply = broker
+            .coordinators
             .groups
             .request_for(Some(&call.holder()), Request::JoinGroup { version: call.version, caller, request: self });
         call.gathering(async move {

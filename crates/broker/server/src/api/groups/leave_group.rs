@@ -15,7 +15,7 @@ impl Handle for LeaveGroupRequest {
         for (member, reason) in self.members.iter().filter_map(|member| Some((member, member.reason.as_deref()?))) {
             tracing::debug!(group = self.group_id, member = member.member_id, reason, "a member leaves a group");
         }
-        let reply = broker.groups.request(Request::LeaveGroup { version: call.version, request: self });
+        let reply = broker.coordinators.groups.request(Request::LeaveGroup { version: call.version, request: self });
         call.settling(async move {
             match reply.await {
                 Ok(Reply::LeaveGroup(response)) => response,

@@ -13,7 +13,7 @@ use crate::network::Started;
 
 impl Handle for ListGroupsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        let replies = broker.groups.request_in_all(&Request::ListGroups(self));
+        let replies = broker.coordinators.groups.request_in_all(&Request::ListGroups(self));
         let access = call.access(broker);
         call.asking(async move {
             let mut response = merged(replies.await);

@@ -26,7 +26,10 @@ impl Handle for OffsetCommitRequest {
         let version = call.version;
         let send = |request| {
             let reset = PossibleReset::begin(broker, &call.peer, &request);
-            let reply = broker.groups.request_for(Some(&call.holder()), Request::OffsetCommit { version, request });
+            let reply = broker
+                .coordinators
+                .groups
+                .request_for(Some(&call.holder()), Request::OffsetCommit { version, request });
             async move {
                 let reply = reply.await;
                 OptionFuture::from(reset.map(|reset| Box::pin(reset.finish(&reply)))).await;

@@ -20,7 +20,7 @@ impl Handle for OffsetDeleteRequest {
     fn start(mut self, broker: &Arc<Broker>, call: Call) -> Started {
         let unknown = take_unknown(&broker.node.published().image, &call.access(broker), &mut self);
         // The coordinator checks the group even if no topic is left: an error of the group takes precedence.
-        let reply = broker.groups.request(Request::OffsetDelete(self));
+        let reply = broker.coordinators.groups.request(Request::OffsetDelete(self));
         call.settling(async move {
             match reply.await {
                 Ok(Reply::OffsetDelete(deleted)) if deleted.error_code == 0 => {

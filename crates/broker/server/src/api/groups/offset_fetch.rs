@@ -58,7 +58,7 @@ fn fetch(
         false => identify_topics(&published.image, &mut group),
     };
     let (group_id, broker) = (group.group_id.clone(), Arc::clone(broker));
-    let reply = broker.groups.request(Request::OffsetFetch { request: group, require_stable });
+    let reply = broker.coordinators.groups.request(Request::OffsetFetch { request: group, require_stable });
     async move {
         let mut fetched = match reply.await {
             Ok(Reply::OffsetFetch(fetched)) => fetched,

@@ -40,7 +40,8 @@ fn describe(
 ) -> impl Future<Output = DescribedGroup> + use<> {
     let checked = groups::check_streams_protocol(broker).map_err(|_| ErrorCode::UnsupportedVersion);
     let checked = checked.and_then(|()| access.check(checks::streams_group_describe::GROUP, &group_id));
-    let reply = checked.map(|()| broker.groups.request(Request::DescribeStreamsGroup { group_id: group_id.clone() }));
+    let reply = checked
+        .map(|()| broker.coordinators.groups.request(Request::DescribeStreamsGroup { group_id: group_id.clone() }));
     let (access, with_operations) = (access.clone(), request.include_authorized_operations);
     let topology_description_status = if request.include_topology_description { DESCRIPTION_NOT_STORED } else { 0 };
     async move {

@@ -42,7 +42,7 @@ impl Handle for StreamsGroupHeartbeatRequest {
             request: Box::new(self),
         };
         let (reply, broker, sender) =
-            (broker.groups.request_for(Some(&call.holder()), request), Arc::clone(broker), call.clone());
+            (broker.coordinators.groups.request_for(Some(&call.holder()), request), Arc::clone(broker), call.clone());
         call.settling(async move {
             match reply.await {
                 Ok(Reply::StreamsGroupHeartbeat(mut response, missing)) => {

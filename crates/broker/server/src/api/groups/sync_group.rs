@@ -13,6 +13,7 @@ use crate::network::Started;
 impl Handle for SyncGroupRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
         let reply = broker
+            .coordinators
             .groups
             .request_for(Some(&call.holder()), Request::SyncGroup { version: call.version, request: self });
         call.gathering(async move {

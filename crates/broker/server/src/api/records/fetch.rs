@@ -51,7 +51,7 @@ impl Handle for FetchRequest {
         }
         let slot = &call.slot();
         let owner = Owner { principal: &call.peer.identity.principal, slot, acl_fingerprint: access.fingerprint() };
-        let plan = match broker.fetch_sessions.begin(&self, call.version, owner, uptime_ms, draw) {
+        let plan = match broker.partitions.fetch_sessions.begin(&self, call.version, owner, uptime_ms, draw) {
             Ok(plan) => plan,
             Err(error) => {
                 return call.done(&FetchResponse { error_code: error.code(), ..Default::default() });
@@ -59,7 +59,7 @@ impl Handle for FetchRequest {
         };
         let mut fetch = Fetch::new(broker, call, &access, self, plan);
         if fetch.has_wasteful_session() {
-            broker.fetch_sessions.close(fetch.plan.session_id);
+            broker.partitions.fetch_sessions.close(fetch.plan.session_id);
             if fetch.plan.is_incremental {
                 let error_code = ErrorCode::FetchSessionIdNotFound.code();
                 return fetch.call.done(&FetchResponse { error_code, ..Default::default() });
@@ -316,7 +316,7 @@ impl Fetch {
     fn follow_moves(&mut self) {
         if self.logs().any(|(log, _)| log.is_deleted()) {
             for partition in Arc::make_mut(&mut self.targets).iter_mut().flat_map(|target| &mut target.partition) {
-                let current = self.broker.partitions.current(partition);
+                let current = self.broker.partitions.served.current(partition);
                 if let Some(current) = current.filter(|current| current.leader_epoch == partition.leader_epoch) {
                     *partition = current;
                 }
@@ -382,7 +382,7 @@ impl Fetch {
         // After an empty response to a full request, clients start a new session.
         let session_id = if self.plan.is_incremental { self.plan.session_id } else { 0 };
         if session_id != self.plan.session_id {
-            self.broker.fetch_sessions.close(self.plan.session_id);
+            self.broker.partitions.fetch_sessions.close(self.plan.session_id);
         }
         let response = FetchResponse { session_id, ..Default::default() };
         self.call.respond(&response).noting(|notes| notes.awaited = self.awaited)

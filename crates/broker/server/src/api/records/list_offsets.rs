@@ -36,7 +36,7 @@ impl Handle for ListOffsetsRequest {
         let response = async move {
             let (topics, shared) = (self.topics.clone(), Arc::clone(&broker));
             let permit =
-                OptionFuture::from(searches.then(|| Arc::clone(&broker.timestamp_lookups).acquire_owned())).await;
+                OptionFuture::from(searches.then(|| Arc::clone(&broker.api.timestamp_lookups).acquire_owned())).await;
             // Looking up a timestamp can wait for the disk. The thread keeps the permit, because it continues if the client leaves.
             let look_up = move || {
                 let _permit = permit;

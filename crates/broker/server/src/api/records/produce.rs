@@ -101,7 +101,7 @@ struct Pending {
 impl Pending {
     fn successor(&self, broker: &Broker) -> Option<Arc<Partition>> {
         let Partition { log, leader_epoch, .. } = &*self.partition;
-        let current = broker.partitions.current(&self.partition)?;
+        let current = broker.partitions.served.current(&self.partition)?;
         (current.leader_epoch != *leader_epoch || !Arc::ptr_eq(&current.log, log)).then_some(current)
     }
 }
@@ -443,7 +443,7 @@ impl Outcome {
 
     async fn await_followers(&mut self) {
         for Uncommitted { place, partition, end_offset, .. } in &self.uncommitted {
-            if let Err(error) = self.broker.partitions.committed(partition, *end_offset, self.deadline).await {
+            if let Err(error) = self.broker.partitions.served.committed(partition, *end_offset, self.deadline).await {
                 partition.log.expect_late_retries();
                 self.response.responses[place.0].partition_responses[place.1].error_code = error.code();
             }

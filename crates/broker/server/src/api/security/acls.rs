@@ -20,7 +20,7 @@ use crate::node::{ChangeError, long_work};
 
 impl Handle for DescribeAclsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        if broker.authorizer.is_none() {
+        if broker.security.authorizer.is_none() {
             let error_message = Some("No Authorizer is configured on the broker".to_owned());
             let error_code = ErrorCode::SecurityDisabled.code();
             return call.done(&DescribeAclsResponse { error_code, error_message, ..Default::default() });
@@ -35,7 +35,7 @@ fn disabled<R: Forwardable>(request: &R, call: &Call) -> R::Response {
 
 impl Forwardable for CreateAclsRequest {
     async fn decide(&self, broker: &Broker, call: &Call) -> Result<CreateAclsResponse, ChangeError> {
-        if broker.authorizer.is_none() {
+        if broker.security.authorizer.is_none() {
             return Ok(disabled(self, call));
         }
         broker.node.change(|context, _| controller::create_acls(context, self)).await
@@ -49,7 +49,7 @@ impl Forwardable for CreateAclsRequest {
 
 impl Forwardable for DeleteAclsRequest {
     async fn decide(&self, broker: &Broker, call: &Call) -> Result<DeleteAclsResponse, ChangeError> {
-        if broker.authorizer.is_none() {
+        if broker.security.authorizer.is_none() {
             return Ok(disabled(self, call));
         }
         broker.node.change(|context, _| controller::delete_acls(context.image, self)).await

@@ -59,14 +59,14 @@ async fn commit<R: Send>(
 async fn create(broker: &Broker, token: &NewToken) -> Result<Result<DelegationTokenRecord, ErrorCode>, ChangeError> {
     loop {
         let decided = commit(broker, |context, now_ms| {
-            if has_room(&broker.client_state.delegation_tokens, context.image, token) {
+            if has_room(&broker.security.client_state.delegation_tokens, context.image, token) {
                 let Decision { records, reply } = controller::create_token(context, token, now_ms)?;
                 return Ok(Decision { records, reply: Some(reply) });
             }
             let Decision { records, reply: removed } = controller::remove_expired_tokens(context.image, now_ms);
             if removed == 0 {
-                recount(&broker.client_state.delegation_tokens, context.image);
-                broker.client_state.delegation_tokens.note_rejection(token.owner.as_str());
+                recount(&broker.security.client_state.delegation_tokens, context.image);
+                broker.security.client_state.delegation_tokens.note_rejection(token.owner.as_str());
                 return Err(ErrorCode::PolicyViolation);
             }
             Ok(Decision { records, reply: None })

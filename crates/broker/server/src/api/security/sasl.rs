@@ -42,7 +42,7 @@ pub(in crate::api) fn intercept(broker: &Arc<Broker>, peer: &Arc<Peer>, frame: &
     }
     let (broker, peer, session, frame) = (Arc::clone(broker), Arc::clone(peer), Arc::clone(session), frame.clone());
     Some(Started::Asking(Box::pin(async move {
-        let Some(listener) = broker.logins.listener(peer.listener) else {
+        let Some(listener) = broker.security.logins.listener(peer.listener) else {
             return Done::Close(CloseReason("the listener has no SASL settings".to_owned()));
         };
         let is_renewal = session.lock().login().is_some();
@@ -87,7 +87,7 @@ impl Exchange<'_> {
         self.session.lock().receive(
             frame,
             &listener.rules,
-            &Accounts { node: &broker.node, logins: &broker.logins, listener },
+            &Accounts { node: &broker.node, logins: &broker.security.logins, listener },
             now,
         )
     }
@@ -118,7 +118,7 @@ impl Exchange<'_> {
             self.count_failure();
             self.log(failure.user.as_deref(), &failure.cause);
         }
-        tokio::time::sleep(self.broker.logins.failure_delay).await;
+        tokio::time::sleep(self.broker.security.logins.failure_delay).await;
         send(reply)
     }
 
@@ -138,7 +138,8 @@ impl Exchange<'_> {
     }
 
     fn log(&self, user: Option<&str>, cause: &str) {
-        let Some(suppressed) = self.broker.logins.failure_log.admit(self.broker.node.host.clock.monotonic()) else {
+        let Some(suppressed) = self.broker.security.logins.failure_log.admit(self.broker.node.host.clock.monotonic())
+        else {
             return;
         };
         let (listener, address) = (self.broker.node.listener_name(self.peer.listener), self.peer.address);

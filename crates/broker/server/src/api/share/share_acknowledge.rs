@@ -158,7 +158,8 @@ impl Acknowledger<'_> {
         };
         let not_fetched =
             || Failure { code: ErrorCode::UnknownTopicOrPartition, message: Some(NOT_FETCHED.to_owned()) };
-        let delivery = self.broker.deliveries.get(&self.member.group_id, &partition).ok_or_else(not_fetched)?;
+        let delivery =
+            self.broker.coordinators.deliveries.get(&self.member.group_id, &partition).ok_or_else(not_fetched)?;
         delivery.acknowledge(
             &self.member.member_id,
             &acknowledgements,
@@ -175,7 +176,7 @@ pub(super) struct Applied(Vec<(TopicPartition, Result<Accepted, Failure>)>);
 impl Applied {
     /// Waits for all writes, and returns the result of each partition.
     pub(super) async fn results(self, broker: &Broker) -> Vec<(TopicPartition, Result<(), Failure>)> {
-        let (meters, mut results) = (&broker.deliveries.meters, Vec::with_capacity(self.0.len()));
+        let (meters, mut results) = (&broker.coordinators.deliveries.meters, Vec::with_capacity(self.0.len()));
         for (id, applied) in self.0 {
             let result = stored(applied).await.map(|counts| {
                 for (meter, count) in meters.acknowledged.iter().zip(counts) {

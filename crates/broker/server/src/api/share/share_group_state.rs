@@ -56,7 +56,10 @@ fn start<R: StateRequest>(request: &R, broker: &Broker, call: Call) -> Started {
     for (topic_id, operations) in operations {
         for (partition, operation) in operations {
             let key = SharePartitionKey { group_id: Arc::clone(&group_id), topic_id, partition };
-            replies.entry(topic_id).or_default().insert(partition, broker.share_states.execute(key, operation));
+            replies
+                .entry(topic_id)
+                .or_default()
+                .insert(partition, broker.coordinators.share_states.execute(key, operation));
         }
     }
     call.settling(async move {

@@ -19,7 +19,7 @@ impl Handle for GetTelemetrySubscriptionsRequest {
         let requested_id = self.client_instance_id;
         let id = if requested_id.is_zero() { draw_instance_id(&*broker.node.host.random) } else { requested_id };
         let uptime_ms = broker.node.host.clock.uptime_ms();
-        let subscribed = broker.client_metrics.get(&broker.node.published(), &call.client(id), uptime_ms);
+        let subscribed = broker.api.client_metrics.get(&broker.node.published(), &call.client(id), uptime_ms);
         call.done(&match subscribed {
             Ok(subscribed) => GetTelemetrySubscriptionsResponse {
                 client_instance_id: id,

@@ -13,7 +13,7 @@ impl Handle for PushTelemetryRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
         let bytes_max = broker.node.config().values().size("telemetry.max.bytes");
         let (client, uptime_ms) = (call.client(self.client_instance_id), broker.node.host.clock.uptime_ms());
-        let pushed = broker.client_metrics.push(&broker.node.published(), &client, &self, bytes_max, uptime_ms);
+        let pushed = broker.api.client_metrics.push(&broker.node.published(), &client, &self, bytes_max, uptime_ms);
         let error = pushed.err().unwrap_or(ErrorCode::None);
         call.done(&PushTelemetryResponse { error_code: error.code(), ..Default::default() })
     }

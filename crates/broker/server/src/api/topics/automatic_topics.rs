@@ -27,7 +27,7 @@ const FAILURE_BYTES_MAX: usize = 1_024;
 
 /// The internal topics of streams groups that the controller has refused: the error, and the uptime of the next attempt.
 #[derive(Default)]
-pub(crate) struct CreationFailures(Mutex<BTreeMap<String, (String, Duration)>>);
+pub(in crate::api) struct CreationFailures(Mutex<BTreeMap<String, (String, Duration)>>);
 
 impl CreationFailures {
     /// Returns the errors of those topics that must not be tried again yet.
@@ -61,12 +61,12 @@ pub(in crate::api) async fn create(broker: &Arc<Broker>, call: &Call, creator: C
         create_here(broker, call, creator, &request(broker, names)).await;
         return;
     }
-    let request = request(broker, broker.topic_creations.claim(names));
+    let request = request(broker, broker.coordinators.topic_creations.claim(names));
     if !request.topics.is_empty() {
         let (broker, call) = (Arc::clone(broker), call.clone());
         let creation = tokio::spawn(async move {
             forward(&broker, call, creator, &request).await;
-            request.topics.iter().for_each(|topic| broker.topic_creations.release(&topic.name));
+            request.topics.iter().for_each(|topic| broker.coordinators.topic_creations.release(&topic.name));
         });
         let _ = timeout(WAIT_MAX, creation).await;
     }
@@ -80,9 +80,9 @@ pub(in crate::api) fn create_in_background(
     topics: &[CreatableTopic],
     retry_after: Duration,
 ) -> BTreeMap<String, String> {
-    let failures = broker.creation_failures.of(topics, broker.node.host.clock.monotonic());
+    let failures = broker.api.creation_failures.of(topics, broker.node.host.clock.monotonic());
     let names = topics.iter().map(|topic| &topic.name).filter(|name| !failures.contains_key(*name));
-    let claimed = BTreeSet::from_iter(broker.topic_creations.claim(names.cloned().collect()));
+    let claimed = BTreeSet::from_iter(broker.coordinators.topic_creations.claim(names.cloned().collect()));
     if !claimed.is_empty() {
         let topics = topics.iter().filter(|topic| claimed.contains(&topic.name)).cloned().collect();
         let request = CreateTopicsRequest { topics, timeout_ms: TIMEOUT_MS, validate_only: false };
@@ -96,8 +96,8 @@ async fn create_claimed(broker: Arc<Broker>, call: Call, request: CreateTopicsRe
         true => create_here(&broker, &call, Creator::Client, &request).await,
         false => forward(&broker, call, Creator::Client, &request).await,
     };
-    broker.creation_failures.note(&response, broker.node.host.clock.monotonic() + retry_after);
-    request.topics.iter().for_each(|topic| broker.topic_creations.release(&topic.name));
+    broker.api.creation_failures.note(&response, broker.node.host.clock.monotonic() + retry_after);
+    request.topics.iter().for_each(|topic| broker.coordinators.topic_creations.release(&topic.name));
 }
 
 /// Returns an empty response if this broker is no longer the active controller.

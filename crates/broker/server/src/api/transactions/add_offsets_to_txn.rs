@@ -13,12 +13,12 @@ use crate::node::internal_topics::CONSUMER_OFFSETS;
 
 impl Handle for AddOffsetsToTxnRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        let Some(partition) = broker.groups.partition_of(&self.group_id) else {
+        let Some(partition) = broker.coordinators.groups.partition_of(&self.group_id) else {
             return call.done(&response(ErrorCode::CoordinatorNotAvailable));
         };
         let producer = Producer::new(self.producer_id, self.producer_epoch);
         let action = Action::AddOffsets((CONSUMER_OFFSETS.into(), partition));
-        let reply = broker.transactions.act(None, &self.transactional_id, producer, call.version, action);
+        let reply = broker.coordinators.transactions.act(None, &self.transactional_id, producer, call.version, action);
         call.settling(async move { response(reply.await.err().unwrap_or(ErrorCode::None)) })
     }
 }

@@ -14,7 +14,7 @@ impl Handle for EndTxnRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
         let producer = Producer::new(self.producer_id, self.producer_epoch);
         let action = Action::End { committed: self.committed };
-        let reply = broker.transactions.act(None, &self.transactional_id, producer, call.version, action);
+        let reply = broker.coordinators.transactions.act(None, &self.transactional_id, producer, call.version, action);
         call.settling(async move {
             match reply.await {
                 Ok(Reply::Producer(next)) => {

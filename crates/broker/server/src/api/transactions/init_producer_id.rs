@@ -25,7 +25,7 @@ impl Handle for InitProducerIdRequest {
 
 fn init_idempotent(broker: &Arc<Broker>, call: Call) -> Started {
     call.needing_controller(broker, |broker, call| async move {
-        let producer = broker.producer_ids.next(&broker).await.map(|id| Producer::new(id, 0));
+        let producer = broker.coordinators.producer_ids.next(&broker).await.map(|id| Producer::new(id, 0));
         call.respond(&producer.map_or_else(refused, assigned))
     })
 }
@@ -37,7 +37,7 @@ fn init_transactional(broker: &Broker, call: Call, id: &str, request: &InitProdu
         keep_prepared: request.keep_prepared_txn,
     };
     let producer = Producer::new(request.producer_id, request.producer_epoch);
-    let reply = broker.transactions.act(Some(&call.holder()), id, producer, call.version, action);
+    let reply = broker.coordinators.transactions.act(Some(&call.holder()), id, producer, call.version, action);
     call.settling(async move {
         match reply.await {
             Ok(Reply::Producer(producer)) => assigned(producer),

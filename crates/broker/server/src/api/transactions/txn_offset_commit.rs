@@ -60,7 +60,7 @@ async fn commit(
     request: Request,
 ) -> Result<Reply, ErrorCode> {
     let group_id = request.group_id().filter(|id| !id.is_empty()).ok_or(ErrorCode::InvalidGroupId)?;
-    let number = broker.groups.partition_of(group_id).ok_or(ErrorCode::NotCoordinator)?;
+    let number = broker.coordinators.groups.partition_of(group_id).ok_or(ErrorCode::NotCoordinator)?;
     let verified = broker.partition_by_name(CONSUMER_OFFSETS, number).map_err(|_| ErrorCode::NotCoordinator)?;
     broker.log_dirs.producers.admit(&broker.node, &verified.log, verification.producer.id, || holder.clone())?;
     let guard = verify(&broker, &verification, &verified.log).await?;
@@ -72,7 +72,7 @@ async fn commit(
         }
         current.log.check_guard(id, epoch, guard).map_err(ProducerError::code)
     };
-    broker.groups.request_checked(number, request, Some(&holder), &check).await
+    broker.coordinators.groups.request_checked(number, request, Some(&holder), &check).await
 }
 
 /// Asks the transaction coordinator, unless the transaction is already open in the log.

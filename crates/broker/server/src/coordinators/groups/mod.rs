@@ -26,11 +26,11 @@ pub(crate) use notices::start;
 pub(crate) use resolver::{RegexResolver, resolve};
 
 use crate::Broker;
-use crate::coordinators::shell::{CoordinatorState, Coordinators, PartitionLog, error_code_of};
+use crate::coordinators::shell::{CoordinatorState, PartitionLog, TopicCoordinators, error_code_of};
 use crate::node::internal_topics::CONSUMER_OFFSETS;
 
 /// The coordinators of all partitions of `__consumer_offsets` that this broker leads.
-pub type Groups = Coordinators<GroupCoordinatorState>;
+pub type Groups = TopicCoordinators<GroupCoordinatorState>;
 
 impl Groups {
     /// Removes the committed offsets of deleted topics, also from partitions that are still being loaded. Does not wait for it.

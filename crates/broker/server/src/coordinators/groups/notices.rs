@@ -14,7 +14,7 @@ pub(crate) fn start(broker: &Arc<Broker>) {
             tokio::select! {
                 biased;
                 _ = stopping.wait_for(|stopping| *stopping) => return,
-                notices = broker.groups.messages() => notices.into_iter().for_each(|(_, notice)| report(&broker, notice)),
+                notices = broker.coordinators.groups.messages() => notices.into_iter().for_each(|(_, notice)| report(&broker, notice)),
             }
         }
     });

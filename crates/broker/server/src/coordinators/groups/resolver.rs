@@ -81,7 +81,7 @@ pub(crate) fn resolve(broker: Arc<Broker>, peer: Arc<Peer>, holder: Holder, grou
                 .await
                 .unwrap_or_default()
         };
-        broker.regex_resolver.in_turn(connection_id, work).await;
+        broker.coordinators.regex_resolver.in_turn(connection_id, work).await;
     });
 }
 
@@ -95,6 +95,7 @@ fn resolve_now(broker: &Broker, peer: &Arc<Peer>, holder: &Holder, group_id: Str
             let metadata_offset = committed.offset - 1;
             drop(
                 broker
+                    .coordinators
                     .groups
                     .request_for(Some(holder), Request::RegexResolved { group_id, regex, topics, metadata_offset }),
             );

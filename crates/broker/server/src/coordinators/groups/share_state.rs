@@ -30,7 +30,7 @@ pub(crate) fn request_for(
     sender: Option<&Holder>,
     request: ShareRequest,
 ) -> impl Future<Output = Result<ShareReply, Rejection>> + Send + use<> {
-    let reply = broker.groups.request_for(sender, Request::Share(request));
+    let reply = broker.coordinators.groups.request_for(sender, Request::Share(request));
     async move {
         match reply.await {
             Ok(Reply::Share(reply)) => reply,

@@ -11,11 +11,11 @@ use metadata::Image;
 use protocol::{EncodeError, ErrorCode, Uuid};
 
 use crate::Broker;
-use crate::coordinators::shell::{CoordinatorState, Coordinators};
+use crate::coordinators::shell::{CoordinatorState, TopicCoordinators};
 use crate::node::internal_topics::SHARE_GROUP_STATE;
 
 /// The coordinators of all partitions of `__share_group_state` that this broker leads.
-pub(crate) type ShareStates = Coordinators<ShareCoordinatorState>;
+pub(crate) type ShareStates = TopicCoordinators<ShareCoordinatorState>;
 
 impl ShareStates {
     /// Passes an operation to its coordinator now. The future completes when the outcome is committed.
@@ -96,7 +96,7 @@ pub(crate) fn start(broker: &Arc<Broker>) {
             let messages = tokio::select! {
                 biased;
                 _ = stopping.wait_for(|stopping| *stopping) => return,
-                messages = broker.share_states.messages() => messages,
+                messages = broker.coordinators.share_states.messages() => messages,
             };
             messages.into_iter().for_each(|(sender, message)| prune(&broker, sender.partition, message));
         }

@@ -102,7 +102,7 @@ impl Deliveries {
     }
 
     fn with_registry<R>(broker: &Broker, change: impl FnOnce(&mut Registry) -> R) -> R {
-        let mut registry = broker.deliveries.registry.lock();
+        let mut registry = broker.coordinators.deliveries.registry.lock();
         let result = change(&mut registry);
         for Departure { group_id, member_id } in registry.sessions.take_departures() {
             if let Some(member_id) = member_id.clone() {
@@ -124,7 +124,7 @@ impl Deliveries {
 
     /// Like [`get`](Deliveries::get), but starts to load the state if there is no delivery. The group must have a session.
     pub(crate) fn get_or_start(broker: &Arc<Broker>, group_id: &Arc<str>, partition: &Arc<Partition>) -> Arc<Delivery> {
-        let mut registry = broker.deliveries.registry.lock();
+        let mut registry = broker.coordinators.deliveries.registry.lock();
         registry.get(group_id, partition).unwrap_or_else(|| {
             let id @ (topic_id, number) = id_of(partition);
             let key = SharePartitionKey { group_id: Arc::clone(group_id), topic_id, partition: number };
@@ -164,7 +164,7 @@ impl Registry {
             self.sessions.close(slot_to_free(&slots, slot).ok_or(ErrorCode::ShareSessionLimitReached)?);
         }
         self.sessions.open(member, slot.connection_id, sessions_max)?;
-        self.leases.insert(member.clone(), (slot.clone(), broker.client_state.share_sessions.lease()));
+        self.leases.insert(member.clone(), (slot.clone(), broker.security.client_state.share_sessions.lease()));
         Ok(())
     }
 

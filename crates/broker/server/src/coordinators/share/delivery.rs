@@ -225,7 +225,7 @@ impl Delivery {
                 return Ok(window);
             }
             state.window = None;
-            Arc::clone(&broker.deliveries.window_permits).try_acquire_owned().ok()
+            Arc::clone(&broker.coordinators.deliveries.window_permits).try_acquire_owned().ok()
         };
         let window = Arc::new(Window::read(broker, &self.partition(), offset, up_to, permit.is_some()).await?);
         self.state.lock().window = permit.and_then(|permit| KeptWindow::new(&window, permit, now_ms));

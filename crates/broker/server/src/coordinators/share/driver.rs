@@ -35,7 +35,7 @@ pub(super) async fn run(broker: Arc<Broker>, delivery: Arc<Delivery>) {
         result = driver.store() => result.err().unwrap_or_else(|| ErrorCode::NotLeaderOrFollower.into()),
         never = driver.archive() => match never {},
     };
-    driver.broker.deliveries.remove(&driver.delivery);
+    driver.broker.coordinators.deliveries.remove(&driver.delivery);
     driver.delivery.end(failure);
 }
 
@@ -73,7 +73,7 @@ impl Driver {
             }
             if let Some((write, waiters)) = self.begin_write() {
                 self.write(state_epoch, write, waiters).await?;
-            } else if self.broker.deliveries.retire(&self.delivery) {
+            } else if self.broker.coordinators.deliveries.retire(&self.delivery) {
                 return Ok(());
             } else if !self.delivery.is_loading() {
                 self.await_work().await;
@@ -83,7 +83,7 @@ impl Driver {
 
     /// Completes when no session uses the partition. Loads must end then, or short sessions of many groups could accumulate them.
     async fn retired(&self) {
-        while !self.broker.deliveries.retire(&self.delivery) {
+        while !self.broker.coordinators.deliveries.retire(&self.delivery) {
             self.delivery.work.notified().await;
         }
     }
@@ -117,7 +117,7 @@ impl Driver {
                 if stored.state_epoch != *state_epoch || continues != Some(true) {
                     self.replace(self.restore(stored.start_offset, &stored.batches).await?);
                     *state_epoch = stored.state_epoch;
-                    self.broker.deliveries.meters.load_time.note_duration(begun.elapsed());
+                    self.broker.coordinators.deliveries.meters.load_time.note_duration(begun.elapsed());
                 }
             }
             Err(failure) if failure.code != ErrorCode::CoordinatorNotAvailable => return Err(failure),

@@ -121,7 +121,7 @@ async fn retry<R: StateRequest>(
 
 async fn attempt<R: StateRequest>(broker: &Arc<Broker>, key: &SharePartitionKey, operation: Operation) -> StateResult {
     match find_coordinator(broker, key).ok_or(ErrorCode::CoordinatorNotAvailable)? {
-        node_id if node_id == broker.node.id => broker.share_states.execute(key.clone(), operation).await,
+        node_id if node_id == broker.node.id => broker.coordinators.share_states.execute(key.clone(), operation).await,
         node_id => state_channel::send::<R>(broker, node_id, key, operation).await,
     }
 }

@@ -59,14 +59,14 @@ pub(super) async fn send<R: StateRequest>(
     let id = LaneId { node_id, api: R::API_KEY, group_id: Arc::clone(&key.group_id) };
     let (reply, result) = oneshot::channel();
     let waiting = Waiting { partition: (key.topic_id, key.partition), operation, reply };
-    if broker.share_state_channel.0.push(id.clone(), waiting) {
+    if broker.coordinators.share_state_channel.0.push(id.clone(), waiting) {
         tokio::spawn(run_sender::<R>(Arc::clone(broker), id));
     }
     result.await.unwrap_or_else(|_| Err(ErrorCode::NetworkException.into()))
 }
 
 async fn run_sender<R: StateRequest>(broker: Arc<Broker>, id: LaneId) {
-    while let Some(batch) = broker.share_state_channel.0.take(&id, next_batch) {
+    while let Some(batch) = broker.coordinators.share_state_channel.0.take(&id, next_batch) {
         let (mut operations, mut replies) = (ByTopic::new(), BTreeMap::new());
         for Waiting { partition: (topic_id, index), operation, reply } in batch.into_values() {
             match operations.last_mut() {

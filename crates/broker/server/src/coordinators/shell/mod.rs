@@ -50,7 +50,7 @@ use crate::security::client_state::Table;
 const LOADS_MAX: usize = 4;
 
 /// The coordinators of all partitions of an internal topic that this broker leads.
-pub struct Coordinators<S: CoordinatorState> {
+pub struct TopicCoordinators<S: CoordinatorState> {
     shared: Arc<Shared<S>>,
     leading: RwLock<Leading<S>>,
 }
@@ -99,7 +99,7 @@ pub trait CoordinatedTopic {
     fn resign(&self, partition: i32);
 }
 
-impl<S: CoordinatorState> CoordinatedTopic for Coordinators<S> {
+impl<S: CoordinatorState> CoordinatedTopic for TopicCoordinators<S> {
     fn name(&self) -> &'static str {
         S::TOPIC
     }
@@ -130,7 +130,7 @@ impl<S: CoordinatorState> CoordinatedTopic for Coordinators<S> {
     }
 }
 
-impl<S: CoordinatorState> Coordinators<S> {
+impl<S: CoordinatorState> TopicCoordinators<S> {
     /// Creates the coordinators without a partition. `partition_count` is 0 if it is unknown.
     pub fn new(host: Host, empty_state: S, partition_count: i32) -> Self {
         Self::limited(host, empty_state, partition_count, None)
@@ -138,7 +138,7 @@ impl<S: CoordinatorState> Coordinators<S> {
 
     /// Like [`new`](Self::new), and counts the state in a table.
     pub(crate) fn limited(host: Host, empty_state: S, partition_count: i32, table: Option<Arc<Table>>) -> Self {
-        Coordinators {
+        TopicCoordinators {
             shared: Arc::new(Shared {
                 clock: host.clock,
                 empty_state: Mutex::new(empty_state),
@@ -285,7 +285,7 @@ impl<S: CoordinatorState> Coordinators<S> {
     }
 }
 
-impl<S: CoordinatorState> Drop for Coordinators<S> {
+impl<S: CoordinatorState> Drop for TopicCoordinators<S> {
     fn drop(&mut self) {
         self.stop();
     }

@@ -52,7 +52,7 @@ pub trait CoordinatorState:
     /// Whether the request fails at once while the partition has too few in-sync replicas.
     fn needs_replicas(request: &Self::Request) -> bool;
 
-    /// Whether an [announcement](super::Coordinators::announce) with this reply is missing in the log.
+    /// Whether an [announcement](super::TopicCoordinators::announce) with this reply is missing in the log.
     fn must_repeat(_reply: &Self::Reply) -> bool {
         false
     }

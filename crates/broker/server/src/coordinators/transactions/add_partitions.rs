@@ -86,7 +86,7 @@ fn add(
         false => Action::AddPartitions { partitions, may_wait },
     };
     let producer = Producer::new(transaction.producer_id, transaction.producer_epoch);
-    let reply = broker.transactions.act(client, &transaction.transactional_id, producer, version, action);
+    let reply = broker.coordinators.transactions.act(client, &transaction.transactional_id, producer, version, action);
     reply.map(|reply| result(transaction, |topic, index| error_of(&reply, topic, index))).right_future()
 }
 

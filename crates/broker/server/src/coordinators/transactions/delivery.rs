@@ -53,7 +53,7 @@ impl<'a> Delivery<'a> {
                 biased;
                 Some(()) = self.local_work.next() => continue,
                 Some((leader, batch)) = self.requests.next() => self.queue(leader).finish(&batch),
-                messages = self.broker.transactions.messages() => {
+                messages = self.broker.coordinators.transactions.messages() => {
                     messages.into_iter().for_each(|(sender, message)| self.accept(sender, message));
                 }
             }
@@ -100,8 +100,8 @@ impl<'a> Delivery<'a> {
 }
 
 async fn allocate_producer_id(broker: &Broker, sender: Sender, transactional_id: Arc<str>) {
-    if let Ok(producer_id) = broker.producer_ids.next(broker).await {
-        broker.transactions.report(sender, Request::ProducerIdAllocated(transactional_id, producer_id));
+    if let Ok(producer_id) = broker.coordinators.producer_ids.next(broker).await {
+        broker.coordinators.transactions.report(sender, Request::ProducerIdAllocated(transactional_id, producer_id));
     }
 }
 
@@ -146,7 +146,10 @@ fn report(broker: &Broker, attempt: &Attempt, outcomes: Vec<(Partition, ErrorCod
     if let Some((partition, error)) = outcomes.iter().find(|(_, error)| error.is_error() && !error.is_retriable()) {
         log_rejection(broker, &attempt.marker, partition, *error);
     }
-    broker.transactions.report(attempt.sender, Request::MarkerOutcome(Arc::clone(&attempt.marker), outcomes));
+    broker
+        .coordinators
+        .transactions
+        .report(attempt.sender, Request::MarkerOutcome(Arc::clone(&attempt.marker), outcomes));
 }
 
 fn log_rejection(broker: &Broker, marker: &Marker, (topic, partition): &Partition, error: ErrorCode) {

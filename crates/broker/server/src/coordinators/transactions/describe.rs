@@ -31,7 +31,8 @@ fn describe(
     transactional_id: String,
 ) -> impl Future<Output = TransactionState> + use<> {
     let checked = access.check(checks::describe_transactions::TRANSACTION, &transactional_id);
-    let reply = checked.map(|()| broker.transactions.ask(Request::Describe(transactional_id.as_str().into())));
+    let reply =
+        checked.map(|()| broker.coordinators.transactions.ask(Request::Describe(transactional_id.as_str().into())));
     let access = access.clone();
     async { reply?.await }.map(move |reply| match reply {
         Ok(Reply::Described(mut state)) => {

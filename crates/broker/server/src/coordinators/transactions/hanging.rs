@@ -102,17 +102,22 @@ pub(super) fn start(broker: &Arc<Broker>) {
 
 async fn check(broker: &Broker) {
     let mut open = open_transactions(broker);
-    let (suspects, mut coordinated) = (broker.hanging_transactions.suspects(&open), None);
+    let (suspects, mut coordinated) = (broker.coordinators.hanging_transactions.suspects(&open), None);
     if !suspects.is_empty() {
         coordinated = ask_coordinators(broker, &suspects).await;
         // The coordinators do not know a transaction that has ended in the meantime.
         open = open_transactions(broker);
     }
-    broker.hanging_transactions.note(open, coordinated.as_ref()).iter().for_each(|hanging| warn(broker, hanging));
+    broker
+        .coordinators
+        .hanging_transactions
+        .note(open, coordinated.as_ref())
+        .iter()
+        .for_each(|hanging| warn(broker, hanging));
 }
 
 fn open_transactions(broker: &Broker) -> Vec<OpenTransaction> {
-    let led = broker.partitions.all().into_iter().filter(|partition| partition.leads);
+    let led = broker.partitions.served.all().into_iter().filter(|partition| partition.leads);
     led.filter_map(|partition| OpenTransaction::of(&partition)).collect()
 }
 

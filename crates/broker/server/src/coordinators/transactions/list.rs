@@ -25,7 +25,7 @@ pub(crate) async fn list_transactions(
 ) -> ListTransactionsResponse {
     let _turn = match request.transactional_id_pattern.as_ref().map_or(0, String::len) {
         0 => None,
-        1..=PATTERN_BYTES_MAX => Some(broker.pattern_turn.lock().await),
+        1..=PATTERN_BYTES_MAX => Some(broker.coordinators.pattern_turn.lock().await),
         _ => return refused(ErrorCode::InvalidRegularExpression),
     };
     list(broker, access, request).await.unwrap_or_else(refused)
@@ -37,7 +37,8 @@ async fn list(
     request: ListTransactionsRequest,
 ) -> Result<ListTransactionsResponse, ErrorCode> {
     let filter = Arc::new(run_blocking(|| ListFilter::new(request, broker.node.host.clock.now_ms()))?);
-    let replies = run_blocking(|| broker.transactions.request_in_all(&Request::List(Arc::clone(&filter)))).await;
+    let replies =
+        run_blocking(|| broker.coordinators.transactions.request_in_all(&Request::List(Arc::clone(&filter)))).await;
     let transaction_states = run_blocking(|| matching(broker, access, &filter, merged(replies)?))?;
     Ok(ListTransactionsResponse {
         transaction_states,

@@ -26,7 +26,7 @@ pub(crate) fn write_marker(
 ) -> impl Future<Output = ErrorCode> + use<> {
     let partition = broker.partition_by_name(topic, number).and_then(|found| check_producer(marker).map(|()| found));
     if partition.is_ok() && topic == CONSUMER_OFFSETS {
-        return broker.groups.write_marker(number, marker).left_future();
+        return broker.coordinators.groups.write_marker(number, marker).left_future();
     }
     let (appended, broker) = (partition.and_then(|partition| append(broker, partition, marker)), Arc::clone(broker));
     let outcome = async move { committed(&broker, appended?).await };
@@ -60,8 +60,12 @@ async fn committed(broker: &Broker, (partition, appended): (Arc<Partition>, Appe
     if partition.acknowledgements.wait(vec![appended.position]).await != Ok(true) {
         return Err(ErrorCode::KafkaStorageError);
     }
-    broker.partitions.committed(&partition, appended.last_offset + 1, Instant::now() + REPLICATION_TIMEOUT).await?;
+    broker
+        .partitions
+        .served
+        .committed(&partition, appended.last_offset + 1, Instant::now() + REPLICATION_TIMEOUT)
+        .await?;
     // The log may have moved to another log directory in the meantime.
-    broker.partitions.current(&partition).unwrap_or(partition).log.refresh_last_stable_offset();
+    broker.partitions.served.current(&partition).unwrap_or(partition).log.refresh_last_stable_offset();
     Ok(())
 }

@@ -28,17 +28,17 @@ use quota::Holder;
 pub(crate) use hanging::HangingTransactions;
 
 use crate::Broker;
-use crate::coordinators::shell::{CoordinatorState, Coordinators};
+use crate::coordinators::shell::{CoordinatorState, TopicCoordinators};
 use crate::node::internal_topics::TRANSACTION_STATE;
 
 /// A producer looks for its coordinator again if the followers take longer than this.
 const COMMIT_TIMEOUT_MS: i64 = 5_000;
 
 /// The coordinators of all partitions of `__transaction_state` that this broker leads.
-pub(crate) type Transactions = Coordinators<TransactionCoordinatorState>;
+pub(crate) type Transactions = TopicCoordinators<TransactionCoordinatorState>;
 
 impl Transactions {
-    /// Like [`request`](Coordinators::request), but returns each failure as an error.
+    /// Like [`request`](TopicCoordinators::request), but returns each failure as an error.
     pub(crate) fn ask(&self, request: Request) -> impl Future<Output = Result<Reply, ErrorCode>> + Send + use<> {
         self.ask_for(None, request)
     }

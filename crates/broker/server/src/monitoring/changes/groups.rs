@@ -45,7 +45,8 @@ impl PossibleReset {
     ) -> Option<Box<PossibleReset>> {
         let is_consumer = request.generation_id_or_member_epoch >= 0
             || peer.forward_commits.load(Ordering::Relaxed) >= FORWARD_COMMITS_MAX;
-        let log = broker.changes.as_ref().filter(|_| !is_consumer && request.group_id.len() <= GROUP_BYTES_MAX)?;
+        let log =
+            broker.monitoring.changes.as_ref().filter(|_| !is_consumer && request.group_id.len() <= GROUP_BYTES_MAX)?;
         let topics = request.topics.iter().map(|topic| OffsetFetchRequestTopics {
             name: topic.name.clone(),
             topic_id: topic.topic_id,
@@ -54,7 +55,9 @@ impl PossibleReset {
         let group = request.group_id.clone();
         let fetch =
             OffsetFetchRequestGroup { group_id: group.clone(), topics: Some(topics.collect()), ..Default::default() };
-        let previous = Box::pin(broker.groups.request(Request::OffsetFetch { request: fetch, require_stable: false }));
+        let previous = Box::pin(
+            broker.coordinators.groups.request(Request::OffsetFetch { request: fetch, require_stable: false }),
+        );
         let (log, peer, topics) = (Arc::clone(log), Arc::clone(peer), request.topics.clone());
         Some(Box::new(PossibleReset { log, peer, group, topics, previous }))
     }
@@ -141,7 +144,7 @@ fn is_reset(log: &ChangeLog, peer: &Peer, moves: &BTreeMap<&str, Move>) -> bool 
 
 /// Notes a new member of a group, if it is the first one of its application. A random client id names no application.
 pub(crate) fn note_join(broker: &Broker, group: &str, client_id: &str) {
-    let Some(log) = broker.changes.as_ref().filter(|_| group.len() <= GROUP_BYTES_MAX) else { return };
+    let Some(log) = broker.monitoring.changes.as_ref().filter(|_| group.len() <= GROUP_BYTES_MAX) else { return };
     let application = shortened(diagnostics::application_name(client_id));
     if application.is_empty() {
         return;

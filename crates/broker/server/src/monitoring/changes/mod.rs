@@ -151,7 +151,7 @@ fn catch_up(history: &mut Option<History>, quorum: &Quorum) -> Result<(), Quorum
 
 /// Returns the changes of all brokers, for a viewer with all permissions.
 pub(crate) async fn of_cluster(broker: &Arc<Broker>) -> Changes {
-    let Some(log) = &broker.changes else { return Changes::default() };
+    let Some(log) = &broker.monitoring.changes else { return Changes::default() };
     let mut node_ids: Vec<i32> = broker.node.published().image.cluster.brokers().map(|known| known.broker_id).collect();
     node_ids.retain(|id| *id != broker.node.id);
     log.update(broker, &[&node_ids[..], &[broker.node.id]].concat()).await;
@@ -172,7 +172,7 @@ pub(crate) async fn of_cluster(broker: &Arc<Broker>) -> Changes {
 
 /// Returns the notes of this broker as JSON for another broker. Empty if they still have the version that it knows.
 pub(crate) fn notes_after(broker: &Broker, known_version: &[u8]) -> Result<Bytes, ErrorCode> {
-    let notes = broker.changes.as_ref().ok_or(ErrorCode::UnsupportedVersion)?.notes.lock();
+    let notes = broker.monitoring.changes.as_ref().ok_or(ErrorCode::UnsupportedVersion)?.notes.lock();
     if notes.version.to_be_bytes() == known_version {
         return Ok(Bytes::new());
     }

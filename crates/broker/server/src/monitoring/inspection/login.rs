@@ -230,7 +230,7 @@ impl Attempt {
             return Ok(credential);
         }
         let turn = checks.hashing.acquire().await;
-        let failure_ends = Instant::now() + self.broker.logins.failure_delay.max(FAILURE_TIME_MIN);
+        let failure_ends = Instant::now() + self.broker.security.logins.failure_delay.max(FAILURE_TIME_MIN);
         let checked = quorum::spawn_blocking(move || self.check()).await.ok().flatten();
         drop(turn);
         match &checked {
@@ -242,8 +242,8 @@ impl Attempt {
 
     /// Tries all mechanisms of the listener, and records the result.
     fn check(&self) -> Option<Credential> {
-        let listener = self.broker.logins.listener(self.listener)?;
-        let accounts = Accounts { node: &self.broker.node, logins: &self.broker.logins, listener };
+        let listener = self.broker.security.logins.listener(self.listener)?;
+        let accounts = Accounts { node: &self.broker.node, logins: &self.broker.security.logins, listener };
         let credential = listener.rules.mechanisms.iter().find_map(|mechanism| self.verify(*mechanism, &accounts));
         listener.note(if credential.is_some() { Outcome::Authenticated } else { Outcome::FailedAuthentication });
         match &credential {
@@ -277,7 +277,8 @@ impl Attempt {
     }
 
     fn log_failure(&self) {
-        let Some(suppressed) = self.broker.logins.failure_log.admit(self.broker.node.host.clock.monotonic()) else {
+        let Some(suppressed) = self.broker.security.logins.failure_log.admit(self.broker.node.host.clock.monotonic())
+        else {
             return;
         };
         let user: String = self.name.chars().take(LOGGED_CHARS_MAX).collect();

@@ -6,7 +6,7 @@ use crate::Broker;
 use crate::coordinators::share::dead_letters::LetterCounts;
 
 pub(super) fn of_groups(broker: &Broker) -> [Family; 4] {
-    let groups = broker.dead_letters.counts();
+    let groups = broker.coordinators.dead_letters.counts();
     let counter = |name, help, count: fn(&LetterCounts) -> u64| {
         let mut family = Family::counter(name, help);
         for (group, counts) in groups.iter().take(SERIES_MAX) {

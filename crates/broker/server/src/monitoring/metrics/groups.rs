@@ -42,9 +42,10 @@ pub(crate) struct GroupOffsets {
 
 /// Returns all groups that this broker coordinates, except those in partitions that are being loaded.
 pub(crate) async fn groups_of(broker: &Broker) -> Vec<GroupOffsets> {
-    let partitions = broker.groups.partitions_led().into_iter();
+    let partitions = broker.coordinators.groups.partitions_led().into_iter();
     let list = || Request::ListGroups(ListGroupsRequest::default());
-    let replies: Vec<_> = partitions.map(|partition| broker.groups.request_in_partition(partition, list())).collect();
+    let replies: Vec<_> =
+        partitions.map(|partition| broker.coordinators.groups.request_in_partition(partition, list())).collect();
     let mut groups = Vec::new();
     for reply in join_all(replies).await {
         let Ok(Reply::ListGroups(listed)) = reply else { continue };
@@ -77,7 +78,7 @@ pub(super) async fn with_share_positions(broker: &Arc<Broker>) -> Vec<GroupOffse
 async fn committed_by(broker: &Broker, group_id: &str) -> Vec<(String, i32, i64)> {
     let request = OffsetFetchRequestGroup { group_id: group_id.to_owned(), topics: None, ..Default::default() };
     let Ok(Reply::OffsetFetch(response)) =
-        broker.groups.request(Request::OffsetFetch { request, require_stable: false }).await
+        broker.coordinators.groups.request(Request::OffsetFetch { request, require_stable: false }).await
     else {
         return Vec::new();
     };

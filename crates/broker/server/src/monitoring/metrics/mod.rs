@@ -78,11 +78,11 @@ fn of_serving(
     let mut families = requests::of_apis(&broker.meters);
     families.extend(requests::of_connections(broker));
     families.extend(budgets::of_budgets(broker));
-    families.extend(broker.audit.iter().flat_map(|trail| audit::of_trail(trail)));
+    families.extend(broker.security.audit.iter().flat_map(|trail| audit::of_trail(trail)));
     families.extend(quotas::of_quotas(broker));
     families.extend(client_state::of_tables(broker));
     families.extend(requests::of_logins(broker));
-    families.extend(certificates::of_listeners(&broker.certificates));
+    families.extend(certificates::of_listeners(&broker.security.certificates));
     families.extend(partitions::of_partitions(broker));
     families.extend(share_delivery::of_deliveries(broker));
     families.extend(cluster::of_cluster(broker));

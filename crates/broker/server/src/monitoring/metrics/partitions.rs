@@ -55,7 +55,7 @@ const LOG_METRICS: [LogMetric; 4] = [
 
 /// Returns the metrics of topics, logs and replicas.
 pub(super) fn of_partitions(broker: &Broker) -> Vec<Family> {
-    let (mut partitions, past) = broker.partitions.all_and_past();
+    let (mut partitions, past) = broker.partitions.served.all_and_past();
     let name = |partition: &Arc<Partition>| {
         let id = partition.log.id();
         (Arc::clone(&id.topic), id.partition)
@@ -136,7 +136,7 @@ fn of_in_sync_replicas(broker: &Broker, partitions: &[Arc<Partition>]) -> [Famil
     let counter = |name, help, count: &AtomicU64| {
         Family::counter(name, help).with(Vec::new(), Value::Counter(count.load(Ordering::Relaxed)))
     };
-    let IsrChanges { shrinks, expands } = &broker.partitions.isr_changes;
+    let IsrChanges { shrinks, expands } = &broker.partitions.served.isr_changes;
     [
         under_min,
         counter("kafka_server_replicamanager_isrshrinks", "Changes that made the ISR of a leader smaller", shrinks),
@@ -145,7 +145,7 @@ fn of_in_sync_replicas(broker: &Broker, partitions: &[Arc<Partition>]) -> [Famil
 }
 
 fn of_throttles(broker: &Broker) -> [Family; 2] {
-    let (sent, received) = broker.replicas.throttled_bytes();
+    let (sent, received) = broker.partitions.replicas.throttled_bytes();
     let counter = |name, help, bytes| Family::counter(name, help).with(Vec::new(), Value::Counter(bytes));
     [
         counter("yeoul_replication_throttled_sent_bytes", "Bytes sent under leader.replication.throttled.rate", sent),

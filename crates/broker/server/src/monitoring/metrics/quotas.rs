@@ -16,7 +16,7 @@ pub(super) fn of_quotas(broker: &Broker) -> Vec<Family> {
         user.iter().chain(client_id).all(|name| name.len() <= NAME_BYTES_MAX)
     };
     let readings: Vec<Reading> =
-        broker.quotas.with_usage(|usage, now| usage.readings(now).take(SERIES_MAX).filter(is_shown).collect());
+        broker.security.quotas.with_usage(|usage, now| usage.readings(now).take(SERIES_MAX).filter(is_shown).collect());
     let mut values = Kind::ALL.map(family_of);
     let mut limits = Family::gauge("yeoul_quota_limit", "The quota at the last request");
     let mut throttled = Family::counter("yeoul_quota_throttle_time_ms", "Sum of the throttle times of a quota");

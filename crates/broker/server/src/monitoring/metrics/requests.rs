@@ -72,7 +72,7 @@ pub(super) fn of_logins(broker: &Broker) -> Vec<Family> {
     let family = |(name, help, outcome)| {
         let mut family = Family::counter(name, help);
         for (index, (name, _)) in broker.node.listeners.iter().enumerate() {
-            let Some(listener) = broker.logins.listener(index) else { continue };
+            let Some(listener) = broker.security.logins.listener(index) else { continue };
             family.add(vec![("listener", name.clone())], Value::Counter(listener.count(outcome)));
         }
         family
@@ -133,7 +133,7 @@ pub(super) fn of_connections(broker: &Broker) -> Vec<Family> {
     let in_progress = broker.meters.client_limits.get().map_or(0, with_trusted);
     let slow = Family::counter("yeoul_slow_requests", "Requests that took at least yeoul.slow.request.ms");
     let mut spans = Family::counter("yeoul_spans", "Request spans, sent or dropped");
-    if let Some(tracer) = &broker.tracer {
+    if let Some(tracer) = &broker.meters.tracer {
         let (sent, dropped) = tracer.counts();
         for (fate, count) in [("sent", sent), ("dropped", dropped)] {
             spans.add(vec![("fate", fate.to_owned())], Value::Counter(count));

@@ -11,7 +11,7 @@ use crate::Broker;
 use crate::coordinators::share::deliveries::Deliveries;
 
 pub(super) fn of_deliveries(broker: &Broker) -> Vec<Family> {
-    let meters = &broker.deliveries.meters;
+    let meters = &broker.coordinators.deliveries.meters;
     let mut acknowledged = Family::counter(
         "kafka_server_sharegroupmetrics_recordacknowledgements",
         "Records that share consumers have acknowledged",
@@ -68,7 +68,7 @@ fn of_partitions(broker: &Broker) -> [Family; 3] {
             Value::Counter(records.expired_locks()),
         ]
     };
-    let deliveries = broker.deliveries.all();
+    let deliveries = broker.coordinators.deliveries.all();
     for delivery in
         deliveries.iter().filter(|delivery| delivery.key.group_id.len() <= GROUP_ID_BYTES_MAX).take(SERIES_MAX)
     {

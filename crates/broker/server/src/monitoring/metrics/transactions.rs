@@ -21,7 +21,7 @@ const UNFINISHED: [Phase; 3] = [Phase::Ongoing, Phase::PrepareCommit, Phase::Pre
 pub(super) fn of_leaders(broker: &Broker, partitions: &[Arc<Partition>]) -> [Family; 3] {
     let late_before_ms =
         broker.node.host.clock.now_ms() - i64::from(broker.node.config().transactions.timeout_max_ms) - LATE_MARGIN_MS;
-    let hangs = |partition: &&Arc<Partition>| broker.hanging_transactions.blocks(partition);
+    let hangs = |partition: &&Arc<Partition>| broker.coordinators.hanging_transactions.blocks(partition);
     let is_late = |partition: &&Arc<Partition>| {
         let oldest = partition.log.oldest_open_transaction();
         oldest.is_some_and(|producer| (1..late_before_ms).contains(&producer.timestamp) || hangs(partition))

@@ -17,10 +17,10 @@ const ID_BYTES_MAX: usize = 512;
 /// Returns the groups, and whether some are missing because a coordinator loads its log.
 pub(super) async fn read(broker: &Arc<Broker>) -> (Vec<GroupReading>, bool) {
     let (mut groups, mut is_loading) = (Vec::<GroupReading>::new(), false);
-    for partition in broker.groups.partitions_led() {
+    for partition in broker.coordinators.groups.partitions_led() {
         let mut after: Option<Arc<str>> = None;
         loop {
-            let slice = broker.groups.peek(partition, |state, live| slice(state, live, after.as_deref()));
+            let slice = broker.coordinators.groups.peek(partition, |state, live| slice(state, live, after.as_deref()));
             is_loading |= slice.is_none();
             let Some(slice) = slice.filter(|slice| !slice.is_empty()) else { break };
             after = slice.last().map(|group| group.id.clone());

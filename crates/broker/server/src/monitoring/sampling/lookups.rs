@@ -24,7 +24,7 @@ pub(super) fn at(broker: &Broker, positions: &[Position]) -> Vec<Lookup> {
     let mut on_disk = Vec::new();
     by_size(positions.len().saturating_mul(LOOKUP_ENTRIES), || {
         for (position, lookup) in positions.iter().zip(&mut lookups).take_while(|_| uptime() < deadline) {
-            let Some(led) = broker.partitions.get(position.topic_id, position.partition) else { continue };
+            let Some(led) = broker.partitions.served.get(position.topic_id, position.partition) else { continue };
             if !led.log.is_cold(position.offset) {
                 *lookup = next_message(&led.log, position.offset);
             } else if on_disk.len() < DISK_LOOKUPS_MAX {

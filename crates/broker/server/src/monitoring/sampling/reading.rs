@@ -31,12 +31,12 @@ impl Start {
 pub(super) async fn take(broker: &Arc<Broker>) -> Reading {
     // The groups come first, so that no committed offset is newer than its high watermark.
     let (groups, is_loading_groups) = groups::read(broker).await;
-    let uptime = broker.node.host.clock.monotonic().saturating_sub(broker.start.monotonic);
+    let uptime = broker.node.host.clock.monotonic().saturating_sub(broker.monitoring.start.monotonic);
     let logs = broker.log_dirs.directories.online().map(|opened| opened.dir.log_count()).sum();
     let (topics, disks) = by_size(logs, || read_logs(broker));
     Reading {
         process: Process {
-            started_ms: broker.start.wall_ms,
+            started_ms: broker.monitoring.start.wall_ms,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             connections: broker.meters.connections().map(|open| u64::try_from(open).unwrap_or(0)).sum(),
             shortage: broker.meters.shortages.recent(broker.node.host.clock.monotonic()).pop(),
@@ -68,8 +68,8 @@ fn read_logs(broker: &Broker) -> (Vec<TopicReading>, Vec<DiskReading>) {
     let log_dirs: Vec<_> = directories.iter().map(|directory| directory.online().map(|opened| &opened.dir)).collect();
     let mut disks: Vec<_> = directories.iter().map(|directory| read_disk(broker, directory)).collect();
     let mut topics = Vec::new();
-    for id in broker.partitions.topic_ids() {
-        let replicas = broker.partitions.of_topic(id);
+    for id in broker.partitions.served.topic_ids() {
+        let replicas = broker.partitions.served.of_topic(id);
         let mut logs = Vec::with_capacity(replicas.iter().filter(|replica| replica.leads).count());
         for replica in &replicas {
             let size_bytes = replica.log.size_bytes();

@@ -25,7 +25,7 @@ pub(super) fn follower(broker: &Broker, (topic, number): &PartitionKey) -> Resul
         TopicKey::Name(name) => broker.node.published().image.topics.by_name(name).map(|topic| topic.id),
         TopicKey::Id(id) => Some(*id),
     };
-    let partition = topic_id.and_then(|id| broker.partitions.in_any_role(id, *number));
+    let partition = topic_id.and_then(|id| broker.partitions.served.in_any_role(id, *number));
     partition.inspect(|partition| partition.log.note_consumer()).ok_or(ErrorCode::NotLeaderOrFollower)
 }
 

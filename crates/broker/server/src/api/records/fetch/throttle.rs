@@ -28,7 +28,7 @@ impl Throttled {
             return None;
         }
         let now = broker.node.host.clock.monotonic();
-        let (allowed, delay) = match broker.replicas.leader_quota.lock().allowance(follower, now, rate) {
+        let (allowed, delay) = match broker.partitions.replicas.leader_quota.lock().allowance(follower, now, rate) {
             Allowance::Bytes(bytes) => (bytes, None),
             Allowance::After(delay) => (0, Some(delay)),
         };
@@ -47,7 +47,12 @@ impl Throttled {
     pub(super) fn record(&self, broker: &Broker, reading: &Reading) {
         let reads = self.indexes.iter().flat_map(|index| &reading.partitions[*index]);
         let bytes = reads.map(|read| read.slice.data.len()).sum();
-        broker.replicas.leader_quota.lock().record(self.follower, broker.node.host.clock.monotonic(), self.rate, bytes);
+        broker.partitions.replicas.leader_quota.lock().record(
+            self.follower,
+            broker.node.host.clock.monotonic(),
+            self.rate,
+            bytes,
+        );
     }
 }
 

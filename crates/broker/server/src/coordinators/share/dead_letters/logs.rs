@@ -67,7 +67,7 @@ async fn append(broker: &Broker, destination: LetterPartition, batch: Bytes) -> 
         return Err(ErrorCode::KafkaStorageError);
     }
     let deadline = Instant::now() + Duration::from_millis(REPLICATION_TIMEOUT_MS.into());
-    broker.partitions.committed(&partition, appended.last_offset + 1, deadline).await
+    broker.partitions.served.committed(&partition, appended.last_offset + 1, deadline).await
 }
 
 async fn send(broker: &Broker, destination: LetterPartition, batch: Bytes) -> Result<(), ErrorCode> {

@@ -91,7 +91,7 @@ pub(crate) async fn write(
     records: DeadRecords,
 ) -> Result<(), ErrorCode> {
     let (reply, result) = oneshot::channel();
-    if broker.dead_letters.lanes.push(key.clone(), Waiting { records, reply }) {
+    if broker.coordinators.dead_letters.lanes.push(key.clone(), Waiting { records, reply }) {
         tokio::spawn(Writer { broker: Arc::clone(broker), key: key.clone() }.run());
     }
     result.await.unwrap_or(Err(ErrorCode::NotLeaderOrFollower))
@@ -105,7 +105,7 @@ struct Writer {
 
 impl Writer {
     async fn run(self) {
-        while let Some(waiting) = self.broker.dead_letters.lanes.take(&self.key, std::mem::take) {
+        while let Some(waiting) = self.broker.coordinators.dead_letters.lanes.take(&self.key, std::mem::take) {
             let mut remaining: Vec<_> = waiting.iter().map(|waiting| waiting.records).collect();
             let error = self.write_all(&mut remaining).await.err().map(|error| self.give_up(&error, &remaining));
             let unwritten_from = remaining.first().map_or(i64::MIN, |records| records.first_offset);
@@ -188,7 +188,7 @@ impl Writer {
     }
 
     fn source(&self) -> Result<Arc<Log>, WriteError> {
-        let partition = self.broker.partitions.get(self.key.topic_id, self.key.partition);
+        let partition = self.broker.partitions.served.get(self.key.topic_id, self.key.partition);
         partition
             .filter(|_| !self.broker.node.stopping.get())
             .map(|led| Arc::clone(&led.log))
@@ -205,7 +205,9 @@ impl Writer {
         };
         let records: u64 = remaining.iter().map(|records| records.last_offset.abs_diff(records.first_offset) + 1).sum();
         self.count(|counts| (counts.failures, counts.dropped) = (counts.failures + 1, counts.dropped + records));
-        if let Some(suppressed) = self.broker.dead_letters.failures.admit(self.broker.node.host.clock.monotonic()) {
+        if let Some(suppressed) =
+            self.broker.coordinators.dead_letters.failures.admit(self.broker.node.host.clock.monotonic())
+        {
             let partition = self.source().ok().map(|log| log.id().to_string());
             let (group, first_offset) = (&*self.key.group_id, remaining.first().map(|records| records.first_offset));
             tracing::error!(group, partition, first_offset, records, suppressed, %error, "archiving records without dead letters");
@@ -214,6 +216,6 @@ impl Writer {
     }
 
     fn count(&self, change: impl FnOnce(&mut LetterCounts)) {
-        change(self.broker.dead_letters.counts.lock().entry(Arc::clone(&self.key.group_id)).or_default());
+        change(self.broker.coordinators.dead_letters.counts.lock().entry(Arc::clone(&self.key.group_id)).or_default());
     }
 }
