@@ -9,6 +9,7 @@ mod group_apis;
 mod groups;
 mod groups_support;
 mod http;
+mod layers;
 mod members;
 mod membership;
 mod simulated_network;
