@@ -102,11 +102,18 @@ pub struct DescribedPartition {
 
 impl Cluster {
     /// Creates a topic.
+    ///
+    /// # Errors
+    /// TOPIC_ALREADY_EXISTS, also if a lost response made this call repeat its own request. For an invalid topic: INVALID_TOPIC_EXCEPTION,
+    /// INVALID_PARTITIONS, INVALID_REPLICATION_FACTOR, INVALID_REPLICA_ASSIGNMENT or INVALID_CONFIG.
     pub async fn create_topic(&mut self, topic: &NewTopic) -> Result<(), ClientError> {
         self.request_topic(topic, false).await
     }
 
-    /// Returns the error that the creation of a topic would cause, without creating it.
+    /// Checks whether the cluster would create a topic.
+    ///
+    /// # Errors
+    /// Those of [`create_topic`](Cluster::create_topic). Success does not reserve the name.
     pub async fn validate_topic(&mut self, topic: &NewTopic) -> Result<(), ClientError> {
         self.request_topic(topic, true).await
     }
@@ -121,7 +128,11 @@ impl Cluster {
         response.topics.iter().try_for_each(|topic| check(topic.error_code, topic.error_message.as_deref()))
     }
 
-    /// Deletes topics. Returns the first error.
+    /// Deletes topics.
+    ///
+    /// # Errors
+    /// The error of the first topic that fails, such as UNKNOWN_TOPIC_OR_PARTITION. The other topics may be deleted. It sends the request
+    /// once.
     pub async fn delete_topics(&mut self, names: &[String]) -> Result<(), ClientError> {
         let connection = self.any_connection().await?;
         let by_state = connection.version::<DeleteTopicsRequest>(i16::MAX)? >= 6;
@@ -138,6 +149,10 @@ impl Cluster {
 
     /// Increases the number of partitions of a topic to `count`. The new partitions are on the nodes of `assignment`, or the cluster
     /// chooses their nodes.
+    ///
+    /// # Errors
+    /// INVALID_PARTITIONS unless `count` exceeds the current number, also if a lost response made this call repeat its own request.
+    /// INVALID_REPLICA_ASSIGNMENT if `assignment` does not fit the new partitions, or UNKNOWN_TOPIC_OR_PARTITION.
     pub async fn create_partitions(
         &mut self,
         topic: &str,
@@ -161,7 +176,10 @@ impl Cluster {
         results.try_for_each(|result| check(result.error_code, result.error_message.as_deref()))
     }
 
-    /// Describes topics, sorted by name. Returns an error if a topic does not exist.
+    /// Describes topics, sorted by name.
+    ///
+    /// # Errors
+    /// One topic that is missing (UNKNOWN_TOPIC_OR_PARTITION) or forbidden fails the whole call.
     pub async fn describe_topics(&mut self, names: &[String]) -> Result<Vec<DescribedTopic>, ClientError> {
         if names.is_empty() {
             return Ok(Vec::new());
@@ -208,6 +226,9 @@ impl Cluster {
     }
 
     /// Lists the topics of the cluster with their partitions, including internal topics, sorted by name.
+    ///
+    /// # Errors
+    /// Those of [`metadata`](Cluster::metadata). Topics that this client may not describe are missing without an error.
     pub async fn topics(&mut self) -> Result<Vec<MetadataResponseTopic>, ClientError> {
         let mut topics = self.metadata(None, false).await?.topics;
         topics.retain(|topic| topic.error_code != ErrorCode::UnknownTopicOrPartition.code());
@@ -217,6 +238,9 @@ impl Cluster {
     }
 
     /// Returns the settings of topics, in the order of `names`.
+    ///
+    /// # Errors
+    /// One topic that is missing (UNKNOWN_TOPIC_OR_PARTITION) or forbidden fails the whole call.
     pub async fn topic_configs(
         &mut self,
         names: &[String],

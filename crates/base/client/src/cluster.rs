@@ -78,6 +78,14 @@ pub(crate) fn millis(duration: Duration) -> i32 {
 }
 
 /// A client of a cluster, with cached metadata and connections.
+///
+/// # Errors
+/// The methods name their typical error codes, which arrive as [`ClientError::Refused`]. Each request can also lack a
+/// [permission](ClientError::is_denied), or fail as [`Connection::call_within`] does. Unless a method says otherwise, it retries a lost
+/// connection for [`ClientOptions::retry_for`].
+///
+/// After a [retriable](ClientError::is_retriable) error, the cluster may have made the requested change. The client stays usable after
+/// any error.
 #[derive(Debug)]
 pub struct Cluster {
     options: ClientOptions,
@@ -153,7 +161,7 @@ impl Cluster {
     /// Creates a client for `host:port,host:port`. It connects when it sends the first request.
     ///
     /// # Errors
-    /// If the list is invalid or no name resolves.
+    /// [`ClientError::BadAddress`] for an invalid entry, or [`ClientError::NoServer`] if no name resolves. A retry does not help.
     pub async fn of(bootstrap: &str, options: ClientOptions) -> Result<Cluster, ClientError> {
         let bootstrap = bootstrap::servers(bootstrap, &*options.sockets).await?;
         Ok(Cluster {
@@ -169,6 +177,10 @@ impl Cluster {
     }
 
     /// Connects to the first server of `host:port,host:port` that responds. Retries for [`ClientOptions::connect_for`].
+    ///
+    /// # Errors
+    /// At once for those of [`Cluster::of`], and for errors that are not [retriable](ClientError::is_retriable), such as a rejected login.
+    /// Otherwise the last error of [`any_connection`](Cluster::any_connection), when the time is over.
     pub async fn connect(bootstrap: &str, options: ClientOptions) -> Result<Cluster, ClientError> {
         let mut cluster = Cluster::of(bootstrap, options).await?;
         let begin = Instant::now();
@@ -187,6 +199,9 @@ impl Cluster {
     }
 
     /// Returns another client of the same cluster, with separate connections.
+    ///
+    /// # Errors
+    /// Those of [`Cluster::connect`], but it retries for [`ClientOptions::retry_for`].
     pub async fn duplicate(&self) -> Result<Cluster, ClientError> {
         let options = ClientOptions { connect_for: self.options.retry_for, ..self.options.clone() };
         Cluster::connect(&self.bootstrap.join(","), options).await
@@ -212,6 +227,11 @@ impl Cluster {
     }
 
     /// Returns a connection to any broker. Logs an error that the caller may retry.
+    ///
+    /// # Errors
+    /// It tries each known address at most once, and skips addresses that failed a moment ago. With a single address, the error is that of
+    /// [`Connection::open`]. With several, it is [`ClientError::Security`] if TLS or a login failed, and otherwise
+    /// [`ClientError::NoBroker`].
     pub async fn any_connection(&mut self) -> Result<Connection, ClientError> {
         let tried = self.try_any().await;
         if let Err(error) = &tried
@@ -301,6 +321,10 @@ impl Cluster {
     }
 
     /// Returns a connection to a broker.
+    ///
+    /// # Errors
+    /// BROKER_NOT_AVAILABLE if the address of this id is unknown: request [`metadata`](Cluster::metadata) first. Otherwise those of
+    /// [`Connection::open`], without a retry. During [`ClientOptions::reconnect_backoff`], it fails without an attempt.
     pub async fn node(&mut self, id: i32) -> Result<Connection, ClientError> {
         match self.addresses.get(&id).cloned() {
             Some(address) => self.open(&address).await,
@@ -324,6 +348,10 @@ impl Cluster {
     }
 
     /// Sends a request to any broker. Retries after retriable errors.
+    ///
+    /// # Errors
+    /// The first error of the connection that is not retriable, or the last one after [`ClientOptions::retry_for`]. Error codes in the
+    /// response are left to the caller. A retry repeats a request that the broker may have executed already.
     pub async fn call_any<R: Request>(&mut self, request: &R) -> Result<R::Response, ClientError> {
         self.call_any_until(request, self.retry_deadline()).await
     }
@@ -370,6 +398,9 @@ impl Cluster {
     }
 
     /// Requests the metadata of these topics, or of all topics. The response includes topics with errors.
+    ///
+    /// # Errors
+    /// Those of [`call_any`](Cluster::call_any), or the error code of the whole response. The cached metadata stays as it was.
     pub async fn metadata(
         &mut self,
         topics: Option<&[String]>,
@@ -422,6 +453,10 @@ impl Cluster {
 
     /// Returns the partitions of a topic, sorted by number. Some may have no leader. If the topic is unknown, it repeats the metadata
     /// request within the time for retries.
+    ///
+    /// # Errors
+    /// UNKNOWN_TOPIC_OR_PARTITION at once if `may_create` is false. Otherwise that code or LEADER_NOT_AVAILABLE, if the topic does not
+    /// appear in time. INVALID_TOPIC_EXCEPTION and TOPIC_AUTHORIZATION_FAILED are not retried.
     pub async fn partitions(&mut self, topic: &str, may_create: bool) -> Result<Vec<Partition>, ClientError> {
         self.partitions_until(topic, may_create, self.retry_deadline()).await
     }
@@ -464,6 +499,9 @@ impl Cluster {
     }
 
     /// Returns a connection to the coordinator of a group. Waits while there is no coordinator.
+    ///
+    /// # Errors
+    /// Those of [`find_coordinator`](Cluster::find_coordinator), or of [`Connection::open`] if the coordinator stays unreachable.
     pub async fn coordinator(&mut self, group: &str) -> Result<Connection, ClientError> {
         let deadline = self.retry_deadline();
         loop {
@@ -479,6 +517,10 @@ impl Cluster {
     }
 
     /// Finds the coordinator of a group. Waits while there is none.
+    ///
+    /// # Errors
+    /// GROUP_AUTHORIZATION_FAILED at once, or COORDINATOR_NOT_AVAILABLE after the time for retries. A group that does not exist also has a
+    /// coordinator.
     pub async fn find_coordinator(&mut self, group: &str) -> Result<Coordinator, ClientError> {
         self.find_coordinator_until(CoordinatorType::Group, group, self.retry_deadline()).await
     }

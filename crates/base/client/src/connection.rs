@@ -214,6 +214,12 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl Connection {
     /// Connects to `host:port`, requests the API versions that the broker supports, and logs in if the options require it.
+    ///
+    /// # Errors
+    /// - [`ClientError::Connect`], [`ClientError::Disconnected`] or [`ClientError::TimedOut`] if the broker is unreachable or silent. This
+    ///   makes one attempt, and a later one may succeed.
+    /// - [`ClientError::Security`] if TLS or the login fails, or the listener needs other security settings.
+    /// - [`ClientError::NotKafka`] if another kind of server responds.
     pub async fn open(address: &str, options: ClientOptions) -> Result<Connection, ClientError> {
         let security = options.security.clone();
         let opened = async {
@@ -299,6 +305,10 @@ impl Connection {
     }
 
     /// Returns the version to use for this type of request, at most `max`.
+    ///
+    /// # Errors
+    /// [`ClientError::UnsupportedApi`] if the broker lacks the API, or both sides have no version up to `max` in common. If it lacks
+    /// Metadata, the error is [`ClientError::ControllerPort`].
     pub fn version<R: Request>(&self, max: i16) -> Result<i16, ClientError> {
         self.shared.version::<R>(max)
     }
@@ -319,16 +329,29 @@ impl Connection {
     }
 
     /// Sends a request in the newest version that both sides support.
+    ///
+    /// # Errors
+    /// Those of [`call_within`](Connection::call_within), with [`ClientOptions::request_timeout`].
     pub async fn call<R: Request>(&self, request: &R) -> Result<R::Response, ClientError> {
         self.call_up_to(request, R::MAX_VERSION).await
     }
 
     /// Sends a request in the newest version that both sides support, at most `max`.
+    ///
+    /// # Errors
+    /// Those of [`call_within`](Connection::call_within), with [`ClientOptions::request_timeout`].
     pub async fn call_up_to<R: Request>(&self, request: &R, max: i16) -> Result<R::Response, ClientError> {
         self.call_within(request, max, self.shared.options.request_timeout).await
     }
 
     /// Like [`call_up_to`](Connection::call_up_to), with its own timeout, for requests that the broker holds on purpose.
+    ///
+    /// # Errors
+    /// It never retries, and it does not look at the error codes in the response.
+    /// - Those of [`version`](Connection::version), or [`ClientError::Encode`]: nothing was sent, and the connection stays usable.
+    /// - [`ClientError::Decode`]: the broker has handled the request, and the connection stays usable.
+    /// - [`ClientError::TimedOut`], [`ClientError::Disconnected`], [`ClientError::TooLarge`] or [`ClientError::Security`]: the broker may
+    ///   have executed the request. The connection is closed, and the waiting requests of all its clones fail too.
     pub async fn call_within<R: Request>(
         &self,
         request: &R,
@@ -353,7 +376,7 @@ impl Connection {
     }
 
     /// Sends a request that has no response: Produce with acks=0. Returns when the operating system has all of it.
-    pub async fn send_without_response<R: Request>(&self, request: &R, max: i16) -> Result<(), ClientError> {
+    pub(crate) async fn send_without_response<R: Request>(&self, request: &R, max: i16) -> Result<(), ClientError> {
         self.write(self.shared.frame(request, self.version::<R>(max)?, self.shared.next_id())?).await
     }
 

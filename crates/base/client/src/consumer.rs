@@ -242,6 +242,13 @@ impl Consumer {
     /// waits for a cluster that does not respond.
     ///
     /// Cancelling this call loses no records. After that, call [`close`](Consumer::close) or `poll` again.
+    ///
+    /// # Errors
+    /// Only errors that are not [retriable](ClientError::is_retriable). It logs the others and returns no records.
+    /// - [`ClientError::NoOffset`] or [`ClientError::OffsetOutOfRange`] with [`Start::Fail`], and [`ClientError::Corrupt`] for a damaged
+    ///   batch. To continue, [`seek`](Consumer::seek) to another offset.
+    /// - [`ClientError::Refused`] for a missing permission, or if the group rejects this member.
+    /// - [`ClientError::Security`], or [`ClientError::NoConsumerProtocol`] if the cluster lacks the chosen group protocol.
     pub async fn poll(&mut self) -> Result<Vec<ConsumerRecord>, ClientError> {
         let _guard = self.begin_poll();
         match self.read().await {
@@ -314,6 +321,11 @@ impl Consumer {
     }
 
     /// Commits the position after the records that [`poll`](Consumer::poll) returned. Does nothing without a group.
+    ///
+    /// # Errors
+    /// [`ClientError::NotMember`], or a refusal such as ILLEGAL_GENERATION, if the group has moved on without this member. Another member
+    /// may then read the records again. After the time for retries, the offsets may or may not be committed, and the next commit sends them
+    /// again.
     pub async fn commit(&mut self) -> Result<(), ClientError> {
         let offsets = self.offsets();
         match &mut self.source {
@@ -335,6 +347,10 @@ impl Consumer {
     }
 
     /// Commits offsets if automatic commits are enabled, leaves the group, and closes the fetch sessions on the brokers.
+    ///
+    /// # Errors
+    /// If the last [`commit`](Consumer::commit) fails, or the single attempt to leave. The error of leaving hides that of the commit. A
+    /// member that could not leave keeps its partitions until its session expires.
     pub async fn close(mut self) -> Result<(), ClientError> {
         let left = self.leave().await;
         self.fetcher.close(&mut self.cluster).await;

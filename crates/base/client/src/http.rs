@@ -29,7 +29,10 @@ impl Url {
         (has_host && matches!(uri.scheme_str(), Some("http" | "https"))).then_some(Url(uri))
     }
 
-    /// Returns an `http://` address. `path` starts with a slash. Fails if a part contains characters that a URL cannot have.
+    /// Returns an `http://` address. `path` starts with a slash.
+    ///
+    /// # Errors
+    /// [`io::ErrorKind::InvalidInput`] if the host is empty, or a part contains characters that a URL cannot have.
     pub fn plain(host: &str, port: u16, path: &str) -> io::Result<Url> {
         let text = format!("http://{}{path}", config::HostPort(host, port));
         Url::parse(&text)
@@ -72,7 +75,10 @@ pub struct Response {
 }
 
 impl Response {
-    /// Returns the body. Fails unless the status is 2xx.
+    /// Returns the body.
+    ///
+    /// # Errors
+    /// Unless the status is 2xx. The message has the status, but not the body.
     pub fn success(self) -> io::Result<Bytes> {
         let failed = || io::Error::other(format!("the response has status {}", self.status));
         self.status.is_success().then_some(self.body).ok_or_else(failed)
@@ -105,17 +111,27 @@ impl Endpoint {
     }
 
     /// Sends a GET request.
+    ///
+    /// # Errors
+    /// [`io::ErrorKind::TimedOut`] after [`timeout`](Endpoint::timeout). Also if the connection or TLS fails, the response is not HTTP, or
+    /// its body is too large. It never retries. A status such as 500 is no error: see [`Response::success`].
     pub async fn get(&self) -> io::Result<Response> {
         self.send(self.url.request("GET").body(Full::default()).map_err(io::Error::other)?).await
     }
 
     /// Sends a GET request with the header `Authorization`.
+    ///
+    /// # Errors
+    /// Those of [`get`](Endpoint::get), or before it connects if `authorization` has bytes that a header cannot have.
     pub async fn get_as(&self, authorization: &Secret) -> io::Result<Response> {
         let request = self.url.request("GET").header(header::AUTHORIZATION, sensitive(authorization)?);
         self.send(request.body(Full::default()).map_err(io::Error::other)?).await
     }
 
     /// Sends a POST request with a form.
+    ///
+    /// # Errors
+    /// Those of [`get_as`](Endpoint::get_as). The server may have processed the form.
     pub async fn post_form(&self, authorization: &Secret, form: String) -> io::Result<Response> {
         let request = self.url.request("POST").header(header::AUTHORIZATION, sensitive(authorization)?);
         let request = request.header(header::CONTENT_TYPE, "application/x-www-form-urlencoded");
@@ -123,6 +139,9 @@ impl Endpoint {
     }
 
     /// Sends a POST request with JSON.
+    ///
+    /// # Errors
+    /// Those of [`get`](Endpoint::get). The server may have processed the body.
     pub async fn post_json(&self, json: Bytes) -> io::Result<Response> {
         let request = self.url.request("POST").header(header::CONTENT_TYPE, "application/json");
         self.send(request.body(json.into()).map_err(io::Error::other)?).await

@@ -3,6 +3,8 @@
 //! Works with Apache Kafka and with Yeoul. Everything runs on the caller's tokio runtime. [`ClientOptions::response_bytes_max`] limits the
 //! size of responses.
 
+#![warn(clippy::missing_errors_doc)]
+
 mod admin;
 mod backoff;
 mod bootstrap;

@@ -156,6 +156,9 @@ impl Security {
 }
 
 /// Reads the JAAS file that `KAFKA_OPTS` names with `-Djava.security.auth.login.config`. Empty if the variable names none.
+///
+/// # Errors
+/// A message with the path, if the file is unreadable or invalid.
 pub fn jaas_file() -> Result<JaasFile, String> {
     let options = std::env::var("KAFKA_OPTS").unwrap_or_default();
     let Some(path) = JaasFile::path_in(&options) else { return Ok(JaasFile::default()) };

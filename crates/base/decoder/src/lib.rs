@@ -1,5 +1,7 @@
 //! Decodes records of internal topics in the format of Kafka's tools. Pure.
 
+#![warn(clippy::missing_errors_doc)]
+
 mod coordinator;
 mod json;
 mod metadata;

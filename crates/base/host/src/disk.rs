@@ -43,6 +43,11 @@ pub struct Space {
 }
 
 /// A disk with files and directories.
+///
+/// # Errors
+/// Each method returns the error of its system call, and a simulated disk imitates them. A full disk ([`io::ErrorKind::StorageFull`]) is
+/// temporary. A method with several steps, such as the removal of a tree, may have done some of them.
+#[expect(clippy::missing_errors_doc, reason = "the trait documents the errors that all its methods share")]
 pub trait Disk: Send + Sync {
     /// Opens a file.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>>;
@@ -66,12 +71,18 @@ pub trait Disk: Send + Sync {
     fn resident_bytes(&self, paths: &[PathBuf]) -> Vec<Option<u64>> {
         vec![None; paths.len()]
     }
-    /// Locks a file against other processes until the lock is dropped. Creates the file if it does not exist. Returns
-    /// [`io::ErrorKind::WouldBlock`] if it is already locked.
+    /// Locks a file against other processes until the lock is dropped. Creates the file if it does not exist.
+    ///
+    /// # Errors
+    /// [`io::ErrorKind::WouldBlock`] at once if it is locked already.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn FileLock>>;
 }
 
 /// An open file. Positions are in bytes from its start.
+///
+/// # Errors
+/// As for [`Disk`]. A method names only further errors, and the state after them.
+#[expect(clippy::missing_errors_doc, reason = "the trait documents the errors that all its methods share")]
 pub trait File: Send + Sync {
     /// Returns the size in bytes.
     fn len(&self) -> io::Result<u64>;
@@ -88,7 +99,10 @@ pub trait File: Send + Sync {
     fn read_uncached_at(&self, buf: &mut [u8], at: u64) -> io::Result<usize> {
         self.read_at(buf, at)
     }
-    /// Fills the buffer from a position. Returns an error if the file ends before.
+    /// Fills the buffer from a position.
+    ///
+    /// # Errors
+    /// [`io::ErrorKind::UnexpectedEof`] if the file ends before the buffer is full.
     fn read_exact_at(&self, buf: &mut [u8], at: u64) -> io::Result<()> {
         fill(buf, at, |buf, at| self.read_at(buf, at))
     }
@@ -96,7 +110,10 @@ pub trait File: Send + Sync {
     fn read_exact_uncached_at(&self, buf: &mut [u8], at: u64) -> io::Result<()> {
         fill(buf, at, |buf, at| self.read_uncached_at(buf, at))
     }
-    /// Writes the whole buffer at a position, and extends the file if necessary. After an error, any part may have been written.
+    /// Writes the whole buffer at a position, and extends the file if necessary.
+    ///
+    /// # Errors
+    /// Any part of the buffer may have been written then.
     fn write_all_at(&self, buf: &[u8], at: u64) -> io::Result<()>;
     /// Like [`write_all_at`](File::write_all_at), for several buffers one after the other.
     fn write_buffers_at(&self, buffers: &[&[u8]], at: u64) -> io::Result<()> {
@@ -112,6 +129,9 @@ pub trait File: Send + Sync {
     /// Returns the time of the last change in milliseconds since 1970.
     fn modified_ms(&self) -> io::Result<i64>;
     /// Flushes the content, and the metadata that is necessary to read it, to stable storage.
+    ///
+    /// # Errors
+    /// The writes since the last flush may be lost then, even if a later flush succeeds.
     fn sync_data(&self) -> io::Result<()>;
     /// Reserves disk space for a range of the file, without changing its size. May do nothing if the file system does not support it. After
     /// an error, no space after the end of the file stays reserved. The file must not be extended at the same time.

@@ -2,6 +2,8 @@
 //!
 //! Only this crate opens files, reads the clock, generates random numbers and starts threads, so that tests can simulate all of them.
 
+#![warn(clippy::missing_errors_doc)]
+
 mod access;
 mod aligned;
 mod clock;

@@ -43,12 +43,18 @@ pub fn terminate(id: i32) -> io::Result<()> {
     send(id, Signal::TERM)
 }
 
-/// Freezes a process with SIGSTOP. Fails like [`terminate`].
+/// Freezes a process with SIGSTOP.
+///
+/// # Errors
+/// Those of [`terminate`].
 pub fn pause(id: i32) -> io::Result<()> {
     send(id, Signal::STOP)
 }
 
-/// Continues a paused process with SIGCONT. Fails like [`terminate`].
+/// Continues a paused process with SIGCONT.
+///
+/// # Errors
+/// Those of [`terminate`].
 pub fn resume(id: i32) -> io::Result<()> {
     send(id, Signal::CONT)
 }
@@ -73,6 +79,9 @@ pub fn end_with_parent(parent: i32) -> io::Result<()> {
 }
 
 /// Returns the path of this program, also after an upgrade has replaced its file.
+///
+/// # Errors
+/// If the operating system does not tell the path, for example without `/proc`.
 pub fn own_program() -> io::Result<PathBuf> {
     Ok(program(&std::env::current_exe()?))
 }

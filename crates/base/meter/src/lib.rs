@@ -1,5 +1,7 @@
 //! Metrics for hot paths (pure): an update needs one or two atomic additions and no lock.
 
+#![warn(clippy::missing_errors_doc)]
+
 mod histogram;
 mod window;
 

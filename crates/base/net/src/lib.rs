@@ -2,6 +2,8 @@
 //!
 //! [`Sockets`] binds listeners and opens connections, on TCP or in a [`SimulatedNetwork`]. A [`FrameReader`] splits a stream into frames.
 
+#![warn(clippy::missing_errors_doc)]
+
 mod budget;
 mod frame;
 mod simulated;

@@ -103,6 +103,9 @@ impl Acceptor {
     }
 
     /// Returns the bound address. Port 0 is replaced by the real port.
+    ///
+    /// # Errors
+    /// The error of `getsockname`. A simulated listener cannot fail.
     pub fn address(&self) -> io::Result<SocketAddr> {
         match self {
             Acceptor::Tcp(listener) => listener.local_addr(),

@@ -87,7 +87,8 @@ type Each<'a> = dyn Fn(&dyn Fn(&str, &Message) -> String) -> String + 'a;
 
 fn keyed_decoder(name: &str, each: &Each<'_>) -> String {
     format!(
-        "/// Decodes the message with this key.\n\
+        "/// Decodes the message with this key.\n///\n/// # Errors\n\
+         /// [`DecodeError::UnknownKey`] before it reads anything, or those of [`Message::decode`].\n\
          pub fn decode(key: i16, r: &mut Reader, version: i16) -> Result<Self, DecodeError> {{\nOk(match key {{\n{}\
          _ => return Err(DecodeError::UnknownKey {{ name: {name:?}, key }}),\n}})\n}}\n",
         each(&|variant, message| format!(
@@ -99,7 +100,7 @@ fn keyed_decoder(name: &str, each: &Each<'_>) -> String {
 
 fn keyed_methods(each: &Each<'_>) -> String {
     format!(
-        "/// Encodes the message, without its key and version.\n\
+        "/// Encodes the message, without its key and version.\n///\n/// # Errors\n/// Those of [`Message::encode`].\n\
          pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {{\nmatch self {{\n{}}}\n}}\n\
          /// Returns the key of the message.\npub fn key(&self) -> i16 {{\nmatch self {{\n{}}}\n}}\n\
          /// Returns Kafka's name of the message.\npub fn name(&self) -> &'static str {{\nmatch self {{\n{}}}\n}}\n\

@@ -99,6 +99,9 @@ pub enum CompressionError {
 }
 
 /// Compresses bytes. Uses the codec's default level if there is none, and the nearest valid level if it is out of range.
+///
+/// # Errors
+/// [`CompressionError::Corrupt`] if the codec's library fails, for example because it gets no memory. All input is valid.
 pub fn compress(compressor: impl Into<Compressor>, data: &[u8]) -> Result<Vec<u8>, CompressionError> {
     let Compressor { compression, level } = compressor.into();
     let compressed = match compression {
@@ -111,7 +114,11 @@ pub fn compress(compressor: impl Into<Compressor>, data: &[u8]) -> Result<Vec<u8
     compressed.map_err(|error| corrupt(compression, &error))
 }
 
-/// Decompresses bytes. The output may have at most `max_bytes` bytes.
+/// Decompresses bytes.
+///
+/// # Errors
+/// - [`CompressionError::Corrupt`] if the bytes are invalid or truncated.
+/// - [`CompressionError::TooLarge`] as soon as the output exceeds `max_bytes`. The rest of the input is not checked then.
 pub fn decompress(compression: Compression, data: &[u8], max_bytes: usize) -> Result<Vec<u8>, CompressionError> {
     let result = match compression {
         Compression::None => read_capped(data, max_bytes),
@@ -130,6 +137,10 @@ pub fn decompress(compression: Compression, data: &[u8], max_bytes: usize) -> Re
 
 /// Checks from the headers of compressed bytes that Kafka's Java clients support their options. It decompresses nothing, so it is fast and
 /// does not detect corrupt data.
+///
+/// # Errors
+/// [`CompressionError::NotForJava`] for an LZ4 frame with linked blocks, a dictionary or unknown flags, and for a Snappy frame with an old
+/// version after the first frame.
 pub fn check_for_java(compression: Compression, data: &[u8]) -> Result<(), CompressionError> {
     let reason = match compression {
         Compression::Lz4 => lz4::unreadable_in_java(data),
@@ -140,8 +151,11 @@ pub fn check_for_java(compression: Compression, data: &[u8]) -> Result<(), Compr
     reason.map_or(Ok(()), |reason| Err(CompressionError::NotForJava { compression, reason }))
 }
 
-/// Returns a streaming decoder, which needs only a fixed amount of memory. Its errors are those of [`decompress`], wrapped in an
-/// [`io::Error`]. It fails after more than `max_bytes` bytes of output.
+/// Returns a streaming decoder, which needs only a fixed amount of memory.
+///
+/// # Errors
+/// [`CompressionError::Corrupt`] if an LZ4 frame has no end mark, or the Zstandard library cannot start. Other damage appears only while
+/// reading: the reader returns the errors of [`decompress`], wrapped in an [`io::Error`].
 pub fn decoder<'a>(
     compression: Compression,
     data: &'a [u8],

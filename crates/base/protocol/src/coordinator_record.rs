@@ -10,6 +10,9 @@ use crate::{DecodeError, EncodeError, Reader, Writer};
 const KEY_VERSION: i16 = 0;
 
 /// Encodes the key of a record.
+///
+/// # Errors
+/// [`EncodeError::TooLong`] if a name in the key, such as the group id, has more than 32,767 bytes.
 pub fn encode_key(key: &CoordinatorRecordKey) -> Result<Bytes, EncodeError> {
     let mut writer = Writer::new();
     writer.i16(key.key());
@@ -17,7 +20,11 @@ pub fn encode_key(key: &CoordinatorRecordKey) -> Result<Bytes, EncodeError> {
     Ok(writer.into_bytes())
 }
 
-/// Encodes the value of a record. Fails if this version does not support a field that is set.
+/// Encodes the value of a record.
+///
+/// # Errors
+/// Those of [`Message::encode`](crate::Message::encode), above all [`EncodeError::FieldNotInVersion`] if `version` is too old for a field
+/// that is set.
 pub fn encode_value(value: &CoordinatorRecordValue, version: i16) -> Result<Bytes, EncodeError> {
     let mut writer = Writer::new();
     writer.i16(version);
@@ -25,7 +32,10 @@ pub fn encode_value(value: &CoordinatorRecordValue, version: i16) -> Result<Byte
     Ok(writer.into_bytes())
 }
 
-/// Decodes the key of a record. Returns [`DecodeError::UnknownKey`] for types of newer Kafka versions; skip these records.
+/// Decodes the key of a record.
+///
+/// # Errors
+/// [`DecodeError::UnknownKey`] for a type of a newer Kafka version: skip such a record. Any other error means that the key is damaged.
 pub fn decode_key(key: &Bytes) -> Result<CoordinatorRecordKey, DecodeError> {
     let mut reader = Reader::new(key.clone());
     let kind = reader.i16()?;
@@ -33,6 +43,10 @@ pub fn decode_key(key: &Bytes) -> Result<CoordinatorRecordKey, DecodeError> {
 }
 
 /// Decodes the value for a key of this type ([`CoordinatorRecordKey::key`]).
+///
+/// # Errors
+/// [`DecodeError::UnknownKey`] or [`DecodeError::UnsupportedVersion`] if this crate does not know the type or the version. Any other error
+/// means that the value is damaged.
 pub fn decode_value(kind: i16, value: &Bytes) -> Result<CoordinatorRecordValue, DecodeError> {
     let mut reader = Reader::new(value.clone());
     let version = reader.i16()?;

@@ -19,6 +19,9 @@ pub fn response_header_version(key: ApiKey, version: i16) -> i16 {
 ///
 /// It also decodes requests with an unknown API key or version, because the response needs the correlation id. It assumes a header that is
 /// not flexible for an unknown key, and the newest header for an unknown version.
+///
+/// # Errors
+/// If the header is truncated, or its client id or tagged fields are invalid. No response is possible then, so close the connection.
 pub fn decode_request_header(reader: &mut Reader) -> Result<RequestHeader, DecodeError> {
     let mut ahead = reader.peek(4)?;
     let (key, version) = (ApiKey(ahead.i16()?), ahead.i16()?);
@@ -26,17 +29,26 @@ pub fn decode_request_header(reader: &mut Reader) -> Result<RequestHeader, Decod
 }
 
 /// Encodes a request header. The API key and version in it determine the version of the header.
+///
+/// # Errors
+/// [`EncodeError::TooLong`] if the client id has more than 32,767 bytes.
 pub fn encode_request_header(header: &RequestHeader, writer: &mut Writer) -> Result<(), EncodeError> {
     let version = request_header_version(ApiKey(header.request_api_key), header.request_api_version);
     header.encode(writer, version)
 }
 
 /// Decodes the header of the response to a request with this API key and version.
+///
+/// # Errors
+/// If the frame ends within the header, or its tagged fields are invalid.
 pub fn decode_response_header(reader: &mut Reader, key: ApiKey, version: i16) -> Result<ResponseHeader, DecodeError> {
     ResponseHeader::decode(reader, response_header_version(key, version))
 }
 
 /// Encodes the header of the response to a request with this API key and version.
+///
+/// # Errors
+/// None with the header versions of Kafka 4.4, whose only field is the correlation id.
 pub fn encode_response_header(
     correlation_id: i32,
     writer: &mut Writer,

@@ -3,6 +3,8 @@
 //! This crate does no I/O and does not use the clock. [`Reader`] checks every length before it allocates memory. [`Writer`] does not copy
 //! records.
 
+#![warn(clippy::missing_errors_doc)]
+
 mod api_key;
 pub mod compression;
 pub mod coordinator_record;
@@ -34,4 +36,4 @@ pub use reader::{Element, Reader, Weights};
 pub use record_set::Records;
 pub use secret::Secret;
 pub use uuid::{ParseUuidError, Uuid};
-pub use writer::{Part, Put, Tags, Writer};
+pub use writer::{Part, Put, Writer};

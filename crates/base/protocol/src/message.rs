@@ -7,9 +7,16 @@ use crate::{ApiKey, DecodeError, EncodeError, Reader, Writer};
 /// A message or a part of one. Implemented by generated code.
 pub trait Struct: Sized + Default + Clone + PartialEq + Debug {
     /// Decodes the fields of this version. Other fields get their defaults.
+    ///
+    /// # Errors
+    /// Those of the [`Reader`]. Unlike [`Message::decode`], this does not check that the version exists.
     fn read(reader: &mut Reader, version: i16) -> Result<Self, DecodeError>;
 
     /// Encodes the fields of this version.
+    ///
+    /// # Errors
+    /// [`EncodeError::FieldNotInVersion`], [`EncodeError::UnexpectedNull`] or [`EncodeError::TooLong`] for the first field that this
+    /// version cannot express. The writer then contains the fields before it, so discard the writer.
     fn write(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError>;
 
     /// Calls `visit` for every error code in the struct, including those in inner structs. The code 0 means no error.
@@ -36,6 +43,9 @@ pub trait Message: Struct {
     fn set_throttle_time_ms(&mut self, _ms: i32) {}
 
     /// Decodes a message. Bytes after it remain in the reader.
+    ///
+    /// # Errors
+    /// [`DecodeError::UnsupportedVersion`] before it reads anything, if the message lacks this version. Otherwise those of the [`Reader`].
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !(Self::MIN_VERSION..=Self::MAX_VERSION).contains(&version) {
             return Err(DecodeError::UnsupportedVersion { name: Self::NAME, version });
@@ -44,6 +54,10 @@ pub trait Message: Struct {
     }
 
     /// Encodes the message. A field that does not exist in this version must have its default value, unless it is ignorable.
+    ///
+    /// # Errors
+    /// [`EncodeError::UnsupportedVersion`] before it writes anything, if the message lacks this version. Otherwise those of
+    /// [`Struct::write`], which leave a part of the message in the writer.
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(Self::MIN_VERSION..=Self::MAX_VERSION).contains(&version) {
             return Err(EncodeError::UnsupportedVersion { name: Self::NAME, version });

@@ -12,7 +12,8 @@
 use bytes::Bytes;
 
 use crate::message::{Message, Record, Request, Struct};
-use crate::{ApiKey, DecodeError, EncodeError, Reader, Records, Tags, Uuid, VersionRange, Writer};
+use crate::writer::Tags;
+use crate::{ApiKey, DecodeError, EncodeError, Reader, Records, Uuid, VersionRange, Writer};
 
 #[cold]
 fn absent(message: &'static str, field: &'static str, version: i16) -> EncodeError {

@@ -9,7 +9,11 @@ use crate::{DecodeError, EncodeError, Reader, Writer};
 /// The only frame version.
 const FRAME_VERSION: u32 = 1;
 
-/// Encodes the value of a record in the metadata log. Fails if this version does not support a field that is set.
+/// Encodes the value of a record in the metadata log.
+///
+/// # Errors
+/// Those of [`Message::encode`](crate::Message::encode), above all [`EncodeError::FieldNotInVersion`] if `version` is too old for a field
+/// that is set.
 pub fn encode(record: &MetadataRecord, version: i16) -> Result<Bytes, EncodeError> {
     let unsigned = |number: i16| {
         u32::try_from(number).map_err(|_| EncodeError::UnsupportedVersion { name: record.name(), version })
@@ -22,7 +26,12 @@ pub fn encode(record: &MetadataRecord, version: i16) -> Result<Bytes, EncodeErro
     Ok(writer.into_bytes())
 }
 
-/// Decodes the value of a record in the metadata log. Returns an error if bytes follow the message.
+/// Decodes the value of a record in the metadata log.
+///
+/// # Errors
+/// - [`DecodeError::UnknownKey`] or [`DecodeError::UnsupportedVersion`] if this crate does not know the type, its version or the frame.
+/// - [`DecodeError::InvalidLength`] if bytes follow the message.
+/// - Those of the [`Reader`] if the message is damaged.
 pub fn decode(value: &Bytes) -> Result<MetadataRecord, DecodeError> {
     let mut reader = Reader::new(value.clone());
     let frame_version = reader.uvarint()?;

@@ -51,6 +51,10 @@ impl Counting {
 /// the frame and need no memory.
 ///
 /// The parameter `flexible` selects compact lengths: unsigned varints of the length plus one.
+///
+/// # Errors
+/// Every read fails with [`DecodeError::UnexpectedEnd`] if too few bytes remain. A method names only its other errors. After an error,
+/// the position can be within a value, so read no further.
 #[derive(Debug)]
 pub struct Reader {
     buf: Bytes,
@@ -62,9 +66,13 @@ pub struct Reader {
 /// A value in an array, other than a struct.
 pub trait Element: Sized {
     /// Decodes one element.
+    ///
+    /// # Errors
+    /// Those of the [`Reader`] method for this type.
     fn read(reader: &mut Reader, flexible: bool) -> Result<Self, DecodeError>;
 }
 
+#[expect(clippy::missing_errors_doc, reason = "the type documents the error that all reads share")]
 impl Reader {
     /// Creates a reader with a memory budget of 16 times the input size, and at least 1 MiB.
     pub fn new(buf: Bytes) -> Reader {
@@ -161,6 +169,9 @@ impl Reader {
     }
 
     /// Reads an unsigned varint of up to 32 bits: seven bits in each byte, lowest bits first.
+    ///
+    /// # Errors
+    /// [`DecodeError::InvalidVarint`] if the number has more than 32 bits.
     pub fn uvarint(&mut self) -> Result<u32, DecodeError> {
         let mut value = 0;
         for shift in (0..35).step_by(7) {
@@ -176,12 +187,21 @@ impl Reader {
         Err(DecodeError::InvalidVarint)
     }
 
-    /// Reads a string. Replaces invalid UTF-8 by U+FFFD, as Kafka does. Fails if the result is too long to be encoded again.
+    /// Reads a string. Replaces invalid UTF-8 by U+FFFD, as Kafka does.
+    ///
+    /// # Errors
+    /// [`DecodeError::UnexpectedNull`] for null, and those of [`opt_string`](Reader::opt_string).
     pub fn string(&mut self, flexible: bool) -> Result<String, DecodeError> {
         self.opt_string(flexible)?.ok_or(DecodeError::UnexpectedNull)
     }
 
     /// Reads a nullable string.
+    ///
+    /// # Errors
+    /// - [`DecodeError::InvalidLength`] for more than 32,767 bytes.
+    /// - [`DecodeError::InvalidString`] if it exceeds this length after the replacement of invalid UTF-8, so that it cannot be encoded
+    ///   again.
+    /// - [`DecodeError::BudgetExceeded`] if the budget has no room for its copies.
     pub fn opt_string(&mut self, flexible: bool) -> Result<Option<String>, DecodeError> {
         let len = if flexible { self.compact_len()? } else { usize::try_from(self.i16()?).ok() };
         let Some(len) = len else { return Ok(None) };
@@ -203,6 +223,9 @@ impl Reader {
     }
 
     /// Reads a byte field as a slice of the frame. The slice keeps the whole frame in memory.
+    ///
+    /// # Errors
+    /// [`DecodeError::UnexpectedNull`] for null.
     pub fn bytes(&mut self, flexible: bool) -> Result<Bytes, DecodeError> {
         self.opt_bytes(flexible)?.ok_or(DecodeError::UnexpectedNull)
     }
@@ -216,7 +239,7 @@ impl Reader {
     }
 
     /// Reads records as a slice of the frame. Unlike in other fields, only the length -1 means null.
-    pub fn records(&mut self, flexible: bool) -> Result<Records, DecodeError> {
+    pub(crate) fn records(&mut self, flexible: bool) -> Result<Records, DecodeError> {
         if !flexible {
             let len = self.peek(4)?.i32()?;
             if len < -1 {
@@ -227,37 +250,45 @@ impl Reader {
     }
 
     /// Reads an array of values.
+    ///
+    /// # Errors
+    /// [`DecodeError::UnexpectedNull`] for null, [`DecodeError::BudgetExceeded`] before it allocates too many elements, or the error of the
+    /// first invalid element.
     pub fn array<T: Element>(&mut self, flexible: bool) -> Result<Vec<T>, DecodeError> {
         self.opt_array(flexible)?.ok_or(DecodeError::UnexpectedNull)
     }
 
     /// Reads a nullable array of values.
-    pub fn opt_array<T: Element>(&mut self, flexible: bool) -> Result<Option<Vec<T>>, DecodeError> {
+    pub(crate) fn opt_array<T: Element>(&mut self, flexible: bool) -> Result<Option<Vec<T>>, DecodeError> {
         self.elements(flexible, |reader| T::read(reader, flexible))
     }
 
     /// Reads an array of structs.
-    pub fn structs<T: Struct>(&mut self, flexible: bool, version: i16) -> Result<Vec<T>, DecodeError> {
+    pub(crate) fn structs<T: Struct>(&mut self, flexible: bool, version: i16) -> Result<Vec<T>, DecodeError> {
         self.opt_structs(flexible, version)?.ok_or(DecodeError::UnexpectedNull)
     }
 
     /// Reads a nullable array of structs.
-    pub fn opt_structs<T: Struct>(&mut self, flexible: bool, version: i16) -> Result<Option<Vec<T>>, DecodeError> {
+    pub(crate) fn opt_structs<T: Struct>(
+        &mut self,
+        flexible: bool,
+        version: i16,
+    ) -> Result<Option<Vec<T>>, DecodeError> {
         self.elements(flexible, |reader| T::read(reader, version))
     }
 
     /// Reads a nullable struct: a byte, which is negative for null, followed by the struct (KIP-893).
-    pub fn opt_struct<T: Struct>(&mut self, version: i16) -> Result<Option<T>, DecodeError> {
+    pub(crate) fn opt_struct<T: Struct>(&mut self, version: i16) -> Result<Option<T>, DecodeError> {
         if self.i8()? < 0 { Ok(None) } else { T::read(self, version).map(Some) }
     }
 
     /// Reads a nullable struct in a tagged field, where a varint of 0 means null.
-    pub fn opt_tagged_struct<T: Struct>(&mut self, version: i16) -> Result<Option<T>, DecodeError> {
+    pub(crate) fn opt_tagged_struct<T: Struct>(&mut self, version: i16) -> Result<Option<T>, DecodeError> {
         if self.uvarint()? == 0 { Ok(None) } else { T::read(self, version).map(Some) }
     }
 
     /// Reads tagged fields. `field` reads the value of a known tag and returns true. It returns false for an unknown tag, which is skipped.
-    pub fn tags(
+    pub(crate) fn tags(
         &mut self,
         mut field: impl FnMut(&mut Reader, u32) -> Result<bool, DecodeError>,
     ) -> Result<(), DecodeError> {
@@ -278,7 +309,7 @@ impl Reader {
     }
 
     /// Skips all tagged fields.
-    pub fn skip_tags(&mut self) -> Result<(), DecodeError> {
+    pub(crate) fn skip_tags(&mut self) -> Result<(), DecodeError> {
         self.tags(|_, _| Ok(false))
     }
 

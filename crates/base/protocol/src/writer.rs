@@ -89,6 +89,9 @@ impl Writer {
     }
 
     /// Returns the encoded parts after their total length as a 32-bit integer: a complete frame.
+    ///
+    /// # Errors
+    /// [`EncodeError::TooLong`] if the parts have 2 GiB or more, including external records.
     pub fn finish_frame(mut self) -> Result<Vec<Part>, EncodeError> {
         let len = i32::try_from(self.len()).map_err(|_| EncodeError::TooLong(self.len()))?;
         self.cut();
@@ -172,7 +175,10 @@ impl Writer {
         self.buf.put_slice(bytes);
     }
 
-    /// Writes a string of at most 32767 bytes.
+    /// Writes a string after its length.
+    ///
+    /// # Errors
+    /// [`EncodeError::TooLong`] for more than 32,767 bytes, also in flexible versions. Nothing is written then.
     pub fn string(&mut self, flexible: bool, value: &str) -> Result<(), EncodeError> {
         if value.len() > STRING_LEN_MAX {
             return Err(EncodeError::TooLong(value.len()));
@@ -187,7 +193,7 @@ impl Writer {
     }
 
     /// Writes a nullable string.
-    pub fn opt_string(&mut self, flexible: bool, value: Option<&str>) -> Result<(), EncodeError> {
+    pub(crate) fn opt_string(&mut self, flexible: bool, value: Option<&str>) -> Result<(), EncodeError> {
         match value {
             Some(value) => self.string(flexible, value)?,
             None if flexible => self.uvarint(0),
@@ -197,6 +203,9 @@ impl Writer {
     }
 
     /// Copies bytes with their length.
+    ///
+    /// # Errors
+    /// [`EncodeError::TooLong`] for 2 GiB or more. Nothing is written then.
     pub fn bytes(&mut self, flexible: bool, value: &[u8]) -> Result<(), EncodeError> {
         self.put_len(flexible, value.len())?;
         self.raw(value);
@@ -204,7 +213,7 @@ impl Writer {
     }
 
     /// Writes a nullable byte field.
-    pub fn opt_bytes(&mut self, flexible: bool, value: Option<&[u8]>) -> Result<(), EncodeError> {
+    pub(crate) fn opt_bytes(&mut self, flexible: bool, value: Option<&[u8]>) -> Result<(), EncodeError> {
         match value {
             Some(value) => self.bytes(flexible, value)?,
             None => self.null(flexible),
@@ -213,7 +222,7 @@ impl Writer {
     }
 
     /// Writes records. Copies only very short ones.
-    pub fn records(&mut self, flexible: bool, value: &Records) -> Result<(), EncodeError> {
+    pub(crate) fn records(&mut self, flexible: bool, value: &Records) -> Result<(), EncodeError> {
         if value.is_null() {
             self.null(flexible);
             return Ok(());
@@ -233,13 +242,16 @@ impl Writer {
     }
 
     /// Writes an array of values.
+    ///
+    /// # Errors
+    /// [`EncodeError::TooLong`] if the count or an element is too long. The writer keeps the elements before it.
     pub fn array<T: Put>(&mut self, flexible: bool, values: &[T]) -> Result<(), EncodeError> {
         self.put_len(flexible, values.len())?;
         values.iter().try_for_each(|value| value.put(self, flexible))
     }
 
     /// Writes a nullable array of values.
-    pub fn opt_array<T: Put>(&mut self, flexible: bool, values: Option<&[T]>) -> Result<(), EncodeError> {
+    pub(crate) fn opt_array<T: Put>(&mut self, flexible: bool, values: Option<&[T]>) -> Result<(), EncodeError> {
         match values {
             Some(values) => self.array(flexible, values)?,
             None => self.null(flexible),
@@ -248,13 +260,13 @@ impl Writer {
     }
 
     /// Writes an array of structs.
-    pub fn structs<T: Struct>(&mut self, flexible: bool, version: i16, values: &[T]) -> Result<(), EncodeError> {
+    pub(crate) fn structs<T: Struct>(&mut self, flexible: bool, version: i16, values: &[T]) -> Result<(), EncodeError> {
         self.put_len(flexible, values.len())?;
         values.iter().try_for_each(|value| value.write(self, version))
     }
 
     /// Writes a nullable array of structs.
-    pub fn opt_structs<T: Struct>(
+    pub(crate) fn opt_structs<T: Struct>(
         &mut self,
         flexible: bool,
         version: i16,
@@ -268,25 +280,25 @@ impl Writer {
     }
 
     /// Writes a nullable struct: a byte (1, or -1 for null), followed by the struct (KIP-893).
-    pub fn opt_struct<T: Struct>(&mut self, version: i16, value: Option<&T>) -> Result<(), EncodeError> {
+    pub(crate) fn opt_struct<T: Struct>(&mut self, version: i16, value: Option<&T>) -> Result<(), EncodeError> {
         self.i8(if value.is_some() { 1 } else { -1 });
         value.map_or(Ok(()), |value| value.write(self, version))
     }
 
     /// Writes a nullable struct in a tagged field, where a varint of 0 means null.
-    pub fn opt_tagged_struct<T: Struct>(&mut self, version: i16, value: Option<&T>) -> Result<(), EncodeError> {
+    pub(crate) fn opt_tagged_struct<T: Struct>(&mut self, version: i16, value: Option<&T>) -> Result<(), EncodeError> {
         self.uvarint(u32::from(value.is_some()));
         value.map_or(Ok(()), |value| value.write(self, version))
     }
 
     /// Writes the collected tagged fields.
-    pub fn tags(&mut self, tags: Tags) {
+    pub(crate) fn tags(&mut self, tags: Tags) {
         self.uvarint(tags.count);
         self.buf.extend_from_slice(&tags.fields.into_bytes());
     }
 
     /// Writes an empty list of tagged fields.
-    pub fn no_tags(&mut self) {
+    pub(crate) fn no_tags(&mut self) {
         self.buf.put_u8(0);
     }
 
@@ -339,14 +351,14 @@ impl From<Piece> for Part {
 
 /// Collects the tagged fields of a struct. Fields must be added in ascending order of their tags.
 #[derive(Default)]
-pub struct Tags {
+pub(crate) struct Tags {
     count: u32,
     fields: Writer,
 }
 
 impl Tags {
     /// Adds a field with the value that `value` writes.
-    pub fn put(
+    pub(crate) fn put(
         &mut self,
         tag: u32,
         value: impl FnOnce(&mut Writer) -> Result<(), EncodeError>,
@@ -365,6 +377,9 @@ impl Tags {
 /// A value in an array, other than a struct.
 pub trait Put {
     /// Encodes the value.
+    ///
+    /// # Errors
+    /// [`EncodeError::TooLong`] for a string or bytes whose length does not fit. Numbers cannot fail.
     fn put(&self, writer: &mut Writer, flexible: bool) -> Result<(), EncodeError>;
 }
 

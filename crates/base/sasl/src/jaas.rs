@@ -28,6 +28,9 @@ pub struct LoginModule {
 
 impl LoginModule {
     /// Parses the value of `sasl.jaas.config`, which must contain exactly one module.
+    ///
+    /// # Errors
+    /// The line and column of the first unexpected text. The error quotes nothing, because the text contains passwords.
     pub fn parse(text: &str) -> Result<LoginModule, JaasError> {
         let mut scanner = Scanner::new(text);
         let module = scanner.module()?;
@@ -60,7 +63,9 @@ pub struct JaasFile(Vec<(String, Vec<LoginModule>)>);
 impl JaasFile {
     /// Parses a file, and replaces each `${NAME}` in a value with `-DNAME=VALUE` from the options for Java.
     ///
-    /// As in Java, a name without a value is an error. Otherwise the name itself would become a password.
+    /// # Errors
+    /// The line and column of the first unexpected text, or of a name without a value. Java rejects such a name too, because otherwise the
+    /// name itself would become a password.
     pub fn parse(text: &str, java_options: &str) -> Result<JaasFile, JaasError> {
         let mut scanner = Scanner { java_options: Some(java_options), ..Scanner::new(text) };
         let mut sections = Vec::new();

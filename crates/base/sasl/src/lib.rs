@@ -1,5 +1,7 @@
 //! SASL logins, for servers and clients: PLAIN, SCRAM, OAUTHBEARER and JAAS lines (pure).
 
+#![warn(clippy::missing_errors_doc)]
+
 pub mod client;
 pub mod server;
 

@@ -53,7 +53,10 @@ pub struct Accepted {
 }
 
 impl Acceptor {
-    /// Decodes the stores. Fails without a key store.
+    /// Decodes the stores.
+    ///
+    /// # Errors
+    /// Those of [`Acceptor::check`], or if a store cannot be decoded, for example with a wrong password.
     pub fn load(settings: &Settings) -> Result<Acceptor, ConfigError> {
         let identity = Identity::load(settings)?.ok_or_else(missing_key_store)?;
         let algorithms = settings.algorithms()?;
@@ -88,6 +91,9 @@ impl Acceptor {
     }
 
     /// Makes the checks of [`Acceptor::load`] that need neither files nor passwords.
+    ///
+    /// # Errors
+    /// If there is no key store, or the protocols, cipher suites, `ssl.client.auth` or the rules for principals are invalid.
     pub fn check(settings: &Settings) -> Result<(), ConfigError> {
         settings.get(KEY_STORE).or_else(|| settings.get(KEY)).ok_or_else(missing_key_store)?;
         settings.algorithms()?;
@@ -105,7 +111,11 @@ impl Acceptor {
         self.verifies_clients
     }
 
-    /// Checks that the certificate of `new` is valid now, and has the names of the current one.
+    /// Checks that `new` can replace this acceptor without locking out a client.
+    ///
+    /// # Errors
+    /// If a changed certificate is not valid now, or has another subject or lacks a host name although the settings forbid that. Keep the
+    /// current acceptor then.
     pub fn check_replacement(&self, new: &Acceptor, settings: &Settings) -> Result<(), ConfigError> {
         new.certificate.check_replaces(&self.certificate, settings, UnixTime::now().as_secs())
     }
@@ -113,7 +123,10 @@ impl Acceptor {
     /// Performs the handshake on the thread of `handshakes`. It has no time limit; dropping the future ends it.
     ///
     /// Returns None if the client closes the connection without a byte, as health checks do, or sends [`EMPTY_HELLO`].
-    /// See [`Failure::of`] for the errors.
+    ///
+    /// # Errors
+    /// If the client does not speak TLS, one side rejects the other, or the connection is lost. [`Failure::of`] tells the first two from
+    /// the last.
     pub async fn accept(self: Arc<Self>, mut stream: Stream, handshakes: &Handshakes) -> io::Result<Option<Accepted>> {
         // A silent connection gets neither a session nor a place among the handshakes.
         let mut start = [0; EMPTY_HELLO.len()];

@@ -61,6 +61,9 @@ pub enum Purpose<'a> {
 
 impl Authority {
     /// Creates an authority with a new key. Its subject is `CN=<name>`. All its keys use `curve`.
+    ///
+    /// # Errors
+    /// If the cryptographic library cannot create the key or sign the certificate.
     pub fn new(name: &str, curve: Curve, validity: Range<SystemTime>) -> Result<Authority, ConfigError> {
         let mut params = params(name, &[], validity)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -76,7 +79,10 @@ impl Authority {
         &self.own
     }
 
-    /// Creates a key and a certificate with the subject `CN=<name>`. Fails for an invalid host name.
+    /// Creates a key and a certificate with the subject `CN=<name>`.
+    ///
+    /// # Errors
+    /// For an invalid host name, and those of [`Authority::new`].
     pub fn issue(&self, name: &str, purpose: Purpose<'_>, validity: Range<SystemTime>) -> Result<Issued, ConfigError> {
         use ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
         let (hosts, usages) = match purpose {

@@ -29,11 +29,17 @@ struct Loaded {
 
 impl Connector {
     /// Reads the `ssl.*` settings and their files. See [`Settings::read`] for `lookup`.
+    ///
+    /// # Errors
+    /// Those of [`Settings::read`] and [`Connector::load`].
     pub fn new(lookup: impl Fn(&str) -> Option<String>) -> Result<Connector, ConfigError> {
         Connector::load(&Settings::read(lookup)?)
     }
 
     /// Decodes the stores. Without a trust store, the connector trusts the authorities of the operating system.
+    ///
+    /// # Errors
+    /// If the protocols or cipher suites are invalid, or a store cannot be decoded, for example with a wrong password.
     pub fn load(settings: &Settings) -> Result<Connector, ConfigError> {
         let algorithms = settings.algorithms()?;
         let trust = Trust::load(settings, &algorithms.provider)?;
@@ -57,7 +63,11 @@ impl Connector {
 
     /// Performs the handshake with `host`: a name or an IP address, without port. It has no time limit.
     ///
-    /// [`Failure::of`] tells a rejected certificate from an I/O error. Flush the returned stream after each message.
+    /// Flush the returned stream after each message.
+    ///
+    /// # Errors
+    /// If `host` is invalid, one side rejects the other, or the connection is lost. [`Failure::of`] tells the first two from the last. With
+    /// TLS 1.3, the server's rejection of this client's certificate arrives only with the first read.
     pub async fn connect(&self, host: &str, stream: Stream) -> io::Result<Stream> {
         let name = ServerName::try_from(host.trim_start_matches('[').trim_end_matches(']').to_owned());
         let name = name.map_err(|_| Failure::new(format!("`{host}` is not a valid host name for TLS")))?;
@@ -73,6 +83,10 @@ impl Connector {
     }
 
     /// Checks that a node with the settings of `new` can still connect to its peers, which usually have the same trust store.
+    ///
+    /// # Errors
+    /// If `new` has lost the key store, does not trust its own certificate any more, or fails the checks of
+    /// [`Acceptor::check_replacement`](crate::Acceptor::check_replacement). Keep the current connector then.
     pub fn check_replacement(&self, new: &Connector, settings: &Settings) -> Result<(), ConfigError> {
         let (old, new) = (self.loaded(), new.loaded());
         match (&old.identity, &new.identity) {

@@ -29,6 +29,9 @@ pub struct Handshakes {
 
 impl Handshakes {
     /// Starts the thread.
+    ///
+    /// # Errors
+    /// If the operating system has no thread or file descriptor left.
     pub fn start() -> io::Result<Handshakes> {
         Handshakes::with_places(PLACES)
     }

@@ -59,7 +59,10 @@ pub struct Settings {
 
 impl Settings {
     /// Reads the settings and their files. `lookup` gets a name without prefix, such as `ssl.keystore.location`, and returns None if the
-    /// setting is not set. Fails if a file is unreadable.
+    /// setting is not set.
+    ///
+    /// # Errors
+    /// If the file of a key store or trust store is unreadable. Its content is not checked here.
     pub fn read(lookup: impl Fn(&str) -> Option<String>) -> Result<Settings, ConfigError> {
         let mut settings = Settings::without_files(lookup);
         for name in [KEY_STORE, TRUST_STORE] {

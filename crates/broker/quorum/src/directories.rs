@@ -98,7 +98,9 @@ pub struct LoadedDirectories {
 /// Reads `meta.properties` of all log directories, including the directory of the metadata log. Checks that they are formatted for this
 /// node and the same cluster, and that the metadata log is in its configured directory. Assigns an id to directories of old versions.
 ///
-/// An unreadable directory is an error only if it contains the metadata log.
+/// # Errors
+/// [`VerifyError::File`] if a `meta.properties` is malformed, a new id cannot be stored, or the directory of the metadata log is
+/// unreadable. Other unreadable directories are no error. Each other variant names a failed check, and no file has changed then.
 pub fn load_directories(
     host: &Host,
     log_dirs: &[PathBuf],

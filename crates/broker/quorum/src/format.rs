@@ -53,7 +53,10 @@ impl Formatting {
         }
     }
 
-    /// Returns the ids of the directories that are formatted already. Fails if they belong to another node or cluster.
+    /// Returns the ids of the directories that are formatted already.
+    ///
+    /// # Errors
+    /// If they belong to another node or cluster, or a directory id is reserved or occurs twice. Unreadable directories are skipped.
     pub fn formatted_directory_ids(&self, host: &Host) -> Result<Vec<Uuid>, VerifyError> {
         let formatted = Found::scan(&*host.disk, self).formatted;
         directories::verify(&formatted, Some(&self.cluster_id), self.node_id)?;
@@ -183,6 +186,11 @@ pub enum FormatError {
 ///
 /// Everything is on disk when this function returns. After a power failure, each directory is either formatted or not, because
 /// `meta.properties` is written last.
+///
+/// # Errors
+/// After [`FormatError::Io`] or [`FormatError::File`], the earlier directories are formatted, and a call with `ignore_formatted` formats
+/// the rest. [`FormatError::Feature`], [`FormatError::Verify`], [`FormatError::AlreadyFormatted`] and [`FormatError::NoneAvailable`] occur
+/// before the first write.
 pub fn format(host: &Host, formatting: &Formatting, ignore_formatted: bool) -> Result<Formatted, FormatError> {
     let dynamic = formatting.voters != VoterSet::Static;
     let mut records = initial_features(formatting.metadata_version, &formatting.features, dynamic)?;

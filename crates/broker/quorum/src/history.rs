@@ -30,6 +30,10 @@ pub struct PastBatch {
 
 impl Quorum {
     /// Returns the first offset from which the log can be replayed, and the records of the snapshot at that offset. Blocks on the disk.
+    ///
+    /// # Errors
+    /// [`QuorumError::Storage`] or [`QuorumError::File`] if the snapshot is unreadable. [`QuorumError::Damaged`] if it is invalid or
+    /// missing, also if the quorum has deleted it during this call. The quorum itself continues.
     pub fn oldest_state(&self) -> Result<(i64, Vec<MetadataRecord>), QuorumError> {
         let (disk, dir, start) = (&*self.shared.host.disk, self.log().dir(), self.log().log_start_offset());
         if start == 0 {
@@ -46,6 +50,10 @@ impl Quorum {
     }
 
     /// Returns committed batches from an offset on, about 1 MiB. Empty at the high watermark and below the log start. Blocks on the disk.
+    ///
+    /// # Errors
+    /// [`QuorumError::Storage`] if the log is unreadable or closed, or [`QuorumError::Damaged`] if a record cannot be decoded. The quorum
+    /// itself continues.
     pub fn past_batches(&self, offset: i64) -> Result<Vec<PastBatch>, QuorumError> {
         let high_watermark = self.high_watermark();
         let bytes = read_batches(self.log(), offset, READ_BYTES)?;

@@ -51,6 +51,8 @@
 //!
 //! [`format`](format()) formats log directories as `kafka-storage format` does, and [`load_directories`] verifies them at startup.
 
+#![warn(clippy::missing_errors_doc)]
+
 mod applied;
 mod blocking;
 mod changes;

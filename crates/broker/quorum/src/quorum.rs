@@ -107,6 +107,13 @@ impl Quorum {
     /// Returns before there is a leader, because an election needs the controller listener: serve it first, and then wait until this node has
     /// [caught up](Quorum::caught_up). If this node leads a new cluster, `bootstrap` turns the records from formatting into the first change.
     /// Must be called within a tokio runtime.
+    ///
+    /// # Errors
+    /// - [`QuorumError::Storage`] or [`QuorumError::File`] if the disk fails.
+    /// - [`QuorumError::Damaged`], [`QuorumError::Gap`] or [`QuorumError::UnsupportedLevel`] if the log cannot be loaded.
+    /// - [`QuorumError::Voters`] if the voters and the settings of this node do not fit together.
+    ///
+    /// No task runs then. Later failures appear in [`Quorum::ended`].
     pub async fn join(
         host: Host,
         log_dir: Arc<LogDir>,
@@ -119,8 +126,11 @@ impl Quorum {
         Quorum::spawn(Arc::new(shared), loaded, bootstrap, listener)
     }
 
-    /// Like [`join`](Quorum::join), for a node without a network. Fails unless this node is the only voter. Returns when it is the active
-    /// controller, in a new epoch.
+    /// Like [`join`](Quorum::join), for a node without a network. Returns when it is the active controller, in a new epoch.
+    ///
+    /// # Errors
+    /// Those of [`join`](Quorum::join) and [`caught_up`](Quorum::caught_up), or [`QuorumError::Voters`] unless this node is the only voter.
+    /// No task runs then.
     pub async fn start(
         host: Host,
         log_dir: Arc<LogDir>,
@@ -154,8 +164,11 @@ impl Quorum {
         Ok(Arc::new(Quorum { shared, calls, driver }))
     }
 
-    /// Waits until this node has applied the records up to a leader's high watermark, and has called [`MetadataListener::loaded`]. Waits for
-    /// ever if there is no leader. Fails if the quorum has stopped or failed.
+    /// Waits until this node has applied the records up to a leader's high watermark, and has called [`MetadataListener::loaded`]. Waits
+    /// for ever if there is no leader.
+    ///
+    /// # Errors
+    /// The reason from [`Quorum::ended`], if the quorum has stopped or failed, even after it had caught up.
     pub async fn caught_up(&self) -> Result<(), QuorumError> {
         self.wait_for(|phase| !matches!(phase, Phase::CatchingUp)).await
     }
@@ -196,6 +209,9 @@ impl Quorum {
     }
 
     /// Returns the voters except this node.
+    ///
+    /// # Errors
+    /// Only if the quorum has [ended](Quorum::ended).
     pub async fn other_voters(&self) -> Result<OtherVoters, QuorumError> {
         let Shared { network, settings, .. } = &*self.shared;
         let voters = self.inspect(|machine| machine.voters().clone()).await?;
@@ -225,9 +241,13 @@ impl Quorum {
     ///
     /// While the disk is full, changes that cannot free space are rejected. Changes that were decided before wait for space.
     ///
-    /// Only the [active controller](Leadership::is_active) accepts changes. After [`NotController`](QuorumError::NotController),
-    /// [`Stopped`](QuorumError::Stopped) or [`Failed`](QuorumError::Failed), the next leader may still commit the change. After any other
-    /// error, nothing has changed. Dropping the future does not cancel the change.
+    /// Only the [active controller](Leadership::is_active) accepts changes. Dropping the future does not cancel the change.
+    ///
+    /// # Errors
+    /// - [`QuorumError::NotController`], [`QuorumError::Stopped`] or [`QuorumError::Failed`]: if `decide` was called, the next leader may
+    ///   still commit the change.
+    /// - [`QuorumError::DiskFull`], [`QuorumError::Unfit`], [`QuorumError::Encode`] or [`QuorumError::TooLarge`]: nothing has changed, and
+    ///   later changes are possible.
     pub async fn change<R>(
         &self,
         decide: impl FnOnce(&Image, i64) -> (Vec<MetadataRecord>, R) + Send,
@@ -258,6 +278,10 @@ impl Quorum {
 
     /// Moves the voters from the settings to the log, which raises `kraft.version` to 1 (KIP-853). `listener` is the name of the controller
     /// listener. Returns when the voters are committed.
+    ///
+    /// # Errors
+    /// [`QuorumError::Voters`] if another voter does not support the level, or has not reported its versions within 5 s. Nothing has
+    /// changed then. Otherwise those of [`change`](Quorum::change). Repeating the call is safe.
     pub async fn move_voters_to_log(&self, listener: &str) -> Result<(), QuorumError> {
         if self.shared.settings.voters.len() > 1 {
             self.check_other_voters().await?;

@@ -23,8 +23,11 @@ pub struct RequestContext<'a> {
     pub listener_name: &'a str,
 }
 
-/// The APIs of a controller listener. The caller checks permissions. A method fails only if the quorum has stopped or failed: then close the
-/// connection.
+/// The APIs of a controller listener. The caller checks permissions.
+///
+/// # Errors
+/// Only if the quorum has [ended](Quorum::ended): close the connection then. A rejected request has an error code in its response.
+#[expect(clippy::missing_errors_doc, reason = "the block documents the error that all its methods share")]
 impl Quorum {
     /// Answers Vote. The vote is on disk when this returns.
     pub async fn vote(&self, request: &VoteRequest, context: RequestContext<'_>) -> Result<VoteResponse, QuorumError> {

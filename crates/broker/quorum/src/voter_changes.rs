@@ -19,6 +19,10 @@ type Rejection = (ErrorCode, String);
 
 impl Quorum {
     /// Answers AddRaftVoter. The new voter must run and fetch as an observer.
+    ///
+    /// # Errors
+    /// Only if the quorum has [ended](Quorum::ended). The next leader may still commit the change. A refusal is an error code in the
+    /// response.
     pub async fn add_raft_voter(
         &self,
         request: &AddRaftVoterRequest,
@@ -40,6 +44,9 @@ impl Quorum {
     }
 
     /// Answers RemoveRaftVoter. A leader that removes itself resigns after the commit.
+    ///
+    /// # Errors
+    /// As for [`add_raft_voter`](Quorum::add_raft_voter).
     pub async fn remove_raft_voter(
         &self,
         request: &RemoveRaftVoterRequest,

@@ -85,11 +85,17 @@ impl<T: Clone> Receiver<T> {
     }
 
     /// Waits until the value meets a condition, and returns the value.
+    ///
+    /// # Errors
+    /// [`Closed`] if the sender is dropped and its last value does not meet the condition.
     pub async fn wait_for(&mut self, condition: impl Fn(&T) -> bool) -> Result<T, Closed> {
         self.wait(|state| condition(&state.value)).await
     }
 
     /// Waits for a value that no earlier wait of this receiver has returned.
+    ///
+    /// # Errors
+    /// [`Closed`] if the sender is dropped and this receiver has seen its last value.
     pub async fn changed(&mut self) -> Result<(), Closed> {
         let seen_changes = self.seen_changes;
         self.wait(|state| state.changes > seen_changes).await.map(drop)

@@ -3,6 +3,8 @@
 //! The rules are those of Apache Kafka's `StandardAuthorizer` (KIP-801). The metadata image contains an [`Index`] of all [`Acl`]s. For
 //! each request, the broker builds a [`Subject`] and passes it the constants in [`checks`].
 
+#![warn(clippy::missing_errors_doc)]
+
 mod acl;
 mod by_name;
 pub mod checks;

@@ -28,7 +28,8 @@ const MATCH_ANY: i8 = 2;
 
 /// Decides a request that sets or removes quotas. Each entity has a single result. An entity with an error does not change.
 ///
-/// Fails if the request has too many changes for a batch.
+/// # Errors
+/// POLICY_VIOLATION if the request has too many changes for a batch. No entity changes then.
 pub fn alter_client_quotas(
     image: &Image,
     request: &AlterClientQuotasRequest,
@@ -138,6 +139,10 @@ fn result(entity: &QuotaEntity, refusal: Option<&Refusal>) -> altered::EntryData
 }
 
 /// Returns the quotas of the entities that match all components. A strict filter excludes entities with further types.
+///
+/// # Errors
+/// UNSUPPORTED_VERSION for an unknown entity type. INVALID_REQUEST for an empty or repeated type, an invalid match, or an IP address
+/// together with another type.
 pub fn describe_client_quotas(
     image: &Image,
     request: &DescribeClientQuotasRequest,

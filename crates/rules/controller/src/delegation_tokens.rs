@@ -42,7 +42,8 @@ pub struct TokenChange<'a> {
 
 /// Creates a token, and returns its record. `now_ms` is the time since 1970.
 ///
-/// Fails with POLICY_VIOLATION if the owner has 5,000 valid tokens, or the cluster 100,000.
+/// # Errors
+/// UNSUPPORTED_VERSION if `metadata.version` has no tokens. POLICY_VIOLATION if the owner has 5,000 valid tokens, or the cluster 100,000.
 pub fn create_token(
     context: &mut Context<'_>,
     token: &NewToken,
@@ -79,6 +80,10 @@ fn make_room(image: &Image, owner: &Principal, now_ms: i64) -> Result<Vec<Metada
 }
 
 /// Extends a token by at most `delegation.token.expiry.time.ms`, and returns its new expiry. A period of 0 or less stands for that setting.
+///
+/// # Errors
+/// The first that applies of DELEGATION_TOKEN_NOT_FOUND, DELEGATION_TOKEN_EXPIRED, and DELEGATION_TOKEN_OWNER_MISMATCH for a principal that
+/// may not renew it.
 pub fn renew_token(context: &Context<'_>, change: TokenChange<'_>, now_ms: i64) -> Result<Decision<i64>, ErrorCode> {
     let token = find(context.image, change)?;
     check_unexpired(token, now_ms)?;
@@ -87,6 +92,9 @@ pub fn renew_token(context: &Context<'_>, change: TokenChange<'_>, now_ms: i64) 
 }
 
 /// Sets the expiry of a token, and returns it. A negative period removes the token at once.
+///
+/// # Errors
+/// Those of [`renew_token`], but it checks the principal before the expiry, and it can remove an expired token.
 pub fn expire_token(context: &Context<'_>, change: TokenChange<'_>, now_ms: i64) -> Result<Decision<i64>, ErrorCode> {
     let token = find(context.image, change)?;
     check_renewer(token, change.principal)?;

@@ -26,9 +26,12 @@ pub(crate) fn unclean_elections(context: &Context<'_>) -> impl Iterator<Item = M
     })
 }
 
-/// Decides a request for elections. Returns an error if the election type is unknown.
+/// Decides a request for elections.
 ///
 /// Without partitions in the request, all partitions are checked, and the response omits those that need no election.
+///
+/// # Errors
+/// INVALID_REQUEST for an unknown election type. The response has the errors of single partitions.
 pub fn elect_leaders(
     context: &Context<'_>,
     request: &ElectLeadersRequest,

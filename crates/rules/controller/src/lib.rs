@@ -45,6 +45,8 @@
 //! `tests/apache_kafka` replays a recording of Apache Kafka's controller, and lists the intended differences. `tests/brokers` has scenarios
 //! and random schedules with the invariants of KIP-966.
 
+#![warn(clippy::missing_errors_doc)]
+
 mod acls;
 mod active;
 mod alter_configs;

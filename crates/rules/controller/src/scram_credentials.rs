@@ -21,7 +21,8 @@ type Change = Result<MetadataRecord, Refusal>;
 
 /// Decides a request that sets or deletes credentials. Each user has a single result, and may occur only once in the request.
 ///
-/// Fails if the request has too many changes for a batch.
+/// # Errors
+/// POLICY_VIOLATION if the request has too many changes for a batch. No user changes then.
 pub fn alter_scram_credentials(
     image: &Image,
     request: &AlterUserScramCredentialsRequest,

@@ -9,7 +9,11 @@ use crate::Refusal;
 
 pub(crate) const NAME_LEN_MAX: usize = 249;
 
-/// Checks a topic name. The error is INVALID_TOPIC_EXCEPTION with Kafka's message.
+/// Checks a topic name.
+///
+/// # Errors
+/// INVALID_TOPIC_EXCEPTION with Kafka's message, if the name is empty, `.`, `..` or too long, or has other characters than ASCII letters,
+/// digits, `.`, `_` and `-`.
 pub fn validate_topic_name(name: &str) -> Result<(), Refusal> {
     let legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
     let fault = match name {

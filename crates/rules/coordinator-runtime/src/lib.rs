@@ -35,6 +35,8 @@
 //! The failed batch and all later decisions are rolled back. Their replies become errors, and so do the requests that the state has kept.
 //! Then the state is loaded from the log again. Earlier batches are in the log; their replies are sent when the high watermark passes them.
 
+#![warn(clippy::missing_errors_doc)]
+
 mod deadlines;
 mod decision;
 mod runtime;

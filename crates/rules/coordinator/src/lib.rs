@@ -42,6 +42,8 @@
 //! - `docs/decisions/share-members.md` lists the differences of share groups.
 //! - `docs/decisions/streams-groups.md` lists the differences of streams groups.
 
+#![warn(clippy::missing_errors_doc)]
+
 pub mod share_state;
 pub mod transactions;
 

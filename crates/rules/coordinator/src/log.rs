@@ -13,6 +13,9 @@ const INFLATED_BYTES_MAX: usize = 128 << 20;
 
 /// Builds the batches to append for an [`Effect::Append`](coordinator_runtime::Effect::Append). There is one batch unless the uncompressed records
 /// exceed `batch_bytes_max`, as deletions of a large group can. `now_ms` is the time in milliseconds since 1970.
+///
+/// # Errors
+/// If one record cannot be encoded, for example because a name has more than 32,767 bytes. There is no batch for the others then.
 pub fn to_batches(records: &[Record], now_ms: i64, settings: &Settings) -> Result<Vec<Bytes>, EncodeError> {
     let new_builder = || builder_for(records.first(), settings.compression);
     fill_batches(records.iter().map(Record::encode), now_ms, settings.batch_bytes_max, new_builder)
@@ -59,6 +62,9 @@ pub(crate) fn fill_batches(
 /// A record that a [`Loader`] can read.
 pub trait LogRecord: Sized {
     /// Decodes a record of this batch. Returns `None` if the coordinator does not need its type.
+    ///
+    /// # Errors
+    /// If a record of a known type is damaged. The [`Loader`] counts and skips it.
     fn from_log(batch: &BatchHeader, key: &Bytes, value: Option<&Bytes>) -> Result<Option<Self>, DecodeError>;
 }
 
@@ -74,7 +80,10 @@ impl Loader {
         Loader::default()
     }
 
-    /// Replays the next batch. After an error, later batches may still be readable.
+    /// Replays the next batch.
+    ///
+    /// # Errors
+    /// If the batch or one of its records is damaged. The records before the damage are replayed, and later batches may still be readable.
     pub fn feed<S: ReplicatedState<Record: LogRecord>>(
         &mut self,
         coordinator: &mut Runtime<S>,

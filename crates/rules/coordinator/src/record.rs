@@ -84,6 +84,9 @@ pub enum Record {
 
 impl Record {
     /// Encodes the record. A missing value is a tombstone.
+    ///
+    /// # Errors
+    /// [`EncodeError::TooLong`] if a string, such as the group id, has more than 32,767 bytes.
     pub fn encode(&self) -> Result<(Bytes, Option<Bytes>), EncodeError> {
         match self {
             Record::Group { group_id, value } => {
@@ -117,8 +120,10 @@ impl Record {
         }
     }
 
-    /// Decodes a record of the log. Returns `None` for records of newer types. Returns an error
-    /// for an invalid record of a known type.
+    /// Decodes a record of the log. Returns `None` for records of newer types.
+    ///
+    /// # Errors
+    /// If the key is damaged, or the value of a known type is damaged or has an unknown version.
     pub fn decode(key: &Bytes, value: Option<&Bytes>) -> Result<Option<Record>, DecodeError> {
         let key = match coordinator_record::decode_key(key) {
             Ok(key) => key,

@@ -5,6 +5,8 @@
 //! Times are milliseconds since 1970, and durations are milliseconds. `None` means that a figure is unknown; it never means 0.
 //! [`Sample::visible_to`] restricts a sample, with all its sums and problems, to the permissions of a viewer.
 
+#![warn(clippy::missing_errors_doc)]
+
 mod application;
 mod broker;
 mod cluster;

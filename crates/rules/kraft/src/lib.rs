@@ -70,6 +70,8 @@
 //! crashes, slow disks, partitions, changes of voters and snapshots: about 1,000 per second on one core. `tests/nightly kraft` runs a million.
 //! Deliberate errors in the machine show that the schedules find such errors.
 
+#![warn(clippy::missing_errors_doc)]
+
 mod connections;
 mod effects;
 mod election_state;

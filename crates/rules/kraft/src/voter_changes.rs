@@ -137,8 +137,14 @@ impl Machine {
     }
 
     /// Raises `kraft.version` from 0 to 1: appends the voters to the log. From then on, requests can change them. Returns the offset of the
-    /// first record. Fails with `UNSUPPORTED_VERSION` if a voter does not support it, and with `REQUEST_TIMED_OUT` if the leader does not
-    /// know that yet.
+    /// first record.
+    ///
+    /// # Errors
+    /// Nothing is appended after any of these:
+    /// - NOT_LEADER_OR_FOLLOWER unless this node leads.
+    /// - INVALID_REQUEST if the log has the voters already.
+    /// - REQUEST_TIMED_OUT until the leader knows its high watermark and the versions of all voters. Retry then.
+    /// - UNSUPPORTED_VERSION if a voter does not support the level.
     pub fn log_voters(&mut self, now_ms: u64) -> Result<i64, ErrorCode> {
         self.now_ms = self.now_ms.max(now_ms);
         let Role::Leader(leader) = &mut self.role else { return Err(ErrorCode::NotLeaderOrFollower) };

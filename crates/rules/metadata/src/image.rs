@@ -39,7 +39,11 @@ pub struct Image {
 impl Image {
     /// Applies a record to the image and adds the change to `delta`.
     ///
-    /// If it fails, it changes nothing. Ignores the records that begin, end and abort transactions: [`Loader`](crate::Loader) handles them.
+    /// Ignores the records that begin, end and abort transactions: [`Loader`](crate::Loader) handles them.
+    ///
+    /// # Errors
+    /// If the record refers to a missing object, creates a topic twice, or has an invalid value or an unsupported feature level. Neither
+    /// the image nor `delta` changes then.
     pub fn apply(&mut self, record: &MetadataRecord, delta: &mut Delta) -> Result<(), ApplyError> {
         use MetadataRecord as R;
         match record {

@@ -4,6 +4,8 @@
 //! for its differences from the previous one. [`Loader`] applies records, handles metadata transactions, and returns the changes as a
 //! [`Delta`]. This crate does no I/O and does not use the clock.
 
+#![warn(clippy::missing_errors_doc)]
+
 mod chunked_set;
 mod cluster;
 mod configs;

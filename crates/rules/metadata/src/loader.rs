@@ -26,7 +26,11 @@ impl Loader {
         Loader { image, ..Loader::default() }
     }
 
-    /// Applies a record. If it fails, it changes nothing.
+    /// Applies a record.
+    ///
+    /// # Errors
+    /// Those of [`Image::apply`], [`ApplyError::NestedTransaction`] or [`ApplyError::NoTransaction`]. Nothing changes then, and an open
+    /// transaction stays open.
     pub fn apply(&mut self, record: &MetadataRecord) -> Result<(), ApplyError> {
         match (record, self.transaction.as_deref_mut()) {
             (MetadataRecord::BeginTransaction(_), None) => {

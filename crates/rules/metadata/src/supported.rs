@@ -60,6 +60,9 @@ pub fn readable_features() -> impl Iterator<Item = (&'static str, i16, i16)> {
 
 /// Checks that Yeoul can read metadata with this feature level. With a higher level, records can contain unknown fields, which the next
 /// snapshot would lose.
+///
+/// # Errors
+/// [`ApplyError::UnsupportedLevel`] outside of the readable levels. An unknown feature is readable only at level 0.
 pub fn check_readable(feature: &str, level: i16) -> Result<(), ApplyError> {
     let known = readable_features().find(|(name, ..)| *name == feature);
     let (min, max) = known.map_or((0, 0), |(_, min, max)| (min, max));

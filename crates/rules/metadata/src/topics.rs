@@ -80,6 +80,9 @@ impl Partition {
     }
 
     /// Applies a change record. Fields that are not in the record keep their values.
+    ///
+    /// # Errors
+    /// [`ApplyError::InvalidValue`] for an unknown leader recovery state.
     pub fn merge(&self, change: &PartitionChangeRecord) -> Result<Partition, ApplyError> {
         let mut merged = self.clone();
         let set = |field: &mut Vec<i32>, value: &Option<Vec<i32>>| {

@@ -2,6 +2,8 @@
 //!
 //! Rates are MiB/s after compression, sizes are GiB, and costs are US dollars a month.
 
+#![warn(clippy::missing_errors_doc)]
+
 mod comparison;
 mod offer;
 mod prices;

@@ -5,6 +5,8 @@
 //!
 //! A [`Ledger`] divides the memory for the state that clients create.
 
+#![warn(clippy::missing_errors_doc)]
+
 mod generations;
 mod ledger;
 mod limits;

@@ -111,7 +111,10 @@ impl Usage {
         self.throttle(quota, now)
     }
 
-    /// Records a new connection, unless it exceeds the limit. Otherwise returns the delay before the connection closes, at most a sample.
+    /// Records a new connection.
+    ///
+    /// # Errors
+    /// If the connection exceeds the limit: the delay before it closes, at most a sample. It does not count towards the rate then.
     pub fn connect(&mut self, address: IpAddr, limit: f64, now: Duration) -> Result<(), Duration> {
         let window = self.window;
         let rate = self.addresses.entry(&address, Rate::bytes_max(window), now, Rate::default);

@@ -3,6 +3,8 @@
 //! The planner first places the replicas, and then chooses a leader among the replicas of each partition. It therefore never copies
 //! records to balance the leaders. Both phases use the same search, with different rules.
 
+#![warn(clippy::missing_errors_doc)]
+
 mod leaders;
 mod placement;
 mod replicas;

@@ -53,6 +53,8 @@
 //! `tests/cluster` runs replicas with a simulated network, controller and logs: all schedules of a tiny cluster, and random schedules with
 //! faults (3,000 a second on one core in a debug build).
 
+#![warn(clippy::missing_errors_doc)]
+
 mod divergence;
 mod effect;
 mod fetch;

@@ -9,6 +9,8 @@
 //!
 //! All times are milliseconds of a clock that never decreases.
 
+#![warn(clippy::missing_errors_doc)]
+
 mod acknowledgements;
 mod partition;
 mod sessions;

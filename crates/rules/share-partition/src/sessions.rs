@@ -78,7 +78,8 @@ pub struct Sessions {
 impl Sessions {
     /// Opens an empty session. It replaces an earlier session of the member, which keeps its locks.
     ///
-    /// Fails with SHARE_SESSION_LIMIT_REACHED if there are `sessions_max` other sessions.
+    /// # Errors
+    /// SHARE_SESSION_LIMIT_REACHED if there are `sessions_max` other sessions. A replacement always succeeds.
     pub fn open(&mut self, member: &Member, connection_id: u64, sessions_max: usize) -> Result<(), ErrorCode> {
         if !self.sessions.contains_key(member) && self.sessions.len() >= sessions_max {
             return Err(ErrorCode::ShareSessionLimitReached);
@@ -94,7 +95,8 @@ impl Sessions {
 
     /// Checks the epoch of a request in an existing session, and expects the next epoch. [`FINAL_EPOCH`] is always valid.
     ///
-    /// Fails with SHARE_SESSION_NOT_FOUND or INVALID_SHARE_SESSION_EPOCH.
+    /// # Errors
+    /// SHARE_SESSION_NOT_FOUND, or INVALID_SHARE_SESSION_EPOCH for any other than the expected epoch. The session does not change then.
     pub fn advance(&mut self, member: &Member, epoch: i32) -> Result<(), ErrorCode> {
         if epoch == INITIAL_EPOCH {
             return Err(ErrorCode::InvalidShareSessionEpoch);

@@ -10,6 +10,9 @@ use crate::error::{ClientError, check};
 
 impl Cluster {
     /// Returns the ACLs that match a filter, grouped by resource pattern.
+    ///
+    /// # Errors
+    /// SECURITY_DISABLED if the cluster has no authorizer. A filter without matches is no error.
     pub async fn describe_acls(
         &mut self,
         filter: &DescribeAclsRequest,
@@ -19,13 +22,19 @@ impl Cluster {
         Ok(response.resources)
     }
 
-    /// Creates ACLs. Returns the first error; the other ACLs may exist then.
+    /// Creates ACLs.
+    ///
+    /// # Errors
+    /// The error of the first ACL that fails. The other ACLs may exist then, and creating them again is harmless.
     pub async fn create_acls(&mut self, creations: Vec<AclCreation>) -> Result<(), ClientError> {
         let response = self.call_controller(&CreateAclsRequest { creations }).await?;
         response.results.iter().try_for_each(|result| check(result.error_code, result.error_message.as_deref()))
     }
 
     /// Deletes the ACLs that match any of the filters, and returns their number.
+    ///
+    /// # Errors
+    /// The error of the first filter or ACL that fails. Other ACLs may be deleted then.
     pub async fn delete_acls(&mut self, filters: Vec<DeleteAclsFilter>) -> Result<usize, ClientError> {
         let results = self.call_controller(&DeleteAclsRequest { filters }).await?.filter_results;
         results.iter().try_for_each(|result| check(result.error_code, result.error_message.as_deref()))?;

@@ -54,6 +54,9 @@ pub struct ConfigResource {
 
 impl Cluster {
     /// Returns the settings of a resource and the source of each value, in the order of the response.
+    ///
+    /// # Errors
+    /// UNKNOWN_TOPIC_OR_PARTITION for a missing topic, or BROKER_NOT_AVAILABLE for a broker that does not run. It sends the request once.
     pub async fn describe_configs(
         &mut self,
         resource: &ConfigResource,
@@ -78,6 +81,10 @@ impl Cluster {
     }
 
     /// Sets the settings that have a value and deletes the others.
+    ///
+    /// # Errors
+    /// INVALID_CONFIG or INVALID_REQUEST if one change is invalid. No setting changes then. It sends the request once, and repeating it is
+    /// safe.
     pub async fn alter_configs(
         &mut self,
         resource: &ConfigResource,
@@ -101,6 +108,10 @@ impl Cluster {
     }
 
     /// Returns the names of all resources of a type that have their own settings.
+    ///
+    /// # Errors
+    /// If the cluster is older than Kafka 4.1: [`ClientError::Encode`] or [`ClientError::UnsupportedApi`], because its request has no
+    /// types.
     pub async fn config_resources(&mut self, kind: ConfigResourceType) -> Result<Vec<String>, ClientError> {
         let request = ListConfigResourcesRequest { resource_types: vec![kind.code()] };
         let response = self.call_any(&request).await?;

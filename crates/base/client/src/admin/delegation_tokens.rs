@@ -36,6 +36,10 @@ pub struct DelegationToken {
 
 impl Cluster {
     /// Creates a token. Without an owner, it belongs to this client's principal. A lifetime of -1 selects the maximum of the cluster.
+    ///
+    /// # Errors
+    /// DELEGATION_TOKEN_AUTH_DISABLED if the cluster has no secret key, or DELEGATION_TOKEN_REQUEST_NOT_ALLOWED without a login or after a
+    /// login with a token. A retry after a lost response can create a second token.
     pub async fn create_delegation_token(
         &mut self,
         owner: Option<&Principal>,
@@ -67,6 +71,9 @@ impl Cluster {
     }
 
     /// Renews a token for a period from now, and returns its new expiry. A period of -1 selects the maximum of the cluster.
+    ///
+    /// # Errors
+    /// DELEGATION_TOKEN_NOT_FOUND, DELEGATION_TOKEN_EXPIRED, or DELEGATION_TOKEN_OWNER_MISMATCH if this client may not renew the token.
     pub async fn renew_delegation_token(&mut self, hmac: &Secret, period_ms: i64) -> Result<i64, ClientError> {
         let hmac = Bytes::copy_from_slice(hmac.expose());
         let renewed = self.call_controller(&RenewDelegationTokenRequest { hmac, renew_period_ms: period_ms }).await?;
@@ -74,6 +81,9 @@ impl Cluster {
     }
 
     /// Lets a token expire after a period from now, and returns its new expiry. A negative period removes the token at once.
+    ///
+    /// # Errors
+    /// Those of [`renew_delegation_token`](Cluster::renew_delegation_token), but a negative period also removes an expired token.
     pub async fn expire_delegation_token(&mut self, hmac: &Secret, period_ms: i64) -> Result<i64, ClientError> {
         let hmac = Bytes::copy_from_slice(hmac.expose());
         let request = ExpireDelegationTokenRequest { hmac, expiry_time_period_ms: period_ms };
@@ -82,6 +92,9 @@ impl Cluster {
     }
 
     /// Returns the tokens that this client may see: all of them, or those whose owner, requester or renewer is in the list.
+    ///
+    /// # Errors
+    /// DELEGATION_TOKEN_AUTH_DISABLED or DELEGATION_TOKEN_REQUEST_NOT_ALLOWED, as for [a new token](Cluster::create_delegation_token).
     pub async fn describe_delegation_tokens(
         &mut self,
         principals: Option<&[Principal]>,

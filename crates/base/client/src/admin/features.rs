@@ -41,6 +41,9 @@ pub enum UpgradeType {
 
 impl Cluster {
     /// Returns the features that a node supports and their levels in the cluster.
+    ///
+    /// # Errors
+    /// Only if no node responds. It needs no permission.
     pub async fn describe_features(&mut self) -> Result<DescribedFeatures, ClientError> {
         let versions = self.any_api_versions().await?;
         let level = |name: &str| {
@@ -63,6 +66,9 @@ impl Cluster {
     }
 
     /// Changes all of these levels or none. With `validate_only` it changes none.
+    ///
+    /// # Errors
+    /// INVALID_UPDATE_VERSION if a node does not support a level, or `direction` does not allow the change.
     pub async fn update_features(
         &mut self,
         levels: &[(String, i16)],

@@ -82,6 +82,9 @@ const CLASSIC_MEMBER: i8 = 0;
 
 impl Cluster {
     /// Lists the groups of all brokers, of every type.
+    ///
+    /// # Errors
+    /// If one broker is still unreachable or loading its groups after the time for retries. The list is never partial.
     pub async fn list_groups(&mut self) -> Result<Vec<ListedGroup>, ClientError> {
         let deadline = self.retry_deadline();
         loop {
@@ -145,6 +148,9 @@ impl Cluster {
     }
 
     /// Returns the last rebalance of a group of any type. Only Yeoul reports it, and only if the current coordinator has started it.
+    ///
+    /// # Errors
+    /// Only if no coordinator responds. An error code for the group, such as GROUP_ID_NOT_FOUND, yields `None`.
     pub async fn last_rebalance(&mut self, group_id: &str) -> Result<Option<LastRebalance>, ClientError> {
         // For other types than classic groups, the response has these fields next to its error.
         let (_, group) = self.call_describe_groups(group_id).await?;
@@ -169,6 +175,9 @@ impl Cluster {
     }
 
     /// Removes members from a classic group or a consumer group (KIP-571). A member that has already left is not an error.
+    ///
+    /// # Errors
+    /// The first other error of a member, such as FENCED_INSTANCE_ID, or that of the group. The other members may be removed then.
     pub async fn remove_members(&mut self, group_id: &str, members: &[DescribedMember]) -> Result<(), ClientError> {
         let identity = |member: &DescribedMember| MemberIdentity {
             // A static member gets a new member id when it restarts.
@@ -185,6 +194,9 @@ impl Cluster {
     }
 
     /// Returns all committed offsets of a group. A group that does not exist has none.
+    ///
+    /// # Errors
+    /// GROUP_AUTHORIZATION_FAILED at once, or the last error if the coordinator is still missing or loading after the time for retries.
     pub async fn group_offsets(
         &mut self,
         group_id: &str,
@@ -199,7 +211,11 @@ impl Cluster {
         }
     }
 
-    /// Commits offsets for a group without members. Returns the first error.
+    /// Commits offsets for a group without members.
+    ///
+    /// # Errors
+    /// UNKNOWN_MEMBER_ID if the group has members. Otherwise the error of the first partition that fails, while the other offsets may be
+    /// committed. Repeating the call is safe.
     pub async fn alter_group_offsets(
         &mut self,
         group_id: &str,
@@ -222,6 +238,10 @@ impl Cluster {
     }
 
     /// Deletes a group and its committed offsets.
+    ///
+    /// # Errors
+    /// NON_EMPTY_GROUP if it has members. GROUP_ID_NOT_FOUND if it does not exist, also if a lost response made this call repeat its own
+    /// request.
     pub async fn delete_group(&mut self, group_id: &str) -> Result<(), ClientError> {
         let request = DeleteGroupsRequest { groups_names: vec![group_id.to_owned()] };
         let (_, response) = self

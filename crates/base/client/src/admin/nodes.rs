@@ -18,6 +18,9 @@ const CONTROLLERS: i8 = 2;
 
 impl Cluster {
     /// Returns the cluster id and its nodes, sorted by id: brokers, or controllers if the client is connected to a controller.
+    ///
+    /// # Errors
+    /// [`ClientError::Encode`] if `with_fenced_brokers` is set and the cluster is older than Kafka 4.0.
     pub async fn describe_nodes(&mut self, with_fenced_brokers: bool) -> Result<DescribeClusterResponse, ClientError> {
         // Only brokers support Metadata. The requested endpoint type must match the type of the node.
         let is_broker = self.any_connection().await?.version::<MetadataRequest>(i16::MAX).is_ok();
@@ -68,18 +71,27 @@ impl Cluster {
     }
 
     /// Removes a broker from the cluster metadata.
+    ///
+    /// # Errors
+    /// BROKER_ID_NOT_REGISTERED for an unknown id, also if a lost response made this call repeat its own request.
     pub async fn unregister_broker(&mut self, broker_id: i32) -> Result<(), ClientError> {
         let response = self.call_controller(&UnregisterBrokerRequest { broker_id }).await?;
         check(response.error_code, response.error_message.as_deref())
     }
 
     /// Removes a controller from the cluster metadata. This does not change the voters.
+    ///
+    /// # Errors
+    /// [`ClientError::UnsupportedApi`] if the cluster is too old for this request, or the controller's refusal of the id.
     pub async fn unregister_controller(&mut self, controller_id: i32) -> Result<(), ClientError> {
         let response = self.call_controller(&UnregisterControllerRequest { controller_id }).await?;
         check(response.error_code, response.error_message.as_deref())
     }
 
     /// Returns the API versions of a node, sorted by API key.
+    ///
+    /// # Errors
+    /// Those of [`node`](Cluster::node), which needs earlier metadata, or of the connection. It sends the request once.
     pub async fn api_versions(&mut self, node: i32) -> Result<Vec<ApiVersion>, ClientError> {
         let response = self.node(node).await?.call(&api_versions_request()).await?;
         check(response.error_code, None)?;

@@ -23,6 +23,9 @@ pub struct DescribedQuorum {
 
 impl Cluster {
     /// Returns the state of the metadata quorum.
+    ///
+    /// # Errors
+    /// If the quorum has no leader within the time for retries.
     pub async fn describe_quorum(&mut self) -> Result<DescribedQuorum, ClientError> {
         let request = DescribeQuorumRequest {
             topics: vec![TopicData {
@@ -39,6 +42,10 @@ impl Cluster {
     }
 
     /// Promotes an observer to a voter. The observer must be running and have caught up.
+    ///
+    /// # Errors
+    /// DUPLICATE_VOTER if the id is a voter already, or UNSUPPORTED_VERSION if the voters are in the settings. After REQUEST_TIMED_OUT, the
+    /// change may still be committed: [describe the quorum](Cluster::describe_quorum) to find out.
     pub async fn add_raft_voter(
         &mut self,
         id: i32,
@@ -58,6 +65,10 @@ impl Cluster {
     }
 
     /// Removes a voter from the quorum.
+    ///
+    /// # Errors
+    /// VOTER_NOT_FOUND unless a voter has both ids and another voter remains. UNSUPPORTED_VERSION and REQUEST_TIMED_OUT mean the same as in
+    /// [`add_raft_voter`](Cluster::add_raft_voter).
     pub async fn remove_raft_voter(&mut self, id: i32, directory: Uuid) -> Result<(), ClientError> {
         let request = RemoveRaftVoterRequest { cluster_id: None, voter_id: id, voter_directory_id: directory };
         let response = self.call_controller(&request).await?;

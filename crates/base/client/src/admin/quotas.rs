@@ -65,6 +65,9 @@ pub struct DescribedQuotas {
 
 impl Cluster {
     /// Returns the quotas of all entities that have exactly these types and match all conditions.
+    ///
+    /// # Errors
+    /// INVALID_REQUEST if a type occurs twice, or an IP address is combined with another type.
     pub async fn describe_client_quotas(
         &mut self,
         of: &[(QuotaEntityType, QuotaMatch)],
@@ -76,6 +79,9 @@ impl Cluster {
     }
 
     /// Sets the quotas that have a value and removes the others.
+    ///
+    /// # Errors
+    /// INVALID_REQUEST for an invalid entity, a key that it cannot have, or an invalid value. No quota changes then.
     pub async fn alter_client_quotas(
         &mut self,
         entity: &QuotaEntity,

@@ -24,6 +24,9 @@ pub struct PartitionReassignment {
 
 impl Cluster {
     /// Lists the ongoing reassignments, of these partitions or of all.
+    ///
+    /// # Errors
+    /// Only if the whole request fails. An unknown partition is missing in the result, like one that does not move.
     pub async fn partition_reassignments(
         &mut self,
         partitions: Option<&[TopicPartition]>,

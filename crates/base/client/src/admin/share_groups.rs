@@ -58,6 +58,9 @@ impl Cluster {
     }
 
     /// Returns the progress of a share group in all its partitions. A group that does not exist has no partitions.
+    ///
+    /// # Errors
+    /// If the coordinator rejects the request for the whole group. A partition whose state is unavailable has its own error.
     pub async fn share_group_offsets(
         &mut self,
         group_id: &str,

@@ -43,6 +43,11 @@ impl Receipt {
     }
 
     /// Waits for the result of the record. It always arrives: a stopped producer fails its records.
+    ///
+    /// # Errors
+    /// An error does not prove that the record is missing in the log. The broker may have written it in an attempt whose response was lost
+    /// (NETWORK_EXCEPTION) or late (REQUEST_TIMED_OUT, NOT_ENOUGH_REPLICAS_AFTER_APPEND), and the error is only that of the last attempt.
+    /// The producer has used up its retries. Sending the record again can duplicate it, even with idempotence.
     pub async fn result(&self) -> DeliveryResult {
         self.of_batch(self.outcome.wait().await)
     }

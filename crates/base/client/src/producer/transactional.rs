@@ -68,6 +68,10 @@ impl TransactionalProducer {
     }
 
     /// Begins a transaction. The coordinator learns about it with the first record.
+    ///
+    /// # Errors
+    /// [`TransactionError::InvalidState`] until the previous transaction is committed or aborted, or [`TransactionError::Fatal`] after such
+    /// an error of an earlier call.
     pub fn begin(&mut self) -> Result<(), TransactionError> {
         self.transaction.locked().begin()
     }
@@ -87,6 +91,11 @@ impl TransactionalProducer {
     }
 
     /// Commits offsets of a consumer group as part of the transaction, for exactly-once processing.
+    ///
+    /// # Errors
+    /// [`TransactionError::InvalidState`] outside of a transaction. [`TransactionError::Abortable`] if the transaction has failed before,
+    /// or the coordinator does not accept the offsets, for example after a rebalance. [`TransactionError::Fatal`] if the producer is
+    /// fenced.
     pub async fn send_offsets(
         &mut self,
         offsets: &[(consumer::TopicPartition, i64)],
@@ -109,7 +118,10 @@ impl TransactionalProducer {
     /// Sends all batches and commits the transaction.
     ///
     /// # Errors
-    /// If a record failed, the transaction must be aborted. If the result is unknown, call this again.
+    /// - [`TransactionError::Abortable`]: a record failed or the coordinator refused. Call [`abort`](TransactionalProducer::abort).
+    /// - [`TransactionError::Unknown`]: the transaction may be committed. Call this again, because an abort is no longer allowed.
+    /// - [`TransactionError::Fatal`]: close the producer.
+    /// - [`TransactionError::InvalidState`]: no transaction has begun, or an abort has not ended.
     pub async fn commit(&mut self) -> Result<(), TransactionError> {
         self.producer.flush().await;
         self.transaction.locked().begin_commit()?;
@@ -117,6 +129,10 @@ impl TransactionalProducer {
     }
 
     /// Aborts the transaction and discards records that were not sent yet.
+    ///
+    /// # Errors
+    /// [`TransactionError::Unknown`] if the coordinator has not confirmed the abort: call this again. [`TransactionError::InvalidState`] if
+    /// no transaction has begun, or the result of a commit is unknown. After [`TransactionError::Fatal`], close the producer.
     pub async fn abort(&mut self) -> Result<(), TransactionError> {
         self.transaction.locked().begin_abort()?;
         self.producer.flush().await;

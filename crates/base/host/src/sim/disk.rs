@@ -107,6 +107,9 @@ impl SimDisk {
     }
 
     /// Flips one bit of a stored file. The index counts from the start of the file, with the lowest bit of each byte first.
+    ///
+    /// # Errors
+    /// If the file does not exist or does not have this bit.
     pub fn flip_bit(&self, path: &Path, bit: u64) -> io::Result<()> {
         match self.machine.state.lock().names.get(path) {
             Some(Node::File(inode)) => inode.flip_bit(bit),

@@ -32,7 +32,10 @@ pub fn channel<T>() -> (Sender<T>, Receiver<T>) {
 }
 
 impl<T> Sender<T> {
-    /// Adds a value to the queue. Returns it in the error if the receiver was dropped.
+    /// Adds a value to the queue.
+    ///
+    /// # Errors
+    /// If the receiver was dropped. The error contains the value.
     pub fn send(&self, value: T) -> Result<(), SendError<T>> {
         let mut queue = self.0.queue.lock();
         if !queue.has_receiver {
@@ -60,7 +63,10 @@ impl<T> Drop for Sender<T> {
 }
 
 impl<T> Receiver<T> {
-    /// Blocks until there is a value. Fails when the queue is empty and all senders were dropped.
+    /// Blocks until there is a value.
+    ///
+    /// # Errors
+    /// When the queue is empty and all senders were dropped.
     pub fn recv(&self) -> Result<T, RecvError> {
         let mut queue = self.0.queue.lock();
         loop {
@@ -73,6 +79,10 @@ impl<T> Receiver<T> {
     }
 
     /// Like [`recv`](Receiver::recv), but blocks at most for this duration.
+    ///
+    /// # Errors
+    /// [`RecvTimeoutError::Timeout`] after the duration, or [`RecvTimeoutError::Disconnected`] when the queue is empty and all senders were
+    /// dropped.
     pub fn recv_timeout(&self, timeout: Duration) -> Result<T, RecvTimeoutError> {
         let end = uptime() + timeout;
         let mut queue = self.0.queue.lock();

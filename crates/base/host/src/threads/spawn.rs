@@ -15,7 +15,10 @@ enum Running<T> {
 }
 
 impl<T> JoinHandle<T> {
-    /// Blocks until the thread ends. Returns an error if it panicked.
+    /// Blocks until the thread ends.
+    ///
+    /// # Errors
+    /// The payload of its panic.
     pub fn join(self) -> Result<T> {
         match self.0 {
             Running::Real(thread) => thread.join(),
@@ -24,7 +27,10 @@ impl<T> JoinHandle<T> {
     }
 }
 
-/// Starts a thread. Fails if the operating system cannot start one.
+/// Starts a thread.
+///
+/// # Errors
+/// If the operating system cannot start a thread, and never in a simulation. `work` is dropped then.
 pub fn spawn<T: Send + 'static>(name: &str, work: impl FnOnce() -> T + Send + 'static) -> io::Result<JoinHandle<T>> {
     let Some(scheduler) = scheduler::current() else {
         return Ok(JoinHandle(Running::Real(Builder::new().name(name.to_owned()).spawn(work)?)));
@@ -44,7 +50,10 @@ enum RunningScoped<'scope, T> {
 }
 
 impl<T> ScopedJoinHandle<'_, T> {
-    /// Blocks until the thread ends. Returns an error if it panicked.
+    /// Blocks until the thread ends.
+    ///
+    /// # Errors
+    /// The payload of its panic.
     pub fn join(self) -> Result<T> {
         match self.0 {
             RunningScoped::Real(thread) => thread.join(),
@@ -54,6 +63,9 @@ impl<T> ScopedJoinHandle<'_, T> {
 }
 
 /// Starts a thread that can borrow from the caller. In a simulation, `work` runs before this returns.
+///
+/// # Errors
+/// Those of [`spawn`].
 pub fn spawn_scoped<'scope, T: Send + 'scope>(
     scope: &'scope Scope<'scope, '_>,
     name: &str,

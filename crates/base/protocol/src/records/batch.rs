@@ -5,7 +5,15 @@ use super::{BatchError, BatchHeader, legacy};
 
 /// Checks one complete batch: length, version, checksum, and record count.
 ///
-/// It does not check the records; use [`validate_records`](super::validate_records) for that. Bytes after the batch are an error.
+/// It does not check the records; use [`validate_records`](super::validate_records) for that.
+///
+/// # Errors
+/// The first of these that applies:
+/// - Those of [`BatchHeader::parse`].
+/// - [`BatchError::Short`] if the bytes end before the batch.
+/// - [`BatchError::CorruptCrc`]. The checksum does not cover the base offset, the length and the leader epoch.
+/// - [`BatchError::TrailingBytes`] if bytes follow the batch.
+/// - [`BatchError::InvalidCount`] if the offsets or the size cannot hold the record count.
 pub fn verify(batch: &[u8]) -> Result<BatchHeader, BatchError> {
     let header = BatchHeader::parse(batch)?;
     let size = header.size_in_bytes();

@@ -50,6 +50,10 @@ impl KeptRecords {
 
     /// Builds a batch with only these records. Keeps the offsets, producer fields and compression type. Sets the delete horizon if it is
     /// given (KIP-534), otherwise keeps the existing one.
+    ///
+    /// # Errors
+    /// Only if `header` and `payload` are not those from which the ranges came: [`BatchError::InvalidRecord`] or
+    /// [`BatchError::UnknownCompression`]. [`BatchError::Compression`] if the codec's library fails.
     pub fn rebuild(
         &self,
         header: &BatchHeader,

@@ -44,6 +44,9 @@ const TYPES: [ControlType; 7] = [
 
 impl ControlType {
     /// Returns the type in the key of a control record. `None` if the type is unknown.
+    ///
+    /// # Errors
+    /// [`DecodeError::UnexpectedEnd`] if the key has fewer than 4 bytes.
     pub fn of_key(key: &[u8]) -> Result<Option<ControlType>, DecodeError> {
         let Some(&[_, _, high, low]) = key.first_chunk() else {
             return Err(DecodeError::UnexpectedEnd { needed: 4, remaining: key.len() });
@@ -84,6 +87,9 @@ pub enum ControlRecord {
 
 impl ControlRecord {
     /// Decodes a record of a control batch.
+    ///
+    /// # Errors
+    /// If the key has fewer than 4 bytes, or the value of a known type is damaged. Unknown types and newer versions are no errors.
     pub fn decode(key: &[u8], value: &Bytes) -> Result<ControlRecord, DecodeError> {
         let Some(kind) = ControlType::of_key(key)? else { return Ok(ControlRecord::Unknown) };
         Ok(match kind {
@@ -104,6 +110,10 @@ impl ControlRecord {
     }
 
     /// Encodes the key and the value. `None` for a record of an unknown type.
+    ///
+    /// # Errors
+    /// Those of [`Message::encode`] if a Raft message does not fit the version in its own field `version`. A transaction marker cannot
+    /// fail.
     pub fn encode(&self) -> Result<Option<([u8; 4], Bytes)>, EncodeError> {
         let (kind, value) = match self {
             ControlRecord::EndTxn { committed, coordinator_epoch } => {
@@ -122,6 +132,9 @@ impl ControlRecord {
 }
 
 /// Builds a control batch for a Raft partition or a snapshot. Transaction markers need a producer id: use [`end_txn_marker`] for them.
+///
+/// # Errors
+/// Those of [`ControlRecord::encode`], for the first record that fails.
 pub fn control_batch(
     base_offset: i64,
     leader_epoch: i32,
@@ -135,7 +148,7 @@ pub fn control_batch(
 
 impl BatchBuilder {
     /// Adds a control record at the next offset of a control batch. Skips records of unknown types.
-    pub fn push_control(&mut self, timestamp: i64, record: &ControlRecord) -> Result<(), EncodeError> {
+    fn push_control(&mut self, timestamp: i64, record: &ControlRecord) -> Result<(), EncodeError> {
         if let Some((key, value)) = record.encode()? {
             self.push(timestamp, Some(&key), Some(&value), &[]);
         }
@@ -153,6 +166,10 @@ pub struct EndTxn {
 }
 
 /// Reads the transaction marker in a batch, without copying. `None` if the batch has none.
+///
+/// # Errors
+/// Those of [`BatchHeader::parse`], or [`BatchError::InvalidRecord`] if the first record of a producer's control batch is damaged. It does
+/// not verify the checksum.
 pub fn read_end_txn(batch: &[u8]) -> Result<Option<EndTxn>, BatchError> {
     let header = BatchHeader::parse(batch)?;
     if !header.is_control() || !header.has_producer_id() {

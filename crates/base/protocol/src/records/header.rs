@@ -71,6 +71,12 @@ pub struct BatchHeader {
 impl BatchHeader {
     /// Parses the header at the start of `bytes`, which does not need to contain the records. A message of format 0 or 1 [counts as a
     /// batch](BatchHeader::is_legacy).
+    ///
+    /// # Errors
+    /// - [`BatchError::Short`] if the bytes end within the header. More bytes can make it valid.
+    /// - [`BatchError::UnsupportedMagic`] for a format other than 0, 1 and 2.
+    /// - [`BatchError::InvalidLength`] if the length field is too small for a header, or [`BatchError::InvalidRecord`] if it is too small
+    ///   for the timestamp of format 1.
     pub fn parse(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
         let short = |needed| BatchError::Short { needed, remaining: bytes.len() };
         let magic = *bytes.get(MAGIC_AT).ok_or(short(HEADER_BYTES))? as i8;
@@ -164,6 +170,10 @@ impl BatchHeader {
     }
 
     /// Returns the compression type of the records.
+    ///
+    /// # Errors
+    /// [`BatchError::UnknownCompression`] for the types 5 to 7. Neither [`parse`](BatchHeader::parse) nor [`verify`](super::verify) rejects
+    /// them.
     pub fn compression(&self) -> Result<Compression, BatchError> {
         let id = (self.attributes & COMPRESSION_MASK) as u8;
         Compression::from_id(id).ok_or(BatchError::UnknownCompression(id))

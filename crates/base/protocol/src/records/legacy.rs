@@ -178,6 +178,10 @@ pub(super) fn convert(message: &[u8], inflated_bytes_max: usize) -> Result<Bytes
 
 /// Returns the checksum of each record in a message of format 0 or 1, and whether it is correct. Decompresses at most `inflated_bytes_max`
 /// bytes.
+///
+/// # Errors
+/// [`BatchError::TooLarge`] beyond this limit. Otherwise if the bytes are no complete message of these formats, or cannot be decompressed.
+/// A wrong checksum is no error.
 pub fn legacy_checksums(message: &[u8], inflated_bytes_max: usize) -> Result<Vec<(u32, bool)>, BatchError> {
     let checked = |message: &Message<'_>| (message.header.crc, checksum(message.bytes) == message.header.crc);
     let (wrapper, _) = Message::read(message)?;

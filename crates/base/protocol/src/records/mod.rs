@@ -38,7 +38,7 @@ pub use header::{BATCH_OVERHEAD, BatchHeader, HEADER_BYTES, LENGTH_END, MAGIC, T
 pub use legacy::legacy_checksums;
 pub use record::{Header, HeaderRefs, Record, RecordIter, RecordRef, RecordRefs, open_batch, records};
 pub use validate::{
-    ClientRules, InvalidRecords, RecordError, RecordFault, RecordOutline, ValidBatch, validate_header, validate_records,
+    ClientRules, InvalidRecords, RecordError, RecordFault, RecordOutline, ValidBatch, validate_records,
 };
 
 /// The largest offset that a replica accepts from its leader. Appends add to it, and must never overflow.

@@ -180,6 +180,12 @@ impl BatchHeader {
 /// Returns the records of a batch. Decompresses it if necessary, to at most `inflated_bytes_max` bytes.
 ///
 /// The batch should be [verified](super::verify). Otherwise the result may be an error or wrong records, but never a panic.
+///
+/// # Errors
+/// - Those of [`BatchHeader::parse`], and [`BatchError::Short`] if the bytes end before the batch.
+/// - Those of [`open_batch`].
+///
+/// The iterator reports a damaged record of format 2, after the records before it.
 pub fn records(batch: &Bytes, inflated_bytes_max: usize) -> Result<RecordIter, BatchError> {
     let header = BatchHeader::parse(batch)?;
     let size = header.size_in_bytes();
@@ -199,6 +205,11 @@ pub fn records(batch: &Bytes, inflated_bytes_max: usize) -> Result<RecordIter, B
 
 /// Returns the header and the decompressed records of a batch, at most `inflated_bytes_max` bytes. Converts messages of formats 0 and 1 to
 /// format 2.
+///
+/// # Errors
+/// - [`BatchError::TooLarge`] if the records exceed the limit. The batch may be valid.
+/// - [`BatchError::UnknownCompression`] or [`BatchError::Compression`] if they cannot be decompressed.
+/// - Any other variant for a damaged message of format 0 or 1. Records of format 2 are not parsed here.
 pub fn open_batch<'a>(
     header: &BatchHeader,
     batch: &'a [u8],

@@ -182,6 +182,14 @@ impl From<BatchError> for InvalidRecords {
 /// Validates the records that a client sent for one partition: exactly one valid batch, whose records the topic accepts.
 ///
 /// It does not copy records, and streams compressed ones. It checks the records of a compressed batch only if the rules require it.
+///
+/// # Errors
+/// The error has the code for the Produce response, as in Apache Kafka. One invalid record rejects the whole batch.
+/// - CORRUPT_MESSAGE for a wrong checksum or length, or an unknown format.
+/// - INVALID_TIMESTAMP if a timestamp is out of range, or claims to be an append time.
+/// - MESSAGE_TOO_LARGE beyond [`ClientRules::inflated_bytes_max`].
+/// - UNKNOWN_SERVER_ERROR if this crate or Kafka's Java clients cannot decompress the batch.
+/// - INVALID_RECORD for all else, such as a missing key, a control batch, a second batch, or format 0 or 1.
 pub fn validate_records(batch: &[u8], rules: &ClientRules, now_ms: i64) -> Result<ValidBatch, InvalidRecords> {
     let header = BatchHeader::parse(batch)?;
     if header.is_legacy() {
@@ -208,7 +216,7 @@ pub fn validate_records(batch: &[u8], rules: &ClientRules, now_ms: i64) -> Resul
 
 /// Checks the batch header from a client: the base offset is 0, the record count matches the offsets, a batch with a producer id has a
 /// sequence number, and it is not a control batch.
-pub fn validate_header(header: &BatchHeader) -> Result<(), InvalidRecords> {
+fn validate_header(header: &BatchHeader) -> Result<(), InvalidRecords> {
     let refuse = |message: &str| Err(InvalidRecords::batch(ErrorCode::InvalidRecord, message));
     if header.base_offset != 0 {
         return refuse("the base offset of a client's batch must be 0");

@@ -100,6 +100,9 @@ impl ShareCoordinatorState {
     }
 
     /// Builds the batches to append for an [`Effect::Append`](coordinator_runtime::Effect::Append). `now_ms` is the time in milliseconds since 1970.
+    ///
+    /// # Errors
+    /// [`EncodeError::TooLong`] if a group id has more than 32,767 bytes. There is no batch for the other records then.
     pub fn encode(&self, records: &[Record], now_ms: i64) -> Result<Vec<Bytes>, EncodeError> {
         let codec = u8::try_from(self.settings.compression_id).ok().and_then(Compression::from_id);
         let new_builder = || BatchBuilder::new(0, codec.unwrap_or(Compression::None));

@@ -23,7 +23,10 @@ pub struct ListFilter {
 }
 
 impl ListFilter {
-    /// Compiles the filters. `now_ms` is the time in milliseconds since 1970. Fails with `INVALID_REGULAR_EXPRESSION`.
+    /// Compiles the filters. `now_ms` is the time in milliseconds since 1970.
+    ///
+    /// # Errors
+    /// INVALID_REGULAR_EXPRESSION if the pattern is invalid, or too large when it is compiled.
     pub fn new(request: ListTransactionsRequest, now_ms: i64) -> Result<ListFilter, ErrorCode> {
         let compile = |pattern: String| Pattern::new(&pattern).ok_or(ErrorCode::InvalidRegularExpression);
         Ok(ListFilter {

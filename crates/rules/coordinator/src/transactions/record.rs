@@ -30,6 +30,9 @@ pub struct Record {
 }
 
 /// Builds the batches to append for an [`Effect::Append`](coordinator_runtime::Effect::Append). `now_ms` is the time in milliseconds since 1970.
+///
+/// # Errors
+/// Those of [`Record::encode`]. There is no batch for the other records then.
 pub fn to_batches(records: &[Record], now_ms: i64, settings: &Settings) -> Result<Vec<Bytes>, EncodeError> {
     let encoded = records.iter().map(|record| record.encode(settings.transaction_version));
     fill_batches(encoded, now_ms, settings.batch_bytes_max, || BatchBuilder::new(0, Compression::None))
@@ -37,6 +40,9 @@ pub fn to_batches(records: &[Record], now_ms: i64, settings: &Settings) -> Resul
 
 impl Record {
     /// Encodes the key and the value for this level of `transaction.version`.
+    ///
+    /// # Errors
+    /// [`EncodeError::TooLong`] if the transactional id or a topic name has more than 32,767 bytes.
     pub fn encode(&self, transaction_version: i16) -> Result<(Bytes, Option<Bytes>), EncodeError> {
         let key = TransactionLogKey { transactional_id: self.transactional_id.to_string() };
         let value = self.value.as_ref().map(|value| value.encode(transaction_version)).transpose()?;
@@ -44,6 +50,9 @@ impl Record {
     }
 
     /// Decodes a record. Returns `None` for types and states of newer Kafka versions.
+    ///
+    /// # Errors
+    /// If the key is damaged, or the value is damaged or has an unknown version.
     pub fn decode(key: &Bytes, value: Option<&Bytes>) -> Result<Option<Record>, DecodeError> {
         let mut key = Reader::new(key.clone());
         if key.i16()? != KEY_TYPE {

@@ -44,6 +44,10 @@ impl SharePartition {
     /// Returns the number of affected records for each [`AcknowledgeType`]. Offsets below the start offset affect none.
     ///
     /// Unless all were renewals, the response must wait for the next write. The time is independent of the size of the offset ranges.
+    ///
+    /// # Errors
+    /// If the member does not hold the lock of one of the records, acknowledges one twice, or renews one although the group forbids that.
+    /// None of the acknowledgements applies then, but locks may have expired.
     pub fn acknowledge(
         &mut self,
         member_id: &str,
