@@ -16,14 +16,13 @@ pub fn api_keys(table: &str) -> String {
         writeln!(
             text,
             "    Facts {{ key: {}, name: {:?}, versions: VersionRange {{ min: {min}, max: {max} }}, \
-             flexible_from: {:?}, unstable: {}, broker: {}, controller: {}, cluster_action: {}, forwardable: {} }},",
+             flexible_from: {:?}, unstable: {}, broker: {}, controller: {}, forwardable: {} }},",
             row[0],
             row[1],
             row[4].strip_suffix('+').map(|version| version.parse::<i16>().expect("a version")),
             row[5],
             row[6].split(',').any(|listener| listener == "broker"),
             row[6].split(',').any(|listener| listener == "controller"),
-            row[7],
             row[8],
         )
         .expect(GROWS);

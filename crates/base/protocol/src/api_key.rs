@@ -46,7 +46,6 @@ struct Facts {
     unstable: bool,
     broker: bool,
     controller: bool,
-    cluster_action: bool,
     forwardable: bool,
 }
 
@@ -89,11 +88,6 @@ impl ApiKey {
             Listener::Broker => facts.broker,
             Listener::Controller => facts.controller,
         })
-    }
-
-    /// Whether only brokers and controllers may send the request, which requires the `ClusterAction` permission.
-    pub fn is_cluster_action(self) -> bool {
-        self.facts().is_some_and(|facts| facts.cluster_action)
     }
 
     /// Whether a broker forwards the request to the controller (KIP-590).
