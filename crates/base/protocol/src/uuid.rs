@@ -3,6 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use data_encoding::BASE64URL_NOPAD;
 use thiserror::Error;
 
 /// The 16-byte id of a topic, a log directory or a process. The text form has 22 characters of URL-safe base64 without padding.
@@ -14,7 +15,6 @@ pub struct Uuid(pub [u8; 16]);
 #[error("a UUID has 22 characters of URL-safe base64")]
 pub struct ParseUuidError;
 
-const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 const TEXT_LEN: usize = 22;
 
 impl Uuid {
@@ -38,13 +38,7 @@ impl Uuid {
 
 impl fmt::Display for Uuid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let bits = u128::from_be_bytes(self.0);
-        // 128 bits are 21 characters with 6 bits each, and a last one with 2 bits in its upper end.
-        let letter = |index: usize| {
-            let six = if index == TEXT_LEN - 1 { bits << 4 } else { bits >> (122 - 6 * index) };
-            char::from(LETTERS[(six & 0x3f) as usize])
-        };
-        f.pad(&(0..TEXT_LEN).map(letter).collect::<String>())
+        f.pad(BASE64URL_NOPAD.encode_mut_str(&self.0, &mut [0; TEXT_LEN]))
     }
 }
 
@@ -61,17 +55,9 @@ impl FromStr for Uuid {
         if text.len() != TEXT_LEN {
             return Err(ParseUuidError);
         }
-        let value = |letter: u8| LETTERS.iter().position(|&known| known == letter).ok_or(ParseUuidError);
-        let (last, head) = text.as_bytes().split_last().ok_or(ParseUuidError)?;
-        let mut bits: u128 = 0;
-        for &letter in head {
-            bits = bits << 6 | value(letter)? as u128;
-        }
-        let last = value(*last)?;
-        if last & 0x0f != 0 {
-            return Err(ParseUuidError);
-        }
-        Ok(Uuid((bits << 2 | last as u128 >> 4).to_be_bytes()))
+        let mut bytes = [0; 16];
+        BASE64URL_NOPAD.decode_mut(text.as_bytes(), &mut bytes).map_err(|_| ParseUuidError)?;
+        Ok(Uuid(bytes))
     }
 }
 
@@ -100,6 +86,9 @@ mod tests {
             "AAAAAAAAAAAAAAAAAAAAAQ==",
             "AAAAAAAAAAAAAAAAAAAA+Q",
             "AAAAAAAAAAAAAAAAAAAAAB",
+            "AAAAAAAAAAAAAAAAAAAA==",
+            "AAAAAAAAAA\nAAAAAAAAAAQ",
+            "AAAAAAAAAAAAAAAAAAAéQ",
         ] {
             assert_eq!(text.parse::<Uuid>(), Err(ParseUuidError), "{text}");
         }
