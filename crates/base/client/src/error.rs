@@ -202,6 +202,11 @@ fn constant(name: &str) -> String {
     constant
 }
 
+/// The error for a response that lacks the entry for its request.
+pub(crate) fn no_response() -> ClientError {
+    ClientError::refused(ErrorCode::UnknownServerError)
+}
+
 pub(crate) fn unsupported(api: ApiKey) -> ClientError {
     ClientError::UnsupportedApi(api.name())
 }

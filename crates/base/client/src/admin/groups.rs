@@ -18,7 +18,7 @@ use crate::cluster::{Cluster, Coordinator, CoordinatorType};
 use crate::consumer::{
     COMMIT_BY_NAME_MAX, CommittedOffset, TopicPartition, assigned_partitions, commit_topics, committed,
 };
-use crate::error::{ClientError, check};
+use crate::error::{ClientError, check, no_response};
 
 /// The description of a classic group, a consumer group or a share group.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -131,12 +131,8 @@ impl Cluster {
             include_last_rebalance: true,
             ..Default::default()
         };
-        let (coordinator, response) = self
-            .call_group_coordinator(group_id, &request, i16::MAX, |response| {
-                response.groups.first().map_or(0, |group| group.error_code)
-            })
-            .await?;
-        let group = response.groups.into_iter().next().ok_or_else(no_response)?;
+        let (coordinator, group) =
+            self.call_for_group(group_id, &request, |response| &response.groups, |group| group.error_code).await?;
         check(group.error_code, group.error_message.as_deref())?;
         Ok(described(group, coordinator))
     }
@@ -166,12 +162,7 @@ impl Cluster {
             include_last_rebalance: true,
             ..Default::default()
         };
-        let (coordinator, response) = self
-            .call_group_coordinator(group_id, &request, i16::MAX, |response| {
-                response.groups.first().map_or(0, |group| group.error_code)
-            })
-            .await?;
-        Ok((coordinator, response.groups.into_iter().next().ok_or_else(no_response)?))
+        self.call_for_group(group_id, &request, |response| &response.groups, |group| group.error_code).await
     }
 
     /// Removes members from a classic group or a consumer group (KIP-571). A member that has already left is not an error.
@@ -244,12 +235,8 @@ impl Cluster {
     /// request.
     pub async fn delete_group(&mut self, group_id: &str) -> Result<(), ClientError> {
         let request = DeleteGroupsRequest { groups_names: vec![group_id.to_owned()] };
-        let (_, response) = self
-            .call_group_coordinator(group_id, &request, i16::MAX, |response| {
-                response.results.first().map_or(0, |result| result.error_code)
-            })
-            .await?;
-        let result = response.results.into_iter().next().ok_or_else(no_response)?;
+        let (_, result) =
+            self.call_for_group(group_id, &request, |response| &response.results, |result| result.error_code).await?;
         check(result.error_code, result.error_message.as_deref())
     }
 
@@ -282,6 +269,19 @@ impl Cluster {
         Ok(answers.collect())
     }
 
+    /// Sends a request that lists only this group, and returns the group's entry in the response. The caller checks its error code.
+    pub(super) async fn call_for_group<R: Request, Entry: Clone>(
+        &mut self,
+        group_id: &str,
+        request: &R,
+        entries: fn(&R::Response) -> &[Entry],
+        code: fn(&Entry) -> i16,
+    ) -> Result<(Coordinator, Entry), ClientError> {
+        let first_code = |response: &R::Response| entries(response).first().map_or(0, code);
+        let (coordinator, response) = self.call_group_coordinator(group_id, request, i16::MAX, first_code).await?;
+        Ok((coordinator, entries(&response).first().ok_or_else(no_response)?.clone()))
+    }
+
     /// Sends a request to the coordinator of a group. Retries while the response has a retriable error code.
     pub(super) async fn call_group_coordinator<R: Request>(
         &mut self,
@@ -294,10 +294,6 @@ impl Cluster {
         let deadline = self.retry_deadline();
         self.call_coordinator(group, request, version_max, deadline, code).await
     }
-}
-
-pub(super) fn no_response() -> ClientError {
-    ClientError::refused(ErrorCode::UnknownServerError)
 }
 
 fn described(group: consumer::DescribedGroup, coordinator: Coordinator) -> DescribedGroup {

@@ -14,7 +14,6 @@ use protocol::messages::{
     ShareGroupDescribeRequest,
 };
 
-use super::groups::no_response;
 use super::{ByPartition, DescribedGroup, DescribedMember};
 use crate::cluster::Cluster;
 use crate::consumer::TopicPartition;
@@ -38,12 +37,8 @@ impl Cluster {
     /// [`GroupIdNotFound`](protocol::ErrorCode::GroupIdNotFound) if no share group has this id.
     pub async fn describe_share_group(&mut self, group_id: &str) -> Result<DescribedGroup, ClientError> {
         let request = ShareGroupDescribeRequest { group_ids: vec![group_id.to_owned()], ..Default::default() };
-        let (coordinator, response) = self
-            .call_group_coordinator(group_id, &request, i16::MAX, |response| {
-                response.groups.first().map_or(0, |group| group.error_code)
-            })
-            .await?;
-        let group = response.groups.into_iter().next().ok_or_else(no_response)?;
+        let (coordinator, group) =
+            self.call_for_group(group_id, &request, |response| &response.groups, |group| group.error_code).await?;
         check(group.error_code, group.error_message.as_deref())?;
         Ok(DescribedGroup {
             group_id: group.group_id,
@@ -67,12 +62,8 @@ impl Cluster {
     ) -> Result<ByPartition<SharePartitionOffset>, ClientError> {
         let group = DescribeShareGroupOffsetsRequestGroup { group_id: group_id.to_owned(), topics: None };
         let request = DescribeShareGroupOffsetsRequest { groups: vec![group] };
-        let (_, response) = self
-            .call_group_coordinator(group_id, &request, i16::MAX, |response| {
-                response.groups.first().map_or(0, |group| group.error_code)
-            })
-            .await?;
-        let group = response.groups.into_iter().next().ok_or_else(no_response)?;
+        let (_, group) =
+            self.call_for_group(group_id, &request, |response| &response.groups, |group| group.error_code).await?;
         check(group.error_code, group.error_message.as_deref())?;
         let offsets = group.topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(|it| ((topic.topic_name.clone(), it.partition_index), partition_offset(it)))

@@ -4,7 +4,6 @@ use protocol::ErrorCode;
 use protocol::messages::StreamsGroupDescribeRequest;
 use protocol::messages::streams_group_describe_response::DescribedGroup;
 
-use super::groups::no_response;
 use crate::cluster::{Cluster, Coordinator};
 use crate::error::{ClientError, check};
 
@@ -27,12 +26,8 @@ impl Cluster {
             include_topology_description: with_description,
             ..Default::default()
         };
-        let (coordinator, response) = self
-            .call_group_coordinator(group_id, &request, i16::MAX, |response| {
-                response.groups.first().map_or(0, |group| group.error_code)
-            })
-            .await?;
-        let group = response.groups.into_iter().next().ok_or_else(no_response)?;
+        let (coordinator, group) =
+            self.call_for_group(group_id, &request, |response| &response.groups, |group| group.error_code).await?;
         let disabled = (group.error_code == ErrorCode::UnsupportedVersion.code()).then_some(DISABLED);
         check(group.error_code, disabled.or(group.error_message.as_deref()))?;
         Ok((coordinator, group))

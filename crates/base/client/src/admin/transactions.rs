@@ -17,7 +17,7 @@ use super::{ByPartition, by_topic};
 use crate::cluster::{Cluster, Coordinator, CoordinatorType, leader_of, millis};
 use crate::connection::Connection;
 use crate::consumer::TopicPartition;
-use crate::error::{ClientError, check};
+use crate::error::{ClientError, check, no_response};
 
 /// A transaction in the list of its coordinator: transactional id, producer id and state.
 pub type ListedTransaction = TransactionState;
@@ -289,10 +289,6 @@ fn check_listing(broker: i32, code: i16) -> Result<(), ClientError> {
             Some(&format!("ListTransactions request sent to broker {broker} failed with an unexpected exception")),
         ),
     }
-}
-
-fn no_response() -> ClientError {
-    ClientError::refused(ErrorCode::UnknownServerError)
 }
 
 fn described(state: DescribedState, coordinator: Coordinator) -> DescribedTransaction {
