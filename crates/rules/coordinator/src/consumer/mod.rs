@@ -32,7 +32,6 @@ use protocol::ErrorCode;
 use protocol::messages::OffsetCommitRequest;
 
 pub(crate) use describe::describe_error;
-pub(crate) use offsets::{MEMBER_EPOCH_FROM, TXN_STALE_EPOCH_FROM};
 pub use record::ConsumerRecord;
 pub(crate) use record::{Partition, Partitions, SavedConsumerGroup, by_topic, of_topic, set, sorted, texts_bytes_max};
 pub use regex::TopicRegex;
@@ -178,7 +177,7 @@ impl AnyGroup for ConsumerGroup {
         request: &OffsetCommitRequest,
         is_transactional: bool,
     ) -> Result<(), ErrorCode> {
-        self.check_committer(version, request, is_transactional)
+        self.committer(request).check(version, request, is_transactional)
     }
 
     fn is_subscribed_to(&self, topic: &str) -> bool {

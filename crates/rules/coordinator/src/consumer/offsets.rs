@@ -7,35 +7,15 @@ use protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use super::reconcile::{Assignment, UNASSIGNED};
 use super::{ConsumerGroup, SavedConsumerGroup, is_classic};
 use crate::kind::AnyGroup;
-
-/// From this version on, OffsetCommit contains a member epoch.
-pub(crate) const MEMBER_EPOCH_FROM: i16 = 9;
-/// From this version on, producers understand STALE_MEMBER_EPOCH in response to TxnOffsetCommit.
-pub(crate) const TXN_STALE_EPOCH_FROM: i16 = 6;
+use crate::offsets::Committer;
 
 impl ConsumerGroup {
-    /// Clients without group management can commit while the group is empty. Old producers do not name a member.
-    pub(super) fn check_committer(
-        &self,
-        version: i16,
-        request: &OffsetCommitRequest,
-        is_transactional: bool,
-    ) -> Result<(), ErrorCode> {
-        let epoch = request.generation_id_or_member_epoch;
-        let is_anonymous = epoch == -1 && request.member_id.is_empty() && request.group_instance_id.is_none();
-        if (epoch < 0 && self.is_empty()) || (is_transactional && is_anonymous) {
-            return Ok(());
-        }
-        let member = self.saved.members.get(request.member_id.as_str()).ok_or(ErrorCode::UnknownMemberId)?;
-        if !is_transactional && !is_classic(member) && version < MEMBER_EPOCH_FROM {
-            Err(ErrorCode::UnsupportedVersion)
-        } else if may_commit(self.assignment(&request.member_id), request) {
-            Ok(())
-        } else if is_classic(member) || (is_transactional && version < TXN_STALE_EPOCH_FROM) {
-            Err(ErrorCode::IllegalGeneration)
-        } else {
-            Err(ErrorCode::StaleMemberEpoch)
-        }
+    pub(super) fn committer(&self, request: &OffsetCommitRequest) -> Committer {
+        let Some(member) = self.saved.members.get(request.member_id.as_str()) else {
+            return Committer::Unknown { is_group_empty: self.is_empty() };
+        };
+        let has_valid_epoch = may_commit(self.assignment(&request.member_id), request);
+        Committer::Member { is_classic: is_classic(member), has_valid_epoch }
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod commit;
 mod delete;
+mod fencing;
 mod fetch;
 mod memory;
 mod pending;
@@ -11,6 +12,7 @@ mod txn_commit;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) use commit::commit_error;
+pub(crate) use fencing::Committer;
 pub(crate) use fetch::fetch_error;
 pub use fetch::{offset_fetch_groups, offset_fetch_response};
 pub(crate) use pending::{OffsetKey, OffsetState, PendingOffset};

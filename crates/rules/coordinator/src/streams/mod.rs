@@ -206,7 +206,7 @@ impl AnyGroup for StreamsGroup {
         request: &OffsetCommitRequest,
         is_transactional: bool,
     ) -> Result<(), ErrorCode> {
-        self.saved.check_commit(version, request, is_transactional)
+        self.saved.committer(request).check(version, request, is_transactional)
     }
 
     fn is_subscribed_to(&self, topic: &str) -> bool {

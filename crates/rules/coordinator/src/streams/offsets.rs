@@ -5,31 +5,14 @@ use protocol::messages::OffsetCommitRequest;
 use protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 
 use super::SavedStreamsGroup;
-use crate::consumer::{MEMBER_EPOCH_FROM, TXN_STALE_EPOCH_FROM};
+use crate::offsets::Committer;
 
 impl SavedStreamsGroup {
-    /// Clients without group management can commit while the group is empty. Old producers do not name a member.
-    pub(super) fn check_commit(
-        &self,
-        version: i16,
-        request: &OffsetCommitRequest,
-        is_transactional: bool,
-    ) -> Result<(), ErrorCode> {
-        let epoch = request.generation_id_or_member_epoch;
-        let is_anonymous = epoch == -1 && request.member_id.is_empty() && request.group_instance_id.is_none();
-        if (epoch < 0 && self.members.is_empty()) || (is_transactional && is_anonymous) {
-            Ok(())
-        } else if !self.members.contains_key(request.member_id.as_str()) {
-            Err(ErrorCode::UnknownMemberId)
-        } else if !is_transactional && version < MEMBER_EPOCH_FROM {
-            Err(ErrorCode::UnsupportedVersion)
-        } else if self.may_commit(request) {
-            Ok(())
-        } else if is_transactional && version < TXN_STALE_EPOCH_FROM {
-            Err(ErrorCode::IllegalGeneration)
-        } else {
-            Err(ErrorCode::StaleMemberEpoch)
+    pub(super) fn committer(&self, request: &OffsetCommitRequest) -> Committer {
+        if !self.members.contains_key(request.member_id.as_str()) {
+            return Committer::Unknown { is_group_empty: self.members.is_empty() };
         }
+        Committer::Member { is_classic: false, has_valid_epoch: self.may_commit(request) }
     }
 
     /// An older epoch is valid for the tasks that the member has processed since then. Otherwise each rebalance would abort the open
