@@ -501,7 +501,8 @@ impl Cluster {
     /// Returns a connection to the coordinator of a group. Waits while there is no coordinator.
     ///
     /// # Errors
-    /// Those of [`find_coordinator`](Cluster::find_coordinator), or of [`Connection::open`] if the coordinator stays unreachable.
+    /// GROUP_AUTHORIZATION_FAILED at once. After the time for retries, COORDINATOR_NOT_AVAILABLE or those of [`Connection::open`]. A group
+    /// that does not exist also has a coordinator.
     pub async fn coordinator(&mut self, group: &str) -> Result<Connection, ClientError> {
         let deadline = self.retry_deadline();
         loop {
@@ -514,15 +515,6 @@ impl Cluster {
                 found => return found,
             }
         }
-    }
-
-    /// Finds the coordinator of a group. Waits while there is none.
-    ///
-    /// # Errors
-    /// GROUP_AUTHORIZATION_FAILED at once, or COORDINATOR_NOT_AVAILABLE after the time for retries. A group that does not exist also has a
-    /// coordinator.
-    pub async fn find_coordinator(&mut self, group: &str) -> Result<Coordinator, ClientError> {
-        self.find_coordinator_until(CoordinatorType::Group, group, self.retry_deadline()).await
     }
 
     async fn find_coordinator_until(
@@ -539,7 +531,7 @@ impl Cluster {
         }
     }
 
-    /// Like [`find_coordinator`](Cluster::find_coordinator), for any type and without waiting.
+    /// Finds a coordinator with a single request, and stores its address.
     pub(crate) async fn find_coordinator_once(
         &mut self,
         kind: CoordinatorType,

@@ -103,19 +103,10 @@ fn keyed_methods(each: &Each<'_>) -> String {
         "/// Encodes the message, without its key and version.\n///\n/// # Errors\n/// Those of [`Message::encode`].\n\
          pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {{\nmatch self {{\n{}}}\n}}\n\
          /// Returns the key of the message.\npub fn key(&self) -> i16 {{\nmatch self {{\n{}}}\n}}\n\
-         /// Returns Kafka's name of the message.\npub fn name(&self) -> &'static str {{\nmatch self {{\n{}}}\n}}\n\
-         /// Returns the valid versions of the message with this key.\n\
-         pub fn versions(key: i16) -> Option<VersionRange> {{\nlet (min, max) = match key {{\n{}_ => return None,\n}};\n\
-         Some(VersionRange {{ min, max }})\n}}\n",
+         /// Returns Kafka's name of the message.\npub fn name(&self) -> &'static str {{\nmatch self {{\n{}}}\n}}\n",
         each(&|variant, _| format!("Self::{variant}(message) => message.encode(w, version),\n")),
         each(&|variant, message| format!("Self::{variant}(_) => {},\n", message.key.unwrap_or_default())),
         each(&|variant, message| format!("Self::{variant}(_) => {:?},\n", message.name)),
-        each(&|_, message| format!(
-            "{} => ({}, {}),\n",
-            message.key.unwrap_or_default(),
-            message.versions.min,
-            message.versions.max
-        )),
     )
 }
 

@@ -13,7 +13,7 @@ use bytes::Bytes;
 
 use crate::message::{Message, Record, Request, Struct};
 use crate::writer::Tags;
-use crate::{ApiKey, DecodeError, EncodeError, Reader, Records, Uuid, VersionRange, Writer};
+use crate::{ApiKey, DecodeError, EncodeError, Reader, Records, Uuid, Writer};
 
 #[cold]
 fn absent(message: &'static str, field: &'static str, version: i16) -> EncodeError {

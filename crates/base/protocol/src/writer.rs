@@ -61,11 +61,6 @@ impl Writer {
         Writer::default()
     }
 
-    /// Creates a writer with an initial buffer size in bytes.
-    pub fn with_capacity(bytes: usize) -> Writer {
-        Writer { buf: BytesMut::with_capacity(bytes), ..Writer::default() }
-    }
-
     /// Returns the number of bytes written, including records.
     pub fn len(&self) -> usize {
         self.len_before + self.buf.len()
@@ -80,12 +75,6 @@ impl Writer {
     /// Whether nothing has been written.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
-    }
-
-    /// Returns the encoded parts in order.
-    pub fn finish(mut self) -> Vec<Part> {
-        self.cut();
-        self.pieces.into_iter().map(Part::from).collect()
     }
 
     /// Returns the encoded parts after their total length as a 32-bit integer: a complete frame.
