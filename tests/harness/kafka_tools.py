@@ -1,6 +1,8 @@
 """Runs Apache Kafka's command-line tools in one JVM, so that a suite does not start a JVM for each call."""
 
+import atexit
 import base64
+import functools
 import subprocess
 from pathlib import Path
 
@@ -14,10 +16,18 @@ class KafkaTools:
     """The JVM. It exits at the end of the `with` block."""
 
     def __init__(self, jvm=TEST_JVM):
-        command = java([str(Path(__file__).with_name("Calls.java"))], jvm)
-        self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        self.command = java([str(Path(__file__).with_name("Calls.java"))], jvm)
         # (tool, arguments) of each call.
         self.called = []
+        self.start()
+
+    def start(self):
+        self.process = subprocess.Popen(self.command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+
+    def restart(self):
+        """Ends the clients that tools have left open. Each of them would keep connecting to its stopped broker."""
+        self.__exit__()
+        self.start()
 
     def call(self, tool, words, stdin):
         """Runs a tool, named by its class. Returns its exit code, standard output and standard error."""
@@ -42,3 +52,11 @@ class KafkaTools:
     def __exit__(self, *_):
         self.process.kill()
         self.process.wait()
+
+
+@functools.cache
+def shared_tools():
+    """A JVM that starts with its first use and ends with the suite. It runs one call at a time."""
+    tools = KafkaTools()
+    atexit.register(tools.__exit__)
+    return tools

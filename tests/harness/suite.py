@@ -22,6 +22,7 @@ class Suite:
         self.name = name
         self.failed = []
         self.passed = 0
+        self.postponed = 0
         # The time limit of tests/nightly sends SIGTERM. An exception lets the suite unmount and remove its directories.
         signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
 
@@ -39,6 +40,17 @@ class Suite:
         print(f"ok    {title}{note}  {time.monotonic() - begin:.1f} s", flush=True)
         return True
 
+    def nightly(self, title):
+        """Whether the long checks with this title run now. If not, the output says that they run at night."""
+        if not NIGHTLY:
+            self.postponed += 1
+            print(f"night {title}", flush=True)
+        return NIGHTLY
+
+    def nightly_step(self, title, action, *arguments):
+        """Like `step`, for a check that runs only at night."""
+        return self.nightly(title) and self.step(title, action, *arguments)
+
     def last_words_of(self, broker):
         """Prints the last lines of the broker's log if a check failed, because the directory will be deleted."""
         if self.failed:
@@ -47,7 +59,8 @@ class Suite:
     def end(self):
         """Prints a summary and returns the exit code."""
         verdict = "failed: " + ", ".join(self.failed) if self.failed else "none failed"
-        print(f"{self.name} against {default_kind()}: {self.passed} checks passed, {verdict}", flush=True)
+        later = f"; {self.postponed} left to the night (NIGHTLY=1)" if self.postponed else ""
+        print(f"{self.name} against {default_kind()}: {self.passed} checks passed, {verdict}{later}", flush=True)
         return 1 if self.failed else 0
 
 
@@ -58,18 +71,18 @@ def trace(error):
     return f"{trace(cause)}      after {shortened(repr(cause), 1_000)}:\n{calls}" if cause else calls
 
 
-def selected(words, areas, by_name=()):
-    """`areas`, or those that `--only=AREA,AREA` in `words` names. Only that flag selects one of `by_name`. Exits if an area is unknown."""
-    only = [area for word in words if word.startswith("--only=") for area in word.removeprefix("--only=").split(",")]
-    unknown = set(only) - {*areas, *by_name}
-    if unknown:
-        sys.exit(f"no area {', '.join(sorted(unknown))}: there are {', '.join([*areas, *by_name])}")
-    return only or list(areas)
+def selected(suite, areas, long=(), by_name=()):
+    """The areas that `--only=AREA,AREA` names. Without that flag, `areas`, and at night also `long`. Exits if an area is unknown."""
+    only = [area for word in sys.argv[1:] if word.startswith("--only=") for area in word.removeprefix("--only=").split(",")]
+    known = [*areas, *long, *by_name]
+    if unknown := set(only) - set(known):
+        sys.exit(f"no area {', '.join(sorted(unknown))}: there are {', '.join(known)}")
+    return only or [*areas, *(area for area in long if suite.nightly(f"the area {area}"))]
 
 
 def run_areas(package, areas, by_name=()):
     """Runs a suite whose areas are modules of its package with a function `run(suite)`. Returns the exit code."""
     suite = Suite(package.rpartition(".")[2])
-    for area in selected(sys.argv[1:], areas, by_name):
+    for area in selected(suite, areas, by_name=by_name):
         importlib.import_module(f"{package}.{area}").run(suite)
     return suite.end()

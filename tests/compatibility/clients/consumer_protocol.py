@@ -12,7 +12,6 @@ from tests.compatibility.clients.observer import Observer
 from tests.compatibility.clients.proxy import Proxy
 from tests.harness.broker import Broker, free_ports, java, yeoul_binary
 from tests.harness.checks import Failure, check, wait_until
-from tests.harness.suite import NIGHTLY
 
 GROUP, TOPIC, LATER_TOPIC, PARTITIONS = "converting", "orders", "orders-later", 6
 SECONDS_MAX = 60
@@ -217,5 +216,4 @@ def run(suite, kind):
         if not all(suite.step(f"consumer protocol: {title}", action) for title, action in group.steps()):
             suite.last_words_of(broker)
         group.close()
-    if NIGHTLY:
-        suite.step("consumer protocol: librdkafka joins over a link with 1.4 s of delay", lambda: join_over_a_slow_link(kind))
+    suite.nightly_step("consumer protocol: librdkafka joins over a link with 1.4 s of delay", lambda: join_over_a_slow_link(kind))

@@ -1,10 +1,10 @@
 """Clients in Go. The programs in go/ are compiled into the cache."""
 
-import os
 import re
 import subprocess
 from pathlib import Path
 
+from tests.compatibility.clients.builds import built
 from tests.compatibility.clients.lines import LineClient
 
 FOLDER = Path(__file__).resolve().parent / "go"
@@ -18,7 +18,7 @@ class GoClient(LineClient):
         super().__init__(bootstrap, cluster_id, security)
 
     def command(self):
-        program = Path(os.environ["YEOUL_CACHE"]) / "clients" / self.program
-        build = ["go", "build", "-o", program, f"./{self.program}"]
-        subprocess.run(build, cwd=FOLDER, check=True, timeout=600)
-        return [program, self.bootstrap]
+        return [built(self.program, [*FOLDER.glob("go.*"), *FOLDER.rglob("*.go")], self.build), self.bootstrap]
+
+    def build(self, path):
+        subprocess.run(["go", "build", "-o", path, f"./{self.program}"], cwd=FOLDER, check=True, timeout=600)

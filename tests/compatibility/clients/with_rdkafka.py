@@ -1,14 +1,15 @@
 """rdkafka, Rust, based on librdkafka."""
 
-import os
+import shutil
 import subprocess
 import tomllib
 from pathlib import Path
 
+from tests.compatibility.clients.builds import HOME, built
 from tests.compatibility.clients.lines import LineClient
 
 FOLDER = Path(__file__).resolve().parent / "rdkafka"
-TARGET = Path(os.environ["YEOUL_CACHE"]) / "clients" / "rdkafka"
+TARGET = HOME / "rdkafka"
 
 
 class Client(LineClient):
@@ -22,6 +23,8 @@ class Client(LineClient):
         super().__init__(bootstrap, cluster_id)
 
     def command(self):
-        build = ["cargo", "build", "--quiet", "--locked", "--target-dir", TARGET]
-        subprocess.run(build, cwd=FOLDER, check=True, timeout=1200)
-        return [TARGET / "debug" / "yeoul-tests-rdkafka", self.bootstrap]
+        return [built(self.name, [*FOLDER.glob("Cargo.*"), *FOLDER.glob("src/**/*.rs")], self.build), self.bootstrap]
+
+    def build(self, path):
+        subprocess.run(["cargo", "build", "--quiet", "--locked", "--target-dir", TARGET], cwd=FOLDER, check=True, timeout=1200)
+        shutil.copy(TARGET / "debug" / "yeoul-tests-rdkafka", path)

@@ -26,7 +26,7 @@ from tests.harness import tools_page
 from tests.harness.broker import Broker, java, yeoul_binary
 from tests.harness.checks import check, wait_until
 from tests.harness.kafka_tools import KafkaTools
-from tests.harness.suite import NIGHTLY, Suite
+from tests.harness.suite import Suite
 
 SECONDS_MAX = 60
 MASKS = [
@@ -490,16 +490,16 @@ def main(words):
             broker_restarts.run(commands, suite)
             fetches.run(commands, suite, home)
             share_consumers.run(commands, suite)
-            if NIGHTLY:
+            if suite.nightly("the tools for share groups, and the tools on Apache Kafka's internal topics and on damaged files"):
                 # Another JVM, because docs/reports/tools.md lists only the calls of every run.
                 with Kafka() as nightly:
                     share_consumers.compare(Commands(broker, home, nightly), suite)
-            kafka_internal_topics.run(commands, suite, Path(home))
+                    kafka_internal_topics.run(Commands(broker, home, nightly), suite, Path(home))
             suite.step("the broker stops", broker.stop)
             for case in [*dumps.cases(broker.data), *internal_topics.dumped(broker.data)]:
                 suite.step(case.title, commands.compare, case)
             called = list(kafka.called)
-            if NIGHTLY:
+            if suite.nightly("commands for features that only Apache Kafka has"):
                 on_apache_kafka(suite, Path(home), kafka)
             tools_page.finish(suite, "commands", called, words)
             suite.last_words_of(broker)

@@ -212,7 +212,7 @@ def run(commands_for, suite, home):
             return
         for case in ALWAYS:
             suite.step(case.title, commands.compare, case)
-        if NIGHTLY:
+        if suite.nightly("share groups and streams groups: all further commands, compared with Kafka's"):
             for case in READING:
                 suite.step(case.title, commands.compare, case)
             for case in INVALID:
@@ -225,7 +225,7 @@ def run(commands_for, suite, home):
                 suite.step(f"json: {tool}", kinds.json_fields, tool)
         suite.step("streams-application-reset: a running application", kinds.running_application)
         suite.step("streams-application-reset: --force", kinds.forced_reset)
-        if NIGHTLY:
+        if suite.nightly("the decoded records of share groups and streams groups"):
             decoded(commands, suite)
 
 

@@ -38,11 +38,8 @@ DECODERS = {
 def run(commands, suite, home):
     """Runs all checks of this file on a separate broker."""
     with Broker(home / "apache-kafka", "apache-kafka", ONE_PARTITION) as broker:
-        called = len(commands.kafka.called)
         if not suite.step("Apache Kafka writes its own topics", write, commands, broker, home):
             return
-        # Count only the compared calls.
-        del commands.kafka.called[called:]
         for topic, name in FORMATTERS:
             suite.step(f"console-consumer: Apache Kafka's {topic} as {name}", read, commands, broker, topic, name)
         for level in ("read_committed", "read_uncommitted"):

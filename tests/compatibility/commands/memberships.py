@@ -57,7 +57,7 @@ def on_broker(commands, suite, compare, kind):
     commands.create(TOPIC, PARTITIONS)
     commands.produce(TOPIC, [str(number) for number in range(RECORDS)])
     for title, arguments in EVENTS:
-        suite.step(f"{kind}, verifiable-consumer: {title}", compare, commands, Case("", "verifiable-consumer", arguments))
+        suite.nightly_step(f"{kind}, verifiable-consumer: {title}", compare, commands, Case("", "verifiable-consumer", arguments))
     for title, more in SETTINGS:
         case = Case("", "console-consumer", f"{CONSOLE}--command-property {more}", shuffled=True)
         suite.step(f"{kind}, console-consumer: {title}", commands.compare, case)
@@ -66,7 +66,8 @@ def on_broker(commands, suite, compare, kind):
     classic = ["--command-config", str(quick), "--assignment-strategy"]
     protocols = {name: [*classic, CLASS.format(assignor)] for name, assignor in (("eager", "Range"), ("cooperative", "CooperativeSticky"))}
     for name, more in {**protocols, "consumer": BY_CONSUMER.split()}.items():
-        suite.step(f"{kind}: members of both tools in one group, {name}", mixed, commands, f"mixed-{name}", more, name != "eager")
+        step = suite.nightly_step if name == "eager" else suite.step
+        step(f"{kind}: members of both tools in one group, {name}", mixed, commands, f"mixed-{name}", more, name != "eager")
     for name in ("classic", "consumer"):
         suite.step(f"{kind}: a console-consumer that is interrupted, {name}", interrupted, commands, name)
     blocked_members.run(commands, suite, kind, ["classic", "consumer"])

@@ -112,8 +112,9 @@ def run(commands, suite):
     """Runs all checks of this file."""
     for case in BEFORE_THE_FIRST:
         suite.step(case.title, compare, commands, case)
-    for kind in sorted({default_kind(), "apache-kafka"}) if NIGHTLY else [default_kind()]:
+    for kind in sorted({default_kind(), "apache-kafka"}) if suite.nightly("transactions: on Apache Kafka, and with transaction.version 1") else [default_kind()]:
         run_on(kind, commands, suite)
+        commands.kafka.restart()  # kafka-transactions never closes its client
 
 
 def run_on(kind, commands, suite):

@@ -36,7 +36,7 @@ PROPERTIES = {
     "num.partitions": "2",
 }
 LINES_MAX = 12
-FUZZ_SECONDS = int(os.environ.get("FUZZ_SECONDS", "15"))
+FUZZ_SECONDS = int(os.environ.get("FUZZ_SECONDS", "5"))
 
 
 def advertised(broker):

@@ -8,7 +8,6 @@ from tests.compatibility.clients import consumer_protocol
 from tests.compatibility.clients.consumer_protocol import GROUP, PARTITIONS, TOPIC, Group, Java, Librdkafka
 from tests.harness.checks import check
 from tests.harness.clusters import Cluster
-from tests.harness.suite import NIGHTLY
 
 SEED = int(os.environ.get("SEED", "7"))
 ROUNDS = int(os.environ.get("ROUNDS", "20"))
@@ -69,7 +68,7 @@ class ClusterGroup(Group):
 
 
 def run(suite):
-    if not NIGHTLY:
+    if not suite.nightly("a converting group survives faults of its coordinator"):
         return
     with tempfile.TemporaryDirectory(prefix="yeoul-converting-") as home, Cluster(home, properties=PROPERTIES) as cluster:
         group = ClusterGroup(cluster)

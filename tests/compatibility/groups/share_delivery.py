@@ -12,7 +12,6 @@ from confluent_kafka.admin import AdminClient, NewTopic
 
 from tests.harness.broker import Broker, default_kind, free_ports, java
 from tests.harness.checks import check, same, wait_until
-from tests.harness.suite import NIGHTLY
 from tests.harness.wire import Closed, Connection
 
 PROPERTIES = {
@@ -284,9 +283,9 @@ def run(suite):
             suite.step("a new member sees a reset that keeps the state epoch", reset_with_the_same_epoch, broker)
             suite.step("a throttled response keeps its records", quota_keeps_the_records, broker)
             suite.step("the metrics show locks and acknowledgements", metrics, broker, http_port)
-        if is_yeoul and NIGHTLY:
-            suite.step("the limit for the entries of a request includes forgotten partitions", many_forgotten_partitions, broker)
-            suite.step("a small response does not keep large reads in memory", sparse_records, broker)
+        if is_yeoul:
+            suite.nightly_step("the limit for the entries of a request includes forgotten partitions", many_forgotten_partitions, broker)
+            suite.nightly_step("a small response does not keep large reads in memory", sparse_records, broker)
         suite.step("acknowledgements and delivery counts survive kill -9", crash, broker)
         suite.step("the broker stops cleanly with open sessions", broker.stop)
         suite.last_words_of(broker)

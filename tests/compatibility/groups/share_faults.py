@@ -13,7 +13,6 @@ from tests.compatibility.groups.dead_letters import ENABLED, configure_group, le
 from tests.harness.broker import Runner, java
 from tests.harness.checks import check
 from tests.harness.clusters import Cluster
-from tests.harness.suite import NIGHTLY
 
 GROUP, TOPIC, LETTERS, PARTITIONS = "workers", "jobs", "dlq.jobs", 3
 ROUNDS = int(os.environ.get("ROUNDS", "12"))
@@ -108,7 +107,7 @@ class Jobs:
 
 
 def run(suite):
-    if not NIGHTLY:
+    if not suite.nightly("a share group survives random faults"):
         return
     with tempfile.TemporaryDirectory(prefix="yeoul-share-faults-") as home, Cluster(home, properties=PROPERTIES) as cluster:
         configure_group(cluster[1], GROUP, {"share.auto.offset.reset": "earliest", "errors.deadletterqueue.topic.name": LETTERS,

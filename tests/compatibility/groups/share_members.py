@@ -7,7 +7,6 @@ from tests.harness.batch import batch, record
 from tests.harness.broker import Broker, default_kind
 from tests.harness.checks import check, wait_until
 from tests.harness.clusters import Cluster
-from tests.harness.suite import NIGHTLY
 from tests.harness.wire import Connection
 
 GROUP, TOPIC = "workers", "jobs"
@@ -136,6 +135,6 @@ def run(suite):
     with tempfile.TemporaryDirectory(prefix="yeoul-share-members-") as home, Cluster(home, properties=PROPERTIES) as cluster:
         if not suite.step("a share group keeps its members and offsets when its coordinator is killed", lose_the_coordinator, cluster):
             cluster.report_failure()
-    if NIGHTLY and default_kind() == "yeoul":
+    if default_kind() == "yeoul" and suite.nightly("share groups move between Yeoul and Apache Kafka"):
         with tempfile.TemporaryDirectory(prefix="yeoul-share-members-") as home:
             suite.step("Apache Kafka continues the share groups of Yeoul, and the reverse", change_the_broker, home)

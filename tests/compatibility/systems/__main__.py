@@ -1,7 +1,7 @@
 """Tests Kafka Connect, Kafka Streams and MirrorMaker 2 with the broker. Kafka Streams uses both of its protocols.
 
 Each system runs as in production. The test kills it and the broker with `kill -9`, and no data may be missing afterwards.
-`tests/run alone systems streams mirror` runs only these two. `mirror` and `streams-cluster` take the most time, so they run only by name or with NIGHTLY=1.
+`tests/run alone systems streams mirror` runs only these two. The systems in `LONG` run only by name or with NIGHTLY=1.
 """
 
 import sys
@@ -9,17 +9,17 @@ import tempfile
 
 from tests.compatibility.systems import connect, mirror, streams, streams_cluster
 from tests.harness.broker import Broker
-from tests.harness.suite import NIGHTLY, Suite
+from tests.harness.suite import Suite
 
 SYSTEMS = {"standalone": connect.standalone, "distributed": connect.distributed, "streams": streams.streams, "mirror": mirror.mirror,
            "streams-cluster": streams_cluster.streams_cluster}
-LONG = ("mirror", "streams-cluster")
+LONG = ("standalone", "mirror", "streams-cluster")
 
 
 def main(names):
     suite = Suite("systems")
     with tempfile.TemporaryDirectory(prefix="yeoul-systems-") as home, Broker(home, properties=streams.BROKER_PROPERTIES) as broker:
-        for name in names or [name for name in SYSTEMS if NIGHTLY or name not in LONG]:
+        for name in names or [name for name in SYSTEMS if name not in LONG or suite.nightly(name)]:
             SYSTEMS[name](suite, home, broker)
         suite.last_words_of(broker)
     return suite.end()

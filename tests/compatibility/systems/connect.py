@@ -268,7 +268,8 @@ class Cluster:
         return self.pipe.check_arrival(second)
 
     def lose_the_broker(self):
-        return through_broker_kill(self.pipe, self.workers["second"], self.broker)
+        (worker,) = self.workers.values()
+        return through_broker_kill(self.pipe, worker, self.broker)
 
     def lose_all(self):
         """A new worker must restore everything from the topics."""
@@ -282,7 +283,7 @@ class Cluster:
 
     def delete(self):
         """Deletes the connectors, and stops the worker."""
-        worker = self.workers["third"]
+        (worker,) = self.workers.values()
         for name in self.pipe.connectors():
             worker.ask(f"/connectors/{name}", "DELETE")
         wait_until(lambda: worker.ask("/connectors") == [], 30, "the worker lists no connectors")
@@ -299,10 +300,10 @@ def distributed(suite, home, broker):
         if not suite.step("connect, distributed: copies a file", cluster.create):
             return
         suite.step("connect, distributed: the internal topics are compacted", cluster.check_internal_topics)
-        suite.step("connect, distributed: a second worker takes over a part", cluster.share)
-        suite.step("connect, distributed: the second worker continues after kill -9 of the first", cluster.lose_the_first)
+        suite.nightly_step("connect, distributed: a second worker takes over a part", cluster.share)
+        suite.nightly_step("connect, distributed: the second worker continues after kill -9 of the first", cluster.lose_the_first)
         suite.step("connect, distributed: continues after kill -9 of the broker", cluster.lose_the_broker)
-        suite.step("connect, distributed: a new worker restores everything from the topics", cluster.lose_all)
+        suite.nightly_step("connect, distributed: a new worker restores everything from the topics", cluster.lose_all)
         suite.step("connect, distributed: deletes connectors", cluster.delete)
     finally:
         cluster.kill()

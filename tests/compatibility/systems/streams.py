@@ -17,7 +17,6 @@ from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic
 from tests.compatibility.systems.program import Program
 from tests.harness.checks import check, wait_until
 from tests.harness.isolation import read_committed
-from tests.harness.suite import NIGHTLY
 from tests.harness.wire import Connection
 
 SOURCE = Path(__file__).resolve().parent / "WordCount.java"
@@ -164,11 +163,10 @@ def streams(suite, home, broker):
         suite.step("streams: creates its internal topics", job.check_topics)
         suite.step("streams: continues after kill -9 of the broker", job.lose_the_broker)
         suite.step("streams: the broker compacts the changelog", job.check_compaction)
-        suite.step("streams: restores its state from the changelog after kill -9", job.lose_the_state)
-        suite.step("streams: continues after kill -9 of the application", job.die)
+        suite.nightly_step("streams: restores its state from the changelog after kill -9", job.lose_the_state)
+        suite.nightly_step("streams: continues after kill -9 of the application", job.die)
         suite.step("streams: stops cleanly", job.stop)
         suite.step("streams: continues with group.protocol=streams", job.switch_to, "streams", STREAMS_PROTOCOL)
-        if NIGHTLY:
-            suite.step("streams: returns to the classic protocol", job.switch_to, "classic", [])
+        suite.nightly_step("streams: returns to the classic protocol", job.switch_to, "classic", [])
     finally:
         job.application.kill()

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from tests.harness.broker import REPOSITORY, Broker, yeoul_binary
 from tests.harness.checks import check
-from tests.harness.suite import NIGHTLY, Suite, selected
+from tests.harness.suite import Suite, selected
 
 EXAMPLE = REPOSITORY / "examples" / "inventory"
 AREAS = ["lake", "mistakes", "cluster"]
@@ -95,9 +95,9 @@ def spares_the_cluster(broker):
     check(left == ["inventory"], f"the cluster has {left}")
 
 
-def main(words):
-    areas = selected(words, AREAS + LONG_AREAS) if NIGHTLY else selected(words, AREAS, LONG_AREAS)
+def main():
     suite = Suite("inventory")
+    areas = selected(suite, AREAS, LONG_AREAS)
     if "lake" in areas:
         suite.step("the lake prints the reference's lines for 20,000 events, also after kills", prints_the_reference, 20_000, *LAKE)
     if "mistakes" in areas:
@@ -117,4 +117,4 @@ def main(words):
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))
+    sys.exit(main())

@@ -14,7 +14,7 @@ from tests.data.lake.crashes import Crashes
 from tests.data.lake.lakes import Lake
 from tests.data.lake.tables import Tables
 from tests.harness.broker import Broker
-from tests.harness.suite import NIGHTLY, Suite, selected
+from tests.harness.suite import Suite, selected
 
 AREAS = ["crashes", "tables", "access"]
 LONG_AREAS = ["failover", "page", "spark", "bucket", "azure"]
@@ -51,9 +51,9 @@ def check_tables(suite, broker):
         suite.step("without a broker, the properties say that the table is incomplete", tables.without_broker)
 
 
-def main(words):
-    areas = selected(words, AREAS + LONG_AREAS) if NIGHTLY else selected(words, AREAS, LONG_AREAS)
+def main():
     suite = Suite("lake")
+    areas = selected(suite, AREAS, LONG_AREAS)
     with tempfile.TemporaryDirectory(prefix="yeoul-lake-") as home, Broker(home, properties=PROPERTIES) as broker:
         if {"crashes", "spark"} & set(areas):
             crashes = check_crashes(suite, broker)
@@ -79,4 +79,4 @@ def main(words):
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))
+    sys.exit(main())

@@ -18,7 +18,7 @@ def run(suite, kind):
         for action in [*tables.CHECKS, *command.CHECKS, *access.CHECKS]:
             suite.step(f"{kind}: {action.__doc__}", action, shell)
         suite.last_words_of(broker)
-    if NIGHTLY:
+    if suite.nightly("queries over TLS, large records, and all checks on Apache Kafka"):
         with tempfile.TemporaryDirectory(prefix="yeoul-sql-suite-") as home, SecuredBroker(home, kind) as broker:
             suite.step(f"{kind}: {access.encrypted.__doc__}", access.encrypted, Shell(broker))
 

@@ -6,7 +6,6 @@
 """
 
 import itertools
-import os
 import sys
 import tempfile
 from contextlib import contextmanager
@@ -39,7 +38,7 @@ def follow(suite, name, rewrites):
         if not rewrites:
             block.check_output(outputs[block])
 
-    wanted = [block for block in outputs if not block.is_nightly or os.environ.get("NIGHTLY") == "1"]
+    wanted = [block for block in outputs if not block.is_nightly or suite.nightly(block.place)]
     for _, part in itertools.groupby(wanted, lambda block: name in WITH_INDEPENDENT_SECTIONS and block.section):
         with new_terminal() as terminal:
             for block in part:

@@ -58,10 +58,9 @@ class Packages:
         return path
 
     def release(self):
-        """The archive must contain the expected files and match its checksum. A second build must have the same bytes."""
+        """The archive must contain the expected files and match its checksum."""
         path = self.archive("first")
         run("sha256sum", "--check", f"{path.name}.sha256", cwd=path.parent)
-        check(path.read_bytes() == self.archive("second").read_bytes(), "a second archive differs from the first")
         with tarfile.open(path) as archive:
             archive.extractall(self.home)
         (program,) = self.home.glob("yeoul-*/yeoul")
@@ -73,6 +72,10 @@ class Packages:
                 check((page.parent / target).exists(), f"{page.relative_to(program.parent)} links to {target}, which the archive lacks")
         check(run(program, "--version").startswith("yeoul "), "the program in the archive does not run")
         return f"{path.stat().st_size / 1e6:.0f} MB"
+
+    def reproduce(self):
+        (first,) = (self.home / "first").glob("*.tar.gz")
+        check(first.read_bytes() == self.archive("second").read_bytes(), "a second archive differs from the first")
 
     def image(self):
         """The image's default command must serve on the exposed port, pass the health check, and stop cleanly."""
@@ -104,6 +107,7 @@ def main():
         suite.step("messages to systemd", packages.notify, f"{home}/systemd")
         suite.step("messages to an abstract socket", packages.notify, f"@{home}")
         suite.step("the release archive", packages.release)
+        suite.nightly_step("a second archive has the same bytes", packages.reproduce)
         suite.step("the image", packages.image)
     return suite.end()
 

@@ -64,6 +64,7 @@ def open_to_others(home):
         broker.stop()
         broker.extra = {"listeners": f"PLAINTEXT://0.0.0.0:{broker.port},CONTROLLER://127.0.0.1:{broker.controller_port}"}
         broker.start()
+        wait_until(lambda: "no encryption" in broker.log.read_text(), SECONDS_MAX, "the broker warns")
         lines = [line for line in broker.log.read_text().splitlines() if "no encryption, no authentication" in line]
         check(len(lines) == 1 and f"PLAINTEXT://0.0.0.0:{broker.port}" in lines[0], f"it logged {lines}")
 
@@ -72,7 +73,7 @@ def waiting_groups(home):
     """Groups that wait for more brokers: the log must name the setting at the start, and when a group waits."""
     broker = Broker(home / "groups", properties={"offsets.topic.replication.factor": "3", "default.replication.factor": "3"})
     with broker:
-        check("consumer groups will wait" in broker.log.read_text(), f"it logged {broker.last_words()}")
+        wait_until(lambda: "consumer groups will wait" in broker.log.read_text(), SECONDS_MAX, "the log says that groups will wait")
         consume = [yeoul_binary(), "consume", "--bootstrap-server", broker.bootstrap, "--topic", "t", "--group", "g"]
         with subprocess.Popen(consume, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as consumer:
             wait_until(lambda: "a consumer group waits" in broker.log.read_text(), SECONDS_MAX, "the log says why the group waits")

@@ -25,8 +25,7 @@ MATRIX = ["--all"] if NIGHTLY else []
 PATHS = [
     "/groups/invoice-export", "/groups/order-mails/reset?to=offset&offset=450", "/groups/order-mails/delete", "/groups/checkout/members",
     "/topics/orders/settings/retention.ms?value=8&unit=hours", "/search?q=order", "/topics/absent", "/connect", f"/topics/{LONG_TOPIC}",
-    f"/groups/{quote(ODD_GROUP, safe='')}", "/sql?q=from+orders+limit+5"]
-NIGHTLY_PATHS = [
+    f"/groups/{quote(ODD_GROUP, safe='')}", "/sql?q=from+orders+limit+5",
     "/topics/orders/settings/cleanup.policy", "/topics/orders/settings/unclean.leader.election.enable",
     "/topics/orders", "/topics/orders?q=teapot", "/topics/orders?partition=99", "/topics/returns", "/topics/__consumer_offsets", "/groups/shipping",
     "/groups/fraud-model", "/groups/connect-cluster", "/groups/shipping/reset?to=oldest", "/groups/order-mails/reset?to=shift", "/groups?q=nothing",
@@ -56,9 +55,11 @@ def wait_for_rates(broker):
 
 
 def pages(broker):
-    wait_for_rates(broker)
-    command = node("check.mjs", broker, *MATRIX, *PATHS, *(NIGHTLY_PATHS if NIGHTLY else []))
-    done = subprocess.run(command, capture_output=True, text=True, timeout=RUN_SECONDS_MAX)
+    with Shop(broker) as shop:
+        shop.add_oddities()
+        wait_for_rates(broker)
+        command = node("check.mjs", broker, "--all", *PATHS)
+        done = subprocess.run(command, capture_output=True, text=True, timeout=RUN_SECONDS_MAX)
     check(done.returncode == 0, done.stdout + done.stderr)
     return done.stdout.strip()
 
@@ -145,7 +146,5 @@ def run(suite):
                         ("delete a group, messages and a topic", person.delete),
                         ("save preferences, sign in and sign out", person.sign_in)]:
                     suite.step(f"browsers: {title}", action)
-        with Shop(broker) as shop:
-            shop.add_oddities()
-            suite.step("browsers: each page is accessible, fits the window, and can be read without JavaScript", pages, broker)
+        suite.nightly_step("browsers: each page is accessible, fits the window, and can be read without JavaScript", pages, broker)
         suite.last_words_of(broker)

@@ -7,7 +7,6 @@ from tests.harness.batch import batch, record
 from tests.harness.checks import check, wait_until
 from tests.harness.clusters import METADATA_LOG
 from tests.harness.kafka_tools import KafkaTools
-from tests.harness.suite import NIGHTLY
 from tests.operations.console.web import SECONDS_MAX, Browser, basic, console_broker, wait_for_console
 from tests.operations.security.guarded import Client, acl
 
@@ -151,10 +150,9 @@ def run(suite):
         with Client(broker.login_port, "admin") as admin:
             for action in checks:
                 suite.step(f"changes: {action.__name__.replace('_', ' ')}", action, broker, admin)
-            if NIGHTLY:
+            if suite.nightly("changes: Kafka's tool resets offsets"):
                 admin.create_topic("tool")
                 admin.succeed("Produce", 9, {"acks": -1, **WAIT, "topic_data": [{"name": "tool", "partition_data": [{"records": batch(record(b"v"))}]}]})
                 suite.step("changes: Kafka's tool resets offsets", kafkas_tool_resets_offsets, broker)
         suite.step("changes: a restart keeps the changes of the metadata", a_restart_keeps_the_changes_of_the_metadata, broker)
-    if NIGHTLY:
-        suite.step("changes: a shortened log starts from a snapshot", a_shortened_log_starts_from_a_snapshot)
+    suite.nightly_step("changes: a shortened log starts from a snapshot", a_shortened_log_starts_from_a_snapshot)

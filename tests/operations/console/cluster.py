@@ -9,7 +9,6 @@ import tempfile
 from tests.harness.batch import batch, record, uvarint
 from tests.harness.checks import check
 from tests.harness.clusters import BROKER, CONTROLLER, Cluster
-from tests.harness.suite import NIGHTLY
 from tests.harness.wire import Closed, framed, read_answer, whole_request
 from tests.operations.console.changes import TOPIC, alter, commit, expect_once, fetch_metadata_log, listed
 from tests.operations.console.web import Browser, add_console, basic, wait_for_console
@@ -143,5 +142,4 @@ def run(suite):
                 wait_for_console(node)
             for action in checks:
                 suite.step(f"cluster: {action.__name__.replace('_', ' ')}", action, cluster)
-        if NIGHTLY:
-            suite.step("cluster: Apache Kafka receives no private request", apache_kafka_receives_no_private_request, f"{home}/mixed")
+        suite.nightly_step("cluster: Apache Kafka receives no private request", apache_kafka_receives_no_private_request, f"{home}/mixed")

@@ -16,7 +16,6 @@ from prometheus_client.openmetrics.parser import text_string_to_metric_families
 
 from tests.harness.broker import REPOSITORY, Broker, free_ports
 from tests.harness.checks import check, wait_until
-from tests.harness.suite import NIGHTLY
 from tests.operations.console.listener import consecutive_ports, server, yeoul
 
 FOLDER = REPOSITORY / "examples" / "monitoring"
@@ -205,5 +204,4 @@ def run(suite):
         suite.step("promtool parses each query of the dashboard", queries_parse, broker.home)
         suite.step("the broker has each metric and label of the dashboard and the alerts", names_exist, broker)
         suite.step("Prometheus logs in to a secured broker as the documents say", prometheus_logs_in, broker.home)
-        if NIGHTLY:
-            suite.step("Prometheus finds data for each query, and evaluates each alert", prometheus_evaluates, broker)
+        suite.nightly_step("Prometheus finds data for each query, and evaluates each alert", prometheus_evaluates, broker)

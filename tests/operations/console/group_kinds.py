@@ -5,7 +5,6 @@ import tempfile
 from tests.harness.checks import check, same, wait_until
 from tests.harness.clusters import Cluster
 from tests.harness.raw_groups import PROPERTIES, RawGroups
-from tests.harness.suite import NIGHTLY
 from tests.operations.console.groups import PatientBrowser, Setup, command_of, run_command
 from tests.operations.console.web import SECONDS_MAX, Browser, add_console, console_broker
 
@@ -99,5 +98,4 @@ def run(suite):
                 ("both types are deleted by the form and by their own tools", deletions)]:
             suite.step(f"group kinds: {title}", action, setup, raw)
         suite.last_words_of(broker)
-    if NIGHTLY:
-        suite.step("group kinds: a silent share coordinator makes the lag unknown", silent_share_coordinator)
+    suite.nightly_step("group kinds: a silent share coordinator makes the lag unknown", silent_share_coordinator)

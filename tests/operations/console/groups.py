@@ -15,7 +15,6 @@ from tests.harness.broker import yeoul_binary
 from tests.harness.checks import check, same, wait_until
 from tests.harness.clusters import Cluster
 from tests.harness.kafka_tools import KafkaTools
-from tests.harness.suite import NIGHTLY
 from tests.operations.console.members import Member, commit, form_group
 from tests.operations.console.web import SECONDS_MAX, Browser, add_console, console_broker
 from tests.operations.security.guarded import Client, acl
@@ -414,7 +413,6 @@ def run(suite):
         suite.step("groups: pages and actions need Kafka's permissions", check_permissions)
         suite.step("groups: a read-only console shows previews, and changes nothing", readonly)
         suite.step("groups: each cause of lag has its advice", causes.check)
-        if NIGHTLY:
-            suite.step("groups: Kafka's tool runs the commands, and shows the same lag", kafka_tools_agree, setup)
-            suite.step("groups: each node of a cluster resets and deletes a group", check_cluster)
+        suite.nightly_step("groups: Kafka's tool runs the commands, and shows the same lag", kafka_tools_agree, setup)
+        suite.nightly_step("groups: each node of a cluster resets and deletes a group", check_cluster)
         suite.last_words_of(broker)

@@ -15,7 +15,6 @@ from types import SimpleNamespace
 
 from tests.harness.broker import REPOSITORY, START_SECONDS_MAX, Broker, free_ports, lists_a_broker, yeoul_binary
 from tests.harness.checks import check, wait_until
-from tests.harness.suite import NIGHTLY
 from tests.operations.console.web import SECONDS_MAX, Browser, add_console, basic, console_broker
 from tests.operations.security.guarded import Client
 
@@ -179,5 +178,5 @@ def run(suite):
               the_compose_example_has_a_login, security_init_gives_a_login_over_https)
     with console_broker(SCRAM, has_logins=True) as broker:
         steps(broker, failed_logins_look_alike_and_are_counted, a_new_password_ends_sessions, a_flood_leaves_room_for_metrics)
-        if NIGHTLY:
+        if suite.nightly("listener: an old connection gets its whole response"):
             steps(broker, an_old_connection_gets_its_whole_response)

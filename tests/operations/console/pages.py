@@ -13,7 +13,6 @@ from tests.harness.batch import batch, record
 from tests.harness.broker import yeoul_binary
 from tests.harness.checks import check, wait_until
 from tests.harness.clusters import BROKER, CONTROLLER, Cluster
-from tests.harness.suite import NIGHTLY
 from tests.operations.console.members import commit
 from tests.operations.console.web import SECONDS_MAX, Browser, add_console, console_broker, wait_for_console
 from tests.operations.security.guarded import Client
@@ -215,5 +214,4 @@ def run(suite):
         suite.step("browsers cache the assets until they change", assets_are_cached_by_their_revision, broker)
     suite.step("the commands and the Python programs of the first page work", copied_programs_work)
     suite.step("a cluster shows its start, its controllers and a broker that is down", a_cluster_names_missing_brokers)
-    if NIGHTLY:
-        suite.step("the overview names a silent broker and a missing controller", failures_that_the_metadata_hides)
+    suite.nightly_step("the overview names a silent broker and a missing controller", failures_that_the_metadata_hides)

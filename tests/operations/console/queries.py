@@ -19,7 +19,6 @@ from confluent_kafka import Producer
 
 from tests.harness.broker import yeoul_binary
 from tests.harness.checks import check, same, wait_until
-from tests.harness.suite import NIGHTLY
 from tests.operations.console.web import SECONDS_MAX, Browser, basic, console_broker
 from tests.operations.security.guarded import Client, acl
 
@@ -259,9 +258,8 @@ def run(suite):
         suite.step("a large message has a row without its value, and the page says so", large_message, broker, admin)
         suite.step("memory, results and the text of a query have limits", sizes, broker, admin)
         suite.step("the broker runs two queries, and ends those whose viewer has left", concurrency, broker, admin, temporary)
-        if NIGHTLY:
-            suite.step("a query ends after 30 seconds", time_limit, broker, admin, temporary)
-            suite.step("a large topic contributes its newest messages, and the page says so", newest_messages, broker, admin)
+        suite.nightly_step("a query ends after 30 seconds", time_limit, broker, admin, temporary)
+        suite.nightly_step("a large topic contributes its newest messages, and the page says so", newest_messages, broker, admin)
         suite.step("kill -9 of the broker ends its queries", killed_broker, broker, temporary)
         suite.step("native code in DuckDB reaches no other file, no network and no other process", intruder, home)
         suite.step("without Landlock, the broker runs no query", without_landlock)

@@ -511,7 +511,9 @@ NIGHTLY_STEPS = [
 def run(suite):
     with console_broker(SETTINGS, has_logins=True) as broker:
         topics = Topics(broker, Browser(broker).sign_in("admin"))
-        for title, step in STEPS + (NIGHTLY_STEPS if NIGHTLY else []):
+        for title, step in STEPS:
             suite.step(f"topics: {title}", step, topics)
+        for title, step in NIGHTLY_STEPS:
+            suite.nightly_step(f"topics: {title}", step, topics)
         del topics
     suite.step("topics: pages read from other brokers, and name the partitions without a leader", other_leaders)

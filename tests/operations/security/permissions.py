@@ -15,7 +15,6 @@ from tests.harness.broker import default_kind
 from tests.harness.checks import check, wait_until
 from tests.harness.clusters import BROKER, COMBINED, CONTROLLER, Cluster
 from tests.harness.kafka_tools import KafkaTools
-from tests.harness.suite import NIGHTLY
 from tests.operations.security import acls_tool, permission_table
 from tests.operations.security.guarded import ALL_ACLS, DENY, MATCH, PREFIXED, SECONDS_MAX, Client, acl, add_logins, errors_in, expect, guarded_broker
 
@@ -340,7 +339,7 @@ def run_on_a_broker(suite, home):
         table.close()
         suite.step("yeoul acls: adds, lists and removes", acls_tool.manages_acls, broker)
         suite.step("yeoul acls: asks before it removes, and writes JSON", acls_tool.asks_and_writes_json, broker)
-        if NIGHTLY or not is_yeoul:
+        if not is_yeoul or suite.nightly("kafka-acls.sh: prints the same lines"):
             with KafkaTools() as tools:
                 suite.step("kafka-acls.sh: prints the same lines", acls_tool.manages_acls, broker, lambda words: tools.call(acls_tool.KAFKA_TOOL, words, ""))
         suite.step("permissions: ACLs survive a restart, and allow.everyone.if.no.acl.found yields to them", acls_survive_a_restart, broker)

@@ -13,7 +13,6 @@ from tests.harness.batch import batch, record
 from tests.harness.broker import Broker, default_kind, free_ports, java
 from tests.harness.checks import check, wait_until
 from tests.harness.clusters import Cluster
-from tests.harness.suite import NIGHTLY
 from tests.harness.wire import Closed, Connection, whole_request
 
 THROTTLING_QUOTA_EXCEEDED = 89
@@ -308,8 +307,6 @@ CHECKS = [
     ("new versions fail above the mutation rate, and old versions wait", mutations_are_limited),
     ("connections above the rate of their address are closed", connections_are_limited),
     ("librdkafka is slowed to its quotas", librdkafka_is_slowed),
-    ("the Java producer is slowed to its quota", java_is_slowed),
-    *[("the Java consumer is slowed to its quota", java_consumer_is_slowed)] * NIGHTLY,
 ]
 
 
@@ -319,9 +316,11 @@ def run(suite):
         with Broker(f"{home}/single", properties={**SHORT_WINDOWS, "yeoul.http.listener": f"127.0.0.1:{http_port}"}) as broker:
             for title, action in CHECKS:
                 suite.step(f"quotas: {title}", action, broker)
+            suite.nightly_step("quotas: the Java producer is slowed to its quota", java_is_slowed, broker)
+            suite.nightly_step("quotas: the Java consumer is slowed to its quota", java_consumer_is_slowed, broker)
             if default_kind() == "yeoul":
                 suite.step("quotas: metrics show limits, rates and throttle times", metrics_show_the_quotas, http_port)
             suite.step("quotas: muted connections do not delay the shutdown", broker.stop)
         suite.step("quotas: a broker applies the throttle time of the controller", forwarded_mutations_are_limited, f"{home}/cluster")
-        if NIGHTLY and default_kind() == "yeoul":
-            suite.step("quotas: throttle times are within 10% of Apache Kafka's", throttle_times_equal_kafkas, home)
+        if default_kind() == "yeoul":
+            suite.nightly_step("quotas: throttle times are within 10% of Apache Kafka's", throttle_times_equal_kafkas, home)

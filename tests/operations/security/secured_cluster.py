@@ -11,7 +11,6 @@ from pathlib import Path
 from tests.harness.broker import Runner, default_kind, yeoul_binary
 from tests.harness.checks import check
 from tests.harness.clusters import BROKER, COMBINED, CONTROLLER, Cluster, Node, error_of
-from tests.harness.suite import NIGHTLY
 from tests.operations.security.secured import (
     PASSWORD, SECONDS_MAX, SESSION_MS, USER, Authority, jaas, key_store, of_listener, trust_store, write_settings, yeoul)
 
@@ -220,7 +219,7 @@ def rejected_node(home):
 
 def run(suite):
     clusters = [("SASL_SSL", [default_kind()] * 3)]
-    if NIGHTLY:
+    if suite.nightly("clusters whose controllers use SSL, and secured clusters with a node of Apache Kafka"):
         clusters += [("SSL", [default_kind()] * 3), *((protocol, ["apache-kafka", "yeoul", "yeoul"]) for protocol in ("SSL", "SASL_SSL"))]
     for protocol, kinds in clusters:
         with tempfile.TemporaryDirectory(prefix="yeoul-security-") as home:

@@ -499,8 +499,7 @@ def run(suite):
             suite.step("a ClientHello can arrive byte by byte", byte_by_byte, broker, files)
             suite.step("a slow reader receives whole responses", slow_reader, broker, files)
             suite.step("a renewal is checked first, and interrupts no client", renewal, broker, files)
-            if NIGHTLY:
-                suite.step("testssl.sh finds no weakness", scanner, broker, files)
+            suite.nightly_step("testssl.sh finds no weakness", scanner, broker, files)
             suite.last_words_of(broker)
         suite.step("a trust store does not trust the issuers of its key", key_store_as_trust_store, home, files)
         suite.step("an unusable store stops the start with a remedy", start_errors, home, files)

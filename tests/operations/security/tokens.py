@@ -12,7 +12,6 @@ from tests.harness.broker import Broker, default_kind, yeoul_binary
 from tests.harness.checks import check, wait_until
 from tests.harness.clusters import BROKER, CONTROLLER, Cluster
 from tests.harness.kafka_tools import KafkaTools
-from tests.harness.suite import NIGHTLY
 from tests.operations.security.guarded import DENY, SECONDS_MAX, Client, acl, add_logins, errors_in, expect
 
 KEY = "key-of-the-tokens"
@@ -204,7 +203,7 @@ def run(suite):
                 suite.step(f"tokens: {action.__name__.replace('_', ' ')}", action, broker)
             suite.step("yeoul delegation-tokens: prints Kafka's text", tool_prints_kafkas_text, broker, yeoul_tool)
             suite.step("yeoul delegation-tokens: prints JSON", tool_prints_json, broker)
-            if NIGHTLY or default_kind() != "yeoul":
+            if default_kind() != "yeoul" or suite.nightly("kafka-delegation-tokens.sh: prints the same text"):
                 with KafkaTools() as tools:
                     suite.step("kafka-delegation-tokens.sh: prints the same text", tool_prints_kafkas_text, broker,
                                lambda words: tools.call(KAFKA_TOOL, words, ""))

@@ -11,7 +11,6 @@ import threading
 
 from tests.harness.broker import Broker, default_kind
 from tests.harness.checks import check, wait_until
-from tests.harness.suite import NIGHTLY
 from tests.operations.security.secured import (
     MECHANISMS, PASSWORD, SECONDS_MAX, SESSION_MS, USER, Authority, SecuredBroker, jaas, key_store, of_listener, trust_store, write_settings, yeoul)
 
@@ -221,7 +220,7 @@ def without_permission(tools, broker):
 
 
 def run(suite):
-    for kind in ["yeoul", "apache-kafka"] if NIGHTLY else [default_kind()]:
+    for kind in ["yeoul", "apache-kafka"] if suite.nightly("tools: all checks on Apache Kafka") else [default_kind()]:
         with tempfile.TemporaryDirectory(prefix="yeoul-security-") as home, SecuredBroker(home, kind) as broker:
             tools = Tools(broker)
             wait_until(lambda: tools.run("topics --list", "BOTH", tools.login("SCRAM-SHA-256")).returncode == 0, SECONDS_MAX, "a login")

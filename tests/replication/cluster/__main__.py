@@ -19,18 +19,19 @@ from tests.replication.cluster import (
 
 KAFKA, TESTED = "apache-kafka", default_kind()
 # The scenarios of Yeoul mostly wait, but JVMs need the CPU.
-CLUSTERS_AT_ONCE = 1 if TESTED == KAFKA or NIGHTLY else 3
+CLUSTERS_AT_ONCE = 1 if TESTED == KAFKA or NIGHTLY else 4
 SEPARATE = [BROKER, BROKER, BROKER, CONTROLLER]
 PROPERTIES = {"broker.heartbeat.interval.ms": 500, "broker.session.timeout.ms": 6_000, "leader.imbalance.check.interval.seconds": 86_400}
 
 Layout = namedtuple("Layout", "scenarios roles properties kinds configure", defaults=[{}, None, lambda node: None])
 LAYOUTS = {
+    "mixed, Kafka controls": Layout(mixed.SCENARIOS + admin.MIXED_SCENARIOS, [COMBINED, BROKER, BROKER], kinds=[KAFKA, TESTED, TESTED]),
+    "rebalancing": Layout(rebalancing.SCENARIOS, [COMBINED] * 3, rebalancing.PROPERTIES, configure=rebalancing.configure),
     "elections": Layout(elections.SCENARIOS, SEPARATE),
     "transactions": Layout(transactions.SCENARIOS, SEPARATE, transactions.PROPERTIES),
     "failover": Layout(failover.SCENARIOS, [COMBINED] * 3, failover.PROPERTIES),
     "consumer groups": Layout(consumer_groups.SCENARIOS, SEPARATE, consumer_groups.PROPERTIES),
     "replication": Layout(replication.SCENARIOS, SEPARATE, replication.PROPERTIES),
-    "mixed, Yeoul controls": Layout(mixed.SCENARIOS + admin.MIXED_SCENARIOS, [BROKER, BROKER, COMBINED], kinds=[KAFKA, TESTED, TESTED]),
     "admin": Layout(admin.SCENARIOS, admin.ROLES, admin.PROPERTIES, configure=admin.configure),
     # With these long sessions, only Yeoul detects a killed broker.
     "reports": Layout(reports.SCENARIOS, SEPARATE, reports.PROPERTIES, ["yeoul"] * 4, admin.configure),
@@ -38,16 +39,17 @@ LAYOUTS = {
     "nearest": Layout(nearest.SCENARIOS, SEPARATE, nearest.PROPERTIES, configure=admin.configure),
     "nearest, long fetches": Layout([nearest.prompt_high_watermark], SEPARATE, nearest.LONG_FETCHES, ["yeoul"] * 4),
     "reassignments": Layout(reassignments.SCENARIOS, SEPARATE, reassignments.PROPERTIES, configure=admin.configure),
-    "rebalancing": Layout(rebalancing.SCENARIOS, [COMBINED] * 3, rebalancing.PROPERTIES, configure=rebalancing.configure),
     "lagging": Layout(lagging.SCENARIOS, SEPARATE, lagging.PROPERTIES),
     "voters, growth": Layout([voters.grow_and_shrink], [COMBINED], voters.PROPERTIES, ["yeoul"]),
     "voters, unfit": Layout([voters.unfit_voters], [COMBINED], kinds=["yeoul"]),
     "voters, replaced": Layout([voters.static_voter, voters.dynamic_voter], [COMBINED] * 3, voters.PROPERTIES, ["yeoul"] * 3),
     "voters, separate roles": Layout([voters.refusals, voters.separate_controller], [BROKER] * 2 + [CONTROLLER] * 3, {}, ["yeoul"] * 5, voters.format_dynamic),
-    "five voters": Layout(failover.QUORUM_SCENARIOS, [BROKER] + [CONTROLLER] * 5),
-    "mixed, Kafka controls": Layout(mixed.SCENARIOS + admin.MIXED_SCENARIOS, [COMBINED, BROKER, BROKER], kinds=[KAFKA, TESTED, TESTED]),
 }
 LONG_LAYOUTS = {
+    "mixed, Yeoul controls": Layout(mixed.SCENARIOS + admin.MIXED_SCENARIOS, [BROKER, BROKER, COMBINED], kinds=[KAFKA, TESTED, TESTED]),
+    "five voters": Layout(failover.QUORUM_SCENARIOS, [BROKER] + [CONTROLLER] * 5),
+}
+LONG_LAYOUTS |= {
     f"{name}, {label}": LAYOUTS[name]._replace(kinds=kinds[:len(LAYOUTS[name].roles)])
     for name in ("elections", "failover", "replication", "lagging", "transactions")
     for label, kinds in [("Kafka first", [KAFKA, TESTED, TESTED, TESTED]), ("Yeoul first", [TESTED, KAFKA, TESTED, KAFKA])]}
@@ -103,7 +105,7 @@ def main():
     parser.add_argument("--only", default="")
     only = parser.parse_known_args()[0].only
     suite = Suite("cluster")
-    layouts = LAYOUTS | (LONG_LAYOUTS if NIGHTLY else {})
+    layouts = LAYOUTS | {name: layout for name, layout in LONG_LAYOUTS.items() if suite.nightly(f"the layout {name}")}
     with ThreadPoolExecutor(CLUSTERS_AT_ONCE) as pool:
         list(pool.map(lambda name: run(suite, name, layouts[name], only), layouts))
     return suite.end() if suite.passed or suite.failed else f"no scenario contains {only!r}"

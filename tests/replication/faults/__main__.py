@@ -125,8 +125,8 @@ BY_NAME = ["upgrade", "mixed", "early-coordinator"]
 
 
 def main():
-    parts = selected(sys.argv[1:], [name for name in PARTS if name not in BY_NAME], BY_NAME)
     suite = Suite("faults")
+    parts = selected(suite, [name for name in PARTS if name not in BY_NAME], by_name=BY_NAME)
     suite.step("the checks find exactly the anomalies of the sample histories", check_samples)
     for part in parts:
         with tempfile.TemporaryDirectory(prefix="yeoul-faults-") as home:

@@ -2,7 +2,6 @@
 
 from tests.harness.checks import check
 from tests.harness.clusters import BROKER, COMBINED
-from tests.harness.suite import NIGHTLY
 from tests.replication.cluster.topics import expect
 from tests.replication.migration import applications
 from tests.replication.migration.metadata_records import check_record_versions
@@ -12,8 +11,6 @@ HOST, GUEST = 1, 2
 COORDINATOR_TOPICS = ["__consumer_offsets", "__transaction_state", "__share_group_state"]
 # Each bit gives a role to the guest: the three coordinators, and the leader of all other topics. A Gray code moves a single role at a time.
 ALL_PLACEMENTS = [number ^ number >> 1 for number in range(1, 16)]
-# Each coordinator meets a leader and another coordinator of the other kind, in both directions.
-FEW_PLACEMENTS = [0b1000, 0b0111, 0b1010, 0b0101]
 GUEST_HAS_ALL = 0b1111
 
 
@@ -41,13 +38,13 @@ def visit(host_kind, guest_kind):
         running = applications.start(cluster.start(), applications.BASIC | applications.NEWER)
         guest = cluster.add(BROKER, guest_kind)
         cluster.start()
-        for placement in [*(ALL_PLACEMENTS if NIGHTLY else FEW_PLACEMENTS), GUEST_HAS_ALL]:
+        for placement in [*ALL_PLACEMENTS, GUEST_HAS_ALL]:
             place(cluster, replicas_in(placement))
             applications.step(running)
         guest.kill()
         applications.step(running)
         cluster.start()
-        outcome = compare_replicas(cluster) if NIGHTLY else None
+        outcome = compare_replicas(cluster)
         leave(cluster.start(), guest)
         applications.step(running)
         compare_replicas(cluster, with_tools=False)
@@ -57,5 +54,5 @@ def visit(host_kind, guest_kind):
 
 def run(suite):
     pairs = [(KAFKA, YEOUL), (YEOUL, KAFKA), (KAFKA_4_3, YEOUL), (YEOUL, KAFKA_4_3)]
-    for host, guest in pairs if NIGHTLY else pairs[:1]:
-        suite.step(f"a broker of {guest} joins {host}, leads, coordinates all groups and transactions, and leaves", visit, host, guest)
+    for host, guest in pairs:
+        suite.nightly_step(f"a broker of {guest} joins {host}, leads, coordinates all groups and transactions, and leaves", visit, host, guest)

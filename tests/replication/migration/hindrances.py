@@ -15,7 +15,6 @@ from tests.harness.broker import START_SECONDS_MAX, Broker, java, yeoul_binary
 from tests.harness.checks import check, wait_until
 from tests.harness.clusters import BROKER, CONTROLLER, Cluster, assign_ports
 from tests.harness.mounts import small_tmpfs
-from tests.harness.suite import NIGHTLY
 from tests.replication.migration.verdicts import SECONDS_MAX, Verdict, call, yeoul
 
 PLAIN = "org.apache.kafka.common.security.plain.PlainLoginModule required"
@@ -246,19 +245,17 @@ def run(suite):
     with tempfile.TemporaryDirectory(prefix="hindrances-") as home:
         node = PluginNode(f"{home}/plugins")
         try:
-            if suite.step("Apache Kafka starts with plugins, Kerberos and tiered storage", start_with_hindrances, node):
+            if suite.nightly_step("Apache Kafka starts with plugins, Kerberos and tiered storage", start_with_hindrances, node):
                 suite.step("the check names all hindrances at once", all_are_named, node)
-                if NIGHTLY:
-                    suite.step("Yeoul refuses each file with the reason of the check", yeoul_refuses_the_same_files, node)
+                suite.step("Yeoul refuses each file with the reason of the check", yeoul_refuses_the_same_files, node)
                 if suite.step("after the remedies, the check passes and Yeoul starts", remedies_suffice, node):
                     suite.step("Yeoul's own topic settings block the way back", way_back, node)
         finally:
             node.kill()
         suite.step("a server with another protocol gets no verdict", wrong_servers)
         suite.step("a wrong flag and a stopped broker get the right advice", usual_mistakes, f"{home}/mistakes")
-        if NIGHTLY:
-            suite.step("a stopped node blocks the move", health, f"{home}/health")
-            suite.step("the check reads separate controllers and free disk space", separate_controller_and_full_disk, f"{home}/separate")
-            suite.step("Apache Kafka 3.9 needs an upgrade", old_release, f"{home}/old")
-            suite.step("a cluster with ZooKeeper needs a migration", zookeeper, f"{home}/zookeeper")
-            suite.step("a mixed cluster shows its programs, and the settings that Apache Kafka hides", mixed_cluster, f"{home}/mixed")
+        suite.nightly_step("a stopped node blocks the move", health, f"{home}/health")
+        suite.nightly_step("the check reads separate controllers and free disk space", separate_controller_and_full_disk, f"{home}/separate")
+        suite.nightly_step("Apache Kafka 3.9 needs an upgrade", old_release, f"{home}/old")
+        suite.nightly_step("a cluster with ZooKeeper needs a migration", zookeeper, f"{home}/zookeeper")
+        suite.nightly_step("a mixed cluster shows its programs, and the settings that Apache Kafka hides", mixed_cluster, f"{home}/mixed")

@@ -2,7 +2,6 @@
 
 from tests.harness.checks import check
 from tests.harness.clusters import BROKER, CONTROLLER
-from tests.harness.suite import NIGHTLY
 from tests.replication.cluster.topics import Topic
 from tests.replication.cluster.voters import add, controller_address, producing, remove, through, wait_for_voters, yeoul, yeoul_quorum
 from tests.replication.migration.mixing import KAFKA, KAFKA_4_3, RELEASES, YEOUL, check_no_faults, cluster_of, make_active
@@ -70,5 +69,6 @@ def vote_together(kind, upgrader_id):
 
 
 def run(suite):
-    for kind, upgrader_id in [(KAFKA_4_3, 1), (KAFKA, 2)] if NIGHTLY else []:
-        suite.step(f"Yeoul and {kind} lead a quorum in turn, fetch each other's snapshots, and remove and add each other", vote_together, kind, upgrader_id)
+    for kind, upgrader_id in [(KAFKA_4_3, 1), (KAFKA, 2)]:
+        suite.nightly_step(f"Yeoul and {kind} lead a quorum in turn, fetch each other's snapshots, and remove and add each other",
+                           vote_together, kind, upgrader_id)

@@ -2,7 +2,6 @@
 
 from tests.harness.checks import check
 from tests.harness.clusters import BROKER, COMBINED, CONTROLLER
-from tests.harness.suite import NIGHTLY
 from tests.replication.cluster.topics import Topic
 from tests.replication.cluster.voters import (
     add, expect_exit, make_dynamic, producing, remove, start_observer, through, wait_for_voters, yeoul, yeoul_quorum)
@@ -57,5 +56,4 @@ def move():
 
 
 def run(suite):
-    if NIGHTLY:
-        suite.step("new brokers and controllers of Yeoul replace all nodes of Apache Kafka under load", move)
+    suite.nightly_step("new brokers and controllers of Yeoul replace all nodes of Apache Kafka under load", move)

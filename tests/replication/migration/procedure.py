@@ -10,7 +10,6 @@ import tempfile
 from tests.harness.broker import TEST_JVM
 from tests.harness.checks import check
 from tests.harness.clusters import BROKER, COMBINED, CONTROLLER
-from tests.harness.suite import NIGHTLY
 from tests.replication.migration.hosts import Hosts
 from tests.replication.migration.shop import Shop
 
@@ -140,7 +139,7 @@ def follow_the_page(suite, title, release, roles, kills_apache_kafka=False):
 
 
 def run(suite):
-    if not NIGHTLY:
+    if not suite.nightly("a secured cluster follows docs/migration.md there and back"):
         return
     variants = [
         ("combined nodes", "apache-kafka", [COMBINED] * 3),

@@ -5,7 +5,6 @@ import re
 from collections import namedtuple
 
 from tests.harness.clusters import COMBINED
-from tests.harness.suite import NIGHTLY
 from tests.replication.cluster import voters
 from tests.replication.cluster.topics import Topic
 from tests.replication.migration import applications
@@ -111,8 +110,8 @@ def oldest_level(count):
 
 
 def run(suite):
-    for count in (1, 3):
-        suite.step(f"a Yeoul cluster of {count} writes only the records of 3.3-IV3, and then raises its features", oldest_level, count)
-    for history in HISTORIES if NIGHTLY else []:
+    for count, step in [(1, suite.step), (3, suite.nightly_step)]:
+        step(f"a Yeoul cluster of {count} writes only the records of 3.3-IV3, and then raises its features", oldest_level, count)
+    for history in HISTORIES:
         upgrade = f"{history.upgrader} raises the features" if history.upgrader else "the features stay"
-        suite.step(f"a cluster of 3.9 at {history.level} moves from {history.via} to Yeoul and back; {upgrade}", there_and_back, history)
+        suite.nightly_step(f"a cluster of 3.9 at {history.level} moves from {history.via} to Yeoul and back; {upgrade}", there_and_back, history)

@@ -10,7 +10,6 @@ from tests.harness.checks import check
 from tests.harness.clusters import BROKER, CONTROLLER, SECONDS_MAX, Node, assign_ports
 from tests.harness.isolation import read_committed
 from tests.harness.replica_logs import batches_in
-from tests.harness.suite import NIGHTLY
 from tests.replication.cluster.failover import COORDINATOR_MOVES, coordinator_of
 from tests.replication.cluster.topics import expect, retried
 from tests.replication.migration import applications
@@ -147,5 +146,4 @@ def there_and_back():
 
 
 def run(suite):
-    if NIGHTLY:
-        suite.step("a cluster from ZooKeeper moves to Yeoul and back, and each kind replicates its old message formats", there_and_back)
+    suite.nightly_step("a cluster from ZooKeeper moves to Yeoul and back, and each kind replicates its old message formats", there_and_back)

@@ -4,12 +4,12 @@ import sys
 import tempfile
 
 from tests.harness.kafka_tools import KafkaTools
-from tests.harness.suite import NIGHTLY, Suite
+from tests.harness.suite import Suite
 from tests.replication.quorum.observer import Observer
 from tests.replication.quorum.voters import Kills, Voters
 
-CLUSTERS = {"observer": (Observer,), "static voters": (Voters, 0)}
-LONG_CLUSTERS = {"dynamic voters": (Voters, 1), "static kills": (Kills, 0), "dynamic kills": (Kills, 1)}
+CLUSTERS = {
+    "observer": (Observer,), "static voters": (Voters, 0), "dynamic voters": (Voters, 1), "static kills": (Kills, 0), "dynamic kills": (Kills, 1)}
 
 
 def run(suite, name, cluster):
@@ -26,8 +26,10 @@ def run(suite, name, cluster):
 def main():
     """Runs all clusters."""
     suite = Suite("quorum")
+    if not suite.nightly("all checks, because each needs controllers of Apache Kafka"):
+        return suite.end()
     with KafkaTools() as tools:
-        for name, (kind, *arguments) in (CLUSTERS | (LONG_CLUSTERS if NIGHTLY else {})).items():
+        for name, (kind, *arguments) in CLUSTERS.items():
             with tempfile.TemporaryDirectory(prefix="yeoul-quorum-") as home:
                 run(suite, name, kind(home, tools, *arguments))
     return suite.end()

@@ -2,7 +2,6 @@
 
 from tests.harness.broker import free_ports, lists_a_broker
 from tests.harness.checks import check
-from tests.harness.suite import NIGHTLY
 from tests.replication.quorum.nodes import Kafka, Yeoul, check_logs, check_metadata, until
 
 CHANGES = [
@@ -35,7 +34,7 @@ class Observer:
 
     def steps(self):
         """The checks, in order."""
-        return [self.snapshot, self.follow, self.restart, *[self.new_epoch] * NIGHTLY, self.logs]
+        return [self.snapshot, self.follow, self.restart, self.new_epoch, self.logs]
 
     def change(self):
         """Changes topics, users, quotas and ACLs."""
@@ -61,7 +60,7 @@ class Observer:
 
     def follow(self):
         """the observer follows changes, and Apache Kafka lists it"""
-        for _ in range(100 if NIGHTLY else 1):
+        for _ in range(100):
             self.change()
             check_metadata(self.yeoul, self.kafka, self.names)
         observers = [replica["replica_id"] for replica in self.kafka.described()["observers"]]

@@ -1,9 +1,10 @@
 """Tests compacted topics with clients, tools and the other broker.
 
-First runs Kafka's LogCompactionTester. Then writes records of all codecs with keys and tombstones, which are compacted, also after a kill.
-Every key must keep its last value, Apache Kafka's dump tool must accept the segments, and the other broker must read the same from a copy
-of the directory. Apache Kafka writes the transactions, and either broker compacts them, up to one that is still open. Finally, many offset
-commits must result in a small log with the last commit.
+Writes records of all codecs with keys and tombstones, which are compacted, also after a kill. Every key must keep its last value, and
+Apache Kafka's dump tool must accept the segments. Many offset commits must result in a small log with the last commit. Transactions are
+compacted up to one that is still open.
+
+NIGHTLY=1 adds Kafka's LogCompactionTester. The other broker then reads a copy of the directory, and both compact Apache Kafka's transactions.
 """
 
 import os
@@ -17,9 +18,10 @@ from pathlib import Path
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from tests.harness.broker import Broker, java
+from tests.harness.broker import Broker, default_kind, java
 from tests.harness.checks import Failure, check, wait_until
-from tests.harness.suite import NIGHTLY, Suite
+from tests.harness.kafka_tools import shared_tools
+from tests.harness.suite import Suite
 
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 TOPIC, TRANSACTIONS, OPEN, GROUP = "compacted", "transactions", "open", "compaction.readers"
@@ -166,11 +168,9 @@ def dump(broker, topic):
     """Runs the dump tool on every log and index."""
     files = [*segments(broker, topic), *(broker.data / f"{topic}-0").glob("*.index")]
     files += [*(broker.data / f"{topic}-0").glob("*.timeindex"), *(broker.data / f"{topic}-0").glob("*.txnindex")]
-    done = subprocess.run(
-        java(["org.apache.kafka.tools.DumpLogSegments", "--deep-iteration", "--files", ",".join(map(str, files))]),
-        capture_output=True, text=True, timeout=120)
-    check(done.returncode == 0, f"the dump tool exited with {done.returncode}: {done.stderr[-500:]}")
-    complaints = [line for line in (done.stdout + done.stderr).splitlines() if TROUBLE.search(line)]
+    code, out, error = shared_tools().call("org.apache.kafka.tools.DumpLogSegments", ["--deep-iteration", "--files", ",".join(map(str, files))], "")
+    check(code == 0, f"the dump tool exited with {code}: {error[-500:]}")
+    complaints = [line for line in (out + error).splitlines() if TROUBLE.search(line)]
     check(not complaints, f"the dump tool printed: {complaints[:3]}")
     return f"{len(files)} files"
 
@@ -201,14 +201,14 @@ def same_on_a_copy(broker, home, written, topics):
 
 
 class Transactions:
-    """Committed and aborted transactions with the same keys, written by Apache Kafka."""
+    """Committed and aborted transactions with the same keys."""
 
     def __init__(self, home):
         self.home = home
         self.last = {}
 
-    def write(self):
-        with Broker(self.home, kind="apache-kafka", properties=LAZY) as broker:
+    def write(self, kind):
+        with Broker(self.home, kind=kind, properties=LAZY) as broker:
             create(broker, TRANSACTIONS, **{"delete.retention.ms": "0"})
             for name in ("one", "two"):
                 self.write_as(broker, name)
@@ -251,13 +251,13 @@ class Transactions:
 
 
 class OpenTransaction:
-    """A compacted topic with an open transaction that starts in the middle, written by Apache Kafka."""
+    """A compacted topic with an open transaction that starts in the middle."""
 
     def __init__(self, home):
         self.home = home
 
-    def write(self):
-        with Broker(self.home, kind="apache-kafka", properties=LAZY) as broker:
+    def write(self, kind):
+        with Broker(self.home, kind=kind, properties=LAZY) as broker:
             create(broker, OPEN)
             write_keyed(broker, OPEN, 8_000)
             unended = Producer({"bootstrap.servers": broker.bootstrap, "transactional.id": "unended", "transaction.timeout.ms": 900_000})
@@ -338,6 +338,18 @@ def check_settled(broker):
     check(not left, f"leftover files: {left[:5]}")
 
 
+def check_transactions(suite, folder, writer, cleaners):
+    """One kind of broker writes transactions, and each of `cleaners` compacts a copy."""
+    transactions = Transactions(folder / "transactions")
+    suite.step(f"{writer} writes transactions", transactions.write, writer)
+    for kind in cleaners:
+        suite.step(f"{kind} compacts transactions", transactions.check_cleaned_by, kind, folder / f"transactions-{kind}")
+    unended = OpenTransaction(folder / "open")
+    suite.step(f"{writer} writes an open transaction", unended.write, writer)
+    for kind in cleaners:
+        suite.step(f"{kind} compacts up to the open transaction", unended.check_cleaned_by, kind, folder / f"open-{kind}")
+
+
 def main():
     suite = Suite("compaction")
     with tempfile.TemporaryDirectory(prefix="yeoul-compaction-") as folder:
@@ -345,8 +357,8 @@ def main():
         broker = Broker(folder / "one", properties=EAGER)
         written = Written(broker)
         with broker:
-            for codec, messages, deletes in TESTED if NIGHTLY else TESTED[:1]:
-                suite.step(f"Kafka's LogCompactionTester, {codec}", tester, broker, codec, messages, deletes)
+            for codec, messages, deletes in TESTED:
+                suite.nightly_step(f"Kafka's LogCompactionTester, {codec}", tester, broker, codec, messages, deletes)
             create(broker, TOPIC)
             suite.step("a record without a key is rejected", keyless_refused, broker)
             suite.step("records of all codecs", written.produce_all)
@@ -366,16 +378,11 @@ def main():
         suite.step("no temporary files remain", check_settled, broker)
         suite.step("the dump tool reads the cleaned segments", dump, broker, TOPIC)
         suite.step("the dump tool reads the offsets log", dump, broker, "__consumer_offsets")
-        suite.step("the other broker reads the same", same_on_a_copy, broker, folder / "copy", written, [TOPIC])
+        suite.nightly_step("the other broker reads the same", same_on_a_copy, broker, folder / "copy", written, [TOPIC])
         suite.last_words_of(broker)
-        transactions = Transactions(folder / "transactions")
-        suite.step("Apache Kafka writes transactions", transactions.write)
-        for kind in ("yeoul", "apache-kafka"):
-            suite.step(f"{kind} compacts transactions", transactions.check_cleaned_by, kind, folder / f"transactions-{kind}")
-        unended = OpenTransaction(folder / "open")
-        suite.step("Apache Kafka writes an open transaction", unended.write)
-        for kind in ("yeoul", "apache-kafka"):
-            suite.step(f"{kind} compacts up to the open transaction", unended.check_cleaned_by, kind, folder / f"open-{kind}")
+        check_transactions(suite, folder / "own", default_kind(), [default_kind()])
+        if suite.nightly("both brokers compact the transactions that Apache Kafka wrote"):
+            check_transactions(suite, folder / "kafka", "apache-kafka", ["yeoul", "apache-kafka"])
     return suite.end()
 
 

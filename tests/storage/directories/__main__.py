@@ -6,6 +6,7 @@ Only Yeoul accepts records again without a restart when a full disk has space. A
 do not run with it.
 """
 
+import functools
 import json
 import os
 import re
@@ -20,6 +21,7 @@ from pathlib import Path
 from tests.harness.batch import batch, record
 from tests.harness.broker import STOP_SECONDS_MAX, Broker, TwoDirectories, ask, default_kind, frame, java
 from tests.harness.checks import check, wait_until
+from tests.harness.kafka_tools import shared_tools
 from tests.harness.mounts import Mounted, mount, small_ext4, small_tmpfs
 from tests.harness.suite import Suite
 from tests.storage.directories import moves
@@ -31,12 +33,11 @@ PARTITIONS = 4
 MOVES = int(os.environ.get("ROUNDS", "2"))
 
 
-def tool(broker, name, *arguments, stdin=""):
+def tool(broker, name, *arguments):
     """The standard output of one of Kafka's tools, which must succeed."""
-    command = java([f"org.apache.kafka.tools.{name}", "--bootstrap-server", broker.bootstrap, *arguments], log_level="ERROR")
-    done = subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=90)
-    check(done.returncode == 0, f"{name} exited with {done.returncode}: {done.stdout[-300:]}{done.stderr[-600:]}")
-    return done.stdout
+    code, out, error = shared_tools().call(f"org.apache.kafka.tools.{name}", ["--bootstrap-server", broker.bootstrap, *arguments], "")
+    check(code == 0, f"{name} exited with {code}: {out[-300:]}{error[-600:]}")
+    return out
 
 
 def of_partition(topic, rest):
@@ -51,11 +52,17 @@ def create(broker, topic, partitions):
     check(error == 0, f"creating {topic}: error {error}")
 
 
-def produce(broker, topic, partition, value):
-    """Writes one record with Produce version 7 and acks=all. Returns the error code and the offset."""
+@functools.cache
+def batch_of(value):
+    """A batch with one record. Python needs a tenth of a second for the checksum of a large one."""
     # Expired records would be deleted at once on a full disk.
     now_ms = int(time.time() * 1000)
-    data = batch(record(value), times=(now_ms, now_ms))
+    return batch(record(value), times=(now_ms, now_ms))
+
+
+def produce(broker, topic, partition, value):
+    """Writes one record with Produce version 7 and acks=all. Returns the error code and the offset."""
+    data = batch_of(value)
     body = struct.pack(">hhi", -1, -1, 10_000) + of_partition(topic, struct.pack(">ii", partition, len(data)) + data)
     return struct.unpack_from(">hq", ask(broker.port, frame(PRODUCE, 7, body), 30), 4 + 2 + len(topic) + 4 + 4)
 
@@ -186,6 +193,7 @@ def move_while_writing(broker):
     before = count_records(broker, "t", 0)
     writer = Writer(broker, "t", 0)
     writer.start()
+    wait_until(lambda: writer.acknowledged >= 200, 60, "the replica has records to move")
     to = other_of(broker, holder(broker, "t-0"))
     plan = move(broker, "t-0", to)
     wait_until(lambda: is_in(to, "t-0"), 60, "the replica has moved")
@@ -259,9 +267,7 @@ def check_refused(broker, path, error):
 
 def configure(broker, *arguments):
     """Changes dynamic broker settings with kafka-configs."""
-    command = ["org.apache.kafka.tools.ConfigCommand", "--bootstrap-server", broker.bootstrap, "--entity-type", "brokers", "--entity-name", "1"]
-    done = subprocess.run(java([*command, "--alter", *arguments], log_level="ERROR"), capture_output=True, text=True, timeout=90)
-    check(done.returncode == 0, f"kafka-configs exited with {done.returncode}: {done.stdout[-300:]}{done.stderr[-600:]}")
+    tool(broker, "ConfigCommand", "--entity-type", "brokers", "--entity-name", "1", "--alter", *arguments)
 
 
 def holders(broker, topic):
@@ -296,7 +302,8 @@ def throttles(broker):
     configure(broker, "--add-config", f"{rate}=1")
     move(broker, "t-2", to)
     wait_until(lambda: any(name.startswith("t-2.") for name in os.listdir(to)), 60, "the move has started")
-    # Each tool starts a JVM. Without the throttle, the move would complete during that time.
+    # Without the throttle, the move would complete while this JVM starts.
+    shared_tools().call_alone("org.apache.kafka.tools.LogDirsCommand", ["--bootstrap-server", broker.bootstrap, "--describe"], "")
     check(holder(broker, "t-2") != to and not is_in(to, "t-2"), "the move exceeds its throttle")
     configure(broker, "--delete-config", rate)
     wait_until(lambda: is_in(to, "t-2"), 60, "the replica has moved")
@@ -310,11 +317,11 @@ class MetadataApart(Broker):
         return {**super().properties(), "metadata.log.dir": str(self.home / "metadata")}
 
 
-def metadata_apart(home):
+def metadata_apart(home, second_kind):
     """The metadata log in a separate directory: each broker must continue with the other's files, also after kill -9."""
     broker = MetadataApart(home)
     (home / "metadata").mkdir(parents=True)
-    kinds = [broker.kind, "apache-kafka" if broker.kind == "yeoul" else "yeoul", broker.kind]
+    kinds = [broker.kind, second_kind, broker.kind]
     for count, broker.kind in enumerate(kinds):
         with broker:
             create(broker, f"of-{count}", 1)
@@ -573,7 +580,9 @@ def main():
         moves.run(suite, home / "moves")
         suite.step("one disk fails, and the other directory stays online", failing_disk, home / "failing")
         suite.step("an idle disk fails", unreadable_disk, home / "unreadable")
-        suite.step("the metadata log in a separate directory", metadata_apart, home / "apart")
+        suite.step("the metadata log in a separate directory", metadata_apart, home / "apart", default_kind())
+        other_kind = "apache-kafka" if default_kind() == "yeoul" else "yeoul"
+        suite.nightly_step("the other broker continues with a separate metadata log", metadata_apart, home / "shared", other_kind)
         suite.step("the disk of the metadata log fails", metadata_disk_fails, home / "fatal")
         if default_kind() == "yeoul":
             suite.step("a full disk", full_disk, home / "full")

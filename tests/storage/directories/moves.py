@@ -10,7 +10,7 @@ import subprocess
 
 from tests.harness.broker import Runner, TwoDirectories, java, yeoul_binary
 from tests.harness.checks import check, wait_until
-from tests.harness.kafka_tools import KafkaTools
+from tests.harness.kafka_tools import shared_tools
 
 REASSIGN = "org.apache.kafka.tools.reassign.ReassignPartitionsCommand"
 SECONDS_MAX = 60
@@ -74,8 +74,10 @@ class Producer(Runner):
 
     def wait_for(self, count):
         """Waits for this number of additional acknowledged records."""
-        before = len(self.sent())
-        wait_until(lambda: len(self.sent()) >= before + count, SECONDS_MAX, f"{count} more records are acknowledged", pause=0.1)
+        def acknowledged():
+            return self.output.read_bytes().count(b"producer_send_success")
+        before = acknowledged()
+        wait_until(lambda: acknowledged() >= before + count, SECONDS_MAX, f"{count} more records are acknowledged", pause=0.1)
 
     def stop(self):
         """Stops the producer and returns its events."""
@@ -252,7 +254,8 @@ def read_all(broker, topic):
 def run(suite, home):
     """Runs all checks of this file on a separate broker, with Kafka's tool in one JVM."""
     broker = TwoDirectories(home, properties={"log.cleaner.backoff.ms": "500"})
-    with KafkaTools() as kafka, broker:
+    kafka = shared_tools()
+    with broker:
         for title, action in (
                 ("an idempotent producer writes while replicas move", while_a_producer_writes),
                 ("a slow move is canceled", given_up),

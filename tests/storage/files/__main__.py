@@ -16,7 +16,7 @@ from pathlib import Path
 from tests.harness.broker import START_SECONDS_MAX, Broker, default_kind, free_ports, yeoul_binary
 from tests.harness.checks import check
 from tests.harness.kafka_tools import KafkaTools
-from tests.harness.suite import NIGHTLY, Suite
+from tests.harness.suite import Suite
 from tests.storage.files import metadata, share_group
 from tests.storage.files.dump import Dumper, check_names, kept
 from tests.storage.files.transactions import Transactions
@@ -193,7 +193,7 @@ def transactions(suite, dumper):
             suite.step("transactions: Apache Kafka serves them", written.check_served, broker)
             suite.step("transactions: stops cleanly", broker.stop)
             transactions_on_a_copy(suite, dumper, "transactions, stopped", written, broker)
-            if not NIGHTLY:
+            if not suite.nightly("transactions after kill -9 of Apache Kafka"):
                 return
             suite.step("transactions: restarts", broker.restart)
             broker.kill()
@@ -251,7 +251,7 @@ def main():
     with KafkaTools() as tools:
         for part in (metadata.run, yeoul_first, kafka_first, transactions):
             part(suite, Dumper(tools))
-    if NIGHTLY:
+    if suite.nightly("the files of a share group"):
         share_group.run(suite)
     return suite.end()
 

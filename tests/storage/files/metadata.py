@@ -9,8 +9,6 @@ import tempfile
 
 from tests.harness.broker import START_SECONDS_MAX, Broker, yeoul_binary
 from tests.harness.checks import check
-from tests.harness.kafka_tools import KafkaTools
-from tests.harness.suite import NIGHTLY
 from tests.storage.files.dump import check_names
 
 STATIC, STANDALONE, INITIAL = "controller.quorum.voters", "--standalone", "--initial-controllers"
@@ -129,15 +127,14 @@ def contents(folder):
     return {path.relative_to(folder): path.read_bytes() for path in kept}
 
 
-def run(suite, _):
+def run(suite, dumper):
     """Runs the checks for the newest release, and at night for the previous one and for voters in the log."""
     more = [("4.3", STATIC, False), ("4.4", STANDALONE, True), ("4.4", INITIAL, True)]
-    with KafkaTools() as tools:
-        for release, voters, upgrade in [("4.4", STATIC, True), *(more if NIGHTLY else [])]:
-            with tempfile.TemporaryDirectory(prefix="yeoul-files-") as home:
-                node = Node(home, release, voters)
-                if not suite.step(f"metadata of {release}, {voters}: both brokers take turns", take_turns, tools, node, upgrade):
-                    suite.last_words_of(node)
-                node.kill()
+    for release, voters, upgrade in [("4.4", STATIC, True), *(more if suite.nightly("metadata of 4.3, and with voters in the log") else [])]:
+        with tempfile.TemporaryDirectory(prefix="yeoul-files-") as home:
+            node = Node(home, release, voters)
+            if not suite.step(f"metadata of {release}, {voters}: both brokers take turns", take_turns, dumper.tools, node, upgrade):
+                suite.last_words_of(node)
+            node.kill()
     with tempfile.TemporaryDirectory(prefix="yeoul-files-") as home:
         suite.step("metadata of a newer release: Yeoul does not start", refuse_newer, home)

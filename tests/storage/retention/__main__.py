@@ -7,7 +7,6 @@ and after `kill -9`.
 
 import re
 import struct
-import subprocess
 import sys
 import tempfile
 import time
@@ -18,7 +17,7 @@ from confluent_kafka import (
 from confluent_kafka.admin import AdminClient, NewTopic, OffsetSpec
 
 from tests.compatibility.clients.tools import Tools
-from tests.harness.broker import Broker, ask, frame, java
+from tests.harness.broker import Broker, ask, frame
 from tests.harness.checks import check, wait_until
 from tests.harness.kafka_tools import KafkaTools
 from tests.harness.suite import Suite
@@ -48,6 +47,7 @@ class Life:
 
     def __init__(self, broker, jvm):
         self.broker = broker
+        self.jvm = jvm
         self.tools = Tools(broker.bootstrap, jvm)
         self.connect()
 
@@ -294,13 +294,12 @@ def dump(life):
 def dump_of(life, topic):
     """Returns the dump tool's output for a partition, which must not contain a complaint."""
     logs = sorted((life.broker.data / f"{topic}-0").glob("*.log"))
-    command = java(["org.apache.kafka.tools.DumpLogSegments", "--deep-iteration", "--files", ",".join(map(str, logs))])
-    done = subprocess.run(command, capture_output=True, text=True, timeout=120)
+    code, out, error = life.jvm.call("org.apache.kafka.tools.DumpLogSegments", ["--deep-iteration", "--files", ",".join(map(str, logs))], "")
     # The tool always prints this about the first record of a segment that does not start at offset 0, also for Apache Kafka's files.
-    said = [line for line in (done.stdout + done.stderr).splitlines() if "-1 is followed by" not in line]
+    said = [line for line in (out + error).splitlines() if "-1 is followed by" not in line]
     trouble = [line for line in said if TROUBLE.search(line)]
-    check(done.returncode == 0 and not trouble, f"{topic}: {trouble[:3]} {done.stderr[-300:]}")
-    return done.stdout
+    check(code == 0 and not trouble, f"{topic}: {trouble[:3]} {error[-300:]}")
+    return out
 
 
 def all_bounds(life):

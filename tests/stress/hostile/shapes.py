@@ -29,6 +29,8 @@ TIMES = 10
 # Larger requests would only repeat the ratio.
 REQUEST_BYTES_MAX = MIB
 COUNT_MIN, STEP = 4, 2 if NIGHTLY else 6
+# Each change tests only one of this many arrays.
+STRIDE = 1 if NIGHTLY else 5
 # Freed memory must return to the system, or it would hide the growth for the next request.
 ALLOCATOR = ["MALLOC_MMAP_THRESHOLD_=131072", "MALLOC_TRIM_THRESHOLD_=131072"]
 TOPIC = GROUP = "large"
@@ -265,7 +267,7 @@ def bounded(home, kind, user):
     broker.environment = ALLOCATOR
     with broker:
         fill(broker)
-        sent = served(broker, user)
+        sent = served(broker, user)[::STRIDE]
         found = [text for array in sent if (text := excess(broker, user, kind(array, broker.topic_ids[TOPIC])))]
         check(not found, f"{len(found)} of {len(sent)} arrays need too much memory:\n" + "\n".join(found))
         with broker.client("admin") as admin:
@@ -274,7 +276,7 @@ def bounded(home, kind, user):
 
 
 def run(suite):
-    passes = itertools.product((Shape, Repeated, Distinct, BelowLongTexts), ("nobody", "admin")) if NIGHTLY else [(Repeated, "admin")]
-    for kind, user in passes:
+    passes = itertools.product((Shape, Repeated, Distinct, BelowLongTexts), ("nobody", "admin"))
+    for kind, user in passes if suite.nightly("the memory for all arrays, in all shapes") else [(Repeated, "admin")]:
         with tempfile.TemporaryDirectory(prefix="yeoul-shapes-") as home:
             suite.step(f"the memory for each array is bounded: {kind.title}, as {user}", bounded, home, kind, user)
