@@ -40,7 +40,7 @@ impl LogDir {
         clean_shutdown::store(disk, &self.context.dir.join(clean_shutdown::NAME), epoch)?;
         let removed = journal::remove(disk, &self.context.dir);
         removed.map_err(|source| StorageError::io(&self.context.dir, source))?;
-        self.remove_notes(&self.deletions.lock().take().unwrap_or_default().notes)?;
+        self.remove_notes(&std::mem::take(&mut *self.deletions.lock()).notes)?;
         self.context.logs.write().clear();
         self.context.futures.write().clear();
         *self.lock.lock() = None;

@@ -29,14 +29,24 @@ const NOTE: &str = "-pending-delete";
 /// Suffix of a stray partition directory. The broker never removes it.
 pub(super) const STRAY: &str = "-stray";
 
-/// The remaining work of deletions, besides the checkpoint files.
+/// The remaining work of deletions.
 #[derive(Default)]
 pub(super) struct UnfinishedDeletions {
+    /// The checkpoint files can still describe a deleted log. Without this, no other work remains.
+    has_outdated_checkpoints: bool,
     /// The logs whose deletion is not in the journal.
     pub(super) unjournaled: Vec<Arc<Log>>,
     pub(super) notes: Vec<PathBuf>,
     /// The directories that could not be renamed. A longer name can need disk space.
     unrenamed: Vec<PathBuf>,
+}
+
+impl UnfinishedDeletions {
+    /// Notes that a log is gone. The caller adds the work that remains besides the checkpoint files.
+    pub(super) fn begin(&mut self) -> &mut UnfinishedDeletions {
+        self.has_outdated_checkpoints = true;
+        self
+    }
 }
 
 impl LogDir {
@@ -69,7 +79,7 @@ impl LogDir {
             Err(StorageError::Failing(_)) => false,
             logged => logged.map(|()| true)?,
         };
-        let unfinished = deletions.get_or_insert_default();
+        let unfinished = deletions.begin();
         let mut outcome = Ok(());
         for log in deleted {
             unfinished.unjournaled.extend((!is_journaled).then(|| log.clone()));
@@ -108,8 +118,10 @@ impl LogDir {
     }
 
     /// Stores the unfinished deletions in the journal and in the checkpoint files, and removes their notes. Fails on a full disk.
-    pub(super) fn finish_deletions(&self, deletions: &mut Option<UnfinishedDeletions>) -> Result<(), StorageError> {
-        let Some(unfinished) = deletions else { return Ok(()) };
+    pub(super) fn finish_deletions(&self, unfinished: &mut UnfinishedDeletions) -> Result<(), StorageError> {
+        if !unfinished.has_outdated_checkpoints {
+            return Ok(());
+        }
         self.check_online()?;
         self.log_deletions(&unfinished.unjournaled)?;
         unfinished.unjournaled.clear();
@@ -120,16 +132,13 @@ impl LogDir {
         self.context.lower_high_watermarks()?;
         self.context.remove_deleted_cleaned_offsets()?;
         self.remove_notes(&unfinished.notes)?;
-        *deletions = None;
+        *unfinished = UnfinishedDeletions::default();
         Ok(())
     }
 
     /// Does the same, but leaves the work for later if the disk is full.
-    pub(super) fn try_to_finish_deletions(
-        &self,
-        deletions: &mut Option<UnfinishedDeletions>,
-    ) -> Result<(), StorageError> {
-        match self.finish_deletions(deletions) {
+    pub(super) fn try_to_finish_deletions(&self, unfinished: &mut UnfinishedDeletions) -> Result<(), StorageError> {
+        match self.finish_deletions(unfinished) {
             Err(error) if error.is_disk_full() || matches!(error, StorageError::Failing(_)) => Ok(()),
             finished => finished,
         }
@@ -175,8 +184,7 @@ impl LogDir {
             self.context.logs.write().remove(&log.id().topic_partition());
             log.delete(|| self.rename_stray(log.dir()))?;
         }
-        deletions.get_or_insert_default();
-        self.finish_deletions(&mut deletions)
+        self.finish_deletions(deletions.begin())
     }
 
     /// Renames the directory of a stray partition.

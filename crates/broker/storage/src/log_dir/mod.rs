@@ -72,8 +72,8 @@ pub struct LogDir {
     broker_epoch: Mutex<broker_epoch::BrokerEpoch>,
     /// Held while a copy is created or deleted: a client can repeat its request, and two threads can delete the same copy.
     creating_copy: Mutex<()>,
-    /// Held while logs are deleted. `None` if all deletions are finished.
-    deletions: Mutex<Option<delete::UnfinishedDeletions>>,
+    /// Held while logs are deleted.
+    deletions: Mutex<delete::UnfinishedDeletions>,
     /// Released after everything else is closed.
     lock: Mutex<Option<Box<dyn FileLock>>>,
 }

@@ -196,7 +196,7 @@ impl LogDir {
         let dir = self.context.dir.join(name);
         if delete::is_note(name) {
             self.empty_note(&dir)?;
-            self.deletions.lock().get_or_insert_default().notes.push(dir);
+            self.deletions.lock().begin().notes.push(dir);
         } else if delete::is_deleted(name) {
             self.context.remove_after(vec![dir], Duration::ZERO);
         } else if delete::is_stray(name) {
@@ -340,7 +340,7 @@ impl LogDir {
             let dir = self.context.dir.join(id.dir_name());
             if self.context.host.disk.exists(&self.note_of(&id)) {
                 let log = Log::create(self.context.clone(), id, dir, self.context.options.default_config.clone(), 0);
-                self.deletions.lock().get_or_insert_default().unjournaled.push(log);
+                self.deletions.lock().begin().unjournaled.push(log);
                 continue;
             }
             if replay.is_empty() {
