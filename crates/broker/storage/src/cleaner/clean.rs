@@ -115,15 +115,21 @@ impl Cleaning<'_> {
         }
     }
 
-    /// Stores the offsets that a start needs after this cleaning, and rebuilds the transaction indexes that have no proof.
+    /// Stores the offsets that a start needs after this cleaning, and proves the producer state and the transaction indexes.
     fn prepare(&self) -> Result<(), CleanError> {
         // After a crash, `Log::truncation_loses_keys` must know that the records of this cleaning were committed.
         self.dir.store_high_watermarks()?;
         self.log.persist_recovery_point()?;
+        let pace = |bytes| _ = (self.pace)(bytes);
+        // The proof can find an open transaction in the dirty part.
+        if !self.log.prove_producers(&pace)? || self.log.last_stable_offset() < self.dirty_part.first_uncleanable_offset
+        {
+            return Err(CleanError::Canceled);
+        }
         for segment in self.log.segments_from(0) {
             // A cancellation takes effect between two segments.
             (self.pace)(0)?;
-            self.log.prove_index(&segment, &|bytes| _ = (self.pace)(bytes))?;
+            self.log.prove_index(&segment, &pace)?;
         }
         Ok(())
     }

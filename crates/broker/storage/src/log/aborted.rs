@@ -1,66 +1,106 @@
 //! Aborted transactions. They stay in memory until their markers have left the tail and the transaction index is on disk.
 //!
-//! If an index has no proof, a reader scans its own batches up to their markers. So it never waits for a rebuild of the index.
+//! If an index or the producer state has no proof, a reader scans its own batches up to their markers. So it never waits for a rebuild.
+
+use std::sync::atomic::{AtomicI64, Ordering};
 
 use host::threads::RwLock;
 
-use super::{Log, LogSlice, ReadRequest, SliceData};
+use super::producer_files::stored_marker;
+use super::{Log, LogSlice, ReadRequest, SliceData, Writer};
 use crate::files::producer_snapshot::ProducerEntry;
 use crate::files::transaction_index::{AbortedTransaction, collect_aborted, count_below};
+use crate::producers::Producers;
 use crate::segment::{MarkerScan, Segment, SegmentError};
 use crate::{ReadError, StorageError};
 
 /// Aborted transactions whose markers are in the tail or above the recovery point, sorted by last offset. Has its own lock, so that
 /// readers do not wait for appends.
-#[derive(Default)]
-pub(super) struct RecentlyAborted(RwLock<Vec<AbortedTransaction>>);
+pub(super) struct RecentlyAborted {
+    entries: RwLock<Vec<AbortedTransaction>>,
+    /// A copy of [`Producers::unproven_below`]. The entries and the last stable offset can be wrong about the records below it.
+    unproven_below: AtomicI64,
+}
 
 impl RecentlyAborted {
+    pub(super) fn of(producers: &Producers) -> RecentlyAborted {
+        RecentlyAborted { entries: RwLock::default(), unproven_below: AtomicI64::new(producers.unproven_below) }
+    }
+
+    pub(super) fn unproven_below(&self) -> i64 {
+        self.unproven_below.load(Ordering::Acquire)
+    }
+
     pub(super) fn add(&self, aborted: Option<AbortedTransaction>) {
         if let Some(aborted) = aborted {
-            self.0.write().push(aborted);
+            self.entries.write().push(aborted);
         }
     }
 
     /// Removes transactions that end at or after `offset`, because the log is truncated there.
     pub(super) fn truncate(&self, offset: i64) {
-        self.0.write().retain(|entry| entry.last_offset < offset);
+        self.entries.write().retain(|entry| entry.last_offset < offset);
     }
 
     /// Removes transactions that end below `offset`.
     fn forget_below(&self, offset: i64) {
-        let mut entries = self.0.write();
+        let mut entries = self.entries.write();
         entries.retain(|entry| entry.last_offset >= offset);
         entries.shrink_to_fit();
     }
 
     /// Returns the transactions that end between two offsets, the second one exclusive.
     fn between(&self, from: i64, to: i64) -> Vec<AbortedTransaction> {
-        let entries = self.0.read();
+        let entries = self.entries.read();
         let later = &entries[count_below(&entries, from)..];
         later[..count_below(later, to)].to_vec()
     }
 
     /// Returns the transactions with records between two offsets, the second one exclusive.
     fn overlapping(&self, from: i64, to: i64) -> Vec<AbortedTransaction> {
-        let (entries, mut found) = (self.0.read(), Vec::new());
+        let (entries, mut found) = (self.entries.read(), Vec::new());
         collect_aborted(&entries[count_below(&entries, from)..], from, to, &mut found);
         found
     }
 }
 
 /// The aborted transactions of a range of offsets.
+#[derive(Default)]
 struct Aborted {
     /// Sorted by last offset.
     entries: Vec<AbortedTransaction>,
-    /// If a damaged batch may be a marker: the first offset whose outcome is unknown, and the damage.
-    undecided: Option<(i64, StorageError)>,
+    /// The first offset whose outcome is unknown, because its transaction is open or its marker may be damaged.
+    undecided: Option<i64>,
+    damage: Option<StorageError>,
 }
 
 impl Log {
+    /// Replaces the producer state. Readers that see its last stable offset also see whether it is proven.
+    pub(super) fn set_producers(&self, writer: &mut Writer, producers: Producers) {
+        self.aborted.unproven_below.store(producers.unproven_below, Ordering::Release);
+        writer.producers = producers;
+        self.update_last_stable_offset(writer);
+    }
+
+    /// Replaces the open and the recently aborted transactions with those of a scan that has reached the end of the log. The caller
+    /// holds `destage`.
+    pub(super) fn correct_transactions(&self, writer: &mut Writer, scan: MarkerScan) {
+        if writer.producers.prove(&scan.open()) {
+            tracing::warn!(log = %self.id, "corrected the open transactions of a producer snapshot, which did not match the log");
+        }
+        *self.aborted.entries.write() = scan.aborted;
+        self.update_last_stable_offset(writer);
+        // A read that began with the old last stable offset must start again.
+        self.segments.count_replacement();
+        self.aborted.unproven_below.store(0, Ordering::Release);
+    }
+
     /// Adds the transactions that end between two offsets to the segment that has just received these batches. Also keeps them in memory,
     /// because a failed flush truncates the segments.
     pub(super) fn hand_over_aborted(&self, segment: &Segment, from: i64, to: i64) {
+        if self.aborted.unproven_below() > 0 {
+            segment.doubt_index();
+        }
         self.aborted.between(from, to).into_iter().for_each(|aborted| segment.append_aborted(aborted));
     }
 
@@ -77,19 +117,24 @@ impl Log {
     /// The disk failed, or a damaged batch may be the marker of one of these records.
     pub fn aborted_transactions(&self, from: i64, to: i64) -> Result<Vec<AbortedTransaction>, StorageError> {
         let found = self.aborted_between(from, to);
-        let Aborted { entries, undecided } = found.inspect_err(|error| self.handle_disk_error(error))?;
-        undecided.map_or(Ok(entries), |(_, damage)| Err(damage))
+        let Aborted { entries, damage, .. } = found.inspect_err(|error| self.handle_disk_error(error))?;
+        damage.map_or(Ok(entries), Err)
     }
 
     fn aborted_between(&self, from: i64, to: i64) -> Result<Aborted, StorageError> {
         // Read the memory first: transactions removed after this point are already in the segments.
         let recent = self.aborted.overlapping(from, to);
+        let scan = || self.in_unchanged_segments(|| self.find_in_markers(from, to));
+        if from.max(0) < self.aborted.unproven_below() {
+            self.queue_producer_proof();
+            return scan();
+        }
         if !self.is_cold(from) {
-            return Ok(Aborted { entries: recent, undecided: None });
+            return Ok(Aborted { entries: recent, ..Aborted::default() });
         }
         let mut found = match self.in_segments(|| self.find_in_indexes(from, to))? {
-            Some(entries) => Aborted { entries, undecided: None },
-            None => self.in_unchanged_segments(|| self.find_in_markers(from, to))?,
+            Some(entries) => Aborted { entries, ..Aborted::default() },
+            None => scan()?,
         };
         found.entries.extend(recent);
         found.entries.sort_unstable_by_key(|entry| (entry.last_offset, entry.first_offset));
@@ -130,16 +175,27 @@ impl Log {
                 segment.scan_markers(&mut scan, first.map_or(0, |first| first.position), &is_done).map(drop)
             })
         });
-        let undecided = match scanned {
-            Err(damage @ SegmentError::Corrupt { .. }) => Some((scan.decided_end(), damage.into())),
+        let damage = match scanned {
+            Err(damage @ SegmentError::Corrupt { .. }) => Some(damage.into()),
             scanned => scanned.map(|()| None)?,
         };
+        if damage.is_none() && !is_done(&scan) {
+            self.scan_newest(&mut scan, from)?;
+        }
         scan.aborted.retain(|entry| entry.concerns(from, to));
-        Ok(Aborted { entries: scan.aborted, undecided })
+        let undecided = (damage.is_some() || !is_done(&scan)).then(|| scan.decided_end());
+        Ok(Aborted { entries: scan.aborted, undecided, damage })
+    }
+
+    /// Continues a scan of the segments with the batches that they lacked, but not below `from`.
+    pub(super) fn scan_newest(&self, scan: &mut MarkerScan, from: i64) -> Result<(), StorageError> {
+        self.for_each_batch(scan.end_offset().max(from), self.log_end_offset(), &mut |header, bytes| {
+            scan.add(0, header, stored_marker(header, bytes));
+        })
     }
 
     /// Like [`read`](Log::read), and also returns the aborted transactions of the batches, for `isolation.level=read_committed`. Ends before
-    /// a transaction whose marker may be damaged, and fails if that leaves no batch.
+    /// a transaction whose marker it does not find. Fails if that leaves no batch, and the marker may be damaged.
     pub fn read_with_aborted(&self, request: ReadRequest) -> Result<(LogSlice, Vec<AbortedTransaction>), ReadError> {
         loop {
             let generation = self.generation();
@@ -161,11 +217,11 @@ impl Log {
         &self,
         request: &ReadRequest,
         slice: LogSlice,
-        Aborted { entries, undecided }: Aborted,
+        Aborted { entries, undecided, damage }: Aborted,
     ) -> Result<(LogSlice, Vec<AbortedTransaction>), StorageError> {
-        let Some((undecided, damage)) = undecided else { return Ok((slice, entries)) };
+        let Some(undecided) = undecided else { return Ok((slice, entries)) };
         let data = if undecided > request.offset { self.read_below(request, undecided)? } else { SliceData::Empty };
-        if data.is_empty() { Err(damage) } else { Ok((LogSlice { data, ..slice }, entries)) }
+        damage.filter(|_| data.is_empty()).map_or(Ok((LogSlice { data, ..slice }, entries)), Err)
     }
 
     /// Returns the numbers of truncations and of replaced segments, or `None` during a truncation.
@@ -176,6 +232,10 @@ impl Log {
 
     /// Returns the end offset for consumers with `isolation.level=read_committed`.
     pub fn last_stable_offset(&self) -> i64 {
+        if self.offsets.has_unstable_below(self.aborted.unproven_below()) {
+            // If the transaction exists only in a snapshot, no marker will end it.
+            self.queue_producer_proof();
+        }
         self.offsets.last_stable()
     }
 

@@ -133,9 +133,7 @@ impl Log {
     /// but a producer can repeat five batches.
     pub(crate) fn take_producers_of(&self, copy: &Log) {
         let producers = std::mem::take(&mut copy.writer.lock().producers);
-        let mut writer = self.writer.lock();
-        writer.producers = producers;
-        self.update_last_stable_offset(&mut writer);
+        self.set_producers(&mut self.writer.lock(), producers);
     }
 
     /// Returns the end of the records that a copy has in common with this log.

@@ -33,7 +33,6 @@ mod roll;
 mod route;
 mod segment_list;
 mod segment_write;
-mod snapshot_check;
 mod space_ahead;
 mod start;
 mod status;

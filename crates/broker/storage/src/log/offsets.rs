@@ -118,6 +118,11 @@ impl LogOffsets {
         self.first_unstable.load(Ordering::Acquire) != NO_TRANSACTION
     }
 
+    /// Returns whether such a transaction begins below an offset.
+    pub(super) fn has_unstable_below(&self, offset: i64) -> bool {
+        self.first_unstable.load(Ordering::Acquire) < offset
+    }
+
     /// Checks the offsets that cannot fall or race while `destage` is held. Other threads only raise the durable end.
     ///
     /// No input can break the first two relations: the recovery point rises only to the offset of the preceding flush, a flush also raises

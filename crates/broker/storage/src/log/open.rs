@@ -291,6 +291,9 @@ impl Opener<'_> {
                  retention or kafka-delete-records removes the records"
             );
         }
+        if loaded.producers.unproven_below > 0 {
+            segment.doubt_index();
+        }
         aborted.into_iter().for_each(|entry| segment.append_aborted(entry));
         loaded.recovery.verified_bytes += recovery.verified_bytes;
         loaded.recovery.truncated_bytes += recovery.truncated_bytes;
@@ -451,6 +454,7 @@ impl Log {
         epochs.truncate_from_end(end);
         epochs.truncate_from_start(log_start);
         let offsets = LogOffsets::new(log_start, if loaded.finished { end } else { recovery_point }, end);
+        let aborted = RecentlyAborted::of(&loaded.producers);
         let writer = Writer {
             leadership: Leadership::default(),
             producers: loaded.producers,
@@ -483,7 +487,7 @@ impl Log {
             tail: RwLock::new(Tail::starting_at(end)),
             segments: SegmentList::new(loaded.segments),
             offsets,
-            aborted: RecentlyAborted::default(),
+            aborted,
             watchers: Watchers::default(),
             kept_snapshots: Mutex::new([-1, loaded.snapshot.unwrap_or(-1)]),
             status: Status::default(),

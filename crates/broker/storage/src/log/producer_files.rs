@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use protocol::records::{BatchHeader, Batches, EndTxn, read_end_txn, verify};
 
-use super::snapshot_check::contradicts;
 use super::{Log, Writer};
 use crate::StorageError;
-use crate::files::{names, producer_snapshot, store_whole};
+use crate::files::producer_snapshot::{self, ProducerEntry};
+use crate::files::{names, store_whole};
 use crate::producers::Producers;
 use crate::segment::{PartitionDir, Segment};
 
@@ -21,16 +21,23 @@ pub(super) struct PendingSnapshot {
     pub(super) offset: i64,
     /// Whether a segment starts at this offset. If so, the snapshot is kept with the segment.
     pub(super) at_roll: bool,
-    entries: Vec<producer_snapshot::ProducerEntry>,
+    entries: Vec<ProducerEntry>,
+    is_proven: bool,
 }
 
 impl PendingSnapshot {
     pub(super) fn at_roll(offset: i64, producers: &Producers) -> PendingSnapshot {
-        PendingSnapshot { offset, at_roll: true, entries: producers.to_snapshot() }
+        PendingSnapshot { at_roll: true, ..PendingSnapshot::at_checkpoint(offset, producers) }
     }
 
     fn at_checkpoint(offset: i64, producers: &Producers) -> PendingSnapshot {
-        PendingSnapshot { offset, at_roll: false, entries: producers.to_snapshot() }
+        let (entries, is_proven) = (producers.to_snapshot(), producers.unproven_below == 0);
+        PendingSnapshot { offset, at_roll: false, entries, is_proven }
+    }
+
+    /// An unproven state gets no stamp, so that it is still unproven after a start.
+    fn encode(&self, partition_dir: &PartitionDir) -> Vec<u8> {
+        producer_snapshot::encode(self.entries.clone(), partition_dir.snapshot_stamp().filter(|_| self.is_proven))
     }
 
     /// Writes the snapshot without a flush. If it is lost, the next start only has to read more batches.
@@ -42,7 +49,7 @@ impl PendingSnapshot {
             if !file.is_empty()? {
                 file.set_len(0)?;
             }
-            file.write_all_at(&producer_snapshot::encode(self.entries.clone(), partition_dir.snapshot_stamp()), 0)
+            file.write_all_at(&self.encode(partition_dir), 0)
         };
         write().map_err(|source| StorageError::io(&path, source))
     }
@@ -128,6 +135,8 @@ impl Log {
                 let _ = disk.remove_file(&path);
             }
         }
+        let segments = self.segments.read();
+        segments.iter().filter(|it| it.base_offset() < end_offset).for_each(|segment| segment.forget_open_at_start());
         Ok(())
     }
 
@@ -139,14 +148,15 @@ impl Log {
 
     /// Writes and flushes the snapshot at the log end offset, which a start after a clean shutdown needs.
     pub(super) fn store_last_snapshot(&self) -> Result<(), StorageError> {
-        let (end_offset, entries) = {
+        let snapshot = {
             let writer = self.writer.lock();
-            (self.log_end_offset(), writer.producers.to_snapshot())
+            PendingSnapshot::at_checkpoint(self.log_end_offset(), &writer.producers)
         };
+        let end_offset = snapshot.offset;
         if end_offset == 0 {
             return Ok(());
         }
-        let bytes = producer_snapshot::encode(entries, self.partition_dir.snapshot_stamp());
+        let bytes = snapshot.encode(&self.partition_dir);
         store_whole(&*self.partition_dir.disk, &snapshot_path(&self.partition_dir, end_offset), &bytes)?;
         let before = std::mem::replace(&mut *self.kept_snapshots.lock(), [-1, end_offset]);
         before.into_iter().filter(|offset| *offset != end_offset).for_each(|offset| self.remove_snapshot(offset));
@@ -217,13 +227,27 @@ pub(super) fn newest_snapshot(
 ) -> Option<(i64, Producers)> {
     offsets.iter().rev().filter(|offset| within.contains(offset)).find_map(|offset| {
         let (entries, is_stamped) = partition_dir.load_snapshot(*offset)?;
-        if !is_stamped && contradicts(&segments(), *offset, &entries) {
+        if !is_stamped && is_foreign(&entries, *offset, &segments()) {
             let path = snapshot_path(partition_dir, *offset);
             tracing::warn!(path = %path.display(), "the broker ignores a producer snapshot that does not match the log");
             return None;
         }
-        Some((*offset, Producers::from_snapshot(&entries, now_ms, EXPIRATION_MS)))
+        let mut producers = Producers::from_snapshot(&entries, now_ms, EXPIRATION_MS);
+        producers.unproven_below = if is_stamped { 0 } else { *offset };
+        Some((*offset, producers))
     })
+}
+
+/// Returns whether a snapshot names an offset after its own, or a batch of another producer as its newest one. The sequence numbers of
+/// another partition would reject new batches, or take them for duplicates.
+fn is_foreign(entries: &[ProducerEntry], offset: i64, segments: &[Arc<Segment>]) -> bool {
+    let names_other_batch = |entry: &ProducerEntry| {
+        let segment = segments.iter().rfind(|segment| segment.base_offset() <= entry.last_offset)?;
+        let batch = segment.borrow_file(|| segment.locate(entry.last_offset, segment.size())).ok()??.header;
+        Some(batch.base_offset <= entry.last_offset && batch.producer_id != entry.producer_id)
+    };
+    entries.iter().any(|entry| entry.last_offset.max(entry.current_txn_first_offset) >= offset)
+        || entries.iter().max_by_key(|entry| entry.last_offset).and_then(names_other_batch) == Some(true)
 }
 
 /// Removes snapshots above an offset. After a crash, they may not match the remaining records.

@@ -1,12 +1,17 @@
-//! Rebuilds the transaction index of a segment from its batches.
+//! Rebuilds transaction indexes from the batches, and proves the open transactions of the producer state.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use host::threads::MutexGuard;
+
 use super::Log;
+use super::destage::DestageState;
 use crate::StorageError;
 use crate::files::names;
-use crate::segment::{MarkerScan, Segment, SegmentError, Trust};
+use crate::files::transaction_index::count_below;
+use crate::segment::{MarkerScan, OpenTransactions, Segment, SegmentError, Trust};
 
 /// Writes to the active segment wait while a rebuild reads its last bytes.
 const LOCKED_BYTES_MAX: u64 = 4 * 1024 * 1024;
@@ -19,6 +24,14 @@ impl Log {
     pub(super) fn queue_rebuild(&self, segment: &Arc<Segment>) {
         if segment.change_trust(&[Trust::Unproven], Trust::Queued) {
             self.context.rebuilds.add(self.id.topic_partition(), segment);
+        }
+    }
+
+    /// Lets the same thread prove the producer state, which it does before any rebuild.
+    pub(super) fn queue_producer_proof(&self) {
+        if let Some(active) = self.segment_holding(i64::MAX) {
+            active.doubt_index();
+            self.queue_rebuild(&active);
         }
     }
 
@@ -35,16 +48,19 @@ impl Log {
         }
     }
 
-    /// Rebuilds the index of a segment unless it has a proof. Does nothing if the segment is deleted or truncated meanwhile. Logs an error if
-    /// a damaged batch prevents the rebuild. Blocks on disk I/O.
-    pub(crate) fn prove_index(&self, segment: &Arc<Segment>, pace: Pace<'_>) -> Result<(), StorageError> {
-        let truncation_count = self.destage.lock().truncation_count;
-        let rebuilt = segment.needs_rebuild().and_then(|is_needed| match is_needed {
-            true => segment.borrow_file(|| self.rebuild_index(segment, truncation_count, pace)),
+    /// Proves the producer state, and rebuilds the index of a segment unless it has a proof. Does nothing if the segment is deleted or
+    /// truncated meanwhile. Logs an error if a damaged batch prevents the rebuild. Blocks on disk I/O.
+    pub(crate) fn prove_index(self: &Arc<Self>, segment: &Segment, pace: Pace<'_>) -> Result<(), StorageError> {
+        let (truncation_count, base_offset) = (self.destage.lock().truncation_count, segment.base_offset());
+        let rebuilt = self.prove_producers(pace).and_then(|_| match segment.needs_rebuild()? {
+            true => Ok(self.rebuild_indexes(base_offset..=base_offset, pace).map(drop)?),
             false => Ok(()),
         });
         segment.change_trust(&[Trust::Queued], Trust::Unproven);
-        let Err(error @ SegmentError::Corrupt { .. }) = rebuilt else { return Ok(rebuilt?) };
+        let error = match rebuilt {
+            Err(StorageError::Segment(error)) if matches!(*error, SegmentError::Corrupt { .. }) => error,
+            rebuilt => return rebuilt,
+        };
         if self.destage.lock().truncation_count != truncation_count {
             return Ok(());
         }
@@ -57,26 +73,80 @@ impl Log {
         Ok(())
     }
 
-    /// Reads no earlier segment unless this one has an abort marker. After a move from Apache Kafka, that would be the whole log.
-    fn rebuild_index(&self, segment: &Arc<Segment>, truncation_count: u64, pace: Pace<'_>) -> Result<(), SegmentError> {
-        let is_first = self.segments.read().first().is_some_and(|first| Arc::ptr_eq(first, segment));
-        if is_first || segment.open_at_start().is_some() || !self.rebuild_from(None, segment, truncation_count, pace)? {
-            self.rebuild_from(Some(self.scan_up_to(segment, pace)?), segment, truncation_count, pace)?;
+    /// Corrects the transactions of an unproven producer state. Returns whether the state is proven now: a truncation or a deletion cancels
+    /// the scan. Blocks on disk I/O.
+    pub(crate) fn prove_producers(self: &Arc<Self>, pace: Pace<'_>) -> Result<bool, StorageError> {
+        if self.aborted.unproven_below() == 0 {
+            return Ok(true);
         }
-        Ok(())
+        let truncation_count = self.truncation_count();
+        // The scan must also replace the aborted transactions in memory.
+        let from = self.recovery_point().min(self.tail.read().start_offset());
+        let Some(mut scan) = self.rebuild_indexes(from..=i64::MAX, pace)? else { return Ok(false) };
+        let mut writer = self.writer.lock();
+        if self.is_truncated_since(truncation_count) || self.is_canceling_rebuilds() {
+            return Ok(false);
+        }
+        self.scan_newest(&mut scan, from)?;
+        let mut state = self.destage.lock();
+        self.correct_transactions(&mut writer, scan);
+        // The next checkpoint or shutdown must store a snapshot with a stamp.
+        state.finished = false;
+        drop((state, writer));
+        self.mark_dirty();
+        self.wake_watchers();
+        Ok(true)
     }
 
-    /// Continues a scan that has reached the segment, or scans the segment alone. Returns false if that is not enough.
-    fn rebuild_from(
+    /// Scans the segments that hold some offsets, and earlier ones if their open transactions are unknown. Rebuilds each index that has no
+    /// proof. The result has the aborted transactions that end at these offsets, and is `None` after a cancellation.
+    fn rebuild_indexes(
         &self,
-        earlier: Option<MarkerScan>,
+        offsets: RangeInclusive<i64>,
+        pace: Pace<'_>,
+    ) -> Result<Option<MarkerScan>, SegmentError> {
+        let truncation_count = self.destage.lock().truncation_count;
+        let Some((mut segment, open)) = self.scan_start(*offsets.start()) else { return Ok(None) };
+        let mut scan = MarkerScan::after(&open);
+        loop {
+            let scanned = segment.borrow_file(|| self.scan_to_end(&segment, &mut scan, truncation_count, pace));
+            let Some(_state) = scanned? else { return Ok(None) };
+            if segment.aborted()?.is_none() {
+                replace_index(&segment, &scan)?;
+            }
+            scan.forget_ended(*offsets.start());
+            let next = self.segment_after(&segment).inspect(|next| next.set_open_at_start(scan.open()));
+            match next.filter(|next| next.base_offset() <= *offsets.end()) {
+                Some(next) => segment = next,
+                None => return Ok(Some(scan)),
+            }
+        }
+    }
+
+    /// Returns the last segment up to an offset whose open transactions are known.
+    fn scan_start(&self, offset: i64) -> Option<(Arc<Segment>, OpenTransactions)> {
+        let segments = self.segments.read().clone();
+        let (first, later) = segments.split_first()?;
+        let mut candidates = later.iter().rev().filter(|segment| segment.base_offset() <= offset);
+        let known = candidates.find_map(|segment| Some((segment.clone(), segment.open_at_start()?)));
+        // No record precedes the first segment.
+        known.or_else(|| Some((first.clone(), OpenTransactions::default())))
+    }
+
+    /// Adds all batches of a segment to a scan. Returns the lock that keeps the segment unchanged, or `None` after a cancellation.
+    fn scan_to_end(
+        &self,
         segment: &Arc<Segment>,
+        scan: &mut MarkerScan,
         truncation_count: u64,
         pace: Pace<'_>,
-    ) -> Result<bool, SegmentError> {
-        let (is_alone, mut scan, mut position) = (earlier.is_none(), earlier.unwrap_or_default(), 0);
+    ) -> Result<Option<MutexGuard<'_, DestageState>>, SegmentError> {
+        let mut position = 0;
         while segment.size().saturating_sub(position) > LOCKED_BYTES_MAX && !self.is_canceling_rebuilds() {
-            position = self.scan_at_pace(segment, &mut scan, position, pace)?;
+            position = segment.scan_markers(scan, position, &|scan| {
+                pace(scan.last_batch.map_or(0, |last| last.end_position - last.position) as usize);
+                self.is_canceling_rebuilds()
+            })?;
         }
         // Wait for the last bytes now, because writes must not wait for the rate limit.
         pace(segment.size().saturating_sub(position) as usize);
@@ -84,61 +154,27 @@ impl Log {
         let state = self.destage.lock();
         let is_in_log = self.segments.read().iter().any(|known| Arc::ptr_eq(known, segment));
         if state.truncation_count != truncation_count || !is_in_log || self.is_canceling_rebuilds() {
-            return Ok(true);
+            return Ok(None);
         }
-        segment.scan_markers(&mut scan, position, &|_| false)?;
-        if !is_alone {
-            self.segment_after(segment).inspect(|next| next.set_open_at_start(scan.open()));
-        } else if scan.may_have_aborts {
-            return Ok(false);
-        }
-        let (aborted, path) = (scan.aborted.len(), segment.path(names::TRANSACTION_INDEX));
-        match segment.replace_aborted(scan.aborted, scan.last_batch)? {
-            0 => tracing::info!(path = %path.display(), aborted, "rebuilt a transaction index that had no proof"),
-            missing => tracing::warn!(
-                path = %path.display(), aborted, missing,
-                "rebuilt a transaction index that lacked aborted transactions: the file was removed or damaged"
-            ),
-        }
-        Ok(true)
-    }
-
-    /// Returns a scan that knows the open transactions at the start of a segment. Reads earlier segments only if stamped producer
-    /// snapshots are missing.
-    fn scan_up_to(&self, segment: &Segment, pace: Pace<'_>) -> Result<MarkerScan, SegmentError> {
-        let mut segments = self.segments.read().clone();
-        segments.retain(|earlier| earlier.base_offset() <= segment.base_offset());
-        // No record precedes the first segment.
-        let mut known = segments.iter().enumerate().skip(1).rev();
-        let (first, mut open) = known.find_map(|(at, known)| Some((at, known.open_at_start()?))).unwrap_or_default();
-        for pair in segments[first..].windows(2) {
-            let mut scan = MarkerScan::after(&open);
-            pair[0].borrow_file(|| self.scan_at_pace(&pair[0], &mut scan, 0, pace))?;
-            if self.is_canceling_rebuilds() {
-                break;
-            }
-            open = scan.open();
-            pair[1].set_open_at_start(open.clone());
-        }
-        Ok(MarkerScan::after(&open))
-    }
-
-    /// Scans a segment from a position on, until its end or a cancellation. Returns the next position.
-    fn scan_at_pace(
-        &self,
-        segment: &Segment,
-        scan: &mut MarkerScan,
-        position: u64,
-        pace: Pace<'_>,
-    ) -> Result<u64, SegmentError> {
-        segment.scan_markers(scan, position, &|scan| {
-            pace(scan.last_batch.map_or(0, |last| last.end_position - last.position) as usize);
-            self.is_canceling_rebuilds()
-        })
+        segment.scan_markers(scan, position, &|_| false).map(|_| Some(state))
     }
 
     /// Once true, this stays true.
     fn is_canceling_rebuilds(&self) -> bool {
         self.is_closed() || self.is_deleted() || self.context.rebuilds.is_stopping.load(Ordering::Acquire)
     }
+}
+
+/// Replaces the index of a segment with the entries of a scan that has reached its end.
+fn replace_index(segment: &Segment, scan: &MarkerScan) -> Result<(), SegmentError> {
+    let entries = scan.aborted[count_below(&scan.aborted, segment.base_offset())..].to_vec();
+    let (aborted, path) = (entries.len(), segment.path(names::TRANSACTION_INDEX));
+    match segment.replace_aborted(entries, scan.last_batch.filter(|_| segment.size() > 0))? {
+        0 => tracing::info!(path = %path.display(), aborted, "rebuilt a transaction index that had no proof"),
+        missing => tracing::warn!(
+            path = %path.display(), aborted, missing,
+            "rebuilt a transaction index that lacked aborted transactions: the file was removed or damaged"
+        ),
+    }
+    Ok(())
 }

@@ -32,10 +32,9 @@ impl Log {
         self.moving.note_restart();
         self.aborted.truncate(0);
         writer.snapshots.clear();
-        writer.producers = Producers::default();
+        self.set_producers(writer, Producers::default());
         writer.active = self.active_facts(writer.active.jitter_seed);
         writer.routing.truncate(offset);
-        self.update_last_stable_offset(writer);
         Ok(())
     }
 }

@@ -1,14 +1,22 @@
-//! The thread that rebuilds transaction indexes. It reads one segment at a time, and no consumer waits for it.
+//! The thread that rebuilds transaction indexes and proves producer states. It reads one segment at a time, and no consumer waits for it.
 
+use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
-use host::threads::{Condvar, Mutex};
+use host::threads::{Condvar, Mutex, sleep, uptime};
 
 use super::context::Context;
 use crate::TopicPartition;
 use crate::segment::Segment;
+use crate::throttle::Throttle;
+
+/// The first scan after a move from Apache Kafka reads a whole log, and must leave most of the disk to the clients.
+const BYTES_PER_SECOND: f64 = 100e6;
+/// Shorter pauses add up, so that small batches do not cost a system call each.
+const PAUSE_MIN: Duration = Duration::from_millis(1);
 
 /// The segments whose indexes a reader has found without a proof.
 #[derive(Default)]
@@ -47,10 +55,17 @@ impl Rebuilds {
 impl Context {
     /// Runs the thread.
     pub(super) fn rebuild_indexes(&self) {
+        let throttle = RefCell::new(Throttle::default());
+        let pace = |bytes| {
+            let wait = throttle.borrow_mut().note(uptime(), bytes, BYTES_PER_SECOND);
+            if wait >= PAUSE_MIN {
+                sleep(wait);
+            }
+        };
         while let Some((partition, segment)) = self.rebuilds.next() {
             let log = self.logs.read().get(&partition).cloned();
             let Some((log, segment)) = log.zip(segment.upgrade()) else { continue };
-            if let Err(error) = log.prove_index(&segment, &|_| {}) {
+            if let Err(error) = log.prove_index(&segment, &pace) {
                 tracing::warn!(log = %log.id(), %error, "the broker cannot rebuild a transaction index now");
                 log.handle_disk_error(&error);
             }

@@ -121,6 +121,9 @@ pub struct Producers {
     transactions: Transactions,
     // Boxed, because most partitions have no transactions.
     verifications: Option<Box<Verifications>>,
+    /// Only a snapshot without a stamp tells about the transactions of the records below this offset, so they can be wrong. 0 if the state
+    /// is *proven*: it follows from the batches of this log.
+    pub(crate) unproven_below: i64,
 }
 
 impl Producers {
@@ -136,6 +139,19 @@ impl Producers {
         }
         producers.expire(now_ms, expiration_ms);
         producers
+    }
+
+    /// Replaces the open transactions with those that a scan of the batches has found. Returns whether they differ.
+    pub(crate) fn prove(&mut self, open: &[ProducerEntry]) -> bool {
+        let scanned = Producers::from_snapshot(open, 0, i64::MAX);
+        self.states.values_mut().for_each(|state| state.set_transaction(-1));
+        for entry in open {
+            let state = self.states.entry(entry.producer_id);
+            let state = state.or_insert_with(|| Box::new(ProducerState::from_entry(entry)));
+            state.set_transaction(entry.current_txn_first_offset);
+        }
+        self.unproven_below = 0;
+        self.transactions.replace_open(scanned.transactions)
     }
 
     /// Notes that the producers can retry batches below the log end offset that this state does not contain.

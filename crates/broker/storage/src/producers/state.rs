@@ -124,6 +124,11 @@ impl ProducerState {
         (self.transaction_first_offset >= 0).then_some(self.transaction_first_offset)
     }
 
+    /// -1 means that there is no open transaction.
+    pub(super) fn set_transaction(&mut self, first_offset: i64) {
+        self.transaction_first_offset = first_offset;
+    }
+
     pub(super) fn is_expired(&self, now_ms: i64, expiration_ms: i64) -> bool {
         self.transaction().is_none() && now_ms.saturating_sub(self.last_timestamp) >= expiration_ms
     }

@@ -99,10 +99,16 @@ impl Segment {
         is_changed
     }
 
+    /// Stops using the index and writing its proof, because it receives entries from an unproven producer state. A stored proof stays
+    /// right, because it does not cover later batches.
+    pub(crate) fn doubt_index(&self) {
+        self.change_trust(&[Trust::Unchecked, Trust::Proven], Trust::Unproven);
+    }
+
     /// Withdraws the proof, because the batches contradict it.
     pub(crate) fn distrust_index(&self) -> Result<(), SegmentError> {
         let _guard = self.flushing.lock();
-        self.change_trust(&[Trust::Unchecked, Trust::Proven], Trust::Unproven);
+        self.doubt_index();
         self.remove_proof()
     }
 

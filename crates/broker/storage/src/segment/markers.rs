@@ -24,8 +24,6 @@ pub(crate) struct MarkerScan {
     /// The transactions that were aborted, sorted by last offset.
     pub(crate) aborted: Vec<AbortedTransaction>,
     pub(crate) last_batch: Option<LastBatch>,
-    /// A batch is or may be an abort marker. Only then do the transactions that were open before the scan matter to the index.
-    pub(crate) may_have_aborts: bool,
 }
 
 impl MarkerScan {
@@ -43,13 +41,13 @@ impl MarkerScan {
         only_open(self.producers.to_snapshot())
     }
 
-    fn end_offset(&self) -> i64 {
+    /// Returns the offset after the last batch.
+    pub(crate) fn end_offset(&self) -> i64 {
         self.last_batch.map_or(i64::MIN, |last| last.end_offset)
     }
 
     /// Adds the batch at a position of its segment.
-    fn add(&mut self, position: u64, header: &BatchHeader, marker: Option<EndTxn>) {
-        self.may_have_aborts |= marker.is_some_and(|marker| !marker.committed);
+    pub(crate) fn add(&mut self, position: u64, header: &BatchHeader, marker: Option<EndTxn>) {
         if header.is_transactional() || header.is_control() {
             self.aborted.extend(self.producers.record(header, marker));
             self.producers.high_watermark_moved(i64::MAX);
@@ -57,10 +55,15 @@ impl MarkerScan {
         self.last_batch = Some(LastBatch::at(position, header));
     }
 
-    /// Notes a damaged batch, and returns whether it can be the marker of an open transaction.
-    fn may_end_with(&mut self, damaged: &BatchHeader) -> bool {
+    /// Forgets the producers without an open transaction, and the aborted transactions that end below an offset.
+    pub(crate) fn forget_ended(&mut self, offset: i64) {
+        self.producers.expire(i64::MAX, 0);
+        self.aborted.retain(|entry| entry.last_offset >= offset);
+    }
+
+    /// Returns whether a damaged batch can be the marker of an open transaction.
+    fn may_end_with(&self, damaged: &BatchHeader) -> bool {
         let may_be_marker = damaged.is_control() || damaged.size_in_bytes() <= MARKER_BYTES_MAX;
-        self.may_have_aborts |= may_be_marker;
         may_be_marker && self.producers.first_unstable_offset().is_some()
     }
 }
@@ -117,5 +120,10 @@ impl Segment {
     /// Stores the result of a scan that has reached this segment.
     pub(crate) fn set_open_at_start(&self, open: OpenTransactions) {
         self.state.write().open_at_start = Some(open);
+    }
+
+    /// Forgets the transactions that are open at the base offset, because their markers can expire.
+    pub(crate) fn forget_open_at_start(&self) {
+        self.state.write().open_at_start.take_if(|open| !open.is_empty());
     }
 }

@@ -33,7 +33,7 @@ use thiserror::Error;
 
 pub(crate) use aborted::Trust;
 pub use file_state::FileState;
-pub(crate) use markers::MarkerScan;
+pub(crate) use markers::{MarkerScan, OpenTransactions};
 pub(crate) use neighbors::check_within;
 pub use read::{FoundTimestamp, Located, SegmentRange};
 pub use recover::{OnDisk, SegmentRecovery};
@@ -47,7 +47,6 @@ use crate::files::transaction_proof::LastBatch;
 use crate::files::{Stamp, failed_flush, load_whole, names, remove_if_there};
 use aborted::TransactionIndex;
 use index::SparseIndex;
-use markers::OpenTransactions;
 use ordered::Unchecked;
 use resume::ResumePositions;
 
@@ -84,7 +83,7 @@ impl PartitionDir {
     }
 
     /// Returns the producer snapshot at an offset, unless it is missing, unreadable or from another partition. Also returns whether a stamp
-    /// proves that it belongs to this partition.
+    /// proves that it follows from the batches of this partition.
     pub(crate) fn load_snapshot(&self, offset: i64) -> Option<(Vec<ProducerEntry>, bool)> {
         let bytes = load_whole(&*self.disk, &self.file(offset, names::PRODUCER_SNAPSHOT)).ok()??;
         let (entries, stamp) = producer_snapshot::decode_stamped(&bytes).ok()?;
@@ -177,7 +176,7 @@ struct State {
     last_batch: Option<LastBatch>,
     /// `None` if not known yet.
     open_at_start: Option<OpenTransactions>,
-    /// Apache Kafka has written the snapshot at the base offset, so reads need not load it again.
+    /// The snapshot at the base offset has no stamp, so reads need not load it again.
     has_unstamped_snapshot: bool,
     log_file: Option<Arc<dyn File>>,
     /// End of the last eviction from the page cache.

@@ -69,20 +69,6 @@ impl Segment {
         if hint.is_some_and(is_wrong) { self.scan_for(None, end_position, offset) } else { located }
     }
 
-    /// Returns the headers of the batches that overlap an offset range.
-    pub(crate) fn headers_in(&self, offsets: std::ops::Range<i64>) -> Result<Vec<BatchHeader>, SegmentError> {
-        let (size, mut headers) = (self.size(), Vec::new());
-        let Some(first) = self.locate(offsets.start, size)? else { return Ok(headers) };
-        let mut batches = Ordered::at_batch(self, first.position, first.header.base_offset, size)?.with_read_ahead();
-        // Do not read later headers, because they can be torn.
-        while headers.last().is_none_or(|last: &BatchHeader| last.next_offset() < offsets.end)
-            && let Some((_, header)) = batches.next()?.filter(|(_, header)| header.base_offset < offsets.end)
-        {
-            headers.push(header);
-        }
-        Ok(headers)
-    }
-
     /// Returns the leader epoch of the last batch, if it is in memory.
     pub(crate) fn known_last_epoch(&self) -> Option<i32> {
         let state = self.state.read();

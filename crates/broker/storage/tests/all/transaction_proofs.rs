@@ -206,8 +206,10 @@ fn the_files_of_another_partition_expose_no_record() {
     }
 }
 
+type Change = fn(&mut Vec<ProducerEntry>);
+
 /// Leaves the files as Apache Kafka writes them, with changed producer snapshots.
-fn remove_stamps(disk: &SimDisk, change: impl Fn(&mut Vec<ProducerEntry>)) {
+fn remove_stamps(disk: &SimDisk, change: Change) {
     damage_all(disk, names::TRANSACTION_PROOF, remove);
     for path in files(disk, names::PRODUCER_SNAPSHOT) {
         let mut entries = producer_snapshot::decode(&load(disk, &path)).expect("it is intact");
@@ -236,27 +238,44 @@ fn old_snapshots_that_kafka_wrote_for_another_partition_expose_no_record() {
     });
 }
 
+/// Appends 2,000 records without a producer.
+fn append_plain_records(running: &RunningLog) {
+    let rows = vec![(String::new(), None); 100];
+    (0..20).for_each(|_| running.append(&mut Default::default(), Compression::None, &rows));
+}
+
+/// Stops the log, and starts it with changed snapshots that have no stamp.
+fn restart_unstamped(disk: &SimDisk, running: RunningLog, closes: bool, change: Change) -> RunningLog {
+    append_plain_records(&running);
+    if closes { running.dir.close() } else { running.dir.checkpoint() }.expect("the disk works");
+    disk.kill();
+    drop(running);
+    remove_stamps(disk, change);
+    start(disk)
+}
+
+fn restart(disk: &SimDisk, running: RunningLog, closes: bool) -> RunningLog {
+    if closes {
+        running.dir.close().expect("the disk works");
+    }
+    disk.kill();
+    drop(running);
+    start(disk)
+}
+
+const WITHOUT_TRANSACTIONS: [Change; 2] =
+    [Vec::clear, |entries| entries.iter_mut().for_each(|entry| entry.current_txn_first_offset = -1)];
+
 #[test]
-fn the_last_snapshot_of_another_partition_hides_no_open_transaction() {
-    type Change = fn(&mut Vec<ProducerEntry>);
-    let foreign: [(Change, usize); 3] = [
-        (Vec::clear, 1),
-        (|entries| entries.iter_mut().for_each(|entry| entry.current_txn_first_offset = -1), 1),
-        // The transaction is not among the last batches.
-        (|entries| entries.iter_mut().for_each(|entry| entry.producer_id += 10), 2_000),
-    ];
-    for ((change, later_records), closes) in foreign.into_iter().flat_map(|it| [(it, false), (it, true)]) {
+fn a_transaction_that_a_snapshot_lacks_ends_the_reads_and_then_holds_the_last_stable_offset() {
+    for (change, closes) in WITHOUT_TRANSACTIONS.into_iter().flat_map(|it| [(it, false), (it, true)]) {
         scheduled(move |disk| {
-            let running = start_with_open_transaction(disk);
-            let rows = vec![(String::new(), None); later_records.min(100)];
-            for _ in (0..later_records).step_by(100) {
-                running.append(&mut Default::default(), Compression::None, &rows);
-            }
-            if closes { running.dir.close() } else { running.dir.checkpoint() }.unwrap();
-            disk.kill();
-            drop(running);
-            remove_stamps(disk, change);
-            let running = start(disk);
+            let running = restart_unstamped(disk, start_with_open_transaction(disk), closes, change);
+            assert_eq!(fetch(&running.log, 0, 1_000).unwrap(), (vec![0], 1));
+            wait_until("the transaction is found", || running.log.last_stable_offset() == 1);
+            // The next start needs no scan.
+            running.dir.checkpoint().unwrap();
+            let running = restart(disk, running, closes);
             assert_eq!(running.log.oldest_open_transaction().map(|open| open.producer_id), Some(3));
             append(&running.log, end_txn_marker(NOW_MS, 3, 0, false, 0));
             assert_eq!(fetch(&running.log, 1, 1).unwrap(), (vec![], 2));
@@ -265,21 +284,110 @@ fn the_last_snapshot_of_another_partition_hides_no_open_transaction() {
 }
 
 #[test]
-fn kafkas_own_snapshots_keep_their_producers_and_spare_the_scan_of_old_segments() {
+fn the_abort_of_a_transaction_that_a_snapshot_lacks_exposes_no_record() {
+    type Step = fn(&SimDisk, RunningLog) -> RunningLog;
+    let steps: [Step; 5] = [
+        |_, running| running,
+        |disk, running| restart(disk, running, true),
+        |disk, running| restart(disk, running, false),
+        |disk, running| {
+            append_plain_records(&running);
+            running.dir.checkpoint().unwrap();
+            restart(disk, running, false)
+        },
+        |_, running| {
+            let end = running.log.log_end_offset();
+            running.dir.checkpoint().unwrap();
+            append_plain_records(&running);
+            truncate(&running.log, end).unwrap();
+            running
+        },
+    ];
+    for (number, step) in steps.into_iter().enumerate() {
+        scheduled(move |disk| {
+            let running = restart_unstamped(disk, start_with_open_transaction(disk), true, Vec::clear);
+            append(&running.log, end_txn_marker(NOW_MS, 3, 0, false, 0));
+            let mut running = step(disk, running);
+            for _ in 0..2 {
+                assert_eq!(fetch(&running.log, 1, 1).unwrap(), (vec![], 2), "step {number}");
+                wait_until_proven(disk, &running);
+                aborted::check_hidden_records(&running.log, &format!("step {number}"));
+                running = restart(disk, running, true);
+            }
+        });
+    }
+}
+
+/// Reads and stores snapshots until the newest one has a stamp.
+fn wait_until_proven(disk: &SimDisk, running: &RunningLog) {
+    wait_until("the newest snapshot has a stamp", || {
+        fetch(&running.log, 0, 1).expect("the disk works");
+        running.dir.checkpoint().expect("the disk works");
+        let bytes = load(disk, files(disk, names::PRODUCER_SNAPSHOT).last().expect("there is a snapshot"));
+        bytes != producer_snapshot::encode(producer_snapshot::decode(&bytes).unwrap_or_default(), None)
+    });
+}
+
+#[test]
+fn a_transaction_that_only_a_snapshot_has_blocks_and_hides_no_committed_record() {
+    for aborts_next in [false, true] {
+        scheduled(move |disk| {
+            let running = start(disk);
+            fill(&running.log, 0..ROUNDS);
+            let running = restart_unstamped(disk, running, true, |entries| entries[0].current_txn_first_offset = 0);
+            if aborts_next {
+                append(&running.log, end_txn_marker(NOW_MS, 1, 0, false, 0));
+            }
+            wait_until("all records are stable", || running.log.last_stable_offset() == running.log.log_end_offset());
+            assert_eq!(fetch(&running.log, 0, 1).unwrap(), (vec![0], 1));
+            wait_until_proven(disk, &running);
+            aborted::check_hidden_records(&running.log, "with a proof");
+            aborted::check_hidden_records(&restart(disk, running, true).log, "after a start");
+        });
+    }
+}
+
+#[test]
+fn compaction_stops_at_a_transaction_that_a_snapshot_lacks() {
+    scheduled(|disk| {
+        let running = start(disk);
+        running.append(&mut Default::default(), Compression::None, &[("key".to_owned(), Some("committed".to_owned()))]);
+        let builder = BatchBuilder::new(0, Compression::None).producer(3, 0, 0).transactional();
+        append(&running.log, builder.append(NOW_MS, Some(b"key"), Some(b"aborted"), &[]).build());
+        let running = restart_unstamped(disk, running, true, Vec::clear);
+        running.clean_all();
+        append(&running.log, end_txn_marker(NOW_MS, 3, 0, false, 0));
+        assert!(!running.clean_all().is_empty());
+        let values = read_records(&running.log).into_iter().filter(|(_, key, _)| key == "key");
+        assert_eq!(values.map(|(.., value)| value).collect::<Vec<_>>(), [Some("committed".to_owned())]);
+    });
+}
+
+#[test]
+fn a_start_ignores_a_snapshot_that_names_the_batch_of_another_producer() {
+    scheduled(|disk| {
+        let running = start_with_open_transaction(disk);
+        let producers = running.log.producers();
+        let running = restart_unstamped(disk, running, true, |all| all.iter_mut().for_each(|it| it.producer_id += 10));
+        assert_eq!(running.log.producers(), producers);
+    });
+}
+
+#[test]
+fn kafkas_own_snapshots_keep_their_producers_and_neither_a_start_nor_new_records_need_old_segments() {
     scheduled(|disk| {
         let running = start(disk);
         fill(&running.log, 0..ROUNDS);
-        let rows = vec![(String::new(), None); 100];
-        (0..20).for_each(|_| running.append(&mut Default::default(), Compression::None, &rows));
+        append_plain_records(&running);
         let (producers, end) = (running.log.producers(), running.log.log_end_offset());
         running.dir.close().unwrap();
         remove_stamps(disk, |_| {});
         disk.fail_reads(files(disk, names::LOG)[0].to_str().unwrap(), ErrorKind::Other);
         let running = start(disk);
         assert_eq!(running.log.producers(), producers);
-        fetch(&running.log, end - 1, 1).unwrap();
-        wait_until("the last segment has a proof", || !files(disk, names::TRANSACTION_PROOF).is_empty());
-        assert!(running.dir.failure().is_none());
+        fill(&running.log, ROUNDS..ROUNDS + 1);
+        assert_eq!(fetch(&running.log, end, 1_000).unwrap(), (vec![end], end + 4));
+        running.dir.close().unwrap();
     });
 }
 

@@ -10,7 +10,7 @@ use storage::{AbortedTransaction, Log, OffsetSpec, ReadLimit, ReadRequest};
 
 use crate::log_dir_simulation::model::{Batch, Damaged, records_of};
 use crate::log_dir_simulation::partition::{Partition, now_ms};
-use crate::support::{aborted, bytes_of, header};
+use crate::support::{aborted, bytes_of, header, wait_until};
 
 /// The result of a read of the whole log.
 #[derive(Default)]
@@ -69,6 +69,11 @@ impl Partition {
         batches.last().map(|batch| header(batch).next_offset())
     }
 
+    /// Consumes from an offset on, and returns where the consumer stops.
+    fn consume_all(&self, log: &Log, from: i64) -> i64 {
+        std::iter::successors(Some(from), |offset| self.consume(log, *offset)).last().unwrap_or(from)
+    }
+
     /// Checks that no append has failed although the log has acknowledged a later one.
     pub fn check_outcomes(&self) {
         let failed = self.model.batches.iter().find(|batch| batch.outcome.get() == Some(&false));
@@ -110,11 +115,11 @@ impl Partition {
         // The start has repaired the damaged batches that are readable.
         let is_readable = |offset| found.batches.iter().any(|batch| header(batch).base_offset == offset);
         self.model.damaged.retain(|damaged| !is_readable(damaged.base_offset));
-        let consumed = std::iter::successors(Some(start), |offset| self.consume(log, *offset)).last();
+        let consumed = self.consume_all(log, start);
         self.check_epochs(log, &found);
         if self.model.damaged.is_empty() {
             aborted::check_hidden_records(log, &self.id.to_string());
-            self.check_stable_offset(log, &found, consumed.unwrap_or(start));
+            self.check_stable_offset(log, &found, consumed);
             self.check_producers(log, &found);
             self.check_timestamps(log, &found);
         }
@@ -203,9 +208,14 @@ impl Partition {
         let outcomes = aborted::outcomes(committed().map(|batch| &batch.bytes));
         let mut transactional = committed().map(|batch| batch.header).filter(|header| header.is_transactional());
         let open = transactional.find(|header| !header.is_control() && !outcomes.contains_key(&header.base_offset));
-        let stable = consumed..open.map_or(end, |header| header.base_offset);
-        let skipped = found.batches.iter().map(|batch| header(batch).base_offset).find(|at| stable.contains(at));
-        assert_eq!(skipped, None, "{}: a consumer does not receive this stable batch", self.id);
+        let stable_end = open.map_or(end, |header| header.base_offset);
+        let bases = || found.batches.iter().map(|batch| header(batch).base_offset);
+        let skipped = |consumed| bases().find(|at| (consumed..stable_end).contains(at));
+        if self.model.has_foreign_snapshots {
+            wait_until("a scan ends the wrong transactions", || skipped(self.consume_all(log, consumed)).is_none());
+        } else {
+            assert_eq!(skipped(consumed), None, "{}: a consumer does not receive this stable batch", self.id);
+        }
     }
 
     /// Checks the sequence numbers, with which the log recognizes duplicates.

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use host::sim::{SeededRandom, SimDisk};
 use host::{Disk, OpenMode};
 use protocol::records::Batches;
-use storage::files::{leader_epochs, names, offset_checkpoint, partition_metadata, remove_if_there};
+use storage::files::{leader_epochs, names, offset_checkpoint, partition_metadata, producer_snapshot, remove_if_there};
 
 use crate::log_dir_simulation::model::Damaged;
 use crate::log_dir_simulation::partition::Partition;
@@ -23,6 +23,8 @@ const PLACE: [Range<u64>; 3] = [0..12, 16..17, 23..27];
 pub enum Damage {
     /// An index or a producer snapshot is removed, is shortened, or has a flipped bit.
     Index,
+    /// The producer snapshots lose their stamps, and list wrong transactions, like those of another partition of Apache Kafka.
+    Snapshots,
     /// A flipped bit in a checkpoint or in the leader epochs.
     Checkpoint,
     /// The file with the recovery points is removed.
@@ -43,6 +45,7 @@ impl Damage {
         // Without a recovery point, a flipped offset can look like a gap of compaction, as `docs/known-issues.md` says.
         let has_intact_batches = !damages.contains(&Damage::Batch) && !damages.contains(&Damage::BatchHeader);
         damages.extend((has_intact_batches && random.one_in(2)).then_some(Damage::RecoveryPoints));
+        damages.extend((has_intact_batches && damages.contains(&Damage::Index)).then_some(Damage::Snapshots));
         damages
     }
 
@@ -52,6 +55,10 @@ impl Damage {
         let flip = |path_part: &str| disk.flip_flushed_bit(path_part, random).map(|(path, _)| path);
         match self {
             Damage::Index => _ = damage_index(disk, &dir, random),
+            Damage::Snapshots => {
+                replace_snapshots(disk, &dir, random);
+                partition.model.has_foreign_snapshots = true;
+            }
             Damage::Checkpoint if random.one_in(3) => {
                 partition.model.has_damaged_epochs |= flip(&format!("{dir}/{}", leader_epochs::NAME)).is_some();
             }
@@ -103,6 +110,19 @@ fn damage_index(disk: &SimDisk, dir: &str, random: &SeededRandom) -> Option<()> 
         "removed" => disk.remove_file(&path).ok(),
         "shortened" => file.set_len(len).and_then(|()| file.sync_data()).ok(),
         _ => disk.flip_bit(&path, 8 * len + random.below(8)).ok(),
+    }
+}
+
+/// Removes the stamps, and ends or begins some transactions.
+fn replace_snapshots(disk: &SimDisk, dir: &str, random: &SeededRandom) {
+    tracing::info!(dir, "the producer snapshots are replaced");
+    for path in disk.files(&format!("{dir}/0")).iter().filter(|path| has_suffix(path, names::PRODUCER_SNAPSHOT)) {
+        let Ok(mut entries) = producer_snapshot::decode(&content_of(disk, path)) else { continue };
+        for entry in entries.iter_mut().filter(|_| random.one_in(2)) {
+            let is_open = entry.current_txn_first_offset >= 0;
+            entry.current_txn_first_offset = if is_open { -1 } else { entry.last_offset };
+        }
+        producer_snapshot::store(disk, path, entries).expect("the disk works");
     }
 }
 
