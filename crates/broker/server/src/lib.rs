@@ -20,6 +20,8 @@
 //!
 //! To follow a request, read `network::connection`, then `api`, then a handler such as `api::records::produce`.
 
+#![warn(clippy::missing_errors_doc)]
+
 pub mod coordinators;
 pub mod monitoring;
 pub mod network;

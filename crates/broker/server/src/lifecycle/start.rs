@@ -42,6 +42,10 @@ impl Server {
     /// Starts a node on formatted log directories. When this returns, a broker serves clients and a controller has the current metadata.
     ///
     /// Waits for a majority of the controllers without a time limit, so start the nodes of a cluster concurrently.
+    ///
+    /// # Errors
+    /// The first step that fails: the security settings, the log directories, a listener, the metadata log or the registration. A port
+    /// conflict leaves the logs untouched.
     pub async fn start(
         host: Host,
         sockets: Arc<dyn Sockets>,

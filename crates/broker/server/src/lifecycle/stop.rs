@@ -15,6 +15,10 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Server {
     /// Shuts down cleanly: hands leaderships to other nodes, finishes pending requests, and writes all batches to segment files.
+    ///
+    /// # Errors
+    /// The error of the first log directory that cannot close. The others are closed anyway, and the next start recovers this one as after
+    /// a crash. A directory that has failed before is no error.
     pub async fn stop(mut self) -> Result<(), StorageError> {
         self.status.advance(Stage::Stopping);
         self.stop_broker().await;

@@ -259,6 +259,9 @@ pub trait Service: Send + Sync + 'static {
     type Ticket: Send + 'static;
 
     /// Returns the memory that a request can need beside its frame. The request starts when the budget for results has it.
+    ///
+    /// # Errors
+    /// The reason to close the connection. The request does not start then.
     fn estimate(&self, _peer: &Peer, _frame: &Bytes) -> Result<usize, CloseReason> {
         Ok(0)
     }
@@ -280,7 +283,10 @@ pub trait Service: Send + Sync + 'static {
         None
     }
 
-    /// Called for each accepted connection before its admission. An error closes the connection after that delay.
+    /// Called for each accepted connection before its admission.
+    ///
+    /// # Errors
+    /// The delay after which the listener closes the connection.
     fn admit_connection(&self, _listener: usize, _address: IpAddr) -> Result<(), Duration> {
         Ok(())
     }

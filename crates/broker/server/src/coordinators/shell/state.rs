@@ -22,6 +22,9 @@ pub trait CoordinatorState:
     const TOPIC: &str;
 
     /// Encodes the records of a decision. `now_ms` is the time in milliseconds since 1970.
+    ///
+    /// # Errors
+    /// If one record cannot be encoded. None of the records is appended then.
     fn to_batches(&self, records: &[Self::Record], now_ms: i64) -> Result<Vec<Bytes>, EncodeError>;
 
     /// Applies `max.message.bytes` of the topic.

@@ -174,6 +174,9 @@ impl Inspector {
     /// Checks a name and a password. Failures are delayed, logged and counted like those of Kafka clients.
     ///
     /// An unknown name and a wrong password have the same result and duration. A repeated success takes microseconds.
+    ///
+    /// # Errors
+    /// Only [`LoginError::Rejected`] counts as a wrong guess of this address. The other errors say nothing about the password.
     pub async fn log_in(&self, name: &str, password: Secret, address: SocketAddr) -> Result<Credential, LoginError> {
         let wait_ms = self.0.password_checks.failures.lock().wait_ms(address.ip(), name, self.0.host.clock.uptime_ms());
         if let Some(wait_ms) = wait_ms {

@@ -27,7 +27,10 @@ pub enum NoLogin {
 }
 
 impl LoginMode {
-    /// Returns the mode for an HTTP listener. Fails if `yeoul.console.listener.name` is not a listener for clients.
+    /// Returns the mode for an HTTP listener.
+    ///
+    /// # Errors
+    /// If `yeoul.console.listener.name` is not a listener for clients.
     pub fn of(config: &BrokerConfig, is_loopback: bool) -> Result<LoginMode, ConfigError> {
         Ok(match console_listener(config)? {
             Some(listener) if accepts_passwords(config, listener) => {

@@ -66,11 +66,18 @@ impl Inspector {
     ///
     /// Produce, Fetch, OffsetCommit and OffsetFetch use the last version that names topics. Other requests use the last stable version.
     /// Produce needs `acks` other than 0. The records of a Fetch response are in memory.
+    ///
+    /// # Errors
+    /// [`SendError::NotServing`] before it sends anything. After [`SendError::Unanswered`], the request may have taken effect.
+    /// [`SendError::Rejected`] if the broker does not accept the request, or its response is invalid. Error codes are in the response.
     pub async fn send<R: Request>(&self, viewer: &Viewer, node_id: i32, request: &R) -> Result<R::Response, SendError> {
         self.send_within(viewer, node_id, request, TIMEOUT).await
     }
 
     /// Like [`send`](Inspector::send), with another time limit.
+    ///
+    /// # Errors
+    /// Those of [`send`](Inspector::send).
     pub async fn send_within<R: Request>(
         &self,
         viewer: &Viewer,
@@ -89,6 +96,9 @@ impl Inspector {
     /// Sends a request to the leader of a partition. Repeats it for up to 2 s while the response reports another leader.
     ///
     /// A Produce request should contain only this partition. For an unknown partition, this broker responds with Kafka's error.
+    ///
+    /// # Errors
+    /// [`SendError::NoLeader`] at once if the partition is offline, or those of [`send`](Inspector::send), which it does not retry.
     pub async fn send_to_leader<R: Request>(
         &self,
         viewer: &Viewer,
@@ -112,6 +122,9 @@ impl Inspector {
     }
 
     /// Sends a request to the coordinator of a group. Repeats it for up to 2 s while the coordinator moves or loads.
+    ///
+    /// # Errors
+    /// [`SendError::NoCoordinator`], or those of [`send`](Inspector::send), which it does not retry.
     pub async fn send_to_coordinator<R: Request>(
         &self,
         viewer: &Viewer,
