@@ -75,11 +75,6 @@ pub struct Credential {
 }
 
 impl Credential {
-    /// Returns the user.
-    pub fn principal(&self) -> &Principal {
-        &self.principal
-    }
-
     /// Returns the user as the sender of a request from this address.
     pub fn viewer(&self, address: SocketAddr) -> Viewer {
         Viewer { principal: self.principal.clone(), address }

@@ -95,11 +95,6 @@ impl Permissions {
     pub fn is_restricted(&self) -> bool {
         self.0.as_ref().is_none_or(Access::is_restricted)
     }
-
-    /// Returns a number that changes when the ACLs of a restricted viewer change.
-    pub fn fingerprint(&self) -> u128 {
-        self.0.as_ref().map_or(u128::MAX, Access::fingerprint)
-    }
 }
 
 /// The console's access to a node, from its start to its shutdown. Clones are cheap.
@@ -212,11 +207,6 @@ impl Inspector {
     /// Returns the current permissions of a viewer. Use one result for all rows of a page.
     pub fn permissions(&self, viewer: &Viewer) -> Permissions {
         Permissions(self.broker().map(|broker| broker.access(&viewer.peer(&broker), ApiKey::METADATA)))
-    }
-
-    /// Performs a single check of [`Permissions::allows`].
-    pub fn allows(&self, viewer: &Viewer, operation: Operation, resource: ResourceType, name: &str) -> bool {
-        self.permissions(viewer).allows(operation, resource, name)
     }
 
     /// Returns the last 1,000 changes in the cluster, without those of resources that the viewer may not describe.
