@@ -6,6 +6,7 @@ use axum::body::{Body, HttpBody};
 use axum::extract::Request;
 use axum::http::header;
 use bytes::Bytes;
+use server::monitoring::http::BODY_BYTES_MAX;
 use server::monitoring::inspection::{BASIC_CHALLENGE, HttpPeer, LoginMode, NoLogin, State};
 use subtle::ConstantTimeEq;
 
@@ -16,8 +17,6 @@ use crate::routes::{Access, Route, has_body, malformed};
 use crate::safety::{has_media_type, is_cross_origin, is_embedded, protect};
 use crate::{assets, login};
 
-/// The largest body. A form can need three bytes for each byte of a message.
-const BODY_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// The largest body of a request without a login.
 const PUBLIC_BODY_BYTES_MAX: usize = 64 * 1024;
 

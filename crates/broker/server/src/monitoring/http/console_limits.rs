@@ -32,8 +32,8 @@ const REQUESTS_MAX: usize = CONNECTIONS_MAX * 3 / 4;
 const UPLOADS_MAX: usize = REQUESTS_MAX * 3 / 4;
 /// The share of a single address, which leaves places for the logins of other addresses.
 const UPLOADS_PER_ADDRESS_MAX: usize = REQUESTS_MAX / 2;
-/// The largest body, in bytes. A form triples a message of 1 MiB at worst.
-const BODY_BYTES_MAX: usize = 4 << 20;
+/// The largest body of a request to the console, in bytes. A form triples a message of 1 MiB at worst.
+pub const BODY_BYTES_MAX: usize = 4 << 20;
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The limit for the responses that clients have not received yet, in MiB. A response below 1 MiB does not count.
 const UNSENT_MIB_MAX: usize = 128;

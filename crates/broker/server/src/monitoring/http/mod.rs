@@ -15,6 +15,7 @@ mod routes;
 mod serve;
 mod start;
 
+pub use console_limits::BODY_BYTES_MAX;
 pub(crate) use serve::HttpListener;
 pub(crate) use start::start;
 pub use start::{Console, DEFAULT_PORT, configured_address, url};
