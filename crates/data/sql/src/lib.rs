@@ -2,6 +2,14 @@
 //!
 //! The caller reads records, and writes them to files as lines of JSON. DuckDB gets a view for each topic. `docs/decisions/sql.md`
 //! explains why.
+//!
+//! # A query
+//!
+//! 1. `query` (pure) finds the topics in the query. The caller fetches their committed records, in the steps of `window` (pure).
+//! 2. `rows` (pure) turns each record into a line of JSON, and widens the column types. The lines go to temporary files without names.
+//! 3. `yeoul sql` starts the user's DuckDB with the views.
+//! 4. The console takes the same steps with the viewer's permissions. There, `sandbox` locks DuckDB, and `confinement` confines its
+//!    process.
 
 mod columns;
 pub mod confinement;

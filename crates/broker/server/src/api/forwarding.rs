@@ -1,4 +1,10 @@
 //! The admin requests that only the active controller decides. Other brokers forward them in an envelope (KIP-590).
+//!
+//! 1. On the active controller, the crate `controller` turns the request into metadata records, based on the image with all previous
+//!    changes.
+//! 2. `quorum` appends the records to `__cluster_metadata-0`. Changes that arrive together share a flush. When `kraft` has committed them,
+//!    `quorum` applies them to the image.
+//! 3. `lifecycle::publisher` updates the logs and settings, and the broker sends the response.
 
 use std::sync::Arc;
 

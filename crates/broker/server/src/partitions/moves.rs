@@ -2,7 +2,7 @@
 //!
 //! A thread copies the records below the high watermark, about 1 MiB at a time. When the copy has nearly caught up, the thread blocks appends to the
 //! original, copies the rest, and reports the new directory to the controller. This commits the move: the publisher
-//! then replaces the original with the copy, at once or after a crash.
+//! then replaces the original with the copy, at once or after a crash. A truncation of the original also reaches the copy.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

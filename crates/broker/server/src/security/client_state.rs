@@ -1,4 +1,8 @@
 //! Limits the memory of the tables that clients fill. [`quota::Ledger`] contains the rules, and `docs/client-state.md` explains them.
+//!
+//! 1. The ledger computes the room of a principal in a table, such as groups or sessions.
+//! 2. A coordinator receives this room before a request, and checks it before it enlarges its state. Loading checks nothing.
+//! 3. Each entry has a lease for its estimated size. Dropping the lease frees the bytes.
 
 use std::net::IpAddr;
 use std::sync::Arc;

@@ -8,6 +8,19 @@
 //! | `quotas`, `client_state` | limit the rates of a client, and the memory of its groups, producers, sessions and tokens |
 //! | [`audit`] | the audit trail |
 //! | `preflight` | checks the settings of TLS and SASL without a start |
+//!
+//! # A login
+//!
+//! 1. On a secured listener, `network::gate` runs the TLS handshake and then the SASL login, with one deadline for both.
+//! 2. `sasl::server::Session` (pure) decides each step. The resulting principal stays the same for the whole connection.
+//! 3. `access` checks each request against the ACLs in the metadata image. A forwarded request carries the client's principal.
+//!
+//! # Quotas and the audit trail
+//!
+//! 1. If a quota applies to the client, `api::throttling` charges the request and puts the throttle time into the response. The connection
+//!    then starts no request for that time.
+//! 2. For an API in the table of `api::auditing`, the broker queues the bytes of request and response. The thread of `audit` turns them
+//!    into lines.
 
 pub(crate) mod access;
 pub mod audit;

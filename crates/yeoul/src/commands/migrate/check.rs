@@ -1,7 +1,8 @@
 //! `yeoul migrate check`: says whether a cluster can move, and names each hindrance with its remedy.
 //!
 //! `survey` and `sampling` collect the `facts` with requests that change nothing. The other modules are pure rules. Wherever the server has
-//! its own check, they call it, so that the verdict follows the server.
+//! its own check, they call it, so that the verdict follows the server: `BrokerConfig::new` and `server::security_errors` judge the
+//! settings of each node. The other rules find the values that Yeoul accepts but does not follow, and the states in which no node may stop.
 
 mod described;
 mod facts;

@@ -1,4 +1,11 @@
 //! Fetch (KIP-227, KIP-320, KIP-392, KIP-516, KIP-951): responds when enough records are available or the maximum wait time has passed.
+//!
+//! 1. The fetch session determines the partitions, and skips those that are idle. A consumer reads the others up to the high watermark.
+//! 2. New records come from the tail. Older records come from segment files. `sendfile` sends them if they are in the page cache.
+//! 3. Otherwise `network::cold` reads them with large direct reads, ahead of the socket. While the journal writes, these reads are smaller
+//!    and take turns with it.
+//! 4. If there are fewer bytes than the client requested, the request waits (`delayed`). New records only add to its sum of bytes. When
+//!    there are enough, the broker reads the partitions again.
 
 use std::io;
 use std::sync::Arc;

@@ -1,5 +1,12 @@
 //! Produce (KIP-98, KIP-219, KIP-467, KIP-516): appends each batch to its log, and responds after the flush. With acks=all,
 //! it also waits for the flush of all in-sync followers.
+//!
+//! 1. `network::connection` reads a frame, and charges it and its estimated results to the client's share in a `network::pool`.
+//! 2. `rules` checks the permissions and finds the log of each partition. A batch of a transaction may first wait for its coordinator
+//!    (`transaction`).
+//! 3. `storage::Log::append` checks each batch, writes its offset and leader epoch into it, and passes it to the disk. While the journal is
+//!    busy or the log moves to another directory, the batch waits.
+//! 4. `log_dirs::acknowledgements` wakes the request after the flush. With acks=all, it then waits for the high watermark.
 
 mod late_retry;
 mod records;

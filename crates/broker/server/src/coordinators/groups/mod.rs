@@ -1,4 +1,14 @@
 //! The group coordinators of this broker.
+//!
+//! # A heartbeat
+//!
+//! 1. The runtime of the group's `__consumer_offsets` partition receives the request.
+//! 2. If the state does not change, the broker responds at once. Otherwise it responds after the records with the change are durable.
+//! 3. In a consumer group (KIP-848), the heartbeat also runs the assignor if that is due, and moves the member one step towards its target.
+//!    In a streams group (KIP-1071), it does the same with tasks. Its reply lists missing internal topics, which the broker creates.
+//! 4. `notices` logs and counts the cause of each rebalance. `resolver` matches regular expressions in the background.
+//! 5. In a share group (KIP-932), the heartbeat lists new partitions as initializing. `share_state` creates their state in the share
+//!    coordinators, and reports the outcome. A later heartbeat assigns them.
 
 pub(crate) mod group_replicas;
 pub(crate) mod share_offsets;

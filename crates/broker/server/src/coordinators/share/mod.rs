@@ -1,4 +1,12 @@
 //! Share groups (KIP-932) outside of the group coordinator.
+//!
+//! # A share fetch
+//!
+//! 1. `share_partition::Sessions` (pure) checks the epoch and orders the partitions. `share_partition::SharePartition` (pure) applies the
+//!    acknowledgements.
+//! 2. Each partition of a group has a task, its `driver`. It stores all changes since its last write, and expires locks.
+//! 3. Meanwhile the fetch reads a `window` of batches into memory, and locks records in it.
+//! 4. The broker responds when the acknowledgements are stored. The response contains only the batches with locked records.
 
 pub(crate) mod coordinators;
 pub(crate) mod dead_letters;

@@ -1,4 +1,10 @@
 //! The transaction coordinators of this broker. `docs/decisions/transactions.md` explains their design.
+//!
+//! # A transaction
+//!
+//! 1. Before the first batch for a partition, its leader asks the coordinator to add or verify the partition (`verification`).
+//! 2. On EndTxn, the coordinator stores the outcome in `__transaction_state`. It responds when that record is committed.
+//! 3. The broker delivers a marker to each partition. When all markers are committed, the coordinator completes the transaction.
 
 pub(crate) mod add_partitions;
 pub(crate) mod describe;

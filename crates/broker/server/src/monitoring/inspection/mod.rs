@@ -2,6 +2,10 @@
 //!
 //! The console reads the metadata and the sample directly, and filters them with [`Permissions`]. Everything else is a Kafka request that
 //! [`Inspector::send`] passes to the normal handlers. ACLs, quotas and the audit trail therefore apply as to any other client.
+//!
+//! 1. `send` encodes the request, and `api::inspect` runs it with the viewer's principal and address.
+//! 2. For another broker, the request travels in the private request Inspect. That broker accepts it only from a registered broker.
+//! 3. `monitoring::changes` notes the author of each successful change.
 
 mod failures;
 mod login;

@@ -1,7 +1,10 @@
 //! Takes the console's sample: every minute, and every 5 seconds while somebody looks.
 //!
-//! A single task asks each broker for a reading, merges the readings, and asks the leaders for the timestamps of the groups' next messages.
-//! Crate `sample` has the rules. See `docs/decisions/console-sample.md`.
+//! 1. A single task asks each broker for its counters, offsets, groups and disks. It waits at most a second.
+//! 2. `diagnostics::Merger` (pure) derives rates and lag. The leaders look up the timestamps of the groups' next messages.
+//! 3. Each page restricts the newest sample to the ACLs of its viewer.
+//!
+//! See `docs/decisions/console-sample.md`.
 
 mod groups;
 mod layout;

@@ -11,6 +11,13 @@
 //! | `withdrawals` | a task that leaves the ISR while the disk is full |
 //!
 //! A partition with a single replica uses none of this: its high watermark follows the disk.
+//!
+//! # The way of a record
+//!
+//! 1. The publisher gives each log its role. A partition with several replicas gets a `replica::Replica` (pure) on each of its brokers.
+//! 2. The follower's `fetcher` appends the record and waits for the flush. A `replica::Quota` can limit the rate of replicas that catch up.
+//! 3. The offset in its next fetch tells the leader that the record is on disk. The leader raises the high watermark, and answers acks=all.
+//! 4. If a follower falls behind or catches up, the leader proposes a new ISR to the active controller, with AlterPartition.
 
 mod fetch_plan;
 mod fetcher;
