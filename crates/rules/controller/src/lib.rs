@@ -42,7 +42,7 @@
 //! A cluster must not call them, because they do not end the leader epochs of the previous process.
 //!
 //! # Tests
-//! `tests/apache_kafka` replays a recording of Apache Kafka's controller, and lists the intended differences. `tests/brokers` has scenarios
+//! `tests/all/apache_kafka` replays a recording of Apache Kafka's controller, and lists the intended differences. `tests/all/brokers` has scenarios
 //! and random schedules with the invariants of KIP-966.
 
 #![warn(clippy::missing_errors_doc)]

@@ -50,7 +50,7 @@
 //! the difference if it was offline during the election. Apache Kafka logs a warning and truncates, and so should the shell.
 //!
 //! # Tests
-//! `tests/cluster` runs replicas with a simulated network, controller and logs: all schedules of a tiny cluster, and random schedules with
+//! `tests/all/cluster` runs replicas with a simulated network, controller and logs: all schedules of a tiny cluster, and random schedules with
 //! faults (3,000 a second on one core in a debug build).
 
 #![warn(clippy::missing_errors_doc)]

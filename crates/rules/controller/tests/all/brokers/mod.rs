@@ -1,4 +1,4 @@
-//! Tests the active controller with several brokers. `tests/apache_kafka` covers the errors of each request.
+//! Tests the active controller with several brokers. `apache_kafka` covers the errors of each request.
 
 mod invariants;
 mod lifecycle;
