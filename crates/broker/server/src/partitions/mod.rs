@@ -20,7 +20,7 @@ use std::sync::Arc;
 use fetch_sessions::FetchSessions;
 use moves::Moves;
 use replication::Replicas;
-pub(crate) use served::{IsrChanges, Partition, ServedPartitions};
+pub(crate) use served::{IsrChanges, Partition, PartitionRead, ServedPartitions};
 
 use crate::node::Node;
 use crate::security::client_state::ClientState;

@@ -7,7 +7,7 @@ use host::HashMap;
 use host::threads::{Mutex, RwLock};
 use protocol::{ErrorCode, Uuid};
 use replica::Replica;
-use storage::{Log, LogDir};
+use storage::{AbortedTransaction, Log, LogDir, LogSlice, ReadLimit, ReadRequest};
 use tokio::time::Instant;
 
 use crate::log_dirs::acknowledgements::Acknowledgements;
@@ -37,6 +37,13 @@ pub(crate) struct Partition {
     pub(crate) meter: Arc<PartitionMeter>,
 }
 
+/// The result of [`Partition::read`].
+pub(crate) struct PartitionRead {
+    pub(crate) slice: LogSlice,
+    /// The aborted transactions of the batches. `None` unless the reader sees only committed records.
+    pub(crate) aborted: Option<Vec<AbortedTransaction>>,
+}
+
 impl Partition {
     /// Checks a request against the rules of the replication. A single replica passes all checks.
     pub(crate) fn check(&self, check: impl FnOnce(&Replica) -> Result<(), ErrorCode>) -> Result<(), ErrorCode> {
@@ -52,6 +59,20 @@ impl Partition {
     pub(crate) fn check_readable(&self) -> Result<(), ErrorCode> {
         let is_readable = self.replica.as_ref().map_or(self.leads, |replica| replica.is_readable(self.leader_epoch));
         is_readable.then_some(()).ok_or(ErrorCode::NotLeaderOrFollower)
+    }
+
+    /// Reads records for Fetch and ShareFetch. Waits for the disk if the offset [is cold](Log::is_cold).
+    ///
+    /// # Errors
+    /// The error of [`check_readable`](Partition::check_readable), or else that of the log.
+    pub(crate) fn read(&self, request: ReadRequest) -> Result<PartitionRead, ErrorCode> {
+        let read = match request.up_to {
+            ReadLimit::LastStable => self.log.read_with_aborted(request).map(|(slice, aborted)| (slice, Some(aborted))),
+            _ => self.log.read(request).map(|slice| (slice, None)),
+        };
+        // Check after the read, because a truncation by the next leader can overtake it.
+        self.check_readable()?;
+        read.map(|(slice, aborted)| PartitionRead { slice, aborted }).map_err(|error| error.code())
     }
 
     /// Whether acks=all requests are accepted.

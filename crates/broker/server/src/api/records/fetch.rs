@@ -28,11 +28,11 @@ use crate::Broker;
 use crate::api::{Call, Handle, new_leaders};
 use crate::meters::{Counted, Reader, SliceReads};
 use crate::network::{Done, FileSlice, ReadObserver, Started};
-use crate::partitions::Partition;
 use crate::partitions::fetch_sessions::{
     Changes, Owner, PartitionKey, Plan, RequestedPartition, SentPartition, Subscription, TopicKey, follower_id,
     remembered_bytes,
 };
+use crate::partitions::{Partition, PartitionRead};
 use crate::security::access::Access;
 
 mod delayed;
@@ -552,19 +552,15 @@ fn read_all(targets: &[Target], mut bounds: Bounds) -> Reading {
 
 fn read_one(target: &Target, bounds: Bounds, bytes_before: usize) -> Result<Read, ErrorCode> {
     let partition = target.partition.as_ref().map_err(|error| *error)?;
-    let read = read_log(&partition.log, target, bounds, bytes_before);
-    // Check after the read, because a truncation by the next leader can overtake it.
-    partition.check_readable().and(read)
-}
-
-fn read_log(log: &Log, target: &Target, bounds: Bounds, bytes_before: usize) -> Result<Read, ErrorCode> {
     let RequestedPartition { fetch_offset: offset, bytes_max, last_fetched_epoch, .. } = target.requested;
     let left = bounds.bytes_max.saturating_sub(bytes_before);
     let diverging = match target.diverging {
         Some(EpochEnd { epoch, end_offset }) => Some(EpochEndOffset { epoch, end_offset }),
         // The rules of the replica have already checked a follower's position.
         None if bounds.up_to == ReadLimit::Acknowledged => None,
-        None => diverging(log, last_fetched_epoch, offset)?,
+        // The log of a former leader says nothing about the reader's epoch.
+        None => diverging(&partition.log, last_fetched_epoch, offset)
+            .or_else(|error| partition.check_readable().and(Err(error)))?,
     };
     // A diverging reader must truncate first, and a redirected consumer reads from the follower.
     let needs_records = diverging.is_none() && target.preferred_replica.is_none() && !target.is_withheld;
@@ -573,12 +569,8 @@ fn read_log(log: &Log, target: &Target, bounds: Bounds, bytes_before: usize) -> 
     // The first batch is always returned as a whole, so that readers with small limits make progress.
     let min_one_batch = bytes_before == 0 && needs_records;
     let request = ReadRequest { offset, max_bytes, min_one_batch, up_to: bounds.up_to };
-    let (slice, aborted) = if bounds.up_to == ReadLimit::LastStable {
-        let (slice, aborted) = log.read_with_aborted(request).map_err(|error| error.code())?;
-        (slice, Some(aborted.iter().map(aborted_transaction).collect()))
-    } else {
-        (log.read(request).map_err(|error| error.code())?, None)
-    };
+    let PartitionRead { slice, aborted } = partition.read(request)?;
+    let aborted = aborted.map(|aborted| aborted.iter().map(aborted_transaction).collect());
     Ok(Read { slice, aborted, diverging, preferred_replica: target.preferred_replica })
 }
 

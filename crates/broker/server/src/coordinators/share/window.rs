@@ -8,12 +8,12 @@ use bytes::Bytes;
 use protocol::ErrorCode;
 use protocol::records::{BatchHeader, Batches};
 use share_partition::{Acquired, LogBatch};
-use storage::{AbortedTransaction, Log, LogSlice, ReadError, ReadLimit, ReadRequest, SliceData};
+use storage::{AbortedTransaction, Log, ReadLimit, ReadRequest, SliceData};
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::Broker;
 use crate::network::FileSlice;
-use crate::partitions::Partition;
+use crate::partitions::{Partition, PartitionRead};
 
 /// The size of a window that the partition can keep.
 const KEPT_BYTES: usize = 1024 * 1024;
@@ -43,19 +43,22 @@ impl Window {
     /// Reads from the batch that contains `offset`. Batches in the tail are not copied.
     pub(super) async fn read(
         broker: &Broker,
-        partition: &Partition,
+        partition: &Arc<Partition>,
         offset: i64,
         up_to: ReadLimit,
         can_keep: bool,
     ) -> Result<Window, ErrorCode> {
         let max_bytes = if can_keep { KEPT_BYTES } else { SINGLE_USE_BYTES };
-        let (slice, mut aborted) =
-            locate(&partition.log, ReadRequest { offset, max_bytes, min_one_batch: true, up_to }).await?;
+        let PartitionRead { slice, aborted } =
+            locate(partition, ReadRequest { offset, max_bytes, min_one_batch: true, up_to }).await?;
         let is_newest = matches!(slice.data, SliceData::Memory(_)) && slice.end_offset() >= Some(slice.readable_end);
         let is_from_file = matches!(slice.data, SliceData::File { .. });
         let pieces = load(broker, &partition.log, slice.data).await?;
-        // A truncation by the next leader can overtake the read.
-        partition.check_readable()?;
+        if is_from_file {
+            // A truncation by the next leader can also overtake the load of the bytes.
+            partition.check_readable()?;
+        }
+        let mut aborted = aborted.unwrap_or_default();
         aborted.sort_unstable_by_key(|entry| (entry.producer_id, entry.first_offset));
         let mut window = Window {
             read_offset: offset,
@@ -146,15 +149,13 @@ impl KeptWindow {
     }
 }
 
-async fn locate(log: &Arc<Log>, request: ReadRequest) -> Result<(LogSlice, Vec<AbortedTransaction>), ErrorCode> {
-    let (is_cold, log) = (log.is_cold(request.offset), Arc::clone(log));
-    let read = move || match request.up_to {
-        ReadLimit::LastStable => log.read_with_aborted(request),
-        _ => log.read(request).map(|slice| (slice, Vec::new())),
-    };
-    let found =
-        if is_cold { quorum::spawn_blocking(read).await.map_err(|_| ErrorCode::UnknownServerError)? } else { read() };
-    found.map_err(|error: ReadError| error.code())
+/// Finds the batches, on a blocking thread if the disk may be needed.
+async fn locate(partition: &Arc<Partition>, request: ReadRequest) -> Result<PartitionRead, ErrorCode> {
+    if !partition.log.is_cold(request.offset) {
+        return partition.read(request);
+    }
+    let partition = Arc::clone(partition);
+    quorum::spawn_blocking(move || partition.read(request)).await.map_err(|_| ErrorCode::UnknownServerError)?
 }
 
 async fn load(broker: &Broker, log: &Log, data: SliceData) -> Result<Vec<Bytes>, ErrorCode> {
