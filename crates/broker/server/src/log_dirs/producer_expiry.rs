@@ -22,7 +22,7 @@ async fn run(node: Weak<Node>, log_dirs: Weak<LogDirs>) {
             _ = stopping.wait_for(|stopping| *stopping) => return,
         }
         if let Some((node, log_dirs)) = node.upgrade().zip(log_dirs.upgrade()) {
-            expire(&node, &log_dirs);
+            let _ = quorum::spawn_blocking(move || expire(&node, &log_dirs)).await;
         }
     }
 }

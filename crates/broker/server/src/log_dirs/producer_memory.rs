@@ -131,7 +131,8 @@ pub(crate) fn start(node: &Arc<Node>, log_dirs: &Arc<LogDirs>) {
         while timeout(RECOUNT_PAUSE, stopping.wait_for(|stopping| *stopping)).await.is_err()
             && let Some((node, log_dirs)) = node.upgrade().zip(log_dirs.upgrade())
         {
-            log_dirs.producers.recount(&node, &log_dirs.directories);
+            // An append can hold the lock of a log, and a tokio worker must not wait for thousands of them.
+            let _ = quorum::spawn_blocking(move || log_dirs.producers.recount(&node, &log_dirs.directories)).await;
         }
     });
 }
