@@ -236,25 +236,27 @@ const ROWS: &[Row] = &[
 ];
 
 const fn row<R: Handle + Guard>() -> Row {
-    Row::new::<R>(start::<R>)
-}
-
-fn start<R: Handle + Guard>(broker: &Arc<Broker>, call: Call, reader: Reader) -> Started {
-    match call.admit::<R>(broker, reader) {
-        ControlFlow::Continue(request) => request.start(broker, call),
-        ControlFlow::Break(done) => Started::Done(done),
-    }
+    Row::new::<R>(|broker, call, reader| start::<R>(broker, call, reader, |_| Ok(())))
 }
 
 /// Like [`row`], and closes the connection if the request repeats too many entries.
 const fn listing<R: Handle + Guard + Listing>() -> Row {
-    Row::new::<R>(|broker, call, reader| match call.admit::<R>(broker, reader) {
-        ControlFlow::Continue(request) => match lists::check(&request) {
+    Row::new::<R>(|broker, call, reader| start::<R>(broker, call, reader, lists::check))
+}
+
+fn start<R: Handle + Guard>(
+    broker: &Arc<Broker>,
+    call: Call,
+    reader: Reader,
+    check: fn(&R) -> Result<(), CloseReason>,
+) -> Started {
+    match call.admit::<R>(broker, reader) {
+        ControlFlow::Continue(request) => match check(&request) {
             Ok(()) => request.start(broker, call),
             Err(reason) => Started::Done(Done::Close(reason)),
         },
         ControlFlow::Break(done) => Started::Done(done),
-    })
+    }
 }
 
 impl Row {
