@@ -48,35 +48,28 @@ pub(super) fn add_to_fetch(broker: &Broker, call: &Call, response: &mut FetchRes
     }
 }
 
-pub(super) fn add_to_share_fetch(broker: &Broker, call: &Call, response: &mut ShareFetchResponse) {
-    use share_fetch_response::{LeaderIdAndEpoch, NodeEndpoint};
-    for topic in &mut response.responses {
-        for partition in topic.partitions.iter_mut().filter(|partition| has_moved(partition.error_code)) {
-            partition.current_leader = LeaderIdAndEpoch { leader_id: -1, leader_epoch: -1 };
-            let found = find_any(broker, call, ("", topic.topic_id), partition.partition_index);
-            let Some(Leader { id, epoch, host, port, rack }) = found else { continue };
-            partition.current_leader = LeaderIdAndEpoch { leader_id: id, leader_epoch: epoch };
-            if response.node_endpoints.iter().all(|known| known.node_id != id) {
-                response.node_endpoints.push(NodeEndpoint { node_id: id, host, port, rack });
+/// The responses of ShareFetch and ShareAcknowledge have the same fields, but no common type.
+macro_rules! add_to_share_response {
+    ($name:ident, $response:ty, $parts:ident) => {
+        pub(super) fn $name(broker: &Broker, call: &Call, response: &mut $response) {
+            use $parts::{LeaderIdAndEpoch, NodeEndpoint};
+            for topic in &mut response.responses {
+                for partition in topic.partitions.iter_mut().filter(|partition| has_moved(partition.error_code)) {
+                    partition.current_leader = LeaderIdAndEpoch { leader_id: -1, leader_epoch: -1 };
+                    let found = find_any(broker, call, ("", topic.topic_id), partition.partition_index);
+                    let Some(Leader { id, epoch, host, port, rack }) = found else { continue };
+                    partition.current_leader = LeaderIdAndEpoch { leader_id: id, leader_epoch: epoch };
+                    if response.node_endpoints.iter().all(|known| known.node_id != id) {
+                        response.node_endpoints.push(NodeEndpoint { node_id: id, host, port, rack });
+                    }
+                }
             }
         }
-    }
+    };
 }
 
-pub(super) fn add_to_share_acknowledge(broker: &Broker, call: &Call, response: &mut ShareAcknowledgeResponse) {
-    use share_acknowledge_response::{LeaderIdAndEpoch, NodeEndpoint};
-    for topic in &mut response.responses {
-        for partition in topic.partitions.iter_mut().filter(|partition| has_moved(partition.error_code)) {
-            partition.current_leader = LeaderIdAndEpoch { leader_id: -1, leader_epoch: -1 };
-            let found = find_any(broker, call, ("", topic.topic_id), partition.partition_index);
-            let Some(Leader { id, epoch, host, port, rack }) = found else { continue };
-            partition.current_leader = LeaderIdAndEpoch { leader_id: id, leader_epoch: epoch };
-            if response.node_endpoints.iter().all(|known| known.node_id != id) {
-                response.node_endpoints.push(NodeEndpoint { node_id: id, host, port, rack });
-            }
-        }
-    }
-}
+add_to_share_response!(add_to_share_fetch, ShareFetchResponse, share_fetch_response);
+add_to_share_response!(add_to_share_acknowledge, ShareAcknowledgeResponse, share_acknowledge_response);
 
 fn has_moved(error_code: i16) -> bool {
     matches!(ErrorCode::from(error_code), ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch)
