@@ -63,9 +63,11 @@ impl RegexResolver {
 
     fn queue_of(&self, connection_id: u64) -> Arc<Queue> {
         let mut queues = self.by_connection.lock();
+        if let Some(known) = queues.get(&connection_id).and_then(Weak::upgrade) {
+            return known;
+        }
         queues.retain(|_, queue| queue.strong_count() > 0);
-        let known = queues.get(&connection_id).and_then(Weak::upgrade);
-        let queue = known.unwrap_or_else(|| Arc::new(Queue::new(WAITING_MAX)));
+        let queue = Arc::new(Queue::new(WAITING_MAX));
         queues.insert(connection_id, Arc::downgrade(&queue));
         queue
     }
