@@ -36,9 +36,12 @@ async fn list(
     access: &Access,
     request: ListTransactionsRequest,
 ) -> Result<ListTransactionsResponse, ErrorCode> {
-    let filter = Arc::new(run_blocking(|| ListFilter::new(request, broker.node.host.clock.now_ms()))?);
-    let replies =
-        run_blocking(|| broker.coordinators.transactions.request_in_all(&Request::List(Arc::clone(&filter)))).await;
+    let (filter, replies) = run_blocking(|| {
+        let filter = Arc::new(ListFilter::new(request, broker.node.host.clock.now_ms())?);
+        let replies = broker.coordinators.transactions.request_in_all(&Request::List(Arc::clone(&filter)));
+        Ok::<_, ErrorCode>((filter, replies))
+    })?;
+    let replies = replies.await;
     let transaction_states = run_blocking(|| matching(broker, access, &filter, merged(replies)?))?;
     Ok(ListTransactionsResponse {
         transaction_states,
