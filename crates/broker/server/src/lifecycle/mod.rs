@@ -11,7 +11,6 @@ pub(crate) mod publisher;
 pub(crate) mod replacement;
 
 mod assembly;
-
 mod log_dirs;
 mod start;
 mod stop;

@@ -1,4 +1,4 @@
-//! What operators see of a broker: metrics, health checks and the data of the console.
+//! The view of a broker for its operators: metrics, health checks and the data of the console.
 //!
 //! | module | task |
 //! |---|---|

@@ -55,11 +55,13 @@ pub(crate) struct Node {
     /// `node.id`.
     pub(crate) id: i32,
     pub(crate) cluster_id: String,
+    /// The epoch of the broker's registration, or -1.
     pub(crate) epoch: AtomicI64,
     pub(crate) host: Host,
     pub(crate) memory: MemoryShares,
     pub(crate) config: Arc<ArcSwap<BrokerConfig>>,
     pub(crate) quorum: Arc<Quorum>,
+    /// The metadata that this node has applied. It can lag behind the committed metadata in `quorum`.
     pub(crate) published: watch::Receiver<Arc<CommittedImage>>,
     /// The bound listeners by listener index: first the client listeners, then the controller listeners.
     pub(crate) listeners: Vec<(String, Listener)>,

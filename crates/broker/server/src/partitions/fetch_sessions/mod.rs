@@ -1,5 +1,5 @@
-//! Fetch sessions (KIP-227): the broker remembers what a client fetches, so that requests and responses contain only changes. Pure: the
-//! caller passes the time and random numbers.
+//! Fetch sessions (KIP-227): the broker remembers what a client fetches, so that requests and responses contain only changes. Pure,
+//! except for the task in `expiry`: the caller passes the time and random numbers.
 
 pub(crate) mod expiry;
 
