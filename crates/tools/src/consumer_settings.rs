@@ -6,8 +6,8 @@ use client::{AcquireMode, Assignor, ConsumerOptions, GroupOptions, GroupProtocol
 use host::OsRandom;
 
 use crate::commands::consumer_groups::time::parse_duration;
-use crate::commands::storage::random_uuid;
 use crate::connection::{Settings, invalid};
+use crate::java::uuid::random_uuid;
 use crate::terminal::failure::Failure;
 
 const STRATEGY: &str = "partition.assignment.strategy";

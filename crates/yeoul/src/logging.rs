@@ -3,7 +3,8 @@
 mod output;
 
 use std::io::{self, IsTerminal};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, mpsc};
+use std::thread;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
@@ -23,6 +24,8 @@ use output::{Line, Output};
 
 /// The time limit for writing the last lines of a server's log.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a server waits until its last message is written to standard error.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The output of the server's log. `None` in tools.
 static OUTPUT: OnceLock<Arc<Output>> = OnceLock::new();
@@ -95,6 +98,18 @@ pub fn print(text: &str) {
 /// Waits until the last lines of a server's log are written, up to a time limit.
 pub fn finish() {
     OUTPUT.get().iter().for_each(|output| output.flush(FLUSH_TIMEOUT));
+}
+
+/// Prints a line for a server that is about to exit. It does not wait longer than some seconds for the reader of standard error.
+pub fn say_within_timeout(line: String) {
+    let (done, written) = mpsc::channel();
+    let write = move || {
+        say_error(format_args!("{line}"));
+        let _ = done.send(());
+    };
+    if thread::Builder::new().spawn(write).is_ok() {
+        let _ = written.recv_timeout(WRITE_TIMEOUT);
+    }
 }
 
 /// Logs a panic. The default hook writes to standard error, which blocks if the reader has stopped reading.

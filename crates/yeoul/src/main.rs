@@ -6,6 +6,7 @@ mod command_line;
 mod commands;
 mod logging;
 mod shell;
+mod stop_signals;
 mod tips;
 
 use std::ffi::OsString;

@@ -8,8 +8,8 @@ use host::Host;
 use serde_json::{Value, json};
 
 use super::HELP;
-use super::storage::random_uuid;
 use crate::connection::{Brokers, block_on};
+use crate::java::uuid::random_uuid;
 use crate::terminal::failure::Failure;
 use crate::terminal::table::{Form, Output, Table};
 

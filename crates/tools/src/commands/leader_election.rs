@@ -10,8 +10,8 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::HELP;
-use super::verifiable::class;
 use crate::connection::{Brokers, block_on};
+use crate::java::exceptions::class;
 use crate::terminal::failure::Failure;
 use crate::terminal::progress::waiting;
 use crate::terminal::table::{Form, Output, Table};

@@ -14,8 +14,8 @@ use std::path::Path;
 use client::{ClientError, Cluster};
 use host::Host;
 
-use super::verifiable::class;
 use crate::connection::block_on;
+use crate::java::exceptions::class;
 use crate::reassignment::plan::{self, Plan, Replicas};
 use crate::terminal::failure::Failure;
 use crate::terminal::units::plural;

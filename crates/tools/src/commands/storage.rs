@@ -11,12 +11,12 @@ use std::path::{Path, PathBuf};
 
 use ::config::BrokerConfig;
 use clap::{Args, Subcommand};
-use host::{Host, Random};
-use protocol::Uuid;
+use host::Host;
 
 use super::HELP;
 use crate::connection::{read_properties, resolve_references};
 use crate::feature_levels;
+use crate::java::uuid::random_uuid;
 use crate::terminal::failure::Failure;
 use crate::terminal::table::Form;
 
@@ -130,38 +130,4 @@ fn directories(config: &BrokerConfig) -> Vec<PathBuf> {
         directories.push(config.node.metadata_log_dir.clone());
     }
     directories
-}
-
-/// Returns a random UUID that does not start with a hyphen, because the command line would treat it as a flag.
-pub fn random_uuid(random: &dyn Random) -> Uuid {
-    loop {
-        let mut bytes = [0; 16];
-        random.fill(&mut bytes);
-        let uuid = Uuid::from_random(bytes);
-        if !uuid.to_string().starts_with('-') {
-            return uuid;
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::sync::atomic::{AtomicU8, Ordering};
-
-    use super::*;
-
-    /// Fills the bytes with 0xfb, which base64 encodes as "-...", then with the next number.
-    struct Counted(AtomicU8);
-
-    impl Random for Counted {
-        fn fill(&self, bytes: &mut [u8]) {
-            bytes.fill(self.0.fetch_add(1, Ordering::Relaxed));
-        }
-    }
-
-    #[test]
-    fn a_uuid_does_not_start_with_a_hyphen() {
-        let random = Counted(AtomicU8::new(0xfb));
-        assert_eq!(random_uuid(&random), Uuid::from_random([0xfc; 16]));
-    }
 }

@@ -52,6 +52,21 @@ pub fn exception(error: &ClientError) -> String {
     }
 }
 
+/// Returns the Java class of an error, for example `class org.apache.kafka.common.errors.TimeoutException`.
+pub fn class(code: Option<ErrorCode>) -> String {
+    let code = code.unwrap_or(ErrorCode::RequestTimedOut);
+    let mut name = String::from("class org.apache.kafka.common.errors.");
+    for word in code.name().split('_') {
+        let (first, rest) = word.split_at(word.len().min(1));
+        name.push_str(first);
+        name.push_str(&rest.to_lowercase());
+    }
+    if !name.ends_with("Exception") {
+        name.push_str("Exception");
+    }
+    name
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -68,5 +83,13 @@ mod tests {
         assert_eq!(exception(&error), format!("{class}: Group g not found."));
         let error = ClientError::NoBroker("h:1".to_owned());
         assert_eq!(exception(&error), error.to_string());
+    }
+
+    #[test]
+    fn an_error_has_the_class_name_of_kafkas_exception() {
+        let class = |code| class(Some(code));
+        let errors = "class org.apache.kafka.common.errors.";
+        assert_eq!(class(ErrorCode::NotLeaderOrFollower), format!("{errors}NotLeaderOrFollowerException"));
+        assert_eq!(class(ErrorCode::InvalidTopicException), format!("{errors}InvalidTopicException"));
     }
 }

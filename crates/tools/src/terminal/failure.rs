@@ -3,9 +3,6 @@
 use std::fmt::{self, Display};
 use std::io;
 use std::process::ExitCode;
-use std::sync::mpsc;
-use std::thread;
-use std::time::Duration;
 
 use client::ClientError;
 
@@ -16,9 +13,6 @@ use super::progress;
 pub const EXIT_USAGE: u8 = 2;
 /// The exit code for all other failures. Commands that replace a Kafka tool also return it for invalid arguments.
 pub const EXIT_FAILURE: u8 = 1;
-
-/// How long a server waits until its last message is written to standard error.
-const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The reason why a command failed.
 #[derive(Debug, PartialEq, Eq)]
@@ -82,18 +76,6 @@ fn print(level: &str, line: fmt::Arguments<'_>) {
     progress::hide();
     let _ =
         if is_json() { writeln!(io::stderr(), "{}", json_line(level, line)) } else { writeln!(io::stderr(), "{line}") };
-}
-
-/// Prints a line for a server that is about to exit. It does not wait longer than some seconds for the reader of standard error.
-pub fn say_within_timeout(line: String) {
-    let (done, written) = mpsc::channel();
-    let write = move || {
-        say_error(format_args!("{line}"));
-        let _ = done.send(());
-    };
-    if thread::Builder::new().spawn(write).is_ok() {
-        let _ = written.recv_timeout(WRITE_TIMEOUT);
-    }
 }
 
 impl From<ClientError> for Failure {

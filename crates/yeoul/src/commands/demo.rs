@@ -26,12 +26,12 @@ use tokio::time::sleep;
 use yeoul_tools::HELP;
 use yeoul_tools::connection::{DEFAULT_BROKER, block_on};
 use yeoul_tools::terminal::failure::Failure;
-use yeoul_tools::terminal::interrupt::StopSignals;
 use yeoul_tools::terminal::progress::waiting;
 
 use super::running_brokers::running_brokers;
 use super::server::{format_standalone, program, read_config, stop_within};
 use crate::shell::shell_word;
+use crate::stop_signals::StopSignals;
 use directory::Directory;
 use trade::Trade;
 

@@ -26,12 +26,12 @@ use tokio::task::JoinHandle;
 use yeoul_tools::HELP;
 use yeoul_tools::connection::{DEFAULT_BROKER, read_properties, resolve_references};
 use yeoul_tools::scripts::is_called_as_script;
-use yeoul_tools::terminal::failure::{self, Failure};
-use yeoul_tools::terminal::interrupt::StopSignals;
+use yeoul_tools::terminal::failure::Failure;
 use yeoul_tools::terminal::json_log::is_json;
 
 pub use self::arenas::limit_arenas;
 use super::running_brokers::{console_conflict, running_brokers};
+use crate::stop_signals::StopSignals;
 
 const EXAMPLES: &str = "\
   yeoul server
@@ -113,7 +113,7 @@ pub fn run(args: &ServerArgs, loggers: Loggers) -> Result<(), Failure> {
     let ended = serve(args, loggers);
     crate::logging::finish();
     ended.map_err(|reason| {
-        failure::say_within_timeout(format!("{ERROR}{reason}"));
+        crate::logging::say_within_timeout(format!("{ERROR}{reason}"));
         Failure::Reported
     })
 }

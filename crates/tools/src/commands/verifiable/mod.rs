@@ -10,7 +10,6 @@ pub mod share_consumer;
 
 use std::io::{self, Write};
 
-use protocol::ErrorCode;
 use serde::Serialize;
 
 use crate::connection::now_ms;
@@ -38,21 +37,6 @@ fn print_event<T: Serialize>(name: &str, fields: T) -> io::Result<()> {
     out.flush()
 }
 
-/// Returns the Java class of an error, for example `class org.apache.kafka.common.errors.TimeoutException`.
-pub fn class(code: Option<ErrorCode>) -> String {
-    let code = code.unwrap_or(ErrorCode::RequestTimedOut);
-    let mut name = String::from("class org.apache.kafka.common.errors.");
-    for word in code.name().split('_') {
-        let (first, rest) = word.split_at(word.len().min(1));
-        name.push_str(first);
-        name.push_str(&rest.to_lowercase());
-    }
-    if !name.ends_with("Exception") {
-        name.push_str("Exception");
-    }
-    name
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -69,13 +53,5 @@ mod tests {
         assert_eq!(line, r#"{"timestamp":7,"name":"tool_data","sent":2,"acked":1}"#);
         let event = Event { timestamp: 7, name: "startup_complete", fields: NoFields {} };
         assert_eq!(serde_json::to_string(&event).unwrap(), r#"{"timestamp":7,"name":"startup_complete"}"#);
-    }
-
-    #[test]
-    fn an_error_has_the_class_name_of_kafkas_exception() {
-        let class = |code| class(Some(code));
-        let errors = "class org.apache.kafka.common.errors.";
-        assert_eq!(class(ErrorCode::NotLeaderOrFollower), format!("{errors}NotLeaderOrFollowerException"));
-        assert_eq!(class(ErrorCode::InvalidTopicException), format!("{errors}InvalidTopicException"));
     }
 }

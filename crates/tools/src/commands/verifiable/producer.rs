@@ -11,9 +11,10 @@ use serde::Serialize;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
-use super::{NoFields, class, print_event};
+use super::{NoFields, print_event};
 use crate::commands::HELP;
 use crate::connection::{Settings, block_on, check_no_transactions, connect_in_background, now_ms, producer_options};
+use crate::java::exceptions::class;
 use crate::send_rate::due;
 use crate::terminal::failure::Failure;
 use crate::terminal::interrupt::{Interrupt, exit_on_second_signal};

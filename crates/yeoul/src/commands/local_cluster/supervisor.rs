@@ -7,7 +7,6 @@ use tokio::net::UnixListener;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use yeoul_tools::terminal::failure::Failure;
-use yeoul_tools::terminal::interrupt::StopSignals;
 
 use super::control::{self, Operation, Request, Status};
 use super::directory::{PROPERTIES, Root};
@@ -15,6 +14,7 @@ use super::node::{Node, NodeStatus, State};
 use super::view::{self, ClusterView, Observer};
 use super::{POLL_INTERVAL, StartArgs, WAIT_MAX, changes};
 use crate::commands::server::program;
+use crate::stop_signals::StopSignals;
 
 /// Runs the cluster until a stop signal arrives. Fails if a node fails before the cluster is ready, or does not stop cleanly.
 pub async fn run(root: &Root, args: &StartArgs) -> Result<(), Failure> {
