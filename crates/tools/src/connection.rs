@@ -165,11 +165,6 @@ impl Brokers {
         connect_admin(&self.bootstrap_server, self.command_config.as_deref()).await
     }
 
-    /// Connects with a time limit for all requests that overrides the client settings.
-    pub(crate) async fn connect_within(&self, timeout: Duration) -> Result<Cluster, Failure> {
-        connect(&self.bootstrap_server, self.options_within(timeout)?).await
-    }
-
     /// Reads the client settings, and overrides their time limit for all requests.
     pub fn options_within(&self, timeout: Duration) -> Result<ClientOptions, Failure> {
         let options = admin_options(self.command_config.as_deref())?;

@@ -44,7 +44,7 @@ pub fn run(args: &ConsumerGroupsArgs) -> Result<(), Failure> {
         action => block_on(act(args, action, &mut out)),
     });
     match done {
-        Err(Failure::Failed(reason)) if args.form.output == Output::Text => {
+        Err(Failure::Failed(reason)) if args.general.form.output == Output::Text => {
             Ok(writeln!(out, "\nError: Executing consumer group command failed due to {reason}")?)
         }
         done => done,
@@ -52,30 +52,31 @@ pub fn run(args: &ConsumerGroupsArgs) -> Result<(), Failure> {
 }
 
 async fn act(args: &ConsumerGroupsArgs, action: Action, out: &mut impl Write) -> Result<(), Failure> {
-    let mut cluster = args.brokers.connect_within(Duration::from_millis(args.timeout)).await?;
+    let mut cluster = args.general.connect().await?;
+    let output = args.general.form.output;
     match action {
-        Action::List(listing) => list(&mut cluster, &listing, args.form.output, out).await,
+        Action::List(listing) => list(&mut cluster, &listing, output, out).await,
         Action::Describe(view) => {
             let groups = groups(&mut cluster, args).await?;
             if let View::Rates(seconds) = view {
-                return watch(&mut cluster, &groups, Duration::from_secs(seconds), args.form.output, out).await;
+                return watch(&mut cluster, &groups, Duration::from_secs(seconds), output, out).await;
             }
-            let options = DescribeOptions { view, verbose: args.verbose, output: args.form.output };
+            let options = DescribeOptions { view, verbose: args.verbose, output };
             describe(&mut cluster, &groups, options, out).await
         }
         Action::Delete => {
             let groups = groups(&mut cluster, args).await?;
-            delete(&mut cluster, groups, args.form.output, out).await
+            delete(&mut cluster, groups, output, out).await
         }
         Action::Reset(reset) => {
             let groups = groups(&mut cluster, args).await?;
-            let mut report = Report::new(args.form);
+            let mut report = Report::new(args.general.form);
             let plan = plan(&mut cluster, &groups, &reset, &mut report).await?;
-            write!(out, "{}", plan.show(args.form.output, reset.export.then_some(args.group.len() != 1), Plan::lines))?;
+            write!(out, "{}", plan.show(output, reset.export.then_some(args.group.len() != 1), Plan::lines))?;
             report.finish()
         }
         Action::DeleteOffsets(topics) => {
-            delete_offsets(&mut cluster, flags::only_group(&args.group)?, topics, args.form.output, out).await
+            delete_offsets(&mut cluster, flags::only_group(&args.group)?, topics, output, out).await
         }
         Action::ValidateRegex(_) => Ok(()),
     }

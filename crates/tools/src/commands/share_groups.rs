@@ -5,7 +5,6 @@ mod tables;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
-use std::time::Duration;
 
 use client::{ClientError, Cluster, DescribedGroup, SharePartitionOffset, TopicPartition};
 use protocol::ErrorCode;
@@ -28,7 +27,7 @@ use crate::terminal::table::{Form, Output, Report, Table};
 /// Runs the command. Like Kafka's tool, it prints most errors on standard output and returns 0. With JSON output, the exit code is not 0.
 pub fn run(args: &ShareGroupsArgs) -> Result<(), Failure> {
     match args.action(now_ms()).and_then(|action| block_on(act(args, action))) {
-        Err(Failure::Failed(reason)) if args.form.output == Output::Text => {
+        Err(Failure::Failed(reason)) if args.general.form.output == Output::Text => {
             print([format!("\nError: Executing share group command failed due to {reason}")])
         }
         done => done,
@@ -36,8 +35,8 @@ pub fn run(args: &ShareGroupsArgs) -> Result<(), Failure> {
 }
 
 async fn act(args: &ShareGroupsArgs, action: Action) -> Result<(), Failure> {
-    let cluster = &mut args.brokers.connect_within(Duration::from_millis(args.timeout)).await?;
-    let output = args.form.output;
+    let cluster = &mut args.general.connect().await?;
+    let output = args.general.form.output;
     match action {
         Action::List => GroupKind::Share.list(cluster, args.state.as_deref(), output).await,
         Action::Describe(view) => describe(cluster, args, view).await,
@@ -47,7 +46,7 @@ async fn act(args: &ShareGroupsArgs, action: Action) -> Result<(), Failure> {
             group_kind::delete(cluster, &mut results, output).await;
             GroupKind::Share.print_deletion(&results, output)
         }
-        Action::Reset(options) => reset(cluster, only_group(&args.group)?, &options, args.form).await,
+        Action::Reset(options) => reset(cluster, only_group(&args.group)?, &options, args.general.form).await,
         Action::DeleteOffsets => delete_offsets(cluster, only_group(&args.group)?, &args.topic, output).await,
     }
 }
@@ -63,12 +62,12 @@ async fn describe(cluster: &mut Cluster, args: &ShareGroupsArgs, view: View) -> 
     }
     let mut rows = Vec::new();
     for group in groups {
-        match args.form.output {
+        match args.general.form.output {
             Output::Json => rows.extend(work.step(json(cluster, group, view)).await?),
             Output::Text => work.step(print_table(cluster, &group, view, args.verbose)).await?,
         }
     }
-    if args.form.output == Output::Json { print([Value::from(rows)]) } else { Ok(()) }
+    if args.general.form.output == Output::Json { print([Value::from(rows)]) } else { Ok(()) }
 }
 
 async fn print_table(cluster: &mut Cluster, group: &DescribedGroup, view: View, verbose: bool) -> Result<(), Failure> {

@@ -7,7 +7,6 @@ pub mod topology;
 
 use std::collections::BTreeSet;
 use std::io::{self, Write};
-use std::time::Duration;
 
 use client::{ClientError, Cluster, OffsetSpec, TopicPartition};
 use protocol::ErrorCode;
@@ -32,7 +31,7 @@ use crate::terminal::table::{Output, Report};
 /// Runs the command. Like Kafka's tool, it prints errors on standard output.
 pub fn run(args: &StreamsGroupsArgs) -> Result<(), Failure> {
     match args.action(now_ms()).and_then(|action| block_on(act(args, action))) {
-        Err(Failure::Failed(reason)) if args.form.output == Output::Text => {
+        Err(Failure::Failed(reason)) if args.general.form.output == Output::Text => {
             print([format!("\nError: Executing streams group command failed due to {reason}")])?;
             Err(Failure::Reported)
         }
@@ -41,10 +40,10 @@ pub fn run(args: &StreamsGroupsArgs) -> Result<(), Failure> {
 }
 
 async fn act(args: &StreamsGroupsArgs, action: Action) -> Result<(), Failure> {
-    let cluster = &mut args.brokers.connect_within(Duration::from_millis(args.timeout)).await?;
-    let mut report = Report::new(args.form);
+    let cluster = &mut args.general.connect().await?;
+    let mut report = Report::new(args.general.form);
     match action {
-        Action::List => GroupKind::Streams.list(cluster, args.state.as_deref(), args.form.output).await?,
+        Action::List => GroupKind::Streams.list(cluster, args.state.as_deref(), args.general.form.output).await?,
         Action::Describe(view) => describe(cluster, args, view, &mut report).await?,
         Action::Delete => delete(cluster, args, &mut report).await?,
         Action::Reset(options) => reset(cluster, args, &options, &mut report).await?,
@@ -54,7 +53,7 @@ async fn act(args: &StreamsGroupsArgs, action: Action) -> Result<(), Failure> {
                 Some(topics) => topics,
                 None => input_partitions(cluster, id).await?.into_iter().map(single_partition).collect(),
             };
-            consumer_groups::delete_offsets(cluster, id, topics, args.form.output, &mut io::stdout()).await?;
+            consumer_groups::delete_offsets(cluster, id, topics, args.general.form.output, &mut io::stdout()).await?;
         }
     }
     report.finish()
@@ -74,7 +73,7 @@ async fn describe(
     let (mut rows, mut is_complete) = (Vec::new(), true);
     for id in &ids {
         let (coordinator, group) = cluster.describe_streams_group(id, view == View::Topology).await.map_err(failure)?;
-        match (view, args.form.output) {
+        match (view, args.general.form.output) {
             (View::Topology, output) => match (description::text(&group), output) {
                 (Ok(text), Output::Text) => print([text])?,
                 (Ok(text), Output::Json) => rows.push(serde_json::json!({"group": id, "topology": text})),
@@ -109,7 +108,7 @@ async fn describe(
             }
         }
     }
-    print((args.form.output == Output::Json).then(|| Value::from(rows)))?;
+    print((args.general.form.output == Output::Json).then(|| Value::from(rows)))?;
     if is_complete { Ok(()) } else { Err(Failure::Reported) }
 }
 
@@ -173,7 +172,11 @@ async fn reset(
         plan.add(id, offsets);
     }
     let export = options.export.then_some(args.group.len() != 1);
-    Ok(write!(io::stdout(), "{}", plan.show(args.form.output, export, |plan| plan.lines_with_widths([30, 30, 15])))?)
+    Ok(write!(
+        io::stdout(),
+        "{}",
+        plan.show(args.general.form.output, export, |plan| plan.lines_with_widths([30, 30, 15]))
+    )?)
 }
 
 async fn offsets_of_group(
@@ -244,7 +247,7 @@ pub async fn delete_topics<'a>(cluster: &mut Cluster, topics: &'a [String]) -> V
 }
 
 async fn delete(cluster: &mut Cluster, args: &StreamsGroupsArgs, report: &mut Report) -> Result<(), Failure> {
-    let output = args.form.output;
+    let output = args.general.form.output;
     let ids = GroupKind::Streams.select(cluster, &args.group).await?;
     let mut results = GroupKind::Streams.check_deletion(cluster, ids, output).await?;
     // The topology is deleted with its group, so the names of the topics come first.

@@ -2,14 +2,12 @@
 
 use clap::Args;
 
-use super::flags::{self, Distances, Reset, ResetFlags, usage};
+use super::flags::{self, Distances, General, Reset, ResetFlags, VIEWS, usage};
 use super::listing::Listing;
 use super::reset::TopicChoice;
 use crate::commands::HELP;
-use crate::connection::Brokers;
 use crate::terminal::failure::{Failure, say};
 use crate::terminal::suggested_values::SuggestedValues;
-use crate::terminal::table::Form;
 
 const EXAMPLES: &str = "\
   yeoul consumer-groups --bootstrap-server 127.0.0.1:9092 --list --state
@@ -33,12 +31,7 @@ const NOTHING_EXECUTED: &str = "WARN: No action will be performed as the --execu
 #[command(help_template = HELP, before_help = EXAMPLES)]
 pub struct ConsumerGroupsArgs {
     #[command(flatten)]
-    pub brokers: Brokers,
-    /// Timeout for the cluster's responses
-    #[arg(long, value_name = "MS", default_value = "30000")]
-    pub timeout: u64,
-    #[command(flatten)]
-    pub form: Form,
+    pub general: General,
 
     /// List groups
     #[arg(long, help_heading = "Actions")]
@@ -73,25 +66,25 @@ pub struct ConsumerGroupsArgs {
     pub all_topics: bool,
 
     /// Show committed offsets and lag (default)
-    #[arg(long, help_heading = "Options of --describe and --list")]
+    #[arg(long, help_heading = VIEWS)]
     pub offsets: bool,
     /// Show the members of each group
-    #[arg(long, help_heading = "Options of --describe and --list")]
+    #[arg(long, help_heading = VIEWS)]
     pub members: bool,
     /// Show the state of each group; with --list, also select groups in these states
-    #[arg(long, value_name = "STATES", num_args = 0..=1, default_missing_value = "", help_heading = "Options of --describe and --list", hide_possible_values = true, value_parser = SuggestedValues(&["PreparingRebalance", "Stable", "Reconciling", "CompletingRebalance", "Dead", "Empty", "Assigning"]))]
+    #[arg(long, value_name = "STATES", num_args = 0..=1, default_missing_value = "", help_heading = VIEWS, hide_possible_values = true, value_parser = SuggestedValues(&["PreparingRebalance", "Stable", "Reconciling", "CompletingRebalance", "Dead", "Empty", "Assigning"]))]
     pub state: Option<String>,
     /// With --list, show the type of each group, or select groups of these types
-    #[arg(long, value_name = "TYPES", num_args = 0..=1, default_missing_value = "", help_heading = "Options of --describe and --list", hide_possible_values = true, value_parser = SuggestedValues(&["Consumer", "Classic"]))]
+    #[arg(long, value_name = "TYPES", num_args = 0..=1, default_missing_value = "", help_heading = VIEWS, hide_possible_values = true, value_parser = SuggestedValues(&["Consumer", "Classic"]))]
     pub r#type: Option<String>,
     /// Show more details
-    #[arg(long, help_heading = "Options of --describe and --list")]
+    #[arg(long, help_heading = VIEWS)]
     pub verbose: bool,
     /// Also show the lag in time: the age of the next record to consume
-    #[arg(long, help_heading = "Options of --describe and --list")]
+    #[arg(long, help_heading = VIEWS)]
     pub lag_time: bool,
     /// Show produce and consume rates and the estimated catch-up time, updated every few seconds
-    #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "5", value_parser = clap::value_parser!(u64).range(1..), help_heading = "Options of --describe and --list")]
+    #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "5", value_parser = clap::value_parser!(u64).range(1..), help_heading = VIEWS)]
     pub watch: Option<u64>,
 
     #[command(flatten)]
@@ -127,8 +120,8 @@ impl ConsumerGroupsArgs {
     /// Returns the requested action. `now_ms` is the current time in milliseconds since 1970. Rejects invalid combinations of flags with
     /// Kafka's messages.
     pub fn action(&self, now_ms: i64) -> Result<Action, Failure> {
-        if self.validate_regex.is_none() && self.brokers.bootstrap_server.is_empty() {
-            return usage("Missing required argument \"[bootstrap-server]\"");
+        if self.validate_regex.is_none() {
+            self.general.check()?;
         }
         self.check_groups()?;
         self.check_views()?;

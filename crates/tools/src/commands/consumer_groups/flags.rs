@@ -1,18 +1,49 @@
 //! The flags that the tools for groups have in common, and Kafka's messages about invalid combinations.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use clap::Args;
+use client::Cluster;
 
 use super::reset::{FilePlan, Goal, Scenario, TopicChoice};
 use super::time::{parse_datetime, parse_duration};
+use crate::connection::{Brokers, connect};
 use crate::terminal::failure::Failure;
+use crate::terminal::table::Form;
 
+/// The heading of the flags that select what a command shows.
+pub const VIEWS: &str = "Options of --describe and --list";
 /// The heading of the flags for a reset in the help.
 const NEW_OFFSETS: &str = "New offsets of a reset";
 
 /// The name of a flag without hyphens, and whether the command line has the flag.
 pub type Flag = (&'static str, bool);
+
+/// The flags that apply to every action: the cluster, its time limit, and the form of the output.
+#[derive(Args, Debug, Default)]
+pub struct General {
+    #[command(flatten)]
+    brokers: Brokers,
+    /// Timeout for the cluster's responses
+    #[arg(long, value_name = "MS", default_value = "30000")]
+    timeout: u64,
+    #[command(flatten)]
+    pub form: Form,
+}
+
+impl General {
+    /// Rejects a command line without brokers.
+    pub fn check(&self) -> Result<(), Failure> {
+        reject(self.brokers.bootstrap_server.is_empty(), "Missing required argument \"[bootstrap-server]\"")
+    }
+
+    /// Connects with the time limit of `--timeout`, which overrides the client settings.
+    pub async fn connect(&self) -> Result<Cluster, Failure> {
+        let options = self.brokers.options_within(Duration::from_millis(self.timeout))?;
+        connect(&self.brokers.bootstrap_server, options).await
+    }
+}
 
 /// The flags for new offsets that all tools have.
 #[derive(Args, Debug, Default)]

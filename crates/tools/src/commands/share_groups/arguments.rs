@@ -3,13 +3,11 @@
 use clap::Args;
 
 use crate::commands::HELP;
-use crate::commands::consumer_groups::flags::{self, Distances, Reset, ResetFlags, reject, usage};
+use crate::commands::consumer_groups::flags::{self, Distances, General, Reset, ResetFlags, VIEWS, reject, usage};
 use crate::commands::consumer_groups::listing;
-use crate::connection::Brokers;
 use crate::group_kind::GroupKind;
 use crate::terminal::failure::Failure;
 use crate::terminal::suggested_values::SuggestedValues;
-use crate::terminal::table::Form;
 
 const EXAMPLES: &str = "\
   yeoul share-groups --bootstrap-server 127.0.0.1:9092 --list --state
@@ -19,19 +17,12 @@ const EXAMPLES: &str = "\
   yeoul share-groups --bootstrap-server 127.0.0.1:9092 --delete-offsets --group crews --topic flights
   yeoul share-groups --bootstrap-server 127.0.0.1:9092 --delete --group crews";
 
-const VIEWS: &str = "Options of --describe and --list";
-
 /// The arguments of `share-groups`.
 #[derive(Args, Debug, Default)]
 #[command(help_template = HELP, before_help = EXAMPLES)]
 pub struct ShareGroupsArgs {
     #[command(flatten)]
-    pub brokers: Brokers,
-    /// Timeout for the cluster's responses
-    #[arg(long, value_name = "MS", default_value = "30000")]
-    pub timeout: u64,
-    #[command(flatten)]
-    pub form: Form,
+    pub general: General,
 
     /// List share groups
     #[arg(long, help_heading = "Actions")]
@@ -136,7 +127,7 @@ impl ShareGroupsArgs {
             ("state", self.state.is_some() && !self.describe && !self.list),
             ("verbose", self.verbose && !self.describe),
         ])?;
-        reject(self.brokers.bootstrap_server.is_empty(), "Missing required argument \"[bootstrap-server]\"")?;
+        self.general.check()?;
         if self.describe {
             self.check_describe()?;
         }

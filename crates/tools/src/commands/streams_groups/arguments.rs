@@ -3,14 +3,12 @@
 use clap::Args;
 
 use crate::commands::HELP;
-use crate::commands::consumer_groups::flags::{self, Distances, Reset, ResetFlags, reject, usage};
+use crate::commands::consumer_groups::flags::{self, Distances, General, Reset, ResetFlags, VIEWS, reject, usage};
 use crate::commands::consumer_groups::listing;
 use crate::commands::consumer_groups::reset::TopicChoice;
-use crate::connection::Brokers;
 use crate::group_kind::GroupKind;
 use crate::terminal::failure::Failure;
 use crate::terminal::suggested_values::SuggestedValues;
-use crate::terminal::table::Form;
 
 const EXAMPLES: &str = "\
   yeoul streams-groups --bootstrap-server 127.0.0.1:9092 --list --state
@@ -20,19 +18,12 @@ const EXAMPLES: &str = "\
       --to-earliest --dry-run
   yeoul streams-groups --bootstrap-server 127.0.0.1:9092 --delete --group delays --delete-all-internal-topics";
 
-const VIEWS: &str = "Options of --describe and --list";
-
 /// The arguments of `streams-groups`.
 #[derive(Args, Debug, Default)]
 #[command(help_template = HELP, before_help = EXAMPLES)]
 pub struct StreamsGroupsArgs {
     #[command(flatten)]
-    pub brokers: Brokers,
-    /// Timeout for the cluster's responses
-    #[arg(long, value_name = "MS", default_value = "30000")]
-    pub timeout: u64,
-    #[command(flatten)]
-    pub form: Form,
+    pub general: General,
 
     /// List streams groups
     #[arg(long, help_heading = "Actions")]
@@ -157,7 +148,7 @@ impl StreamsGroupsArgs {
             ("topology", self.topology && !self.describe),
             ("verbose", self.verbose && !self.describe),
         ])?;
-        reject(self.brokers.bootstrap_server.is_empty(), "Missing required argument \"[bootstrap-server]\"")?;
+        self.general.check()?;
         self.check_actions()?;
         self.check_internal_topics()?;
         let has_mode = self.reset.dry_run || self.reset.execute;
