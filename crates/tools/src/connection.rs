@@ -165,10 +165,16 @@ impl Brokers {
         connect_admin(&self.bootstrap_server, self.command_config.as_deref()).await
     }
 
-    /// Reads the client settings, and overrides their time limit for all requests.
+    /// Reads the client settings, and overrides the time for which the client retries. No single step may take longer.
     pub fn options_within(&self, timeout: Duration) -> Result<ClientOptions, Failure> {
         let options = admin_options(self.command_config.as_deref())?;
-        Ok(ClientOptions { retry_for: timeout, connect_for: options.connect_for.min(timeout), ..options })
+        Ok(ClientOptions {
+            retry_for: timeout,
+            connect_for: options.connect_for.min(timeout),
+            connect_timeout: options.connect_timeout.min(timeout),
+            request_timeout: options.request_timeout.min(timeout),
+            ..options
+        })
     }
 }
 
@@ -440,6 +446,13 @@ mod tests {
     fn settings(pairs: &[&str]) -> Result<Settings, Failure> {
         let pairs: Vec<String> = pairs.iter().map(|pair| (*pair).to_owned()).collect();
         Settings::read(None, &pairs)
+    }
+
+    #[test]
+    fn no_step_takes_longer_than_the_time_limit_of_a_command() {
+        let limit = Duration::from_secs(1);
+        let options = Brokers::default().options_within(limit).unwrap();
+        assert_eq!([options.connect_for, options.connect_timeout, options.request_timeout], [limit; 3]);
     }
 
     #[test]

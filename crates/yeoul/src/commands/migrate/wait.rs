@@ -7,7 +7,7 @@ use std::io::{self, Write};
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use client::{ClientError, ClientOptions, Cluster};
+use client::{ClientError, Cluster};
 use protocol::messages::MetadataRequest;
 use protocol::messages::describe_quorum_response::{PartitionData as Quorum, ReplicaState};
 use protocol::messages::metadata_response::MetadataResponseTopic;
@@ -69,7 +69,8 @@ pub async fn run(args: &Wait, brokers: &Brokers) -> Result<(), Failure> {
 
 /// Connects to the first broker that responds. The only bootstrap server can be the node that is starting.
 async fn reach(brokers: &Brokers, begin: Instant, timeout: Duration) -> Result<Cluster, Failure> {
-    let options = client_options(brokers, timeout)?;
+    // A request gets only a part of the command's timeout, so that a frozen broker cannot delay the exit for long.
+    let options = brokers.options_within((timeout / 4).clamp(REQUEST_TIMEOUT_MIN, REQUEST_TIMEOUT_MAX))?;
     loop {
         match connect(brokers, options.clone()).await {
             Err(error) if is_unreachable(&error) && begin.elapsed() < timeout => say(format_args!("Waiting: {error}")),
@@ -77,14 +78,6 @@ async fn reach(brokers: &Brokers, begin: Instant, timeout: Duration) -> Result<C
         }
         sleep(SURVEY_EVERY).await;
     }
-}
-
-/// A request gets only a part of the command's timeout, so that a frozen broker cannot delay the exit for long.
-fn client_options(brokers: &Brokers, timeout: Duration) -> Result<ClientOptions, Failure> {
-    let limit = (timeout / 4).clamp(REQUEST_TIMEOUT_MIN, REQUEST_TIMEOUT_MAX);
-    let options = brokers.options_within(limit)?;
-    let [connect_timeout, request_timeout] = [options.connect_timeout, options.request_timeout].map(|it| it.min(limit));
-    Ok(ClientOptions { connect_timeout, request_timeout, ..options })
 }
 
 /// Returns the first healthy survey. Prints the obstacles meanwhile.
