@@ -53,26 +53,30 @@ class Demo:
         same((self.process.wait(STOP_SECONDS_MAX), self.directory.exists()), (0, False))
 
 
+def start_demo(home, port, path="", stderr=None):
+    return subprocess.Popen([yeoul_binary(), "demo", "--port", str(port)], env={"TMPDIR": str(home), "PATH": path},
+                            stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=stderr, text=True)
+
+
 @contextmanager
 def running_demo(home, path=""):
     (port,) = free_ports(1)
-    command = [yeoul_binary(), "demo", "--port", str(port)]
-    with subprocess.Popen(command, env={"TMPDIR": str(home), "PATH": path}, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True) as process:
+    with start_demo(home, port, path) as process:
         try:
             yield Demo(process, port)
         finally:
             process.terminate()
 
 
-def first_record(demo, topic):
-    with closing(Consumer({"bootstrap.servers": demo.bootstrap, "group.id": "reader", "enable.auto.commit": False, "queued.min.messages": 1})) as consumer:
+def first_record(bootstrap, topic):
+    with closing(Consumer({"bootstrap.servers": bootstrap, "group.id": "reader", "enable.auto.commit": False, "queued.min.messages": 1})) as consumer:
         consumer.assign([TopicPartition(topic, 0, 0)])
         return consumer.poll(SECONDS_MAX)
 
 
 def earlier_records(demo):
     for topic, key in TOPICS.items():
-        record = first_record(demo, topic)
+        record = first_record(demo.bootstrap, topic)
         same(json.loads(record.value())[key], record.key().decode())
         age = time.time() - record.timestamp()[1] / 1000
         check(3590 < age < 3720, f"the first record of {topic} is {age} s old")
@@ -104,7 +108,7 @@ def vandalism(demo):
         partitions = Browser(demo).api("/groups/shipping")["partitions"]
         return len(partitions) == 3 and all(0 < (row["committed_offset"] or 0) < 1000 for row in partitions)
     wait_until(is_read_again, SECONDS_MAX, "shipping reads the new topic", 0.5)
-    check(first_record(demo, "orders").timestamp()[1] / 1000 > deleted - 10, "the topic has only new orders")
+    check(first_record(demo.bootstrap, "orders").timestamp()[1] / 1000 > deleted - 10, "the topic has only new orders")
 
 
 def other_demos(first, home):
@@ -142,6 +146,18 @@ def hangup(demo, home):
     same(list(home.iterdir()), [])
 
 
+def early_stop(home):
+    (port,) = free_ports(1)
+    with start_demo(home, port, stderr=subprocess.PIPE) as process:
+        try:
+            wait_until(lambda: list(home.glob("*/stock-0")), SECONDS_MAX, "the shop has created its topics", 0.01)
+            check(first_record(f"127.0.0.1:{port}", "orders"), "the shop writes its earlier orders")
+        finally:
+            process.terminate()
+        same((process.communicate(timeout=STOP_SECONDS_MAX)[1], process.returncode), ("", 0))
+    same(list(home.iterdir()), [])
+
+
 def run(suite):
     with tempfile.TemporaryDirectory(prefix="yeoul-console-") as home, running_demo(home, os.environ["PATH"]) as demo:
         home = Path(home)
@@ -152,3 +168,4 @@ def run(suite):
         suite.step("demo: a second demo cleans up after kill -9, survives a deleted topic, and ends with its pipe", other_demos, demo, home)
         suite.step("demo: the console recognizes the four groups", groups, demo)
         suite.step("demo: SIGHUP leaves nothing behind", hangup, demo, home)
+        suite.step("demo: SIGTERM during the start prints no warning", early_stop, home)

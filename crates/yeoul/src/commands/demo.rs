@@ -21,7 +21,7 @@ use net::TcpSockets;
 use rustix::event::{PollFd, PollFlags};
 use server::{Loggers, Server, ServerOptions, StartError};
 use tokio::sync::oneshot;
-use tokio::task::{LocalSet, spawn_local};
+use tokio::task::{LocalSet, block_in_place, spawn_local};
 use tokio::time::sleep;
 use yeoul_tools::HELP;
 use yeoul_tools::connection::{DEFAULT_BROKER, block_on};
@@ -97,18 +97,26 @@ pub fn run(args: &DemoArgs, loggers: Loggers) -> Result<(), Failure> {
         let host = Host::real();
         let directory = Directory::create(&std::env::temp_dir(), &*host.random)?;
         let server = start(args, directory.path(), host.clone(), loggers).await?;
-        let clients = LocalSet::new();
-        let ended = tokio::select! {
-            _ = signals.next() => Ok(()),
-            () = output_closed() => Ok(()),
-            reason = server.failed() => Err(Failure::Failed(reason)),
-            Err(failure) = clients.run_until(play(args.port, &server, directory.path(), &host)) => Err(failure),
-        };
-        drop(clients);
+        let ended = on_own_runtime(async {
+            tokio::select! {
+                _ = signals.next() => Ok(()),
+                () = output_closed() => Ok(()),
+                reason = server.failed() => Err(Failure::Failed(reason)),
+                Err(failure) = play(args.port, &server, directory.path(), &host) => Err(failure),
+            }
+        });
         if let Err(reason) = stop_within(STOP_MAX, server.stop()).await {
             tracing::debug!(reason, "the broker did not shut down cleanly");
         }
         ended
+    })
+}
+
+/// Runs the clients, and ends all their tasks. The task of a dropped producer would keep sending, and warn that the broker is gone.
+fn on_own_runtime(clients: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
+    block_in_place(|| {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        LocalSet::new().block_on(&runtime, clients)
     })
 }
 
