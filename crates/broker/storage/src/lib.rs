@@ -1,4 +1,78 @@
-//! Kafka's log directory and its journal.
+//! A log directory in Apache Kafka's format, and a journal that makes the appends of all its partitions durable with one write.
+//!
+//! A [`LogDir`] has a [`Log`] for each partition, one [`Journal`], and the threads that write to the disk. A log keeps its newest batches in
+//! memory, in its *tail*. Older batches are in [segments](segment), next to the small [`files`] that Kafka also has. The crate knows neither
+//! requests nor tokio. An append never blocks on the disk, and a function that can block says so.
+//!
+//! # The life of a batch
+//!
+//! ```text
+//! received frame ── slice ──> tail (memory)
+//!   │
+//!   ├─ small appends ──> journal (ring buffer on disk, direct write) ──> durable: the broker sends the response
+//!   │                      │
+//!   │                      └─ after about 1 MiB, after some time, or when the journal needs space
+//!   │                         ──> segment file (large direct writes) ──> flush ──> recovery point advances ──> journal space is free
+//!   │
+//!   └─ large appends ──> segment file ──> flush ──> durable: the broker sends the response
+//! ```
+//!
+//! 1. [`Log::append`] checks the CRC, the header, the size and the [producer's](producers) sequence number. It writes the offset and the
+//!    leader epoch into the batch, adds it to the tail, and chooses its route (`log::route`). It returns a [`Position`] to wait for.
+//! 2. Small appends: the journal thread writes the queued batches of all partitions with one direct write. Large appends: a segment writer
+//!    writes the batches to their segment and flushes it. With `yeoul.acks.flush=false`, it writes them only to the page cache.
+//! 3. The same thread raises the log's [acknowledged end](Log::acknowledged_end), and completes the positions below it. The
+//!    [high watermark](Log::high_watermark) follows, as far as the in-sync replicas have the records. [Watchers](Log::watch) learn of both.
+//! 4. The destage thread copies batches from the tail to their segment if only the journal has them. Only a start reads the journal.
+//! 5. A [checkpoint](LogDir::checkpoint) flushes the segments, stores the [recovery points](Log::recovery_point), and frees the journal.
+//!    After a crash, [`LogDir::open`] verifies the batches above the recovery points, and replays the journal.
+//! 6. A flushed batch leaves the tail when all tails together exceed `yeoul.tail.bytes.max`. A checkpoint also evicts the batches of
+//!    followers without consumers, and those of quiet logs if there are hundreds.
+//!
+//! `log::offsets` defines the offset that each step advances, and their order.
+//!
+//! # Reading
+//! [`Log::read`] returns whole batches and copies none. New batches come from the tail. For [cold](Log::is_cold) offsets, it returns a
+//! range of a segment file. The broker sends that range with `sendfile` if it is in the page cache. Otherwise it uses large direct reads,
+//! through [`ColdReads`]. While the journal writes, these reads are smaller and take turns with it.
+//!
+//! # Removing records
+//! 1. [`Log::delete_records`] or [`LogDir::apply_retention`] determines the new log start offset (`retention`, pure).
+//! 2. The journal stores the offset. It takes effect when it is durable.
+//! 3. Retention renames the segments below it to `.deleted`. Their files stay for `file.delete.delay.ms`, so that readers can finish.
+//!
+//! A [truncation](Log::truncate) and the [deletion of a log](LogDir::delete_log) also go to the journal first, so a start can complete them.
+//!
+//! The [`Cleaner`] compacts only inactive segments below the recovery point. It writes new segments next to the old ones, replaces the old
+//! ones by renaming, and removes their batches from the tail. A reader of an old segment keeps its open file.
+//!
+//! # Threads
+//!
+//! | name | number in a directory | task |
+//! |---|---|---|
+//! | `yeoul-journal` | 1 | writes the queued entries to the journal, and wakes their waiters |
+//! | `yeoul-segment` | 4 | the segment writers: write large appends to their segments, and flush them |
+//! | `yeoul-memory` | 2 | the segment writers for `yeoul.acks.flush=false`, which must not wait for the flushes of other logs |
+//! | `yeoul-destage` | 1 | copies batches to the segments, runs the checkpoints, grows the journal, and resets logs that lost appends |
+//! | `yeoul-remove` | 1 | removes deleted files when their delay has passed |
+//! | `yeoul-rebuild` | 1 | rebuilds transaction indexes that have no proof |
+//! | `yeoul-parallel` | up to 7 for each step | flush or truncate many logs at once |
+//! | `yeoul-cleaner-N` | shared by all directories | compacts one log at a time |
+//!
+//! Appends, reads, truncations and retention run on the caller's thread. Callbacks run on the threads that write, so they must not block.
+//!
+//! # Locks
+//! Each log has its own locks, and [`Log`](Log#locks) states their order. Two of them divide the work. `writer` orders the appends, and
+//! only a truncation holds it during disk I/O. `destage` belongs to the thread that changes the log's files. So an append does not wait
+//! for a flush, and a read from the tail waits for neither. The offsets are atomics, which any thread reads without a lock.
+//!
+//! A thread can acquire the locks of the journal and of the work queues while it holds those of a log. It must not wait for the journal
+//! then: the journal can be waiting for a checkpoint, which needs the locks of the log.
+//!
+//! # Failures
+//! On a full disk, the directory [rejects appends](LogDir::refusal) until there is space. It still serves reads, and a reserve lets it
+//! delete records and write metadata. Any other failed write takes the directory [offline](LogDir::failure) until the broker restarts.
+//! In both cases, records that were durable stay so. [`StorageError`] defines the terms that the functions use for their errors.
 
 pub mod files;
 pub mod producers;

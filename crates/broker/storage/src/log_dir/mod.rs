@@ -1,12 +1,6 @@
 //! A log directory: its logs, their journal, and the threads that write batches from the journal's queue to disk.
 //!
-//! | thread | task |
-//! | --- | --- |
-//! | journal | writes appended batches to the journal and wakes their waiters |
-//! | segment | write large appends straight to their segments |
-//! | destage | writes durable batches to the segments, flushes them, advances the recovery points, frees the journal |
-//! | remove | removes deleted files after `file.delete.delay.ms` |
-//! | rebuild | rebuilds transaction indexes that have no proof |
+//! The [introduction](crate#threads) of the crate lists the threads.
 
 mod announcer;
 mod broker_epoch;
