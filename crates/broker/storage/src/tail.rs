@@ -107,6 +107,12 @@ impl Tail {
         (sum(0), sum(self.destaged))
     }
 
+    /// Returns whether all batches together have less than `bytes`. Stops at the first batch that exceeds this size.
+    pub(crate) fn is_smaller_than(&self, bytes: usize) -> bool {
+        let rest = self.batches.iter().try_fold(bytes, |rest, batch| rest.checked_sub(batch.bytes.len()));
+        rest.is_some_and(|rest| rest > 0)
+    }
+
     /// Returns the batches that end at or after `offset`.
     pub(crate) fn since(&self, offset: i64) -> impl Iterator<Item = &TailBatch> {
         self.batches.range(self.index_of(offset)..)
@@ -233,6 +239,11 @@ mod tests {
         assert_eq!([13, 14, 18].map(|offset| tail.bytes_before(offset)), [None, Some(20), Some(40)]);
         tail.truncate(16);
         assert_eq!(tail.bytes_before(16), Some(30));
+    }
+
+    #[test]
+    fn a_tail_is_not_smaller_than_its_own_size() {
+        assert_eq!([5, 40, 41].map(|bytes| tail().is_smaller_than(bytes)), [false, false, true]);
     }
 
     #[test]

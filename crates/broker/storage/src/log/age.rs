@@ -68,8 +68,7 @@ impl Log {
     /// Even an open file costs a further descriptor, for direct I/O.
     fn batch_at(&self, offset: i64) -> Option<SliceData> {
         let segment = self.is_cold(offset).then(|| self.segment_holding(offset)).flatten();
-        let is_quiet = || self.recovery_point() >= self.log_end_offset();
-        let unused = segment.filter(|segment| !segment.has_open_file() || is_quiet());
+        let unused = segment.filter(|segment| !segment.has_open_file() || self.is_flushed());
         let read =
             self.read(ReadRequest { offset, max_bytes: 1, min_one_batch: true, up_to: ReadLimit::HighWatermark });
         if let Some(segment) = unused {

@@ -122,35 +122,35 @@ impl Context {
 /// Flushes the records that are acknowledged now. Returns the first error, but only after all logs were tried.
 fn flush_logs(logs: &[Arc<Log>], writer: &mut SegmentWriter) -> Result<(), StorageError> {
     let writer = Mutex::new(writer);
-    let flush = |log: &Arc<Log>| if log.is_deleted() { Ok(()) } else { flush_log(log, &writer) };
-    if logs.len() < PARALLEL_LOGS_MIN {
-        logs.iter().map(flush).fold(Ok(()), Result::and)
-    } else {
-        in_parallel(logs, || |log| flush(log).inspect(|()| evict_if_quiet(log)))
-    }
+    let are_many = logs.len() >= PARALLEL_LOGS_MIN;
+    let flush = |log: &Arc<Log>| if log.is_deleted() { Ok(()) } else { flush_log(log, &writer, are_many) };
+    if are_many { in_parallel(logs, || &flush) } else { logs.iter().map(flush).fold(Ok(()), Result::and) }
 }
 
-/// In thousands of quiet logs, the entries of the tails would use as much memory as the records.
-fn evict_if_quiet(log: &Log) {
-    if log.tail_bytes().total < QUIET_TAIL_BYTES {
-        log.evict_below(log.recovery_point().min(log.high_watermark()));
-    }
-}
-
-fn flush_log(log: &Arc<Log>, writer: &Mutex<&mut SegmentWriter>) -> Result<(), StorageError> {
+fn flush_log(log: &Arc<Log>, writer: &Mutex<&mut SegmentWriter>, is_one_of_many: bool) -> Result<(), StorageError> {
     // Clear the flag before reading the log, so that a concurrent append sets it again.
     log.clear_dirty();
     log.expire_note();
     let flushed = log.flush_acknowledged(writer);
     // Records can be waiting for this flush.
     log.announce_high_watermark();
-    // A follower without consumers needs no cache. It evicts now, because a checkpoint of thousands of logs takes many seconds.
-    if flushed.is_ok() && log.is_follower() && !log.has_consumers() {
-        log.evict_below(log.recovery_point());
+    if flushed.is_ok() {
+        evict_unneeded(log, is_one_of_many);
     }
     if log.reserves_space() {
         log.mark_dirty();
     }
     // A deleted log needs no flush.
     if log.is_deleted() { Ok(()) } else { flushed }
+}
+
+/// Evicts flushed batches that are not worth their memory. This cannot wait for the budget, because a checkpoint of thousands of logs takes
+/// many seconds.
+fn evict_unneeded(log: &Log, is_one_of_many: bool) {
+    if log.is_follower() && !log.has_consumers() {
+        log.evict_below(log.recovery_point());
+    } else if is_one_of_many && log.is_tail_smaller_than(QUIET_TAIL_BYTES) {
+        // In thousands of quiet logs, the entries of the tails would use as much memory as the records.
+        log.evict_below(log.recovery_point().min(log.high_watermark()));
+    }
 }
