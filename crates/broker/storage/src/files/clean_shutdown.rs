@@ -11,23 +11,23 @@ use super::{FileError, whole};
 pub const NAME: &str = ".kafka_cleanshutdown";
 
 /// Encodes the file.
-pub fn encode(broker_epoch: i64) -> String {
+pub(crate) fn encode(broker_epoch: i64) -> String {
     format!("{{\"version\":0,\"brokerEpoch\":{broker_epoch}}}")
 }
 
 /// Decodes the broker epoch. Files of older versions contain none.
-pub fn decode(text: &str) -> Option<i64> {
+pub(crate) fn decode(text: &str) -> Option<i64> {
     let value: Value = serde_json::from_str(text).ok()?;
     value.get("brokerEpoch")?.as_i64()
 }
 
 /// Returns `None` if there is no file, and otherwise the broker epoch if the file contains it.
-pub fn load(disk: &dyn Disk, path: &Path) -> Result<Option<Option<i64>>, FileError> {
+pub(crate) fn load(disk: &dyn Disk, path: &Path) -> Result<Option<Option<i64>>, FileError> {
     Ok(whole::load_whole(disk, path)?.map(|bytes| decode(&String::from_utf8_lossy(&bytes))))
 }
 
 /// Writes the file. It is on disk when this returns.
-pub fn store(disk: &dyn Disk, path: &Path, broker_epoch: i64) -> Result<(), FileError> {
+pub(crate) fn store(disk: &dyn Disk, path: &Path, broker_epoch: i64) -> Result<(), FileError> {
     whole::store_whole(disk, path, encode(broker_epoch).as_bytes())
 }
 

@@ -49,7 +49,7 @@ impl LeaderEpochs {
     }
 
     /// Returns the oldest and the newest epoch.
-    pub fn ends(&self) -> Option<(EpochStart, EpochStart)> {
+    pub(crate) fn ends(&self) -> Option<(EpochStart, EpochStart)> {
         Some((*self.starts.first()?, *self.starts.last()?))
     }
 
@@ -79,7 +79,7 @@ impl LeaderEpochs {
 
     /// Returns the largest epoch that is not above `epoch`, and its end offset, exclusive (OffsetForLeaderEpoch). Returns `None` if `epoch`
     /// is newer than all known epochs.
-    pub fn end_offset_for(&self, epoch: i32, log_end_offset: i64) -> Option<(i32, i64)> {
+    pub(crate) fn end_offset_for(&self, epoch: i32, log_end_offset: i64) -> Option<(i32, i64)> {
         if epoch < 0 {
             return None;
         }
@@ -95,7 +95,7 @@ impl LeaderEpochs {
 
     /// Returns the end of the records that a copy has in common with this log, exclusive. Both end offsets are exclusive. Records with the
     /// same offset and leader epoch are equal.
-    pub fn common_end(&self, log_end_offset: i64, copy: &LeaderEpochs, copy_end_offset: i64) -> i64 {
+    pub(crate) fn common_end(&self, log_end_offset: i64, copy: &LeaderEpochs, copy_end_offset: i64) -> i64 {
         let end_of = |epochs: &LeaderEpochs, at: usize, end: i64| {
             epochs.starts.get(at + 1).map_or(end, |next| next.start_offset)
         };
@@ -109,14 +109,14 @@ impl LeaderEpochs {
     }
 
     /// Removes epochs that start at or above the new end of the log. Returns whether there were any.
-    pub fn truncate_from_end(&mut self, end_offset: i64) -> bool {
+    pub(crate) fn truncate_from_end(&mut self, end_offset: i64) -> bool {
         let before = self.starts.len();
         self.starts.retain(|entry| entry.start_offset < end_offset);
         before != self.starts.len()
     }
 
     /// Moves the start of the oldest epoch to the new log start offset, and removes older epochs. Returns whether this changed the list.
-    pub fn truncate_from_start(&mut self, start_offset: i64) -> bool {
+    pub(crate) fn truncate_from_start(&mut self, start_offset: i64) -> bool {
         let removed = self.starts.partition_point(|entry| entry.start_offset <= start_offset);
         let Some(last_removed) = removed.checked_sub(1) else { return false };
         if last_removed == 0 && self.starts[0].start_offset == start_offset {
@@ -129,14 +129,14 @@ impl LeaderEpochs {
 }
 
 /// Encodes the file.
-pub fn encode(epochs: &LeaderEpochs) -> String {
+pub(crate) fn encode(epochs: &LeaderEpochs) -> String {
     line_file::encode(epochs.entries().iter(), |text, entry| {
         let _ = write!(text, "{} {}", entry.epoch, entry.start_offset);
     })
 }
 
 /// Decodes the file.
-pub fn decode(text: &str) -> Result<LeaderEpochs, Malformed> {
+pub(crate) fn decode(text: &str) -> Result<LeaderEpochs, Malformed> {
     let entries = line_file::decode(text, |line| {
         let (epoch, start_offset) = line.split_once(char::is_whitespace)?;
         Some(EpochStart { epoch: epoch.parse().ok()?, start_offset: start_offset.trim().parse().ok()? })
@@ -148,7 +148,7 @@ pub fn decode(text: &str) -> Result<LeaderEpochs, Malformed> {
 }
 
 /// Reads the file. Returns no epochs if it does not exist.
-pub fn load(disk: &dyn Disk, path: &Path) -> Result<LeaderEpochs, FileError> {
+pub(crate) fn load(disk: &dyn Disk, path: &Path) -> Result<LeaderEpochs, FileError> {
     Ok(whole::load_text(disk, path, decode)?.unwrap_or_default())
 }
 

@@ -23,7 +23,7 @@ pub struct MetaProperties {
 }
 
 /// Encodes the file. `now_ms` is the current time in milliseconds since 1970.
-pub fn encode(properties: &MetaProperties, now_ms: i64) -> String {
+pub(crate) fn encode(properties: &MetaProperties, now_ms: i64) -> String {
     let mut text = format!("#\n#{}\n", java_date(now_ms));
     // Writing to a string cannot fail. The order is that of Java's hash table.
     let _ = writeln!(text, "node.id={}", properties.node_id);
@@ -35,7 +35,7 @@ pub fn encode(properties: &MetaProperties, now_ms: i64) -> String {
 }
 
 /// Decodes the file. A broker that has migrated from ZooKeeper keeps version 0, in which the node id has the key `broker.id`.
-pub fn decode(text: &str) -> Result<MetaProperties, Malformed> {
+pub(crate) fn decode(text: &str) -> Result<MetaProperties, Malformed> {
     let [mut version, mut cluster_id, mut node_id, mut broker_id, mut directory_id] = [const { None }; 5];
     for (key, value) in text.lines().filter_map(property) {
         match key.as_str() {

@@ -1,7 +1,7 @@
 //! The files of a log directory in Apache Kafka's formats, except the log itself.
 //!
-//! Each module contains the type for one kind of file, and pure functions `encode` and `decode`. For files that are read and replaced as a
-//! whole, it also contains `load` and `store`. Integers in binary files are big-endian.
+//! Each module contains the type for one kind of file, and pure functions that encode and decode it. For files that are read and replaced
+//! as a whole, it also contains `load` and `store`. Integers in binary files are big-endian.
 
 pub mod clean_shutdown;
 pub(crate) mod failed_flush;
@@ -10,12 +10,12 @@ mod line_file;
 pub mod meta_properties;
 pub mod names;
 pub mod offset_checkpoint;
-pub mod offset_index;
+pub(crate) mod offset_index;
 pub mod partition_metadata;
 pub mod producer_snapshot;
 pub mod quorum_state;
 pub mod snapshot;
-pub mod time_index;
+pub(crate) mod time_index;
 pub mod transaction_index;
 pub mod transaction_proof;
 

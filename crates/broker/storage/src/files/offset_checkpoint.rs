@@ -41,14 +41,14 @@ pub struct PartitionOffset {
 }
 
 /// Encodes the file.
-pub fn encode<'a>(entries: impl ExactSizeIterator<Item = (&'a str, i32, i64)>) -> String {
+pub(crate) fn encode<'a>(entries: impl ExactSizeIterator<Item = (&'a str, i32, i64)>) -> String {
     line_file::encode(entries, |text, (topic, partition, offset)| {
         let _ = write!(text, "{topic} {partition} {offset}");
     })
 }
 
 /// Decodes the file.
-pub fn decode(text: &str) -> Result<Vec<PartitionOffset>, Malformed> {
+pub(crate) fn decode(text: &str) -> Result<Vec<PartitionOffset>, Malformed> {
     line_file::decode(text, |line| {
         let mut words = line.split_whitespace();
         let topic = words.next()?.to_owned();

@@ -3,8 +3,6 @@
 //! Each entry has 8 bytes: the offset of the batch's last record, relative to the segment's base offset, and the position of the batch in
 //! the log file. Both are i32 and ascending. While Kafka runs, the file has its full size, with zeroes after the entries.
 
-use super::Malformed;
-
 /// Size of an entry in bytes.
 pub const ENTRY_BYTES: usize = 8;
 
@@ -39,21 +37,6 @@ impl OffsetEntry {
     }
 }
 
-/// Encodes the file.
-pub fn encode(entries: &[OffsetEntry]) -> Vec<u8> {
-    entries.iter().flat_map(|entry| entry.to_bytes()).collect()
-}
-
-/// Decodes the file.
-pub fn decode(bytes: &[u8]) -> Result<Vec<OffsetEntry>, Malformed> {
-    let entries = decode_prefix(bytes);
-    let padding = &bytes[entries.len() * ENTRY_BYTES..];
-    if !bytes.len().is_multiple_of(ENTRY_BYTES) || padding.iter().any(|byte| *byte != 0) {
-        return Err(Malformed::because("the entries of the offset index do not ascend"));
-    }
-    Ok(entries)
-}
-
 /// Decodes the entries up to the first invalid one. Used after a crash.
 pub fn decode_prefix(bytes: &[u8]) -> Vec<OffsetEntry> {
     let mut last = None;
@@ -66,21 +49,19 @@ pub fn decode_prefix(bytes: &[u8]) -> Vec<OffsetEntry> {
     bytes.as_chunks().0.iter().map_while(ascending).collect()
 }
 
-/// Returns the last entry at or below an offset. The batch that contains the offset is at its position or later.
-pub fn floor(entries: &[OffsetEntry], relative_offset: u32) -> Option<OffsetEntry> {
-    let after = entries.partition_point(|entry| entry.relative_offset <= relative_offset);
-    after.checked_sub(1).map(|at| entries[at])
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     const INDEX: &[u8] = include_bytes!("../../tests/fixtures/stopped/plain-0/00000000000000000015.index");
 
+    fn encode(entries: &[OffsetEntry]) -> Vec<u8> {
+        entries.iter().flat_map(|entry| entry.to_bytes()).collect()
+    }
+
     #[test]
     fn the_index_has_kafkas_format() {
-        let entries = decode(INDEX).unwrap();
+        let entries = decode_prefix(INDEX);
         assert_eq!(entries, [OffsetEntry { relative_offset: 11, position: 5_682 }]);
         assert_eq!(encode(&entries), INDEX);
     }
@@ -88,28 +69,18 @@ mod tests {
     #[test]
     fn zeroes_after_the_entries_are_ignored() {
         let padded = [INDEX, &[0; 800]].concat();
-        assert_eq!(decode(&padded), decode(INDEX));
-        assert_eq!(decode(&[0; 80]), Ok(vec![]));
+        assert_eq!(decode_prefix(&padded), decode_prefix(INDEX));
+        assert_eq!(decode_prefix(&[0; 80]), []);
     }
 
     #[test]
     fn entries_that_do_not_ascend_or_fit_are_rejected() {
         let entry = |relative_offset, position| OffsetEntry { relative_offset, position };
         let good = [entry(1, 100), entry(5, 200)];
-        assert!(decode(&encode(&good)).is_ok());
-        assert!(decode(&encode(&good)[..15]).is_err());
+        assert_eq!(decode_prefix(&encode(&good)), good);
+        assert_eq!(decode_prefix(&encode(&good)[..15]), good[..1]);
         for bad in [entry(5, 300), entry(6, 200), entry(0x8000_0000, 300), entry(6, 0x8000_0000), entry(0, 1)] {
-            assert!(decode(&encode(&[good[0], good[1], bad])).is_err(), "{bad:?}");
+            assert_eq!(decode_prefix(&encode(&[good[0], good[1], bad])), good, "{bad:?}");
         }
-    }
-
-    #[test]
-    fn the_floor_is_the_last_entry_at_or_below_an_offset() {
-        let entries = [5, 9].map(|n| OffsetEntry { relative_offset: n, position: n * 10 });
-        assert_eq!(floor(&entries, 4), None);
-        assert_eq!(floor(&entries, 5), Some(entries[0]));
-        assert_eq!(floor(&entries, 8), Some(entries[0]));
-        assert_eq!(floor(&entries, 9), Some(entries[1]));
-        assert_eq!(floor(&entries, u32::MAX), Some(entries[1]));
     }
 }

@@ -11,12 +11,12 @@ use super::{FileError, Malformed, whole};
 pub const NAME: &str = "partition.metadata";
 
 /// Encodes the file, which has no newline at its end.
-pub fn encode(topic_id: Uuid) -> String {
+pub(crate) fn encode(topic_id: Uuid) -> String {
     format!("version: 0\ntopic_id: {topic_id}")
 }
 
 /// Decodes the topic id.
-pub fn decode(text: &str) -> Result<Uuid, Malformed> {
+pub(crate) fn decode(text: &str) -> Result<Uuid, Malformed> {
     let mut lines = text.lines();
     let mut field = |name: &str| lines.next()?.strip_prefix(name)?.strip_prefix(": ").map(str::trim);
     if field("version") != Some("0") {

@@ -36,7 +36,7 @@ pub enum StateVersion {
 }
 
 /// Encodes the file.
-pub fn encode(state: &QuorumState) -> String {
+pub(crate) fn encode(state: &QuorumState) -> String {
     let QuorumState { leader_id, leader_epoch, voted_id, voted_directory_id, version } = state;
     match version {
         StateVersion::Voters(ids) => {
@@ -55,7 +55,7 @@ pub fn encode(state: &QuorumState) -> String {
 }
 
 /// Decodes the file.
-pub fn decode(text: &str) -> Result<QuorumState, Malformed> {
+pub(crate) fn decode(text: &str) -> Result<QuorumState, Malformed> {
     let value: Value = serde_json::from_str(text).map_err(|error| Malformed(error.to_string().into()))?;
     let version = match integer(&value, "data_version")? {
         0 => StateVersion::Voters(voters(&value)?),

@@ -4,8 +4,6 @@
 //! base offset (i32). No earlier record has a larger timestamp. Both fields are ascending. While Kafka runs, the file has its full size,
 //! with zeroes after the entries.
 
-use super::Malformed;
-
 /// Size of an entry in bytes.
 pub const ENTRY_BYTES: usize = 12;
 
@@ -45,21 +43,6 @@ impl TimeEntry {
     }
 }
 
-/// Encodes the file.
-pub fn encode(entries: &[TimeEntry]) -> Vec<u8> {
-    entries.iter().flat_map(|entry| entry.to_bytes()).collect()
-}
-
-/// Decodes the file.
-pub fn decode(bytes: &[u8]) -> Result<Vec<TimeEntry>, Malformed> {
-    let entries = decode_prefix(bytes);
-    let padding = &bytes[entries.len() * ENTRY_BYTES..];
-    if !bytes.len().is_multiple_of(ENTRY_BYTES) || padding.iter().any(|byte| *byte != 0) {
-        return Err(Malformed::because("the entries of the time index do not ascend"));
-    }
-    Ok(entries)
-}
-
 /// Decodes the entries up to the first invalid one. Used after a crash.
 pub fn decode_prefix(bytes: &[u8]) -> Vec<TimeEntry> {
     let mut last = None;
@@ -73,12 +56,6 @@ pub fn decode_prefix(bytes: &[u8]) -> Vec<TimeEntry> {
     bytes.as_chunks().0.iter().map_while(ascending).collect()
 }
 
-/// Returns the last entry below a timestamp. The first record with at least this timestamp has a higher offset than the entry.
-pub fn below(entries: &[TimeEntry], timestamp: i64) -> Option<TimeEntry> {
-    let at = entries.partition_point(|entry| entry.timestamp < timestamp);
-    at.checked_sub(1).map(|at| entries[at])
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -89,30 +66,26 @@ mod tests {
         TimeEntry { timestamp, relative_offset }
     }
 
+    fn encode(entries: &[TimeEntry]) -> Vec<u8> {
+        entries.iter().flat_map(|entry| entry.to_bytes()).collect()
+    }
+
     #[test]
     fn the_index_has_kafkas_format() {
-        let entries = decode(INDEX).unwrap();
+        let entries = decode_prefix(INDEX);
         assert_eq!(entries, [entry(1_790_000_008_002, 11)]);
         assert_eq!(encode(&entries), INDEX);
-        assert_eq!(decode(&[INDEX, &[0; 1_200]].concat()), Ok(entries));
-        assert_eq!(decode(&[0; 1_200]), Ok(vec![]));
+        assert_eq!(decode_prefix(&[INDEX, &[0; 1_200]].concat()), entries);
+        assert_eq!(decode_prefix(&[0; 1_200]), []);
     }
 
     #[test]
     fn entries_that_do_not_ascend_or_fit_are_rejected() {
         let good = [entry(100, 4), entry(200, 9)];
-        assert_eq!(decode(&encode(&good)), Ok(good.to_vec()));
-        assert!(decode(&encode(&good)[..23]).is_err());
+        assert_eq!(decode_prefix(&encode(&good)), good);
+        assert_eq!(decode_prefix(&encode(&good)[..23]), good[..1]);
         for bad in [entry(200, 10), entry(150, 10), entry(300, 8), entry(300, 0x8000_0000)] {
-            assert!(decode(&encode(&[good[0], good[1], bad])).is_err(), "{bad:?}");
+            assert_eq!(decode_prefix(&encode(&[good[0], good[1], bad])), good, "{bad:?}");
         }
-    }
-
-    #[test]
-    fn the_entry_below_a_timestamp_has_a_smaller_one() {
-        let entries = [entry(100, 4), entry(200, 9)];
-        assert_eq!(below(&entries, 100), None);
-        assert_eq!(below(&entries, 101), Some(entries[0]));
-        assert_eq!(below(&entries, 201), Some(entries[1]));
     }
 }

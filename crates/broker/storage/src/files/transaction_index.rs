@@ -3,8 +3,6 @@
 //! Each entry has 34 bytes: version 0 (i16), and then four i64 fields: producer id, first offset, last offset (that of the marker), and the
 //! last stable offset at the time of the marker. The file exists only if the segment has aborted transactions.
 
-use super::Malformed;
-
 /// Size of an entry in bytes.
 pub const ENTRY_BYTES: usize = 34;
 
@@ -32,19 +30,19 @@ impl AbortedTransaction {
         bytes
     }
 
-    fn from_bytes(bytes: &[u8; ENTRY_BYTES]) -> Result<AbortedTransaction, Malformed> {
+    fn from_bytes(bytes: &[u8; ENTRY_BYTES]) -> Option<AbortedTransaction> {
         let (version, fields) = bytes.split_at(2);
         if version != [0, 0] {
-            return Err(Malformed::because("the version of an aborted transaction is not 0"));
+            return None;
         }
         let (fields, _) = fields.as_chunks();
         let [producer_id, first_offset, last_offset, last_stable_offset] =
             std::array::from_fn(|at| i64::from_be_bytes(fields[at]));
-        Ok(AbortedTransaction { producer_id, first_offset, last_offset, last_stable_offset })
+        Some(AbortedTransaction { producer_id, first_offset, last_offset, last_stable_offset })
     }
 
     /// Returns whether the transaction overlaps a range of offsets. The end is exclusive.
-    pub fn concerns(&self, first_offset: i64, end_offset: i64) -> bool {
+    pub(crate) fn concerns(&self, first_offset: i64, end_offset: i64) -> bool {
         self.last_offset >= first_offset && self.first_offset < end_offset
     }
 }
@@ -54,22 +52,11 @@ pub fn encode(entries: &[AbortedTransaction]) -> Vec<u8> {
     entries.iter().flat_map(|entry| entry.to_bytes()).collect()
 }
 
-/// Decodes the file of a segment with this base offset.
-pub fn decode(bytes: &[u8], base_offset: i64) -> Result<Vec<AbortedTransaction>, Malformed> {
-    let (chunks, rest) = bytes.as_chunks();
-    let entries: Vec<_> = chunks.iter().map(AbortedTransaction::from_bytes).collect::<Result<_, _>>()?;
-    let ascend = entries.windows(2).all(|pair| pair[0].last_offset <= pair[1].last_offset);
-    if !rest.is_empty() || !ascend || entries.first().is_some_and(|entry| entry.last_offset < base_offset) {
-        return Err(Malformed::because("the entries of the transaction index do not ascend"));
-    }
-    Ok(entries)
-}
-
-/// Decodes the entries up to the first invalid one. Used after a crash.
-pub fn decode_prefix(bytes: &[u8], base_offset: i64) -> Vec<AbortedTransaction> {
+/// Decodes the file of a segment with this base offset, up to the first invalid entry.
+pub(crate) fn decode_prefix(bytes: &[u8], base_offset: i64) -> Vec<AbortedTransaction> {
     let mut last_offset = base_offset;
     let ascending = |chunk: &[u8; ENTRY_BYTES]| {
-        let entry = AbortedTransaction::from_bytes(chunk).ok()?;
+        let entry = AbortedTransaction::from_bytes(chunk)?;
         // The marker of a transaction follows its records. This excludes entries of zeroes.
         if entry.last_offset < last_offset || entry.first_offset >= entry.last_offset {
             return None;
@@ -82,7 +69,7 @@ pub fn decode_prefix(bytes: &[u8], base_offset: i64) -> Vec<AbortedTransaction> 
 
 /// Adds the transactions that overlap a range of offsets to `found`. Returns `true` if later segments cannot contain more. The end is
 /// exclusive.
-pub fn collect_aborted(
+pub(crate) fn collect_aborted(
     entries: &[AbortedTransaction],
     first_offset: i64,
     end_offset: i64,
@@ -100,7 +87,7 @@ pub fn collect_aborted(
 }
 
 /// Returns the number of entries that remain after a truncation to `end_offset`.
-pub fn count_below(entries: &[AbortedTransaction], end_offset: i64) -> usize {
+pub(crate) fn count_below(entries: &[AbortedTransaction], end_offset: i64) -> usize {
     entries.partition_point(|entry| entry.last_offset < end_offset)
 }
 
@@ -112,7 +99,7 @@ mod tests {
 
     #[test]
     fn the_index_has_kafkas_format() {
-        let entries = decode(INDEX, 4).unwrap();
+        let entries = decode_prefix(INDEX, 4);
         let transaction = |producer_id, first_offset, last_offset, last_stable_offset| AbortedTransaction {
             producer_id,
             first_offset,
@@ -121,22 +108,22 @@ mod tests {
         };
         assert_eq!(entries, [transaction(9, 0, 5, 6), transaction(10, 6, 7, 8)]);
         assert_eq!(encode(&entries), INDEX);
-        assert!(decode(INDEX, 6).is_err());
+        assert_eq!(decode_prefix(INDEX, 6), []);
     }
 
     #[test]
-    fn a_file_with_an_incomplete_entry_is_rejected() {
+    fn an_incomplete_entry_or_another_version_ends_the_entries() {
         for len in 0..INDEX.len() {
-            assert_eq!(decode(&INDEX[..len], 4).is_ok(), len % ENTRY_BYTES == 0, "{len} bytes");
+            assert_eq!(decode_prefix(&INDEX[..len], 4).len(), len / ENTRY_BYTES, "{len} bytes");
         }
         let mut version = INDEX.to_vec();
         version[1] = 1;
-        assert!(decode(&version, 4).is_err());
+        assert_eq!(decode_prefix(&version, 4), []);
     }
 
     #[test]
     fn invalid_bytes_after_the_entries_are_ignored_after_a_crash() {
-        let entries = decode(INDEX, 4).unwrap();
+        let entries = decode_prefix(INDEX, 4);
         for tail in [&[0; 34][..], &[0; 5], &[0xff; 70], INDEX] {
             assert_eq!(decode_prefix(&[INDEX, tail].concat(), 4), entries);
         }
@@ -145,7 +132,7 @@ mod tests {
 
     #[test]
     fn transactions_that_overlap_a_range_are_found() {
-        let entries = decode(INDEX, 4).unwrap();
+        let entries = decode_prefix(INDEX, 4);
         let found_in = |first, end| {
             let mut found = Vec::new();
             let complete = collect_aborted(&entries, first, end, &mut found);

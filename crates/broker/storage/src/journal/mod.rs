@@ -254,7 +254,7 @@ impl Journal {
     }
 
     /// Returns the last entry up to which everything is on disk.
-    pub fn durable(&self) -> Lsn {
+    pub(crate) fn durable(&self) -> Lsn {
         self.waiters.durable()
     }
 

@@ -172,18 +172,8 @@ impl Producers {
     }
 
     /// Returns the last record of each producer, which compaction must keep.
-    pub fn last_records(&self) -> HashMap<i64, LastRecord> {
+    pub(crate) fn last_records(&self) -> HashMap<i64, LastRecord> {
         self.states.iter().map(|(id, state)| (*id, state.last_record())).collect()
-    }
-
-    /// Returns the number of producers.
-    pub fn len(&self) -> usize {
-        self.states.len()
-    }
-
-    /// Returns whether there are no producers.
-    pub fn is_empty(&self) -> bool {
-        self.states.is_empty()
     }
 
     /// Returns the number of producers and unfinished verifications.
@@ -195,11 +185,6 @@ impl Producers {
     pub(crate) fn has_entry(&self, producer_id: i64) -> bool {
         self.states.contains_key(&producer_id)
             || self.verifications.as_ref().is_some_and(|verifications| verifications.guard(producer_id).is_some())
-    }
-
-    /// Returns whether the producer has an open transaction.
-    pub fn has_transaction(&self, producer_id: i64) -> bool {
-        self.states.get(&producer_id).is_some_and(|state| state.transaction().is_some())
     }
 
     /// Returns the producer of the oldest open transaction.

@@ -113,7 +113,7 @@ fn producers_with_an_open_transaction_do_not_expire() {
     let mut producers = after([batch(0, 0, 1, 0)]);
     assert_eq!(producers.expire(1_000 + DAY_MS - 1, DAY_MS), 0);
     assert_eq!(producers.expire(1_000 + DAY_MS, DAY_MS), 1);
-    assert!(producers.is_empty());
+    assert_eq!(producers.entry_count(), 0);
     let mut producers = after([batch(0, 0, 1, 0).transactional()]);
     assert_eq!(producers.expire(i64::MAX, DAY_MS), 0);
 }
@@ -123,7 +123,7 @@ fn a_transaction_holds_back_the_last_stable_offset_until_its_marker_is_replicate
     let mut producers = after([batch(0, 0, 1, 5).transactional(), batch(0, 1, 1, 6).transactional()]);
     assert_eq!(producers.first_unstable_offset(), Some(5));
     assert_eq!(check(&producers, batch(0, 2, 1, 7)), Err(ErrorCode::InvalidTxnState));
-    assert!(producers.has_transaction(7));
+    assert_eq!(producers.oldest_open_transaction().map(|entry| entry.producer_id), Some(7));
     let entry = producers.record(&marker(0, 7), aborted(0)).unwrap();
     assert_eq!((entry.first_offset, entry.last_offset, entry.last_stable_offset), (5, 7, 8));
     producers.high_watermark_moved(7);

@@ -27,7 +27,7 @@ pub enum FileState {
 
 impl FileState {
     /// Returns the suffix of the file names.
-    pub fn suffix(self) -> &'static str {
+    pub(crate) fn suffix(self) -> &'static str {
         match self {
             FileState::InLog => "",
             FileState::Cleaned => names::CLEANED,
@@ -39,7 +39,7 @@ impl FileState {
 
 impl Segment {
     /// Creates a segment with `.cleaned` files, which will replace other segments. Removes files of an earlier attempt.
-    pub fn create_cleaned(partition_dir: Arc<PartitionDir>, base_offset: i64) -> Result<Segment, SegmentError> {
+    pub(crate) fn create_cleaned(partition_dir: Arc<PartitionDir>, base_offset: i64) -> Result<Segment, SegmentError> {
         let segment = Segment::with(partition_dir, base_offset, 0, State::new(0, base_offset));
         *segment.file_state.write() = FileState::Cleaned;
         for suffix in names::SEGMENT_FILES {
@@ -49,7 +49,7 @@ impl Segment {
     }
 
     /// Opens a segment with `.swap` files for reading.
-    pub fn open_swap(partition_dir: Arc<PartitionDir>, base_offset: i64) -> Result<Segment, SegmentError> {
+    pub(crate) fn open_swap(partition_dir: Arc<PartitionDir>, base_offset: i64) -> Result<Segment, SegmentError> {
         let segment = Segment::sealed(partition_dir, base_offset, 0, base_offset);
         *segment.file_state.write() = FileState::Swap;
         let len = segment.log_file()?.len().map_err(|source| segment.io_error(names::LOG, source))?;
@@ -58,7 +58,7 @@ impl Segment {
     }
 
     /// Removes the files. Ignores errors.
-    pub fn remove_files(&self) {
+    pub(crate) fn remove_files(&self) {
         for suffix in names::SEGMENT_FILES {
             let _ = self.partition_dir.disk.remove_file(&self.path(suffix));
         }
@@ -82,7 +82,7 @@ impl Segment {
     }
 
     /// Renames the files. The caller must flush the directory. If this fails, some files may be renamed already.
-    pub fn rename_files(&self, to: FileState) -> Result<(), SegmentError> {
+    pub(crate) fn rename_files(&self, to: FileState) -> Result<(), SegmentError> {
         let mut file_state = self.file_state.write();
         let mut files = names::SEGMENT_FILES;
         // The log file gets the suffix `.swap` last and loses it first, so that its name tells whether all files are complete.

@@ -32,12 +32,12 @@ use protocol::records::{BatchError, BatchHeader};
 use thiserror::Error;
 
 pub(crate) use aborted::Trust;
-pub use file_state::FileState;
+pub(crate) use file_state::FileState;
 pub(crate) use markers::{MarkerScan, OpenTransactions};
 pub(crate) use neighbors::check_within;
 pub use read::{FoundTimestamp, Located, SegmentRange};
 pub use recover::{OnDisk, SegmentRecovery};
-pub use roll::{Incoming, RollReason, RollRules, SegmentFacts, must_roll};
+pub(crate) use roll::{Incoming, RollRules, SegmentFacts, must_roll};
 
 use crate::TopicIdPartition;
 use crate::files::offset_index::OffsetEntry;
@@ -286,12 +286,12 @@ impl Segment {
     }
 
     /// Returns the [size](Segment::size) and the [end offset](Segment::next_offset), which match each other.
-    pub fn extent(&self) -> (u64, i64) {
+    pub(crate) fn extent(&self) -> (u64, i64) {
         let state = self.state.read();
         (state.size, state.next_offset)
     }
 
-    /// Returns the log file, and opens it if necessary. The file is writable unless the segment was opened as [sealed](Segment::sealed).
+    /// Returns the log file, and opens it if necessary. The file is writable unless the segment was opened as sealed.
     pub fn log_file(&self) -> Result<Arc<dyn File>, SegmentError> {
         if let Some(file) = &self.state.read().log_file {
             return Ok(file.clone());
@@ -309,7 +309,7 @@ impl Segment {
     }
 
     /// Returns the largest timestamp if it is in memory. Unlike [`max_timestamp`](Segment::max_timestamp), it never reads a file.
-    pub fn known_max_timestamp(&self) -> Option<i64> {
+    pub(crate) fn known_max_timestamp(&self) -> Option<i64> {
         self.state.read().max_timestamp.map(|max| max.timestamp)
     }
 
@@ -319,12 +319,12 @@ impl Segment {
     }
 
     /// Returns whether the log file is open.
-    pub fn has_open_file(&self) -> bool {
+    pub(crate) fn has_open_file(&self) -> bool {
         self.state.read().log_file.is_some()
     }
 
     /// Closes the log file until it is needed again. Readers that already have it can continue.
-    pub fn release_file(&self) {
+    pub(crate) fn release_file(&self) {
         self.state.write().log_file = None;
     }
 
@@ -339,7 +339,7 @@ impl Segment {
     }
 
     /// Adds a batch with its final offsets and timestamps, and returns the position for its bytes. Only one thread may append at a time.
-    /// Not allowed for [sealed](Segment::sealed) segments.
+    /// Not allowed for sealed segments.
     pub fn append(&self, batch: &BatchHeader, index_interval_bytes: u32) -> u64 {
         self.state.write().append(self.base_offset, batch, index_interval_bytes)
     }
@@ -393,7 +393,7 @@ impl Segment {
     }
 
     /// Returns the facts that determine when the segment rolls.
-    pub fn facts(&self) -> SegmentFacts {
+    pub(crate) fn facts(&self) -> SegmentFacts {
         let state = self.state.read();
         SegmentFacts {
             base_offset: self.base_offset,

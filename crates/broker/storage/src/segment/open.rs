@@ -18,7 +18,7 @@ use crate::files::time_index::TimeEntry;
 impl Segment {
     /// Opens a segment for reading only. The caller knows its size from the file length, and its end from the base offset of the next
     /// segment. Reads nothing from disk. To truncate the segment, [recover](Segment::recover) it first.
-    pub fn sealed(partition_dir: Arc<PartitionDir>, base_offset: i64, size: u64, next_offset: i64) -> Segment {
+    pub(crate) fn sealed(partition_dir: Arc<PartitionDir>, base_offset: i64, size: u64, next_offset: i64) -> Segment {
         let mut state = State::new(size, next_offset);
         state.offsets = SparseIndex::all_in_file();
         state.times = SparseIndex::all_in_file();

@@ -304,7 +304,7 @@ impl Segment {
 
     /// Returns the largest timestamp in milliseconds. Returns the modification time of the file if no record has a timestamp, like Kafka,
     /// or if a batch is damaged.
-    pub fn largest_timestamp(&self) -> Result<i64, SegmentError> {
+    pub(crate) fn largest_timestamp(&self) -> Result<i64, SegmentError> {
         match self.max_timestamp() {
             Ok(Some(max)) if max.timestamp >= 0 => Ok(max.timestamp),
             Err(error) if !matches!(error, SegmentError::Corrupt { .. }) => Err(error),
@@ -313,7 +313,7 @@ impl Segment {
     }
 
     /// Returns the largest timestamp of the first batch, if there is one. The result is cached.
-    pub fn first_timestamp(&self) -> Result<Option<i64>, SegmentError> {
+    pub(crate) fn first_timestamp(&self) -> Result<Option<i64>, SegmentError> {
         let (known, size) = {
             let state = self.state.read();
             (state.first_timestamp, state.size)
@@ -328,7 +328,7 @@ impl Segment {
     }
 
     /// Returns the header of the last batch, if there is one.
-    pub fn last_batch(&self) -> Result<Option<BatchHeader>, SegmentError> {
+    pub(crate) fn last_batch(&self) -> Result<Option<BatchHeader>, SegmentError> {
         let start = self.offset_floor(|_| true)?.map_or(0, |entry| u64::from(entry.position));
         let mut headers = Headers::new(self, start, self.size())?;
         let mut last = None;

@@ -259,7 +259,7 @@ fn a_torn_time_index_entry_is_detected_with_the_log() {
     segment.flush_indexes(true).unwrap();
     let whole = bench.bytes(0, names::TIME_INDEX);
     // The new timestamp was written, but not the whole offset, so the entry still looks valid.
-    let last = time_index::decode(&whole).unwrap().last().copied().unwrap();
+    let last = time_index::decode_prefix(&whole).last().copied().unwrap();
     let torn = TimeEntry { timestamp: last.timestamp + 500, relative_offset: last.relative_offset };
     fs::write(segment.path(names::TIME_INDEX), [&whole[..], &torn.to_bytes()].concat()).unwrap();
     let before = segment.max_timestamp().unwrap();
@@ -278,8 +278,8 @@ fn recovery_creates_the_same_indexes_from_every_recovery_point() {
     segment.flush_indexes(true).unwrap();
     let indexes = |bench: &Bench| (bench.bytes(7, names::OFFSET_INDEX), bench.bytes(7, names::TIME_INDEX));
     let before = indexes(&bench);
-    assert!(offset_index::decode(&before.0).unwrap().len() > 5);
-    assert_eq!(time_index::decode(&before.1).unwrap().len(), before.0.len() / 8);
+    assert!(offset_index::decode_prefix(&before.0).len() > 5);
+    assert_eq!(time_index::decode_prefix(&before.1).len(), before.0.len() / 8);
     for recovery_point in 0..=200 {
         let (segment, report) = bench.recover(7, recovery_point);
         assert_eq!(report.truncated_bytes, 0);
@@ -297,7 +297,7 @@ fn recovery_skips_no_batch_because_of_an_index_entry_with_too_low_an_offset() {
     fill(&segment, &batches(0, 40, 900));
     segment.flush_indexes(true).unwrap();
     let mut index = bench.bytes(0, names::OFFSET_INDEX);
-    let damaged_offset = offset_index::decode(&index).unwrap()[0].relative_offset + 1;
+    let damaged_offset = offset_index::decode_prefix(&index)[0].relative_offset + 1;
     index[8..12].copy_from_slice(&damaged_offset.to_be_bytes());
     fs::write(bench.partition_dir.file(0, names::OFFSET_INDEX), &index).unwrap();
     let recovery_point = i64::from(damaged_offset) + 3;
