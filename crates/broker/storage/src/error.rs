@@ -18,6 +18,13 @@ use crate::retention::DeletionRefusal;
 use crate::segment::SegmentError;
 
 /// Reading or writing a log directory failed. Clones are cheap, because many requests can wait for the same write.
+///
+/// The functions of this crate name two groups of variants:
+///
+/// - A **disk error** is `Io`, `File` or `Segment`: a call to the operating system failed, or a file has invalid contents. If the disk
+///   [is full](StorageError::is_disk_full), a later attempt can succeed.
+/// - A **refusal** says that a log accepts no change now. `Failing` passes when the disk has space again, or when a truncation is complete.
+///   `Offline` lasts until the broker restarts. `Closed` follows a deletion or a shutdown, and also occurs during a move.
 #[derive(Clone, Debug, Error)]
 pub enum StorageError {
     /// Reading or writing a file failed.

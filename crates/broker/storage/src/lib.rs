@@ -74,6 +74,8 @@
 //! delete records and write metadata. Any other failed write takes the directory [offline](LogDir::failure) until the broker restarts.
 //! In both cases, records that were durable stay so. [`StorageError`] defines the terms that the functions use for their errors.
 
+#![warn(clippy::missing_errors_doc)]
+
 pub mod files;
 pub mod producers;
 pub mod segment;

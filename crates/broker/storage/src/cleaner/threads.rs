@@ -68,6 +68,9 @@ impl Cleaner {
     }
 
     /// Starts the configured number of threads, at least one. The first thread starts more if the number increases later.
+    ///
+    /// # Errors
+    /// The operating system cannot create a thread. The earlier threads keep running.
     pub fn start(self: &Arc<Self>) -> std::io::Result<()> {
         let wanted = (self.settings)().threads.max(1);
         let mut state = self.state.lock();

@@ -153,6 +153,9 @@ pub(crate) fn load(disk: &dyn Disk, path: &Path) -> Result<LeaderEpochs, FileErr
 }
 
 /// Replaces the file. It is on disk when this returns.
+///
+/// # Errors
+/// Those of [`store_whole`](super::store_whole).
 pub fn store(disk: &dyn Disk, path: &Path, epochs: &LeaderEpochs) -> Result<(), FileError> {
     whole::store_whole(disk, path, encode(epochs).as_bytes())
 }

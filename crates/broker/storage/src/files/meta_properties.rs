@@ -62,11 +62,18 @@ pub(crate) fn decode(text: &str) -> Result<MetaProperties, Malformed> {
 }
 
 /// Reads the file, if it exists.
+///
+/// # Errors
+/// `Io` if the file is unreadable. `Malformed` if its version is neither 0 nor 1, it lacks the cluster id or the node id, or its directory
+/// id is invalid.
 pub fn load(disk: &dyn Disk, path: &Path) -> Result<Option<MetaProperties>, FileError> {
     whole::load_text(disk, path, decode)
 }
 
 /// Replaces the file. It is on disk when this returns.
+///
+/// # Errors
+/// Those of [`store_whole`](super::store_whole).
 pub fn store(disk: &dyn Disk, path: &Path, properties: &MetaProperties, now_ms: i64) -> Result<(), FileError> {
     whole::store_whole(disk, path, encode(properties, now_ms).as_bytes())
 }

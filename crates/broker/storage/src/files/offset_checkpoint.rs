@@ -105,6 +105,10 @@ fn decode_checked(path: &Path, stored: &[u8]) -> Result<Vec<PartitionOffset>, Ma
 }
 
 /// Reads the file, and corrects a flipped bit. Returns no entries if the file does not exist.
+///
+/// # Errors
+/// `Io` if the file is unreadable. `Malformed` if the checksum shows more than one flipped bit, the version is not 0, or a line is invalid
+/// or missing.
 pub fn load(disk: &dyn Disk, path: &Path) -> Result<Vec<PartitionOffset>, FileError> {
     let bytes = whole::load_whole(disk, path)?.unwrap_or_default();
     decode_checked(path, &bytes).map_err(|source| FileError::Malformed { path: path.to_owned(), source })
@@ -118,6 +122,9 @@ pub(crate) fn repair(disk: &dyn Disk, path: &Path) -> Result<(), FileError> {
 }
 
 /// Replaces the file. It is on disk when this returns.
+///
+/// # Errors
+/// Those of [`store_whole`](super::store_whole).
 pub fn store<'a>(
     disk: &dyn Disk,
     path: &Path,

@@ -35,11 +35,17 @@ pub(crate) fn differing_bytes(first: Uuid, second: Uuid) -> usize {
 }
 
 /// Reads the file, if it exists.
+///
+/// # Errors
+/// `Io` if the file is unreadable. `Malformed` if its version is not 0, or its topic id is invalid or zero.
 pub fn load(disk: &dyn Disk, path: &Path) -> Result<Option<Uuid>, FileError> {
     whole::load_text(disk, path, decode)
 }
 
 /// Replaces the file. It is on disk when this returns.
+///
+/// # Errors
+/// Those of [`store_whole`](super::store_whole).
 pub fn store(disk: &dyn Disk, path: &Path, topic_id: Uuid) -> Result<(), FileError> {
     whole::store_whole(disk, path, encode(topic_id).as_bytes())
 }

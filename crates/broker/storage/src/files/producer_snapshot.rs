@@ -34,6 +34,9 @@ pub fn encode(entries: Vec<ProducerEntry>, stamp: Option<Stamp>) -> Vec<u8> {
 }
 
 /// Decodes the file of any partition.
+///
+/// # Errors
+/// The file is incomplete, its version is not 1, its CRC is wrong, or other bytes than a stamp follow the entries.
 pub fn decode(bytes: &[u8]) -> Result<Vec<ProducerEntry>, Malformed> {
     decode_stamped(bytes).map(|(entries, _)| entries)
 }
@@ -58,12 +61,18 @@ pub(crate) fn decode_stamped(bytes: &[u8]) -> Result<(Vec<ProducerEntry>, Option
 }
 
 /// Reads the file, if it exists.
+///
+/// # Errors
+/// `Io` if the file is unreadable. `Malformed` if [`decode`] rejects it.
 pub fn load(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<ProducerEntry>>, FileError> {
     let Some(bytes) = whole::load_whole(disk, path)? else { return Ok(None) };
     decode(&bytes).map(Some).map_err(|source| FileError::Malformed { path: path.to_owned(), source })
 }
 
 /// Replaces the file with one that has no stamp. It is on disk when this returns.
+///
+/// # Errors
+/// Those of [`store_whole`](super::store_whole).
 pub fn store(disk: &dyn Disk, path: &Path, entries: Vec<ProducerEntry>) -> Result<(), FileError> {
     whole::store_whole(disk, path, &encode(entries, None))
 }

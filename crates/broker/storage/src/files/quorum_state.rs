@@ -92,11 +92,18 @@ fn voters(value: &Value) -> Result<Vec<i32>, Malformed> {
 }
 
 /// Reads the file, if it exists.
+///
+/// # Errors
+/// `Io` if the file is unreadable. `Malformed` if it is no JSON of version 0 or 1, lacks a field, or has an epoch that allows no further
+/// election.
 pub fn load(disk: &dyn Disk, path: &Path) -> Result<Option<QuorumState>, FileError> {
     whole::load_text(disk, path, decode)
 }
 
 /// Replaces the file. It is on disk when this returns, so that the node can send its vote.
+///
+/// # Errors
+/// Those of [`store_whole`](super::store_whole).
 pub fn store(disk: &dyn Disk, path: &Path, state: &QuorumState) -> Result<(), FileError> {
     whole::store_whole(disk, path, encode(state).as_bytes())
 }

@@ -99,6 +99,9 @@ pub struct Snapshot {
 }
 
 /// Decodes the file.
+///
+/// # Errors
+/// A batch is damaged or incomplete, a record has no value, or the header or the footer is missing or misplaced.
 pub fn decode(content: &Bytes) -> Result<Snapshot, Malformed> {
     let mut reading = Reading { snapshot: Snapshot::default(), stage: Stage::Header };
     for batch in Batches::new(content) {
@@ -163,12 +166,18 @@ fn malformed(error: impl std::fmt::Display) -> Malformed {
 }
 
 /// Reads a snapshot, if it exists.
+///
+/// # Errors
+/// `Io` if the file is unreadable. `Malformed` if [`decode`] rejects it.
 pub fn load(disk: &dyn Disk, path: &Path) -> Result<Option<Snapshot>, FileError> {
     let Some(bytes) = whole::load_whole(disk, path)? else { return Ok(None) };
     decode(&bytes.into()).map(Some).map_err(|source| FileError::Malformed { path: path.to_owned(), source })
 }
 
 /// Replaces a snapshot. It is on disk when this returns. The temporary file is named `NAME.part`, which Kafka removes when it starts.
+///
+/// # Errors
+/// Those of [`store_whole`](super::store_whole).
 pub fn store(disk: &dyn Disk, path: &Path, content: &Bytes) -> Result<(), FileError> {
     whole::store_by_way_of(disk, path, ".part", content)
 }

@@ -91,6 +91,9 @@ pub fn encode(TransactionProof { last_batch, entries }: TransactionProof, stamp:
 }
 
 /// Decodes the file. Ignores bytes after the checksum, because the broker overwrites the file in place.
+///
+/// # Errors
+/// The file is too short, or its version or its CRC is wrong. The proof of another partition has a wrong CRC.
 pub fn decode(bytes: &[u8], stamp: Stamp) -> Result<TransactionProof, Malformed> {
     let (mut fields, crc) = bytes.split_at_checked(CRC_AT).ok_or(Malformed::because("the proof is too short"))?;
     if !crc.starts_with(&crc32c::crc32c_append(stamp.0, fields).to_be_bytes()) || fields.get_u8() != VERSION {

@@ -8,6 +8,9 @@ use host::{Disk, OpenMode};
 use super::{FileError, Malformed, names};
 
 /// Returns the contents of a file, if it exists.
+///
+/// # Errors
+/// `Io` if the file exists but is unreadable.
 pub fn load_whole(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<u8>>, FileError> {
     match read(disk, path) {
         Ok(bytes) => Ok(Some(bytes)),
@@ -18,6 +21,9 @@ pub fn load_whole(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<u8>>, FileE
 
 /// Replaces a file atomically. The new contents are on disk when this returns. After a crash, the file has either the old or the new
 /// contents. Writes and flushes `NAME.tmp`, renames it, and flushes the directory.
+///
+/// # Errors
+/// `Io` if a step fails. The file keeps its old contents, unless only the flush of the directory failed. The temporary file can remain.
 pub fn store_whole(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> Result<(), FileError> {
     store_by_way_of(disk, path, names::TEMPORARY, bytes)
 }
@@ -28,6 +34,9 @@ pub(super) fn store_by_way_of(disk: &dyn Disk, path: &Path, suffix: &str, bytes:
 }
 
 /// Removes a file and flushes its directory. Returns whether the file existed.
+///
+/// # Errors
+/// `Io` if the removal or the flush fails. After a failed flush, the file is gone, but a power failure can bring it back.
 pub fn remove_if_there(disk: &dyn Disk, path: &Path) -> Result<bool, FileError> {
     let removed = match disk.remove_file(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),

@@ -259,6 +259,9 @@ impl Journal {
     }
 
     /// Blocks until all entries up to `lsn` are on disk.
+    ///
+    /// # Errors
+    /// A refusal if the entry is lost: `Failing` on a full disk, `Offline` after a disk failure, `Closed` if the journal stopped first.
     pub fn wait_durable(&self, lsn: Lsn) -> Result<(), StorageError> {
         let (sender, receiver) = channel();
         self.when_durable(

@@ -195,7 +195,10 @@ impl Log {
     }
 
     /// Like [`read`](Log::read), and also returns the aborted transactions of the batches, for `isolation.level=read_committed`. Ends before
-    /// a transaction whose marker it does not find. Fails if that leaves no batch, and the marker may be damaged.
+    /// a transaction whose marker it does not find.
+    ///
+    /// # Errors
+    /// Those of [`read`](Log::read). Also `Storage` if a transaction index is unreadable, or if no batch is left and the marker may be damaged.
     pub fn read_with_aborted(&self, request: ReadRequest) -> Result<(LogSlice, Vec<AbortedTransaction>), ReadError> {
         loop {
             let generation = self.generation();

@@ -16,12 +16,22 @@ use crate::{AppendError, StorageError};
 
 impl Log {
     /// Appends batches and assigns their offsets. Wait for the returned position before you acknowledge the records. Never blocks on disk
-    /// I/O. If this fails, no record was appended.
+    /// I/O.
     ///
     /// Changes a `BytesMut` in place and keeps it in memory. A `Bytes` is copied first if it is shared. An append for a client must first
     /// wait while the journal [is busy](crate::Journal::is_busy).
     ///
     /// Only the leader's log accepts appends, and only with its current leader epoch; see [`become_leader`](Log::become_leader).
+    ///
+    /// # Errors
+    /// The log stays unchanged.
+    ///
+    /// - `Invalid`, `MessageTooLarge`, `RecordListTooLarge` or `LargerThanJournal`: the records break a rule or a limit, so a retry fails
+    ///   too.
+    /// - `Leadership`: the log does not lead in this epoch.
+    /// - `Producer`: the epoch, the sequence number or the transaction does not match the producer's state.
+    /// - `Frozen`: a move has paused the log. Append the returned records again when the move has ended.
+    /// - `Storage`: a refusal, or the disk error that keeps the journal from growing for a large batch.
     pub fn append(self: &Arc<Self>, records: impl Into<BytesMut>, info: AppendInfo) -> Result<Appended, AppendError> {
         self.append_owned(records.into(), info)
     }

@@ -37,6 +37,9 @@ impl Log {
     ///
     /// Only committed records replace others, so this needs an unclean election. The cleaned offset alone is no limit: it does not cover an
     /// interrupted cleaning, nor gaps that this log has copied from a leader or from another log directory.
+    ///
+    /// # Errors
+    /// A disk error if the operating system cannot read a segment. A damaged batch is no error: the result is `true`.
     pub fn truncation_loses_keys(&self, offset: i64) -> Result<bool, StorageError> {
         let committed_end = self.high_watermark().max(self.context.cleaned_offset(self).unwrap_or(0));
         if offset >= committed_end || !self.may_be_compacted() {

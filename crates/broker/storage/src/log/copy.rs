@@ -63,6 +63,13 @@ impl Log {
     /// Copies the next records, about 1 MiB, and waits until the copy has flushed them. Before that, truncates the copy where this log was
     /// truncated. Copies records above the high watermark only while the log is frozen, because others can still be truncated. Returns the
     /// number of bytes, or 0 if nothing is left to copy. Blocks on disk I/O.
+    ///
+    /// # Errors
+    /// The records of this log stay unchanged. The copy can be partly truncated, and the next call continues from there.
+    ///
+    /// - `Storage`: a disk error in either log, or a refusal of the copy.
+    /// - `Invalid`: a batch is damaged, or its leader epoch contradicts the epochs of this log. A retry fails too.
+    /// - `LargerThanJournal`: the batches do not fit into the journal of the copy.
     pub fn copy_to(&self, copy: &Arc<Log>) -> Result<usize, AppendError> {
         *self.moving.copy.lock() = Arc::downgrade(copy);
         loop {
@@ -143,12 +150,19 @@ impl Log {
     }
 
     /// Returns about 1 MiB of whole batches below the high watermark from an offset on, or `None` at the end. Blocks on disk I/O.
+    ///
+    /// # Errors
+    /// A disk error if a segment is unreadable, or the header of the first batch is damaged.
     pub fn read_acknowledged(&self, offset: i64) -> Result<Option<Bytes>, StorageError> {
         let read = self.read_run(offset, self.high_watermark());
         read.inspect_err(|error| self.handle_disk_error(error))
     }
 
     /// Appends batches of the original log to this copy with the same offsets. Skips those that the copy already has.
+    ///
+    /// # Errors
+    /// `Invalid` if a batch is incomplete, damaged or out of order. `LargerThanJournal` and `Storage` as for [`append`](Log::append). No
+    /// batch is appended.
     pub fn append_copy(self: &Arc<Self>, records: &Bytes) -> Result<Position, AppendError> {
         let mut writer = self.writer.lock();
         self.check_usable()?;

@@ -14,11 +14,19 @@ use crate::AppendError;
 impl Log {
     /// Appends the records of a fetch response with the leader's offsets and leader epochs. `leader_epoch` is the one of the fetch request.
     ///
-    /// Checks the checksums and offsets, but does not decompress the records. Ignores an incomplete batch at the end, and all batches from the
-    /// first one with a newer leader epoch on. Appends only as many batches as fit into the journal at once. Keeps `records` in memory.
+    /// Checks the checksums and offsets, but does not decompress the records. Ignores an incomplete batch at the end, and all batches from
+    /// the first one with a newer leader epoch on. Appends only as many batches as fit into the journal at once. Keeps `records` in memory.
     ///
-    /// Returns the new end of the log. Wait for it before you fetch the next records, because the fetch offset tells the leader which records
-    /// this replica has stored. If this fails, no record was appended.
+    /// Returns the new end of the log. Wait for it before you fetch the next records, because the fetch offset tells the leader which
+    /// records this replica has stored.
+    ///
+    /// # Errors
+    /// No batch is appended, not even those before an invalid batch.
+    ///
+    /// - `Leadership`: the log does not follow in this epoch.
+    /// - `Invalid`: a batch is damaged, or its offsets do not follow the end of the log.
+    /// - `LargerThanJournal`: the first batch alone is too large.
+    /// - `Storage`: as for [`append`](Log::append).
     pub fn append_fetched(self: &Arc<Self>, records: Bytes, leader_epoch: i32) -> Result<Position, AppendError> {
         let mut writer = self.writer.lock();
         writer.leadership.check(Role::Follower, leader_epoch)?;

@@ -32,9 +32,12 @@ impl Log {
         self.writer.lock().expects_retries = true;
     }
 
-    /// Returns the first copy of a batch that [`append`](Log::append) has rejected as out of order.
-    /// Finds only batches of former leaders and [expected retries](Log::expect_late_retries).
-    /// Can block on disk I/O. Fails if the log does not lead in this epoch.
+    /// Returns the first copy of a batch that [`append`](Log::append) has rejected as out of order. Finds only batches of former leaders
+    /// and [expected retries](Log::expect_late_retries). Can block on disk I/O.
+    ///
+    /// # Errors
+    /// Only a search fails: with `Leadership` if the log does not lead in this epoch afterwards, or with `Storage` if a segment is
+    /// unreadable. The next call repeats the search.
     pub fn find_late_retry(
         self: &Arc<Self>,
         retry: &BatchHeader,

@@ -10,6 +10,9 @@ use crate::{ReadError, StorageError};
 impl Log {
     /// Returns the requested offset (ListOffsets), or `None` if there is no such record. `Latest` is the high watermark. Can block on disk
     /// I/O.
+    ///
+    /// # Errors
+    /// `Deleted` if the log was deleted. A search by timestamp fails with `Storage` if it meets an unreadable file or a damaged batch.
     pub fn offset_for_timestamp(&self, spec: OffsetSpec) -> Result<Option<TimestampOffset>, ReadError> {
         let find = || match spec {
             OffsetSpec::Timestamp(timestamp) => self.in_segments(|| self.first_at_or_after(timestamp)),

@@ -34,6 +34,10 @@ impl Position {
     }
 
     /// Blocks until the outcome is known.
+    ///
+    /// # Errors
+    /// A refusal if the records will never be acknowledged. After `Failing`, the log removes them before it accepts others. After `Offline`
+    /// or `Closed`, they may have reached the disk, and the next start may find them.
     pub fn wait(&self) -> Result<(), StorageError> {
         let (sender, receiver) = channel();
         self.when_acknowledged(Box::new(move |outcome| sender.send(outcome).unwrap_or_default()));

@@ -15,6 +15,12 @@ const RUN_BYTES: usize = 1024 * 1024;
 impl Log {
     /// Reads whole batches, starting with the one that contains `offset`. Returns references to batches in memory, or a range of a segment
     /// file. Can block on disk I/O if the offset [is cold](Log::is_cold).
+    ///
+    /// # Errors
+    /// - `OffsetOutOfRange`: the offset is above the log end offset, or below the log start offset when the read ends. An offset between
+    ///   the limit and the log end offset is no error: the slice is empty.
+    /// - `Deleted`: the log was deleted before or during the read.
+    /// - `Storage`: a segment is unreadable, or the header of the first batch is damaged. A failed disk takes the log directory offline.
     pub fn read(&self, request: ReadRequest) -> Result<LogSlice, ReadError> {
         self.checked_read(|| self.read_slice(request))
     }

@@ -8,15 +8,20 @@ use super::leadership::Role;
 use super::{LeadershipError, Log, Writer};
 
 impl Log {
-    /// Starts a leadership: from now on, the log accepts appends of this leader epoch only. The epoch starts at the log end offset. The high
-    /// watermark follows the records of this replica, as if there was no other one. Changes nothing if the role is the same. Fails if the log
-    /// has a newer leader epoch or an incomplete truncation.
+    /// Starts a leadership: from now on, the log accepts appends of this leader epoch only. The epoch starts at the log end offset. The
+    /// high watermark follows the records of this replica, as if there was no other one. Changes nothing if the role is the same.
+    ///
+    /// # Errors
+    /// `OldEpoch` if the log has a newer leader epoch. `Truncating` if a truncation is running or has failed. The log keeps its role.
     pub fn become_leader(self: &Arc<Self>, leader_epoch: i32) -> Result<(), LeadershipError> {
         self.lead(leader_epoch, false)
     }
 
     /// Like [`become_leader`](Log::become_leader), for a partition with several replicas. The high watermark starts at the
     /// [known](Log::known_high_watermark) offset, and only [`raise_high_watermark`](Log::raise_high_watermark) raises it.
+    ///
+    /// # Errors
+    /// `OldEpoch` or `Truncating`, as for [`become_leader`](Log::become_leader).
     pub fn lead_followers(self: &Arc<Self>, leader_epoch: i32) -> Result<(), LeadershipError> {
         self.lead(leader_epoch, true)
     }
@@ -48,8 +53,11 @@ impl Log {
         }
     }
 
-    /// Rejects appends of clients from now on. In this leader epoch, only [`append_fetched`](Log::append_fetched) and truncations change the
-    /// log. The high watermark starts at the [known](Log::known_high_watermark) offset. Fails if the log has a newer leader epoch.
+    /// Rejects appends of clients from now on. In this leader epoch, only [`append_fetched`](Log::append_fetched) and truncations change
+    /// the log. The high watermark starts at the [known](Log::known_high_watermark) offset.
+    ///
+    /// # Errors
+    /// `OldEpoch` if the log has a newer leader epoch. It keeps its role.
     pub fn become_follower(&self, leader_epoch: i32) -> Result<(), LeadershipError> {
         let mut writer = self.writer.lock();
         let high_watermark = self.high_watermark_of(&writer);

@@ -12,6 +12,10 @@ use crate::{DeletionError, StorageError};
 impl Log {
     /// Deletes records below `offset`, or all records up to the high watermark if it is -1 (DeleteRecords, KIP-107). The deletion is on
     /// disk when the journal has reached the returned position. Returns `None` if the log already starts there.
+    ///
+    /// # Errors
+    /// `Refused` if the offset is out of range, or the topic is only compacted. `Storage` with a refusal if the log is closed or being
+    /// truncated, or the journal has failed. A full disk alone is no error, because the journal has a reserve. No record is deleted.
     pub fn delete_records(self: &Arc<Self>, offset: i64) -> Result<Option<Lsn>, DeletionError> {
         let config = self.config.load();
         let compacted_only = config.compacted && !config.retention.delete;
@@ -21,6 +25,9 @@ impl Log {
 
     /// Advances the log start offset of a follower to that of its leader, and the high watermark with it. Returns the same as
     /// [`delete_records`](Log::delete_records).
+    ///
+    /// # Errors
+    /// The refusals of [`delete_records`](Log::delete_records). The high watermark has risen anyway.
     pub fn follow_log_start(self: &Arc<Self>, offset: i64) -> Result<Option<Lsn>, StorageError> {
         self.raise_high_watermark(offset);
         self.submit_start(offset)
@@ -28,6 +35,10 @@ impl Log {
 
     /// Advances the log start offset and removes segments below it. Blocks on disk I/O. First flushes the directory, because it contains
     /// the snapshot that replaces the deleted records.
+    ///
+    /// # Errors
+    /// A refusal if the journal cannot store the offset, or a disk error. The offset can have advanced although its segments remain. The
+    /// next call removes them.
     pub fn advance_log_start(self: &Arc<Self>, offset: i64) -> Result<(), StorageError> {
         let named = self.partition_dir.disk.sync_dir(&self.context.dir);
         named.map_err(|source| StorageError::io(&self.context.dir, source))?;

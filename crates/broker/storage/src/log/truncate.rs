@@ -115,11 +115,15 @@ impl Log {
     /// Removes all records of a follower from `offset` on, and leader epochs that start there or later. If the offset is within a batch,
     /// removes the whole batch. Also removes a gap before the offset.
     ///
-    /// If the offset is below the log start offset, [restarts](Log::restart_at) the log there. The truncation and all
-    /// remaining records are on disk when this returns, because the next fetch offset tells the leader so. If it fails, the log can reject
-    /// appends until another truncation succeeds. Blocks on disk I/O.
+    /// If the offset is below the log start offset, [restarts](Log::restart_at) the log there. The truncation and all remaining records are
+    /// on disk when this returns, because the next fetch offset tells the leader so. Blocks on disk I/O.
     ///
     /// Only one thread may truncate a log. [`LogDir::truncate_logs`](crate::LogDir::truncate_logs) truncates several logs faster.
+    ///
+    /// # Errors
+    /// - `Invalid` for a negative offset, and `Leadership` if the log does not follow in this epoch. The log stays unchanged.
+    /// - `Storage` with a refusal or a disk error. The log can be partly truncated. It then rejects appends and cannot lead, until another
+    ///   truncation succeeds.
     pub fn truncate(self: &Arc<Self>, offset: i64, leader_epoch: i32) -> Result<(), AppendError> {
         let begun = self.begin_truncation(offset, Some(leader_epoch))?;
         Ok(self.context.finish_truncations(vec![begun])?)
@@ -140,6 +144,9 @@ impl Log {
     /// Removes all records of a follower. The log then starts and ends at `offset`, and so does the high watermark. A follower needs this if the
     /// leader has deleted the next records. The restart is on disk when this returns. Otherwise, the same applies as to
     /// [`truncate`](Log::truncate).
+    ///
+    /// # Errors
+    /// Those of [`truncate`](Log::truncate). Also `Invalid` if the offset is so large that later offsets could overflow.
     pub fn restart_at(self: &Arc<Self>, offset: i64, leader_epoch: i32) -> Result<(), AppendError> {
         check_offset(offset)?;
         let mut writer = self.writer.lock();

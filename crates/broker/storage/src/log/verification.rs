@@ -9,6 +9,9 @@ use crate::producers::{Origin, ProducerError, TransactionalWrite, VerificationGu
 impl Log {
     /// Returns a guard if the transaction coordinator must confirm the partition before this write. Append the batch with
     /// [`Origin::Transaction`] and the result.
+    ///
+    /// # Errors
+    /// `StaleEpoch` if the partition knows a newer epoch of the producer. No verification begins.
     pub fn begin_verification(
         &self,
         write: TransactionalWrite,
@@ -18,6 +21,10 @@ impl Log {
     }
 
     /// Checks a guard without an append. The group coordinator checks before it decides, because a rejected append reloads its groups.
+    ///
+    /// # Errors
+    /// `StaleEpoch` if the partition knows a newer epoch of the producer. Otherwise `Unverified` if the transaction is not open here, and
+    /// the guard is missing or no longer valid.
     pub fn check_guard(
         &self,
         producer_id: i64,
@@ -28,6 +35,9 @@ impl Log {
     }
 
     /// Checks the epochs of a marker without an append, for the same reason as [`check_guard`](Log::check_guard).
+    ///
+    /// # Errors
+    /// `Invalid` if the batch cannot be decoded. `Producer` if the epoch of the producer or of the coordinator is stale.
     pub fn check_marker(&self, batch: &[u8], is_v2: bool) -> Result<(), AppendError> {
         let (header, marker) = (BatchHeader::parse(batch)?, read_end_txn(batch)?);
         self.writer.lock().producers.check(&header, marker, Origin::Marker { is_v2 })?;

@@ -58,6 +58,9 @@ impl LogDir {
     }
 
     /// Lets the broker epoch survive a crash, unless a crash can lose acknowledged records. Tries once for each epoch. Blocks on disk I/O.
+    ///
+    /// # Errors
+    /// `File` if the write fails. After a crash, the next start may then find an older epoch or none.
     pub fn store_broker_epoch(&self) -> Result<(), StorageError> {
         let mut epoch = self.broker_epoch.lock();
         if epoch.can_lose_records || epoch.stored == epoch.current {
@@ -68,12 +71,19 @@ impl LogDir {
     }
 
     /// Stores the id of a process that will register. It can crash before it learns its epoch. Blocks on disk I/O.
+    ///
+    /// # Errors
+    /// `File` if the write fails. After a crash, the next process may then be unable to [adopt](LogDir::adopt_broker_epoch) the epoch.
     pub fn store_incarnation(&self, incarnation_id: Uuid) -> Result<(), StorageError> {
         let path = incarnation_file_in(&self.context.dir);
         Ok(store_whole(&*self.context.host.disk, &path, incarnation_id.to_string().as_bytes())?)
     }
 
     /// Sets the epoch of a registration if it belongs to the stored incarnation, and no record is lost. Blocks on disk I/O.
+    ///
+    /// # Errors
+    /// `File` if the incarnation is unreadable, which leaves the epoch unchanged, or if [`store_broker_epoch`](LogDir::store_broker_epoch)
+    /// fails.
     pub fn adopt_broker_epoch(&self, incarnation_id: Uuid, broker_epoch: i64) -> Result<(), StorageError> {
         let stored = load_whole(&*self.context.host.disk, &incarnation_file_in(&self.context.dir))?;
         if self.broker_epoch() >= 0 && stored == Some(incarnation_id.to_string().into_bytes()) {

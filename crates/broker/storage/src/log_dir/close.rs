@@ -14,7 +14,11 @@ use crate::log::{Log, SegmentWriter};
 
 impl LogDir {
     /// Shuts the directory down cleanly: rejects new appends, writes all batches to the segments, flushes them, and removes the journal.
-    /// Apache Kafka can then use the directory. If this fails, no record is lost, because the next start recovers. Blocks on disk I/O.
+    /// Apache Kafka can then use the directory. Blocks on disk I/O.
+    ///
+    /// # Errors
+    /// A refusal if the directory is offline or the disk is still full, or a disk error. The threads have stopped and the logs reject
+    /// appends, but the directory stays locked until it is dropped. No record is lost, because the next start recovers.
     pub fn close(&self) -> Result<(), StorageError> {
         let logs = self.context.all_logs();
         logs.iter().for_each(|log| log.close());
@@ -89,6 +93,9 @@ impl LogDir {
 }
 
 /// Recovers a log directory after a crash, so that Apache Kafka can use it. No broker may be running on it.
+///
+/// # Errors
+/// Those of [`LogDir::open`] and [`LogDir::close`]. Apache Kafka must not use the directory until another call succeeds.
 pub fn recover(host: Host, path: &Path, options: LogDirOptions) -> Result<RecoveryReport, StorageError> {
     let (log_dir, report) = LogDir::open(host, path, options)?;
     log_dir.close()?;

@@ -25,6 +25,9 @@ impl ColdReads {
 
     /// Reads like [`File::read_at`], but possibly fewer bytes, in whole blocks. Blocks on disk I/O and on other readers, and pauses for the
     /// journal.
+    ///
+    /// # Errors
+    /// Those of the file. Pass them to [`Log::note_unreadable`](crate::Log::note_unreadable), so that a failed disk goes offline.
     pub fn read_at(&self, file: &dyn File, buf: &mut [u8], at: u64) -> io::Result<usize> {
         let Some(turn_bytes) = self.pace.lock().turn_bytes(self.clock.monotonic()) else {
             return file.read_at(buf, at);

@@ -52,11 +52,19 @@ impl UnfinishedDeletions {
 impl LogDir {
     /// Deletes a log, and returns whether it existed. A crash does not bring it back. Its directory is renamed, and removed after
     /// `file.delete.delay.ms`. Blocks on disk I/O.
+    ///
+    /// # Errors
+    /// Those of [`delete_logs`](LogDir::delete_logs).
     pub fn delete_log(&self, partition: &TopicPartition) -> Result<bool, StorageError> {
         Ok(self.delete_logs(std::slice::from_ref(partition))? == 1)
     }
 
     /// Deletes several logs with a single flush, and returns how many existed.
+    ///
+    /// # Errors
+    /// - `Offline` or `Closed` if the journal has stopped. Logs that remain in the directory reject appends.
+    /// - A disk error if a directory cannot be renamed, or a checkpoint file cannot be written. The next deletion, creation or retention
+    ///   continues the work. A full disk causes an error only if it prevents a rename.
     pub fn delete_logs(&self, partitions: &[TopicPartition]) -> Result<usize, StorageError> {
         self.delete_unopened(partitions)?;
         let deleted: Vec<Arc<Log>> = partitions.iter().filter_map(|partition| self.log(partition)).collect();
@@ -172,6 +180,10 @@ impl LogDir {
 
     /// Renames the directories of stray partitions, which the cluster metadata does not know, as Kafka does. Deletes no records. Blocks on
     /// disk I/O.
+    ///
+    /// # Errors
+    /// Those of [`checkpoint`](LogDir::checkpoint), before any log changes. A later disk error or refusal can leave a log closed and
+    /// removed from the list, but with its old directory name.
     pub fn rename_strays(&self, partitions: &[TopicPartition]) -> Result<(), StorageError> {
         if partitions.is_empty() {
             return Ok(());

@@ -30,6 +30,9 @@ impl LogDir {
 
     /// Creates an empty copy that starts at an offset, unless the log has a copy. When this returns, a crash no longer loses the copy.
     /// Blocks on disk I/O.
+    ///
+    /// # Errors
+    /// A refusal or a disk error, also if a full disk keeps an earlier deletion from finishing. The directory lists no new copy.
     pub fn create_future_log(
         &self,
         id: &TopicIdPartition,
@@ -77,6 +80,9 @@ impl LogDir {
     }
 
     /// Deletes a copy, and returns whether it existed. A crash does not bring it back. Works on a full disk. Blocks on disk I/O.
+    ///
+    /// # Errors
+    /// Those of [`delete_logs`](LogDir::delete_logs).
     pub fn delete_future_log(&self, partition: &TopicPartition) -> Result<bool, StorageError> {
         // Most calls find no copy, and must not wait for the disk.
         let _alone = self.future_log(partition).map(|_| self.creating_copy.lock());
@@ -86,6 +92,10 @@ impl LogDir {
 
     /// Replaces the log of a partition with its complete copy. Returns `None` if there is no copy. The new directory name is on disk when
     /// this returns. Blocks on disk I/O.
+    ///
+    /// # Errors
+    /// Those of [`checkpoint`](LogDir::checkpoint), or a disk error. The copy rejects appends from then on. Its directory can already have
+    /// the final name, so that the next start takes it for the log.
     pub fn promote_future_log(&self, partition: &TopicPartition) -> Result<Option<Arc<Log>>, StorageError> {
         let Some(future) = self.future_log(partition) else { return Ok(None) };
         future.close();

@@ -12,6 +12,9 @@ use crate::{StorageError, TopicPartition};
 
 impl LogDir {
     /// Stores the high watermarks of all logs, if any has changed. Blocks on disk I/O.
+    ///
+    /// # Errors
+    /// `File` if the write fails, and the next call tries again. A closed or offline directory is no error: it stores nothing.
     pub fn store_high_watermarks(&self) -> Result<(), StorageError> {
         // The lock keeps a shutdown from releasing the directory in between.
         let lock = self.lock.lock();

@@ -99,8 +99,14 @@ impl LogDir {
     }
 
     /// Returns the log of a partition with the given settings, and creates it if it does not exist. The new directory is not flushed: the
-    /// metadata log lists all partitions, and the journal holds all appended records. On a full disk, this can fail until
-    /// earlier deletions are on disk. Can block on disk I/O.
+    /// metadata log lists all partitions, and the journal holds all appended records. Can block on disk I/O.
+    ///
+    /// # Errors
+    /// No log is created, and an existing log keeps its settings.
+    ///
+    /// - `OtherTopic`: the partition has a log with another topic id.
+    /// - `Unopened`: the start found files of this partition, but could not open them.
+    /// - A refusal or a disk error. A full disk also fails until earlier deletions are on disk.
     pub fn create_log(&self, id: &TopicIdPartition, config: LogConfig) -> Result<Arc<Log>, StorageError> {
         if config.ack_from_memory {
             self.allow_loss_in_a_crash()?;
@@ -150,12 +156,19 @@ impl LogDir {
     }
 
     /// Returns the free and total space of the file system. Blocks on disk I/O.
+    ///
+    /// # Errors
+    /// `Io` if the operating system cannot answer. The directory stays online.
     pub fn space(&self) -> Result<host::Space, StorageError> {
         let space = self.context.host.disk.space(&self.context.dir);
         space.map_err(|source| StorageError::io(&self.context.dir, source))
     }
 
     /// Writes all durable batches to the segments, flushes them and frees the journal. Blocks on disk I/O.
+    ///
+    /// # Errors
+    /// `Offline` or `Closed` if the destage thread has stopped, or a disk error. The journal keeps its records. On a full disk, the
+    /// directory rejects appends until a later checkpoint succeeds. Any other disk error takes it offline.
     pub fn checkpoint(&self) -> Result<(), StorageError> {
         self.context.work.checkpoint_and_wait()
     }

@@ -69,6 +69,12 @@ struct Opening<'a> {
 impl LogDir {
     /// Opens a log directory, or creates it. After a clean shutdown, this only reads the ends of the logs. After a crash, it verifies all
     /// batches above the recovery points and replays the journal.
+    ///
+    /// # Errors
+    /// - `Locked` or `NewerJournal`: another process uses the directory, or a newer version has left its journal. No log is changed.
+    /// - `LostRecords`: more acknowledged records are missing than [`LogDirOptions::accepted_lost_records`] allows.
+    /// - A disk error. The next call repeats the recovery. Damaged files of a single log are no error, unless the journal has changes for
+    ///   it: the log stays [unopened](LogDir::is_unopened).
     pub fn open(
         host: Host,
         path: &Path,
@@ -421,6 +427,9 @@ fn make_root(disk: &dyn Disk, path: &Path) -> io::Result<()> {
 pub const LOCK_FILE: &str = ".lock";
 
 /// Locks a log directory against other brokers until the lock is dropped. Creates the directory if it does not exist.
+///
+/// # Errors
+/// `Locked` if another broker holds the lock; the call does not wait. `Io` if the directory or the lock file cannot be created.
 pub fn lock(host: &Host, path: &Path) -> Result<Box<dyn FileLock>, StorageError> {
     make_root(&*host.disk, path).map_err(|source| StorageError::io(path, source))?;
     host.disk.lock(&path.join(LOCK_FILE)).map_err(|source| match source.kind() {

@@ -11,8 +11,12 @@ use crate::log::{Log, RetentionPlan};
 type Planned = (Arc<Log>, RetentionPlan);
 
 impl LogDir {
-    /// Deletes expired segments by the topics' settings: `retention.ms`, `retention.bytes`, and segments below the log start offset. If a
-    /// log fails, the next run retries it. Also finishes the deletions of logs that a full disk has delayed. Blocks on disk I/O.
+    /// Deletes expired segments by the topics' settings: `retention.ms`, `retention.bytes`, and segments below the log start offset. Also
+    /// finishes the deletions of logs that a full disk has delayed. Blocks on disk I/O.
+    ///
+    /// # Errors
+    /// A refusal or a disk error in a step that all logs share: the checkpoint, the write of the journal, or the delayed deletions. Some
+    /// logs can have a new start offset already, and the next run removes their segments. The failure of a single log is only logged.
     pub fn apply_retention(&self) -> Result<(), StorageError> {
         let now_ms = self.context.host.clock.now_ms();
         let mut planned = plan(self.logs(), now_ms);

@@ -13,8 +13,9 @@ impl LogDir {
     /// of leaders can truncate thousands of logs, so they share one write of the journal and one checkpoint file. Skips logs that are not
     /// followers in this leader epoch, and negative offsets.
     ///
-    /// If this fails, the logs reject appends until another truncation succeeds. A closed log, for example of a deleted topic, causes an
-    /// error too, but the truncations of the other logs complete.
+    /// # Errors
+    /// A refusal or a disk error. The logs can then reject appends until another truncation succeeds. A closed log, for example of a
+    /// deleted topic, causes `Closed`, but the truncations of the other logs complete.
     pub fn truncate_logs(&self, truncations: &[(Arc<Log>, i64, i32)]) -> Result<(), StorageError> {
         let Err(error) = self.truncate_together(truncations) else { return Ok(()) };
         let open: Vec<_> = truncations.iter().filter(|(log, ..)| !log.is_closed()).cloned().collect();

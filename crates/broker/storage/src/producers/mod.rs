@@ -194,6 +194,9 @@ impl Producers {
     }
 
     /// Starts to verify that the partition belongs to the producer's transaction. Returns no guard if that transaction is already open here.
+    ///
+    /// # Errors
+    /// `StaleEpoch` if the partition knows a newer epoch of the producer. No verification begins.
     pub fn begin_verification(
         &mut self,
         write: TransactionalWrite,
@@ -204,6 +207,10 @@ impl Producers {
     }
 
     /// Checks that the transaction has not ended since [`begin_verification`](Self::begin_verification) returned `guard`.
+    ///
+    /// # Errors
+    /// `StaleEpoch` if the partition knows a newer epoch of the producer. Otherwise `Unverified` if the transaction is not open here, and
+    /// the guard is missing or no longer valid.
     pub fn check_guard(
         &self,
         producer_id: i64,
@@ -228,6 +235,12 @@ impl Producers {
     }
 
     /// Checks a batch, which does not have its final offsets yet. `marker` is set if the batch ends a transaction.
+    ///
+    /// # Errors
+    /// - `StaleEpoch`: the producer has a newer epoch, or a marker of version 2 does not raise the epoch of its transaction.
+    /// - `OutOfOrderSequence` or `NotTransactional`: the records do not continue the producer's last batch or its open transaction.
+    /// - `Unverified`: the batch fails [`check_guard`](Self::check_guard).
+    /// - `CoordinatorFenced`: the producer has a marker from a newer coordinator.
     pub fn check(
         &self,
         batch: &BatchHeader,

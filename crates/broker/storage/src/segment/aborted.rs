@@ -71,6 +71,9 @@ impl Segment {
 
     /// Returns the aborted transactions whose markers are in this segment, sorted by last offset. Returns `None` if nothing proves that the
     /// index is complete. Can block on disk I/O.
+    ///
+    /// # Errors
+    /// A file cannot be read. A missing or damaged index or proof is no error: the result is `None`.
     pub fn aborted(&self) -> Result<Option<Vec<AbortedTransaction>>, SegmentError> {
         self.check_sealed_index()?;
         let (stored, recent) = match &self.state.read().transactions {

@@ -249,6 +249,9 @@ impl State {
 
 impl Segment {
     /// Creates an empty segment. Truncates an existing log file, and removes old indexes. The caller must flush the directory.
+    ///
+    /// # Errors
+    /// `Io` if the log file cannot be created or emptied, and `Index` if an old index cannot be removed. An empty log file can remain.
     pub fn create(
         partition_dir: Arc<PartitionDir>,
         base_offset: i64,
@@ -292,6 +295,9 @@ impl Segment {
     }
 
     /// Returns the log file, and opens it if necessary. The file is writable unless the segment was opened as sealed.
+    ///
+    /// # Errors
+    /// `Io` if the file was removed, or the process has too many open files, or the disk has failed.
     pub fn log_file(&self) -> Result<Arc<dyn File>, SegmentError> {
         if let Some(file) = &self.state.read().log_file {
             return Ok(file.clone());
@@ -347,6 +353,9 @@ impl Segment {
     /// Writes the new index entries to the index files, and flushes the files if `sync` is set. Call this before the recovery point
     /// advances, because a later start uses the indexes below it. The transaction index is always flushed, because its proof follows.
     /// No other thread may append.
+    ///
+    /// # Errors
+    /// `Io` or `Index` if a write or a flush fails. The unwritten entries stay in memory for the next call.
     pub fn flush_indexes(&self, sync: bool) -> Result<(), SegmentError> {
         let _guard = self.flushing.lock();
         self.flush_guarded(sync)
@@ -382,6 +391,9 @@ impl Segment {
     }
 
     /// Completes the indexes like Kafka, when a segment is rolled or closed: adds an entry for the largest timestamp. Flushes the indexes.
+    ///
+    /// # Errors
+    /// Those of [`flush_indexes`](Segment::flush_indexes). Another call adds no second entry.
     pub fn seal(&self) -> Result<(), SegmentError> {
         self.complete_indexes();
         self.flush_indexes(true)

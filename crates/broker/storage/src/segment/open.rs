@@ -27,6 +27,10 @@ impl Segment {
     }
 
     /// Opens a segment for appends after a clean shutdown. Uses valid index entries, and reads only the batch headers after the last one.
+    ///
+    /// # Errors
+    /// `Corrupt` if a header is damaged beyond repair, or the file ends within a batch: the segment then needs
+    /// [recovery](Segment::recover). `Io` or `Index` if the log file is missing, or a file is unreadable.
     pub fn open(
         partition_dir: Arc<PartitionDir>,
         base_offset: i64,

@@ -58,6 +58,9 @@ pub struct FoundTimestamp {
 impl Segment {
     /// Returns the first batch that ends at or after `offset`. It contains the offset unless compaction removed that record. Returns `None`
     /// if there is no such batch before `end_position`.
+    ///
+    /// # Errors
+    /// `Io` if a file is unreadable. `Corrupt` if the search meets a damaged header. A missing or wrong index only makes it slower.
     pub fn locate(&self, offset: i64, end_position: u64) -> Result<Option<Located>, SegmentError> {
         let hint = self.offset_floor(|entry| self.offset_of(entry) <= offset)?;
         let located = self.scan_for(hint, end_position, offset);
@@ -110,6 +113,9 @@ impl Segment {
     /// that batch fails.
     ///
     /// `limit` is the first offset that the reader cannot see, such as the high watermark. It is the start of a batch, or after all batches.
+    ///
+    /// # Errors
+    /// Those of [`locate`](Segment::locate), for the first batch and for the batch at `limit`.
     pub fn range(
         &self,
         offset: i64,
@@ -188,6 +194,10 @@ impl Segment {
     }
 
     /// Returns the first record at or after `from_offset` with at least this timestamp.
+    ///
+    /// # Errors
+    /// Those of [`locate`](Segment::locate). Also `Corrupt` if the records of a matching batch cannot be decoded within
+    /// `inflated_bytes_max`.
     pub fn find_timestamp(
         &self,
         timestamp: i64,
@@ -258,6 +268,9 @@ impl Segment {
     }
 
     /// Reads bytes from the log file.
+    ///
+    /// # Errors
+    /// `Io` if the file is unreadable, or ends before the last byte.
     pub fn read(&self, position: u64, len: usize) -> Result<Bytes, SegmentError> {
         let mut bytes = vec![0; len];
         let read = self.log_file()?.read_exact_at(&mut bytes, position);
@@ -266,6 +279,9 @@ impl Segment {
     }
 
     /// Returns the largest timestamp, if a record has one. The result is cached.
+    ///
+    /// # Errors
+    /// `Io` if a file is unreadable, and `Corrupt` if a header is damaged. The next call searches again.
     pub fn max_timestamp(&self) -> Result<Option<TimestampOffset>, SegmentError> {
         let (known, size) = {
             let state = self.state.read();

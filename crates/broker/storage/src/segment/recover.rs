@@ -83,6 +83,10 @@ impl Segment {
     /// Opens a segment after a crash. Verifies all batches that are not trusted, and rebuilds their index entries. Truncates the file
     /// before the first invalid batch that may not have been flushed, and saves the valid batches after it. Keeps damaged batches that were
     /// flushed, and the batches after them. Calls `verified` with each of the remaining batches, in order.
+    ///
+    /// # Errors
+    /// `NoSpaceToSave` if the disk is too full for the valid batches after the cut: the log file keeps them. `Io` or `Index` if a file
+    /// cannot be read or written. Another call repeats the recovery.
     pub fn recover<'a>(
         partition_dir: Arc<PartitionDir>,
         base_offset: i64,
@@ -267,6 +271,10 @@ impl Segment {
 
     /// Removes all batches from the one that contains `offset` on, and returns their size. All batches must be in the file, and no other
     /// thread may append.
+    ///
+    /// # Errors
+    /// `Corrupt` if a header near the offset is damaged, and `Io` or `Index` if a file cannot be read or written. The indexes can then be
+    /// truncated although the log file still has the batches.
     pub fn truncate(&self, offset: i64, index_interval_bytes: u32) -> Result<u64, SegmentError> {
         let _guard = self.flushing.lock();
         let extent @ (before, _) = self.extent();
