@@ -44,6 +44,8 @@ pub(super) struct DestageState {
     pub(super) must_rewind: bool,
     /// A failed write can have left whole batches after the end of the active segment.
     pub(super) has_failed_write: bool,
+    /// Offsets of the last two producer snapshots that do not belong to a segment.
+    pub(super) kept_snapshots: [Option<i64>; 2],
     /// Number of truncations.
     pub(super) truncation_count: u64,
 }

@@ -102,7 +102,7 @@ const DESTAGE_BYTES: usize = 1024 * 1024;
 /// | `tail` | the newest batches, and the log end offset | while pointers to batches are added or cloned |
 /// | `segments` | the list of segments | during a search or a change of the list |
 /// | `truncations`, in `offsets` | which appends were lost | while ends fall, or the outcome of an append is determined |
-/// | `aborted`, `watchers`, `kept_snapshots`, `copy` in `moving` | one list or pointer each | alone: their holder acquires no other lock |
+/// | `aborted`, `watchers`, `copy` in `moving` | one list or pointer each | alone: their holder acquires no other lock |
 ///
 /// A read acquires neither `frozen` nor `writer`. It waits for `destage` only if it needs segments that can change under it: after a failed
 /// search, at a gap, or without a transaction index.
@@ -121,8 +121,6 @@ pub struct Log {
     offsets: LogOffsets,
     aborted: RecentlyAborted,
     watchers: Watchers,
-    /// Offsets of the last two producer snapshots that do not belong to a segment, or -1.
-    kept_snapshots: Mutex<[i64; 2]>,
 
     status: Status,
     backlog: Backlog,

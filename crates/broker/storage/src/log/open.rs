@@ -414,7 +414,7 @@ impl Log {
         // The producer snapshot at the end of the log is damaged or missing.
         let is_incomplete = files.clean && producers_end < end;
         if is_truncated {
-            log.truncate_snapshots(end)?;
+            log.truncate_snapshots(&mut log.destage.lock(), end)?;
         }
         if is_truncated || is_incomplete {
             log.reset()?;
@@ -473,6 +473,7 @@ impl Log {
             metadata_unsynced: names_unsynced,
             unsynced: loaded.unsynced,
             finished: loaded.finished,
+            kept_snapshots: [None, loaded.snapshot],
             ..DestageState::default()
         };
         Arc::new(Log {
@@ -489,7 +490,6 @@ impl Log {
             offsets,
             aborted,
             watchers: Watchers::default(),
-            kept_snapshots: Mutex::new([-1, loaded.snapshot.unwrap_or(-1)]),
             status: Status::default(),
             backlog: Backlog::default(),
             counts: Counts::default(),

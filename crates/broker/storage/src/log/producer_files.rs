@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use protocol::records::{BatchHeader, Batches, EndTxn, read_end_txn, verify};
 
+use super::destage::DestageState;
 use super::{Log, Writer};
 use crate::StorageError;
 use crate::files::producer_snapshot::{self, ProducerEntry};
@@ -80,14 +81,14 @@ impl Log {
             (std::mem::replace(&mut writer.snapshots, later), self.truncation_count())
         };
         // While this lock is held, no truncation can remove snapshots.
-        let _state = self.destage.lock();
+        let mut state = self.destage.lock();
         if self.truncation_count() != truncation_count {
             return Ok(());
         }
         for snapshot in due {
             snapshot.store(&self.partition_dir)?;
             if !snapshot.at_roll {
-                self.keep_snapshot(snapshot.offset);
+                self.keep_snapshot(&mut state, snapshot.offset);
             }
         }
         Ok(())
@@ -95,32 +96,27 @@ impl Log {
 
     /// Keeps the last two snapshots that do not belong to a segment. A start needs the older one until the recovery point of the newer one
     /// is on disk.
-    fn keep_snapshot(&self, offset: i64) {
-        let oldest = {
-            let mut kept = self.kept_snapshots.lock();
-            if kept[1] == offset {
-                return;
-            }
-            let oldest = kept[0];
-            *kept = [kept[1], offset];
-            oldest
-        };
-        self.remove_snapshot(oldest);
+    fn keep_snapshot(&self, state: &mut DestageState, offset: i64) {
+        let [oldest, newest] = state.kept_snapshots;
+        if newest != Some(offset) {
+            state.kept_snapshots = [newest, Some(offset)];
+            oldest.into_iter().for_each(|oldest| self.remove_snapshot(oldest));
+        }
     }
 
     pub(super) fn remove_snapshot(&self, offset: i64) {
         let is_segment = self.segments.read().iter().any(|segment| segment.base_offset() == offset);
-        if offset >= 0 && !is_segment {
+        if !is_segment {
             // An extra snapshot is harmless.
             let _ = self.partition_dir.disk.remove_file(&snapshot_path(&self.partition_dir, offset));
         }
     }
 
     /// Removes the snapshots above the new end of the log, because they contain truncated records. Returns whether there were any.
-    pub(super) fn truncate_snapshots(&self, end_offset: i64) -> Result<bool, StorageError> {
+    pub(super) fn truncate_snapshots(&self, state: &mut DestageState, end_offset: i64) -> Result<bool, StorageError> {
         let offsets = self.snapshots_in_dir()?;
         remove_snapshots_above(&self.partition_dir, &offsets, end_offset);
-        self.kept_snapshots.lock().iter_mut().filter(|offset| **offset > end_offset).for_each(|offset| *offset = -1);
+        state.kept_snapshots = state.kept_snapshots.map(|kept| kept.filter(|offset| *offset <= end_offset));
         Ok(offsets.last().is_some_and(|last| *last > end_offset))
     }
 
@@ -158,8 +154,12 @@ impl Log {
         }
         let bytes = snapshot.encode(&self.partition_dir);
         store_whole(&*self.partition_dir.disk, &snapshot_path(&self.partition_dir, end_offset), &bytes)?;
-        let before = std::mem::replace(&mut *self.kept_snapshots.lock(), [-1, end_offset]);
-        before.into_iter().filter(|offset| *offset != end_offset).for_each(|offset| self.remove_snapshot(offset));
+        let before = std::mem::replace(&mut self.destage.lock().kept_snapshots, [None, Some(end_offset)]);
+        before
+            .into_iter()
+            .flatten()
+            .filter(|offset| *offset != end_offset)
+            .for_each(|offset| self.remove_snapshot(offset));
         Ok(())
     }
 

@@ -17,7 +17,7 @@ impl Log {
             state.truncation_count += 1;
             self.status.use_journal_until(lsn);
             self.segments.count_replacement();
-            self.truncate_snapshots(-1)?;
+            self.truncate_snapshots(&mut state, -1)?;
             self.remove_segments_above(-1)?;
             // A start after a crash must not read the old epochs together with the new log start offset.
             remove_if_there(&*self.partition_dir.disk, &self.dir().join(leader_epochs::NAME))?;

@@ -208,7 +208,7 @@ impl Log {
             self.offsets.truncate(&state, offset);
             self.truncate_tail(offset);
             state.truncation_count += 1;
-            state.dir_unsynced |= self.truncate_snapshots(offset)?;
+            state.dir_unsynced |= self.truncate_snapshots(&mut state, offset)?;
             self.truncate_segments(&mut state, offset)?;
             // An earlier attempt can have failed in its flush. Its removed records must not return beside new ones in the journal.
             self.rewind_if_necessary(&mut state)?;
