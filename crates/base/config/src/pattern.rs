@@ -2,8 +2,10 @@
 
 use regex_automata::meta::Regex;
 
+/// The limit for the length of a pattern. Its parser needs up to 3 KB for each byte.
+const TEXT_BYTES_MAX: usize = 4096;
 /// Memory limit for a compiled pattern: enough for a few character classes, too little for nested repetitions.
-const PATTERN_BYTES_MAX: usize = 128 * 1024;
+const COMPILED_BYTES_MAX: usize = 128 * 1024;
 /// The compiler can need milliseconds for a class, because it visits each of its characters to ignore their case.
 const FOLDED_CLASSES_MAX: usize = 32;
 
@@ -12,12 +14,12 @@ const FOLDED_CLASSES_MAX: usize = 32;
 pub struct Pattern(Regex);
 
 impl Pattern {
-    /// Compiles a pattern. Returns `None` if it is invalid or too large.
+    /// Compiles a pattern. Returns `None` if it is invalid, longer than 4,096 bytes, or too large when compiled.
     pub fn new(pattern: &str) -> Option<Pattern> {
-        if folded_classes(pattern) > FOLDED_CLASSES_MAX {
+        if pattern.len() > TEXT_BYTES_MAX || folded_classes(pattern) > FOLDED_CLASSES_MAX {
             return None;
         }
-        let bounded = Regex::config().nfa_size_limit(Some(PATTERN_BYTES_MAX));
+        let bounded = Regex::config().nfa_size_limit(Some(COMPILED_BYTES_MAX));
         Regex::builder().configure(bounded).build(&format!(r"\A(?:{pattern})\z")).ok().map(Pattern)
     }
 
@@ -43,6 +45,12 @@ fn folded_classes(pattern: &str) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_pattern_has_at_most_4096_bytes() {
+        let is_valid = |bytes| Pattern::new(&format!("{:bytes$}", "(?x)a")).is_some();
+        assert!(is_valid(4096) && !is_valid(4097));
+    }
 
     #[test]
     fn a_pattern_with_many_classes_that_ignore_the_case_is_rejected() {

@@ -13,8 +13,6 @@ use crate::Broker;
 use crate::node::long_work::run_blocking;
 use crate::security::access::Access;
 
-/// The limit for the length of a pattern. Its parser needs up to 3 KB for each byte.
-const PATTERN_BYTES_MAX: usize = 4096;
 /// Even a short pattern can take long to match long ids. The request fails after this time.
 const MATCH_TIME_MAX: Duration = Duration::from_secs(5);
 
@@ -23,11 +21,8 @@ pub(crate) async fn list_transactions(
     access: &Access,
     request: ListTransactionsRequest,
 ) -> ListTransactionsResponse {
-    let _turn = match request.transactional_id_pattern.as_ref().map_or(0, String::len) {
-        0 => None,
-        1..=PATTERN_BYTES_MAX => Some(broker.coordinators.pattern_turn.lock().await),
-        _ => return refused(ErrorCode::InvalidRegularExpression),
-    };
+    let has_pattern = request.transactional_id_pattern.as_ref().is_some_and(|pattern| !pattern.is_empty());
+    let _turn = if has_pattern { Some(broker.coordinators.pattern_turn.lock().await) } else { None };
     list(broker, access, request).await.unwrap_or_else(refused)
 }
 
