@@ -1,8 +1,8 @@
-//! Generates `static` rows from the settings tables in `schemas/`.
+//! Generates `static` rows and typed keys from the settings tables in `schemas/`.
 //!
 //! `settings.tsv` and `settings-yeoul.tsv`: scope, name, type, default, valid values, importance, update mode (broker settings) or the
 //! broker settings from which the default comes (topic settings), and `internal`. `settings-docs.tsv`: scope, name, `supported` if Yeoul
-//! supports the setting, and its description.
+//! supports the setting, and its description. `settings-client.tsv` has only keys: name, type, and `supported`, `ignored` or `unsupported`.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -21,16 +21,17 @@ type Docs = BTreeMap<(String, String), (bool, String)>;
 
 fn main() {
     let schemas = Path::new("../../../schemas");
-    let files = ["settings.tsv", "settings-yeoul.tsv", "settings-docs.tsv"];
+    let files = ["settings.tsv", "settings-yeoul.tsv", "settings-docs.tsv", "settings-client.tsv"];
     for file in files {
         println!("cargo::rerun-if-changed={}", schemas.join(file).display());
     }
-    let [settings, own, docs] = files.map(|file| rows(&schemas.join(file)));
+    let [settings, own, docs, client] = files.map(|file| rows(&schemas.join(file)));
     let docs = docs.into_iter().map(doc).collect();
     let mut all: Vec<Vec<String>> = settings.into_iter().chain(own).collect();
     all.sort();
     let out = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets OUT_DIR for build scripts"));
     fs::write(out.join("settings.rs"), generate(&all, docs)).expect("OUT_DIR can be written");
+    fs::write(out.join("keys.rs"), keys(&all, &client)).expect("OUT_DIR can be written");
 }
 
 /// The rows of a table without its header, split at tabs.
@@ -74,6 +75,47 @@ fn setting(scope: &str, row: &[String], doc: Option<(bool, String)>) -> String {
         synonyms.split(',').filter(|name| !name.is_empty()).collect::<Vec<_>>(),
         row[7] == "internal",
     )
+}
+
+fn keys(all: &[Vec<String>], client: &[Vec<String>]) -> String {
+    let mut code = String::new();
+    // The crate `quota` has an enum for the quotas.
+    for (scope, variant) in SCOPES.into_iter().filter(|(_, variant)| *variant != "Quota") {
+        let has_default = |row: &[String]| preset(&row[2], &row[3]).starts_with("Preset::Value");
+        let rows = all.iter().filter(|row| row[0] == scope);
+        code += &module(scope, variant, rows.map(|row| key(variant, &row[1], &row[2], has_default(row))));
+    }
+    // Each tool has its own defaults, and passes them when it reads a setting.
+    let keys = client.iter().map(|row| key("Client", &row[0], &row[1], true));
+    let lists = ["supported", "ignored"].map(|support| {
+        let names: Vec<&String> = client.iter().filter(|row| row[2] == support).map(|row| &row[0]).collect();
+        format!(
+            "/// The names of the {support} settings.\npub const {}: &[&str] = &{names:?};\n",
+            support.to_uppercase()
+        )
+    });
+    code + &module("client", "Client", keys.chain(lists))
+}
+
+fn module(scope: &str, variant: &str, items: impl Iterator<Item = String>) -> String {
+    let (name, items) = (scope.replace('-', "_"), items.collect::<String>());
+    format!("/// The keys of the {scope} settings.\npub mod {name} {{\nuse super::{{Key, Of{variant}}};\n{items}}}\n")
+}
+
+fn key(scope: &str, name: &str, kind: &str, has_default: bool) -> String {
+    let value = match kind {
+        "boolean" => "bool",
+        "short" => "i16",
+        "int" => "i32",
+        "long" => "i64",
+        "double" => "f64",
+        "list" => "Vec<String>",
+        "string" | "class" | "password" => "String",
+        _ => panic!("{name} has the unknown type {kind}"),
+    };
+    let value = if has_default || kind == "list" { value.to_owned() } else { format!("Option<{value}>") };
+    let constant = name.to_uppercase().replace('.', "_");
+    format!("/// `{name}`.\npub const {constant}: Key<Of{scope}, {value}> = Key::new({name:?});\n")
 }
 
 fn camel(words: &str) -> String {

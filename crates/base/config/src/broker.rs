@@ -30,6 +30,7 @@ use std::path::Path;
 
 use crate::dynamic::{Level, in_effect};
 use crate::error::{ConfigError, Notice};
+use crate::keys::{Key, OfBroker, ValueType};
 use crate::layers::{Layers, Overrides};
 use crate::properties::Properties;
 
@@ -158,7 +159,12 @@ impl BrokerConfig {
         })
     }
 
-    /// The settings by key, for settings without a field in this struct.
+    /// The effective value of a setting, for settings without a field in this struct.
+    pub fn get<T: ValueType>(&self, key: Key<OfBroker, T>) -> T {
+        self.layers.get(key)
+    }
+
+    /// The layers from which the values come.
     pub fn values(&self) -> &Layers {
         &self.layers
     }

@@ -1,14 +1,16 @@
 //! Subscriptions to client metrics (KIP-714).
 
 use crate::Pattern;
+use crate::keys::client_metrics::{INTERVAL_MS, MATCH, METRICS};
+use crate::keys::{Key, OfClientMetrics, ValueType};
 use crate::layers::Overrides;
 use crate::setting::{Scope, setting, settings};
-use crate::value::{Value, parse};
+use crate::value::parse;
 
 /// Default interval in milliseconds between two pushes.
 pub const PUSH_INTERVAL_DEFAULT_MS: i32 = 5 * 60 * 1000;
-const PUSH_INTERVAL_MIN_MS: i64 = 100;
-const PUSH_INTERVAL_MAX_MS: i64 = 60 * 60 * 1000;
+const PUSH_INTERVAL_MIN_MS: i32 = 100;
+const PUSH_INTERVAL_MAX_MS: i32 = 60 * 60 * 1000;
 
 /// An attribute of a client by which a subscription selects clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -71,9 +73,9 @@ impl ClientMetricsConfig {
             text.map_or(Ok(()), |text| parse(row, text).map(drop)).map_err(Fault::Config)?;
         }
         Ok(ClientMetricsConfig {
-            metrics: words(overrides, "metrics"),
+            metrics: own(overrides, METRICS).unwrap_or_default(),
             push_interval_ms: push_interval_ms(overrides)?,
-            patterns: words(overrides, "match").iter().map(|word| pattern(word)).collect::<Result<_, _>>()?,
+            patterns: own(overrides, MATCH).iter().flatten().map(|word| pattern(word)).collect::<Result<_, _>>()?,
         })
     }
 
@@ -88,27 +90,17 @@ pub fn validate_client_metrics(overrides: &Overrides) -> Result<(), Fault> {
     ClientMetricsConfig::resolve(overrides).map(drop)
 }
 
-fn value(overrides: &Overrides, name: &str) -> Option<Value> {
-    parse(setting(Scope::ClientMetrics, name)?, overrides.get(name)?).ok()
-}
-
-fn words(overrides: &Overrides, name: &str) -> Vec<String> {
-    match value(overrides, name) {
-        Some(Value::List(words)) => words,
-        _ => Vec::new(),
-    }
+fn own<T: ValueType>(overrides: &Overrides, key: Key<OfClientMetrics, T>) -> Option<T> {
+    T::from_text(overrides.get(key.name)?)
 }
 
 fn push_interval_ms(overrides: &Overrides) -> Result<i32, Fault> {
-    let Some(Value::Number(number)) = value(overrides, "interval.ms") else {
-        return Ok(PUSH_INTERVAL_DEFAULT_MS);
-    };
-    let inside = (PUSH_INTERVAL_MIN_MS..=PUSH_INTERVAL_MAX_MS).contains(&number);
-    i32::try_from(number).ok().filter(|_| inside).ok_or_else(|| {
-        let message =
-            format!("Invalid value {number} for interval.ms, interval must be between 100 and 3600000 (1 hour)");
-        Fault::Request(message)
-    })
+    match own(overrides, INTERVAL_MS).unwrap_or(PUSH_INTERVAL_DEFAULT_MS) {
+        number @ PUSH_INTERVAL_MIN_MS..=PUSH_INTERVAL_MAX_MS => Ok(number),
+        number => Err(Fault::Request(format!(
+            "Invalid value {number} for interval.ms, interval must be between 100 and 3600000 (1 hour)"
+        ))),
+    }
 }
 
 /// Parses `attribute=pattern`.

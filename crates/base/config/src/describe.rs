@@ -194,7 +194,7 @@ fn own_default(row: &Setting) -> Option<Synonym> {
 fn broker_row(layers: &Layers, row: &'static Setting) -> ConfigRow {
     let alone = [row.name];
     let synonyms = chain(layers, fallbacks(row.name).unwrap_or(&alone));
-    let value = layers.text(row.name).map(|text| text.trim().to_owned());
+    let value = layers.lookup(row.name).map(|text| text.trim().to_owned());
     described(row, value, synonyms, row.update == Update::ReadOnly)
 }
 
@@ -212,7 +212,7 @@ fn fallbacks(name: &str) -> Option<&'static [&'static str]> {
 /// The values of all named settings, if the first one has an effective value.
 fn chain(layers: &Layers, names: &[&str]) -> Vec<Synonym> {
     let rows = names.iter().filter_map(|name| setting(Scope::Broker, name));
-    match names.first().and_then(|first| layers.text(first)) {
+    match names.first().and_then(|first| layers.lookup(first)) {
         Some(_) => rows.flat_map(|row| origins(layers, row)).collect(),
         None => Vec::new(),
     }

@@ -1,6 +1,8 @@
 //! Dynamic broker settings: which can change at runtime, and Apache Kafka's error messages (KIP-226).
 
 use crate::BrokerConfig;
+use crate::keys::broker::*;
+use crate::keys::{Key, OfBroker};
 use crate::layers::{Layers, Overrides};
 use crate::setting::{Scope, Setting, Update, setting};
 use crate::value::parse;
@@ -15,19 +17,19 @@ pub enum Level {
 }
 
 /// Thread counts, which Kafka allows to change at most by a factor of two at a time.
-const THREADS: [&str; 6] = [
-    "num.io.threads",
-    "num.replica.fetchers",
-    "num.recovery.threads.per.data.dir",
-    "background.threads",
-    "num.network.threads",
-    CLEANER_THREADS,
+const THREADS: [Key<OfBroker, i32>; 6] = [
+    NUM_IO_THREADS,
+    NUM_REPLICA_FETCHERS,
+    NUM_RECOVERY_THREADS_PER_DATA_DIR,
+    BACKGROUND_THREADS,
+    NUM_NETWORK_THREADS,
+    LOG_CLEANER_THREADS,
 ];
-const CLEANER_THREADS: &str = "log.cleaner.threads";
 /// Yeoul reads these settings only from the properties file. Kafka can change them at runtime.
-const LISTENERS: [&str; 2] = ["listeners", "listener.security.protocol.map"];
+const ONLY_IN_THE_FILE: [&str; 2] = [LISTENERS.name, LISTENER_SECURITY_PROTOCOL_MAP.name];
 /// Settings that can be set for one listener on all nodes.
-const CLUSTER_WIDE_OF_LISTENERS: [&str; 3] = ["max.connections", "max.connection.creation.rate", "num.network.threads"];
+const CLUSTER_WIDE_OF_LISTENERS: [&str; 3] =
+    [MAX_CONNECTIONS.name, MAX_CONNECTION_CREATION_RATE.name, NUM_NETWORK_THREADS.name];
 
 /// Checks the `proposed` dynamic settings of a level together with the other settings of `broker`.
 pub fn validate_dynamic(broker: &BrokerConfig, proposed: &Overrides, level: Level) -> Result<(), String> {
@@ -44,9 +46,9 @@ pub fn validate_dynamic(broker: &BrokerConfig, proposed: &Overrides, level: Leve
         return Err(format!("requirement failed: {}", error.message));
     }
     crate::group::check_defaults(&layers)?;
-    THREADS.into_iter().filter(|name| proposed.contains_key(*name)).try_for_each(|name| {
-        let (current, wanted) = (now.long(name), layers.long(name));
-        check_threads(name, current, wanted).map_err(|why| {
+    THREADS.into_iter().filter(|key| proposed.contains_key(key.name)).try_for_each(|key| {
+        let (current, wanted) = (now.long(key), layers.long(key));
+        check_threads(key.name, current, wanted).map_err(|why| {
             format!(
                 "Invalid value org.apache.kafka.common.config.ConfigException: {why} for configuration Invalid dynamic \
                  configuration"
@@ -90,7 +92,7 @@ fn is_static(name: &str) -> bool {
 }
 
 fn is_key_store(name: &str) -> bool {
-    name == "ssl.key.password" || name.starts_with("ssl.keystore.") || name.starts_with("ssl.truststore.")
+    name == SSL_KEY_PASSWORD.name || name.starts_with("ssl.keystore.") || name.starts_with("ssl.truststore.")
 }
 
 fn is_of_one_node(name: &str) -> bool {
@@ -113,7 +115,7 @@ fn check_value(name: &str, value: &str) -> Result<(), String> {
 
 fn check_listeners(now: &Layers, proposed: &Overrides) -> Result<(), String> {
     let other = |name: &&str| proposed.get(*name).is_some_and(|text| now.file.get(name) != Some(text));
-    match LISTENERS.into_iter().find(other) {
+    match ONLY_IN_THE_FILE.into_iter().find(other) {
         Some(name) => {
             Err(format!("{name} can change only in the properties file: Yeoul does not change listeners at runtime"))
         }
@@ -123,12 +125,12 @@ fn check_listeners(now: &Layers, proposed: &Overrides) -> Result<(), String> {
 
 /// Cordoned directories must be log directories of the node (KIP-1066).
 fn check_log_dirs(now: &Layers, proposed: &Overrides) -> Result<(), String> {
-    let cordoned: Vec<&str> = match proposed.get("cordoned.log.dirs") {
+    let cordoned: Vec<&str> = match proposed.get(CORDONED_LOG_DIRS.name) {
         Some(text) => text.split(',').map(str::trim).filter(|dir| !dir.is_empty()).collect(),
         None => Vec::new(),
     };
-    let known = match now.list("log.dirs") {
-        dirs if dirs.is_empty() => now.list("log.dir"),
+    let known = match now.get(LOG_DIRS) {
+        dirs if dirs.is_empty() => now.get(LOG_DIR),
         dirs => dirs,
     };
     let is_missing = |dir: &&str| !known.iter().any(|known| known == dir);
@@ -144,7 +146,7 @@ fn check_log_dirs(now: &Layers, proposed: &Overrides) -> Result<(), String> {
 
 fn check_threads(name: &str, current: i64, wanted: i64) -> Result<(), String> {
     let (halved, doubled) = (current / 2, current.saturating_mul(2));
-    if name == CLEANER_THREADS {
+    if name == LOG_CLEANER_THREADS.name {
         return match wanted {
             ..1 => Err("Log cleaner threads should be at least 1".to_owned()),
             fewer if fewer < halved => {

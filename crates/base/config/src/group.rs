@@ -101,7 +101,15 @@ impl Group<'_> {
         match own {
             Some(Value::Number(number)) => Some(number),
             Some(_) => None,
-            None => self.layers.opt_number(&format!("group.{}", row.name)),
+            None => self.number_of_broker(&format!("group.{}", row.name)),
+        }
+    }
+
+    /// The names of the broker's defaults and limits derive from the name of the group's setting. Not every setting has them.
+    fn number_of_broker(&self, name: &str) -> Option<i64> {
+        match parse(setting(Scope::Broker, name)?, self.layers.lookup(name)?) {
+            Ok(Value::Number(number)) => Some(number),
+            _ => None,
         }
     }
 
@@ -117,7 +125,7 @@ impl Group<'_> {
     fn bound(&self, name: &str, side: &str) -> Option<(String, i64)> {
         let (kind, rest) = name.split_once('.')?;
         let bound = format!("group.{kind}.{side}.{}", rest.trim_start_matches("num."));
-        let value = self.layers.opt_number(&bound)?;
+        let value = self.number_of_broker(&bound)?;
         Some((bound, value))
     }
 

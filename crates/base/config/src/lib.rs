@@ -2,6 +2,9 @@
 //!
 //! [`Properties`] is a parsed file, [`BrokerConfig`] the configuration of a node, and [`TopicConfig`] the configuration of a topic.
 //! [`describe_topic`] and [`describe_broker`] return the rows of DescribeConfigs responses.
+//!
+//! Code reads a setting by its constant in [`keys`]. A name that comes from a file or a request stays a string: [`setting`],
+//! [`Layers::lookup`] and [`Properties::get`] take such names, and return an `Option`.
 
 mod broker;
 mod client_metrics;
@@ -9,6 +12,7 @@ mod describe;
 mod dynamic;
 mod error;
 mod group;
+pub mod keys;
 mod layers;
 mod listener;
 mod logger;
@@ -36,6 +40,7 @@ pub use describe::{
 pub use dynamic::{Level, validate_dynamic};
 pub use error::{ConfigError, Notice};
 pub use group::{Assignor, MigrationPolicy, validate_group_configs};
+pub use keys::Key;
 pub use layers::{Layers, Overrides};
 pub use listener::{HostPort, Listener, SecurityProtocol, is_loopback, parse_host_port};
 pub use logger::{LOGGERS, LogLevel, LogLevels, ROOT_LOGGER, is_logger};

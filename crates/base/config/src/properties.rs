@@ -7,6 +7,8 @@ use std::str::Chars;
 
 use thiserror::Error;
 
+use crate::keys::Key;
+
 /// The keys and values of a properties file. If a key occurs twice, the last value is used.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Properties {
@@ -116,7 +118,12 @@ impl Properties {
         self.entries.insert(key, value.into());
     }
 
-    /// The value without surrounding blanks.
+    /// The value of a setting, without surrounding blanks. It is not checked, and no default applies.
+    pub fn text<S, T>(&self, key: Key<S, T>) -> Option<&str> {
+        self.get(key.name)
+    }
+
+    /// Like [`Properties::text`], for a key that is known only at runtime or is in no table.
     pub fn get(&self, key: &str) -> Option<&str> {
         self.entries.get(key).map(|value| value.trim())
     }

@@ -1,6 +1,8 @@
 //! The configuration of a topic: its settings and the broker's defaults.
 
 use crate::BrokerConfig;
+use crate::keys::topic::*;
+use crate::keys::{Key, OfTopic, ValueType, effective};
 use crate::layers::{Layers, Overrides};
 use crate::setting::{Scope, Setting, setting};
 use crate::throttled_replicas::ThrottledReplicas;
@@ -102,32 +104,32 @@ impl TopicConfig {
         TopicConfig {
             cleanup_policy: topic.cleanup_policy(),
             compression_type: topic.compression_type(),
-            compression_gzip_level: topic.int("compression.gzip.level"),
-            compression_lz4_level: topic.int("compression.lz4.level"),
-            compression_zstd_level: topic.int("compression.zstd.level"),
-            delete_retention_ms: topic.long("delete.retention.ms"),
-            file_delete_delay_ms: topic.long("file.delete.delay.ms"),
-            flush_messages: topic.long("flush.messages"),
-            flush_ms: topic.long("flush.ms"),
-            follower_throttled_replicas: topic.replicas("follower.replication.throttled.replicas"),
-            index_interval_bytes: topic.size("index.interval.bytes"),
-            leader_throttled_replicas: topic.replicas("leader.replication.throttled.replicas"),
-            max_compaction_lag_ms: topic.long("max.compaction.lag.ms"),
-            max_message_bytes: topic.size("max.message.bytes"),
-            message_timestamp_after_max_ms: topic.long("message.timestamp.after.max.ms"),
-            message_timestamp_before_max_ms: topic.long("message.timestamp.before.max.ms"),
+            compression_gzip_level: topic.get(COMPRESSION_GZIP_LEVEL),
+            compression_lz4_level: topic.get(COMPRESSION_LZ4_LEVEL),
+            compression_zstd_level: topic.get(COMPRESSION_ZSTD_LEVEL),
+            delete_retention_ms: topic.get(DELETE_RETENTION_MS),
+            file_delete_delay_ms: topic.get(FILE_DELETE_DELAY_MS),
+            flush_messages: topic.get(FLUSH_MESSAGES),
+            flush_ms: topic.get(FLUSH_MS),
+            follower_throttled_replicas: topic.replicas(FOLLOWER_REPLICATION_THROTTLED_REPLICAS),
+            index_interval_bytes: topic.size(INDEX_INTERVAL_BYTES),
+            leader_throttled_replicas: topic.replicas(LEADER_REPLICATION_THROTTLED_REPLICAS),
+            max_compaction_lag_ms: topic.get(MAX_COMPACTION_LAG_MS),
+            max_message_bytes: topic.size(MAX_MESSAGE_BYTES),
+            message_timestamp_after_max_ms: topic.get(MESSAGE_TIMESTAMP_AFTER_MAX_MS),
+            message_timestamp_before_max_ms: topic.get(MESSAGE_TIMESTAMP_BEFORE_MAX_MS),
             message_timestamp_type: topic.timestamp_type(),
-            min_cleanable_dirty_ratio: topic.double("min.cleanable.dirty.ratio"),
-            min_compaction_lag_ms: topic.long("min.compaction.lag.ms"),
-            min_insync_replicas: topic.int("min.insync.replicas"),
-            preallocate: topic.boolean("preallocate"),
-            retention_bytes: u64::try_from(topic.long("retention.bytes")).ok(),
-            retention_ms: Some(topic.long("retention.ms")).filter(|ms| *ms >= 0),
-            segment_bytes: topic.size("segment.bytes"),
-            segment_index_bytes: topic.size("segment.index.bytes"),
-            segment_jitter_ms: topic.long("segment.jitter.ms"),
-            segment_ms: topic.long("segment.ms"),
-            acks_flush: topic.boolean("yeoul.acks.flush"),
+            min_cleanable_dirty_ratio: topic.get(MIN_CLEANABLE_DIRTY_RATIO),
+            min_compaction_lag_ms: topic.get(MIN_COMPACTION_LAG_MS),
+            min_insync_replicas: topic.get(MIN_INSYNC_REPLICAS),
+            preallocate: topic.get(PREALLOCATE),
+            retention_bytes: u64::try_from(topic.get(RETENTION_BYTES)).ok(),
+            retention_ms: Some(topic.get(RETENTION_MS)).filter(|ms| *ms >= 0),
+            segment_bytes: topic.size(SEGMENT_BYTES),
+            segment_index_bytes: topic.size(SEGMENT_INDEX_BYTES),
+            segment_jitter_ms: topic.get(SEGMENT_JITTER_MS),
+            segment_ms: topic.get(SEGMENT_MS),
+            acks_flush: topic.get(YEOUL_ACKS_FLUSH),
         }
     }
 }
@@ -136,7 +138,7 @@ impl TopicConfig {
 pub fn validate_topic_config(name: &str, value: &str) -> Result<(), String> {
     let row = setting(Scope::Topic, name).ok_or_else(|| format!("Unknown topic config name: {name}"))?;
     match parse(row, value)? {
-        Value::List(columns) if name == "yeoul.table.columns" => validate_table_columns(&columns),
+        Value::List(columns) if name == YEOUL_TABLE_COLUMNS.name => validate_table_columns(&columns),
         _ => Ok(()),
     }
 }
@@ -157,13 +159,13 @@ fn validate_table_columns(columns: &[String]) -> Result<(), String> {
 pub fn validate_topic_configs(broker: &BrokerConfig, overrides: &Overrides) -> Result<(), String> {
     overrides.iter().try_for_each(|(name, value)| validate_topic_config(name, value))?;
     let topic = Resolver { layers: broker.values(), overrides };
-    let (least, most) = (topic.long("min.compaction.lag.ms"), topic.long("max.compaction.lag.ms"));
+    let (least, most) = (topic.get(MIN_COMPACTION_LAG_MS), topic.get(MAX_COMPACTION_LAG_MS));
     if !overrides.is_empty() && least > most {
         return Err(format!(
             "conflict topic config setting min.compaction.lag.ms ({least}) > max.compaction.lag.ms ({most})"
         ));
     }
-    if topic.boolean("remote.storage.enable") {
+    if topic.get(REMOTE_STORAGE_ENABLE) {
         return Err(
             "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log \
                     storage."
@@ -176,7 +178,7 @@ pub fn validate_topic_configs(broker: &BrokerConfig, overrides: &Overrides) -> R
 /// The default of a topic setting as text: the first of its broker settings that has a value, converted to the topic's unit, or the default
 /// of the table.
 pub(crate) fn inherited(layers: &Layers, row: &Setting) -> Option<String> {
-    let first = row.synonyms.iter().find_map(|name| Some((*name, layers.text(name)?)));
+    let first = row.synonyms.iter().find_map(|name| Some((*name, layers.lookup(name)?)));
     match first {
         Some((name, text)) => Some(in_milliseconds(name, text)),
         None => row.default.value().map(str::to_owned),
@@ -198,71 +200,41 @@ struct Resolver<'a> {
 }
 
 impl Resolver<'_> {
-    fn value(&self, name: &str) -> Option<Value> {
+    fn get<T: ValueType>(&self, key: Key<OfTopic, T>) -> T {
+        effective(self.text(key.name).as_deref())
+    }
+
+    fn text(&self, name: &str) -> Option<String> {
         let row = setting(Scope::Topic, name)?;
-        let own = self.overrides.get(name).and_then(|text| parse(row, text).ok());
-        own.or_else(|| parse(row, &inherited(self.layers, row)?).ok()).or_else(|| parse(row, row.default.value()?).ok())
+        let is_valid = |text: &String| parse(row, text).is_ok();
+        let own = self.overrides.get(name).cloned().filter(is_valid);
+        own.or_else(|| inherited(self.layers, row).filter(is_valid)).or_else(|| row.default.value().map(str::to_owned))
     }
 
-    fn long(&self, name: &str) -> i64 {
-        match self.value(name) {
-            Some(Value::Number(number)) => number,
-            _ => 0,
-        }
+    fn size(&self, key: Key<OfTopic, i32>) -> u32 {
+        self.get(key).max(0).unsigned_abs()
     }
 
-    fn int(&self, name: &str) -> i32 {
-        i32::try_from(self.long(name)).unwrap_or(i32::MAX)
-    }
-
-    fn size(&self, name: &str) -> u32 {
-        u32::try_from(self.long(name).max(0)).unwrap_or(u32::MAX)
-    }
-
-    fn replicas(&self, name: &str) -> ThrottledReplicas {
-        match self.value(name) {
-            Some(Value::List(words)) => ThrottledReplicas::parse(&words),
-            _ => ThrottledReplicas::parse(&[]),
-        }
-    }
-
-    fn double(&self, name: &str) -> f64 {
-        match self.value(name) {
-            Some(Value::Double(number)) => number,
-            _ => 0.0,
-        }
-    }
-
-    fn boolean(&self, name: &str) -> bool {
-        self.value(name) == Some(Value::Boolean(true))
-    }
-
-    fn text(&self, name: &str) -> String {
-        match self.value(name) {
-            Some(Value::Text(text)) => text,
-            _ => String::new(),
-        }
+    fn replicas(&self, key: Key<OfTopic, Vec<String>>) -> ThrottledReplicas {
+        ThrottledReplicas::parse(&self.get(key))
     }
 
     fn cleanup_policy(&self) -> CleanupPolicy {
-        let words = match self.value("cleanup.policy") {
-            Some(Value::List(words)) => words,
-            _ => Vec::new(),
-        };
+        let words = self.get(CLEANUP_POLICY);
         let has = |word: &str| words.iter().any(|known| known == word);
         CleanupPolicy { delete: has("delete"), compact: has("compact") }
     }
 
     fn compression_type(&self) -> CompressionType {
         use protocol::compression::Compression;
-        match self.text("compression.type").as_str() {
+        match self.get(COMPRESSION_TYPE).as_str() {
             "uncompressed" => CompressionType::Always(Compression::None),
             name => Compression::from_name(name).map_or(CompressionType::Producer, CompressionType::Always),
         }
     }
 
     fn timestamp_type(&self) -> TimestampType {
-        match self.text("message.timestamp.type").as_str() {
+        match self.get(MESSAGE_TIMESTAMP_TYPE).as_str() {
             "LogAppendTime" => TimestampType::LogAppendTime,
             _ => TimestampType::CreateTime,
         }

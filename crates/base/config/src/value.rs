@@ -1,5 +1,6 @@
 //! Parses and checks the value of a setting. Errors are Kafka's messages.
 
+use crate::keys::ValueType;
 use crate::setting::{Bounds, Kind, Setting};
 
 /// A typed value.
@@ -36,11 +37,9 @@ fn invalid(setting: &Setting, value: &str, why: &str) -> String {
 }
 
 fn boolean(setting: &Setting, text: &str) -> Result<Value, String> {
-    match text.to_ascii_lowercase().as_str() {
-        "true" => Ok(Value::Boolean(true)),
-        "false" => Ok(Value::Boolean(false)),
-        _ => Err(invalid(setting, text, "Expected value to be either true or false")),
-    }
+    bool::from_text(text)
+        .map(Value::Boolean)
+        .ok_or_else(|| invalid(setting, text, "Expected value to be either true or false"))
 }
 
 fn number(setting: &Setting, text: &str) -> Result<i64, String> {
@@ -58,16 +57,9 @@ fn not_a_number(setting: &Setting, text: &str) -> String {
 }
 
 fn list(setting: &Setting, text: &str) -> Result<Value, String> {
-    let mut words: Vec<String> = Vec::new();
-    for word in text.split(',').map(str::trim).filter(|_| !text.is_empty()) {
-        if word.is_empty() {
-            return Err(format!("Configuration '{}' values must not be empty.", setting.name));
-        }
-        if !words.iter().any(|known| known == word) {
-            words.push(word.to_owned());
-        }
-    }
-    Ok(Value::List(words))
+    Vec::from_text(text)
+        .map(Value::List)
+        .ok_or_else(|| format!("Configuration '{}' values must not be empty.", setting.name))
 }
 
 fn check(setting: &Setting, value: &Value, text: &str) -> Result<(), String> {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use config::ConfigError;
+use config::keys::broker::*;
 use net::Stream;
 use protocol::Principal;
 use rustls::crypto::aws_lc_rs::Ticketer;
@@ -20,7 +21,7 @@ use crate::handshakes::Handshakes;
 use crate::identity::{Identity, Summary};
 use crate::mapping::Mapping;
 use crate::name;
-use crate::settings::{CLIENT_AUTH, KEY, KEY_STORE, MAPPING_RULES, Settings, unusable};
+use crate::settings::{Settings, unusable};
 use crate::stream::TlsStream;
 use crate::trust::{ClientVerifier, Trust};
 
@@ -95,7 +96,7 @@ impl Acceptor {
     /// # Errors
     /// If there is no key store, or the protocols, cipher suites, `ssl.client.auth` or the rules for principals are invalid.
     pub fn check(settings: &Settings) -> Result<(), ConfigError> {
-        settings.get(KEY_STORE).or_else(|| settings.get(KEY)).ok_or_else(missing_key_store)?;
+        settings.get(SSL_KEYSTORE_LOCATION).or_else(|| settings.get(SSL_KEYSTORE_KEY)).ok_or_else(missing_key_store)?;
         settings.algorithms()?;
         client_auth(settings)?;
         mapping(settings).map(drop)
@@ -157,8 +158,11 @@ impl Acceptor {
     fn principal(&self, leaf: &[u8]) -> Result<Principal, Failure> {
         let subject = Certificate::parse(leaf).and_then(|leaf| name::rfc2253(leaf.subject()));
         let subject = subject.ok_or_else(|| Failure::new("the client certificate has a malformed subject"))?;
-        let unmatched =
-            || Failure::new(format!("no rule in `{MAPPING_RULES}` matches the client certificate {subject:?}"));
+        let unmatched = || {
+            Failure::new(format!(
+                "no rule in `{SSL_PRINCIPAL_MAPPING_RULES}` matches the client certificate {subject:?}"
+            ))
+        };
         self.mapping.apply(&subject).map(|name| Principal::user(&name)).ok_or_else(unmatched)
     }
 }
@@ -170,23 +174,24 @@ impl fmt::Debug for Acceptor {
 }
 
 fn missing_key_store() -> ConfigError {
-    ConfigError::new(format!("TLS needs a key and a certificate, but `{KEY_STORE}` is not set")).with_hint(
+    ConfigError::new(format!("TLS needs a key and a certificate, but `{SSL_KEYSTORE_LOCATION}` is not set")).with_hint(
         "set it to a PEM, PKCS#12 or JKS file, or create certificates and settings with `yeoul security init`",
     )
 }
 
 fn mapping(settings: &Settings) -> Result<Mapping, ConfigError> {
-    Mapping::parse(settings.get(MAPPING_RULES).unwrap_or("DEFAULT"))
+    Mapping::parse(settings.get(SSL_PRINCIPAL_MAPPING_RULES).unwrap_or("DEFAULT"))
 }
 
 /// Returns whether a client certificate is required. None if the listener does not ask for one.
 fn client_auth(settings: &Settings) -> Result<Option<bool>, ConfigError> {
-    match settings.get(CLIENT_AUTH).unwrap_or("none").to_ascii_lowercase().as_str() {
+    match settings.get(SSL_CLIENT_AUTH).unwrap_or("none").to_ascii_lowercase().as_str() {
         "none" => Ok(None),
         "requested" => Ok(Some(false)),
         "required" => Ok(Some(true)),
         other => {
-            Err(ConfigError::new(format!("`{CLIENT_AUTH}` is `{other}`")).with_hint("use required, requested or none"))
+            Err(ConfigError::new(format!("`{SSL_CLIENT_AUTH}` is `{other}`"))
+                .with_hint("use required, requested or none"))
         }
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::{fmt, io};
 
 use config::ConfigError;
+use config::keys::broker::SSL_ENDPOINT_IDENTIFICATION_ALGORITHM;
 use net::Stream;
 use parking_lot::Mutex;
 use rustls::client::Resumption;
@@ -13,7 +14,7 @@ use rustls::{ClientConfig, ClientConnection};
 
 use crate::failure::Failure;
 use crate::identity::{Identity, Summary};
-use crate::settings::{IDENTIFICATION, Settings, unusable};
+use crate::settings::{Settings, unusable};
 use crate::stream::TlsStream;
 use crate::trust::{ServerVerifier, Trust};
 
@@ -43,7 +44,8 @@ impl Connector {
     pub fn load(settings: &Settings) -> Result<Connector, ConfigError> {
         let algorithms = settings.algorithms()?;
         let trust = Trust::load(settings, &algorithms.provider)?;
-        let verifier = Arc::new(ServerVerifier { trust, checks_host: !settings.is_empty(IDENTIFICATION) });
+        let verifier =
+            Arc::new(ServerVerifier { trust, checks_host: !settings.is_empty(SSL_ENDPOINT_IDENTIFICATION_ALGORITHM) });
         let builder = ClientConfig::builder_with_provider(algorithms.provider);
         let builder = builder.with_protocol_versions(&algorithms.versions).map_err(unusable)?;
         let builder = builder.dangerous().with_custom_certificate_verifier(verifier.clone());

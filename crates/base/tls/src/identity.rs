@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::ConfigError;
+use config::keys::broker::*;
 use pkcs8::der::DateTime;
 use rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use rustls::pki_types::CertificateDer;
@@ -12,7 +13,7 @@ use rustls::sign::{CertifiedKey, SigningKey};
 
 use crate::certificate::Certificate;
 use crate::name;
-use crate::settings::{ALLOW_DN_CHANGES, ALLOW_SAN_CHANGES, CHAIN, KEY, KEY_STORE, Settings};
+use crate::settings::Settings;
 use crate::store::{Store, StoreReader};
 
 /// The facts about a certificate that logs, metrics and renewals need.
@@ -39,14 +40,14 @@ impl Summary {
             let (start, end) = (date(*self.validity.start()), self.expiry());
             return Err(ConfigError::new(format!("the new certificate is valid only from {start} to {end}")));
         }
-        if !self.subject.eq_ignore_ascii_case(&old.subject) && !settings.is_true(ALLOW_DN_CHANGES) {
+        if !self.subject.eq_ignore_ascii_case(&old.subject) && !settings.is_true(SSL_ALLOW_DN_CHANGES) {
             let message = format!("the new certificate has the name `{}` instead of `{}`", self.subject, old.subject);
-            return Err(ConfigError::new(message).with_hint(allow(ALLOW_DN_CHANGES)));
+            return Err(ConfigError::new(message).with_hint(allow(SSL_ALLOW_DN_CHANGES)));
         }
         match old.hosts.iter().find(|host| !self.hosts.contains(host)) {
-            Some(host) if !settings.is_true(ALLOW_SAN_CHANGES) => {
+            Some(host) if !settings.is_true(SSL_ALLOW_SAN_CHANGES) => {
                 let message = format!("the new certificate lacks the subject alternative name `{host}`");
-                Err(ConfigError::new(message).with_hint(allow(ALLOW_SAN_CHANGES)))
+                Err(ConfigError::new(message).with_hint(allow(SSL_ALLOW_SAN_CHANGES)))
             }
             _ => Ok(()),
         }
@@ -69,14 +70,21 @@ pub(crate) struct Identity {
 impl Identity {
     /// Loads the key store. None if the settings have none.
     pub(crate) fn load(settings: &Settings) -> Result<Option<Identity>, ConfigError> {
-        let read = |name| StoreReader { settings, name, wants_keys: true }.read();
-        let (name, store) = match (read(KEY_STORE)?, read(KEY)?, read(CHAIN)?) {
+        let read = |setting| StoreReader { settings, setting, wants_keys: true }.read();
+        let (name, store) = match (
+            read(SSL_KEYSTORE_LOCATION)?,
+            read(SSL_KEYSTORE_KEY)?,
+            read(SSL_KEYSTORE_CERTIFICATE_CHAIN)?,
+        ) {
             (None, None, None) => return Ok(None),
-            (Some(store), None, None) => (KEY_STORE, store),
-            (None, Some(key), Some(chain)) => (KEY, Store { keys: key.keys, certificates: chain.certificates }),
+            (Some(store), None, None) => (SSL_KEYSTORE_LOCATION, store),
+            (None, Some(key), Some(chain)) => {
+                (SSL_KEYSTORE_KEY, Store { keys: key.keys, certificates: chain.certificates })
+            }
             _ => {
-                let error =
-                    ConfigError::new(format!("`{KEY}` and `{CHAIN}` need each other, and exclude `{KEY_STORE}`"));
+                let error = ConfigError::new(format!(
+                    "`{SSL_KEYSTORE_KEY}` and `{SSL_KEYSTORE_CERTIFICATE_CHAIN}` need each other, and exclude `{SSL_KEYSTORE_LOCATION}`"
+                ));
                 return Err(error.with_hint("set either both PEM texts or the file"));
             }
         };

@@ -1,10 +1,9 @@
 //! `ssl.principal.mapping.rules`: from the distinguished name of a certificate to a user name (KIP-371).
 
 use config::ConfigError;
+use config::keys::broker::SSL_PRINCIPAL_MAPPING_RULES;
 use regex_automata::meta::Regex;
 use regex_automata::util::captures::Captures;
-
-use crate::settings::MAPPING_RULES;
 
 /// Rules in order. The first matching rule gives the name.
 #[derive(Debug)]
@@ -24,7 +23,7 @@ impl Mapping {
         let mut rest = text.trim_start_matches(is_separator);
         while !rest.is_empty() {
             let (rule, after) = Rule::parse(rest).map_err(|why| {
-                ConfigError::new(format!("`{MAPPING_RULES}` is invalid at `{rest}`: {why}")).with_hint(
+                ConfigError::new(format!("`{SSL_PRINCIPAL_MAPPING_RULES}` is invalid at `{rest}`: {why}")).with_hint(
                     "write rules such as `RULE:^CN=([^,]+).*$/$1/L,DEFAULT`, without look-around and back-references",
                 )
             })?;

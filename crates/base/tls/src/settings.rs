@@ -6,43 +6,33 @@ use std::io::{self, Read};
 use std::sync::Arc;
 
 use aws_lc_rs::digest;
-use config::ConfigError;
+use config::keys::broker::*;
+use config::keys::{OfBroker, ValueType};
+use config::{ConfigError, Key};
 use protocol::Secret;
 use rustls::crypto::{CryptoProvider, aws_lc_rs as provider};
 use rustls::{SupportedCipherSuite, SupportedProtocolVersion, version};
 
-pub(crate) const KEY_STORE: &str = "ssl.keystore.location";
-pub(crate) const KEY_STORE_PASSWORD: &str = "ssl.keystore.password";
-pub(crate) const KEY: &str = "ssl.keystore.key";
-pub(crate) const KEY_PASSWORD: &str = "ssl.key.password";
-pub(crate) const CHAIN: &str = "ssl.keystore.certificate.chain";
-pub(crate) const TRUST_STORE: &str = "ssl.truststore.location";
-pub(crate) const TRUST_STORE_PASSWORD: &str = "ssl.truststore.password";
-pub(crate) const TRUSTED: &str = "ssl.truststore.certificates";
-pub(crate) const CLIENT_AUTH: &str = "ssl.client.auth";
-pub(crate) const MAPPING_RULES: &str = "ssl.principal.mapping.rules";
-pub(crate) const IDENTIFICATION: &str = "ssl.endpoint.identification.algorithm";
-pub(crate) const ALLOW_DN_CHANGES: &str = "ssl.allow.dn.changes";
-pub(crate) const ALLOW_SAN_CHANGES: &str = "ssl.allow.san.changes";
-const PROTOCOLS: &str = "ssl.enabled.protocols";
-const CIPHER_SUITES: &str = "ssl.cipher.suites";
+/// A setting with a store or a password.
+pub(crate) type StoreKey = Key<OfBroker, Option<String>>;
 
+/// The settings that this crate reads. Clients use the same names as brokers.
 const NAMES: [&str; 15] = [
-    KEY_STORE,
-    KEY_STORE_PASSWORD,
-    KEY,
-    KEY_PASSWORD,
-    CHAIN,
-    TRUST_STORE,
-    TRUST_STORE_PASSWORD,
-    TRUSTED,
-    CLIENT_AUTH,
-    MAPPING_RULES,
-    IDENTIFICATION,
-    ALLOW_DN_CHANGES,
-    ALLOW_SAN_CHANGES,
-    PROTOCOLS,
-    CIPHER_SUITES,
+    SSL_KEYSTORE_LOCATION.name,
+    SSL_KEYSTORE_PASSWORD.name,
+    SSL_KEYSTORE_KEY.name,
+    SSL_KEY_PASSWORD.name,
+    SSL_KEYSTORE_CERTIFICATE_CHAIN.name,
+    SSL_TRUSTSTORE_LOCATION.name,
+    SSL_TRUSTSTORE_PASSWORD.name,
+    SSL_TRUSTSTORE_CERTIFICATES.name,
+    SSL_CLIENT_AUTH.name,
+    SSL_PRINCIPAL_MAPPING_RULES.name,
+    SSL_ENDPOINT_IDENTIFICATION_ALGORITHM.name,
+    SSL_ALLOW_DN_CHANGES.name,
+    SSL_ALLOW_SAN_CHANGES.name,
+    SSL_ENABLED_PROTOCOLS.name,
+    SSL_CIPHER_SUITES.name,
 ];
 
 static VERSIONS: [(&str, &SupportedProtocolVersion); 2] = [("TLSv1.3", &version::TLS13), ("TLSv1.2", &version::TLS12)];
@@ -65,13 +55,13 @@ impl Settings {
     /// If the file of a key store or trust store is unreadable. Its content is not checked here.
     pub fn read(lookup: impl Fn(&str) -> Option<String>) -> Result<Settings, ConfigError> {
         let mut settings = Settings::without_files(lookup);
-        for name in [KEY_STORE, TRUST_STORE] {
-            let Some(path) = settings.get(name) else { continue };
+        for key in [SSL_KEYSTORE_LOCATION, SSL_TRUSTSTORE_LOCATION] {
+            let Some(path) = settings.get(key) else { continue };
             let content = read_file(path).map_err(|error| {
-                ConfigError::new(format!("cannot read {}: {error}", settings.source(name)))
+                ConfigError::new(format!("cannot read {}: {error}", settings.source(key)))
                     .with_hint("check the path, and that the user of this process may read the file")
             })?;
-            settings.files.insert(name, content);
+            settings.files.insert(key.name, content);
         }
         Ok(settings)
     }
@@ -87,7 +77,11 @@ impl Settings {
         let suites: Vec<String> = provider::DEFAULT_CIPHER_SUITES.iter().map(java_name).collect();
         let is_offered =
             |name: &str| VERSIONS.iter().any(|(known, _)| *known == name) || suites.iter().any(|known| known == name);
-        self.list(PROTOCOLS).into_iter().chain(self.list(CIPHER_SUITES)).filter(|name| !is_offered(name)).collect()
+        self.list(SSL_ENABLED_PROTOCOLS)
+            .into_iter()
+            .chain(self.list(SSL_CIPHER_SUITES))
+            .filter(|name| !is_offered(name))
+            .collect()
     }
 
     /// Returns a hash that changes with each setting and with the content of each file.
@@ -102,35 +96,35 @@ impl Settings {
     }
 
     /// Returns a value without the white space around it, as Kafka reads it. None if it is empty.
-    pub(crate) fn get(&self, name: &str) -> Option<&str> {
-        let text = str::from_utf8(self.values.get(name)?.expose()).ok()?.trim();
+    pub(crate) fn get<T>(&self, key: Key<OfBroker, T>) -> Option<&str> {
+        let text = str::from_utf8(self.values.get(key.name)?.expose()).ok()?.trim();
         (!text.is_empty()).then_some(text)
     }
 
     /// Whether a setting is set to the empty text.
-    pub(crate) fn is_empty(&self, name: &str) -> bool {
-        self.values.contains_key(name) && self.get(name).is_none()
+    pub(crate) fn is_empty(&self, key: Key<OfBroker, String>) -> bool {
+        self.values.contains_key(key.name) && self.get(key).is_none()
     }
 
-    pub(crate) fn is_true(&self, name: &str) -> bool {
-        self.get(name).is_some_and(|text| text.eq_ignore_ascii_case("true"))
+    pub(crate) fn is_true(&self, key: Key<OfBroker, bool>) -> bool {
+        self.get(key).and_then(bool::from_text) == Some(true)
     }
 
     /// Returns the content of the file that a setting names.
-    pub(crate) fn file(&self, name: &str) -> Option<&[u8]> {
-        self.files.get(name).map(Secret::expose)
+    pub(crate) fn file(&self, key: StoreKey) -> Option<&[u8]> {
+        self.files.get(key.name).map(Secret::expose)
     }
 
     /// Describes a setting for an error message, with the path if it names a file.
-    pub(crate) fn source(&self, name: &str) -> String {
-        match self.get(name).filter(|_| [KEY_STORE, TRUST_STORE].contains(&name)) {
-            Some(path) => format!("the file {path} of `{name}`"),
-            None => format!("`{name}`"),
+    pub(crate) fn source(&self, key: StoreKey) -> String {
+        match self.get(key).filter(|_| [SSL_KEYSTORE_LOCATION.name, SSL_TRUSTSTORE_LOCATION.name].contains(&key.name)) {
+            Some(path) => format!("the file {path} of `{key}`"),
+            None => format!("`{key}`"),
         }
     }
 
-    fn list(&self, name: &str) -> Vec<&str> {
-        self.get(name).unwrap_or_default().split(',').map(str::trim).filter(|word| !word.is_empty()).collect()
+    fn list(&self, key: Key<OfBroker, Vec<String>>) -> Vec<&str> {
+        self.get(key).unwrap_or_default().split(',').map(str::trim).filter(|word| !word.is_empty()).collect()
     }
 
     /// Returns the enabled cipher suites and versions. Lists from Kafka may contain others, which are left out.
@@ -145,11 +139,11 @@ impl Settings {
     }
 
     fn versions(&self) -> Result<Vec<&'static SupportedProtocolVersion>, ConfigError> {
-        let wanted = self.list(PROTOCOLS);
+        let wanted = self.list(SSL_ENABLED_PROTOCOLS);
         let enabled = VERSIONS.into_iter().filter(|(name, _)| wanted.is_empty() || wanted.contains(name));
         let enabled: Vec<_> = enabled.map(|(_, version)| version).collect();
         if enabled.is_empty() {
-            let message = format!("`{PROTOCOLS}` contains no supported version: {}", wanted.join(","));
+            let message = format!("`{SSL_ENABLED_PROTOCOLS}` contains no supported version: {}", wanted.join(","));
             return Err(ConfigError::new(message).with_hint("use TLSv1.3, TLSv1.2, or both"));
         }
         Ok(enabled)
@@ -160,7 +154,7 @@ impl Settings {
         known.retain(|suite| versions.contains(&suite.version()));
         // AES-128 needs the least CPU.
         known.sort_by_key(|suite| !java_name(suite).contains("AES_128"));
-        let wanted = self.list(CIPHER_SUITES);
+        let wanted = self.list(SSL_CIPHER_SUITES);
         if wanted.is_empty() {
             return Ok(known);
         }
@@ -168,7 +162,9 @@ impl Settings {
         let enabled: Vec<_> = wanted.iter().filter_map(find).collect();
         if enabled.is_empty() {
             let names: Vec<String> = known.iter().map(java_name).collect();
-            let message = format!("`{CIPHER_SUITES}` contains no supported suite for the versions in `{PROTOCOLS}`");
+            let message = format!(
+                "`{SSL_CIPHER_SUITES}` contains no supported suite for the versions in `{SSL_ENABLED_PROTOCOLS}`"
+            );
             return Err(ConfigError::new(message).with_hint(format!("remove it, or choose from {}", names.join(", "))));
         }
         Ok(enabled)

@@ -1,6 +1,7 @@
 //! Key stores and trust stores. The content shows the format, because most files with the name `.jks` are PKCS#12.
 
 use config::ConfigError;
+use config::keys::broker::*;
 use data_encoding::BASE64;
 use p12_keystore::Pkcs12Archive;
 use p12_keystore::error::Error as Pkcs12Error;
@@ -8,7 +9,7 @@ use pkcs8::EncryptedPrivateKeyInfoRef;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use crate::jks;
-use crate::settings::{KEY_PASSWORD, KEY_STORE, KEY_STORE_PASSWORD, Settings, TRUST_STORE_PASSWORD};
+use crate::settings::{Settings, StoreKey};
 
 // The tags of DER.
 pub(crate) const OID: u8 = 0x06;
@@ -30,7 +31,7 @@ pub(crate) struct Store {
 /// Reads the store of one setting.
 pub(crate) struct StoreReader<'a> {
     pub(crate) settings: &'a Settings,
-    pub(crate) name: &'static str,
+    pub(crate) setting: StoreKey,
     /// False for a trust store, whose keys need no password.
     pub(crate) wants_keys: bool,
 }
@@ -38,7 +39,7 @@ pub(crate) struct StoreReader<'a> {
 impl StoreReader<'_> {
     /// Returns None if the setting is not set.
     pub(crate) fn read(&self) -> Result<Option<Store>, ConfigError> {
-        match (self.settings.file(self.name), self.settings.get(self.name)) {
+        match (self.settings.file(self.setting), self.settings.get(self.setting)) {
             (Some(content), _) => self.file(content).map(Some),
             (None, Some(text)) => self.pem(text).map(Some),
             (None, None) => Ok(None),
@@ -46,12 +47,12 @@ impl StoreReader<'_> {
     }
 
     fn error(&self, problem: &str, hint: impl Into<String>) -> ConfigError {
-        ConfigError::new(format!("{} {problem}", self.settings.source(self.name))).with_hint(hint)
+        ConfigError::new(format!("{} {problem}", self.settings.source(self.setting))).with_hint(hint)
     }
 
     fn file(&self, content: &[u8]) -> Result<Store, ConfigError> {
         if content.starts_with(&JCEKS_MAGIC) {
-            let path = self.settings.get(self.name).unwrap_or_default();
+            let path = self.settings.get(self.setting).unwrap_or_default();
             let command =
                 format!("keytool -importkeystore -srckeystore {path} -destkeystore {path}.p12 -deststoretype PKCS12");
             return Err(self.error(
@@ -67,8 +68,8 @@ impl StoreReader<'_> {
         }
     }
 
-    fn password_name(&self) -> &'static str {
-        if self.name == KEY_STORE { KEY_STORE_PASSWORD } else { TRUST_STORE_PASSWORD }
+    fn password_name(&self) -> StoreKey {
+        if self.setting.name == SSL_KEYSTORE_LOCATION.name { SSL_KEYSTORE_PASSWORD } else { SSL_TRUSTSTORE_PASSWORD }
     }
 
     /// As in Java, a store without a configured password is read without verification.
@@ -78,9 +79,9 @@ impl StoreReader<'_> {
         if self.settings.get(name).is_some_and(|password| !jks::verify(content, password)) {
             return Err(self.error("has another password, or is damaged", format!("set its password in `{name}`")));
         }
-        let password = self.settings.get(KEY_PASSWORD).or_else(|| self.settings.get(name)).unwrap_or_default();
+        let password = self.settings.get(SSL_KEY_PASSWORD).or_else(|| self.settings.get(name)).unwrap_or_default();
         let key = |entry: &&[u8]| {
-            let hint = format!("set the password of the key in `{KEY_PASSWORD}`");
+            let hint = format!("set the password of the key in `{SSL_KEY_PASSWORD}`");
             let key =
                 jks::decrypt(entry, password).ok_or_else(|| self.error("has a key with another password", hint))?;
             Ok(PrivateKeyDer::Pkcs8(key.into()))
@@ -94,7 +95,8 @@ impl StoreReader<'_> {
 
     fn pkcs12(&self, content: &[u8]) -> Result<Store, ConfigError> {
         let name = self.password_name();
-        let password = self.settings.get(name).or_else(|| self.settings.get(KEY_PASSWORD).filter(|_| self.wants_keys));
+        let password =
+            self.settings.get(name).or_else(|| self.settings.get(SSL_KEY_PASSWORD).filter(|_| self.wants_keys));
         let archive = Pkcs12Archive::from_pkcs12(content, password.unwrap_or_default()).map_err(|error| match error {
             Pkcs12Error::MacError(_) => self.error("has another password", format!("set its password in `{name}`")),
             Pkcs12Error::Pkcs5Error(_) | Pkcs12Error::UnpadError => self.error(
@@ -149,13 +151,13 @@ impl StoreReader<'_> {
     }
 
     fn decrypt(&self, encrypted: &[u8]) -> Result<Vec<u8>, ConfigError> {
-        let hint = format!("set its password in `{KEY_PASSWORD}`");
-        let password = self.settings.get(KEY_PASSWORD).ok_or_else(|| self.error("has an encrypted key", &hint))?;
+        let hint = format!("set its password in `{SSL_KEY_PASSWORD}`");
+        let password = self.settings.get(SSL_KEY_PASSWORD).ok_or_else(|| self.error("has an encrypted key", &hint))?;
         let decrypted = match EncryptedPrivateKeyInfoRef::try_from(encrypted) {
             Ok(info) => info.decrypt(password).ok().map(|document| document.as_bytes().to_vec()),
             Err(_) => decrypt_as_pkcs12(encrypted, password),
         };
-        let problem = format!("has a key that `{KEY_PASSWORD}` does not decrypt");
+        let problem = format!("has a key that `{SSL_KEY_PASSWORD}` does not decrypt");
         decrypted.ok_or_else(|| self.error(&problem, format!("check the password. If it is right, {CONVERT_KEY}")))
     }
 }

@@ -10,7 +10,6 @@ use rcgen::{BasicConstraints, CertificateParams, DnType, GeneralSubtree, IsCa, I
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::certificate::{Certificate, Role};
-use crate::settings::{CHAIN, CLIENT_AUTH, IDENTIFICATION, KEY, KEY_STORE, MAPPING_RULES, TRUSTED};
 use crate::*;
 
 type Pairs = Vec<(&'static str, String)>;
@@ -36,9 +35,11 @@ fn node(authority: &Authority, hosts: &[&str]) -> Issued {
 
 fn pairs(own: Option<&Issued>, trusted: &Issued, more: &[(&'static str, &str)]) -> Pairs {
     let key = |own: &Issued| String::from_utf8(own.key.expose().to_vec()).unwrap().replace('\n', " ");
-    let own = own.into_iter().flat_map(|own| [(KEY, key(own)), (CHAIN, own.certificate.clone())]);
+    let own = own
+        .into_iter()
+        .flat_map(|own| [("ssl.keystore.key", key(own)), ("ssl.keystore.certificate.chain", own.certificate.clone())]);
     let more = more.iter().map(|(name, value)| (*name, value.to_string()));
-    more.chain(own).chain([(TRUSTED, trusted.certificate.clone())]).collect()
+    more.chain(own).chain([("ssl.truststore.certificates", trusted.certificate.clone())]).collect()
 }
 
 fn read(pairs: &Pairs) -> Result<Settings, config::ConfigError> {
@@ -77,7 +78,7 @@ async fn client_verdict(server: &Issued, trusted: &Issued, host: &str, more: &[(
 /// Returns the principal of the client, or the reason why the server rejects it.
 async fn server_verdict(client: Option<&Issued>, trusted: &Issued, more: &[(&'static str, &str)]) -> String {
     let of_server = authority();
-    let more = [more, &[(CLIENT_AUTH, "required")]].concat();
+    let more = [more, &[("ssl.client.auth", "required")]].concat();
     let server = pairs(Some(&node(&of_server, &["a"])), trusted, &more);
     let accepted = connect(&server, &connector(&pairs(client, of_server.own(), &[])), "a", 65_536).await.0;
     accepted.map_or_else(failure, |accepted| format!("{:?}", accepted.principal.as_ref().map(|one| one.as_str())))
@@ -129,7 +130,7 @@ async fn a_probe_for_tls_receives_an_alert_and_is_no_failure() {
 async fn a_client_rejects_other_hosts_foreign_authorities_and_expired_certificates() {
     let ours = authority();
     let server = node(&ours, &["a.example", "::1"]);
-    let unchecked = [(IDENTIFICATION, "")];
+    let unchecked = [("ssl.endpoint.identification.algorithm", "")];
     assert_eq!(client_verdict(&server, ours.own(), "a.example", &[]).await, "");
     assert_eq!(client_verdict(&server, ours.own(), "[::1]", &[]).await, "");
     assert!(client_verdict(&server, ours.own(), "b.example", &[]).await.contains("not for `b.example`"));
@@ -170,11 +171,11 @@ async fn the_certificate_of_a_client_gives_its_principal() {
     let ours = authority();
     let ann = ours.issue("Ann", Purpose::Client, current()).unwrap();
     assert_eq!(server_verdict(Some(&ann), ours.own(), &[]).await, r#"Some("User:CN=Ann")"#);
-    let rules = |rules| [(MAPPING_RULES, rules), ("ssl.enabled.protocols", "TLSv1.2,TLSv1")];
+    let rules = |rules| [("ssl.principal.mapping.rules", rules), ("ssl.enabled.protocols", "TLSv1.2,TLSv1")];
     assert_eq!(server_verdict(Some(&ann), ours.own(), &rules("RULE:CN=(.*)/$1/L")).await, r#"Some("User:ann")"#);
     assert!(server_verdict(Some(&ann), ours.own(), &rules("RULE:OU=(.*)/$1/")).await.contains("no rule"));
     assert!(server_verdict(None, ours.own(), &[]).await.contains("no certificate"));
-    let requested = [(CLIENT_AUTH, "requested")];
+    let requested = [("ssl.client.auth", "requested")];
     assert_eq!(server_verdict(None, ours.own(), &requested).await, "None");
     assert!(server_verdict(Some(&ann), authority().own(), &requested).await.contains("trusted authority"));
     let expired = ours.issue("Ann", Purpose::Client, past()).unwrap();
@@ -205,7 +206,7 @@ async fn a_peer_with_ca_true_needs_the_signature_of_a_trusted_authority() {
 #[tokio::test]
 async fn a_client_learns_from_its_first_read_that_it_was_rejected() {
     let ours = authority();
-    let server = pairs(Some(&node(&ours, &["a"])), ours.own(), &[(CLIENT_AUTH, "required")]);
+    let server = pairs(Some(&node(&ours, &["a"])), ours.own(), &[("ssl.client.auth", "required")]);
     let (_, stream) = connect(&server, &connector(&pairs(None, ours.own(), &[])), "a", 65_536).await;
     assert!(failure(stream.unwrap().read_u8().await.unwrap_err()).contains("requires a certificate"));
 }
@@ -213,7 +214,7 @@ async fn a_client_learns_from_its_first_read_that_it_was_rejected() {
 #[tokio::test]
 async fn bytes_arrive_unchanged_through_pipes_and_reads_of_any_size() {
     let ours = authority();
-    let own = pairs(Some(&node(&ours, &["a"])), ours.own(), &[(CLIENT_AUTH, "required")]);
+    let own = pairs(Some(&node(&ours, &["a"])), ours.own(), &[("ssl.client.auth", "required")]);
     // A pipe of one byte also delivers the ClientHello byte by byte (CVE-2024-11738 of rustls).
     for (pipe_bytes, read_bytes, total) in [(1, 7, 20_000), (5_000, 100_000, 700_001), (1 << 20, 999, 700_001)] {
         let (accepted, connected) = connect(&own, &connector(&own), "a", pipe_bytes).await;
@@ -280,16 +281,17 @@ fn an_unusable_setting_is_named_with_its_remedy() {
     let ours = authority();
     let error = |pairs: Pairs| read(&pairs).and_then(|settings| Acceptor::load(&settings)).unwrap_err().to_string();
     let with = |name, value: &str| error(pairs(Some(&node(&ours, &[])), ours.own(), &[(name, value)]));
-    assert!(with(CHAIN, &ours.own().certificate).contains("without a matching certificate"));
+    assert!(with("ssl.keystore.certificate.chain", &ours.own().certificate).contains("without a matching certificate"));
     assert!(with("ssl.enabled.protocols", "TLSv1.1").contains("use TLSv1.3"));
     assert!(with("ssl.cipher.suites", "TLS_RSA_WITH_AES_128_CBC_SHA").contains("TLS_AES_128_GCM_SHA256"));
-    assert!(with(CLIENT_AUTH, "yes").contains("use required"));
-    assert!(with(KEY_STORE, "/dev/zero").contains("not a regular file"));
+    assert!(with("ssl.client.auth", "yes").contains("use required"));
+    assert!(with("ssl.keystore.location", "/dev/zero").contains("not a regular file"));
     assert!(error(Vec::new()).contains("yeoul security init"));
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, b"\xce\xce\xce\xce\0\0\0\x02").unwrap(); // JCEKS
     assert!(
-        error(vec![(KEY_STORE, file.path().display().to_string())]).contains("keytool -importkeystore -srckeystore /")
+        error(vec![("ssl.keystore.location", file.path().display().to_string())])
+            .contains("keytool -importkeystore -srckeystore /")
     );
 }
 

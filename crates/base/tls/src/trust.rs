@@ -9,6 +9,7 @@
 use std::sync::Arc;
 
 use config::ConfigError;
+use config::keys::broker::{SSL_TRUSTSTORE_CERTIFICATES, SSL_TRUSTSTORE_LOCATION};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{self, CryptoProvider, WebPkiSupportedAlgorithms};
@@ -22,7 +23,7 @@ use rustls::{
 use crate::certificate::{Certificate, Role};
 use crate::failure::Failure;
 use crate::name;
-use crate::settings::{Settings, TRUST_STORE, TRUSTED};
+use crate::settings::Settings;
 use crate::store::StoreReader;
 
 /// The limit for the names of authorities in a certificate request. Java rejects handshake messages above 32 KiB.
@@ -85,7 +86,7 @@ impl Trust {
         }
         let kind = if leaf.is_v1() { "X.509 version 1" } else { "CA:TRUE" };
         let failure = Failure::new(format!(
-            "the peer's certificate is not trusted. It has {kind}, so `{TRUST_STORE}` must contain it or its direct issuer, \
+            "the peer's certificate is not trusted. It has {kind}, so `{SSL_TRUSTSTORE_LOCATION}` must contain it or its direct issuer, \
              and the signature must use SHA-256 or better"
         ));
         Err(CertificateError::Other(OtherError(Arc::new(failure))).into())
@@ -151,16 +152,17 @@ fn parse<'a>(der: &'a CertificateDer<'_>) -> Result<Certificate<'a>, Error> {
 }
 
 fn trusted_certificates(settings: &Settings) -> Result<Vec<CertificateDer<'static>>, ConfigError> {
-    let read = |name| StoreReader { settings, name, wants_keys: false }.read();
-    let (source, certificates) = match (read(TRUST_STORE)?, read(TRUSTED)?) {
-        (Some(store), None) => (settings.source(TRUST_STORE), store.certificates),
-        (None, Some(store)) => (settings.source(TRUSTED), store.certificates),
+    let read = |setting| StoreReader { settings, setting, wants_keys: false }.read();
+    let (source, certificates) = match (read(SSL_TRUSTSTORE_LOCATION)?, read(SSL_TRUSTSTORE_CERTIFICATES)?) {
+        (Some(store), None) => (settings.source(SSL_TRUSTSTORE_LOCATION), store.certificates),
+        (None, Some(store)) => (settings.source(SSL_TRUSTSTORE_CERTIFICATES), store.certificates),
         // An empty list rejects every peer, with an error that names the setting.
         (None, None) => return Ok(rustls_native_certs::load_native_certs().certs),
         (Some(_), Some(_)) => {
-            return Err(
-                ConfigError::new(format!("both `{TRUST_STORE}` and `{TRUSTED}` are set")).with_hint("remove one")
-            );
+            return Err(ConfigError::new(format!(
+                "both `{SSL_TRUSTSTORE_LOCATION}` and `{SSL_TRUSTSTORE_CERTIFICATES}` are set"
+            ))
+            .with_hint("remove one"));
         }
     };
     if !certificates.iter().any(|der| Certificate::parse(der).is_some()) {

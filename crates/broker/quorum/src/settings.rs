@@ -1,5 +1,6 @@
 //! The settings of the quorum.
 
+use config::keys::broker::*;
 use config::{BrokerConfig, Voter};
 use kraft::ReplicaKey;
 use protocol::Uuid;
@@ -75,27 +76,24 @@ impl QuorumSettings {
         let values = config.values();
         let defaults = QuorumSettings::new(config.node.id, directory_id, config.node.voters.clone());
         QuorumSettings {
-            auto_join: values.boolean("controller.quorum.auto.join.enable"),
+            auto_join: values.get(CONTROLLER_QUORUM_AUTO_JOIN_ENABLE),
             log_config: LogConfig {
-                segment_bytes: u32::try_from(values.long("metadata.log.segment.bytes"))
+                segment_bytes: u32::try_from(values.get(METADATA_LOG_SEGMENT_BYTES))
                     .unwrap_or(defaults.log_config.segment_bytes),
-                segment_ms: values.long("metadata.log.segment.ms"),
+                segment_ms: values.get(METADATA_LOG_SEGMENT_MS),
                 ..defaults.log_config
             },
-            snapshot_bytes: values.long("metadata.log.max.record.bytes.between.snapshots").unsigned_abs(),
-            snapshot_interval_ms: values.long("metadata.log.max.snapshot.interval.ms"),
-            retention_bytes: values.long("metadata.max.retention.bytes"),
-            retention_ms: values.long("metadata.max.retention.ms"),
-            election_timeout_ms: values.long("controller.quorum.election.timeout.ms").unsigned_abs(),
-            election_backoff_max_ms: values.long("controller.quorum.election.backoff.max.ms").unsigned_abs(),
-            fetch_timeout_ms: values.long("controller.quorum.fetch.timeout.ms").unsigned_abs(),
-            request_timeout_ms: values.long("controller.quorum.request.timeout.ms").unsigned_abs(),
-            retry_backoff_ms: values.long("controller.quorum.retry.backoff.ms").unsigned_abs(),
-            fetch_bytes_max: values.long("controller.quorum.fetch.max.bytes").try_into().unwrap_or(i32::MAX),
-            fetch_snapshot_bytes_max: values
-                .long("controller.quorum.fetch.snapshot.max.bytes")
-                .try_into()
-                .unwrap_or(i32::MAX),
+            snapshot_bytes: values.get(METADATA_LOG_MAX_RECORD_BYTES_BETWEEN_SNAPSHOTS).unsigned_abs(),
+            snapshot_interval_ms: values.get(METADATA_LOG_MAX_SNAPSHOT_INTERVAL_MS),
+            retention_bytes: values.get(METADATA_MAX_RETENTION_BYTES),
+            retention_ms: values.get(METADATA_MAX_RETENTION_MS),
+            election_timeout_ms: values.long(CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS).unsigned_abs(),
+            election_backoff_max_ms: values.long(CONTROLLER_QUORUM_ELECTION_BACKOFF_MAX_MS).unsigned_abs(),
+            fetch_timeout_ms: values.long(CONTROLLER_QUORUM_FETCH_TIMEOUT_MS).unsigned_abs(),
+            request_timeout_ms: values.long(CONTROLLER_QUORUM_REQUEST_TIMEOUT_MS).unsigned_abs(),
+            retry_backoff_ms: values.long(CONTROLLER_QUORUM_RETRY_BACKOFF_MS).unsigned_abs(),
+            fetch_bytes_max: values.get(CONTROLLER_QUORUM_FETCH_MAX_BYTES),
+            fetch_snapshot_bytes_max: values.get(CONTROLLER_QUORUM_FETCH_SNAPSHOT_MAX_BYTES),
             ..defaults
         }
     }

@@ -1,5 +1,6 @@
 //! The decisions that depend on time: registrations, heartbeats, ended sessions and periodic elections (KIP-631).
 
+use config::keys::broker::*;
 use metadata::Image;
 use protocol::ErrorCode;
 use protocol::messages::{
@@ -57,15 +58,15 @@ impl ActiveController {
     /// Starts the sessions of all unfenced brokers. The image must contain all records of earlier leaders.
     pub fn new(context: &Context<'_>, cluster_id: &str, now_ms: i64) -> ActiveController {
         let settings = context.config.values();
-        let preferred_ms = match settings.boolean("auto.leader.rebalance.enable") {
-            true => settings.long("leader.imbalance.check.interval.seconds").saturating_mul(1000),
+        let preferred_ms = match settings.get(AUTO_LEADER_REBALANCE_ENABLE) {
+            true => settings.get(LEADER_IMBALANCE_CHECK_INTERVAL_SECONDS).saturating_mul(1000),
             false => i64::MAX,
         };
         ActiveController {
             cluster_id: cluster_id.to_owned(),
-            sessions: Sessions::new(context.image, settings.long("broker.session.timeout.ms"), now_ms),
+            sessions: Sessions::new(context.image, settings.long(BROKER_SESSION_TIMEOUT_MS), now_ms),
             preferred: ElectionTimer::new(preferred_ms, now_ms),
-            unclean: ElectionTimer::new(settings.long("unclean.leader.election.interval.ms"), now_ms),
+            unclean: ElectionTimer::new(settings.get(UNCLEAN_LEADER_ELECTION_INTERVAL_MS), now_ms),
         }
     }
 

@@ -11,6 +11,7 @@ mod validate;
 use std::collections::{BTreeMap, BTreeSet};
 
 use config::BrokerConfig;
+use config::keys::broker::MIN_INSYNC_REPLICAS;
 use metadata::{ConfigResource, Image, ResourceType, Topic};
 use protocol::messages::{
     AlterConfigsRequest, AlterConfigsResponse, ClearElrRecord, ConfigRecord, IncrementalAlterConfigsRequest,
@@ -20,7 +21,6 @@ use protocol::messages::{
 use protocol::{ErrorCode, Listener};
 
 use crate::{Context, Decision, RECORDS_MAX, Refusal};
-pub(crate) use change::MIN_INSYNC_REPLICAS;
 use change::RequestedResource;
 
 /// The result for each resource, in the order of the request.
@@ -235,7 +235,7 @@ fn check_type(requested: &RequestedResource<'_>) -> Result<(), Refusal> {
 /// A change of `min.insync.replicas` clears the eligible leader replicas, which were determined with the old value (KIP-966).
 fn cleared_elrs(records: &[MetadataRecord]) -> Vec<MetadataRecord> {
     let of_min_insync_replicas = |record: &MetadataRecord| match record {
-        MetadataRecord::Config(record) if record.name == MIN_INSYNC_REPLICAS => Some(cleared_elr(record)),
+        MetadataRecord::Config(record) if record.name == MIN_INSYNC_REPLICAS.name => Some(cleared_elr(record)),
         _ => None,
     };
     records.iter().filter_map(of_min_insync_replicas).collect()

@@ -1,6 +1,7 @@
 //! The first records of a cluster.
 
 use config::BrokerConfig;
+use config::keys::broker::MIN_INSYNC_REPLICAS;
 use metadata::{ELIGIBLE_LEADER_REPLICAS, METADATA_VERSION, MetadataVersion, ResourceType};
 use protocol::messages::{BeginTransactionRecord, ConfigRecord, EndTransactionRecord, MetadataRecord};
 
@@ -20,7 +21,7 @@ pub fn bootstrap(formatted: Vec<MetadataRecord>, config: &BrokerConfig) -> Vec<M
         MetadataRecord::from(ConfigRecord {
             resource_type: ResourceType::BROKER.0,
             resource_name: String::new(),
-            name: "min.insync.replicas".to_owned(),
+            name: MIN_INSYNC_REPLICAS.to_string(),
             value: Some(min_insync_replicas_of_the_file(config)),
         })
     });
@@ -35,5 +36,5 @@ fn precedes_transactions(record: &MetadataRecord) -> bool {
 
 /// The value of `min.insync.replicas` in the properties file.
 pub(crate) fn min_insync_replicas_of_the_file(config: &BrokerConfig) -> String {
-    config.values().file.get("min.insync.replicas").unwrap_or("1").to_owned()
+    config.values().file.text(MIN_INSYNC_REPLICAS).unwrap_or("1").to_owned()
 }

@@ -3,6 +3,8 @@
 //! The metadata contains no secret. The shell derives the HMAC of a token from its id, and finds the id for the HMAC in a request.
 
 use config::BrokerConfig;
+use config::keys::broker::{DELEGATION_TOKEN_EXPIRY_TIME_MS, DELEGATION_TOKEN_MAX_LIFETIME_MS};
+use config::keys::{Key, OfBroker};
 use metadata::Image;
 use protocol::messages::{DelegationTokenRecord, MetadataRecord, RemoveDelegationTokenRecord};
 use protocol::{ErrorCode, Principal};
@@ -51,7 +53,7 @@ pub fn create_token(
 ) -> Result<Decision<DelegationTokenRecord>, ErrorCode> {
     check_supported(context.image)?;
     let mut records = make_room(context.image, &token.owner, now_ms)?;
-    let lifetime_ms = at_most(context.config, "delegation.token.max.lifetime.ms", token.lifetime_max_ms);
+    let lifetime_ms = at_most(context.config, DELEGATION_TOKEN_MAX_LIFETIME_MS, token.lifetime_max_ms);
     let max_timestamp = now_ms.saturating_add(lifetime_ms);
     let record = DelegationTokenRecord {
         owner: token.owner.to_string(),
@@ -133,12 +135,12 @@ fn check_renewer(token: &DelegationTokenRecord, principal: &Principal) -> Result
 }
 
 fn renewed_expiry(config: &BrokerConfig, period_ms: i64, now_ms: i64) -> i64 {
-    now_ms.saturating_add(at_most(config, "delegation.token.expiry.time.ms", period_ms))
+    now_ms.saturating_add(at_most(config, DELEGATION_TOKEN_EXPIRY_TIME_MS, period_ms))
 }
 
 /// Limits a requested time to a setting, which is also the default.
-fn at_most(config: &BrokerConfig, setting: &str, requested_ms: i64) -> i64 {
-    let limit_ms = config.values().long(setting);
+fn at_most(config: &BrokerConfig, setting: Key<OfBroker, i64>, requested_ms: i64) -> i64 {
+    let limit_ms = config.get(setting);
     if requested_ms > 0 { requested_ms.min(limit_ms) } else { limit_ms }
 }
 

@@ -1,6 +1,9 @@
 //! The broker's side of registration, heartbeats and controlled shutdown (KIP-631).
 
 use config::BrokerConfig;
+use config::keys::broker::{
+    BROKER_HEARTBEAT_INTERVAL_MS, CONTROLLED_SHUTDOWN_ENABLE, INITIAL_BROKER_REGISTRATION_TIMEOUT_MS,
+};
 use metadata::Image;
 use protocol::messages::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest, BrokerRegistrationResponse,
@@ -73,9 +76,9 @@ impl Lifecycle {
             has_news: false,
             has_failed_request: false,
             due_ms: now_ms,
-            register_by_ms: now_ms + settings.long("initial.broker.registration.timeout.ms"),
-            interval_ms: settings.long("broker.heartbeat.interval.ms"),
-            uses_controlled_shutdown: settings.boolean("controlled.shutdown.enable"),
+            register_by_ms: now_ms + settings.long(INITIAL_BROKER_REGISTRATION_TIMEOUT_MS),
+            interval_ms: settings.long(BROKER_HEARTBEAT_INTERVAL_MS),
+            uses_controlled_shutdown: settings.get(CONTROLLED_SHUTDOWN_ENABLE),
         }
     }
 

@@ -5,12 +5,12 @@
 
 use std::cell::OnceCell;
 
-use metadata::{ConfigResource, Image, Index, LeaderRecovery, Partition, Topic};
+use config::keys::{Key, OfBroker, OfTopic, ValueType, broker, topic};
+use metadata::{Image, Index, LeaderRecovery, Partition, Topic};
 use protocol::Uuid;
 use protocol::messages::{MetadataRecord, PartitionChangeRecord};
 
 use crate::Context;
-use crate::alter_configs::MIN_INSYNC_REPLICAS;
 use crate::placement::default_directory;
 
 pub(crate) const NO_LEADER: i32 = -1;
@@ -202,36 +202,43 @@ impl<'a> TopicRules<'a> {
     }
 
     pub(crate) fn min_insync_replicas(&self) -> usize {
-        *self.min_insync_replicas.get_or_init(|| parse_min_insync_replicas(self.setting(MIN_INSYNC_REPLICAS)))
+        let read = || in_sync_min(self.setting(topic::MIN_INSYNC_REPLICAS, broker::MIN_INSYNC_REPLICAS));
+        *self.min_insync_replicas.get_or_init(read)
     }
 
     pub(crate) fn allows_unclean_election(&self) -> bool {
-        let read =
-            || self.setting("unclean.leader.election.enable").is_some_and(|text| text.eq_ignore_ascii_case("true"));
+        let read = || {
+            self.setting(topic::UNCLEAN_LEADER_ELECTION_ENABLE, broker::UNCLEAN_LEADER_ELECTION_ENABLE) == Some(true)
+        };
         *self.allows_unclean_election.get_or_init(read)
     }
 
-    fn setting(&self, name: &str) -> Option<&str> {
-        let of_topic = self.image.configs.get(&ConfigResource::topic(&*self.topic.name), name);
-        of_topic.or_else(|| default_setting(self.image, self.config, name)).map(str::trim)
+    fn setting<T: ValueType>(&self, own: Key<OfTopic, T>, default: Key<OfBroker, T>) -> Option<T> {
+        let of_topic = self.image.configs.of_topic(&self.topic.name).text(own);
+        T::from_text(of_topic.or_else(|| default_setting(self.image, self.config, default))?)
     }
 }
 
 /// Reads dynamic settings from the image, because the settings of the node lack uncommitted changes.
-fn default_setting<'a>(image: &'a Image, config: &'a config::BrokerConfig, name: &str) -> Option<&'a str> {
-    let resources = [ConfigResource::broker(config.node.id), ConfigResource::all_brokers()];
-    let dynamic = resources.iter().find_map(|resource| image.configs.get(resource, name));
-    dynamic.or_else(|| config.values().file.get(name))
+fn default_setting<'a, T>(
+    image: &'a Image,
+    config: &'a config::BrokerConfig,
+    key: Key<OfBroker, T>,
+) -> Option<&'a str> {
+    let dynamic =
+        image.configs.of_broker(config.node.id).text(key).or_else(|| image.configs.of_all_brokers().text(key));
+    dynamic.or_else(|| config.values().file.text(key))
 }
 
-fn parse_min_insync_replicas(text: Option<&str>) -> usize {
-    text.and_then(|text| text.trim().parse().ok()).unwrap_or(1).max(1)
+fn in_sync_min(setting: Option<i32>) -> usize {
+    setting.and_then(|count| usize::try_from(count).ok()).unwrap_or(1).max(1)
 }
 
 /// Returns `min.insync.replicas` of a topic that is not in the image yet.
 pub(crate) fn initial_min_insync_replicas(context: &Context<'_>, overrides: &config::Overrides) -> usize {
-    let of_topic = overrides.get(MIN_INSYNC_REPLICAS).map(String::as_str);
-    parse_min_insync_replicas(of_topic.or_else(|| default_setting(context.image, context.config, MIN_INSYNC_REPLICAS)))
+    let of_topic = overrides.get(topic::MIN_INSYNC_REPLICAS.name).map(String::as_str);
+    let text = of_topic.or_else(|| default_setting(context.image, context.config, broker::MIN_INSYNC_REPLICAS));
+    in_sync_min(text.and_then(i32::from_text))
 }
 
 /// A new partition with too few in-sync replicas commits nothing, so its other replicas are eligible. Apache Kafka starts with an empty

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use config::keys::broker::MIN_INSYNC_REPLICAS;
 use metadata::{
     ConfigResource, ELIGIBLE_LEADER_REPLICAS, KRAFT_VERSION, METADATA_VERSION, MetadataVersion, readable_features,
 };
@@ -11,7 +12,6 @@ use protocol::messages::{
     ConfigRecord, FeatureLevelRecord, MetadataRecord, UpdateFeaturesRequest, UpdateFeaturesResponse,
 };
 
-use crate::alter_configs::MIN_INSYNC_REPLICAS;
 use crate::bootstrap::min_insync_replicas_of_the_file;
 use crate::{Context, Decision, Refusal};
 
@@ -242,16 +242,16 @@ fn elr_safety(context: &Context<'_>, updates: &BTreeMap<&str, Update<'_>>) -> Ve
         MetadataRecord::from(ConfigRecord {
             resource_type: resource.resource_type.0,
             resource_name: resource.name.clone(),
-            name: MIN_INSYNC_REPLICAS.to_owned(),
+            name: MIN_INSYNC_REPLICAS.to_string(),
             value,
         })
     };
-    let missing = configs.get(&cluster, MIN_INSYNC_REPLICAS).is_none();
+    let missing = configs.of_all_brokers().text(MIN_INSYNC_REPLICAS).is_none();
     let added = missing.then(|| record(&cluster, Some(min_insync_replicas_of_the_file(context.config))));
     let of_broker = |resource: &&ConfigResource| {
         resource.resource_type == cluster.resource_type
             && !resource.name.is_empty()
-            && configs.get(resource, MIN_INSYNC_REPLICAS).is_some()
+            && configs.get(resource, MIN_INSYNC_REPLICAS.name).is_some()
     };
     let removed = configs.resources().filter(of_broker).map(|resource| record(resource, None));
     added.into_iter().chain(removed).collect()

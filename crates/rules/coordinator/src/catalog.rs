@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use metadata::{ConfigResource, Image, ResourceType, Topic};
+use config::keys::{Key, OfGroup};
+use metadata::{Image, Topic};
 use twox_hash::XxHash3_64;
 
 /// The version of Kafka's hash function for topics.
@@ -25,9 +26,8 @@ impl PartialEq for Catalog {
 
 impl Catalog {
     /// Returns a numeric setting of a group, if the group overrides the broker's default.
-    pub fn group_config(&self, group_id: &str, name: &str) -> Option<i32> {
-        let resource = ConfigResource { resource_type: ResourceType::GROUP, name: group_id.to_owned() };
-        self.image.configs.get(&resource, name)?.trim().parse().ok()
+    pub fn group_config(&self, group_id: &str, key: Key<OfGroup, i32>) -> Option<i32> {
+        self.image.configs.of_group(group_id).get(key)
     }
 
     /// Hashes the existing topics among these sorted names (KIP-1101). Apache Kafka computes the same number, so a group does not rebalance

@@ -1,5 +1,8 @@
 //! Dynamic configuration.
 
+use std::marker::PhantomData;
+
+use config::keys::{Key, OfBroker, OfGroup, OfTopic, ValueType};
 use protocol::messages::{ConfigRecord, MetadataRecord};
 use rpds::RedBlackTreeMapSync;
 
@@ -54,6 +57,24 @@ impl ConfigResource {
 /// The settings of a resource, by name.
 type Settings = RedBlackTreeMapSync<String, String>;
 
+/// The dynamic settings of one resource in the scope `S`, without defaults.
+pub struct OwnSettings<'a, S> {
+    settings: Option<&'a Settings>,
+    scope: PhantomData<S>,
+}
+
+impl<'a, S> OwnSettings<'a, S> {
+    /// Returns the value. `None` if the resource does not set it, or if the text is not of its type.
+    pub fn get<T: ValueType>(&self, key: Key<S, T>) -> Option<T> {
+        T::from_text(self.text(key)?)
+    }
+
+    /// Returns the value as it was written, without the white space around it.
+    pub fn text<T>(&self, key: Key<S, T>) -> Option<&'a str> {
+        Some(self.settings?.get(key.name)?.trim())
+    }
+}
+
 /// All dynamic settings. Contains only resources that have settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Configs {
@@ -61,7 +82,31 @@ pub struct Configs {
 }
 
 impl Configs {
-    /// Returns the value of a dynamic setting.
+    /// Returns the settings of a topic.
+    pub fn of_topic(&self, name: &str) -> OwnSettings<'_, OfTopic> {
+        self.own(&ConfigResource::topic(name))
+    }
+
+    /// Returns the settings of a group.
+    pub fn of_group(&self, id: &str) -> OwnSettings<'_, OfGroup> {
+        self.own(&ConfigResource { resource_type: ResourceType::GROUP, name: id.to_owned() })
+    }
+
+    /// Returns the settings of one broker, without those of all brokers.
+    pub fn of_broker(&self, id: i32) -> OwnSettings<'_, OfBroker> {
+        self.own(&ConfigResource::broker(id))
+    }
+
+    /// Returns the settings that are the default of all brokers.
+    pub fn of_all_brokers(&self) -> OwnSettings<'_, OfBroker> {
+        self.own(&ConfigResource::all_brokers())
+    }
+
+    fn own<S>(&self, resource: &ConfigResource) -> OwnSettings<'_, S> {
+        OwnSettings { settings: self.by_resource.get(resource), scope: PhantomData }
+    }
+
+    /// Returns the text of a dynamic setting whose name or resource type is known only at runtime.
     pub fn get(&self, resource: &ConfigResource, name: &str) -> Option<&str> {
         self.by_resource.get(resource)?.get(name).map(String::as_str)
     }

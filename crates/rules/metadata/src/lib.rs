@@ -23,7 +23,7 @@ mod topics;
 mod visits;
 
 pub use cluster::Cluster;
-pub use configs::{ConfigResource, Configs, ResourceType};
+pub use configs::{ConfigResource, Configs, OwnSettings, ResourceType};
 pub use delta::Delta;
 pub use directory_id::DirectoryId;
 pub use error::ApplyError;

@@ -34,22 +34,6 @@ impl Default for Settings {
     }
 }
 
-impl Settings {
-    /// Applies one of the group's own settings. Ignores other names, and values that the controller would reject.
-    pub fn set(&mut self, name: &str, value: &str) {
-        let value = value.trim();
-        match name {
-            "share.record.lock.duration.ms" => self.lock_duration_ms = value.parse().unwrap_or(self.lock_duration_ms),
-            "share.delivery.count.limit" => self.deliveries_max = value.parse().unwrap_or(self.deliveries_max),
-            "share.partition.max.record.locks" => self.locks_max = value.parse().unwrap_or(self.locks_max),
-            "share.renew.acknowledge.enable" => self.allows_renewal = !value.eq_ignore_ascii_case("false"),
-            "share.isolation.level" => self.reads_committed = value.eq_ignore_ascii_case("read_committed"),
-            "share.auto.offset.reset" => self.offset_reset = OffsetReset::parse(value).unwrap_or(self.offset_reset),
-            _ => {}
-        }
-    }
-}
-
 /// The start of a group in a partition for which it has no start offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetReset {
@@ -62,7 +46,8 @@ pub enum OffsetReset {
 }
 
 impl OffsetReset {
-    fn parse(text: &str) -> Option<OffsetReset> {
+    /// Reads a value of `share.auto.offset.reset`. `None` if it is invalid.
+    pub fn parse(text: &str) -> Option<OffsetReset> {
         match text {
             "earliest" => Some(OffsetReset::Earliest),
             "latest" => Some(OffsetReset::Latest),

@@ -1,5 +1,6 @@
 //! The mechanism and the credentials with which a client logs in.
 
+use config::keys::client::{SASL_JAAS_CONFIG, SASL_MECHANISM};
 use protocol::Secret;
 use protocol::scram::ScramMechanism;
 use sasl::LoginModule;
@@ -36,6 +37,11 @@ pub struct LoginKeys<'a> {
     pub mechanism: &'a str,
     /// Such as `sasl.jaas.config`.
     pub jaas: &'a str,
+}
+
+impl LoginKeys<'static> {
+    /// The names in the settings of a tool.
+    pub const OF_CLIENT: Self = LoginKeys { mechanism: SASL_MECHANISM.name, jaas: SASL_JAAS_CONFIG.name };
 }
 
 impl Login {
@@ -133,7 +139,7 @@ mod tests {
 
     fn login(text: &str) -> Result<Login, String> {
         let properties = Properties::parse(text).unwrap();
-        Login::new(LoginKeys { mechanism: "sasl.mechanism", jaas: "sasl.jaas.config" }, &|key| properties.get(key), &[])
+        Login::new(LoginKeys::OF_CLIENT, &|key| properties.get(key), &[])
     }
 
     #[test]

@@ -4,6 +4,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use config::keys::client::{
+    SASL_LOGIN_CONNECT_TIMEOUT_MS, SASL_LOGIN_READ_TIMEOUT_MS, SASL_OAUTHBEARER_CLIENT_CREDENTIALS_CLIENT_ID as ID,
+    SASL_OAUTHBEARER_CLIENT_CREDENTIALS_CLIENT_SECRET as SECRET, SASL_OAUTHBEARER_HEADER_URLENCODE,
+    SASL_OAUTHBEARER_SCOPE, SASL_OAUTHBEARER_TOKEN_ENDPOINT_URL as URL,
+};
+use config::keys::{Key, OfClient};
 use protocol::Secret;
 use sasl::LoginModule;
 use sasl::client::{AccessToken, ClientCredentials};
@@ -13,9 +19,6 @@ use super::{Lookup, SecurityError, connector};
 use crate::ClientError;
 use crate::http::{Endpoint, Url};
 
-const URL: &str = "sasl.oauthbearer.token.endpoint.url";
-const CLIENT_ID: &str = "sasl.oauthbearer.client.credentials.client.id";
-const CLIENT_SECRET: &str = "sasl.oauthbearer.client.credentials.client.secret";
 /// The default of `sasl.login.connect.timeout.ms` and of `sasl.login.read.timeout.ms`.
 const TIMEOUT_MS: u64 = 10_000;
 /// The part of a token's lifetime after which the client requests another token. Re-authentication starts later, so it has a new token.
@@ -52,7 +55,7 @@ impl Cached {
 
 impl TokenSource {
     pub(super) fn new(settings: Lookup<'_>, module: Option<&LoginModule>) -> Result<TokenSource, String> {
-        let text = settings(URL).ok_or_else(|| {
+        let text = settings(URL.name).ok_or_else(|| {
             format!("OAUTHBEARER needs a token: set {URL} to the address of the provider, or to file:/PATH of a token")
         })?;
         if let Some(path) = text.strip_prefix("file:") {
@@ -62,8 +65,7 @@ impl TokenSource {
         let option = |key: &str| module.and_then(|module| module.text(key));
         // As in Kafka, the JAAS options configure TLS for the provider. The other `ssl.*` settings apply to brokers.
         let tls = url.is_https().then(|| connector(&option)).transpose()?;
-        let timeout =
-            millis(settings, "sasl.login.connect.timeout.ms")? + millis(settings, "sasl.login.read.timeout.ms")?;
+        let timeout = millis(settings, SASL_LOGIN_CONNECT_TIMEOUT_MS)? + millis(settings, SASL_LOGIN_READ_TIMEOUT_MS)?;
         let (endpoint, credentials) =
             (Endpoint { tls, timeout, ..Endpoint::new(url) }, client_credentials(settings, &option)?);
         Ok(TokenSource::Provider(Box::new(Provider { endpoint, credentials, cached: Mutex::default() })))
@@ -79,15 +81,16 @@ impl TokenSource {
 
 fn client_credentials(settings: Lookup<'_>, option: Lookup<'_>) -> Result<ClientCredentials, String> {
     let missing = |key| format!("the token endpoint needs client credentials: set {key}");
-    let id = settings(CLIENT_ID).or(option("clientId")).ok_or_else(|| missing(CLIENT_ID))?;
-    let secret = settings(CLIENT_SECRET).or(option("clientSecret")).ok_or_else(|| missing(CLIENT_SECRET))?;
-    let scope = settings("sasl.oauthbearer.scope").or(option("scope"));
-    let encodes = settings("sasl.oauthbearer.header.urlencode").is_some_and(|text| text.eq_ignore_ascii_case("true"));
+    let id = settings(ID.name).or(option("clientId")).ok_or_else(|| missing(ID))?;
+    let secret = settings(SECRET.name).or(option("clientSecret")).ok_or_else(|| missing(SECRET))?;
+    let scope = settings(SASL_OAUTHBEARER_SCOPE.name).or(option("scope"));
+    let encodes =
+        settings(SASL_OAUTHBEARER_HEADER_URLENCODE.name).is_some_and(|text| text.eq_ignore_ascii_case("true"));
     Ok(ClientCredentials::new(id, &secret.into(), scope, encodes))
 }
 
-fn millis(settings: Lookup<'_>, key: &str) -> Result<Duration, String> {
-    let millis = settings(key).map_or(Ok(TIMEOUT_MS), |text| text.parse::<u32>().map(u64::from));
+fn millis(settings: Lookup<'_>, key: Key<OfClient, i32>) -> Result<Duration, String> {
+    let millis = settings(key.name).map_or(Ok(TIMEOUT_MS), |text| text.parse::<u32>().map(u64::from));
     millis.map(Duration::from_millis).map_err(|_| format!("{key} must be a number of milliseconds"))
 }
 

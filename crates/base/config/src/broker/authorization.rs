@@ -5,15 +5,16 @@ use std::collections::BTreeSet;
 use protocol::Principal;
 
 use crate::error::{ConfigError, Notice};
+use crate::keys::broker::AUTHORIZER_CLASS_NAME;
+use crate::keys::{Key, OfBroker, ValueType};
 use crate::layers::Layers;
 
-const CLASS: &str = "authorizer.class.name";
 const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-const SUPER_USERS: &str = "super.users";
-const ALLOWS_WITHOUT_ACLS: &str = "allow.everyone.if.no.acl.found";
+const SUPER_USERS: Key<OfBroker, String> = Key::new("super.users");
+const ALLOWS_WITHOUT_ACLS: Key<OfBroker, bool> = Key::new("allow.everyone.if.no.acl.found");
 
 /// The keys that are not in the table of settings.
-pub(super) const KEYS: [&str; 2] = [SUPER_USERS, ALLOWS_WITHOUT_ACLS];
+pub(super) const KEYS: [&str; 2] = [SUPER_USERS.name, ALLOWS_WITHOUT_ACLS.name];
 
 /// The rules that apply in addition to the ACLs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,19 +28,20 @@ pub struct Authorization {
 impl Authorization {
     /// Returns `None` if the node has no authorizer.
     pub(super) fn read(layers: &Layers) -> Option<Authorization> {
-        (!text(layers, CLASS).is_empty()).then(|| Authorization {
+        (!text(layers, AUTHORIZER_CLASS_NAME).is_empty()).then(|| Authorization {
             super_users: super_users(layers).filter_map(Principal::parse).collect(),
-            allows_without_acls: text(layers, ALLOWS_WITHOUT_ACLS).eq_ignore_ascii_case("true"),
+            allows_without_acls: layers.file.text(ALLOWS_WITHOUT_ACLS).and_then(bool::from_text) == Some(true),
         })
     }
 }
 
 /// Returns the errors that prevent the start of a node.
 pub(super) fn check(layers: &Layers) -> Vec<ConfigError> {
-    let class = Some(text(layers, CLASS)).filter(|class| !["", STANDARD_AUTHORIZER].contains(class));
+    let class = Some(text(layers, AUTHORIZER_CLASS_NAME)).filter(|class| !["", STANDARD_AUTHORIZER].contains(class));
     let class = class.map(|class| {
-        ConfigError::new(format!("`{CLASS}` is `{class}`, but Yeoul runs no Java classes"))
-            .with_hint(format!("set `{CLASS}={STANDARD_AUTHORIZER}` to check the ACLs in the metadata log"))
+        ConfigError::new(format!("`{AUTHORIZER_CLASS_NAME}` is `{class}`, but Yeoul runs no Java classes")).with_hint(
+            format!("set `{AUTHORIZER_CLASS_NAME}={STANDARD_AUTHORIZER}` to check the ACLs in the metadata log"),
+        )
     });
     let users = super_users(layers).filter(|user| Principal::parse(user).is_none()).map(|user| {
         ConfigError::new(format!("`{SUPER_USERS}` contains `{user}`, which has no principal type"))
@@ -54,10 +56,10 @@ pub(super) fn check(layers: &Layers) -> Vec<ConfigError> {
 
 /// Warns about super users without an authorizer, because the file then suggests a protection that does not exist.
 pub(super) fn notice(layers: &Layers) -> Option<Notice> {
-    (text(layers, CLASS).is_empty() && super_users(layers).next().is_some()).then(|| Notice {
-        key: SUPER_USERS.to_owned(),
+    (text(layers, AUTHORIZER_CLASS_NAME).is_empty() && super_users(layers).next().is_some()).then(|| Notice {
+        key: SUPER_USERS.to_string(),
         message: format!("`{SUPER_USERS}` has no effect without an authorizer: every client has all permissions"),
-        hint: Some(format!("set `{CLASS}={STANDARD_AUTHORIZER}`")),
+        hint: Some(format!("set `{AUTHORIZER_CLASS_NAME}={STANDARD_AUTHORIZER}`")),
     })
 }
 
@@ -65,8 +67,8 @@ fn super_users(layers: &Layers) -> impl Iterator<Item = &str> {
     text(layers, SUPER_USERS).split(';').map(str::trim).filter(|user| !user.is_empty())
 }
 
-fn text<'a>(layers: &'a Layers, key: &str) -> &'a str {
-    layers.file.get(key).unwrap_or_default().trim()
+fn text(layers: &Layers, key: Key<OfBroker, String>) -> &str {
+    layers.file.text(key).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -80,7 +82,8 @@ mod tests {
 
     #[test]
     fn semicolons_separate_super_users_because_certificate_names_contain_commas() {
-        let layers = layers(&[&format!("{CLASS}={STANDARD_AUTHORIZER}"), "super.users=User:CN=a,O=b; User:c;"]);
+        let layers =
+            layers(&[&format!("{AUTHORIZER_CLASS_NAME}={STANDARD_AUTHORIZER}"), "super.users=User:CN=a,O=b; User:c;"]);
         let super_users = BTreeSet::from([Principal::user("CN=a,O=b"), Principal::user("c")]);
         assert_eq!(Authorization::read(&layers), Some(Authorization { super_users, allows_without_acls: false }));
         assert!(check(&layers).is_empty() && notice(&layers).is_none());

@@ -2,6 +2,7 @@
 
 use super::sections::per_ip_overrides;
 use crate::error::ConfigError;
+use crate::keys::broker::*;
 use crate::layers::Layers;
 
 /// Contradictions in a file, those of the defaults for groups among them.
@@ -15,9 +16,9 @@ pub(crate) fn check(layers: &Layers) -> Vec<ConfigError> {
 }
 
 fn retention(layers: &Layers) -> Option<ConfigError> {
-    let names = ["log.retention.ms", "log.retention.minutes", "log.retention.hours"];
-    let first = names.into_iter().find_map(|name| layers.opt_number(name));
-    (first == Some(0)).then(|| {
+    let in_other_unit = layers.get(LOG_RETENTION_MINUTES).unwrap_or(layers.get(LOG_RETENTION_HOURS));
+    let first = layers.get(LOG_RETENTION_MS).unwrap_or(in_other_unit.into());
+    (first == 0).then(|| {
         ConfigError::new("log.retention.ms must be unlimited (-1) or, greater than or equal to 1").with_hint(
             "if `log.retention.ms` is not set, `log.retention.minutes` or `log.retention.hours` sets its value",
         )
@@ -25,14 +26,13 @@ fn retention(layers: &Layers) -> Option<ConfigError> {
 }
 
 fn queue(layers: &Layers) -> Option<ConfigError> {
-    let queued = layers.long("queued.max.request.bytes");
-    (queued > 0 && queued < layers.long("socket.request.max.bytes"))
+    let queued = layers.get(QUEUED_MAX_REQUEST_BYTES);
+    (queued > 0 && queued < layers.long(SOCKET_REQUEST_MAX_BYTES))
         .then(|| ConfigError::new("queued.max.request.bytes must be larger or equal to socket.request.max.bytes"))
 }
 
 fn idle(layers: &Layers) -> Option<ConfigError> {
-    let (idle, delay) =
-        (layers.long("connections.max.idle.ms"), layers.long("connection.failed.authentication.delay.ms"));
+    let (idle, delay) = (layers.get(CONNECTIONS_MAX_IDLE_MS), layers.long(CONNECTION_FAILED_AUTHENTICATION_DELAY_MS));
     (idle > 0 && delay >= idle).then(|| {
         ConfigError::new(format!(
             "connection.failed.authentication.delay.ms={delay} should always be less than \
@@ -42,8 +42,8 @@ fn idle(layers: &Layers) -> Option<ConfigError> {
 }
 
 fn per_ip(layers: &Layers) -> Option<ConfigError> {
-    let none = layers.long("max.connections.per.ip") == 0;
-    (none && layers.text("max.connections.per.ip.overrides").is_none_or(str::is_empty)).then(|| {
+    let none = layers.get(MAX_CONNECTIONS_PER_IP) == 0;
+    (none && layers.text(MAX_CONNECTIONS_PER_IP_OVERRIDES).is_none_or(str::is_empty)).then(|| {
         ConfigError::new(
             "max.connections.per.ip can be set to zero only if max.connections.per.ip.overrides property is set.",
         )
@@ -56,7 +56,7 @@ fn groups(layers: &Layers) -> Option<ConfigError> {
 
 fn assignors(layers: &Layers) -> Option<ConfigError> {
     let unknown =
-        layers.list("group.consumer.assignors").into_iter().find(|entry| crate::Assignor::parse(entry).is_none())?;
+        layers.get(GROUP_CONSUMER_ASSIGNORS).into_iter().find(|entry| crate::Assignor::parse(entry).is_none())?;
     let error = ConfigError::new(format!("group.consumer.assignors contains {unknown}, which Yeoul does not have"));
     Some(error.with_hint("use `uniform` and `range`. Yeoul cannot load Java classes"))
 }
@@ -65,7 +65,7 @@ fn overrides(layers: &Layers) -> Option<ConfigError> {
     if per_ip_overrides(layers).is_some() {
         return None;
     }
-    let text = layers.text("max.connections.per.ip.overrides").unwrap_or_default();
+    let text = layers.get(MAX_CONNECTIONS_PER_IP_OVERRIDES);
     let error = ConfigError::new(format!(
         "`max.connections.per.ip.overrides` is `{text}`, which is not a list of host:count pairs"
     ));

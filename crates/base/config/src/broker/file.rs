@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::error::{ConfigError, Notice};
+use crate::keys::broker::*;
 use crate::layers::Layers;
 use crate::properties::Properties;
 use crate::setting::{Preset, Scope, Setting, nearest, setting, settings};
@@ -11,7 +12,7 @@ use crate::value::parse;
 /// The properties with `node.id` and its old name `broker.id` filled from each other.
 pub(super) fn with_synonyms(properties: &Properties) -> Properties {
     let mut filled = properties.clone();
-    for (one, other) in [("node.id", "broker.id"), ("broker.id", "node.id")] {
+    for (one, other) in [(NODE_ID.name, BROKER_ID.name), (BROKER_ID.name, NODE_ID.name)] {
         if let (None, Some(value)) = (properties.get(one), properties.get(other)) {
             filled.set(one, value);
         }
@@ -119,8 +120,8 @@ fn of_login(key: &str) -> Option<&'static Setting> {
 
 /// Returns a notice for each prefix that applies to no listener. A misspelled prefix of `ssl.client.auth` would leave a listener open.
 pub(super) fn unused_prefixes(layers: &Layers) -> Vec<Notice> {
-    let mapped = layers.text("listener.security.protocol.map").unwrap_or_default().split(',');
-    let controllers = layers.list("controller.listener.names");
+    let mapped = layers.text(LISTENER_SECURITY_PROTOCOL_MAP).unwrap_or_default().split(',');
+    let controllers = layers.get(CONTROLLER_LISTENER_NAMES);
     let names = mapped.filter_map(|entry| entry.split(':').next()).chain(controllers.iter().map(String::as_str));
     let known: BTreeSet<String> = names.map(|name| name.trim().to_lowercase()).collect();
     let keys = layers.file.iter().map(|(key, _)| key).filter(|key| of_listener(key).or(of_login(key)).is_some());

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use crate::error::ConfigError;
+use crate::keys::broker::*;
+use crate::keys::{Key, OfBroker};
 use crate::layers::Layers;
 use crate::listener::parse_host_port;
-use crate::value::Value;
 
 /// HTTP listener, console, slow request log and traces.
 #[derive(Clone, Debug, PartialEq)]
@@ -44,18 +45,15 @@ pub struct TracesEndpoint {
 impl Monitoring {
     pub(super) fn read(layers: &Layers) -> Result<Monitoring, ConfigError> {
         Ok(Monitoring {
-            http_listener: text(layers, "yeoul.http.listener").map(listener).transpose()?,
-            http_uses_tls: layers.boolean("yeoul.http.ssl.enable"),
-            has_console: layers.boolean("yeoul.console.enable"),
-            is_console_readonly: layers.boolean("yeoul.console.readonly"),
-            console_listener: text(layers, "yeoul.console.listener.name").map(str::to_uppercase),
-            cluster_name: text(layers, "yeoul.cluster.name").map(str::to_owned),
+            http_listener: text(layers, YEOUL_HTTP_LISTENER).map(listener).transpose()?,
+            http_uses_tls: layers.get(YEOUL_HTTP_SSL_ENABLE),
+            has_console: layers.get(YEOUL_CONSOLE_ENABLE),
+            is_console_readonly: layers.get(YEOUL_CONSOLE_READONLY),
+            console_listener: text(layers, YEOUL_CONSOLE_LISTENER_NAME).map(str::to_uppercase),
+            cluster_name: text(layers, YEOUL_CLUSTER_NAME).map(str::to_owned),
             slow_request: slow_request(layers),
-            traces_endpoint: text(layers, "yeoul.traces.endpoint").map(endpoint).transpose()?,
-            traces_ratio: match layers.value("yeoul.traces.ratio") {
-                Some(Value::Double(ratio)) => ratio,
-                _ => 1.0,
-            },
+            traces_endpoint: text(layers, YEOUL_TRACES_ENDPOINT).map(endpoint).transpose()?,
+            traces_ratio: layers.get(YEOUL_TRACES_RATIO),
         })
     }
 
@@ -64,12 +62,12 @@ impl Monitoring {
     }
 }
 
-fn text<'a>(layers: &'a Layers, name: &str) -> Option<&'a str> {
-    layers.text(name).map(str::trim).filter(|text| !text.is_empty())
+fn text(layers: &Layers, key: Key<OfBroker, String>) -> Option<&str> {
+    layers.text(key).map(str::trim).filter(|text| !text.is_empty())
 }
 
 fn slow_request(layers: &Layers) -> Option<Duration> {
-    u64::try_from(layers.long("yeoul.slow.request.ms")).ok().map(Duration::from_millis)
+    u64::try_from(layers.get(YEOUL_SLOW_REQUEST_MS)).ok().map(Duration::from_millis)
 }
 
 fn listener(text: &str) -> Result<(String, u16), ConfigError> {

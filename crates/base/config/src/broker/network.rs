@@ -2,6 +2,7 @@
 
 use super::Node;
 use crate::error::{ConfigError, Notice};
+use crate::keys::broker::*;
 use crate::layers::Layers;
 use crate::listener::{Listener, ProtocolMap, SecurityProtocol, parse_listeners, parse_protocol_map};
 
@@ -32,14 +33,14 @@ impl Network {
     pub(super) fn read(layers: &Layers, node: &Node) -> Result<Network, ConfigError> {
         let names = controller_names(layers);
         let protocols = protocols(layers, &names)?;
-        let all = parse_listeners(&layers.list("listeners"), &protocols, true)?;
+        let all = parse_listeners(&layers.get(LISTENERS), &protocols, true)?;
         check_controller_names(node, &names, &all)?;
         let (controllers, brokers): (Vec<_>, Vec<_>) =
             all.into_iter().partition(|listener| names.contains(&listener.name));
         let (of_controllers, of_brokers) = advertised(layers, &protocols, &names)?;
         let inter_broker_listener = inter_broker_listener(layers, &protocols)?;
         let network = Network {
-            advertised: if layers.list("advertised.listeners").is_empty() { brokers.clone() } else { of_brokers },
+            advertised: if layers.get(ADVERTISED_LISTENERS).is_empty() { brokers.clone() } else { of_brokers },
             advertised_controllers: advertised_or_bound(&controllers, &of_controllers),
             // `check_advertised` rejects a broker without this listener.
             inter_broker_protocol: protocols
@@ -112,14 +113,13 @@ impl Network {
 
 /// `controller.listener.names` in upper case.
 pub(super) fn controller_names(layers: &Layers) -> Vec<String> {
-    layers.list("controller.listener.names").iter().map(|name| name.to_uppercase()).collect()
+    layers.get(CONTROLLER_LISTENER_NAMES).iter().map(|name| name.to_uppercase()).collect()
 }
 
 /// The protocol of each listener name. Controller listeners use PLAINTEXT if `listener.security.protocol.map` is not set (KIP-631).
 pub(super) fn protocols(layers: &Layers, controllers: &[String]) -> Result<ProtocolMap, ConfigError> {
-    let key = "listener.security.protocol.map";
-    let mut map = parse_protocol_map(layers.text(key).unwrap_or_default())?;
-    if !layers.is_set(key) {
+    let mut map = parse_protocol_map(&layers.get(LISTENER_SECURITY_PROTOCOL_MAP))?;
+    if !layers.is_set(LISTENER_SECURITY_PROTOCOL_MAP) {
         for name in controllers {
             map.entry(name.clone()).or_insert(SecurityProtocol::Plaintext);
         }
@@ -164,7 +164,7 @@ fn advertised(
     protocols: &ProtocolMap,
     controllers: &[String],
 ) -> Result<(Vec<Listener>, Vec<Listener>), ConfigError> {
-    let parsed = parse_listeners(&layers.list("advertised.listeners"), protocols, false)?;
+    let parsed = parse_listeners(&layers.get(ADVERTISED_LISTENERS), protocols, false)?;
     Ok(parsed.into_iter().partition(|listener| controllers.contains(&listener.name)))
 }
 
@@ -189,8 +189,8 @@ fn controller_protocol(names: &[String], protocols: &ProtocolMap) -> Result<Secu
 }
 
 fn inter_broker_listener(layers: &Layers, protocols: &ProtocolMap) -> Result<String, ConfigError> {
-    let Some(name) = layers.text("inter.broker.listener.name") else {
-        return Ok(layers.text("security.inter.broker.protocol").unwrap_or("PLAINTEXT").to_owned());
+    let Some(name) = layers.get(INTER_BROKER_LISTENER_NAME) else {
+        return Ok(layers.get(SECURITY_INTER_BROKER_PROTOCOL));
     };
     let name = name.to_uppercase();
     if protocols.contains_key(&name) {

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use crate::error::ConfigError;
+use crate::keys::broker::*;
 use crate::layers::Layers;
 use crate::listener::parse_host_port;
 
@@ -50,22 +51,19 @@ impl Node {
         let log_dirs = log_dirs(layers);
         let first = log_dirs.first().cloned().unwrap_or_default();
         let node = Node {
-            id: layers.int("node.id"),
             roles: roles(layers),
-            rack: layers.text("broker.rack").map(str::to_owned),
+            rack: layers.get(BROKER_RACK),
             voters: voters(layers)?,
             bootstrap_servers: bootstrap_servers(layers)?,
-            metadata_log_dir: layers.text("metadata.log.dir").map_or(first, PathBuf::from),
+            id: id(layers)?,
+            metadata_log_dir: layers.get(METADATA_LOG_DIR).map_or(first, PathBuf::from),
             log_dirs,
         };
-        node.check(layers)?;
+        node.check()?;
         Ok(node)
     }
 
-    fn check(&self, layers: &Layers) -> Result<(), ConfigError> {
-        if i64::from(self.id) != layers.long("broker.id") {
-            return Err(ConfigError::new("You must set `node.id` to the same value as `broker.id`."));
-        }
+    fn check(&self) -> Result<(), ConfigError> {
         if self.voters.is_empty() && self.bootstrap_servers.is_empty() {
             return Err(ConfigError::new(
                 "If using process.roles, either controller.quorum.bootstrap.servers must contain the set of bootstrap \
@@ -95,20 +93,25 @@ impl Node {
     }
 }
 
+fn id(layers: &Layers) -> Result<i32, ConfigError> {
+    let id = layers.get(NODE_ID).filter(|id| *id == layers.get(BROKER_ID));
+    id.ok_or_else(|| ConfigError::new("You must set `node.id` to the same value as `broker.id`."))
+}
+
 fn roles(layers: &Layers) -> Roles {
-    let named = layers.list("process.roles");
+    let named = layers.get(PROCESS_ROLES);
     let has = |role: &str| named.iter().any(|name| name == role);
     Roles { broker: has("broker"), controller: has("controller") }
 }
 
 fn log_dirs(layers: &Layers) -> Vec<PathBuf> {
-    let dirs = layers.list("log.dirs");
-    let dirs = if dirs.is_empty() { layers.list("log.dir") } else { dirs };
+    let dirs = layers.get(LOG_DIRS);
+    let dirs = if dirs.is_empty() { layers.get(LOG_DIR) } else { dirs };
     dirs.into_iter().map(PathBuf::from).collect()
 }
 
 fn voters(layers: &Layers) -> Result<Vec<Voter>, ConfigError> {
-    layers.list("controller.quorum.voters").iter().map(|entry| voter(entry)).collect()
+    layers.get(CONTROLLER_QUORUM_VOTERS).iter().map(|entry| voter(entry)).collect()
 }
 
 const VOTER_FORM: &str = "Each entry should be in the form `{id}@{host}:{port}`.";
@@ -130,7 +133,7 @@ fn voter(entry: &str) -> Result<Voter, ConfigError> {
 }
 
 fn bootstrap_servers(layers: &Layers) -> Result<Vec<(String, u16)>, ConfigError> {
-    let entries = layers.list("controller.quorum.bootstrap.servers");
+    let entries = layers.get(CONTROLLER_QUORUM_BOOTSTRAP_SERVERS);
     entries.iter().map(|entry| bootstrap_server(entry)).collect()
 }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::keys::broker::*;
 use crate::layers::Layers;
 
 /// The only value of `replica.selector.class` that Apache Kafka includes.
@@ -20,7 +21,7 @@ pub enum ReplicaSelector {
 
 impl ReplicaSelector {
     fn read(layers: &Layers) -> ReplicaSelector {
-        match layers.text("replica.selector.class").unwrap_or_default().trim() {
+        match layers.text(REPLICA_SELECTOR_CLASS).unwrap_or_default().trim() {
             "" => ReplicaSelector::Leader,
             RACK_AWARE_SELECTOR => ReplicaSelector::RackAware,
             class => ReplicaSelector::Unknown(class.to_owned()),
@@ -67,21 +68,20 @@ pub struct Replication {
 
 impl Replication {
     pub(super) fn read(layers: &Layers) -> Replication {
-        let duration = |name: &str| Duration::from_millis(u64::try_from(layers.long(name)).unwrap_or(0));
-        let rate = |name: &str| layers.opt_number(name).map(i64::unsigned_abs);
+        let duration = |ms: i64| Duration::from_millis(u64::try_from(ms).unwrap_or(0));
         Replication {
-            lag_time_max: duration("replica.lag.time.max.ms"),
+            lag_time_max: duration(layers.get(REPLICA_LAG_TIME_MAX_MS)),
             selector: ReplicaSelector::read(layers),
-            fetchers: layers.int("num.replica.fetchers").unsigned_abs(),
-            fetch_backoff: duration("replica.fetch.backoff.ms"),
-            fetch_wait_max: duration("replica.fetch.wait.max.ms"),
-            fetch_bytes_min: layers.int("replica.fetch.min.bytes"),
-            fetch_partition_bytes_max: layers.int("replica.fetch.max.bytes"),
-            fetch_response_bytes_max: layers.int("replica.fetch.response.max.bytes"),
-            socket_timeout: duration("replica.socket.timeout.ms"),
-            high_watermark_checkpoint_interval: duration("replica.high.watermark.checkpoint.interval.ms"),
-            leader_throttled_rate: rate("leader.replication.throttled.rate"),
-            follower_throttled_rate: rate("follower.replication.throttled.rate"),
+            fetchers: layers.get(NUM_REPLICA_FETCHERS).unsigned_abs(),
+            fetch_backoff: duration(layers.long(REPLICA_FETCH_BACKOFF_MS)),
+            fetch_wait_max: duration(layers.long(REPLICA_FETCH_WAIT_MAX_MS)),
+            fetch_bytes_min: layers.get(REPLICA_FETCH_MIN_BYTES),
+            fetch_partition_bytes_max: layers.get(REPLICA_FETCH_MAX_BYTES),
+            fetch_response_bytes_max: layers.get(REPLICA_FETCH_RESPONSE_MAX_BYTES),
+            socket_timeout: duration(layers.long(REPLICA_SOCKET_TIMEOUT_MS)),
+            high_watermark_checkpoint_interval: duration(layers.get(REPLICA_HIGH_WATERMARK_CHECKPOINT_INTERVAL_MS)),
+            leader_throttled_rate: layers.get(LEADER_REPLICATION_THROTTLED_RATE).map(i64::unsigned_abs),
+            follower_throttled_rate: layers.get(FOLLOWER_REPLICATION_THROTTLED_RATE).map(i64::unsigned_abs),
         }
     }
 }

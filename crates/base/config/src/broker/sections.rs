@@ -1,5 +1,6 @@
 //! Groups of settings that are read independently of each other.
 
+use crate::keys::broker::*;
 use crate::layers::Layers;
 use crate::{Assignor, MigrationPolicy};
 
@@ -40,31 +41,30 @@ pub struct Limits {
 
 impl Limits {
     pub(super) fn read(layers: &Layers) -> Limits {
-        let positive = |name: &str| Some(layers.long(name)).filter(|value| *value > 0);
-        let bytes = |name: &str| positive(name).and_then(|bytes| usize::try_from(bytes).ok());
+        let positive = |bytes: usize| (bytes > 0).then_some(bytes);
         Limits {
-            request_bytes_max: layers.size("socket.request.max.bytes"),
-            queued_requests_max: layers.size("queued.max.requests"),
-            queued_request_bytes_max: bytes("queued.max.request.bytes"),
-            socket_send_bytes: bytes("socket.send.buffer.bytes"),
-            socket_receive_bytes: bytes("socket.receive.buffer.bytes"),
-            listen_backlog: layers.int("socket.listen.backlog.size"),
-            connection_idle_max_ms: Some(layers.long("connections.max.idle.ms")).filter(|ms| *ms >= 0),
-            connections_max: layers.size("max.connections"),
-            connections_per_ip_max: layers.size("max.connections.per.ip"),
+            request_bytes_max: layers.size(SOCKET_REQUEST_MAX_BYTES),
+            queued_requests_max: layers.size(QUEUED_MAX_REQUESTS),
+            queued_request_bytes_max: positive(layers.size(QUEUED_MAX_REQUEST_BYTES)),
+            socket_send_bytes: positive(layers.size(SOCKET_SEND_BUFFER_BYTES)),
+            socket_receive_bytes: positive(layers.size(SOCKET_RECEIVE_BUFFER_BYTES)),
+            listen_backlog: layers.get(SOCKET_LISTEN_BACKLOG_SIZE),
+            connection_idle_max_ms: Some(layers.get(CONNECTIONS_MAX_IDLE_MS)).filter(|ms| *ms >= 0),
+            connections_max: layers.size(MAX_CONNECTIONS),
+            connections_per_ip_max: layers.size(MAX_CONNECTIONS_PER_IP),
             connections_per_ip_overrides: per_ip_overrides(layers).unwrap_or_default(),
-            connection_rate_max: layers.int("max.connection.creation.rate").unsigned_abs(),
-            fetch_bytes_max: layers.size("fetch.max.bytes"),
-            fetch_sessions_max: layers.size("max.incremental.fetch.session.cache.slots"),
-            request_partitions_max: layers.size("max.request.partition.size.limit"),
-            allows_unstable_versions: layers.boolean("unstable.api.versions.enable"),
+            connection_rate_max: layers.get(MAX_CONNECTION_CREATION_RATE).unsigned_abs(),
+            fetch_bytes_max: layers.size(FETCH_MAX_BYTES),
+            fetch_sessions_max: layers.size(MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS),
+            request_partitions_max: layers.size(MAX_REQUEST_PARTITION_SIZE_LIMIT),
+            allows_unstable_versions: layers.get(UNSTABLE_API_VERSIONS_ENABLE),
         }
     }
 }
 
 /// Parses `max.connections.per.ip.overrides`. Returns `None` if an entry is not a `host:count` pair.
 pub(super) fn per_ip_overrides(layers: &Layers) -> Option<Vec<(String, usize)>> {
-    let text = layers.text("max.connections.per.ip.overrides").unwrap_or_default();
+    let text = layers.get(MAX_CONNECTIONS_PER_IP_OVERRIDES);
     let entries = text.split(',').map(str::trim).filter(|entry| !entry.is_empty());
     let pair = |entry: &str| {
         // An IPv6 address contains colons too.
@@ -91,10 +91,10 @@ pub struct Topics {
 impl Topics {
     pub(super) fn read(layers: &Layers) -> Topics {
         Topics {
-            partitions: layers.int("num.partitions"),
-            replication_factor: short(layers, "default.replication.factor"),
-            auto_create: layers.boolean("auto.create.topics.enable"),
-            may_be_deleted: layers.boolean("delete.topic.enable"),
+            partitions: layers.get(NUM_PARTITIONS),
+            replication_factor: i16::try_from(layers.get(DEFAULT_REPLICATION_FACTOR)).unwrap_or(i16::MAX),
+            auto_create: layers.get(AUTO_CREATE_TOPICS_ENABLE),
+            may_be_deleted: layers.get(DELETE_TOPIC_ENABLE),
         }
     }
 }
@@ -127,18 +127,18 @@ pub struct Logs {
 
 impl Logs {
     pub(super) fn read(layers: &Layers) -> Logs {
-        let threads = layers.opt_number("num.replica.alter.log.dirs.threads");
+        let threads = layers.get(NUM_REPLICA_ALTER_LOG_DIRS_THREADS);
         Logs {
-            retention_check_interval_ms: layers.long("log.retention.check.interval.ms"),
-            initial_task_delay_ms: layers.long("log.initial.task.delay.ms"),
-            recovery_threads: layers.size("num.recovery.threads.per.data.dir"),
-            producer_id_expiration_ms: layers.int("producer.id.expiration.ms"),
-            producer_id_expiration_check_interval_ms: layers.int("producer.id.expiration.check.interval.ms"),
-            cordoned_dirs: layers.list("cordoned.log.dirs"),
+            retention_check_interval_ms: layers.get(LOG_RETENTION_CHECK_INTERVAL_MS),
+            initial_task_delay_ms: layers.get(LOG_INITIAL_TASK_DELAY_MS),
+            recovery_threads: layers.size(NUM_RECOVERY_THREADS_PER_DATA_DIR),
+            producer_id_expiration_ms: layers.get(PRODUCER_ID_EXPIRATION_MS),
+            producer_id_expiration_check_interval_ms: layers.get(PRODUCER_ID_EXPIRATION_CHECK_INTERVAL_MS),
+            cordoned_dirs: layers.get(CORDONED_LOG_DIRS),
             moving_threads: threads.and_then(|count| usize::try_from(count).ok()),
-            moving_bytes_per_second_max: layers.opt_number("replica.alter.log.dirs.io.max.bytes.per.second"),
-            journal_bytes_max: layers.long("yeoul.journal.bytes.max").unsigned_abs(),
-            tail_bytes_max: usize::try_from(layers.long("yeoul.tail.bytes.max")).ok(),
+            moving_bytes_per_second_max: layers.get(REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND),
+            journal_bytes_max: layers.get(YEOUL_JOURNAL_BYTES_MAX).unsigned_abs(),
+            tail_bytes_max: usize::try_from(layers.get(YEOUL_TAIL_BYTES_MAX)).ok(),
         }
     }
 }
@@ -165,13 +165,13 @@ pub struct LogCleaner {
 impl LogCleaner {
     pub(super) fn read(layers: &Layers) -> LogCleaner {
         LogCleaner {
-            enabled: layers.boolean("log.cleaner.enable"),
-            threads: layers.size("log.cleaner.threads"),
-            dedupe_buffer_bytes: layers.size("log.cleaner.dedupe.buffer.size"),
-            load_factor: layers.double("log.cleaner.io.buffer.load.factor"),
-            io_buffer_bytes: layers.size("log.cleaner.io.buffer.size"),
-            io_bytes_per_second_max: layers.double("log.cleaner.io.max.bytes.per.second"),
-            backoff_ms: layers.long("log.cleaner.backoff.ms"),
+            enabled: layers.get(LOG_CLEANER_ENABLE),
+            threads: layers.size(LOG_CLEANER_THREADS),
+            dedupe_buffer_bytes: layers.size(LOG_CLEANER_DEDUPE_BUFFER_SIZE),
+            load_factor: layers.get(LOG_CLEANER_IO_BUFFER_LOAD_FACTOR),
+            io_buffer_bytes: layers.size(LOG_CLEANER_IO_BUFFER_SIZE),
+            io_bytes_per_second_max: layers.get(LOG_CLEANER_IO_MAX_BYTES_PER_SECOND),
+            backoff_ms: layers.get(LOG_CLEANER_BACKOFF_MS),
         }
     }
 }
@@ -198,13 +198,13 @@ pub struct Groups {
 impl Groups {
     pub(super) fn read(layers: &Layers) -> Groups {
         Groups {
-            initial_rebalance_delay_ms: layers.long("group.initial.rebalance.delay.ms"),
-            session_timeout_min_ms: layers.int("group.min.session.timeout.ms"),
-            session_timeout_max_ms: layers.int("group.max.session.timeout.ms"),
-            members_max: layers.size("group.max.size"),
-            offset_metadata_max: layers.size("offset.metadata.max.bytes"),
-            offsets_retention_ms: layers.long("offsets.retention.minutes").saturating_mul(60_000),
-            offsets_retention_check_interval_ms: layers.long("offsets.retention.check.interval.ms"),
+            initial_rebalance_delay_ms: layers.long(GROUP_INITIAL_REBALANCE_DELAY_MS),
+            session_timeout_min_ms: layers.get(GROUP_MIN_SESSION_TIMEOUT_MS),
+            session_timeout_max_ms: layers.get(GROUP_MAX_SESSION_TIMEOUT_MS),
+            members_max: layers.size(GROUP_MAX_SIZE),
+            offset_metadata_max: layers.size(OFFSET_METADATA_MAX_BYTES),
+            offsets_retention_ms: layers.long(OFFSETS_RETENTION_MINUTES).saturating_mul(60_000),
+            offsets_retention_check_interval_ms: layers.get(OFFSETS_RETENTION_CHECK_INTERVAL_MS),
         }
     }
 }
@@ -234,23 +234,17 @@ pub struct ConsumerGroups {
 
 impl ConsumerGroups {
     pub(super) fn read(layers: &Layers) -> ConsumerGroups {
-        let protocols = layers.list("group.coordinator.rebalance.protocols");
+        let protocols = layers.get(GROUP_COORDINATOR_REBALANCE_PROTOCOLS);
         ConsumerGroups {
             accepts_consumer_protocol: protocols.iter().any(|name| name.eq_ignore_ascii_case("consumer")),
-            session_timeout_ms: layers.int("group.consumer.session.timeout.ms"),
-            heartbeat_interval_ms: layers.int("group.consumer.heartbeat.interval.ms"),
-            assignment_interval_ms: layers.int("group.consumer.assignment.interval.ms"),
-            is_assignment_interval_set: layers.is_set("group.consumer.assignment.interval.ms"),
-            regex_refresh_interval_ms: layers.long("group.consumer.regex.refresh.interval.ms"),
-            members_max: layers.size("group.consumer.max.size"),
-            assignors: layers
-                .list("group.consumer.assignors")
-                .iter()
-                .filter_map(|entry| Assignor::parse(entry))
-                .collect(),
-            migration_policy: MigrationPolicy::parse(
-                layers.text("group.consumer.migration.policy").unwrap_or_default(),
-            ),
+            session_timeout_ms: layers.get(GROUP_CONSUMER_SESSION_TIMEOUT_MS),
+            heartbeat_interval_ms: layers.get(GROUP_CONSUMER_HEARTBEAT_INTERVAL_MS),
+            assignment_interval_ms: layers.get(GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS),
+            is_assignment_interval_set: layers.is_set(GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS),
+            regex_refresh_interval_ms: layers.long(GROUP_CONSUMER_REGEX_REFRESH_INTERVAL_MS),
+            members_max: layers.size(GROUP_CONSUMER_MAX_SIZE),
+            assignors: layers.get(GROUP_CONSUMER_ASSIGNORS).iter().filter_map(|entry| Assignor::parse(entry)).collect(),
+            migration_policy: MigrationPolicy::parse(&layers.get(GROUP_CONSUMER_MIGRATION_POLICY)),
         }
     }
 }
@@ -280,15 +274,11 @@ pub struct OffsetsTopic {
 impl OffsetsTopic {
     pub(super) fn read(layers: &Layers) -> OffsetsTopic {
         OffsetsTopic {
-            partitions: layers.int("offsets.topic.num.partitions"),
-            replication_factor: short(layers, "offsets.topic.replication.factor"),
-            segment_bytes: layers.int("offsets.topic.segment.bytes"),
-            compression_id: layers.int("offsets.topic.compression.codec"),
-            commit_timeout_ms: layers.long("offsets.commit.timeout.ms"),
+            partitions: layers.get(OFFSETS_TOPIC_NUM_PARTITIONS),
+            replication_factor: layers.get(OFFSETS_TOPIC_REPLICATION_FACTOR),
+            segment_bytes: layers.get(OFFSETS_TOPIC_SEGMENT_BYTES),
+            compression_id: layers.get(OFFSETS_TOPIC_COMPRESSION_CODEC),
+            commit_timeout_ms: layers.long(OFFSETS_COMMIT_TIMEOUT_MS),
         }
     }
-}
-
-pub(super) fn short(layers: &Layers, name: &str) -> i16 {
-    i16::try_from(layers.long(name)).unwrap_or(i16::MAX)
 }

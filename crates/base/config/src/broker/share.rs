@@ -1,6 +1,6 @@
 //! The settings of share groups (KIP-932), their dead letters (KIP-1191) and their coordinator.
 
-use super::sections::short;
+use crate::keys::broker::*;
 use crate::layers::Layers;
 
 /// The defaults and limits of share groups. A group can override most of them, with the key that lacks `group.`.
@@ -35,18 +35,18 @@ pub struct ShareGroups {
 impl ShareGroups {
     pub(super) fn read(layers: &Layers) -> ShareGroups {
         ShareGroups {
-            session_timeout_ms: layers.int("group.share.session.timeout.ms"),
-            heartbeat_interval_ms: layers.int("group.share.heartbeat.interval.ms"),
-            assignment_interval_ms: layers.int("group.share.assignment.interval.ms"),
-            is_assignment_interval_set: layers.is_set("group.share.assignment.interval.ms"),
-            initialize_retry_interval_ms: layers.long("group.share.initialize.retry.interval.ms"),
-            members_max: layers.size("group.share.max.size"),
-            sessions_max: layers.size("group.share.max.share.sessions"),
-            lock_duration_ms: layers.int("group.share.record.lock.duration.ms"),
-            deliveries_max: layers.int("group.share.delivery.count.limit"),
-            locks_max: layers.int("group.share.partition.max.record.locks"),
-            creates_dead_letter_topics: layers.boolean("errors.deadletterqueue.auto.create.topics.enable"),
-            dead_letter_prefix: layers.text("errors.deadletterqueue.topic.name.prefix").unwrap_or_default().to_owned(),
+            session_timeout_ms: layers.get(GROUP_SHARE_SESSION_TIMEOUT_MS),
+            heartbeat_interval_ms: layers.get(GROUP_SHARE_HEARTBEAT_INTERVAL_MS),
+            assignment_interval_ms: layers.get(GROUP_SHARE_ASSIGNMENT_INTERVAL_MS),
+            is_assignment_interval_set: layers.is_set(GROUP_SHARE_ASSIGNMENT_INTERVAL_MS),
+            initialize_retry_interval_ms: layers.long(GROUP_SHARE_INITIALIZE_RETRY_INTERVAL_MS),
+            members_max: layers.size(GROUP_SHARE_MAX_SIZE),
+            sessions_max: layers.size(GROUP_SHARE_MAX_SHARE_SESSIONS),
+            lock_duration_ms: layers.get(GROUP_SHARE_RECORD_LOCK_DURATION_MS),
+            deliveries_max: layers.get(GROUP_SHARE_DELIVERY_COUNT_LIMIT),
+            locks_max: layers.get(GROUP_SHARE_PARTITION_MAX_RECORD_LOCKS),
+            creates_dead_letter_topics: layers.get(ERRORS_DEADLETTERQUEUE_AUTO_CREATE_TOPICS_ENABLE),
+            dead_letter_prefix: layers.get(ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX),
         }
     }
 }
@@ -84,15 +84,15 @@ pub struct ShareTopic {
 impl ShareTopic {
     pub(super) fn read(layers: &Layers) -> ShareTopic {
         ShareTopic {
-            partitions: layers.int("share.coordinator.state.topic.num.partitions"),
-            replication_factor: short(layers, "share.coordinator.state.topic.replication.factor"),
-            in_sync_min: layers.int("share.coordinator.state.topic.min.isr"),
-            segment_bytes: layers.int("share.coordinator.state.topic.segment.bytes"),
-            compression_id: layers.int("share.coordinator.state.topic.compression.codec"),
-            commit_timeout_ms: layers.long("share.coordinator.write.timeout.ms"),
-            updates_per_snapshot: layers.int("share.coordinator.snapshot.update.records.per.snapshot"),
-            prune_interval_ms: layers.long("share.coordinator.state.topic.prune.interval.ms"),
-            cold_snapshot_interval_ms: layers.long("share.coordinator.cold.partition.snapshot.interval.ms"),
+            partitions: layers.get(SHARE_COORDINATOR_STATE_TOPIC_NUM_PARTITIONS),
+            replication_factor: layers.get(SHARE_COORDINATOR_STATE_TOPIC_REPLICATION_FACTOR),
+            in_sync_min: layers.get(SHARE_COORDINATOR_STATE_TOPIC_MIN_ISR).into(),
+            segment_bytes: layers.get(SHARE_COORDINATOR_STATE_TOPIC_SEGMENT_BYTES),
+            compression_id: layers.get(SHARE_COORDINATOR_STATE_TOPIC_COMPRESSION_CODEC),
+            commit_timeout_ms: layers.long(SHARE_COORDINATOR_WRITE_TIMEOUT_MS),
+            updates_per_snapshot: layers.get(SHARE_COORDINATOR_SNAPSHOT_UPDATE_RECORDS_PER_SNAPSHOT),
+            prune_interval_ms: layers.long(SHARE_COORDINATOR_STATE_TOPIC_PRUNE_INTERVAL_MS),
+            cold_snapshot_interval_ms: layers.long(SHARE_COORDINATOR_COLD_PARTITION_SNAPSHOT_INTERVAL_MS),
         }
     }
 }

@@ -1,5 +1,6 @@
 //! The settings of streams groups (KIP-1071).
 
+use crate::keys::broker::*;
 use crate::layers::Layers;
 
 /// The defaults and limits of streams groups. A group can override most of them, with the key that lacks `group.`.
@@ -31,19 +32,19 @@ pub struct StreamsGroups {
 
 impl StreamsGroups {
     pub(super) fn read(layers: &Layers) -> StreamsGroups {
-        let protocols = layers.list("group.coordinator.rebalance.protocols");
+        let protocols = layers.get(GROUP_COORDINATOR_REBALANCE_PROTOCOLS);
         StreamsGroups {
             accepts_streams_protocol: protocols.iter().any(|name| name.eq_ignore_ascii_case("streams")),
-            session_timeout_ms: layers.int("group.streams.session.timeout.ms"),
-            heartbeat_interval_ms: layers.int("group.streams.heartbeat.interval.ms"),
-            assignment_interval_ms: layers.int("group.streams.assignment.interval.ms"),
-            is_assignment_interval_set: layers.is_set("group.streams.assignment.interval.ms"),
-            initial_rebalance_delay_ms: layers.int("group.streams.initial.rebalance.delay.ms"),
-            members_max: layers.size("group.streams.max.size"),
-            standby_replicas: layers.int("group.streams.num.standby.replicas"),
-            acceptable_recovery_lag: layers.long("group.streams.acceptable.recovery.lag"),
-            task_offset_interval_ms: layers.int("group.streams.task.offset.interval.ms"),
-            rack_aware_tags: layers.list("group.streams.rack.aware.assignment.tags"),
+            session_timeout_ms: layers.get(GROUP_STREAMS_SESSION_TIMEOUT_MS),
+            heartbeat_interval_ms: layers.get(GROUP_STREAMS_HEARTBEAT_INTERVAL_MS),
+            assignment_interval_ms: layers.get(GROUP_STREAMS_ASSIGNMENT_INTERVAL_MS),
+            is_assignment_interval_set: layers.is_set(GROUP_STREAMS_ASSIGNMENT_INTERVAL_MS),
+            initial_rebalance_delay_ms: layers.get(GROUP_STREAMS_INITIAL_REBALANCE_DELAY_MS),
+            members_max: layers.size(GROUP_STREAMS_MAX_SIZE),
+            standby_replicas: layers.get(GROUP_STREAMS_NUM_STANDBY_REPLICAS),
+            acceptable_recovery_lag: layers.get(GROUP_STREAMS_ACCEPTABLE_RECOVERY_LAG),
+            task_offset_interval_ms: layers.get(GROUP_STREAMS_TASK_OFFSET_INTERVAL_MS),
+            rack_aware_tags: layers.get(GROUP_STREAMS_RACK_AWARE_ASSIGNMENT_TAGS),
         }
     }
 }

@@ -393,3 +393,11 @@ fn a_file_for_zookeeper_is_one_error_and_its_hint_contains_a_valid_file() {
     let (config, _) = BrokerConfig::new(&pairs.chain([("log.dirs", "/data")]).collect()).unwrap();
     assert_eq!(config.node.id, 0);
 }
+
+#[test]
+fn a_negative_broker_id_does_not_replace_the_node_id() {
+    let standalone = BrokerConfig::standalone(std::path::Path::new("/data"));
+    let properties = standalone.iter().filter(|(key, _)| *key != "node.id").chain([("broker.id", "-1")]).collect();
+    let errors = BrokerConfig::new(&properties).unwrap_err();
+    assert!(errors[0].message.contains("the same value as `broker.id`"), "{errors:?}");
+}

@@ -1,6 +1,6 @@
 //! The settings of transactions.
 
-use super::sections::short;
+use crate::keys::broker::*;
 use crate::layers::Layers;
 
 /// Limits and timeouts of transactions.
@@ -25,13 +25,13 @@ pub struct Transactions {
 impl Transactions {
     pub(super) fn read(layers: &Layers) -> Transactions {
         Transactions {
-            timeout_max_ms: layers.int("transaction.max.timeout.ms"),
-            timeout_check_interval_ms: layers.long("transaction.abort.timed.out.transaction.cleanup.interval.ms"),
-            expiration_ms: layers.long("transactional.id.expiration.ms"),
-            expiration_check_interval_ms: layers.long("transaction.remove.expired.transaction.cleanup.interval.ms"),
-            allows_two_phase_commit: layers.boolean("transaction.two.phase.commit.enable"),
-            hold_ms: layers.long("add.partitions.to.txn.retry.backoff.max.ms"),
-            verifies_partitions: layers.boolean("transaction.partition.verification.enable"),
+            timeout_max_ms: layers.get(TRANSACTION_MAX_TIMEOUT_MS),
+            timeout_check_interval_ms: layers.long(TRANSACTION_ABORT_TIMED_OUT_TRANSACTION_CLEANUP_INTERVAL_MS),
+            expiration_ms: layers.long(TRANSACTIONAL_ID_EXPIRATION_MS),
+            expiration_check_interval_ms: layers.long(TRANSACTION_REMOVE_EXPIRED_TRANSACTION_CLEANUP_INTERVAL_MS),
+            allows_two_phase_commit: layers.get(TRANSACTION_TWO_PHASE_COMMIT_ENABLE),
+            hold_ms: layers.long(ADD_PARTITIONS_TO_TXN_RETRY_BACKOFF_MAX_MS),
+            verifies_partitions: layers.get(TRANSACTION_PARTITION_VERIFICATION_ENABLE),
         }
     }
 }
@@ -52,10 +52,10 @@ pub struct TransactionTopic {
 impl TransactionTopic {
     pub(super) fn read(layers: &Layers) -> TransactionTopic {
         TransactionTopic {
-            partitions: layers.int("transaction.state.log.num.partitions"),
-            replication_factor: short(layers, "transaction.state.log.replication.factor"),
-            in_sync_min: layers.int("transaction.state.log.min.isr"),
-            segment_bytes: layers.int("transaction.state.log.segment.bytes"),
+            partitions: layers.get(TRANSACTION_STATE_LOG_NUM_PARTITIONS),
+            replication_factor: layers.get(TRANSACTION_STATE_LOG_REPLICATION_FACTOR),
+            in_sync_min: layers.get(TRANSACTION_STATE_LOG_MIN_ISR),
+            segment_bytes: layers.get(TRANSACTION_STATE_LOG_SEGMENT_BYTES),
         }
     }
 }

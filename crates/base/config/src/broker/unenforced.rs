@@ -2,16 +2,17 @@
 //! file says, so it does not start.
 
 use crate::error::ConfigError;
+use crate::keys::broker::*;
 use crate::layers::Layers;
 
 /// Settings that must be empty or have their default, and what Yeoul does not do.
 const RULES: &[(&str, &str)] = &[
-    ("alter.config.policy.class.name", "does not check changes of settings against a policy"),
-    ("client.quota.callback.class", "does not call classes for quotas"),
-    ("create.topic.policy.class.name", "does not check new topics against a policy"),
-    ("principal.builder.class", "does not call classes for principals"),
-    ("remote.log.storage.system.enable", "does not copy records to remote storage"),
-    ("ssl.engine.factory.class", "does not call classes for TLS"),
+    (ALTER_CONFIG_POLICY_CLASS_NAME.name, "does not check changes of settings against a policy"),
+    (CLIENT_QUOTA_CALLBACK_CLASS.name, "does not call classes for quotas"),
+    (CREATE_TOPIC_POLICY_CLASS_NAME.name, "does not check new topics against a policy"),
+    (PRINCIPAL_BUILDER_CLASS.name, "does not call classes for principals"),
+    (REMOTE_LOG_STORAGE_SYSTEM_ENABLE.name, "does not copy records to remote storage"),
+    (SSL_ENGINE_FACTORY_CLASS.name, "does not call classes for TLS"),
 ];
 
 /// One error for each setting, so that all of them can be changed at once. The last one says how to start without these rules.

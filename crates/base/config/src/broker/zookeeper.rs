@@ -1,14 +1,15 @@
 //! Recognizes the properties file of a broker that uses ZooKeeper.
 
 use crate::error::ConfigError;
+use crate::keys::broker::{BROKER_ID, NODE_ID, PROCESS_ROLES};
 use crate::properties::Properties;
 
 /// Explains how to change a file that uses ZooKeeper instead of KRaft. Errors about single settings would not say what is wrong.
 pub(super) fn check(properties: &Properties) -> Result<(), Vec<ConfigError>> {
-    if properties.get("zookeeper.connect").is_none() || properties.get("process.roles").is_some() {
+    if properties.get("zookeeper.connect").is_none() || properties.text(PROCESS_ROLES).is_some() {
         return Ok(());
     }
-    let id = properties.get("broker.id").or_else(|| properties.get("node.id"));
+    let id = properties.text(BROKER_ID).or_else(|| properties.text(NODE_ID));
     let id = id.filter(|id| id.parse().is_ok_and(|id: i32| id >= 0)).unwrap_or("1");
     let error =
         ConfigError::new("`zookeeper.connect` is set, but Yeoul, like Apache Kafka 4, uses KRaft instead of ZooKeeper");

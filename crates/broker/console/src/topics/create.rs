@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use authorizer::{CLUSTER_NAME, checks};
+use config::keys::broker::NUM_PARTITIONS;
 use protocol::ErrorCode;
 use protocol::messages::CreateTopicsRequest;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -153,7 +154,7 @@ struct Form {
 
 async fn show(cx: Context, _: NoInput) -> Result<Response> {
     let config = cx.inspector().config();
-    let partitions = if config.values().is_set("num.partitions") { config.topics.partitions } else { 6 };
+    let partitions = if config.values().is_set(NUM_PARTITIONS) { config.topics.partitions } else { 6 };
     let replicas =
         usize::try_from(config.topics.replication_factor).unwrap_or(1).max(3).min(active_brokers(&cx)).max(1);
     let (partitions, replicas) = (partitions.to_string(), replicas.to_string());

@@ -7,9 +7,6 @@ use protocol::messages::{ConfigRecord, alter_configs_request, incremental_alter_
 
 use crate::Refusal;
 
-/// Brokers cannot override this setting when eligible leader replicas are enabled.
-pub(crate) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
-
 /// The operation on a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Operation {

@@ -1,11 +1,12 @@
 //! The checks of the controller: the settings of a resource as they would be after the change.
 
+use config::keys::broker::MIN_INSYNC_REPLICAS;
+use config::keys::group::ERRORS_DEADLETTERQUEUE_TOPIC_NAME;
 use config::{Overrides, Scope, setting, validate_client_metrics, validate_group_configs, validate_topic_configs};
 use metadata::{ConfigResource, ResourceType};
 use protocol::ErrorCode;
 use protocol::messages::ConfigRecord;
 
-use super::change::MIN_INSYNC_REPLICAS;
 use crate::topic_name::validate_topic_name;
 use crate::{Context, Refusal};
 
@@ -40,7 +41,7 @@ fn is_obsolete(resource: &ConfigResource, name: &str) -> bool {
 
 fn check_record(context: &Context<'_>, resource: &ConfigResource, record: &ConfigRecord) -> Result<(), Refusal> {
     let invalid = |message: &str| Err(Refusal::new(ErrorCode::InvalidConfig, message));
-    let of_broker = resource.resource_type == ResourceType::BROKER && record.name == MIN_INSYNC_REPLICAS;
+    let of_broker = resource.resource_type == ResourceType::BROKER && record.name == MIN_INSYNC_REPLICAS.name;
     if of_broker && context.image.features.elr_enabled() {
         if !resource.name.is_empty() {
             return invalid("Broker-level min.insync.replicas cannot be altered while ELR is enabled.");
@@ -124,10 +125,9 @@ fn check_node_exists(context: &Context<'_>, name: &str) -> Result<(), Refusal> {
 
 /// The broker checks the other rules for the topic when it writes a letter, because they depend on settings that can change.
 fn check_dead_letter_topic(settings: &Overrides) -> Result<(), String> {
-    const NAME: &str = "errors.deadletterqueue.topic.name";
-    match settings.get(NAME) {
+    match settings.get(ERRORS_DEADLETTERQUEUE_TOPIC_NAME.name) {
         Some(topic) if topic.trim().starts_with("__") => {
-            Err(format!("{NAME}: DLQ topic name must not start with '__'"))
+            Err(format!("{ERRORS_DEADLETTERQUEUE_TOPIC_NAME}: DLQ topic name must not start with '__'"))
         }
         _ => Ok(()),
     }

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use config::keys::group::CONSUMER_HEARTBEAT_INTERVAL_MS;
 use protocol::messages::consumer_group_heartbeat_response::{Assignment as AssignmentMessage, TopicPartitions};
 use protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use protocol::{ErrorCode, Uuid};
@@ -168,7 +169,7 @@ impl ConsumerGroup {
     }
 
     fn heartbeat_interval_ms(&self, has_news: bool, caller: &Caller, context: &Context) -> i32 {
-        let configured = context.catalog.group_config(&self.id, "consumer.heartbeat.interval.ms");
+        let configured = context.catalog.group_config(&self.id, CONSUMER_HEARTBEAT_INTERVAL_MS);
         let configured_ms = configured.unwrap_or(context.settings.consumer.heartbeat_interval_ms);
         // The group's own interval always applies, because librdkafka needs a longer timeout on a slow link.
         if configured.is_some() || (!has_news && self.is_stable() && !self.has_unresolved_regex()) {

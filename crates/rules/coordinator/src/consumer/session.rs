@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use config::keys::group::CONSUMER_SESSION_TIMEOUT_MS;
+
 use super::ConsumerGroup;
 use crate::LiveGroups;
 use crate::context::Context;
@@ -30,7 +32,7 @@ impl ConsumerGroup {
     pub(super) fn renew_session(&mut self, id: &Arc<str>, context: &mut Context) {
         let Some(member) = self.saved.members.get(id) else { return };
         let timeout_ms = (member.classic_member_metadata.as_ref().map(|classic| classic.session_timeout_ms))
-            .or_else(|| context.catalog.group_config(&self.id, "consumer.session.timeout.ms"))
+            .or_else(|| context.catalog.group_config(&self.id, CONSUMER_SESSION_TIMEOUT_MS))
             .unwrap_or(context.settings.consumer.session_timeout_ms);
         self.sessions.renew(id, timeout_ms, context);
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use config::Assignor;
+use config::keys::group::CONSUMER_ASSIGNMENT_INTERVAL_MS;
 use protocol::messages::{ConsumerGroupMetadataValue, ConsumerGroupTargetAssignmentMetadataValue};
 
 use super::assignor::{self, Spec, Subscriber};
@@ -83,7 +84,7 @@ impl ConsumerGroup {
 
     fn may_assign(&self, context: &Context) -> bool {
         let settings = &context.settings.consumer;
-        let own_interval_ms = context.catalog.group_config(&self.id, "consumer.assignment.interval.ms");
+        let own_interval_ms = context.catalog.group_config(&self.id, CONSUMER_ASSIGNMENT_INTERVAL_MS);
         let interval_ms = own_interval_ms.unwrap_or(settings.assignment_interval_ms);
         let assigned_at_ms = self.saved.assignment_epoch.as_ref().map_or(0, |value| value.assignment_timestamp);
         let is_configured = own_interval_ms.is_some() || settings.is_assignment_interval_set;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use config::keys::group::{SHARE_HEARTBEAT_INTERVAL_MS, SHARE_SESSION_TIMEOUT_MS};
 use coordinator_runtime::Token;
 use protocol::ErrorCode;
 use protocol::messages::share_group_heartbeat_response::{Assignment as AssignmentMessage, TopicPartitions};
@@ -225,7 +226,7 @@ impl ShareGroup {
     }
 
     pub(super) fn renew_session(&mut self, id: &Arc<str>, context: &mut Context) {
-        let own_timeout_ms = context.catalog.group_config(&self.id, "share.session.timeout.ms");
+        let own_timeout_ms = context.catalog.group_config(&self.id, SHARE_SESSION_TIMEOUT_MS);
         self.sessions.renew(id, own_timeout_ms.unwrap_or(context.settings.share.session_timeout_ms), context);
     }
 
@@ -233,7 +234,7 @@ impl ShareGroup {
     fn heartbeat_interval_ms(&self, caller: &Caller, context: &Context) -> i32 {
         let default_ms = context.settings.share.heartbeat_interval_ms;
         let is_waiting = self.is_assigning() || self.initialized_version != Some(context.catalog.version);
-        match context.catalog.group_config(&self.id, "share.heartbeat.interval.ms") {
+        match context.catalog.group_config(&self.id, SHARE_HEARTBEAT_INTERVAL_MS) {
             Some(own_ms) => own_ms,
             None if is_waiting => self.pace.short_interval_ms(false, default_ms, caller, context),
             None => default_ms,

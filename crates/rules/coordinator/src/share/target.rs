@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use config::keys::group::SHARE_ASSIGNMENT_INTERVAL_MS;
 use protocol::Uuid;
 use protocol::messages::{ShareGroupMetadataValue, ShareGroupTargetAssignmentMetadataValue};
 
@@ -76,7 +77,7 @@ impl ShareGroup {
 
     fn may_assign(&self, context: &Context) -> bool {
         let settings = &context.settings.share;
-        let own_interval_ms = context.catalog.group_config(&self.id, "share.assignment.interval.ms");
+        let own_interval_ms = context.catalog.group_config(&self.id, SHARE_ASSIGNMENT_INTERVAL_MS);
         let interval_ms = own_interval_ms.unwrap_or(settings.assignment_interval_ms);
         let assigned_at_ms = self.saved.assignment_epoch.as_ref().map_or(0, |value| value.assignment_timestamp);
         let is_configured = own_interval_ms.is_some() || settings.is_assignment_interval_set;

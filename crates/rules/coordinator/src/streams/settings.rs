@@ -1,61 +1,55 @@
 //! The settings of a streams group: its own, or else the broker's.
 
-use std::str::FromStr;
-
 use config::StreamsGroups;
-use metadata::{ConfigResource, Image, ResourceType};
+use config::keys::OfGroup;
+use config::keys::group::*;
+use metadata::OwnSettings;
 use protocol::messages::streams_group_metadata_value::LastAssignmentConfig;
 
 use crate::context::Context;
 
 pub(super) struct GroupSettings<'a> {
-    image: &'a Image,
-    resource: ConfigResource,
+    own: OwnSettings<'a, OfGroup>,
     broker: &'a StreamsGroups,
 }
 
 impl<'a> GroupSettings<'a> {
     pub fn of(group_id: &str, context: &Context<'a>) -> GroupSettings<'a> {
-        let resource = ConfigResource { resource_type: ResourceType::GROUP, name: group_id.to_owned() };
-        GroupSettings { image: &context.catalog.image, resource, broker: &context.settings.streams }
-    }
-
-    fn own<T: FromStr>(&self, name: &str) -> Option<T> {
-        self.image.configs.get(&self.resource, name)?.trim().parse().ok()
+        GroupSettings { own: context.catalog.image.configs.of_group(group_id), broker: &context.settings.streams }
     }
 
     pub fn session_timeout_ms(&self) -> i32 {
-        self.own("streams.session.timeout.ms").unwrap_or(self.broker.session_timeout_ms)
+        self.own.get(STREAMS_SESSION_TIMEOUT_MS).unwrap_or(self.broker.session_timeout_ms)
     }
 
     pub fn heartbeat_interval_ms(&self) -> i32 {
-        self.own("streams.heartbeat.interval.ms").unwrap_or(self.broker.heartbeat_interval_ms)
+        self.own.get(STREAMS_HEARTBEAT_INTERVAL_MS).unwrap_or(self.broker.heartbeat_interval_ms)
     }
 
     /// Returns the interval, and whether an operator has set it.
     pub fn assignment_interval_ms(&self) -> (i32, bool) {
         let default = (self.broker.assignment_interval_ms, self.broker.is_assignment_interval_set);
-        self.own("streams.assignment.interval.ms").map_or(default, |interval_ms| (interval_ms, true))
+        self.own.get(STREAMS_ASSIGNMENT_INTERVAL_MS).map_or(default, |interval_ms| (interval_ms, true))
     }
 
     pub fn initial_rebalance_delay_ms(&self) -> i32 {
-        self.own("streams.initial.rebalance.delay.ms").unwrap_or(self.broker.initial_rebalance_delay_ms)
+        self.own.get(STREAMS_INITIAL_REBALANCE_DELAY_MS).unwrap_or(self.broker.initial_rebalance_delay_ms)
     }
 
     pub fn task_offset_interval_ms(&self) -> i32 {
-        self.own("streams.task.offset.interval.ms").unwrap_or(self.broker.task_offset_interval_ms)
+        self.own.get(STREAMS_TASK_OFFSET_INTERVAL_MS).unwrap_or(self.broker.task_offset_interval_ms)
     }
 
     pub fn acceptable_recovery_lag(&self) -> i64 {
-        self.own("streams.acceptable.recovery.lag").unwrap_or(self.broker.acceptable_recovery_lag)
+        self.own.get(STREAMS_ACCEPTABLE_RECOVERY_LAG).unwrap_or(self.broker.acceptable_recovery_lag)
     }
 
     pub fn standby_replicas(&self) -> i32 {
-        self.own("streams.num.standby.replicas").unwrap_or(self.broker.standby_replicas)
+        self.own.get(STREAMS_NUM_STANDBY_REPLICAS).unwrap_or(self.broker.standby_replicas)
     }
 
     pub fn rack_aware_tags(&self) -> Vec<&str> {
-        match self.image.configs.get(&self.resource, "streams.rack.aware.assignment.tags") {
+        match self.own.text(STREAMS_RACK_AWARE_ASSIGNMENT_TAGS) {
             Some(tags) => tags.split(',').map(str::trim).filter(|tag| !tag.is_empty()).collect(),
             None => self.broker.rack_aware_tags.iter().map(String::as_str).collect(),
         }
