@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use config::keys::broker::YEOUL_LOGIN_TIMEOUT_MS;
 use config::{BrokerConfig, Listener, SecurityProtocol};
 use host::Host;
 use net::{Budget, Sockets};
@@ -227,7 +228,7 @@ impl Server {
             return None;
         }
         let config = self.broker.node.config();
-        let timeout_ms = u64::try_from(config.values().long("yeoul.login.timeout.ms")).unwrap_or_default();
+        let timeout_ms = u64::try_from(config.values().long(YEOUL_LOGIN_TIMEOUT_MS)).unwrap_or_default();
         let request_bytes_max = self.broker.security.logins.request_bytes_max(&listener.name);
         let bytes = Budget::new(LOGIN_BYTES_MAX.max(request_bytes_max));
         Some(Gate {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::{ClientError, Connection};
+use config::keys::broker::BROKER_SESSION_TIMEOUT_MS;
 use controller::{HeartbeatConnection, LifecycleRequest};
 use protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationResponse};
 use quorum::{Address, Leadership};
@@ -40,8 +41,7 @@ pub(super) struct HeartbeatChannel {
 impl HeartbeatChannel {
     pub(super) fn new(node: Arc<Node>, membership: Arc<Membership>) -> HeartbeatChannel {
         // A second attempt must fit into the session.
-        let timeout =
-            Duration::from_millis(node.config().values().long("broker.session.timeout.ms").unsigned_abs() / 2);
+        let timeout = Duration::from_millis(node.config().values().long(BROKER_SESSION_TIMEOUT_MS).unsigned_abs() / 2);
         HeartbeatChannel { leader: node.quorum.leadership().get(), node, membership, connection: None, timeout }
     }
 

@@ -4,6 +4,7 @@ use std::net::{IpAddr, ToSocketAddrs};
 use std::sync::Arc;
 
 use config::BrokerConfig;
+use config::keys::broker::{MAX_CONNECTION_CREATION_RATE, MAX_CONNECTIONS};
 use host::HashMap;
 use protocol::Listener;
 
@@ -71,9 +72,9 @@ fn of(
 ) -> ConnectionLimits {
     let limits = &config.limits;
     let of_listener = |(index, (name, _)): (usize, &(String, Listener))| {
-        let number = |setting: &str| config.values().number_of_listener(name, setting);
-        let connections_max = number("max.connections").and_then(|number| usize::try_from(number).ok());
-        let rate_max = number("max.connection.creation.rate").and_then(|number| u32::try_from(number).ok());
+        let number = |key| config.values().own_of_listener(name, key);
+        let connections_max = number(MAX_CONNECTIONS).and_then(|number| usize::try_from(number).ok());
+        let rate_max = number(MAX_CONNECTION_CREATION_RATE).and_then(|number| u32::try_from(number).ok());
         ListenerLimits {
             connections_max: connections_max.unwrap_or(usize::MAX),
             rate_max: rate_max.unwrap_or(u32::MAX),

@@ -1,6 +1,9 @@
 //! Kafka's internal topics and their settings. Pure.
 
 use config::BrokerConfig;
+use config::keys::broker::{DEFAULT_REPLICATION_FACTOR, NUM_PARTITIONS};
+use config::keys::topic::*;
+use config::keys::{Key, OfTopic};
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 
 /// The topic of the metadata log.
@@ -44,8 +47,8 @@ pub(crate) fn single_node_settings(topic: &str) -> &'static str {
 fn with_defaults(config: &BrokerConfig, name: String) -> CreatableTopic {
     // As in Kafka, the controller's defaults apply unless this broker has its own (KIP-1211).
     let is_set = |name| config.values().is_set(name);
-    let num_partitions = if is_set("num.partitions") { config.topics.partitions } else { -1 };
-    let replication_factor = if is_set("default.replication.factor") { config.topics.replication_factor } else { -1 };
+    let num_partitions = if is_set(NUM_PARTITIONS) { config.topics.partitions } else { -1 };
+    let replication_factor = if is_set(DEFAULT_REPLICATION_FACTOR) { config.topics.replication_factor } else { -1 };
     CreatableTopic { name, num_partitions, replication_factor, ..Default::default() }
 }
 
@@ -56,9 +59,9 @@ fn consumer_offsets(config: &BrokerConfig) -> CreatableTopic {
         num_partitions: topic.partitions,
         replication_factor: topic.replication_factor,
         configs: vec![
-            setting("compression.type", "producer"),
-            setting("cleanup.policy", "compact"),
-            setting("segment.bytes", topic.segment_bytes),
+            setting(COMPRESSION_TYPE, "producer"),
+            setting(CLEANUP_POLICY, "compact"),
+            setting(SEGMENT_BYTES, topic.segment_bytes),
         ],
         ..Default::default()
     }
@@ -71,11 +74,11 @@ fn transaction_state(config: &BrokerConfig) -> CreatableTopic {
         num_partitions: topic.partitions,
         replication_factor: topic.replication_factor,
         configs: vec![
-            setting("compression.type", "uncompressed"),
-            setting("cleanup.policy", "compact"),
-            setting("min.insync.replicas", topic.in_sync_min),
-            setting("segment.bytes", topic.segment_bytes),
-            setting("unclean.leader.election.enable", false),
+            setting(COMPRESSION_TYPE, "uncompressed"),
+            setting(CLEANUP_POLICY, "compact"),
+            setting(MIN_INSYNC_REPLICAS, topic.in_sync_min),
+            setting(SEGMENT_BYTES, topic.segment_bytes),
+            setting(UNCLEAN_LEADER_ELECTION_ENABLE, false),
         ],
         ..Default::default()
     }
@@ -88,16 +91,16 @@ fn share_group_state(config: &BrokerConfig) -> CreatableTopic {
         num_partitions: topic.partitions,
         replication_factor: topic.replication_factor,
         configs: vec![
-            setting("compression.type", "producer"),
-            setting("cleanup.policy", "delete"),
-            setting("min.insync.replicas", topic.in_sync_min),
-            setting("segment.bytes", topic.segment_bytes),
-            setting("retention.ms", -1),
+            setting(COMPRESSION_TYPE, "producer"),
+            setting(CLEANUP_POLICY, "delete"),
+            setting(MIN_INSYNC_REPLICAS, topic.in_sync_min),
+            setting(SEGMENT_BYTES, topic.segment_bytes),
+            setting(RETENTION_MS, -1),
         ],
         ..Default::default()
     }
 }
 
-pub(crate) fn setting(name: &str, value: impl ToString) -> CreatableTopicConfig {
-    CreatableTopicConfig { name: name.to_owned(), value: Some(value.to_string()) }
+pub(crate) fn setting<T>(key: Key<OfTopic, T>, value: impl ToString) -> CreatableTopicConfig {
+    CreatableTopicConfig { name: key.to_string(), value: Some(value.to_string()) }
 }

@@ -3,6 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 
+use config::keys::broker::{SOCKET_RECEIVE_BUFFER_BYTES, SOCKET_SEND_BUFFER_BYTES};
 use config::{BrokerConfig, HostPort, Listener};
 use net::{Acceptor, SocketOptions, Sockets};
 use thiserror::Error;
@@ -114,8 +115,8 @@ async fn bind(sockets: &dyn Sockets, config: &BrokerConfig, listener: &Listener)
 fn options(config: &BrokerConfig) -> SocketOptions {
     let (limits, values) = (&config.limits, config.values());
     SocketOptions {
-        send_bytes: limits.socket_send_bytes.filter(|_| values.is_set("socket.send.buffer.bytes")),
-        receive_bytes: limits.socket_receive_bytes.filter(|_| values.is_set("socket.receive.buffer.bytes")),
+        send_bytes: limits.socket_send_bytes.filter(|_| values.is_set(SOCKET_SEND_BUFFER_BYTES)),
+        receive_bytes: limits.socket_receive_bytes.filter(|_| values.is_set(SOCKET_RECEIVE_BUFFER_BYTES)),
         backlog: u32::try_from(limits.listen_backlog).unwrap_or(50),
     }
 }

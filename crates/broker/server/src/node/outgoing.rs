@@ -4,6 +4,10 @@
 //! listener. So all nodes need the same settings for these listeners, apart from their certificates.
 
 use client::{LoginKeys, Security};
+use config::keys::broker::{
+    SASL_JAAS_CONFIG, SASL_MECHANISM_CONTROLLER_PROTOCOL, SASL_MECHANISM_INTER_BROKER_PROTOCOL,
+};
+use config::keys::{Key, OfBroker};
 use config::{BrokerConfig, Layers, SecurityProtocol};
 use protocol::scram::ScramMechanism;
 use sasl::server::Mechanism;
@@ -66,7 +70,7 @@ struct Target<'a> {
     layers: &'a Layers,
     name: &'a str,
     protocol: SecurityProtocol,
-    mechanism_key: &'static str,
+    mechanism_key: Key<OfBroker, String>,
 }
 
 impl<'a> Target<'a> {
@@ -76,10 +80,10 @@ impl<'a> Target<'a> {
             Route::Controller => (
                 network.controller_listener_names.first().map_or("", String::as_str),
                 network.controller_protocol,
-                "sasl.mechanism.controller.protocol",
+                SASL_MECHANISM_CONTROLLER_PROTOCOL,
             ),
             Route::InterBroker => {
-                (&*network.inter_broker_listener, network.inter_broker_protocol, "sasl.mechanism.inter.broker.protocol")
+                (&*network.inter_broker_listener, network.inter_broker_protocol, SASL_MECHANISM_INTER_BROKER_PROTOCOL)
             }
         };
         Target { layers: config.values(), name, protocol, mechanism_key }
@@ -140,7 +144,7 @@ impl<'a> Target<'a> {
             let key = key.strip_prefix(&mechanism).unwrap_or(key);
             [&*mechanism, &listener, ""].into_iter().find_map(|prefix| file.get(&format!("{prefix}{key}")))
         };
-        let keys = LoginKeys { mechanism: self.mechanism_key, jaas: &format!("{mechanism}sasl.jaas.config") };
+        let keys = LoginKeys { mechanism: self.mechanism_key.name, jaas: &format!("{mechanism}{SASL_JAAS_CONFIG}") };
         Security::new(self.protocol, keys, &setting, || {
             Ok(client::jaas_file()?.of_listener(self.name).unwrap_or_default().to_vec())
         })

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use config::keys::broker::*;
 use config::{BrokerConfig, ConfigError, Layers, Listener, SecurityProtocol};
 use host::threads::Mutex;
 use tls::{Acceptor, Connector, Handshakes, Settings};
@@ -15,7 +16,6 @@ use crate::security::preflight::Secrets;
 
 /// The interval at which the node compares the content of its key stores and trust stores.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
-const CLIENT_AUTH: &str = "ssl.client.auth";
 
 /// The listeners of a node that use TLS.
 #[derive(Default)]
@@ -240,10 +240,11 @@ fn settings(layers: &Layers, name: &str, listener: Option<&Listener>) -> Result<
 fn lookup(layers: &Layers, name: &str, listener: Option<&Listener>) -> impl Fn(&str) -> Option<String> {
     let uses_sasl = listener.is_some_and(|listener| listener.protocol == SecurityProtocol::SaslSsl);
     move |key| {
-        let text = match key {
-            "ssl.principal.mapping.rules" if uses_sasl => None,
-            CLIENT_AUTH if uses_sasl => layers.own_text_of_listener(name, key),
-            _ => layers.own_text_of_listener(name, key).or_else(|| layers.text(key)),
+        let own = layers.lookup_of_listener(name, key);
+        let text = match uses_sasl {
+            true if key == SSL_PRINCIPAL_MAPPING_RULES.name => None,
+            true if key == SSL_CLIENT_AUTH.name => own,
+            _ => own.or_else(|| layers.lookup(key)),
         };
         text.map(str::to_owned)
     }
@@ -265,7 +266,7 @@ fn log_start(listener: &Listener, acceptor: &Acceptor, layers: &Layers, now_ms: 
         );
     }
     let is_set = |key| layers.own_text_of_listener(name, key).is_some() || layers.is_set(key);
-    if acceptor.verifies_clients() && !is_set("ssl.truststore.location") && !is_set("ssl.truststore.certificates") {
+    if acceptor.verifies_clients() && !is_set(SSL_TRUSTSTORE_LOCATION) && !is_set(SSL_TRUSTSTORE_CERTIFICATES) {
         let hint = "set ssl.truststore.location to the certificate of your own authority";
         warn!(
             listener = name,
@@ -273,9 +274,9 @@ fn log_start(listener: &Listener, acceptor: &Acceptor, layers: &Layers, now_ms: 
         );
     }
     let is_general =
-        layers.text(CLIENT_AUTH) != Some("none") && layers.own_text_of_listener(name, CLIENT_AUTH).is_none();
+        layers.text(SSL_CLIENT_AUTH) != Some("none") && layers.own_text_of_listener(name, SSL_CLIENT_AUTH).is_none();
     if listener.protocol == SecurityProtocol::SaslSsl && is_general {
-        let hint = format!("set listener.name.{}.{CLIENT_AUTH}", name.to_lowercase());
-        warn!(listener = name, hint, "{CLIENT_AUTH} without a prefix does not apply to a SASL_SSL listener");
+        let hint = format!("set listener.name.{}.{SSL_CLIENT_AUTH}", name.to_lowercase());
+        warn!(listener = name, hint, "{SSL_CLIENT_AUTH} without a prefix does not apply to a SASL_SSL listener");
     }
 }

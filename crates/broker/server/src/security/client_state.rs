@@ -10,14 +10,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 use config::BrokerConfig;
+use config::keys::broker::*;
+use config::keys::{Key, OfBroker};
 use host::Clock;
 use host::threads::Mutex;
 use protocol::Principal;
 use quota::{Charge, Holder, Ledger, StateLimit};
 
 use crate::meters::LogLimiter;
-
-const PERCENT_SETTING: &str = "yeoul.state.principal.percent";
 
 /// The tables of a broker.
 pub(crate) struct ClientState {
@@ -32,22 +32,22 @@ pub(crate) struct ClientState {
 impl ClientState {
     /// Creates empty tables. Their default limits are fractions of `memory_bytes`.
     pub(crate) fn new(config: &Arc<ArcSwap<BrokerConfig>>, memory_bytes: u64, clock: &Arc<dyn Clock>) -> ClientState {
-        let table = |name, setting: &'static str, divisor: u64| {
+        let table = |name, setting: Key<OfBroker, i64>, divisor: u64| {
             let config = Arc::clone(config);
             let default = usize::try_from(memory_bytes / divisor).unwrap_or(usize::MAX);
-            Table::new(name, setting, Arc::clone(clock), move || {
+            Table::new(name, setting.name, Arc::clone(clock), move || {
                 let config = config.load();
-                let bytes_max = usize::try_from(config.values().long(setting)).unwrap_or(default);
-                StateLimit { bytes_max, holder_percent: config.values().size(PERCENT_SETTING) }
+                let bytes_max = usize::try_from(config.get(setting)).unwrap_or(default);
+                StateLimit { bytes_max, holder_percent: config.values().size(YEOUL_STATE_PRINCIPAL_PERCENT) }
             })
         };
         ClientState {
-            groups: table("groups", "yeoul.state.groups.bytes.max", 4),
-            transactional_ids: table("transactional_ids", "yeoul.state.transactional.ids.bytes.max", 12),
-            producer_ids: table("producer_ids", "yeoul.state.producer.ids.bytes.max", 16),
-            fetch_sessions: table("fetch_sessions", "yeoul.state.fetch.sessions.bytes.max", 32),
-            share_sessions: table("share_sessions", "yeoul.state.share.sessions.bytes.max", 64),
-            delegation_tokens: table("delegation_tokens", "yeoul.state.delegation.tokens.bytes.max", 64),
+            groups: table("groups", YEOUL_STATE_GROUPS_BYTES_MAX, 4),
+            transactional_ids: table("transactional_ids", YEOUL_STATE_TRANSACTIONAL_IDS_BYTES_MAX, 12),
+            producer_ids: table("producer_ids", YEOUL_STATE_PRODUCER_IDS_BYTES_MAX, 16),
+            fetch_sessions: table("fetch_sessions", YEOUL_STATE_FETCH_SESSIONS_BYTES_MAX, 32),
+            share_sessions: table("share_sessions", YEOUL_STATE_SHARE_SESSIONS_BYTES_MAX, 64),
+            delegation_tokens: table("delegation_tokens", YEOUL_STATE_DELEGATION_TOKENS_BYTES_MAX, 64),
         }
     }
 

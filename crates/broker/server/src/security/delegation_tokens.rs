@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::BrokerConfig;
+use config::keys::broker::{DELEGATION_TOKEN_EXPIRY_CHECK_INTERVAL_MS, DELEGATION_TOKEN_SECRET_KEY};
 use controller::NewToken;
 use metadata::{Image, token_bytes};
 use protocol::{Principal, Secret};
@@ -14,7 +15,7 @@ use crate::node::Node;
 
 /// Returns `delegation.token.secret.key`. Without it, tokens are disabled.
 pub(crate) fn secret_key(config: &BrokerConfig) -> Option<Secret> {
-    config.values().text("delegation.token.secret.key").map(str::trim).filter(|key| !key.is_empty()).map(Secret::from)
+    config.values().text(DELEGATION_TOKEN_SECRET_KEY).map(str::trim).filter(|key| !key.is_empty()).map(Secret::from)
 }
 
 /// Returns the id of the token with this HMAC. Computes the HMAC of each token, which takes some microseconds.
@@ -42,7 +43,7 @@ pub(crate) fn has_room(table: &Table, image: &Image, token: &NewToken) -> bool {
 
 /// Removes expired tokens from the metadata while this node is the active controller. Logins check the expiry themselves.
 pub(crate) async fn remove_expired(node: Arc<Node>) {
-    let interval_ms = node.config().values().long("delegation.token.expiry.check.interval.ms");
+    let interval_ms = node.config().get(DELEGATION_TOKEN_EXPIRY_CHECK_INTERVAL_MS);
     while secret_key(&node.config()).is_some() {
         tokio::time::sleep(Duration::from_millis(interval_ms.unsigned_abs())).await;
         let now_ms = node.host.clock.now_ms();

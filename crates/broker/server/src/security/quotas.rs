@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use config::BrokerConfig;
+use config::keys::broker::*;
+use config::keys::{Key, OfBroker};
 use host::Clock;
 use host::threads::Mutex;
 use metadata::{ClientQuotas, QuotaEntity};
@@ -26,8 +28,8 @@ pub(crate) struct Quotas {
 impl Quotas {
     pub(crate) fn new(config: &BrokerConfig, clock: Arc<dyn Clock>) -> Quotas {
         let (window, mutation_window) = (
-            window(config, "quota.window.num", "quota.window.size.seconds"),
-            window(config, "controller.quota.window.num", "controller.quota.window.size.seconds"),
+            window(config, QUOTA_WINDOW_NUM, QUOTA_WINDOW_SIZE_SECONDS),
+            window(config, CONTROLLER_QUOTA_WINDOW_NUM, CONTROLLER_QUOTA_WINDOW_SIZE_SECONDS),
         );
         let usage = Mutex::new(Usage::new(window, mutation_window));
         Quotas { limits_clients: AtomicBool::new(false), limits: ArcSwap::default(), usage, window, clock }
@@ -74,8 +76,8 @@ impl Quotas {
     }
 }
 
-fn window(config: &BrokerConfig, samples: &str, sample_seconds: &str) -> Window {
-    let number = |name: &str| config.values().int(name).unsigned_abs();
+fn window(config: &BrokerConfig, samples: Key<OfBroker, i32>, sample_seconds: Key<OfBroker, i32>) -> Window {
+    let number = |key: Key<OfBroker, i32>| config.get(key).unsigned_abs();
     Window { samples: number(samples), sample: Duration::from_secs(number(sample_seconds).into()) }
 }
 

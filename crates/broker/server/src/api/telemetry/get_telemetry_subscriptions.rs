@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use config::keys::broker::TELEMETRY_MAX_BYTES;
 use protocol::ErrorCode;
 use protocol::compression::Compression;
 use protocol::messages::{GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse};
@@ -23,7 +24,7 @@ impl Handle for GetTelemetrySubscriptionsRequest {
         call.done(&match subscribed {
             Ok(subscribed) => GetTelemetrySubscriptionsResponse {
                 client_instance_id: id,
-                telemetry_max_bytes: broker.node.config().values().int("telemetry.max.bytes"),
+                telemetry_max_bytes: broker.node.config().get(TELEMETRY_MAX_BYTES),
                 ..response(subscribed)
             },
             Err(error) => failed(error),

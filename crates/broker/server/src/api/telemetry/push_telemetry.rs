@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use config::keys::broker::TELEMETRY_MAX_BYTES;
 use protocol::ErrorCode;
 use protocol::messages::{PushTelemetryRequest, PushTelemetryResponse};
 
@@ -11,7 +12,7 @@ use crate::network::Started;
 
 impl Handle for PushTelemetryRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        let bytes_max = broker.node.config().values().size("telemetry.max.bytes");
+        let bytes_max = broker.node.config().values().size(TELEMETRY_MAX_BYTES);
         let (client, uptime_ms) = (call.client(self.client_instance_id), broker.node.host.clock.uptime_ms());
         let pushed = broker.api.client_metrics.push(&broker.node.published(), &client, &self, bytes_max, uptime_ms);
         let error = pushed.err().unwrap_or(ErrorCode::None);

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
+use config::keys::group::*;
 use coordinator::share_state::SharePartitionKey;
 use host::HashMap;
 use host::threads::Mutex;
-use metadata::{ConfigResource, ResourceType};
 use meter::{Histogram, Scale};
 use protocol::ErrorCode;
 use quota::{Slot, slot_to_free};
-use share_partition::{Departure, FINAL_EPOCH, INITIAL_EPOCH, Member, Sessions, Settings, TopicPartition};
+use share_partition::{Departure, FINAL_EPOCH, INITIAL_EPOCH, Member, OffsetReset, Sessions, Settings, TopicPartition};
 use tokio::sync::Semaphore;
 
 use super::delivery::Delivery;
@@ -191,15 +191,16 @@ fn id_of(partition: &Partition) -> TopicPartition {
 
 /// Returns the current settings of a group: its own, or else the broker's defaults.
 pub(crate) fn settings(broker: &Broker, group_id: &str) -> Settings {
-    let defaults = &broker.node.config().share_groups;
-    let mut settings = Settings {
-        lock_duration_ms: defaults.lock_duration_ms,
-        deliveries_max: i16::try_from(defaults.deliveries_max).unwrap_or(i16::MAX),
-        locks_max: defaults.locks_max,
+    let (defaults, published) = (&broker.node.config().share_groups, broker.node.published());
+    let own = published.image.configs.of_group(group_id);
+    let deliveries_max = own.get(SHARE_DELIVERY_COUNT_LIMIT).unwrap_or(defaults.deliveries_max);
+    Settings {
+        lock_duration_ms: own.get(SHARE_RECORD_LOCK_DURATION_MS).unwrap_or(defaults.lock_duration_ms),
+        deliveries_max: i16::try_from(deliveries_max).unwrap_or(i16::MAX),
+        locks_max: own.get(SHARE_PARTITION_MAX_RECORD_LOCKS).unwrap_or(defaults.locks_max),
+        allows_renewal: own.get(SHARE_RENEW_ACKNOWLEDGE_ENABLE).unwrap_or(true),
+        reads_committed: own.text(SHARE_ISOLATION_LEVEL).is_some_and(|it| it.eq_ignore_ascii_case("read_committed")),
+        offset_reset: own.text(SHARE_AUTO_OFFSET_RESET).and_then(OffsetReset::parse).unwrap_or(OffsetReset::Latest),
         has_dead_letters: dead_letters::is_enabled(broker, group_id),
-        ..Settings::default()
-    };
-    let resource = ConfigResource { resource_type: ResourceType::GROUP, name: group_id.to_owned() };
-    broker.node.published().image.configs.of(&resource).for_each(|(name, value)| settings.set(name, value));
-    settings
+    }
 }

@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use client::{ClientOptions, Connection};
 use config::BrokerConfig;
+use config::keys::broker::CONTROLLER_QUORUM_FETCH_TIMEOUT_MS;
 use protocol::messages::describe_quorum_response::PartitionData;
 use quorum::Quorum;
 use tokio::time::sleep;
@@ -40,8 +41,7 @@ pub struct Replacement {
 /// Watches the quorum for so long that each running node fetches.
 async fn survey(quorum: &Quorum, config: &BrokerConfig, options: &ClientOptions) -> Result<Survey, Obstacle> {
     let before = describe(quorum, options).await.ok_or(Obstacle::NoLeader)?;
-    sleep(Duration::from_millis(config.values().long("controller.quorum.fetch.timeout.ms").unsigned_abs()) * 3 / 2)
-        .await;
+    sleep(Duration::from_millis(config.values().long(CONTROLLER_QUORUM_FETCH_TIMEOUT_MS).unsigned_abs()) * 3 / 2).await;
     Survey::new(before, describe(quorum, options).await.ok_or(Obstacle::NoLeader)?)
 }
 

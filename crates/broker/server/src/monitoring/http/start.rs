@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use axum::Router;
+use config::keys::broker::YEOUL_HTTP_LISTENER;
 use config::{BrokerConfig, HostPort, is_loopback};
 use host::Host;
 use tokio::net::TcpListener;
@@ -23,7 +24,6 @@ use crate::security::certificates::Certificates;
 /// The port of the HTTP listener without `yeoul.http.listener`.
 pub const DEFAULT_PORT: u16 = 9095;
 const DEFAULT_HOST: &str = "127.0.0.1";
-const SETTING: &str = "yeoul.http.listener";
 /// The ports that the nodes of a cluster on one machine commonly share among them.
 const COMMON_PORTS: RangeInclusive<u16> = 9090..=9099;
 
@@ -56,7 +56,7 @@ pub(crate) async fn start(
 
 /// Returns the host and the port in `yeoul.http.listener`. `None` if the setting is empty or missing.
 pub fn configured_address(config: &BrokerConfig) -> Option<(&str, u16)> {
-    let address = config.monitoring.http_listener.as_ref().filter(|_| config.values().is_set(SETTING));
+    let address = config.monitoring.http_listener.as_ref().filter(|_| config.values().is_set(YEOUL_HTTP_LISTENER));
     address.map(|(host, port)| (host.as_str(), *port))
 }
 
@@ -66,11 +66,11 @@ pub fn url(config: &BrokerConfig, host: &str, port: u16) -> String {
 }
 
 fn address(config: &BrokerConfig, has_default: bool) -> Option<(&str, u16)> {
-    if config.values().is_set(SETTING) {
+    if config.values().is_set(YEOUL_HTTP_LISTENER) {
         return configured_address(config);
     }
     if has_default && may_need_default_port(config) {
-        let hint = format!("set {SETTING} to a free port, for example 127.0.0.1:8095");
+        let hint = format!("set {YEOUL_HTTP_LISTENER} to a free port, for example 127.0.0.1:8095");
         tracing::info!(hint, "no console and no metrics, because a node of this cluster may need port {DEFAULT_PORT}");
         return None;
     }
@@ -95,10 +95,10 @@ fn may_need_default_port(config: &BrokerConfig) -> bool {
 async fn bind(config: &BrokerConfig, host: &str, port: u16) -> Result<Option<TcpListener>, BindError> {
     match TcpListener::bind((if host.is_empty() { "0.0.0.0" } else { host }, port)).await {
         Ok(listener) => Ok(Some(listener)),
-        Err(error) if error.kind() == ErrorKind::AddrInUse || !config.values().is_set(SETTING) => {
+        Err(error) if error.kind() == ErrorKind::AddrInUse || !config.values().is_set(YEOUL_HTTP_LISTENER) => {
             tracing::warn!(
                 "the broker runs without console, metrics and health checks, because it cannot listen on port {port}: {error}. Set \
-                 {SETTING} to a free port, or to an empty value"
+                 {YEOUL_HTTP_LISTENER} to a free port, or to an empty value"
             );
             Ok(None)
         }

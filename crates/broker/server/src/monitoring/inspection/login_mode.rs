@@ -1,5 +1,6 @@
 //! Decides from the settings whether the console needs a login, and which listener provides users and certificate. Pure.
 
+use config::keys::broker::{SASL_ENABLED_MECHANISMS, SSL_CLIENT_AUTH};
 use config::{BrokerConfig, ConfigError, Listener, SecurityProtocol};
 use sasl::server::Mechanism;
 
@@ -99,14 +100,14 @@ fn authenticates(config: &BrokerConfig, listener: &Listener) -> bool {
 
 /// As in Kafka, `ssl.client.auth` without a prefix does not apply to SASL_SSL.
 fn requires_certificate(config: &BrokerConfig, listener: &Listener) -> bool {
-    let own = config.values().own_text_of_listener(&listener.name, "ssl.client.auth");
-    let common = config.values().text("ssl.client.auth").filter(|_| !has_sasl(listener));
+    let own = config.values().own_text_of_listener(&listener.name, SSL_CLIENT_AUTH);
+    let common = config.values().text(SSL_CLIENT_AUTH).filter(|_| !has_sasl(listener));
     has_tls(listener) && own.or(common).is_some_and(|text| text.trim().eq_ignore_ascii_case("required"))
 }
 
 /// If the listener requires a certificate too, only HTTPS can demand both.
 fn accepts_passwords(config: &BrokerConfig, listener: &Listener) -> bool {
-    let (values, key) = (config.values(), "sasl.enabled.mechanisms");
+    let (values, key) = (config.values(), SASL_ENABLED_MECHANISMS);
     let mechanisms = values.own_text_of_listener(&listener.name, key).or_else(|| values.text(key));
     let mut mechanisms = mechanisms.unwrap_or_default().split(',').filter_map(|name| Mechanism::from_name(name.trim()));
     has_sasl(listener)

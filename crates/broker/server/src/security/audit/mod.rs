@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use chrono::{DateTime, SecondsFormat};
 use config::BrokerConfig;
+use config::keys::broker::{YEOUL_AUDIT_FILE, YEOUL_AUDIT_OFFSET_COMMITS_ENABLE};
 use host::Clock;
 use host::threads::{self, Mutex, Sender};
 use tokio::sync::oneshot;
@@ -97,14 +98,14 @@ impl AuditTrail {
     /// Starts the trail, if it is enabled. Fails if the file cannot be opened, so that a node never starts without its trail.
     pub(crate) fn start(config: &BrokerConfig, clock: &Arc<dyn Clock>) -> Result<Option<Arc<AuditTrail>>, StartError> {
         let values = config.values();
-        let Some(path) = values.text("yeoul.audit.file").map(str::trim).filter(|path| !path.is_empty()) else {
+        let Some(path) = values.text(YEOUL_AUDIT_FILE).map(str::trim).filter(|path| !path.is_empty()) else {
             return Ok(None);
         };
         let file = AuditFile::create(path.into()).map_err(|source| StartError::Audit { path: path.into(), source })?;
         let ((queue, messages), progress) = (threads::channel(), Arc::<Progress>::default());
         let writer = Writer::new(file, config.node.id, Arc::clone(clock), Arc::clone(&progress));
         threads::spawn("yeoul-audit", move || writer.run(&messages)).map_err(StartError::Thread)?;
-        let records_offset_commits = values.boolean("yeoul.audit.offset.commits.enable");
+        let records_offset_commits = values.get(YEOUL_AUDIT_OFFSET_COMMITS_ENABLE);
         Ok(Some(Arc::new(AuditTrail { queue, clock: Arc::clone(clock), progress, records_offset_commits })))
     }
 

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use config::keys::broker::CONNECTION_FAILED_AUTHENTICATION_DELAY_MS;
 use config::{BrokerConfig, ConfigError, SecurityProtocol};
 use host::threads::Mutex;
 use protocol::scram::ScramMechanism;
@@ -70,9 +71,7 @@ impl Logins {
         let listeners = config.network.listeners.iter().chain(&config.network.controller_listeners);
         Ok(Logins {
             listeners: listeners.map(read).collect::<Result<_, ConfigError>>()?,
-            failure_delay: Duration::from_millis(
-                values.long("connection.failed.authentication.delay.ms").unsigned_abs(),
-            ),
+            failure_delay: Duration::from_millis(values.long(CONNECTION_FAILED_AUTHENTICATION_DELAY_MS).unsigned_abs()),
             failure_log: LogLimiter::default(),
             token_key: delegation_tokens::secret_key(config),
             token_keys: Mutex::default(),

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use client::http::{Endpoint, Url};
+use config::keys::broker::{SASL_OAUTHBEARER_JWKS_ENDPOINT_URL as JWKS_URL, *};
+use config::keys::{Key, OfBroker};
 use config::{ConfigError, Layers};
 use protocol::Secret;
 use sasl::LoginModule;
@@ -14,8 +16,6 @@ use crate::security::preflight::Secrets;
 
 const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 const BEARER_MODULE: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule";
-/// Settings that name a Java class for the check of credentials.
-const CLASS_SETTINGS: [&str; 2] = ["sasl.server.callback.handler.class", "sasl.oauthbearer.jwt.validator.class"];
 /// Kafka's classes whose checks Yeoul performs, below `org.apache.kafka.common.security`.
 const BUILT_IN_CLASSES: [&str; 6] = [
     "plain.internals.PlainServerCallbackHandler",
@@ -25,7 +25,6 @@ const BUILT_IN_CLASSES: [&str; 6] = [
     "oauthbearer.DefaultJwtValidator",
     "oauthbearer.BrokerJwtValidator",
 ];
-const JWKS_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
 /// The time for a request to the OAuth provider.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -33,14 +32,14 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) fn read(values: &Layers, listener: &str) -> Result<(Rules, Option<Provider>), ConfigError> {
     let common = Settings::new(values, listener, None);
     // In Kafka, -1 means no limit.
-    let request_bytes_max = usize::try_from(common.values.long("sasl.server.max.receive.size"));
-    let request_bytes_max = request_bytes_max.unwrap_or_else(|_| values.size("socket.request.max.bytes"));
+    let request_bytes_max = usize::try_from(common.values.long(SASL_SERVER_MAX_RECEIVE_SIZE));
+    let request_bytes_max = request_bytes_max.unwrap_or_else(|_| values.size(SOCKET_REQUEST_MAX_BYTES));
     let mut rules = Rules { mechanisms: common.mechanisms()?, request_bytes_max, ..Rules::default() };
     let mut provider = None;
     for mechanism in rules.mechanisms.clone() {
         let settings = Settings::new(values, listener, Some(mechanism));
         settings.check_classes()?;
-        let session_ms_max = settings.values.long("connections.max.reauth.ms");
+        let session_ms_max = settings.values.get(CONNECTIONS_MAX_REAUTH_MS);
         rules.session_ms_max.extend((session_ms_max > 0).then_some((mechanism, session_ms_max)));
         match mechanism {
             Mechanism::Plain => rules.passwords = settings.passwords()?,
@@ -55,8 +54,7 @@ pub(super) fn read(values: &Layers, listener: &str) -> Result<(Rules, Option<Pro
 pub(crate) fn errors(values: &Layers, listener: &str, secrets: Secrets) -> Vec<ConfigError> {
     let common = Settings::new(values, listener, None);
     let mut errors: Vec<ConfigError> = common.mechanisms().err().into_iter().collect();
-    for mechanism in common.values.list("sasl.enabled.mechanisms").iter().filter_map(|name| Mechanism::from_name(name))
-    {
+    for mechanism in common.values.get(SASL_ENABLED_MECHANISMS).iter().filter_map(|name| Mechanism::from_name(name)) {
         let settings = Settings::new(values, listener, Some(mechanism));
         errors.extend(settings.check_classes().err());
         match (mechanism, secrets) {
@@ -103,8 +101,8 @@ impl<'a> Settings<'a> {
         Settings { listener, prefix, values: Layers { file, ..Layers::default() } }
     }
 
-    fn text(&self, name: &str) -> Option<&str> {
-        self.values.text(name).map(str::trim).filter(|text| !text.is_empty())
+    fn text<T>(&self, key: Key<OfBroker, T>) -> Option<&str> {
+        self.values.text(key).map(str::trim).filter(|text| !text.is_empty())
     }
 
     fn error(&self, problem: impl std::fmt::Display, hint: impl Into<String>) -> ConfigError {
@@ -113,12 +111,12 @@ impl<'a> Settings<'a> {
 
     fn mechanisms(&self) -> Result<Vec<Mechanism>, ConfigError> {
         let hint = || format!("set `{}sasl.enabled.mechanisms` to some of {}", self.prefix, supported_mechanisms());
-        let default = if self.values.is_set("sasl.enabled.mechanisms") { "" } else { ", Kafka's default" };
+        let default = if self.values.is_set(SASL_ENABLED_MECHANISMS) { "" } else { ", Kafka's default" };
         let parse = |name: &String| {
             let unknown = || self.error(format!("Yeoul does not support the SASL mechanism {name}{default}"), hint());
             Mechanism::from_name(name).ok_or_else(unknown)
         };
-        let names = self.values.list("sasl.enabled.mechanisms");
+        let names = self.values.get(SASL_ENABLED_MECHANISMS);
         if names.is_empty() {
             return Err(self.error("No SASL mechanisms are enabled", hint()));
         }
@@ -130,7 +128,9 @@ impl<'a> Settings<'a> {
             let name = class.trim_start_matches("class ").strip_prefix("org.apache.kafka.common.security.");
             name.is_some_and(|name| BUILT_IN_CLASSES.contains(&name))
         };
-        let mut classes = CLASS_SETTINGS.into_iter().filter_map(|name| Some((name, self.text(name)?)));
+        let (handler, validator) = (SASL_SERVER_CALLBACK_HANDLER_CLASS, SASL_OAUTHBEARER_JWT_VALIDATOR_CLASS);
+        let classes = [(handler.name, self.text(handler)), (validator.name, self.text(validator))];
+        let mut classes = classes.into_iter().filter_map(|(name, class)| Some((name, class?)));
         let Some((name, class)) = classes.find(|(_, class)| !is_built_in(class)) else { return Ok(()) };
         let hint = format!("remove the setting. Yeoul itself checks logins with {}", supported_mechanisms());
         Err(self.error(format!("`{name}` is {class}, but Yeoul cannot run this Java class"), hint))
@@ -138,7 +138,7 @@ impl<'a> Settings<'a> {
 
     /// Returns the login modules of a class. As in Kafka, `sasl.jaas.config` counts only with the prefix of a mechanism.
     fn modules(&self, class: &str) -> Result<Vec<LoginModule>, ConfigError> {
-        let key = format!("{}sasl.jaas.config", self.prefix);
+        let key = format!("{}{SASL_JAAS_CONFIG}", self.prefix);
         let hint = || format!("the form is `{class} required KEY=\"VALUE\";`");
         let modules = match self.values.file.get(&key).map(LoginModule::parse) {
             Some(parsed) => vec![parsed.map_err(|error| self.error(format!("invalid `{key}`: {error}"), hint()))?],
@@ -163,21 +163,21 @@ impl<'a> Settings<'a> {
     }
 
     fn jwt_rules(&self) -> Result<JwtRules, ConfigError> {
-        let audiences = self.values.list("sasl.oauthbearer.expected.audience");
-        let issuer = self.text("sasl.oauthbearer.expected.issuer").map(str::to_owned);
-        self.require_claim("audience", "sasl.oauthbearer.allow.unverified.audience", !audiences.is_empty())?;
-        self.require_claim("issuer", "sasl.oauthbearer.allow.unverified.issuer", issuer.is_some())?;
-        let subject_claim = self.text("sasl.oauthbearer.sub.claim.name").unwrap_or("sub").to_owned();
-        let clock_skew_ms = self.values.long("sasl.oauthbearer.clock.skew.seconds").max(0) * 1000;
+        let audiences = self.values.get(SASL_OAUTHBEARER_EXPECTED_AUDIENCE);
+        let issuer = self.text(SASL_OAUTHBEARER_EXPECTED_ISSUER).map(str::to_owned);
+        self.require_claim("audience", SASL_OAUTHBEARER_ALLOW_UNVERIFIED_AUDIENCE, !audiences.is_empty())?;
+        self.require_claim("issuer", SASL_OAUTHBEARER_ALLOW_UNVERIFIED_ISSUER, issuer.is_some())?;
+        let subject_claim = self.text(SASL_OAUTHBEARER_SUB_CLAIM_NAME).unwrap_or("sub").to_owned();
+        let clock_skew_ms = self.values.long(SASL_OAUTHBEARER_CLOCK_SKEW_SECONDS).max(0) * 1000;
         Ok(JwtRules { audiences, issuer, subject_claim, clock_skew_ms })
     }
 
-    fn require_claim(&self, claim: &str, waiver: &str, is_expected: bool) -> Result<(), ConfigError> {
+    fn require_claim(&self, claim: &str, waiver: Key<OfBroker, bool>, is_expected: bool) -> Result<(), ConfigError> {
         let key = format!("sasl.oauthbearer.expected.{claim}");
         if is_expected {
             return Ok(());
         }
-        if self.values.boolean(waiver) {
+        if self.values.get(waiver) {
             tracing::warn!(
                 listener = self.listener,
                 "the broker accepts tokens of any {claim}, because {key} is not set"
@@ -190,10 +190,10 @@ impl<'a> Settings<'a> {
     }
 
     fn provider(&self) -> Result<Provider, ConfigError> {
-        let time = |name| Duration::from_millis(self.values.long(name).max(1).unsigned_abs());
-        let refresh = time("sasl.oauthbearer.jwks.endpoint.refresh.ms");
-        let backoff = time("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms");
-        let backoff_max = time("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms");
+        let time = |key| Duration::from_millis(self.values.long(key).max(1).unsigned_abs());
+        let refresh = time(SASL_OAUTHBEARER_JWKS_ENDPOINT_REFRESH_MS);
+        let backoff = time(SASL_OAUTHBEARER_JWKS_ENDPOINT_RETRY_BACKOFF_MS);
+        let backoff_max = time(SASL_OAUTHBEARER_JWKS_ENDPOINT_RETRY_BACKOFF_MAX_MS);
         Ok(Provider { location: self.location()?, refresh, backoff, backoff_max: backoff_max.max(backoff) })
     }
 

@@ -1,15 +1,14 @@
 //! Finds and checks the dead letter topic of a share group. Pure.
 
+use config::keys::group::{ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE, ERRORS_DEADLETTERQUEUE_TOPIC_NAME};
+use config::keys::topic::{ERRORS_DEADLETTERQUEUE_GROUP_ENABLE, MESSAGE_TIMESTAMP_TYPE};
 use config::{BrokerConfig, TopicConfig};
-use metadata::{ConfigResource, Image, ResourceType};
+use metadata::{ConfigResource, Image};
 use protocol::Uuid;
 use protocol::messages::create_topics_request::CreatableTopic;
 use thiserror::Error;
 
 use crate::node::internal_topics::setting;
-
-/// The topic setting that admits dead letters.
-const ENABLE: &str = "errors.deadletterqueue.group.enable";
 
 /// The place for the letters of a share partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,7 +36,7 @@ pub(super) enum TopicError {
     Unset,
     #[error("the name of the topic {0} starts with __; change errors.deadletterqueue.topic.name of the group")]
     Internal(String),
-    #[error("the topic {0} does not accept dead letters; set {ENABLE}=true for the topic")]
+    #[error("the topic {0} does not accept dead letters; set {ERRORS_DEADLETTERQUEUE_GROUP_ENABLE}=true for the topic")]
     Disabled(String),
     #[error("the topic {0} does not exist; create it, or set errors.deadletterqueue.auto.create.topics.enable=true")]
     Missing(String),
@@ -45,23 +44,14 @@ pub(super) enum TopicError {
     Prefix(String, String),
 }
 
-fn group_setting<'a>(image: &'a Image, group_id: &str, name: &str) -> Option<&'a str> {
-    let resource = ConfigResource { resource_type: ResourceType::GROUP, name: group_id.to_owned() };
-    image.configs.get(&resource, name).map(str::trim)
-}
-
-fn is_true(value: Option<&str>) -> bool {
-    value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
-}
-
 /// Returns the name of a group's dead letter topic.
 pub(super) fn name<'a>(image: &'a Image, group_id: &str) -> Option<&'a str> {
-    group_setting(image, group_id, "errors.deadletterqueue.topic.name").filter(|name| !name.is_empty())
+    image.configs.of_group(group_id).text(ERRORS_DEADLETTERQUEUE_TOPIC_NAME).filter(|name| !name.is_empty())
 }
 
 /// Whether a group's letters contain the keys and values of their records.
 pub(super) fn copies_records(image: &Image, group_id: &str) -> bool {
-    is_true(group_setting(image, group_id, "errors.deadletterqueue.copy.record.enable"))
+    image.configs.of_group(group_id).get(ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE) == Some(true)
 }
 
 /// Returns the destination for a partition of the source. As in Kafka, it is that index modulo the number of partitions.
@@ -80,7 +70,7 @@ pub(super) fn destination(
         return Err(TopicError::Prefix(name, settings.dead_letter_prefix.clone()));
     }
     let topic = match image.topics.by_name(&name) {
-        Some(topic) if is_true(image.configs.get(&resource, ENABLE)) => topic,
+        Some(topic) if image.configs.of_topic(&name).get(ERRORS_DEADLETTERQUEUE_GROUP_ENABLE) == Some(true) => topic,
         Some(_) => return Err(TopicError::Disabled(name)),
         None if settings.creates_dead_letter_topics => return Ok(Destination::Missing(name)),
         None => return Err(TopicError::Missing(name)),
@@ -97,6 +87,7 @@ pub(super) fn destination(
 
 /// Returns the request that creates a dead letter topic, with the controller's default partitions and replicas.
 pub(super) fn creatable(name: String) -> CreatableTopic {
-    let configs = vec![setting(ENABLE, true), setting("message.timestamp.type", "CreateTime")];
+    let configs =
+        vec![setting(ERRORS_DEADLETTERQUEUE_GROUP_ENABLE, true), setting(MESSAGE_TIMESTAMP_TYPE, "CreateTime")];
     CreatableTopic { name, num_partitions: -1, replication_factor: -1, configs, ..Default::default() }
 }
