@@ -1,5 +1,6 @@
 //! The connection of a tool to a cluster: its flags and Kafka's client settings.
 
+use std::fmt::Display;
 use std::future::Future;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
@@ -7,6 +8,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Args;
 use client::{Backoff, ClientError, ClientOptions, Cluster, LoginKeys, ProducerOptions, Security, TransactionOptions};
+use config::keys::client::*;
+use config::keys::{Integer, Key, OfClient, ValueType};
 use config::{Properties, SecurityProtocol};
 use protocol::compression::Compression;
 
@@ -20,91 +23,8 @@ pub const DEFAULT_BROKER: &str = "127.0.0.1:9092";
 /// How long a person waits before a wrong address is an error.
 const CONNECT_FOR: Duration = Duration::from_secs(3);
 
-/// Client settings that Yeoul's client accepts and ignores without a warning.
-const IGNORED: [&str; 14] = [
-    "bootstrap.servers",
-    "client.dns.lookup",
-    "enable.metrics.push",
-    "key.deserializer",
-    "key.serializer",
-    "metric.reporters",
-    "receive.buffer.bytes",
-    "send.buffer.bytes",
-    "share.acknowledgement.mode",
-    "ssl.keystore.type",
-    "ssl.protocol",
-    "ssl.truststore.type",
-    "value.deserializer",
-    "value.serializer",
-];
-
 /// The values of `security.protocol`.
 const SECURITY_PROTOCOLS: [&str; 4] = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
-
-/// The supported client settings.
-const SUPPORTED: &[&str] = &[
-    "acks",
-    "auto.commit.interval.ms",
-    "auto.offset.reset",
-    "batch.size",
-    "buffer.memory",
-    "client.id",
-    "client.rack",
-    "compression.type",
-    "connections.max.idle.ms",
-    "default.api.timeout.ms",
-    "delivery.timeout.ms",
-    "enable.auto.commit",
-    "enable.idempotence",
-    "fetch.max.bytes",
-    "fetch.max.wait.ms",
-    "group.id",
-    "group.instance.id",
-    "group.protocol",
-    "group.remote.assignor",
-    "heartbeat.interval.ms",
-    "isolation.level",
-    "linger.ms",
-    "max.block.ms",
-    "max.partition.fetch.bytes",
-    "max.poll.interval.ms",
-    "max.poll.records",
-    "max.request.size",
-    "metadata.max.age.ms",
-    "partition.assignment.strategy",
-    "reconnect.backoff.max.ms",
-    "reconnect.backoff.ms",
-    "request.timeout.ms",
-    "retries",
-    "retry.backoff.max.ms",
-    "retry.backoff.ms",
-    "sasl.jaas.config",
-    "sasl.login.connect.timeout.ms",
-    "sasl.login.read.timeout.ms",
-    "sasl.mechanism",
-    "sasl.oauthbearer.client.credentials.client.id",
-    "sasl.oauthbearer.client.credentials.client.secret",
-    "sasl.oauthbearer.header.urlencode",
-    "sasl.oauthbearer.scope",
-    "sasl.oauthbearer.token.endpoint.url",
-    "security.protocol",
-    "session.timeout.ms",
-    "share.acquire.mode",
-    "socket.connection.setup.timeout.ms",
-    "ssl.cipher.suites",
-    "ssl.enabled.protocols",
-    "ssl.endpoint.identification.algorithm",
-    "ssl.key.password",
-    "ssl.keystore.certificate.chain",
-    "ssl.keystore.key",
-    "ssl.keystore.location",
-    "ssl.keystore.password",
-    "ssl.truststore.certificates",
-    "ssl.truststore.location",
-    "ssl.truststore.password",
-    "transaction.timeout.ms",
-    "transactional.id",
-];
 
 /// The package of Kafka's classes that get OAuth tokens. Yeoul's client chooses the source of a token by its URL.
 const KAFKA_OAUTH_CLASSES: &str = "org.apache.kafka.common.security.oauthbearer.";
@@ -144,7 +64,7 @@ impl Nodes {
         let server = resolve_references(server).map_err(Failure::Failed)?;
         let supported = server.iter().filter(|(key, _)| SUPPORTED.contains(key));
         let settings = Settings { properties: supported.collect() };
-        connect(&servers, settings.client("yeoul-admin", "default.api.timeout.ms")?).await
+        connect(&servers, settings.client("yeoul-admin", DEFAULT_API_TIMEOUT_MS)?).await
     }
 }
 
@@ -183,7 +103,7 @@ async fn connect_admin(servers: &[String], settings: Option<&Path>) -> Result<Cl
 }
 
 fn admin_options(settings: Option<&Path>) -> Result<ClientOptions, Failure> {
-    Settings::read(settings, &[])?.client("yeoul-admin", "default.api.timeout.ms")
+    Settings::read(settings, &[])?.client("yeoul-admin", DEFAULT_API_TIMEOUT_MS)
 }
 
 /// Kafka's client settings. Settings on the command line override those in the file.
@@ -222,55 +142,58 @@ impl Settings {
 
     /// Reads the certificates and the credentials that `security.protocol` requires.
     fn security(&self) -> Result<Security, Failure> {
-        let protocol = self.one_of("security.protocol", &SECURITY_PROTOCOLS)?.and_then(SecurityProtocol::from_name);
-        let keys = LoginKeys { mechanism: "sasl.mechanism", jaas: "sasl.jaas.config" };
+        let protocol = self.one_of(SECURITY_PROTOCOL, &SECURITY_PROTOCOLS)?.and_then(SecurityProtocol::from_name);
+        let protocol = protocol.unwrap_or(SecurityProtocol::Plaintext);
         let modules = || Ok(client::jaas_file()?.section("KafkaClient").unwrap_or_default().to_vec());
-        Security::new(protocol.unwrap_or(SecurityProtocol::Plaintext), keys, &|key| self.text(key), modules)
+        Security::new(protocol, LoginKeys::OF_CLIENT, &|name| self.properties.get(name), modules)
             .map_err(|message| Failure::Failed(self.properties.located(&message)))
     }
 
     /// Sets the value of a flag. The default applies only if neither the flag nor the setting is given.
-    pub(crate) fn flag(&mut self, key: &str, flag: Option<impl ToString>, default: Option<&str>) {
+    pub(crate) fn flag<T>(&mut self, key: Key<OfClient, T>, flag: Option<impl ToString>, default: Option<&str>) {
         match (flag, default) {
-            (Some(value), _) => self.properties.set(key, value.to_string()),
-            (None, Some(default)) if self.text(key).is_none() => self.properties.set(key, default),
+            (Some(value), _) => self.properties.set(key.name, value.to_string()),
+            (None, Some(default)) if self.text(key).is_none() => self.properties.set(key.name, default),
             _ => {}
         }
     }
 
     /// Returns the text of a setting.
-    pub(crate) fn text(&self, key: &str) -> Option<&str> {
-        self.properties.get(key)
+    pub(crate) fn text<T>(&self, key: Key<OfClient, T>) -> Option<&str> {
+        self.properties.text(key)
+    }
+
+    /// Returns those of the named settings that are set. Names allow a list with settings of several types.
+    pub(crate) fn set_among<'a>(&self, names: &[&'a str]) -> Vec<&'a str> {
+        names.iter().copied().filter(|name| self.properties.get(name).is_some()).collect()
     }
 
     /// Returns the number of a setting, or the default.
-    pub(crate) fn number<N: FromStr>(&self, key: &str, default: N) -> Result<N, Failure> {
+    pub(crate) fn number<N: FromStr>(&self, key: Key<OfClient, impl Integer>, default: N) -> Result<N, Failure> {
         let Some(text) = self.text(key) else { return Ok(default) };
-        text.parse().map_err(|_| self.invalid(key, text, "Not a number in its range"))
+        text.parse().map_err(|_| self.invalid(key.name, text, "Not a number in its range"))
     }
 
     /// Returns a duration in milliseconds, or the default.
-    pub fn millis(&self, key: &str, default: Duration) -> Result<Duration, Failure> {
+    pub fn millis(&self, key: Key<OfClient, impl Integer>, default: Duration) -> Result<Duration, Failure> {
         let default = u64::try_from(default.as_millis()).unwrap_or(u64::MAX);
         // Kafka stores durations as signed 64-bit numbers.
         self.number(key, default).map(|millis| Duration::from_millis(millis.min(i64::MAX as u64)))
     }
 
     /// Returns a boolean setting, or the default.
-    pub(crate) fn boolean(&self, key: &str, default: bool) -> Result<bool, Failure> {
-        match self.one_of(key, &["true", "false"])? {
-            Some(text) => Ok(text.eq_ignore_ascii_case("true")),
-            None => Ok(default),
-        }
+    pub(crate) fn boolean(&self, key: Key<OfClient, bool>, default: bool) -> Result<bool, Failure> {
+        let Some(text) = self.text(key) else { return Ok(default) };
+        bool::from_text(text).ok_or_else(|| self.invalid(key.name, text, "String must be one of: true, false"))
     }
 
     /// Returns the setting if it is one of these words in any case, or `None` if it is not set.
-    pub(crate) fn one_of(&self, key: &str, words: &[&str]) -> Result<Option<&str>, Failure> {
+    pub(crate) fn one_of(&self, key: Key<OfClient, String>, words: &[&str]) -> Result<Option<&str>, Failure> {
         let Some(text) = self.text(key) else { return Ok(None) };
         if words.iter().any(|word| word.eq_ignore_ascii_case(text)) {
             return Ok(Some(text));
         }
-        Err(self.invalid(key, text, &format!("String must be one of: {}", words.join(", "))))
+        Err(self.invalid(key.name, text, &format!("String must be one of: {}", words.join(", "))))
     }
 
     /// Returns the error for an invalid value, with the setting's location in the file.
@@ -284,38 +207,38 @@ impl Settings {
     /// Returns the compression of batches.
     pub(crate) fn compression(&self) -> Result<Compression, Failure> {
         let names = Compression::ALL.map(Compression::name);
-        let name = self.one_of("compression.type", &names)?.unwrap_or("none").to_lowercase();
+        let name = self.one_of(COMPRESSION_TYPE, &names)?.unwrap_or("none").to_lowercase();
         Ok(Compression::from_name(&name).unwrap_or_default())
     }
 
     /// Returns the settings of an exponential backoff. The maximum is at least the initial backoff.
-    fn backoff(&self, name: &str, default: Backoff) -> Result<Backoff, Failure> {
-        let first = self.millis(&format!("{name}.ms"), default.first)?;
-        let max = self.millis(&format!("{name}.max.ms"), default.max)?;
+    fn backoff(&self, [first, max]: [Key<OfClient, i64>; 2], default: Backoff) -> Result<Backoff, Failure> {
+        let first = self.millis(first, default.first)?;
+        let max = self.millis(max, default.max)?;
         Ok(Backoff { first, max: max.max(first) })
     }
 
     /// Returns the maximum idle time of a connection. A negative number means no limit.
     fn idle_max(&self, default: Duration) -> Result<Duration, Failure> {
-        let key = "connections.max.idle.ms";
-        let millis = self.number(key, i64::try_from(default.as_millis()).unwrap_or(i64::MAX))?;
+        let millis = self.number(CONNECTIONS_MAX_IDLE_MS, i64::try_from(default.as_millis()).unwrap_or(i64::MAX))?;
         Ok(Duration::from_millis(u64::try_from(millis).unwrap_or(i64::MAX as u64)))
     }
 
     /// Returns the client options. `timeout_key` is the setting that limits how long the client retries.
-    pub fn client(&self, client_id: &str, timeout_key: &str) -> Result<ClientOptions, Failure> {
+    pub fn client(&self, client_id: &str, timeout_key: Key<OfClient, impl Integer>) -> Result<ClientOptions, Failure> {
         let default = ClientOptions::default();
         let retry_for = self.millis(timeout_key, default.retry_for)?;
         Ok(ClientOptions {
-            client_id: self.text("client.id").unwrap_or(client_id).to_owned(),
-            connect_timeout: self.millis("socket.connection.setup.timeout.ms", default.connect_timeout)?.min(retry_for),
-            request_timeout: self.millis("request.timeout.ms", default.request_timeout)?,
+            client_id: self.text(CLIENT_ID).unwrap_or(client_id).to_owned(),
+            connect_timeout: self.millis(SOCKET_CONNECTION_SETUP_TIMEOUT_MS, default.connect_timeout)?.min(retry_for),
+            request_timeout: self.millis(REQUEST_TIMEOUT_MS, default.request_timeout)?,
             retry_for,
             connect_for: if retry_for == default.retry_for { connect_for(retry_for) } else { retry_for },
-            retry_backoff: self.backoff("retry.backoff", default.retry_backoff)?,
-            reconnect_backoff: self.backoff("reconnect.backoff", default.reconnect_backoff)?,
+            retry_backoff: self.backoff([RETRY_BACKOFF_MS, RETRY_BACKOFF_MAX_MS], default.retry_backoff)?,
+            reconnect_backoff: self
+                .backoff([RECONNECT_BACKOFF_MS, RECONNECT_BACKOFF_MAX_MS], default.reconnect_backoff)?,
             idle_max: self.idle_max(default.idle_max)?,
-            metadata_age_max: self.millis("metadata.max.age.ms", default.metadata_age_max)?,
+            metadata_age_max: self.millis(METADATA_MAX_AGE_MS, default.metadata_age_max)?,
             security: self.security()?,
             explains_disconnects: true,
             ..default
@@ -324,13 +247,13 @@ impl Settings {
 }
 
 /// Returns Kafka's error for an invalid value of a setting.
-pub(crate) fn invalid(key: &str, value: &str, why: &str) -> Failure {
+pub(crate) fn invalid(key: impl Display, value: &str, why: &str) -> Failure {
     Failure::Failed(format!("Invalid value {value} for configuration {key}: {why}"))
 }
 
 /// Reads a properties file.
 pub fn read_properties(file: &Path) -> Result<Properties, Failure> {
-    let fail = |why: &dyn std::fmt::Display| Failure::Failed(format!("{}: {why}", file.display()));
+    let fail = |why: &dyn Display| Failure::Failed(format!("{}: {why}", file.display()));
     let content = std::fs::read(file).map_err(|error| fail(&error))?;
     Properties::read(file.display().to_string(), &content).map_err(|error| fail(&error))
 }
@@ -353,41 +276,41 @@ pub(crate) fn parse_pairs(pairs: &[String]) -> Result<Vec<(String, String)>, Fai
 /// Returns the producer options. Idempotence is enabled by default if `acks` is `all`.
 pub(crate) fn producer_options(settings: &Settings) -> Result<ProducerOptions, Failure> {
     let default = ProducerOptions::default();
-    let acks = match settings.one_of("acks", &["all", "-1", "0", "1"])? {
+    let acks = match settings.one_of(ACKS, &["all", "-1", "0", "1"])? {
         Some("0") => 0,
         Some("1") => 1,
         _ => -1,
     };
-    let idempotent = settings.boolean("enable.idempotence", acks == -1)?;
+    let idempotent = settings.boolean(ENABLE_IDEMPOTENCE, acks == -1)?;
     if idempotent && acks != -1 {
         let words = "Must set acks to all in order to use the idempotent producer. \
                      Otherwise we cannot guarantee idempotence.";
         return Err(Failure::failed(words));
     }
-    if settings.text("transactional.id").is_some() && !idempotent {
+    if settings.text(TRANSACTIONAL_ID).is_some() && !idempotent {
         return Err(Failure::failed("Cannot set a transactional.id without also enabling idempotence."));
     }
     Ok(ProducerOptions {
         acks,
         idempotent,
-        linger: settings.millis("linger.ms", default.linger)?,
-        batch_bytes: settings.number("batch.size", default.batch_bytes)?,
+        linger: settings.millis(LINGER_MS, default.linger)?,
+        batch_bytes: settings.number(BATCH_SIZE, default.batch_bytes)?,
         compression: settings.compression()?,
         partitioner: default.partitioner,
-        delivery_timeout: settings.millis("delivery.timeout.ms", default.delivery_timeout)?,
-        retries: settings.number("retries", default.retries)?,
-        request_bytes_max: settings.number("max.request.size", default.request_bytes_max)?,
+        delivery_timeout: settings.millis(DELIVERY_TIMEOUT_MS, default.delivery_timeout)?,
+        retries: settings.number(RETRIES, default.retries)?,
+        request_bytes_max: settings.number(MAX_REQUEST_SIZE, default.request_bytes_max)?,
         // A buffer of 0 bytes would accept no records.
-        buffer_bytes: settings.number("buffer.memory", default.buffer_bytes)?.max(1),
+        buffer_bytes: settings.number(BUFFER_MEMORY, default.buffer_bytes)?.max(1),
     })
 }
 
 /// Returns the options for transactions, if `transactional.id` is set.
 pub(crate) fn transaction_options(settings: &Settings) -> Result<Option<TransactionOptions>, Failure> {
-    let timeout = settings.number::<i32>("transaction.timeout.ms", 60_000)?;
+    let timeout = settings.number(TRANSACTION_TIMEOUT_MS, 60_000_i32)?;
     let timeout = Duration::from_millis(u64::try_from(timeout).unwrap_or(0));
     let named = |id: &str| TransactionOptions { transactional_id: id.to_owned(), timeout };
-    Ok(settings.text("transactional.id").map(named))
+    Ok(settings.text(TRANSACTIONAL_ID).map(named))
 }
 
 /// Rejects a `transactional.id` with Kafka's message, for commands that do not start transactions.
@@ -458,28 +381,29 @@ mod tests {
     #[test]
     fn a_flag_overrides_a_setting_and_a_setting_overrides_the_default() {
         let mut settings = settings(&["linger.ms=7"]).unwrap();
-        settings.flag("linger.ms", None::<u64>, Some("1000"));
-        assert_eq!(settings.text("linger.ms"), Some("7"));
-        settings.flag("linger.ms", Some(5), Some("1000"));
-        assert_eq!(settings.text("linger.ms"), Some("5"));
-        settings.flag("batch.size", None::<u64>, Some("16384"));
-        assert_eq!(settings.number("batch.size", 0), Ok(16_384));
+        settings.flag(LINGER_MS, None::<u64>, Some("1000"));
+        assert_eq!(settings.text(LINGER_MS), Some("7"));
+        settings.flag(LINGER_MS, Some(5), Some("1000"));
+        assert_eq!(settings.text(LINGER_MS), Some("5"));
+        settings.flag(BATCH_SIZE, None::<u64>, Some("16384"));
+        assert_eq!(settings.number(BATCH_SIZE, 0), Ok(16_384));
     }
 
     #[test]
     fn an_invalid_value_is_rejected_with_kafkas_message() {
         let settings = settings(&["isolation.level=foo", "linger.ms=-1", "compression.type=GZIP"]).unwrap();
-        let result = settings.one_of("isolation.level", &["read_committed", "read_uncommitted"]);
+        let result = settings.one_of(ISOLATION_LEVEL, &["read_committed", "read_uncommitted"]);
         let words = "Invalid value foo for configuration isolation.level: \
                      String must be one of: read_committed, read_uncommitted";
         assert_eq!(result, Err(Failure::Failed(words.to_owned())));
-        assert!(settings.millis("linger.ms", Duration::ZERO).is_err());
+        assert!(settings.millis(LINGER_MS, Duration::ZERO).is_err());
         assert_eq!(settings.compression(), Ok(Compression::Gzip));
     }
 
     #[test]
     fn incomplete_security_settings_never_yield_a_plaintext_client() {
-        let is_plaintext = |pair| settings(&[pair])?.client("", "").map(|options| options.security.is_plaintext());
+        let is_plaintext =
+            |pair| settings(&[pair])?.client("", MAX_BLOCK_MS).map(|options| options.security.is_plaintext());
         assert!(is_plaintext("security.protocol=SASL_SSL").unwrap_err().into_reason().contains("sasl.mechanism"));
         assert!(is_plaintext("security.protocol=nonsense").is_err());
         assert_eq!(is_plaintext("security.protocol=plaintext"), Ok(true));

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use client::{AcquireMode, Assignor, ConsumerOptions, GroupOptions, GroupProtocol, ShareOptions, Start};
+use config::keys::client::*;
 use host::OsRandom;
 
 use crate::commands::consumer_groups::time::parse_duration;
@@ -10,22 +11,21 @@ use crate::connection::{Settings, invalid};
 use crate::java::uuid::random_uuid;
 use crate::terminal::failure::Failure;
 
-const STRATEGY: &str = "partition.assignment.strategy";
-const REMOTE_ASSIGNOR: &str = "group.remote.assignor";
 /// Settings for members of classic groups. With the consumer protocol, the coordinator determines them.
-const CLASSIC_ONLY: [&str; 3] = [STRATEGY, "heartbeat.interval.ms", "session.timeout.ms"];
+const CLASSIC_ONLY: [&str; 3] =
+    [PARTITION_ASSIGNMENT_STRATEGY.name, HEARTBEAT_INTERVAL_MS.name, SESSION_TIMEOUT_MS.name];
 /// Settings that a share consumer rejects, in the order of Kafka's message. The group's configs replace most of them.
 const NOT_IN_SHARE_GROUPS: [&str; 10] = [
-    "auto.offset.reset",
-    "enable.auto.commit",
-    "group.instance.id",
-    "isolation.level",
-    STRATEGY,
-    "interceptor.classes",
-    "session.timeout.ms",
-    "heartbeat.interval.ms",
-    "group.protocol",
-    REMOTE_ASSIGNOR,
+    AUTO_OFFSET_RESET.name,
+    ENABLE_AUTO_COMMIT.name,
+    GROUP_INSTANCE_ID.name,
+    ISOLATION_LEVEL.name,
+    PARTITION_ASSIGNMENT_STRATEGY.name,
+    INTERCEPTOR_CLASSES.name,
+    SESSION_TIMEOUT_MS.name,
+    HEARTBEAT_INTERVAL_MS.name,
+    GROUP_PROTOCOL.name,
+    GROUP_REMOTE_ASSIGNOR.name,
 ];
 
 /// Returns the options of a consumer.
@@ -33,23 +33,23 @@ pub fn consumer_options(settings: &Settings, reset: Start) -> Result<ConsumerOpt
     let default = ConsumerOptions::default();
     group_protocol(settings)?;
     let levels = ["read_committed", "read_uncommitted"];
-    let level = settings.one_of("isolation.level", &levels)?;
+    let level = settings.one_of(ISOLATION_LEVEL, &levels)?;
     Ok(ConsumerOptions {
         read_committed: level.is_some_and(|level| level.eq_ignore_ascii_case("read_committed")),
-        wait_max: settings.millis("fetch.max.wait.ms", default.wait_max)?,
-        fetch_bytes_max: settings.number("fetch.max.bytes", default.fetch_bytes_max)?,
-        partition_bytes_max: settings.number("max.partition.fetch.bytes", default.partition_bytes_max)?,
+        wait_max: settings.millis(FETCH_MAX_WAIT_MS, default.wait_max)?,
+        fetch_bytes_max: settings.number(FETCH_MAX_BYTES, default.fetch_bytes_max)?,
+        partition_bytes_max: settings.number(MAX_PARTITION_FETCH_BYTES, default.partition_bytes_max)?,
         // With a maximum of 0, the consumer would never return a record.
-        poll_records_max: settings.number("max.poll.records", default.poll_records_max)?.max(1),
+        poll_records_max: settings.number(MAX_POLL_RECORDS, default.poll_records_max)?.max(1),
         reset,
-        rack: settings.text("client.rack").unwrap_or_default().to_owned(),
+        rack: settings.text(CLIENT_RACK).unwrap_or_default().to_owned(),
         ..default
     })
 }
 
 /// Returns the value of `auto.offset.reset`, if it is set.
 pub fn reset_policy(settings: &Settings) -> Result<Option<Start>, Failure> {
-    let key = "auto.offset.reset";
+    let key = AUTO_OFFSET_RESET;
     let Some(text) = settings.text(key) else { return Ok(None) };
     let since = |text: &str| u64::try_from(parse_duration(text).ok()?).ok().map(Duration::from_millis);
     let start = match text {
@@ -68,41 +68,43 @@ pub fn reset_policy(settings: &Settings) -> Result<Option<Start>, Failure> {
 
 /// Returns the assignors, which can be named like in Kafka or by the class names of Kafka.
 fn assignors(settings: &Settings, default: Vec<Assignor>) -> Result<Vec<Assignor>, Failure> {
-    let Some(list) = settings.text(STRATEGY) else { return Ok(default) };
-    let known = |name: &str| Assignor::named(name).ok_or_else(|| invalid(STRATEGY, name, "unsupported assignor"));
+    let Some(list) = settings.text(PARTITION_ASSIGNMENT_STRATEGY) else { return Ok(default) };
+    let known = |name: &str| {
+        Assignor::named(name).ok_or_else(|| invalid(PARTITION_ASSIGNMENT_STRATEGY, name, "unsupported assignor"))
+    };
     list.split(',').map(|name| known(name.trim())).collect()
 }
 
 /// Returns the group protocol. Rejects settings that belong to the other protocol.
 fn group_protocol(settings: &Settings) -> Result<GroupProtocol, Failure> {
-    let key = "group.protocol";
+    let key = GROUP_PROTOCOL;
     let name = settings.text(key).unwrap_or("classic").to_ascii_uppercase();
     let unsupported: &[&str] = match name.as_str() {
-        "CLASSIC" => &[REMOTE_ASSIGNOR],
+        "CLASSIC" => &[GROUP_REMOTE_ASSIGNOR.name],
         "CONSUMER" => &CLASSIC_ONLY,
         _ => {
             let text = settings.text(key).unwrap_or_default();
             return Err(invalid(key, text, "String must be one of (case insensitive): CONSUMER, CLASSIC"));
         }
     };
-    if let Some(unsupported) = unsupported.iter().find(|key| settings.text(key).is_some()) {
+    if let Some(unsupported) = settings.set_among(unsupported).first() {
         return Err(Failure::failed(format!("{unsupported} cannot be set when group.protocol={name}")));
     }
     if name == "CLASSIC" {
         return Ok(GroupProtocol::Classic);
     }
-    let remote_assignor = settings.text(REMOTE_ASSIGNOR).map(str::to_owned);
+    let remote_assignor = settings.text(GROUP_REMOTE_ASSIGNOR).map(str::to_owned);
     Ok(GroupProtocol::Consumer { member_id: random_uuid(&OsRandom), remote_assignor })
 }
 
 /// Returns whether the classic group protocol is used. `group_protocol` rejects invalid values.
 pub fn is_classic(settings: &Settings) -> bool {
-    settings.text("group.protocol").is_none_or(|name| name.eq_ignore_ascii_case("classic"))
+    settings.text(GROUP_PROTOCOL).is_none_or(|name| name.eq_ignore_ascii_case("classic"))
 }
 
 /// Returns the maximum time between two polls, which must not be 0.
 fn poll_interval_max(settings: &Settings, default: Duration) -> Result<Duration, Failure> {
-    let key = "max.poll.interval.ms";
+    let key = MAX_POLL_INTERVAL_MS;
     let interval = settings.millis(key, default)?;
     if interval.is_zero() {
         return Err(invalid(key, "0", "Value must be at least 1"));
@@ -116,27 +118,27 @@ pub fn group_options(settings: &Settings, id: String) -> Result<GroupOptions, Fa
         return Err(Failure::failed("The group ID must not be empty"));
     }
     let default = GroupOptions::new(id);
-    let interval = settings.millis("auto.commit.interval.ms", Duration::from_secs(5))?;
+    let interval = settings.millis(AUTO_COMMIT_INTERVAL_MS, Duration::from_secs(5))?;
     Ok(GroupOptions {
         protocol: group_protocol(settings)?,
-        session_timeout: settings.millis("session.timeout.ms", default.session_timeout)?,
+        session_timeout: settings.millis(SESSION_TIMEOUT_MS, default.session_timeout)?,
         poll_interval_max: poll_interval_max(settings, default.poll_interval_max)?,
-        heartbeat_interval: settings.millis("heartbeat.interval.ms", default.heartbeat_interval)?,
+        heartbeat_interval: settings.millis(HEARTBEAT_INTERVAL_MS, default.heartbeat_interval)?,
         assignors: assignors(settings, default.assignors.clone())?,
-        instance_id: settings.text("group.instance.id").map(str::to_owned),
-        auto_commit_interval: settings.boolean("enable.auto.commit", true)?.then_some(interval),
+        instance_id: settings.text(GROUP_INSTANCE_ID).map(str::to_owned),
+        auto_commit_interval: settings.boolean(ENABLE_AUTO_COMMIT, true)?.then_some(interval),
         ..default
     })
 }
 
 /// Returns the options of a member of a share group. Each call creates a new member ID.
 pub fn share_options(settings: &Settings, id: String) -> Result<(ConsumerOptions, ShareOptions), Failure> {
-    let rejected: Vec<&str> = NOT_IN_SHARE_GROUPS.into_iter().filter(|key| settings.text(key).is_some()).collect();
+    let rejected = settings.set_among(&NOT_IN_SHARE_GROUPS);
     if !rejected.is_empty() {
         return Err(Failure::failed(format!("{} cannot be set when using a share group.", rejected.join(", "))));
     }
     let GroupOptions { group_id, poll_interval_max, .. } = group_options(settings, id)?;
-    let mode = settings.one_of("share.acquire.mode", &["batch_optimized", "record_limit"])?;
+    let mode = settings.one_of(SHARE_ACQUIRE_MODE, &["batch_optimized", "record_limit"])?;
     let acquire_mode = match mode.is_some_and(|mode| mode.eq_ignore_ascii_case("record_limit")) {
         true => AcquireMode::RecordLimit,
         false => AcquireMode::BatchOptimized,

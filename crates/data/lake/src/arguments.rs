@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::Parser;
 use client::{ClientOptions, LoginKeys, Security};
+use config::keys::client::{CLIENT_ID, SECURITY_PROTOCOL};
 use config::{Pattern, Properties, SecurityProtocol};
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::prelude::*;
@@ -78,18 +79,17 @@ impl Flags {
         let properties = self.client_properties()?;
         let unused = properties.iter().filter(|(key, _)| !CLIENT_SETTINGS.iter().any(|start| key.starts_with(start)));
         unused.for_each(|(key, _)| tracing::warn!("not supported, ignored: {key}"));
-        let name = properties.get("security.protocol").unwrap_or("PLAINTEXT");
+        let name = properties.text(SECURITY_PROTOCOL).unwrap_or("PLAINTEXT");
         let protocol = SecurityProtocol::from_name(name).ok_or_else(|| {
             format!("security.protocol is `{name}`, but must be PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL")
         })?;
-        let keys = LoginKeys { mechanism: "sasl.mechanism", jaas: "sasl.jaas.config" };
         let modules = || Ok(client::jaas_file()?.section("KafkaClient").unwrap_or_default().to_vec());
         Ok(ClientOptions {
-            client_id: properties.get("client.id").unwrap_or("yeoul-lake").to_owned(),
+            client_id: properties.text(CLIENT_ID).unwrap_or("yeoul-lake").to_owned(),
             // The lake repeats failed requests itself, and reports their errors in the properties of the table. This time also
             // limits the wait for a response with offsets or leaders.
             retry_for: Duration::from_secs(3),
-            security: Security::new(protocol, keys, &|key| properties.get(key), modules)
+            security: Security::new(protocol, LoginKeys::OF_CLIENT, &|key| properties.get(key), modules)
                 .map_err(|why| properties.located(&why))?,
             explains_disconnects: true,
             ..ClientOptions::default()

@@ -1,11 +1,13 @@
 //! The topic settings `yeoul.table.*` (pure).
 
+use config::keys::topic::*;
+
 use crate::iceberg::schema::Primitive;
 
-pub const ENABLE: &str = "yeoul.table.enable";
-const FORMAT: &str = "yeoul.table.format";
-const COLUMNS: &str = "yeoul.table.columns";
-const RETENTION: &str = "yeoul.table.retention.ms";
+pub const ENABLE: &str = YEOUL_TABLE_ENABLE.name;
+const FORMAT: &str = YEOUL_TABLE_FORMAT.name;
+const COLUMNS: &str = YEOUL_TABLE_COLUMNS.name;
+const RETENTION: &str = YEOUL_TABLE_RETENTION_MS.name;
 
 /// All settings of a table.
 pub const KEYS: [&str; 4] = [ENABLE, FORMAT, COLUMNS, RETENTION];

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use client::{ClientError, Cluster, DescribedMember, OffsetSpec, TopicPartition};
+use config::keys::client::{AUTO_OFFSET_RESET, DEFAULT_API_TIMEOUT_MS, ISOLATION_LEVEL};
 use protocol::ErrorCode;
 
 use super::HELP;
@@ -94,7 +95,7 @@ impl<'a> Application<'a> {
         let default = ["localhost:9092".to_owned()];
         let servers =
             if args.brokers.bootstrap_server.is_empty() { &default[..] } else { &args.brokers.bootstrap_server };
-        let cluster = connect(servers, settings.client("yeoul-admin", "default.api.timeout.ms")?).await?;
+        let cluster = connect(servers, settings.client("yeoul-admin", DEFAULT_API_TIMEOUT_MS)?).await?;
         Ok(Application { id, args, settings, cluster })
     }
 
@@ -178,7 +179,7 @@ impl<'a> Application<'a> {
     }
 
     fn is_read_committed(&self) -> Result<bool, Failure> {
-        Ok(self.settings.one_of("isolation.level", &["read_committed", "read_uncommitted"])? == Some("read_committed"))
+        Ok(self.settings.one_of(ISOLATION_LEVEL, &["read_committed", "read_uncommitted"])? == Some("read_committed"))
     }
 
     /// Returns all partitions of the topics, in the order of Kafka's tool.
@@ -203,7 +204,7 @@ impl<'a> Application<'a> {
         let committed = new_offsets::committed(&mut self.cluster, self.id).await.map_err(failure)?;
         let read_committed = self.is_read_committed()?;
         let known = new_offsets::known(&mut self.cluster, &wanted, &committed, read_committed).await?;
-        let starts_early = self.settings.text("auto.offset.reset") == Some("earliest");
+        let starts_early = self.settings.text(AUTO_OFFSET_RESET) == Some("earliest");
         let (offsets, warnings) = positions::determine(goal, wanted, &known, starts_early);
         print(warnings)?;
         print(

@@ -8,6 +8,7 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use client::{ClientError, Cluster, DescribedTopic, NewTopic, PartitionReassignment};
+use config::keys::topic::MIN_INSYNC_REPLICAS;
 use protocol::ErrorCode;
 use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use serde_json::{Value, json};
@@ -164,7 +165,7 @@ fn topic(
     reassignments: BTreeMap<i32, PartitionReassignment>,
 ) -> Topic {
     sort_as_java_map(&mut configs, DEFAULT_CAPACITY, |config| name_hash(&config.name));
-    let min_isr = configs.iter().find(|config| config.name == "min.insync.replicas");
+    let min_isr = configs.iter().find(|config| config.name == MIN_INSYNC_REPLICAS.name);
     let min_isr = min_isr.and_then(|config| config.value.as_ref()?.parse().ok()).unwrap_or(1);
     let own = configs.into_iter().filter(|config| config.config_source != DEFAULT_CONFIG);
     let configs = own.map(|config| (config.name, config.value.unwrap_or("null".to_owned()))).collect();

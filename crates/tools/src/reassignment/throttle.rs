@@ -3,6 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use client::{PartitionReassignment, TopicPartition};
+use config::keys::broker::{
+    FOLLOWER_REPLICATION_THROTTLED_RATE, LEADER_REPLICATION_THROTTLED_RATE,
+    REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND,
+};
+use config::keys::topic::{FOLLOWER_REPLICATION_THROTTLED_REPLICAS, LEADER_REPLICATION_THROTTLED_REPLICAS};
 
 use super::plan::{Replicas, named};
 
@@ -12,12 +17,12 @@ pub(crate) const BROKER_CONFIGS: [&str; 3] = [LEADER_RATE, FOLLOWER_RATE, LOG_DI
 pub const TOPIC_CONFIGS: [&str; 2] = [LEADER_REPLICAS, FOLLOWER_REPLICAS];
 
 /// The broker config that limits the bytes per second that leaders send to throttled replicas.
-pub const LEADER_RATE: &str = "leader.replication.throttled.rate";
+pub const LEADER_RATE: &str = LEADER_REPLICATION_THROTTLED_RATE.name;
 /// The broker config that limits the bytes per second that throttled followers fetch.
-pub const FOLLOWER_RATE: &str = "follower.replication.throttled.rate";
-pub(crate) const LOG_DIRS_RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
-const LEADER_REPLICAS: &str = "leader.replication.throttled.replicas";
-const FOLLOWER_REPLICAS: &str = "follower.replication.throttled.replicas";
+pub const FOLLOWER_RATE: &str = FOLLOWER_REPLICATION_THROTTLED_RATE.name;
+pub(crate) const LOG_DIRS_RATE: &str = REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND.name;
+const LEADER_REPLICAS: &str = LEADER_REPLICATION_THROTTLED_REPLICAS.name;
+const FOLLOWER_REPLICAS: &str = FOLLOWER_REPLICATION_THROTTLED_REPLICAS.name;
 
 /// The brokers that send and receive a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,6 +6,7 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use client::http::{Endpoint, Response, Url};
+use config::keys::client::SASL_JAAS_CONFIG;
 use config::{HostPort, Properties, is_loopback, parse_host_port};
 use data_encoding::BASE64;
 use protocol::Secret;
@@ -86,7 +87,7 @@ fn endpoint(args: &CacheArgs) -> Result<(Endpoint, Option<Secret>), Failure> {
 
 /// Returns the user of SCRAM or PLAIN in the form of HTTP Basic. `None` if the settings have no such user.
 fn authorization(settings: &Properties) -> Result<Option<Secret>, Failure> {
-    let Some(text) = settings.get("sasl.jaas.config") else { return Ok(None) };
+    let Some(text) = settings.text(SASL_JAAS_CONFIG) else { return Ok(None) };
     let module =
         LoginModule::parse(text).map_err(|error| Failure::failed(format_args!("sasl.jaas.config: {error}")))?;
     Ok(module.option("username").zip(module.option("password")).map(|(name, password)| {

@@ -4,6 +4,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 use ::server::monitoring::http::{DEFAULT_PORT, configured_address};
+use config::keys::broker::YEOUL_HTTP_LISTENER;
 use config::{BrokerConfig, HostPort, Listener, Properties};
 use host::OtherProcess;
 use yeoul_tools::java::kafka_syntax;
@@ -55,7 +56,7 @@ pub fn running_brokers() -> Vec<RunningBroker> {
 
 /// Explains that the console of another broker probably has a port. `None` for other ports than the default of the HTTP listener.
 pub fn console_conflict(port: u16) -> Option<String> {
-    let has_default = |broker: &RunningBroker| broker.settings.get("yeoul.http.listener").is_none();
+    let has_default = |broker: &RunningBroker| broker.settings.text(YEOUL_HTTP_LISTENER).is_none();
     let broker = (port == DEFAULT_PORT).then(running_brokers)?.into_iter().find(has_default)?;
     Some(format!(
         "port {port} is in use, probably by the console of Yeoul's process {}. Restart that broker with another `yeoul.http.listener`",

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use config::keys::broker::*;
 use config::{BrokerConfig, ConfigError, HostPort, Listener, Notice, Properties, SecurityProtocol};
 use host::{DeniedDirectory, DirEntry, Disk, Host};
 use net::TcpSockets;
@@ -356,7 +357,7 @@ fn properties(args: &ServerArgs) -> Result<Properties, String> {
 ///
 /// The image always passes `--data`, so a variable may replace it. The data is then outside of the image's volume, which needs a warning.
 fn check_data(args: &ServerArgs, properties: &Properties) -> Result<(), String> {
-    let setting = ["log.dirs", "log.dir"].into_iter().find_map(|key| Some((key, properties.get(key)?)));
+    let setting = [LOG_DIRS, LOG_DIR].into_iter().find_map(|key| Some((key, properties.text(key)?)));
     let Some((data, (key, dirs))) = args.data.as_ref().zip(setting) else { return Ok(()) };
     if dirs.split(',').all(|dir| Path::new(dir.trim()).starts_with(data)) {
         return Ok(());
@@ -372,17 +373,17 @@ fn check_data(args: &ServerArgs, properties: &Properties) -> Result<(), String> 
 
 /// The default of the first setting would replace the second setting, or contradict it.
 const DISPLACING_DEFAULTS: [(&str, &str); 4] = [
-    ("advertised.listeners", "listeners"),
-    ("controller.quorum.voters", "controller.quorum.bootstrap.servers"),
-    ("log.dirs", "log.dir"),
-    ("node.id", "broker.id"),
+    (ADVERTISED_LISTENERS.name, LISTENERS.name),
+    (CONTROLLER_QUORUM_VOTERS.name, CONTROLLER_QUORUM_BOOTSTRAP_SERVERS.name),
+    (LOG_DIRS.name, LOG_DIR.name),
+    (NODE_ID.name, BROKER_ID.name),
 ];
 
 /// Adds the settings of a node without a properties file. A node of a cluster keeps Kafka's defaults for the quorum and for replication.
 fn add_defaults(properties: &mut Properties, defaults: &Properties) {
-    let is_list = |key| properties.get(key).map(|value| value.contains(','));
-    let is_in_cluster = is_list("process.roles") == Some(false)
-        || ["controller.quorum.voters", "controller.quorum.bootstrap.servers"].map(is_list).contains(&Some(true));
+    let is_list = |key| properties.text(key).map(|value| value.contains(','));
+    let is_in_cluster = is_list(PROCESS_ROLES) == Some(false)
+        || [CONTROLLER_QUORUM_VOTERS, CONTROLLER_QUORUM_BOOTSTRAP_SERVERS].map(is_list).contains(&Some(true));
     let given = properties.clone();
     for (key, value) in defaults.iter() {
         let needs_single_node = [".voters", ".replication.factor", ".min.isr"].iter().any(|end| key.ends_with(end));
@@ -396,8 +397,8 @@ fn add_defaults(properties: &mut Properties, defaults: &Properties) {
 
 /// The default voter is the node itself, so it gets the id that the user has chosen.
 fn with_own_id(key: &str, default: &str, given: &Properties) -> String {
-    match given.get("node.id").or_else(|| given.get("broker.id")).zip(default.strip_prefix("1@")) {
-        Some((id, address)) if key == "controller.quorum.voters" => format!("{}@{address}", id.trim()),
+    match given.text(NODE_ID).or_else(|| given.text(BROKER_ID)).zip(default.strip_prefix("1@")) {
+        Some((id, address)) if key == CONTROLLER_QUORUM_VOTERS.name => format!("{}@{address}", id.trim()),
         _ => default.to_owned(),
     }
 }

@@ -4,6 +4,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use config::keys::broker::{BROKER_ID, NODE_ID, PROCESS_ROLES};
 use yeoul_tools::HELP;
 use yeoul_tools::scripts::is_called_as_script;
 use yeoul_tools::terminal::failure::Failure;
@@ -51,10 +52,10 @@ impl StopArgs {
         let settings = &broker.settings;
         match (self.node_id, &self.process_role) {
             (Some(id), _) => {
-                let set = settings.get("node.id").or_else(|| settings.get("broker.id"));
+                let set = settings.text(NODE_ID).or_else(|| settings.text(BROKER_ID));
                 set.is_some_and(|set| set.parse() == Ok(id))
             }
-            (None, Some(roles)) => settings.get("process.roles") == Some(roles),
+            (None, Some(roles)) => settings.text(PROCESS_ROLES) == Some(roles),
             (None, None) => true,
         }
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use client::{AcknowledgeType, ClientOptions, ConsumerOptions, GroupOptions, ShareOptions, Start, Topics};
+use config::keys::client::*;
 
 use super::format::LineWriter;
 use super::internal::Internal;
@@ -188,7 +189,7 @@ impl ConsoleConsumerArgs {
     pub fn plan(self) -> Result<Plan, Failure> {
         self.check()?;
         let mut settings = Settings::read(self.command_config.as_deref(), &self.command_property)?;
-        settings.flag("isolation.level", self.isolation_level.as_ref(), None);
+        settings.flag(ISOLATION_LEVEL, self.isolation_level.as_ref(), None);
         let reset = self.reset(&settings)?;
         Ok(Plan {
             source: self.source(&settings, reset)?,
@@ -197,7 +198,7 @@ impl ConsoleConsumerArgs {
             timeout: self.limits.timeout(),
             skip_errors: self.skip_message_on_error,
             print_shutdown_event: self.enable_systest_events,
-            client: settings.client("console-consumer", "default.api.timeout.ms")?,
+            client: settings.client("console-consumer", DEFAULT_API_TIMEOUT_MS)?,
             consumer: consumer_options(&settings, reset)?,
             suggests_new_protocol: self.partition.is_none() && is_classic(&settings),
             servers: self.bootstrap_server,
@@ -227,7 +228,7 @@ impl ConsoleConsumerArgs {
         let policy = reset_policy(settings)?;
         match (self.from_beginning, policy) {
             (true, Some(policy)) if policy != Start::Earliest => {
-                let text = settings.text("auto.offset.reset").unwrap_or_default();
+                let text = settings.text(AUTO_OFFSET_RESET).unwrap_or_default();
                 Err(Failure::failed(format!(
                     "Can't simultaneously specify --from-beginning and 'auto.offset.reset={text}', \
                      please remove one option"
@@ -285,7 +286,7 @@ pub fn group_id(
     settings: &Settings,
     [property, config]: [&str; 2],
 ) -> Result<Option<String>, Failure> {
-    match (flag, settings.text("group.id")) {
+    match (flag, settings.text(GROUP_ID)) {
         (Some(flag), Some(setting)) if flag != setting => Err(usage(format!(
             "The group ids provided in different places (directly using '--group', via '{property}', \
              or via '{config}') do not match. Detected group ids: '{flag}', '{setting}'"

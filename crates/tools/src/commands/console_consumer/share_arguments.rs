@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use client::AcknowledgeType;
+use config::keys::client::DEFAULT_API_TIMEOUT_MS;
 
 use super::arguments::{FormatFlags, LimitFlags, Plan, Source, check_topic, group_id};
 use crate::commands::HELP;
@@ -75,7 +76,7 @@ impl ConsoleShareConsumerArgs {
             timeout: self.limits.timeout(),
             skip_errors: self.reject_message_on_error,
             print_shutdown_event: self.enable_systest_events,
-            client: settings.client(NAME, "default.api.timeout.ms")?,
+            client: settings.client(NAME, DEFAULT_API_TIMEOUT_MS)?,
             consumer,
             suggests_new_protocol: false,
             servers: self.bootstrap_server,

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 use client::{ClientOptions, Partitioner, ProducerOptions};
+use config::keys::client::*;
 
 use super::lines::LineFormat;
 use crate::commands::HELP;
@@ -133,7 +134,7 @@ impl ConsoleProducerArgs {
             key_type: self.key_format,
             value_type: self.value_format,
             sync: self.sync,
-            client: settings.client("console-producer", "max.block.ms")?,
+            client: settings.client("console-producer", MAX_BLOCK_MS)?,
             producer: ProducerOptions { partitioner: self.partitioner, ..producer_options(&settings)? },
             servers: self.bootstrap_server,
         })
@@ -151,15 +152,15 @@ impl ConsoleProducerArgs {
 
     fn settings(&self) -> Result<Settings, Failure> {
         let mut settings = Settings::read(self.command_config.as_deref(), &self.command_property)?;
-        settings.flag("acks", self.request_required_acks.as_ref(), Some("-1"));
-        settings.flag("batch.size", self.batch_size, Some("16384"));
-        settings.flag("linger.ms", self.timeout, Some("1000"));
-        settings.flag("request.timeout.ms", self.request_timeout_ms, Some("1500"));
-        settings.flag("retries", self.message_send_max_retries, Some("3"));
-        settings.flag("retry.backoff.ms", self.retry_backoff_ms, Some("100"));
-        settings.flag("max.block.ms", self.max_block_ms, Some("60000"));
-        settings.flag("buffer.memory", self.max_memory_bytes, Some("33554432"));
-        settings.flag("compression.type", self.compression_codec.as_ref(), Some("none"));
+        settings.flag(ACKS, self.request_required_acks.as_ref(), Some("-1"));
+        settings.flag(BATCH_SIZE, self.batch_size, Some("16384"));
+        settings.flag(LINGER_MS, self.timeout, Some("1000"));
+        settings.flag(REQUEST_TIMEOUT_MS, self.request_timeout_ms, Some("1500"));
+        settings.flag(RETRIES, self.message_send_max_retries, Some("3"));
+        settings.flag(RETRY_BACKOFF_MS, self.retry_backoff_ms, Some("100"));
+        settings.flag(MAX_BLOCK_MS, self.max_block_ms, Some("60000"));
+        settings.flag(BUFFER_MEMORY, self.max_memory_bytes, Some("33554432"));
+        settings.flag(COMPRESSION_TYPE, self.compression_codec.as_ref(), Some("none"));
         Ok(settings)
     }
 }

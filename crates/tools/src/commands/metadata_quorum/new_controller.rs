@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use config::keys::broker::*;
 use config::{HostPort, Properties, parse_host_port};
 use protocol::messages::add_raft_voter_request::Listener;
 
@@ -31,20 +32,20 @@ impl NewController {
 }
 
 fn id(properties: &Properties) -> Result<i32, String> {
-    let id = properties.get("node.id").ok_or(format!("node.id not found in configuration file. {INVALID}"))?;
+    let id = properties.text(NODE_ID).ok_or(format!("node.id not found in configuration file. {INVALID}"))?;
     let id: i32 = id.trim().parse().map_err(|_| format!("node.id is not a number in configuration file. {INVALID}"))?;
     if id < 0 {
         return Err(format!("node.id was negative in configuration file. {INVALID}"));
     }
-    match properties.get("process.roles").is_some_and(|roles| roles.contains("controller")) {
+    match properties.text(PROCESS_ROLES).is_some_and(|roles| roles.contains("controller")) {
         true => Ok(id),
         false => Err(format!("process.roles did not contain 'controller' in configuration file. {INVALID}")),
     }
 }
 
 fn directory(properties: &Properties) -> Result<PathBuf, String> {
-    let own = properties.get("metadata.log.dir").filter(|path| !path.trim().is_empty());
-    let mut listed = properties.get("log.dirs").or(properties.get("log.dir")).unwrap_or_default().split(',');
+    let own = properties.text(METADATA_LOG_DIR).filter(|path| !path.trim().is_empty());
+    let mut listed = properties.text(LOG_DIRS).or(properties.text(LOG_DIR)).unwrap_or_default().split(',');
     own.or_else(|| listed.find(|path| !path.trim().is_empty()))
         .map(|path| PathBuf::from(path.trim()))
         .ok_or(format!("Neither metadata.log.dir nor log.dirs were found. {INVALID}"))
@@ -52,9 +53,9 @@ fn directory(properties: &Properties) -> Result<PathBuf, String> {
 
 /// Returns the controller listeners, with their advertised addresses if there are any.
 fn listeners(properties: &Properties) -> Result<Vec<Listener>, String> {
-    let names = properties.get("controller.listener.names");
+    let names = properties.text(CONTROLLER_LISTENER_NAMES);
     let names = names.ok_or(format!("controller.listener.names was not found. {INVALID}"))?;
-    let lists = ["advertised.listeners", "listeners"].map(|key| properties.get(key).unwrap_or_default());
+    let lists = [ADVERTISED_LISTENERS, LISTENERS].map(|key| properties.text(key).unwrap_or_default());
     let find = |name: &str| {
         let known = lists.iter().flat_map(|list| list.split(',')).filter_map(listener);
         known.into_iter().find(|listener| listener.name == name)

@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use chrono::{DateTime, FixedOffset, Local};
 use clap::Args;
 use client::{ClientOptions, Consumer, ConsumerOptions, GroupOptions, Start, Topics};
+use config::keys::client::{DEFAULT_API_TIMEOUT_MS, MAX_PARTITION_FETCH_BYTES};
 use host::{OsRandom, Random};
 use serde_json::json;
 use tokio::time::{Instant, timeout};
@@ -77,14 +78,14 @@ impl ConsumerPerfArgs {
         self.flags.check_count()?;
         self.flags.check_interval()?;
         let mut settings = self.flags.settings()?;
-        settings.flag("max.partition.fetch.bytes", Some(self.fetch_size), None);
+        settings.flag(MAX_PARTITION_FETCH_BYTES, Some(self.fetch_size), None);
         let reset = if self.from_latest { Start::Latest } else { Start::Earliest };
         let id = format!("perf-consumer-{}", OsRandom.next_u64() % 100_000);
         Ok(Plan {
             flags: self.flags.clone(),
             servers: self.bootstrap_server.clone(),
             topics: topic_filter::topics(self.topic.as_deref(), self.include.as_deref()).map_err(Failure::Failed)?,
-            client: settings.client("perf-consumer-client", "default.api.timeout.ms")?,
+            client: settings.client("perf-consumer-client", DEFAULT_API_TIMEOUT_MS)?,
             consumer: consumer_options(&settings, reset)?,
             group: group_options(&settings, self.group.clone().unwrap_or(id))?,
         })

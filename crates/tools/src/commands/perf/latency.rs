@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use clap::Args;
 use client::{ClientError, Cluster, Consumer, NewTopic, Producer, ProducerRecord, Start};
+use config::keys::client::*;
 use host::OsRandom;
 use protocol::ErrorCode;
 use protocol::records::Header;
@@ -99,11 +100,11 @@ async fn measure(args: &LatencyArgs) -> Result<(), Failure> {
 /// Creates a producer that sends immediately, and a consumer at the end of the topic.
 async fn clients(args: &LatencyArgs) -> Result<(Producer, Consumer), Failure> {
     let mut settings = Settings::read(args.command_config.as_deref(), &[])?;
-    settings.flag("acks", Some(&args.producer_acks), None);
-    settings.flag("linger.ms", Some(0), None);
-    settings.flag("fetch.max.wait.ms", Some(0), None);
+    settings.flag(ACKS, Some(&args.producer_acks), None);
+    settings.flag(LINGER_MS, Some(0), None);
+    settings.flag(FETCH_MAX_WAIT_MS, Some(0), None);
     check_no_transactions(&settings, &args.topic)?;
-    let options = settings.client("yeoul-e2e-latency", "default.api.timeout.ms")?;
+    let options = settings.client("yeoul-e2e-latency", DEFAULT_API_TIMEOUT_MS)?;
     let mut cluster = connect(&args.bootstrap_server, options).await?;
     let partitions = partitions(&mut cluster, args).await?;
     let places = (0..partitions).map(|partition| (args.topic.clone(), partition, Start::Latest)).collect();

@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use clap::Args;
 use client::{ClientOptions, DeliveryResult, ProducerOptions, ProducerRecord, Receipt};
+use config::keys::client::{BOOTSTRAP_SERVERS, MAX_BLOCK_MS, TRANSACTIONAL_ID};
 use host::{OsRandom, Random};
 use tokio::time::{Instant, sleep_until};
 
@@ -161,7 +162,7 @@ impl ProducerPerfArgs {
         let pairs = [&self.command_property[..], &self.producer_props].concat();
         let file = self.command_config.as_deref().or(self.producer_config.as_deref());
         let mut settings = Settings::read(file, &pairs)?;
-        settings.flag("transactional.id", self.transactional_id.as_ref(), None);
+        settings.flag(TRANSACTIONAL_ID, self.transactional_id.as_ref(), None);
         Ok(Plan {
             form: self.form,
             transactions: self.transactions(&mut settings)?,
@@ -172,7 +173,7 @@ impl ProducerPerfArgs {
             warmup: u64::try_from(self.warmup_records).unwrap_or(0),
             throughput: self.throughput,
             interval: Duration::from_millis(self.reporting_interval.unsigned_abs()),
-            client: settings.client("perf-producer-client", "max.block.ms")?,
+            client: settings.client("perf-producer-client", MAX_BLOCK_MS)?,
             producer: producer_options(&settings)?,
         })
     }
@@ -181,7 +182,7 @@ impl ProducerPerfArgs {
     fn transactions(&self, settings: &mut Settings) -> Result<Option<Transactions>, Failure> {
         if self.transaction_duration_ms.is_some() {
             let id = format!("{TRANSACTIONAL_ID_PREFIX}{:016x}", OsRandom.next_u64());
-            settings.flag("transactional.id", None::<String>, Some(&id));
+            settings.flag(TRANSACTIONAL_ID, None::<String>, Some(&id));
         }
         let duration = self.transaction_duration_ms.map_or(TRANSACTION_DURATION_MS, i64::unsigned_abs);
         let duration = Duration::from_millis(duration);
@@ -191,7 +192,7 @@ impl ProducerPerfArgs {
 
     /// Returns the bootstrap servers from the flag or the settings.
     fn servers(&self, settings: &Settings) -> Result<Vec<String>, Failure> {
-        match settings.text("bootstrap.servers") {
+        match settings.text(BOOTSTRAP_SERVERS) {
             Some(list) if self.bootstrap_server.is_empty() => Ok(vec![list.to_owned()]),
             None if self.bootstrap_server.is_empty() && !is_called_as_script() => Ok(vec![DEFAULT_BROKER.to_owned()]),
             None if self.bootstrap_server.is_empty() => Err(Failure::Usage(

@@ -8,6 +8,7 @@ use std::time::Duration;
 use chrono::{DateTime, FixedOffset, Local};
 use clap::Args;
 use client::{AcknowledgeType, ClientOptions, ConsumerRecord, ShareConsumer};
+use config::keys::client::{DEFAULT_API_TIMEOUT_MS, FETCH_MAX_BYTES};
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -65,7 +66,7 @@ pub fn run(args: &ShareConsumerPerfArgs) -> Result<(), Failure> {
         return Err(Failure::Usage("--threads must be at least 1".to_owned()));
     }
     let mut settings = args.flags.settings()?;
-    settings.flag("fetch.max.bytes", Some(args.fetch_size), None);
+    settings.flag(FETCH_MAX_BYTES, Some(args.fetch_size), None);
     block_on(measure(args, &settings))
 }
 
@@ -171,7 +172,7 @@ struct Member {
 impl Member {
     async fn join(args: &ShareConsumerPerfArgs, settings: &Settings, number: u16) -> Result<Member, Failure> {
         let (options, share) = share_options(settings, args.group.clone())?;
-        let client = settings.client("perf-share-consumer-client", "default.api.timeout.ms")?;
+        let client = settings.client("perf-share-consumer-client", DEFAULT_API_TIMEOUT_MS)?;
         let client_id =
             if args.threads == 1 { client.client_id.clone() } else { format!("{}-{number}", client.client_id) };
         let client = ClientOptions { client_id: client_id.clone(), ..client };

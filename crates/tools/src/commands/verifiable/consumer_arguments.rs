@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use client::{Assignor, ClientOptions, ConsumerOptions, GroupOptions, Start};
+use config::keys::client::*;
 
 use crate::commands::HELP;
 use crate::connection::Settings;
@@ -80,17 +81,17 @@ impl VerifiableConsumerArgs {
     /// Combines the arguments and the file.
     pub fn plan(self) -> Result<Plan, Failure> {
         let mut settings = Settings::read(self.command_config.as_deref(), &[])?;
-        settings.flag("session.timeout.ms", self.session_timeout, None);
-        settings.flag("group.instance.id", self.group_instance_id.as_ref(), None);
+        settings.flag(SESSION_TIMEOUT_MS, self.session_timeout, None);
+        settings.flag(GROUP_INSTANCE_ID, self.group_instance_id.as_ref(), None);
         let is_classic = self.group_protocol == "classic";
-        settings.flag("group.protocol", Some(&self.group_protocol), None);
-        settings.flag("group.remote.assignor", self.group_remote_assignor.filter(|_| !is_classic), None);
-        settings.flag("partition.assignment.strategy", is_classic.then_some(self.assignment_strategy), None);
-        settings.flag("enable.auto.commit", Some(self.enable_autocommit), None);
-        settings.flag("auto.offset.reset", Some(self.reset_policy), None);
+        settings.flag(GROUP_PROTOCOL, Some(&self.group_protocol), None);
+        settings.flag(GROUP_REMOTE_ASSIGNOR, self.group_remote_assignor.filter(|_| !is_classic), None);
+        settings.flag(PARTITION_ASSIGNMENT_STRATEGY, is_classic.then_some(self.assignment_strategy), None);
+        settings.flag(ENABLE_AUTO_COMMIT, Some(self.enable_autocommit), None);
+        settings.flag(AUTO_OFFSET_RESET, Some(self.reset_policy), None);
         let reset = reset_policy(&settings)?.unwrap_or(Start::Earliest);
         Ok(Plan {
-            client: settings.client("yeoul-verifiable-consumer", "default.api.timeout.ms")?,
+            client: settings.client("yeoul-verifiable-consumer", DEFAULT_API_TIMEOUT_MS)?,
             consumer: consumer_options(&settings, reset)?,
             group: group_options(&settings, self.group_id)?,
             max_messages: u64::try_from(self.max_messages).ok(),

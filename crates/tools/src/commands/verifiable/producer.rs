@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use clap::Args;
 use client::{ClientOptions, Delivery, DeliveryResult, Producer, ProducerOptions, ProducerRecord, Receipt};
+use config::keys::client::*;
 use serde::Serialize;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
@@ -88,14 +89,14 @@ struct Totals {
 /// Produces until the maximum number of records or a stop signal.
 pub fn run(args: VerifiableProducerArgs) -> Result<(), Failure> {
     let mut settings = Settings::read(args.command_config.as_deref(), &[])?;
-    settings.flag("acks", None::<&str>, Some(&args.acks));
+    settings.flag(ACKS, None::<&str>, Some(&args.acks));
     // By default, retries are disabled, so that lost records are visible. Idempotence needs retries.
-    if settings.text("retries").is_none() {
-        settings.flag("retries", Some(0), None);
-        settings.flag("enable.idempotence", None::<bool>, Some("false"));
+    if settings.text(RETRIES).is_none() {
+        settings.flag(RETRIES, Some(0), None);
+        settings.flag(ENABLE_IDEMPOTENCE, None::<bool>, Some("false"));
     }
     check_no_transactions(&settings, &args.topic)?;
-    let client = settings.client("yeoul-verifiable-producer", "max.block.ms")?;
+    let client = settings.client("yeoul-verifiable-producer", MAX_BLOCK_MS)?;
     block_on(produce(args, client, producer_options(&settings)?))
 }
 

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 use client::{AcknowledgeType, ClientOptions, ConsumerOptions, ShareOptions};
+use config::keys::client::DEFAULT_API_TIMEOUT_MS;
 
 use super::acknowledge_pattern::AcknowledgePattern;
 use crate::commands::HELP;
@@ -83,7 +84,7 @@ impl VerifiableShareConsumerArgs {
         let settings = Settings::read(self.command_config.as_deref(), &[])?;
         let (consumer, share) = share_options(&settings, self.group_id)?;
         Ok(Plan {
-            client: settings.client("yeoul-verifiable-share-consumer", "default.api.timeout.ms")?,
+            client: settings.client("yeoul-verifiable-share-consumer", DEFAULT_API_TIMEOUT_MS)?,
             consumer,
             share,
             max_messages: u64::try_from(self.max_messages).ok(),

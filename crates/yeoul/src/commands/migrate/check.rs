@@ -29,6 +29,8 @@ use std::time::Duration;
 use clap::Args;
 use client::ClientOptions;
 use config::Properties;
+use config::keys::broker::*;
+use config::keys::client::{BOOTSTRAP_SERVERS, DEFAULT_API_TIMEOUT_MS, SECURITY_PROTOCOL};
 use server::Secrets;
 use yeoul_tools::HELP;
 use yeoul_tools::connection::{Brokers, CLUSTER, Settings, read_properties, resolve_references};
@@ -47,7 +49,6 @@ const EXAMPLES: &str = "\
   yeoul migrate check --bootstrap-server localhost:9092 --config server.properties
   yeoul migrate check --bootstrap-server localhost:9092 --to apache-kafka --output json";
 
-const TIMEOUT_KEY: &str = "default.api.timeout.ms";
 /// The default time for the retries of a request. A cluster without a quorum must not delay the report for minutes.
 const RETRY_FOR: Duration = Duration::from_secs(20);
 
@@ -113,8 +114,8 @@ fn judge(facts: &Facts, target: Program) -> Findings {
 
 fn client_options(file: Option<&Path>) -> Result<ClientOptions, Failure> {
     let settings = Settings::read(file, &[])?;
-    let options = settings.client("yeoul-admin", TIMEOUT_KEY)?;
-    Ok(ClientOptions { retry_for: settings.millis(TIMEOUT_KEY, RETRY_FOR)?, ..options })
+    let options = settings.client("yeoul-admin", DEFAULT_API_TIMEOUT_MS)?;
+    Ok(ClientOptions { retry_for: settings.millis(DEFAULT_API_TIMEOUT_MS, RETRY_FOR)?, ..options })
 }
 
 fn read_file(path: &Path) -> Result<NodeFile, Failure> {
@@ -135,8 +136,8 @@ fn read_file(path: &Path) -> Result<NodeFile, Failure> {
 /// Some of Kafka's tools read their client settings from `--config`, so operators confuse the flags.
 fn has_only_client_settings(file: &Properties) -> bool {
     let has_any = |keys: &[&str]| keys.iter().any(|key| file.get(key).is_some());
-    has_any(&["security.protocol", "bootstrap.servers"])
-        && !has_any(&["process.roles", "node.id", "broker.id", "listeners"])
+    has_any(&[SECURITY_PROTOCOL.name, BOOTSTRAP_SERVERS.name])
+        && !has_any(&[PROCESS_ROLES.name, NODE_ID.name, BROKER_ID.name, LISTENERS.name])
 }
 
 fn connection_flags(brokers: &Brokers) -> String {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use client::{ClientError, Cluster, TopicPartition};
+use config::keys::topic::{CLEANUP_POLICY, RETENTION_BYTES, RETENTION_MS};
 use plan::{MIB, Workload};
 use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use tokio::time::sleep;
@@ -160,10 +161,10 @@ async fn kept_bytes(cluster: &mut Cluster, survey: &Survey, rates: &Rates) -> Re
 fn final_bytes(settings: &[DescribeConfigsResourceResult], rate: f64, bytes: u64) -> Option<f64> {
     let text = |name: &str| settings.iter().find(|setting| setting.name == name)?.value.as_deref();
     let limit = |name: &str| text(name)?.parse::<f64>().ok().filter(|limit| *limit >= 0.0);
-    if text("cleanup.policy") == Some("compact") {
+    if text(CLEANUP_POLICY.name) == Some("compact") {
         return Some(bytes as f64);
     }
-    [limit("retention.ms").map(|ms| rate * ms / 1000.0), limit("retention.bytes")]
+    [limit(RETENTION_MS.name).map(|ms| rate * ms / 1000.0), limit(RETENTION_BYTES.name)]
         .into_iter()
         .flatten()
         .reduce(f64::min)

@@ -1,5 +1,6 @@
 //! Warnings about listeners that other machines can use without authentication.
 
+use config::keys::broker::{AUTHORIZER_CLASS_NAME, SSL_CLIENT_AUTH};
 use config::{BrokerConfig, HostPort, Listener, SecurityProtocol};
 use server::monitoring::http::configured_address;
 use server::monitoring::inspection::{LoginMode, is_secured};
@@ -18,7 +19,7 @@ fn open_listeners(config: &BrokerConfig) -> Option<String> {
     let open: Vec<&Listener> = config.network.reachable().filter(|listener| !authenticates(config, listener)).collect();
     let is_plaintext = open.iter().all(|listener| listener.protocol == SecurityProtocol::Plaintext);
     let lack = if is_plaintext { "no encryption, no authentication" } else { "no authentication" };
-    let has_authorizer = config.values().text("authorizer.class.name").is_some_and(|name| !name.is_empty());
+    let has_authorizer = !config.get(AUTHORIZER_CLASS_NAME).is_empty();
     let result = if has_authorizer { "has the permissions of User:ANONYMOUS" } else { "may read and change all data" };
     let addresses = open.iter().map(ToString::to_string).reduce(|all, next| format!("{all}, {next}"))?;
     Some(format!(
@@ -28,11 +29,11 @@ fn open_listeners(config: &BrokerConfig) -> Option<String> {
 
 fn authenticates(config: &BrokerConfig, listener: &Listener) -> bool {
     let file = &config.values().file;
-    let own = file.get(&format!("listener.name.{}.ssl.client.auth", listener.name.to_lowercase()));
+    let own = file.get(&format!("listener.name.{}.{SSL_CLIENT_AUTH}", listener.name.to_lowercase()));
     match listener.protocol {
         SecurityProtocol::Plaintext => false,
         SecurityProtocol::Ssl => {
-            own.or(file.get("ssl.client.auth")).is_some_and(|text| text.eq_ignore_ascii_case("required"))
+            own.or(file.text(SSL_CLIENT_AUTH)).is_some_and(|text| text.eq_ignore_ascii_case("required"))
         }
         SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl => true,
     }

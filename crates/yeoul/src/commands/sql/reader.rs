@@ -10,6 +10,7 @@ use client::{
     ByPartition, ClientError, Cluster, Consumer, ConsumerOptions, ConsumerRecord, FoundOffset, OffsetSpec, Start,
     TopicPartition,
 };
+use config::keys::client::DEFAULT_API_TIMEOUT_MS;
 use protocol::messages::metadata_response::MetadataResponseTopic;
 use sql::rows::{Record, Rows};
 use sql::scratch::{self, Scratch, ScratchFile};
@@ -114,7 +115,7 @@ impl<'a> Reader<'a> {
             wait_max: FETCH_WAIT_MAX,
             ..consumer_options(&settings, Start::Fail)?
         };
-        let client = settings.client("yeoul-sql", "default.api.timeout.ms")?;
+        let client = settings.client("yeoul-sql", DEFAULT_API_TIMEOUT_MS)?;
         let mut cluster = connect(&brokers.bootstrap_server, client).await?;
         let topics = cluster.topics().await?.into_iter().filter_map(|topic| Some((topic.name.clone()?, topic)));
         Ok(Reader { topics: topics.collect(), cluster, options, scratch })

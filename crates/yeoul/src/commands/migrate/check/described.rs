@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use config::keys::topic::{MAX_MESSAGE_BYTES, MIN_INSYNC_REPLICAS};
 use config::{Kind, Layers, Scope, Setting, Source, parse_value, setting};
 use protocol::messages::describe_configs_response::DescribeConfigsResourceResult as Row;
 
@@ -74,7 +75,7 @@ pub fn resource(scope: Scope, name: String, rows: &[Row]) -> Resource {
         scope,
         name,
         overrides: own.map(|row| (row.name.clone(), row.value.clone().unwrap_or_default())).collect(),
-        min_insync_replicas: effective("min.insync.replicas").and_then(|text| text.parse().ok()),
-        max_message_bytes: effective("max.message.bytes").and_then(|text| text.parse().ok()),
+        min_insync_replicas: effective(MIN_INSYNC_REPLICAS.name).and_then(|text| text.parse().ok()),
+        max_message_bytes: effective(MAX_MESSAGE_BYTES.name).and_then(|text| text.parse().ok()),
     }
 }

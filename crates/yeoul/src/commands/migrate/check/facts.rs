@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Display};
 
 use client::{ClientError, TopicPartition};
+use config::keys::broker::{BROKER_ID, NODE_ID};
 use config::{Layers, Overrides, Properties, Scope};
 use protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use protocol::messages::describe_quorum_response::PartitionData;
@@ -108,7 +109,7 @@ pub struct NodeFile {
 
 impl NodeFile {
     pub fn node_id(&self) -> Option<i32> {
-        self.properties.get("node.id").or_else(|| self.properties.get("broker.id"))?.parse().ok()
+        self.properties.text(NODE_ID).or_else(|| self.properties.text(BROKER_ID))?.parse().ok()
     }
 }
 

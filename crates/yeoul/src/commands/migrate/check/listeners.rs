@@ -1,5 +1,9 @@
 //! The static settings of single listeners.
 
+use std::fmt::Display;
+
+use config::keys::broker::SSL_CLIENT_AUTH;
+use config::keys::{Key, OfBroker};
 use config::{BrokerConfig, Layers, Listener, SecurityProtocol};
 
 /// A listener with the settings of its node.
@@ -25,24 +29,22 @@ impl ListenerSettings<'_> {
 
     /// Whether the listener asks for client certificates. With SASL, only its own setting counts.
     pub fn verifies_clients(&self) -> bool {
-        let is_general = self.own_text("ssl.client.auth").is_none();
-        self.uses_tls()
-            && !(self.uses_sasl() && is_general)
-            && !self.text("ssl.client.auth").eq_ignore_ascii_case("none")
+        let is_general = self.own_text(SSL_CLIENT_AUTH.name).is_none();
+        self.uses_tls() && !(self.uses_sasl() && is_general) && !self.text(SSL_CLIENT_AUTH).eq_ignore_ascii_case("none")
     }
 
     /// Adds the prefix of the listener.
-    pub fn key(&self, name: &str) -> String {
+    pub fn key(&self, name: impl Display) -> String {
         format!("listener.name.{}.{name}", self.listener.name.to_lowercase())
     }
 
-    /// Returns the value with the prefix of the listener.
+    /// Returns the value with the prefix of the listener. The name can start with a SASL mechanism.
     pub fn own_text(&self, name: &str) -> Option<&str> {
         self.layers.file.get(&self.key(name))
     }
 
     /// Returns the effective value, or the empty text.
-    pub fn text(&self, name: &str) -> &str {
-        self.own_text(name).or_else(|| self.layers.text(name)).unwrap_or_default()
+    pub fn text<T>(&self, key: Key<OfBroker, T>) -> &str {
+        self.own_text(key.name).or_else(|| self.layers.text(key)).unwrap_or_default()
     }
 }

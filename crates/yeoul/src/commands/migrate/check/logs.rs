@@ -1,5 +1,6 @@
 //! Rules for the formats of the logs, and for the disk space of the journals.
 
+use config::keys::broker::YEOUL_JOURNAL_BYTES_MAX;
 use protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use yeoul_tools::terminal::units::{counted, size};
 
@@ -20,7 +21,7 @@ pub fn judge(facts: &Facts, findings: &mut Findings) {
         );
     }
     for (id, node) in facts.nodes.iter().filter(|(_, node)| node.program() != Some(Program::Yeoul)) {
-        judge_space(*id, node, facts.layers_of(*id).long("yeoul.journal.bytes.max").unsigned_abs(), findings);
+        judge_space(*id, node, facts.layers_of(*id).get(YEOUL_JOURNAL_BYTES_MAX).unsigned_abs(), findings);
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use config::keys::broker::{SSL_TRUSTSTORE_CERTIFICATES, SSL_TRUSTSTORE_LOCATION};
 use config::{
     BrokerConfig, ConfigError, Layers, Properties, ReplicaSelector, Scope, SecurityProtocol, is_sensitive, setting,
 };
@@ -103,9 +104,7 @@ fn judge_config(subject: &str, config: &BrokerConfig, findings: &mut Findings) {
         );
     }
     for settings in ListenerSettings::all(config).filter(ListenerSettings::verifies_clients) {
-        if settings.text("ssl.truststore.location").is_empty()
-            && settings.text("ssl.truststore.certificates").is_empty()
-        {
+        if settings.text(SSL_TRUSTSTORE_LOCATION).is_empty() && settings.text(SSL_TRUSTSTORE_CERTIFICATES).is_empty() {
             let problem = format!(
                 "listener {} has no trust store, so Yeoul would accept clients of the operating system's authorities instead of Java's",
                 settings.listener.name
@@ -114,7 +113,7 @@ fn judge_config(subject: &str, config: &BrokerConfig, findings: &mut Findings) {
                 Area::Listeners,
                 subject,
                 &problem,
-                &format!("set `{}`", settings.key("ssl.truststore.location")),
+                &format!("set `{}`", settings.key(SSL_TRUSTSTORE_LOCATION)),
             );
         }
     }

@@ -1,5 +1,6 @@
 //! Rules for the settings of topics, groups and client metrics subscriptions in a cluster that moves to Yeoul.
 
+use config::keys::broker::{SOCKET_REQUEST_MAX_BYTES, YEOUL_JOURNAL_BYTES_MAX};
 use config::{Fault, Scope, parse_value, setting, validate_client_metrics};
 
 use super::facts::{Facts, Resource};
@@ -35,8 +36,8 @@ pub fn judge(facts: &Facts, findings: &mut Findings) {
 fn batch_bytes_max(facts: &Facts) -> Option<i64> {
     let limit = |id: &i32| {
         let layers = facts.layers_of(*id);
-        Some(layers.long("yeoul.journal.bytes.max") - JOURNAL_MARGIN_BYTES)
-            .filter(|limit| *limit < layers.long("socket.request.max.bytes"))
+        Some(layers.get(YEOUL_JOURNAL_BYTES_MAX) - JOURNAL_MARGIN_BYTES)
+            .filter(|limit| *limit < layers.long(SOCKET_REQUEST_MAX_BYTES))
     };
     facts.nodes.iter().filter(|(_, node)| node.is_broker).filter_map(|(id, _)| limit(id)).min()
 }

@@ -1,5 +1,6 @@
 //! Rules for the return to Apache Kafka: state that only Yeoul knows, and settings that Apache Kafka reads differently.
 
+use config::keys::broker::*;
 use config::{Overrides, Properties};
 use metadata::METADATA_VERSION;
 
@@ -60,7 +61,7 @@ fn judge_file(subject: &str, file: &Properties, findings: &mut Findings) {
     if !own.is_empty() {
         findings.note(Area::Settings, subject, &format!("Apache Kafka ignores {}", own.join(", ")), "none");
     }
-    if file.get("yeoul.audit.file").is_some_and(|path| !path.is_empty()) {
+    if file.text(YEOUL_AUDIT_FILE).is_some_and(|path| !path.is_empty()) {
         let remedy = "set the logger `kafka.authorizer.logger` to DEBUG";
         findings.warn(
             Area::Settings,
@@ -83,18 +84,21 @@ fn judge_file(subject: &str, file: &Properties, findings: &mut Findings) {
 
 /// Yeoul recognizes a store by its content. Apache Kafka needs its type.
 fn judge_stores(subject: &str, settings: &ListenerSettings<'_>, findings: &mut Findings) {
-    for (store, inline) in [("ssl.keystore", "ssl.keystore.key"), ("ssl.truststore", "ssl.truststore.certificates")] {
-        let (location, type_name) = (settings.text(&format!("{store}.location")), format!("{store}.type"));
+    let stores = [
+        (SSL_KEYSTORE_LOCATION, SSL_KEYSTORE_KEY, SSL_KEYSTORE_TYPE, SSL_KEYSTORE_PASSWORD),
+        (SSL_TRUSTSTORE_LOCATION, SSL_TRUSTSTORE_CERTIFICATES, SSL_TRUSTSTORE_TYPE, SSL_TRUSTSTORE_PASSWORD),
+    ];
+    for (location, inline, type_name, password) in stores {
+        let location = settings.text(location);
         let is_pem = !settings.text(inline).is_empty() || [".pem", ".crt"].iter().any(|end| location.ends_with(end));
-        if is_pem && settings.text(&type_name) != "PEM" {
+        if is_pem && settings.text(type_name) != "PEM" {
             let problem = format!(
                 "Apache Kafka would not start: listener {} has a PEM store, but `{type_name}` is not PEM",
                 settings.listener.name
             );
-            findings.block(Area::Listeners, subject, &problem, &format!("set `{}=PEM`", settings.key(&type_name)));
+            findings.block(Area::Listeners, subject, &problem, &format!("set `{}=PEM`", settings.key(type_name)));
         }
-        let password = format!("{store}.password");
-        if (is_pem || settings.text(&type_name) == "PEM") && !settings.text(&password).is_empty() {
+        if (is_pem || settings.text(type_name) == "PEM") && !settings.text(password).is_empty() {
             let name = &settings.listener.name;
             let problem = format!("Apache Kafka would not start: listener {name} has a PEM store and `{password}`");
             let remedy = "remove the password, or give it the prefixes of the listeners that need it";
@@ -105,9 +109,9 @@ fn judge_stores(subject: &str, settings: &ListenerSettings<'_>, findings: &mut F
 
 fn judge_logins(subject: &str, settings: &ListenerSettings<'_>, findings: &mut Findings) {
     let name = &settings.listener.name;
-    for mechanism in settings.text("sasl.enabled.mechanisms").split(',').map(|name| name.trim().to_lowercase()) {
+    for mechanism in settings.text(SASL_ENABLED_MECHANISMS).split(',').map(|name| name.trim().to_lowercase()) {
         let (handler, jaas) =
-            (format!("{mechanism}.sasl.server.callback.handler.class"), format!("{mechanism}.sasl.jaas.config"));
+            (format!("{mechanism}.{SASL_SERVER_CALLBACK_HANDLER_CLASS}"), format!("{mechanism}.{SASL_JAAS_CONFIG}"));
         if mechanism == "oauthbearer" && settings.own_text(&handler).is_none() {
             let problem = format!("Apache Kafka would accept unsigned OAuth tokens on listener {name}");
             findings.block(
