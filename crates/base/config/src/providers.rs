@@ -6,6 +6,7 @@ use std::io;
 use std::path::{Component, Path};
 
 use crate::error::ConfigError;
+use crate::keys::broker::CONFIG_PROVIDERS;
 use crate::pattern::Pattern;
 use crate::properties::Properties;
 
@@ -56,7 +57,7 @@ impl Resolver<'_> {
     }
 
     fn is_provider(&self, name: &str) -> bool {
-        self.properties.get("config.providers").is_some_and(|names| names.split(',').any(|known| known.trim() == name))
+        self.properties.text(CONFIG_PROVIDERS).is_some_and(|names| names.split(',').any(|known| known.trim() == name))
     }
 
     fn option(&self, provider: &str, name: &str) -> Option<&str> {

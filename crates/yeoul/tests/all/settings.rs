@@ -1,49 +1,44 @@
 //! Checks that the code uses every setting that is marked as supported.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
+use config::keys::broker::{SSL_KEYSTORE_TYPE, SSL_TRUSTSTORE_TYPE};
 use config::{Scope, Setting, setting, settings};
 
-fn crates() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
-}
+/// The files that only store settings in fields. Such a setting is used if other code reads its field.
+const STORING: [&str; 2] = ["base/config/src/broker/sections.rs", "base/config/src/topic.rs"];
+/// The code that applies settings. Tools are left out, because they name settings without applying them.
+const APPLYING: [&str; 9] = [
+    "base/client/src/security",
+    "base/config/src/broker",
+    "base/config/src/providers.rs",
+    "base/tls/src",
+    "rules",
+    "broker/quorum/src",
+    "broker/server/src",
+    "broker/storage/src",
+    "data/lake/src",
+];
 
-/// Collects all Rust files below a directory.
-fn sources(dir: &Path, found: &mut Vec<PathBuf>) {
-    for entry in fs::read_dir(dir).unwrap_or_else(|error| panic!("{}: {error}", dir.display())) {
-        let path = entry.expect("the directory can be read").path();
-        if path.is_dir() {
-            sources(&path, found);
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
-            found.push(path);
-        }
+/// Every value of these settings works without code, because `tls` recognizes the format of a store by its content.
+const STORE_TYPES: [&str; 2] = [SSL_KEYSTORE_TYPE.name, SSL_TRUSTSTORE_TYPE.name];
+
+/// Returns the Rust code at or below a path, without tests and without the files that end with a path in `except`.
+fn code(path: &Path, except: &[&str]) -> String {
+    if ["tests", "tests.rs"].iter().chain(except).any(|end| path.ends_with(end)) {
+        return String::new();
     }
-}
-
-fn text(paths: &[PathBuf]) -> String {
-    let read = |path: &PathBuf| fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
-    paths.iter().map(read).collect()
-}
-
-/// Returns the code that uses settings, without tests.
-fn users() -> String {
-    let mut found = Vec::new();
-    for name in ["tls", "storage", "controller", "coordinator", "quorum", "server", "yeoul", "lake"] {
-        sources(&crates().join(name).join("src"), &mut found);
+    if path.extension().is_some_and(|extension| extension == "rs") {
+        let text = fs::read_to_string(path).expect("the file can be read");
+        return text.split("\nmod tests {").take(1).collect();
     }
-    found.retain(|path| !path.ends_with("tests.rs"));
-    let mut rules = Vec::new();
-    sources(&crates().join("config/src/broker"), &mut rules);
-    rules.retain(|path| !path.ends_with("sections.rs") && !path.ends_with("tests.rs"));
-    found.extend(rules);
-    text(&found)
-}
-
-/// Returns the code that stores settings in fields.
-fn fields() -> String {
-    text(&["broker/sections.rs", "topic.rs"].map(|name| crates().join("config/src").join(name)))
+    if path.is_file() {
+        return String::new();
+    }
+    let entries = fs::read_dir(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+    entries.map(|entry| code(&entry.expect("the directory can be read").path(), except)).collect()
 }
 
 /// Returns the field of each setting. The documentation of the field starts with the setting's key.
@@ -64,21 +59,22 @@ fn field_by_key(code: &str) -> BTreeMap<&str, &str> {
     fields
 }
 
-/// Returns whether the code reads a field with this name.
-fn reads(code: &str, field: &str) -> bool {
-    let ends = |rest: &str| !rest.starts_with(|c: char| c.is_alphanumeric() || c == '_');
-    code.match_indices(&format!(".{field}")).any(|(at, found)| ends(&code[at + found.len()..]))
+fn words(code: &str) -> impl Iterator<Item = &str> {
+    code.split(|c: char| !c.is_alphanumeric() && c != '_')
 }
 
 #[test]
 fn every_supported_setting_is_used() {
-    let (users, fields) = (users(), fields());
+    let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let users = APPLYING.map(|path| code(&crates.join(path), &STORING)).concat();
+    let fields = STORING.map(|path| code(&crates.join(path), &[])).concat();
     let field_by_key = field_by_key(&fields);
     assert!(field_by_key.len() > 50, "{}", field_by_key.len());
-    let quoted = |code: &str, key: &str| code.contains(&format!("\"{key}\""));
+    let named: BTreeSet<&str> = words(&users).collect();
+    let after_dots: BTreeSet<&str> = users.split('.').filter_map(|rest| words(rest).next()).collect();
     let is_used = |row: &&Setting| match field_by_key.get(row.name) {
-        Some(field) => reads(&users, field),
-        None => quoted(&users, row.name),
+        Some(field) => after_dots.contains(field),
+        None => named.contains(&*row.name.to_uppercase().replace('.', "_")),
     };
     let unused: Vec<&str> =
         settings(Scope::Topic).iter().filter(|row| row.supported && !is_used(row)).map(|row| row.name).collect();
@@ -100,6 +96,7 @@ fn every_supported_setting_is_used() {
         .iter()
         .filter(|row| row.supported && !of_topics(row) && !limits_groups(row) && !is_used(row))
         .map(|row| row.name)
+        .filter(|name| !STORE_TYPES.contains(name))
         .collect();
     assert_eq!(unused, [""; 0], "unused settings of brokers");
 }
