@@ -25,8 +25,6 @@ pub struct TopicConfig {
     pub delete_retention_ms: i64,
     /// `file.delete.delay.ms`.
     pub file_delete_delay_ms: i64,
-    /// `flush.messages`.
-    pub flush_messages: i64,
     /// `flush.ms`.
     pub flush_ms: i64,
     /// `follower.replication.throttled.replicas`.
@@ -51,8 +49,6 @@ pub struct TopicConfig {
     pub min_compaction_lag_ms: i64,
     /// `min.insync.replicas`.
     pub min_insync_replicas: i32,
-    /// `preallocate`.
-    pub preallocate: bool,
     /// `retention.bytes` of a partition; `None` for no limit.
     pub retention_bytes: Option<u64>,
     /// `retention.ms`; `None` for no limit.
@@ -109,7 +105,6 @@ impl TopicConfig {
             compression_zstd_level: topic.get(COMPRESSION_ZSTD_LEVEL),
             delete_retention_ms: topic.get(DELETE_RETENTION_MS),
             file_delete_delay_ms: topic.get(FILE_DELETE_DELAY_MS),
-            flush_messages: topic.get(FLUSH_MESSAGES),
             flush_ms: topic.get(FLUSH_MS),
             follower_throttled_replicas: topic.replicas(FOLLOWER_REPLICATION_THROTTLED_REPLICAS),
             index_interval_bytes: topic.size(INDEX_INTERVAL_BYTES),
@@ -122,7 +117,6 @@ impl TopicConfig {
             min_cleanable_dirty_ratio: topic.get(MIN_CLEANABLE_DIRTY_RATIO),
             min_compaction_lag_ms: topic.get(MIN_COMPACTION_LAG_MS),
             min_insync_replicas: topic.get(MIN_INSYNC_REPLICAS),
-            preallocate: topic.get(PREALLOCATE),
             retention_bytes: u64::try_from(topic.get(RETENTION_BYTES)).ok(),
             retention_ms: Some(topic.get(RETENTION_MS)).filter(|ms| *ms >= 0),
             segment_bytes: topic.size(SEGMENT_BYTES),
@@ -266,7 +260,7 @@ mod tests {
         assert_eq!(topic.cleanup_policy, CleanupPolicy { delete: true, compact: false });
         assert_eq!(topic.compression_type, CompressionType::Producer);
         assert_eq!(topic.message_timestamp_type, TimestampType::CreateTime);
-        assert_eq!((topic.flush_messages, topic.flush_ms), (i64::MAX, i64::MAX));
+        assert_eq!(topic.flush_ms, i64::MAX);
         assert!(topic.acks_flush);
     }
 

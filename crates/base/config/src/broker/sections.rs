@@ -106,8 +106,6 @@ pub struct Logs {
     pub retention_check_interval_ms: i64,
     /// `log.initial.task.delay.ms`: delay after startup before retention first runs.
     pub initial_task_delay_ms: i64,
-    /// `num.recovery.threads.per.data.dir`.
-    pub recovery_threads: usize,
     /// `producer.id.expiration.ms`: time for which the sequence numbers of an idle producer are kept.
     pub producer_id_expiration_ms: i32,
     /// `producer.id.expiration.check.interval.ms`: interval at which expired producers are removed.
@@ -131,7 +129,6 @@ impl Logs {
         Logs {
             retention_check_interval_ms: layers.get(LOG_RETENTION_CHECK_INTERVAL_MS),
             initial_task_delay_ms: layers.get(LOG_INITIAL_TASK_DELAY_MS),
-            recovery_threads: layers.size(NUM_RECOVERY_THREADS_PER_DATA_DIR),
             producer_id_expiration_ms: layers.get(PRODUCER_ID_EXPIRATION_MS),
             producer_id_expiration_check_interval_ms: layers.get(PRODUCER_ID_EXPIRATION_CHECK_INTERVAL_MS),
             cordoned_dirs: layers.get(CORDONED_LOG_DIRS),
