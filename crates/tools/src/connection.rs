@@ -187,11 +187,11 @@ impl Settings {
         bool::from_text(text).ok_or_else(|| self.invalid(key.name, text, "String must be one of: true, false"))
     }
 
-    /// Returns the setting if it is one of these words in any case, or `None` if it is not set.
-    pub(crate) fn one_of(&self, key: Key<OfClient, String>, words: &[&str]) -> Result<Option<&str>, Failure> {
+    /// Returns the word that equals the setting in any case, or `None` if the setting is not set.
+    pub(crate) fn one_of<'a>(&self, key: Key<OfClient, String>, words: &[&'a str]) -> Result<Option<&'a str>, Failure> {
         let Some(text) = self.text(key) else { return Ok(None) };
-        if words.iter().any(|word| word.eq_ignore_ascii_case(text)) {
-            return Ok(Some(text));
+        if let Some(word) = words.iter().find(|word| word.eq_ignore_ascii_case(text)) {
+            return Ok(Some(word));
         }
         Err(self.invalid(key.name, text, &format!("String must be one of: {}", words.join(", "))))
     }
@@ -207,8 +207,8 @@ impl Settings {
     /// Returns the compression of batches.
     pub(crate) fn compression(&self) -> Result<Compression, Failure> {
         let names = Compression::ALL.map(Compression::name);
-        let name = self.one_of(COMPRESSION_TYPE, &names)?.unwrap_or("none").to_lowercase();
-        Ok(Compression::from_name(&name).unwrap_or_default())
+        let name = self.one_of(COMPRESSION_TYPE, &names)?;
+        Ok(name.and_then(Compression::from_name).unwrap_or_default())
     }
 
     /// Returns the settings of an exponential backoff. The maximum is at least the initial backoff.
@@ -398,6 +398,12 @@ mod tests {
         assert_eq!(result, Err(Failure::Failed(words.to_owned())));
         assert!(settings.millis(LINGER_MS, Duration::ZERO).is_err());
         assert_eq!(settings.compression(), Ok(Compression::Gzip));
+    }
+
+    #[test]
+    fn the_case_of_a_word_does_not_change_its_meaning() {
+        let settings = settings(&["isolation.level=READ_COMMITTED"]).unwrap();
+        assert_eq!(settings.one_of(ISOLATION_LEVEL, &["read_committed"]), Ok(Some("read_committed")));
     }
 
     #[test]

@@ -35,7 +35,7 @@ pub fn consumer_options(settings: &Settings, reset: Start) -> Result<ConsumerOpt
     let levels = ["read_committed", "read_uncommitted"];
     let level = settings.one_of(ISOLATION_LEVEL, &levels)?;
     Ok(ConsumerOptions {
-        read_committed: level.is_some_and(|level| level.eq_ignore_ascii_case("read_committed")),
+        read_committed: level == Some("read_committed"),
         wait_max: settings.millis(FETCH_MAX_WAIT_MS, default.wait_max)?,
         fetch_bytes_max: settings.number(FETCH_MAX_BYTES, default.fetch_bytes_max)?,
         partition_bytes_max: settings.number(MAX_PARTITION_FETCH_BYTES, default.partition_bytes_max)?,
@@ -139,9 +139,9 @@ pub fn share_options(settings: &Settings, id: String) -> Result<(ConsumerOptions
     }
     let GroupOptions { group_id, poll_interval_max, .. } = group_options(settings, id)?;
     let mode = settings.one_of(SHARE_ACQUIRE_MODE, &["batch_optimized", "record_limit"])?;
-    let acquire_mode = match mode.is_some_and(|mode| mode.eq_ignore_ascii_case("record_limit")) {
-        true => AcquireMode::RecordLimit,
-        false => AcquireMode::BatchOptimized,
+    let acquire_mode = match mode {
+        Some("record_limit") => AcquireMode::RecordLimit,
+        _ => AcquireMode::BatchOptimized,
     };
     let share = ShareOptions { group_id, member_id: random_uuid(&OsRandom), acquire_mode, poll_interval_max };
     Ok((consumer_options(settings, Start::Latest)?, share))
