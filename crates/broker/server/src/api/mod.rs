@@ -139,7 +139,8 @@ pub(crate) struct Row {
 }
 
 /// All supported APIs, ordered by API key.
-const ROWS: &[Row] = &[
+// With a `const`, each crate that sends a request through `inspect` would compile all handlers again.
+static ROWS: &[Row] = &[
     Row::new::<ProduceRequest>(produce::start),
     row::<FetchRequest>(),
     Row::new::<FetchRequest>(metadata_quorum::start_fetch).only_on_controllers(),

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use config::keys::broker::YEOUL_LOGIN_TIMEOUT_MS;
 use config::{BrokerConfig, Listener, SecurityProtocol};
+use futures::future::BoxFuture;
 use host::Host;
 use net::{Budget, Sockets};
 use storage::{Cleaner, DestageMode, LogDir};
@@ -47,7 +48,17 @@ impl Server {
     /// # Errors
     /// The first step that fails: the security settings, the log directories, a listener, the metadata log or the registration. A port
     /// conflict leaves the logs untouched.
-    pub async fn start(
+    pub fn start(
+        host: Host,
+        sockets: Arc<dyn Sockets>,
+        config: BrokerConfig,
+        options: ServerOptions,
+    ) -> BoxFuture<'static, Result<Server, StartError>> {
+        // Rust compiles an `async fn` and the tasks that it spawns in each crate that awaits it, with that crate's optimization level.
+        Box::pin(Server::start_node(host, sockets, config, options))
+    }
+
+    async fn start_node(
         host: Host,
         sockets: Arc<dyn Sockets>,
         config: BrokerConfig,
