@@ -53,7 +53,8 @@ impl Crate {
         let (folder, name) = match directory.iter().map(|part| part.to_str()).collect::<Option<Vec<_>>>()?[..] {
             [name] => (name, name),
             [folder, name] => (folder, name),
-            _ => return None,
+            ["base", "sim", "macros"] => return None,
+            _ => panic!("{} is too deep for the table of crates", directory.display()),
         };
         let names = |of_tests| package.dependencies.iter().filter(move |used| used.is_of_tests() == of_tests);
         let [uses, tests_use] = [false, true].map(|of_tests| names(of_tests).map(Dependency::short_name).collect());

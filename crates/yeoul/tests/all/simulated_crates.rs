@@ -35,7 +35,7 @@ fn sources(folder: &Path) -> Vec<PathBuf> {
 /// Returns the lines of a file before its tests, and writes grouped imports such as `std::time::{Duration, Instant}` as single ones.
 fn lines(path: &Path) -> Vec<String> {
     let text = fs::read_to_string(path).expect("a source file is text");
-    let code = text.split("#[cfg(test)]").next().unwrap_or_default();
+    let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
     code.lines().flat_map(imports).collect()
 }
 

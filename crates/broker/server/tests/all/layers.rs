@@ -192,7 +192,8 @@ fn coordinators_do_not_use_the_apis() {
     // `monitoring` and `lifecycle` use `api`, and could pass it on.
     assert_uses_only("coordinators", &[&LAYERS[..], &["coordinators", "Broker"]].concat());
     for source in sources_in(Path::new("coordinators")) {
-        assert!(!source.contains(&["broker", ".", "api"]), "{} uses the state of the APIs", source.path.display());
+        let uses: [&[&str]; 3] = [&["broker", ".", "api"], &[".", "monitoring"], &["let", "Broker"]];
+        assert_eq!(uses.iter().find(|tokens| source.contains(tokens)), None, "{}", source.path.display());
     }
     assert!(
         !sources_in(Path::new("api")).iter().any(|source| source.names_after(&["impl"]).any(|name| name == "Broker"))
