@@ -5,10 +5,11 @@ import json
 import re
 import struct
 import tempfile
+from concurrent.futures import ThreadPoolExecutor
 
 from tests.harness.batch import batch, record, uvarint
 from tests.harness.checks import check
-from tests.harness.clusters import BROKER, CONTROLLER, Cluster
+from tests.harness.clusters import BROKER, COMBINED, CONTROLLER, Cluster
 from tests.harness.wire import Closed, framed, read_answer, whole_request
 from tests.operations.console.changes import TOPIC, alter, commit, expect_once, fetch_metadata_log, listed
 from tests.operations.console.web import Browser, add_console, basic, wait_for_console
@@ -115,6 +116,28 @@ def a_silent_broker_is_named(cluster):
     cluster.until(lambda: listed(cluster[2])["silent_brokers"] == [], "all brokers answer again")
 
 
+def a_new_leader_does_not_receive_a_message_again(home):
+    cluster = Cluster(home, (COMBINED, BROKER, BROKER), ["yeoul"] * 3, {"broker.session.timeout.ms": 60_000})
+    node, topics = add_console(cluster[1]), [{"topic": "once", "partitions": [0]}]
+
+    def bytes_on_broker_2():
+        (result,) = cluster[2].ask("DescribeLogDirs", 4, {"topics": topics})["results"]
+        return sum(partition["partition_size"] for topic in result["topics"] for partition in topic["partitions"])
+    with cluster, ThreadPoolExecutor() as pool:
+        wait_for_console(node)
+        cluster.create_topic("once", [[1, 2, 3]])
+        cluster.reassign("once", {0: [2, 1, 3]})
+        cluster.partition("once", leader=1, isr={1, 2, 3})
+        cluster[3].pause()
+        answer = pool.submit(Browser(node).request, "POST", "/api/v1/topics/once/messages", '{"value": "paid"}', {"Content-Type": "application/json"})
+        cluster.until(bytes_on_broker_2, "broker 2 has the message")
+        node.ask("ElectLeaders", 2, {"topic_partitions": topics, "timeout_ms": 30_000})
+        cluster[3].resume()
+        check("the topic can have it" in json.dumps(answer.result().json()), f"the console answers {answer.result().json()}")
+        count = cluster.until(lambda: json.dumps(Browser(node).api("/topics/once/messages")).count('"paid"'), "the message is committed")
+        check(count == 1, f"the topic has the message {count} times")
+
+
 def apache_kafka_receives_no_private_request(home):
     cluster = Cluster(home, ("broker,controller", BROKER), ("yeoul", "apache-kafka"))
     node = add_console(cluster[1])
@@ -142,4 +165,5 @@ def run(suite):
                 wait_for_console(node)
             for action in checks:
                 suite.step(f"cluster: {action.__name__.replace('_', ' ')}", action, cluster)
+        suite.step("cluster: a new leader does not receive a message again", a_new_leader_does_not_receive_a_message_again, f"{home}/once")
         suite.nightly_step("cluster: Apache Kafka receives no private request", apache_kafka_receives_no_private_request, f"{home}/mixed")

@@ -120,7 +120,7 @@ impl TransactionalProducer {
     /// # Errors
     /// - [`TransactionError::Abortable`]: a record failed or the coordinator refused. Call [`abort`](TransactionalProducer::abort).
     /// - [`TransactionError::Unknown`]: the transaction may be committed. Call this again, because an abort is no longer allowed.
-    /// - [`TransactionError::Fatal`]: close the producer.
+    /// - [`TransactionError::Fatal`]: close the producer. The transaction may be committed, if an earlier response was lost.
     /// - [`TransactionError::InvalidState`]: no transaction has begun, or an abort has not ended.
     pub async fn commit(&mut self) -> Result<(), TransactionError> {
         self.producer.flush().await;
@@ -254,7 +254,7 @@ impl SharedTransaction {
         transaction.error(refusal)
     }
 
-    /// Like [`fail`](Enlisted::fail), for errors at the end of a transaction. After a retriable error the result is unknown.
+    /// Like [`fail`](SharedTransaction::fail), for errors at the end of a transaction. After a retriable error the result is unknown.
     fn fail_to_end(&self, error: &ClientError) -> TransactionError {
         match error.is_retriable() {
             true => self.locked().error(TransactionRefusal::of(error)),

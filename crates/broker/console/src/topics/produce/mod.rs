@@ -156,6 +156,15 @@ fn choose_partition(cx: &Context, topic: &Topic, requested: Option<i32>, draft: 
     check_partition(cx, topic, requested.or_else(by_key).unwrap_or_else(any))
 }
 
+/// The errors that a leader can return when it has already appended the batch.
+const ERRORS_AFTER_APPEND: [ErrorCode; 5] = [
+    ErrorCode::RequestTimedOut,
+    ErrorCode::NotEnoughReplicasAfterAppend,
+    ErrorCode::NotLeaderOrFollower,
+    ErrorCode::KafkaStorageError,
+    ErrorCode::UnknownServerError,
+];
+
 /// Returns the offset of the new message.
 async fn produce(cx: &Context, topic: &Topic, index: i32, draft: &Draft) -> Result<i64> {
     let mut failures = Failures::new();
@@ -168,12 +177,11 @@ async fn produce(cx: &Context, topic: &Topic, index: i32, draft: &Draft) -> Resu
     let partition_data = vec![PartitionProduceData { index, records: batch.into() }];
     let topic_data = vec![TopicProduceData { name: topic.name.to_string(), partition_data, ..Default::default() }];
     let request = ProduceRequest { acks: ACKS_ALL, timeout_ms: CHANGE_TIMEOUT_MS, topic_data, ..Default::default() };
-    let response = cx.inspector().send_to_leader(cx.viewer(), &topic.name, index, &request).await;
+    let response = cx.inspector().produce(cx.viewer(), &topic.name, index, &request).await;
     let topics = response.map_err(|error| unanswered(cx, error))?.responses;
     let result = only(cx, topics.into_iter().flat_map(|topic| topic.partition_responses))?;
-    let uncertain = [ErrorCode::RequestTimedOut, ErrorCode::NotEnoughReplicasAfterAppend].map(ErrorCode::code);
     let outcome = match result.error_code {
-        code if uncertain.contains(&code) => {
+        code if ERRORS_AFTER_APPEND.contains(&ErrorCode::from(code)) => {
             t!(cx, "The replicas did not confirm the message, but the topic can have it.")
         }
         _ => t!(cx, "The message was not produced."),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use protocol::messages::FindCoordinatorRequest;
+use protocol::messages::{FindCoordinatorRequest, ProduceRequest, ProduceResponse};
 use protocol::{ApiKey, ErrorCode, Request};
 use thiserror::Error;
 use tokio::time::sleep;
@@ -22,14 +22,6 @@ pub const CLIENT_ID: &str = "yeoul-console";
 const TIMEOUT: Duration = Duration::from_secs(15);
 /// The pauses before further attempts, in milliseconds.
 const RETRY_PAUSES_MS: [u64; 6] = [10, 40, 150, 300, 500, 1000];
-/// The errors of a broker that does not lead the partition yet, or no longer.
-const LEADER_ERRORS: [ErrorCode; 5] = [
-    ErrorCode::NotLeaderOrFollower,
-    ErrorCode::LeaderNotAvailable,
-    ErrorCode::OffsetNotAvailable,
-    ErrorCode::UnknownTopicOrPartition,
-    ErrorCode::UnknownLeaderEpoch,
-];
 const COORDINATOR_ERRORS: [ErrorCode; 3] =
     [ErrorCode::NotCoordinator, ErrorCode::CoordinatorLoadInProgress, ErrorCode::CoordinatorNotAvailable];
 
@@ -45,7 +37,7 @@ pub enum SendError {
     /// The group's partition of `__consumer_offsets` is offline, or the topic cannot be created yet.
     #[error("the group has no coordinator")]
     NoCoordinator,
-    /// The broker is down, too slow, or Apache Kafka. The request may have taken effect.
+    /// The broker is down, too slow, or Apache Kafka, or its response is invalid. The request may have taken effect.
     #[error("broker {node_id} did not answer")]
     Unanswered {
         /// The broker.
@@ -69,7 +61,7 @@ impl Inspector {
     ///
     /// # Errors
     /// [`SendError::NotServing`] before it sends anything. After [`SendError::Unanswered`], the request may have taken effect.
-    /// [`SendError::Rejected`] if the broker does not accept the request, or its response is invalid. Error codes are in the response.
+    /// [`SendError::Rejected`] if the broker does not accept the request. Error codes are in the response.
     pub async fn send<R: Request>(&self, viewer: &Viewer, node_id: i32, request: &R) -> Result<R::Response, SendError> {
         self.send_within(viewer, node_id, request, TIMEOUT).await
     }
@@ -86,26 +78,28 @@ impl Inspector {
         time_limit: Duration,
     ) -> Result<R::Response, SendError> {
         let broker = self.broker().ok_or(SendError::NotServing)?;
-        let (version, invalid) = (version_of::<R>(), |reason| SendError::Rejected { node_id, reason });
-        let frame = inspect::encode(request, version).map_err(|error| invalid(error.to_string()))?;
+        let version = version_of::<R>();
+        let frame = inspect::encode(request, version)
+            .map_err(|error| SendError::Rejected { node_id, reason: error.to_string() })?;
         let response = exchange(&broker, viewer, node_id, frame, time_limit).await;
         self.sampler().note_request(R::API_KEY);
-        inspect::decode::<R>(response?, version).map_err(|error| invalid(error.to_string()))
+        inspect::decode::<R>(response?, version).map_err(|_| SendError::Unanswered { node_id })
     }
 
-    /// Sends a request to the leader of a partition. Repeats it for up to 2 s while the response reports another leader.
+    /// Sends a request for one partition to its leader. Repeats it for up to 2 s while that broker does not know the partition yet.
     ///
-    /// A Produce request should contain only this partition. For an unknown partition, this broker responds with Kafka's error.
+    /// Other errors are final, because the batch has no producer id. Even `NOT_LEADER_OR_FOLLOWER` can follow an append that the next leader
+    /// keeps. For an unknown partition, this broker responds with Kafka's error.
     ///
     /// # Errors
-    /// [`SendError::NoLeader`] at once if the partition is offline, or those of [`send`](Inspector::send), which it does not retry.
-    pub async fn send_to_leader<R: Request>(
+    /// [`SendError::NoLeader`] if the partition is offline, or those of [`send`](Inspector::send), which it does not retry.
+    pub async fn produce(
         &self,
         viewer: &Viewer,
         topic: &str,
         partition: i32,
-        request: &R,
-    ) -> Result<R::Response, SendError> {
+        request: &ProduceRequest,
+    ) -> Result<ProduceResponse, SendError> {
         let mut pauses = RETRY_PAUSES_MS.into_iter();
         loop {
             let leader = self.image().topics.by_name(topic).and_then(|it| it.partition(partition)).map(|it| it.leader);
@@ -114,7 +108,7 @@ impl Inspector {
                 Some(..0) => return Err(SendError::NoLeader),
                 Some(leader) => self.send(viewer, leader, request).await?,
             };
-            match pauses.next().filter(|_| LEADER_ERRORS.iter().any(|error| has_error(&response, *error))) {
+            match pauses.next().filter(|_| has_error(&response, ErrorCode::UnknownTopicOrPartition)) {
                 Some(pause_ms) => sleep(Duration::from_millis(pause_ms)).await,
                 None => return Ok(response),
             }
