@@ -120,16 +120,16 @@ impl Cleaning<'_> {
         // After a crash, `Log::truncation_loses_keys` must know that the records of this cleaning were committed.
         self.dir.store_high_watermarks()?;
         self.log.persist_recovery_point()?;
-        let pace = |bytes| _ = (self.pace)(bytes);
+        let pace = |bytes| (self.pace)(bytes).is_ok();
         // The proof can find an open transaction in the dirty part.
         if !self.log.prove_producers(&pace)? || self.log.last_stable_offset() < self.dirty_part.first_uncleanable_offset
         {
             return Err(CleanError::Canceled);
         }
         for segment in self.log.segments_from(0) {
-            // A cancellation takes effect between two segments.
-            (self.pace)(0)?;
-            self.log.prove_index(&segment, &pace)?;
+            if !pace(0) || !self.log.prove_index(&segment, &pace)? {
+                return Err(CleanError::Canceled);
+            }
         }
         Ok(())
     }

@@ -6,13 +6,14 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use host::threads::RwLock;
 
-use super::producer_files::stored_marker;
+use super::producer_files::{open_transactions, stored_marker};
 use super::{Log, LogSlice, ReadRequest, SliceData, Writer};
 use crate::files::producer_snapshot::ProducerEntry;
 use crate::files::transaction_index::{AbortedTransaction, collect_aborted, count_below};
+use crate::log_dir::Rebuild;
 use crate::producers::Producers;
 use crate::segment::{MarkerScan, Segment, SegmentError};
-use crate::{ReadError, StorageError};
+use crate::{ReadError, StorageError, TopicPartition};
 
 /// Aborted transactions whose markers are in the tail or above the recovery point, sorted by last offset. Has its own lock, so that
 /// readers do not wait for appends.
@@ -20,11 +21,14 @@ pub(super) struct RecentlyAborted {
     entries: RwLock<Vec<AbortedTransaction>>,
     /// A copy of [`Producers::unproven_below`]. The entries and the last stable offset can be wrong about the records below it.
     unproven_below: AtomicI64,
+    /// The number of offsets that readers have scanned while the producer state was unproven.
+    scanned_offsets: AtomicI64,
 }
 
 impl RecentlyAborted {
     pub(super) fn of(producers: &Producers) -> RecentlyAborted {
-        RecentlyAborted { entries: RwLock::default(), unproven_below: AtomicI64::new(producers.unproven_below) }
+        let unproven_below = AtomicI64::new(producers.unproven_below);
+        RecentlyAborted { entries: RwLock::default(), unproven_below, scanned_offsets: AtomicI64::new(0) }
     }
 
     pub(super) fn unproven_below(&self) -> i64 {
@@ -79,13 +83,17 @@ impl Log {
     pub(super) fn set_producers(&self, writer: &mut Writer, producers: Producers) {
         self.aborted.unproven_below.store(producers.unproven_below, Ordering::Release);
         writer.producers = producers;
+        self.retry_proofs();
         self.update_last_stable_offset(writer);
     }
 
     /// Replaces the open and the recently aborted transactions with those of a scan that has reached the end of the log. The caller
     /// holds `destage`.
     pub(super) fn correct_transactions(&self, writer: &mut Writer, scan: MarkerScan) {
-        if writer.producers.prove(&scan.open()) {
+        let (open, believed) = (scan.open(), writer.producers.to_snapshot());
+        let known = open_transactions(&believed);
+        open_transactions(&open).difference(&known).for_each(|reopened| self.warn_of_reopened(*reopened));
+        if writer.producers.prove(&open) {
             tracing::warn!(log = %self.id, "corrected the open transactions of a producer snapshot, which did not match the log");
         }
         *self.aborted.entries.write() = scan.aborted;
@@ -93,6 +101,16 @@ impl Log {
         // A read that began with the old last stable offset must start again.
         self.segments.count_replacement();
         self.aborted.unproven_below.store(0, Ordering::Release);
+    }
+
+    fn warn_of_reopened(&self, (producer_id, first_offset): (i64, i64)) {
+        let TopicPartition { topic, partition } = self.id.topic_partition();
+        tracing::warn!(
+            log = %self.id, producer_id, first_offset,
+            "a transaction has no marker in the log, although the producer snapshot lacks it. read_committed consumers wait for it. If \
+             its marker was deleted, abort it, which hides its records: yeoul transactions --bootstrap-server HOST:PORT abort \
+             --topic {topic} --partition {partition} --start-offset {first_offset}"
+        );
     }
 
     /// Adds the transactions that end between two offsets to the segment that has just received these batches. Also keeps them in memory,
@@ -117,6 +135,7 @@ impl Log {
     /// The disk failed, or a damaged batch may be the marker of one of these records.
     pub fn aborted_transactions(&self, from: i64, to: i64) -> Result<Vec<AbortedTransaction>, StorageError> {
         let found = self.aborted_between(from, to);
+        // Without damage, an undecided transaction is open, so it is not aborted. Only a read must end before it.
         let Aborted { entries, damage, .. } = found.inspect_err(|error| self.handle_disk_error(error))?;
         damage.map_or(Ok(entries), Err)
     }
@@ -126,10 +145,9 @@ impl Log {
         let recent = self.aborted.overlapping(from, to);
         let scan = || self.in_unchanged_segments(|| self.find_in_markers(from, to));
         if from.max(0) < self.aborted.unproven_below() {
-            self.queue_producer_proof();
             return scan();
         }
-        if !self.is_cold(from) {
+        if !self.is_below_tail(from) {
             return Ok(Aborted { entries: recent, ..Aborted::default() });
         }
         let mut found = match self.in_segments(|| self.find_in_indexes(from, to))? {
@@ -182,9 +200,20 @@ impl Log {
         if damage.is_none() && !is_done(&scan) {
             self.scan_newest(&mut scan, from)?;
         }
+        if self.aborted.unproven_below() > 0 && self.is_worth_a_proof(&scan, from) {
+            self.queue_proof(Rebuild::Proof);
+        }
         scan.aborted.retain(|entry| entry.concerns(from, to));
         let undecided = (damage.is_some() || !is_done(&scan)).then(|| scan.decided_end());
         Ok(Aborted { entries: scan.aborted, undecided, damage })
+    }
+
+    /// Counts the scan of a reader. A proof reads the whole log, so a log without transactions gets one only after its readers have scanned
+    /// as much.
+    fn is_worth_a_proof(&self, scan: &MarkerScan, from: i64) -> bool {
+        let offsets = scan.end_offset().saturating_sub(from.max(0)).max(0);
+        let scanned = self.aborted.scanned_offsets.fetch_add(offsets, Ordering::Relaxed).saturating_add(offsets);
+        scan.has_transactions || scanned >= self.log_end_offset() - self.log_start_offset()
     }
 
     /// Continues a scan of the segments with the batches that they lacked, but not below `from`.
@@ -235,11 +264,15 @@ impl Log {
 
     /// Returns the end offset for consumers with `isolation.level=read_committed`.
     pub fn last_stable_offset(&self) -> i64 {
-        if self.offsets.has_unstable_below(self.aborted.unproven_below()) {
-            // If the transaction exists only in a snapshot, no marker will end it.
-            self.queue_producer_proof();
+        if self.waits_for_proof() {
+            self.queue_proof(Rebuild::UrgentProof);
         }
         self.offsets.last_stable()
+    }
+
+    /// Returns whether an unproven transaction holds back the last stable offset. If it exists only in a snapshot, no marker will end it.
+    pub(crate) fn waits_for_proof(&self) -> bool {
+        self.offsets.has_unstable_below(self.aborted.unproven_below())
     }
 
     /// Releases the transactions whose markers are below the high watermark.

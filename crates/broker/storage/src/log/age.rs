@@ -67,7 +67,7 @@ impl Log {
     /// A broker with thousands of quiet logs would run out of file descriptors if each lookup kept its file open.
     /// Even an open file costs a further descriptor, for direct I/O.
     fn batch_at(&self, offset: i64) -> Option<SliceData> {
-        let segment = self.is_cold(offset).then(|| self.segment_holding(offset)).flatten();
+        let segment = self.is_below_tail(offset).then(|| self.segment_holding(offset)).flatten();
         let unused = segment.filter(|segment| !segment.has_open_file() || self.is_flushed());
         let read =
             self.read(ReadRequest { offset, max_bytes: 1, min_one_batch: true, up_to: ReadLimit::HighWatermark });

@@ -17,6 +17,10 @@ pub(super) struct Backlog {
     pub(super) checkpoint: Queued,
     /// The watchers will be called soon.
     pub(super) announcement: Queued,
+    /// A scan will prove the producer state for readers. Stays set if a damaged batch prevents that.
+    pub(super) proof: Queued,
+    /// The same for the last stable offset.
+    pub(super) urgent_proof: Queued,
 }
 
 impl Backlog {

@@ -46,8 +46,8 @@ pub(super) struct DestageState {
     pub(super) has_failed_write: bool,
     /// Offsets of the last two producer snapshots that do not belong to a segment.
     pub(super) kept_snapshots: [Option<i64>; 2],
-    /// Number of truncations.
-    pub(super) truncation_count: u64,
+    /// Rises whenever the segments lose their last batches: in a truncation, and also after a failed flush.
+    pub(super) segment_cuts: u64,
 }
 
 /// Writes batches to segment files. All logs share its buffer.

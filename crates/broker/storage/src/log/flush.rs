@@ -35,11 +35,11 @@ impl Log {
         self.checkpoint_producers()?;
         let mut state = self.destage.lock();
         while !self.is_deleted() {
-            let truncation_count = state.truncation_count;
+            let segment_cuts = state.segment_cuts;
             let sizes: Vec<_> = state.unsynced.iter().map(|segment| (segment.clone(), segment.size())).collect();
             let recovery_point = self.flush_segments(&mut state)?;
             // The kernel reports a lost write only once, perhaps to a thread that has flushed while the lock was released.
-            if state.truncation_count == truncation_count && !state.must_rewind {
+            if state.segment_cuts == segment_cuts && !state.must_rewind {
                 self.advance_recovery_point(&mut state, recovery_point)?;
                 // Segment writers must not wait for the eviction.
                 drop(state);

@@ -299,8 +299,12 @@ impl Log {
         self.context.work.disk_may_have_space();
     }
 
-    /// Returns whether a read at this offset can block on disk I/O.
+    /// Returns whether a read at this offset can block on disk I/O, for its batches or for their aborted transactions.
     pub fn is_cold(&self, offset: i64) -> bool {
+        self.is_below_tail(offset) || offset < self.aborted.unproven_below()
+    }
+
+    pub(crate) fn is_below_tail(&self, offset: i64) -> bool {
         offset < self.tail.read().start_offset()
     }
 

@@ -1,5 +1,6 @@
 //! Writes producer snapshots of a log, and restores the producer state from them.
 
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use crate::StorageError;
 use crate::files::producer_snapshot::{self, ProducerEntry};
 use crate::files::{names, store_whole};
 use crate::producers::Producers;
-use crate::segment::{PartitionDir, Segment};
+use crate::segment::{PartitionDir, Segment, SegmentError};
 
 /// The default of Kafka's `producer.id.expiration.ms`.
 const EXPIRATION_MS: i64 = 24 * 60 * 60 * 1000;
@@ -136,6 +137,19 @@ impl Log {
         Ok(())
     }
 
+    /// Stamps the snapshot at the start of a segment if a scan has found the same open transactions. After a restart, the next scan
+    /// begins there. The caller holds `destage`.
+    pub(super) fn stamp_snapshot(&self, offset: i64, open: &[ProducerEntry]) {
+        let dir = &self.partition_dir;
+        let (Some(stamp), Some((entries, false))) = (dir.snapshot_stamp(), dir.load_snapshot(offset)) else { return };
+        let segments = self.segments.read().clone();
+        if open_transactions(&entries) == open_transactions(open) && !is_foreign(&entries, offset, &segments) {
+            // A failure only costs a longer scan.
+            let _ =
+                store_whole(&*dir.disk, &snapshot_path(dir, offset), &producer_snapshot::encode(entries, Some(stamp)));
+        }
+    }
+
     fn snapshots_in_dir(&self) -> Result<Vec<i64>, StorageError> {
         let entries = self.partition_dir.disk.list(&self.partition_dir.path);
         let entries = entries.map_err(|source| StorageError::io(&self.partition_dir.path, source))?;
@@ -233,18 +247,42 @@ pub(super) fn newest_snapshot(
             return None;
         }
         let mut producers = Producers::from_snapshot(&entries, now_ms, EXPIRATION_MS);
-        producers.unproven_below = if is_stamped { 0 } else { *offset };
+        let is_outdated = |entry: &ProducerEntry| {
+            entry.current_txn_first_offset >= 0 && has_first_batch(entry, &segments()) == Some(false)
+        };
+        producers.unproven_below = if is_stamped && !entries.iter().any(is_outdated) { 0 } else { *offset };
         Some((*offset, producers))
     })
 }
 
-/// Returns whether a snapshot names an offset after its own, or a batch of another producer as its newest one. The sequence numbers of
+/// Returns the producer ids and first offsets of the open transactions.
+pub(super) fn open_transactions(entries: &[ProducerEntry]) -> BTreeSet<(i64, i64)> {
+    let all = entries.iter().map(|entry| (entry.producer_id, entry.current_txn_first_offset));
+    all.filter(|(_, first_offset)| *first_offset >= 0).collect()
+}
+
+/// Returns whether the first batch of an open transaction still exists, or `None` if its segment is deleted or unreadable. If it exists, so
+/// does its marker. Otherwise Apache Kafka may have compacted both away, and kept the snapshot with its stamp.
+pub(super) fn has_first_batch(entry: &ProducerEntry, segments: &[Arc<Segment>]) -> Option<bool> {
+    Some(batch_with(entry.current_txn_first_offset, segments)?.ok()?.is_some())
+}
+
+/// Finds the batch with an offset, unless compaction has removed it. Returns `None` if the offset is below the segments.
+fn batch_with(offset: i64, segments: &[Arc<Segment>]) -> Option<Result<Option<BatchHeader>, SegmentError>> {
+    let segment = segments.iter().rfind(|segment| segment.base_offset() <= offset)?;
+    let located = segment.borrow_file(|| segment.locate(offset, segment.size()));
+    Some(located.map(|located| located.map(|it| it.header).filter(|batch| batch.base_offset <= offset)))
+}
+
+/// Returns whether a snapshot names an offset after its own, or its newest batch differs from that in the log. The sequence numbers of
 /// another partition would reject new batches, or take them for duplicates.
+///
+/// Compaction changes none of the compared fields. A marker with a new epoch leaves its entry without a batch.
 fn is_foreign(entries: &[ProducerEntry], offset: i64, segments: &[Arc<Segment>]) -> bool {
     let names_other_batch = |entry: &ProducerEntry| {
-        let segment = segments.iter().rfind(|segment| segment.base_offset() <= entry.last_offset)?;
-        let batch = segment.borrow_file(|| segment.locate(entry.last_offset, segment.size())).ok()??.header;
-        Some(batch.base_offset <= entry.last_offset && batch.producer_id != entry.producer_id)
+        let batch = batch_with(entry.last_offset, segments)?.ok()??;
+        let named = (entry.producer_id, entry.epoch, entry.last_offset, entry.last_sequence);
+        Some(named != (batch.producer_id, batch.producer_epoch, batch.last_offset(), batch.last_sequence()))
     };
     entries.iter().any(|entry| entry.last_offset.max(entry.current_txn_first_offset) >= offset)
         || entries.iter().max_by_key(|entry| entry.last_offset).and_then(names_other_batch) == Some(true)

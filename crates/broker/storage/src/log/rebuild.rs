@@ -1,5 +1,6 @@
 //! Rebuilds transaction indexes from the batches, and proves the open transactions of the producer state.
 
+use std::cell::Cell;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -7,32 +8,48 @@ use std::sync::atomic::Ordering;
 use host::threads::MutexGuard;
 
 use super::Log;
+use super::backlog::Queued;
 use super::destage::DestageState;
+use super::producer_files::has_first_batch;
 use crate::StorageError;
 use crate::files::names;
 use crate::files::transaction_index::count_below;
+use crate::log_dir::Rebuild;
 use crate::segment::{MarkerScan, OpenTransactions, Segment, SegmentError, Trust};
 
 /// Writes to the active segment wait while a rebuild reads its last bytes.
 const LOCKED_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
-/// Receives the number of bytes that a rebuild has read, and can wait for a rate limit.
-type Pace<'a> = &'a dyn Fn(usize);
+/// Receives the number of bytes that a rebuild has read, and can wait for a rate limit. Returns whether the rebuild may continue.
+type Pace<'a> = &'a dyn Fn(usize) -> bool;
 
 impl Log {
-    /// Lets the thread of the log directory rebuild an index without a proof.
+    /// Lets the thread of the log directory rebuild an index without a proof. If the producer state is unproven, its proof comes first.
     pub(super) fn queue_rebuild(&self, segment: &Arc<Segment>) {
-        if segment.change_trust(&[Trust::Unproven], Trust::Queued) {
-            self.context.rebuilds.add(self.id.topic_partition(), segment);
+        if self.aborted.unproven_below() == 0 && segment.change_trust(&[Trust::Unproven], Trust::Queued) {
+            self.context.rebuilds.add(self.id.topic_partition(), Rebuild::Index(Arc::downgrade(segment)));
         }
     }
 
-    /// Lets the same thread prove the producer state, which it does before any rebuild.
-    pub(super) fn queue_producer_proof(&self) {
-        if let Some(active) = self.segment_holding(i64::MAX) {
-            active.doubt_index();
-            self.queue_rebuild(&active);
+    /// Lets the same thread prove the producer state.
+    pub(super) fn queue_proof(&self, proof: Rebuild) {
+        if self.place_of(&proof).enter() {
+            self.context.rebuilds.add(self.id.topic_partition(), proof);
         }
+    }
+
+    fn place_of(&self, proof: &Rebuild) -> &Queued {
+        if proof.is_urgent() { &self.backlog.urgent_proof } else { &self.backlog.proof }
+    }
+
+    /// Does the work that the log has queued. Blocks on disk I/O.
+    pub(crate) fn rebuild(self: &Arc<Self>, rebuild: &Rebuild, pace: Pace<'_>) -> Result<(), StorageError> {
+        if let Rebuild::Index(segment) = rebuild {
+            return segment.upgrade().map_or(Ok(()), |segment| self.prove_index(&segment, pace).map(drop));
+        }
+        let damaged = self.meets_damage(|| self.prove_producers(pace).map(drop));
+        self.place_of(rebuild).set(matches!(damaged, Ok(true)));
+        damaged.map(drop)
     }
 
     /// Withdraws the proofs of all segments, because the batches contradict one of them.
@@ -46,35 +63,48 @@ impl Log {
         for segment in self.segments.read().iter() {
             segment.change_trust(&[Trust::Unprovable], Trust::Unproven);
         }
+        self.retry_proofs();
     }
 
-    /// Proves the producer state, and rebuilds the index of a segment unless it has a proof. Does nothing if the segment is deleted or
-    /// truncated meanwhile. Logs an error if a damaged batch prevents the rebuild. Blocks on disk I/O.
-    pub(crate) fn prove_index(self: &Arc<Self>, segment: &Segment, pace: Pace<'_>) -> Result<(), StorageError> {
-        let (truncation_count, base_offset) = (self.destage.lock().truncation_count, segment.base_offset());
-        let rebuilt = self.prove_producers(pace).and_then(|_| match segment.needs_rebuild()? {
-            true => Ok(self.rebuild_indexes(base_offset..=base_offset, pace).map(drop)?),
-            false => Ok(()),
+    /// The same for the producer state. A second entry in the queue is harmless.
+    pub(super) fn retry_proofs(&self) {
+        self.backlog.proof.set(false);
+        self.backlog.urgent_proof.set(false);
+    }
+
+    /// Rebuilds the index of a segment unless it has a proof, or a damaged batch prevents that. Returns `false` after a cancellation: by
+    /// `pace`, a truncation or a deletion. Blocks on disk I/O.
+    pub(crate) fn prove_index(&self, segment: &Segment, pace: Pace<'_>) -> Result<bool, StorageError> {
+        let (base_offset, mut is_canceled) = (segment.base_offset(), false);
+        let damaged = self.meets_damage(|| {
+            is_canceled = segment.needs_rebuild()? && self.rebuild_indexes(base_offset..=base_offset, pace)?.is_none();
+            Ok(())
         });
-        segment.change_trust(&[Trust::Queued], Trust::Unproven);
-        let error = match rebuilt {
+        let trust = if matches!(damaged, Ok(true)) { Trust::Unprovable } else { Trust::Unproven };
+        segment.change_trust(&[Trust::Queued, Trust::Unproven], trust);
+        damaged.map(|_| !is_canceled)
+    }
+
+    /// Runs a scan. Returns whether a damaged batch has stopped it, and then logs an error.
+    fn meets_damage(&self, scan: impl FnOnce() -> Result<(), StorageError>) -> Result<bool, StorageError> {
+        let segment_cuts = self.destage.lock().segment_cuts;
+        let error = match scan() {
             Err(StorageError::Segment(error)) if matches!(*error, SegmentError::Corrupt { .. }) => error,
-            rebuilt => return rebuilt,
+            scanned => return scanned.map(|()| false),
         };
-        if self.destage.lock().truncation_count != truncation_count {
-            return Ok(());
+        if self.destage.lock().segment_cuts != segment_cuts {
+            return Ok(false);
         }
-        segment.change_trust(&[Trust::Unproven], Trust::Unprovable);
         tracing::error!(
             log = %self.id, %error,
             "the broker cannot rebuild a transaction index, because a damaged batch may be a marker. read_committed consumers fail at the \
              transactions that are open there, until retention or kafka-delete-records removes the batch"
         );
-        Ok(())
+        Ok(true)
     }
 
-    /// Corrects the transactions of an unproven producer state. Returns whether the state is proven now: a truncation or a deletion cancels
-    /// the scan. Blocks on disk I/O.
+    /// Corrects the transactions of an unproven producer state. Returns whether the state is proven now: `pace`, a truncation or a deletion
+    /// cancels the scan. Blocks on disk I/O.
     pub(crate) fn prove_producers(self: &Arc<Self>, pace: Pace<'_>) -> Result<bool, StorageError> {
         if self.aborted.unproven_below() == 0 {
             return Ok(true);
@@ -105,17 +135,21 @@ impl Log {
         offsets: RangeInclusive<i64>,
         pace: Pace<'_>,
     ) -> Result<Option<MarkerScan>, SegmentError> {
-        let truncation_count = self.destage.lock().truncation_count;
+        let segment_cuts = self.destage.lock().segment_cuts;
         let Some((mut segment, open)) = self.scan_start(*offsets.start()) else { return Ok(None) };
         let mut scan = MarkerScan::after(&open);
         loop {
-            let scanned = segment.borrow_file(|| self.scan_to_end(&segment, &mut scan, truncation_count, pace));
+            let scanned = segment.borrow_file(|| self.scan_to_end(&segment, &mut scan, segment_cuts, pace));
             let Some(_state) = scanned? else { return Ok(None) };
             if segment.aborted()?.is_none() {
                 replace_index(&segment, &scan)?;
             }
             scan.forget_ended(*offsets.start());
-            let next = self.segment_after(&segment).inspect(|next| next.set_open_at_start(scan.open()));
+            let next = self.segment_after(&segment);
+            if let Some(next) = &next {
+                next.set_open_at_start(scan.open());
+                self.stamp_snapshot(next.base_offset(), &scan.open());
+            }
             match next.filter(|next| next.base_offset() <= *offsets.end()) {
                 Some(next) => segment = next,
                 None => return Ok(Some(scan)),
@@ -128,7 +162,9 @@ impl Log {
         let segments = self.segments.read().clone();
         let (first, later) = segments.split_first()?;
         let mut candidates = later.iter().rev().filter(|segment| segment.base_offset() <= offset);
-        let known = candidates.find_map(|segment| Some((segment.clone(), segment.open_at_start()?)));
+        let is_current =
+            |open: &OpenTransactions| open.iter().all(|entry| has_first_batch(entry, &segments) == Some(true));
+        let known = candidates.find_map(|segment| Some((segment.clone(), segment.open_at_start().filter(is_current)?)));
         // No record precedes the first segment.
         known.or_else(|| Some((first.clone(), OpenTransactions::default())))
     }
@@ -138,28 +174,33 @@ impl Log {
         &self,
         segment: &Arc<Segment>,
         scan: &mut MarkerScan,
-        truncation_count: u64,
+        segment_cuts: u64,
         pace: Pace<'_>,
     ) -> Result<Option<MutexGuard<'_, DestageState>>, SegmentError> {
-        let mut position = 0;
-        while segment.size().saturating_sub(position) > LOCKED_BYTES_MAX && !self.is_canceling_rebuilds() {
+        let (mut position, is_canceled) = (0, Cell::new(false));
+        let cancels_after = |bytes: u64| {
+            is_canceled.set(is_canceled.get() || self.is_canceling_rebuilds() || !pace(bytes as usize));
+            is_canceled.get()
+        };
+        while segment.size().saturating_sub(position) > LOCKED_BYTES_MAX && !is_canceled.get() {
             position = segment.scan_markers(scan, position, &|scan| {
-                pace(scan.last_batch.map_or(0, |last| last.end_position - last.position) as usize);
-                self.is_canceling_rebuilds()
+                cancels_after(scan.last_batch.map_or(0, |last| last.end_position - last.position))
             })?;
         }
         // Wait for the last bytes now, because writes must not wait for the rate limit.
-        pace(segment.size().saturating_sub(position) as usize);
+        if cancels_after(segment.size().saturating_sub(position)) {
+            return Ok(None);
+        }
         // Appends to the segment, its truncation and its deletion need this lock.
         let state = self.destage.lock();
         let is_in_log = self.segments.read().iter().any(|known| Arc::ptr_eq(known, segment));
-        if state.truncation_count != truncation_count || !is_in_log || self.is_canceling_rebuilds() {
+        if state.segment_cuts != segment_cuts || !is_in_log || self.is_canceling_rebuilds() {
             return Ok(None);
         }
         segment.scan_markers(scan, position, &|_| false).map(|_| Some(state))
     }
 
-    /// Once true, this stays true.
+    /// Can become false again, because a frozen log is closed until it thaws.
     fn is_canceling_rebuilds(&self) -> bool {
         self.is_closed() || self.is_deleted() || self.context.rebuilds.is_stopping.load(Ordering::Acquire)
     }

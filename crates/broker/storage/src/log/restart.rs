@@ -14,7 +14,7 @@ impl Log {
         {
             let mut state = self.destage.lock();
             state.finished = false;
-            state.truncation_count += 1;
+            state.segment_cuts += 1;
             self.status.use_journal_until(lsn);
             self.segments.count_replacement();
             self.truncate_snapshots(&mut state, -1)?;

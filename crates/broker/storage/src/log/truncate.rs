@@ -207,7 +207,7 @@ impl Log {
             // Lower all ends before the disk can fail, so that checkpoints and another attempt find a consistent log.
             self.offsets.truncate(&state, offset);
             self.truncate_tail(offset);
-            state.truncation_count += 1;
+            state.segment_cuts += 1;
             state.dir_unsynced |= self.truncate_snapshots(&mut state, offset)?;
             self.truncate_segments(&mut state, offset)?;
             // An earlier attempt can have failed in its flush. Its removed records must not return beside new ones in the journal.
@@ -305,7 +305,7 @@ impl Log {
             self.offsets.set_destaged_end(state, offset);
             return Ok(());
         }
-        state.truncation_count += 1;
+        state.segment_cuts += 1;
         // Readers can fail because of removed files, and must then try again.
         self.segments.count_replacement();
         let removed = self.remove_segments_above(offset)?;

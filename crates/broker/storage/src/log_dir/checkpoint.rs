@@ -48,7 +48,7 @@ impl Context {
     /// Lets the budget evict the flushed batches that are still in memory.
     fn release_tail(&self, log: &Arc<Log>) {
         let recovery_point = log.recovery_point();
-        if !log.is_cold(recovery_point - 1) {
+        if !log.is_below_tail(recovery_point - 1) {
             self.budget.may_evict(log, recovery_point);
         }
     }

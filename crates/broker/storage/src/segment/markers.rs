@@ -24,6 +24,8 @@ pub(crate) struct MarkerScan {
     /// The transactions that were aborted, sorted by last offset.
     pub(crate) aborted: Vec<AbortedTransaction>,
     pub(crate) last_batch: Option<LastBatch>,
+    /// Whether one of the batches belongs to a transaction.
+    pub(crate) has_transactions: bool,
 }
 
 impl MarkerScan {
@@ -49,6 +51,7 @@ impl MarkerScan {
     /// Adds the batch at a position of its segment.
     pub(crate) fn add(&mut self, position: u64, header: &BatchHeader, marker: Option<EndTxn>) {
         if header.is_transactional() || header.is_control() {
+            self.has_transactions |= header.is_transactional();
             self.aborted.extend(self.producers.record(header, marker));
             self.producers.high_watermark_moved(i64::MAX);
         }

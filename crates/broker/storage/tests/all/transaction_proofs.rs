@@ -321,7 +321,7 @@ fn the_abort_of_a_transaction_that_a_snapshot_lacks_exposes_no_record() {
 /// Reads and stores snapshots until the newest one has a stamp.
 fn wait_until_proven(disk: &SimDisk, running: &RunningLog) {
     wait_until("the newest snapshot has a stamp", || {
-        fetch(&running.log, 0, 1).expect("the disk works");
+        fetch(&running.log, 1, 1).expect("the disk works");
         running.dir.checkpoint().expect("the disk works");
         let bytes = load(disk, files(disk, names::PRODUCER_SNAPSHOT).last().expect("there is a snapshot"));
         bytes != producer_snapshot::encode(producer_snapshot::decode(&bytes).unwrap_or_default(), None)
@@ -364,12 +364,98 @@ fn compaction_stops_at_a_transaction_that_a_snapshot_lacks() {
 }
 
 #[test]
-fn a_start_ignores_a_snapshot_that_names_the_batch_of_another_producer() {
+fn a_start_ignores_a_snapshot_whose_newest_batch_differs_from_the_log() {
+    let changes: [Change; 3] = [
+        |all| all.iter_mut().for_each(|entry| entry.producer_id += 10),
+        |all| all.iter_mut().for_each(|entry| entry.last_sequence += 1),
+        |all| all.iter_mut().for_each(|entry| entry.epoch += 1),
+    ];
+    for change in changes {
+        scheduled(move |disk| {
+            let running = start_with_open_transaction(disk);
+            let producers = running.log.producers();
+            assert_eq!(restart_unstamped(disk, running, true, change).log.producers(), producers);
+        });
+    }
+}
+
+#[test]
+fn a_log_without_transactions_is_proven_only_after_its_readers_have_scanned_as_much() {
     scheduled(|disk| {
-        let running = start_with_open_transaction(disk);
-        let producers = running.log.producers();
-        let running = restart_unstamped(disk, running, true, |all| all.iter_mut().for_each(|it| it.producer_id += 10));
-        assert_eq!(running.log.producers(), producers);
+        let running = restart_unstamped(disk, start(disk), true, |_| {});
+        fetch(&running.log, running.log.log_end_offset() - 1, 1).unwrap();
+        // The simulated time passes only when the other threads are idle.
+        host::threads::sleep(std::time::Duration::from_secs(1));
+        assert_eq!(files(disk, names::TRANSACTION_PROOF), [] as [PathBuf; 0]);
+        (0..20).for_each(|batch| drop(fetch(&running.log, batch * 100, 1).unwrap()));
+        wait_until("a segment has a proof", || !files(disk, names::TRANSACTION_PROOF).is_empty());
+    });
+}
+
+#[test]
+fn a_proof_stamps_the_snapshots_on_its_way_so_that_a_restart_keeps_its_progress() {
+    scheduled(|disk| {
+        fill_and_close(disk);
+        let mut paths = files(disk, names::PRODUCER_SNAPSHOT);
+        paths.pop();
+        let snapshots = || paths.iter().map(|path| load(disk, path)).collect::<Vec<_>>();
+        let stamped = snapshots();
+        remove_stamps(disk, |_| {});
+        assert_ne!(snapshots(), stamped);
+        let running = start(disk);
+        fetch(&running.log, 0, 1).unwrap();
+        wait_until("the snapshots of the segments have stamps", || snapshots() == stamped);
+    });
+}
+
+#[test]
+fn a_log_with_a_blocked_last_stable_offset_interrupts_the_proof_of_another() {
+    scheduled(|disk| {
+        let running = start(disk);
+        let other = |running: &RunningLog| running.dir.lead_log(&id("t", 1), compaction_support::compacted()).unwrap();
+        fill(&running.log, 0..ROUNDS);
+        fill(&other(&running), 0..1);
+        let (path, mut entries) = (other(&running).dir().to_owned(), other(&running).producers());
+        running.dir.close().unwrap();
+        remove_stamps(disk, |_| {});
+        entries[0].current_txn_first_offset = 0;
+        producer_snapshot::store(disk, &path.join(names::of_offset(4, names::PRODUCER_SNAPSHOT)), entries).unwrap();
+        let running = start(disk);
+        let (blocked, hold) = (other(&running), disk.hold_writes(names::TRANSACTION_PROOF));
+        fetch(&running.log, 0, 1).unwrap();
+        wait_until("the first proof is under way", || hold.is_reached());
+        assert_eq!(blocked.last_stable_offset(), 0);
+        drop(hold);
+        wait_until("all records are stable", || blocked.last_stable_offset() == 4);
+        assert_eq!(files(disk, names::TRANSACTION_PROOF).len(), 1);
+    });
+}
+
+#[test]
+fn a_cleaner_that_stops_cancels_its_proof() {
+    scheduled(|disk| {
+        fill_and_close(disk);
+        remove_stamps(disk, |_| {});
+        let running = start(disk);
+        running.cleaner.stop();
+        assert!(running.cleaner.clean_filthiest().is_none());
+        assert_eq!(files(disk, names::TRANSACTION_PROOF), [] as [PathBuf; 0]);
+    });
+}
+
+#[test]
+fn a_read_that_must_scan_is_cold_although_its_batches_are_in_memory() {
+    scheduled(|disk| {
+        let running = restart_unstamped(disk, start(disk), true, |_| {});
+        let first = running.log.log_end_offset();
+        fill(&running.log, 0..1);
+        running.dir.checkpoint().unwrap();
+        running.dir.checkpoint().unwrap();
+        fill(&running.log, 1..2);
+        assert!(!running.log.is_cold(first));
+        // The producer state now comes from the snapshot of the checkpoint, which has no stamp.
+        truncate(&running.log, first + 4).unwrap();
+        assert!(running.log.is_cold(first));
     });
 }
 
@@ -575,4 +661,27 @@ fn an_old_snapshot_reopens_no_transaction_whose_marker_has_expired() {
         let log = start(disk).log;
         assert_eq!(log.last_stable_offset(), log.high_watermark());
     });
+}
+
+/// Apache Kafka keeps the snapshots of the segments that it compacts.
+#[test]
+fn a_stamped_snapshot_reopens_no_transaction_that_kafka_has_compacted_away() {
+    for is_newest_too in [false, true] {
+        scheduled(move |disk| {
+            let running = start_with_open_transaction(disk);
+            let open = running.log.oldest_open_transaction().unwrap();
+            let outdated = producer_snapshot::encode(vec![open], Some(Stamp::of(&id("t", 0))));
+            end_and_expire(&running);
+            running.dir.close().unwrap();
+            remove_stamps(disk, |_| {});
+            for path in files(disk, names::PRODUCER_SNAPSHOT).iter().rev().skip(usize::from(!is_newest_too)) {
+                store_whole(disk, path, &outdated).unwrap();
+            }
+            let running = start(disk);
+            if !is_newest_too {
+                wait_until_proven(disk, &running);
+            }
+            wait_until("all records are stable", || running.log.last_stable_offset() == running.log.log_end_offset());
+        });
+    }
 }

@@ -61,7 +61,10 @@ fn check(log: &Log, context: &str) {
         let to = from + 9;
         let overlapping = expected.aborted.iter().filter(|(_, first, last)| *last >= from && *first < to);
         let overlapping: Vec<_> = overlapping.copied().collect();
-        assert_eq!(found_between(from, to), overlapping, "{context}: from {from} to {to}");
+        // Until a lost proof is rebuilt, the entries omit the records below `from`.
+        wait_until(&format!("{context}: the entries from {from} to {to} are whole"), || {
+            found_between(from, to) == overlapping
+        });
     }
     let stable = expected.first_open.unwrap_or(end).min(log.high_watermark());
     assert_eq!(log.last_stable_offset(), stable, "{context}");
