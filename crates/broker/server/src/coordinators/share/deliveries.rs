@@ -193,14 +193,16 @@ fn id_of(partition: &Partition) -> TopicPartition {
 pub(crate) fn settings(broker: &Broker, group_id: &str) -> Settings {
     let (defaults, published) = (&broker.node.config().share_groups, broker.node.published());
     let own = published.image.configs.of_group(group_id);
-    let deliveries_max = own.get(SHARE_DELIVERY_COUNT_LIMIT).unwrap_or(defaults.deliveries_max);
+    let Settings { allows_renewal, reads_committed, offset_reset, .. } = Settings::default();
+    let deliveries_max = own.get(SHARE_DELIVERY_COUNT_LIMIT).and_then(|limit| i16::try_from(limit).ok());
+    let is_committed = |level: &str| level.eq_ignore_ascii_case("read_committed");
     Settings {
         lock_duration_ms: own.get(SHARE_RECORD_LOCK_DURATION_MS).unwrap_or(defaults.lock_duration_ms),
-        deliveries_max: i16::try_from(deliveries_max).unwrap_or(i16::MAX),
+        deliveries_max: deliveries_max.unwrap_or(i16::try_from(defaults.deliveries_max).unwrap_or(i16::MAX)),
         locks_max: own.get(SHARE_PARTITION_MAX_RECORD_LOCKS).unwrap_or(defaults.locks_max),
-        allows_renewal: own.get(SHARE_RENEW_ACKNOWLEDGE_ENABLE).unwrap_or(true),
-        reads_committed: own.text(SHARE_ISOLATION_LEVEL).is_some_and(|it| it.eq_ignore_ascii_case("read_committed")),
-        offset_reset: own.text(SHARE_AUTO_OFFSET_RESET).and_then(OffsetReset::parse).unwrap_or(OffsetReset::Latest),
+        allows_renewal: own.get(SHARE_RENEW_ACKNOWLEDGE_ENABLE).unwrap_or(allows_renewal),
+        reads_committed: own.text(SHARE_ISOLATION_LEVEL).map_or(reads_committed, is_committed),
+        offset_reset: own.text(SHARE_AUTO_OFFSET_RESET).and_then(OffsetReset::parse).unwrap_or(offset_reset),
         has_dead_letters: dead_letters::is_enabled(broker, group_id),
     }
 }

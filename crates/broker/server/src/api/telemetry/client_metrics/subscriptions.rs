@@ -41,9 +41,7 @@ impl Subscriptions {
         let settings: BTreeMap<String, Overrides> =
             resources.map(|resource| (resource.name.clone(), overrides_in(committed, resource))).collect();
         if settings != self.settings {
-            // Another version may have written invalid subscriptions. They match no client.
-            let parsed = settings.values().filter_map(|overrides| ClientMetricsConfig::resolve(overrides).ok());
-            self.parsed = parsed.collect();
+            self.parsed = settings.iter().filter_map(|(name, overrides)| parse(name, overrides)).collect();
             self.settings = settings;
             self.version += 1;
         }
@@ -63,4 +61,13 @@ impl Subscriptions {
         let intervals = matching.iter().map(|subscription| subscription.push_interval_ms);
         MergedSubscription { metrics, push_interval_ms: intervals.fold(PUSH_INTERVAL_DEFAULT_MS, i32::min) }
     }
+}
+
+/// Another version may have written an invalid subscription. It matches no client.
+fn parse(name: &str, overrides: &Overrides) -> Option<ClientMetricsConfig> {
+    let parsed = ClientMetricsConfig::resolve(overrides);
+    if let Err(fault) = &parsed {
+        tracing::warn!(subscription = name, ?fault, "the broker ignores an invalid subscription to client metrics");
+    }
+    parsed.ok()
 }
