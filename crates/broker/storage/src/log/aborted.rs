@@ -76,6 +76,8 @@ struct Aborted {
     /// The first offset whose outcome is unknown, because its transaction is open or its marker may be damaged.
     undecided: Option<i64>,
     damage: Option<StorageError>,
+    /// Whether a proof of the producer state would spare consumers enough scans.
+    wants_proof: bool,
 }
 
 impl Log {
@@ -90,9 +92,10 @@ impl Log {
     /// Replaces the open and the recently aborted transactions with those of a scan that has reached the end of the log. The caller
     /// holds `destage`.
     pub(super) fn correct_transactions(&self, writer: &mut Writer, scan: MarkerScan) {
-        let (open, believed) = (scan.open(), writer.producers.to_snapshot());
-        let known = open_transactions(&believed);
-        open_transactions(&open).difference(&known).for_each(|reopened| self.warn_of_reopened(*reopened));
+        let (open, believed) = (scan.open(), open_transactions(&writer.producers.to_snapshot()));
+        // The first offsets also differ after retention has deleted the first batch.
+        let is_missed = |(producer_id, _): &(i64, i64)| believed.iter().all(|(known, _)| known != producer_id);
+        open_transactions(&open).into_iter().filter(is_missed).for_each(|missed| self.warn_of_reopened(missed));
         if writer.producers.prove(&open) {
             tracing::warn!(log = %self.id, "corrected the open transactions of a producer snapshot, which did not match the log");
         }
@@ -107,9 +110,9 @@ impl Log {
         let TopicPartition { topic, partition } = self.id.topic_partition();
         tracing::warn!(
             log = %self.id, producer_id, first_offset,
-            "a transaction has no marker in the log, although the producer snapshot lacks it. read_committed consumers wait for it. If \
-             its marker was deleted, abort it, which hides its records: yeoul transactions --bootstrap-server HOST:PORT abort \
-             --topic {topic} --partition {partition} --start-offset {first_offset}"
+            "a transaction has no marker in the log, although the producer snapshot lacks it. read_committed consumers wait for it. \
+             Check first that its producer is gone, with `yeoul transactions find-hanging`. If so, abort it, which hides its records: \
+             yeoul transactions --bootstrap-server HOST:PORT abort --topic {topic} --partition {partition} --start-offset {first_offset}"
         );
     }
 
@@ -200,12 +203,10 @@ impl Log {
         if damage.is_none() && !is_done(&scan) {
             self.scan_newest(&mut scan, from)?;
         }
-        if self.aborted.unproven_below() > 0 && self.is_worth_a_proof(&scan, from) {
-            self.queue_proof(Rebuild::Proof);
-        }
+        let wants_proof = self.aborted.unproven_below() > 0 && self.is_worth_a_proof(&scan, from);
         scan.aborted.retain(|entry| entry.concerns(from, to));
         let undecided = (damage.is_some() || !is_done(&scan)).then(|| scan.decided_end());
-        Ok(Aborted { entries: scan.aborted, undecided, damage })
+        Ok(Aborted { entries: scan.aborted, undecided, damage, wants_proof })
     }
 
     /// Counts the scan of a reader. A proof reads the whole log, so a log without transactions gets one only after its readers have scanned
@@ -237,6 +238,9 @@ impl Log {
                 return Ok((LogSlice { data: SliceData::Empty, ..slice }, Vec::new()));
             };
             let decided = self.aborted_between(request.offset, end);
+            if decided.as_ref().is_ok_and(|aborted| aborted.wants_proof) {
+                self.queue_proof(Rebuild::Proof);
+            }
             let decided = decided.and_then(|aborted| self.decided_part(&request, slice, aborted));
             // Otherwise the entries may be gone, although the slice still refers to their records.
             if self.generation() == generation && self.log_start_offset() <= request.offset {
@@ -249,7 +253,7 @@ impl Log {
         &self,
         request: &ReadRequest,
         slice: LogSlice,
-        Aborted { entries, undecided, damage }: Aborted,
+        Aborted { entries, undecided, damage, .. }: Aborted,
     ) -> Result<(LogSlice, Vec<AbortedTransaction>), StorageError> {
         let Some(undecided) = undecided else { return Ok((slice, entries)) };
         let data = if undecided > request.offset { self.read_below(request, undecided)? } else { SliceData::Empty };

@@ -149,7 +149,7 @@ fn load(
     let snapshots = files.snapshots();
     remove_snapshots_above(partition_dir, &snapshots, at_most);
     let within = bases.first().map_or(0, |(base, _)| *base)..=at_most;
-    let snapshot = newest_snapshot(partition_dir, &snapshots, within, &|| as_sealed(partition_dir, &bases), now_ms);
+    let snapshot = newest_snapshot(partition_dir, &snapshots, within, &as_sealed(partition_dir, &bases), now_ms);
     let is_segment = |offset: i64| bases.iter().any(|(base, _)| *base == offset);
     let snapshot_offset = snapshot.as_ref().map_or(files.log_start, |(offset, _)| *offset);
     let mut loaded = Loaded {

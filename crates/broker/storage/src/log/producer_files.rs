@@ -143,7 +143,8 @@ impl Log {
         let dir = &self.partition_dir;
         let (Some(stamp), Some((entries, false))) = (dir.snapshot_stamp(), dir.load_snapshot(offset)) else { return };
         let segments = self.segments.read().clone();
-        if open_transactions(&entries) == open_transactions(open) && !is_foreign(&entries, offset, &segments) {
+        let is_same = open_transactions(&entries) == open_transactions(open);
+        if is_same && matches!(is_foreign(&entries, offset, &segments), Ok(false)) {
             // A failure only costs a longer scan.
             let _ =
                 store_whole(&*dir.disk, &snapshot_path(dir, offset), &producer_snapshot::encode(entries, Some(stamp)));
@@ -182,7 +183,7 @@ impl Log {
         let offsets = self.snapshots_in_dir()?;
         let now_ms = self.context.host.clock.now_ms();
         let first = self.segments.read().first().map_or(0, |segment| segment.base_offset());
-        let segments = || self.segments.read().clone();
+        let segments = self.segments.read().clone();
         let (start, mut producers) =
             newest_snapshot(&self.partition_dir, &offsets, first..=end_offset, &segments, now_ms)
                 .unwrap_or((self.log_start_offset(), Producers::default()));
@@ -236,21 +237,18 @@ pub(super) fn newest_snapshot(
     partition_dir: &PartitionDir,
     offsets: &[i64],
     within: RangeInclusive<i64>,
-    segments: &dyn Fn() -> Vec<Arc<Segment>>,
+    segments: &[Arc<Segment>],
     now_ms: i64,
 ) -> Option<(i64, Producers)> {
     offsets.iter().rev().filter(|offset| within.contains(offset)).find_map(|offset| {
         let (entries, is_stamped) = partition_dir.load_snapshot(*offset)?;
-        if !is_stamped && is_foreign(&entries, *offset, &segments()) {
+        if !is_stamped && is_foreign(&entries, *offset, segments).unwrap_or(false) {
             let path = snapshot_path(partition_dir, *offset);
             tracing::warn!(path = %path.display(), "the broker ignores a producer snapshot that does not match the log");
             return None;
         }
         let mut producers = Producers::from_snapshot(&entries, now_ms, EXPIRATION_MS);
-        let is_outdated = |entry: &ProducerEntry| {
-            entry.current_txn_first_offset >= 0 && has_first_batch(entry, &segments()) == Some(false)
-        };
-        producers.unproven_below = if is_stamped && !entries.iter().any(is_outdated) { 0 } else { *offset };
+        producers.unproven_below = if is_stamped && is_current(&entries, *offset, segments) { 0 } else { *offset };
         Some((*offset, producers))
     })
 }
@@ -261,31 +259,32 @@ pub(super) fn open_transactions(entries: &[ProducerEntry]) -> BTreeSet<(i64, i64
     all.filter(|(_, first_offset)| *first_offset >= 0).collect()
 }
 
-/// Returns whether the first batch of an open transaction still exists, or `None` if its segment is deleted or unreadable. If it exists, so
-/// does its marker. Otherwise Apache Kafka may have compacted both away, and kept the snapshot with its stamp.
-pub(super) fn has_first_batch(entry: &ProducerEntry, segments: &[Arc<Segment>]) -> Option<bool> {
-    Some(batch_with(entry.current_txn_first_offset, segments)?.ok()?.is_some())
+/// Returns whether the log still has the markers of the transactions that are open at an offset, if they have ended. Apache Kafka can
+/// compact a marker away, and keep the snapshot with its stamp. But a marker outlives its batches, and no cleaner changes the last segment.
+pub(super) fn is_current(entries: &[ProducerEntry], offset: i64, segments: &[Arc<Segment>]) -> bool {
+    segments.last().is_some_and(|last| last.base_offset() <= offset)
+        || open_transactions(entries).iter().all(|(_, first)| matches!(batch_with(*first, segments), Ok(Some(_))))
 }
 
-/// Finds the batch with an offset, unless compaction has removed it. Returns `None` if the offset is below the segments.
-fn batch_with(offset: i64, segments: &[Arc<Segment>]) -> Option<Result<Option<BatchHeader>, SegmentError>> {
-    let segment = segments.iter().rfind(|segment| segment.base_offset() <= offset)?;
-    let located = segment.borrow_file(|| segment.locate(offset, segment.size()));
-    Some(located.map(|located| located.map(|it| it.header).filter(|batch| batch.base_offset <= offset)))
+/// Finds the batch with an offset, unless compaction or retention has removed it.
+fn batch_with(offset: i64, segments: &[Arc<Segment>]) -> Result<Option<BatchHeader>, SegmentError> {
+    let Some(segment) = segments.iter().rfind(|segment| segment.base_offset() <= offset) else { return Ok(None) };
+    let located = segment.borrow_file(|| segment.locate(offset, segment.size()))?;
+    Ok(located.map(|it| it.header).filter(|batch| batch.base_offset <= offset))
 }
 
 /// Returns whether a snapshot names an offset after its own, or its newest batch differs from that in the log. The sequence numbers of
 /// another partition would reject new batches, or take them for duplicates.
 ///
 /// Compaction changes none of the compared fields. A marker with a new epoch leaves its entry without a batch.
-fn is_foreign(entries: &[ProducerEntry], offset: i64, segments: &[Arc<Segment>]) -> bool {
-    let names_other_batch = |entry: &ProducerEntry| {
-        let batch = batch_with(entry.last_offset, segments)?.ok()??;
-        let named = (entry.producer_id, entry.epoch, entry.last_offset, entry.last_sequence);
-        Some(named != (batch.producer_id, batch.producer_epoch, batch.last_offset(), batch.last_sequence()))
-    };
-    entries.iter().any(|entry| entry.last_offset.max(entry.current_txn_first_offset) >= offset)
-        || entries.iter().max_by_key(|entry| entry.last_offset).and_then(names_other_batch) == Some(true)
+fn is_foreign(entries: &[ProducerEntry], offset: i64, segments: &[Arc<Segment>]) -> Result<bool, SegmentError> {
+    if entries.iter().any(|entry| entry.last_offset.max(entry.current_txn_first_offset) >= offset) {
+        return Ok(true);
+    }
+    let Some(newest) = entries.iter().max_by_key(|entry| entry.last_offset) else { return Ok(false) };
+    let named = (newest.producer_id, newest.epoch, newest.last_offset, newest.last_sequence);
+    let batch = batch_with(newest.last_offset, segments)?;
+    Ok(batch.is_some_and(|it| named != (it.producer_id, it.producer_epoch, it.last_offset(), it.last_sequence())))
 }
 
 /// Removes snapshots above an offset. After a crash, they may not match the remaining records.

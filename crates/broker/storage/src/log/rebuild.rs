@@ -10,7 +10,7 @@ use host::threads::MutexGuard;
 use super::Log;
 use super::backlog::Queued;
 use super::destage::DestageState;
-use super::producer_files::has_first_batch;
+use super::producer_files::is_current;
 use crate::StorageError;
 use crate::files::names;
 use crate::files::transaction_index::count_below;
@@ -147,8 +147,9 @@ impl Log {
             scan.forget_ended(*offsets.start());
             let next = self.segment_after(&segment);
             if let Some(next) = &next {
-                next.set_open_at_start(scan.open());
-                self.stamp_snapshot(next.base_offset(), &scan.open());
+                let open = scan.open();
+                self.stamp_snapshot(next.base_offset(), &open);
+                next.set_open_at_start(open);
             }
             match next.filter(|next| next.base_offset() <= *offsets.end()) {
                 Some(next) => segment = next,
@@ -162,9 +163,10 @@ impl Log {
         let segments = self.segments.read().clone();
         let (first, later) = segments.split_first()?;
         let mut candidates = later.iter().rev().filter(|segment| segment.base_offset() <= offset);
-        let is_current =
-            |open: &OpenTransactions| open.iter().all(|entry| has_first_batch(entry, &segments) == Some(true));
-        let known = candidates.find_map(|segment| Some((segment.clone(), segment.open_at_start().filter(is_current)?)));
+        let known = candidates.find_map(|segment| {
+            let open = segment.open_at_start().filter(|open| is_current(open, segment.base_offset(), &segments))?;
+            Some((segment.clone(), open))
+        });
         // No record precedes the first segment.
         known.or_else(|| Some((first.clone(), OpenTransactions::default())))
     }

@@ -87,8 +87,12 @@ impl Context {
         while let Some((partition, rebuild)) = self.rebuilds.next() {
             let Some(log) = self.logs.read().get(&partition).cloned() else { continue };
             let pace = |bytes| {
+                // With pauses, the scan might never reach the end of a busy log, whose consumers wait for it.
+                if rebuild.is_urgent() {
+                    return log.waits_for_proof();
+                }
                 pause(bytes);
-                if rebuild.is_urgent() { log.waits_for_proof() } else { !self.rebuilds.has_urgent() }
+                !self.rebuilds.has_urgent()
             };
             if let Err(error) = log.rebuild(&rebuild, &pace) {
                 tracing::warn!(log = %log.id(), %error, "the broker cannot rebuild a transaction index now");

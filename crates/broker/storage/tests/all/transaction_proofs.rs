@@ -1,8 +1,9 @@
 //! Aborted records stay hidden, whatever happens to the files beside the log. Each value says whether its transaction commits.
 
+use std::fmt::Debug;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use host::sim::{SeededRandom, SimDisk};
@@ -14,6 +15,8 @@ use storage::files::transaction_index::ENTRY_BYTES;
 use storage::files::transaction_proof::{self, TransactionProof};
 use storage::files::{Stamp, load_whole, names, store_whole};
 use storage::{AppendInfo, Log, Origin, ReadError, ReadLimit, ReadRequest};
+use tracing::field::Field;
+use tracing::{Event, Metadata, Subscriber, span};
 
 use crate::compaction_support;
 use crate::compaction_support::{RunningLog, file_names, read_records, settings};
@@ -323,9 +326,13 @@ fn wait_until_proven(disk: &SimDisk, running: &RunningLog) {
     wait_until("the newest snapshot has a stamp", || {
         fetch(&running.log, 1, 1).expect("the disk works");
         running.dir.checkpoint().expect("the disk works");
-        let bytes = load(disk, files(disk, names::PRODUCER_SNAPSHOT).last().expect("there is a snapshot"));
-        bytes != producer_snapshot::encode(producer_snapshot::decode(&bytes).unwrap_or_default(), None)
+        is_newest_snapshot_stamped(disk)
     });
+}
+
+fn is_newest_snapshot_stamped(disk: &SimDisk) -> bool {
+    let bytes = load(disk, files(disk, names::PRODUCER_SNAPSHOT).last().expect("there is a snapshot"));
+    bytes != producer_snapshot::encode(producer_snapshot::decode(&bytes).unwrap_or_default(), None)
 }
 
 #[test]
@@ -389,6 +396,18 @@ fn a_log_without_transactions_is_proven_only_after_its_readers_have_scanned_as_m
         assert_eq!(files(disk, names::TRANSACTION_PROOF), [] as [PathBuf; 0]);
         (0..20).for_each(|batch| drop(fetch(&running.log, batch * 100, 1).unwrap()));
         wait_until("a segment has a proof", || !files(disk, names::TRANSACTION_PROOF).is_empty());
+    });
+}
+
+#[test]
+fn a_lookup_for_monitoring_starts_no_proof() {
+    scheduled(|disk| {
+        fill_and_close(disk);
+        remove_stamps(disk, |_| {});
+        let running = start(disk);
+        running.log.next_message(1).unwrap();
+        host::threads::sleep(std::time::Duration::from_secs(1));
+        assert_eq!(files(disk, names::TRANSACTION_PROOF), [] as [PathBuf; 0]);
     });
 }
 
@@ -477,13 +496,18 @@ fn kafkas_own_snapshots_keep_their_producers_and_neither_a_start_nor_new_records
     });
 }
 
+/// Does what the retention of Apache Kafka does.
+fn remove_first_segment(disk: &SimDisk) {
+    for suffix in [names::LOG, names::OFFSET_INDEX, names::TIME_INDEX, names::TRANSACTION_INDEX] {
+        let _ = disk.remove_file(&Path::new(DIR).join("t-0").join(names::of_offset(0, suffix)));
+    }
+}
+
 #[test]
 fn a_start_removes_the_proofs_of_segments_that_another_broker_has_deleted() {
     scheduled(|disk| {
         fill_and_close(disk);
-        for suffix in [names::LOG, names::OFFSET_INDEX, names::TIME_INDEX, names::TRANSACTION_INDEX] {
-            remove(disk, &files(disk, suffix)[0]);
-        }
+        remove_first_segment(disk);
         check_consumers(&start(disk).log, "without the first segment");
         assert_eq!(files(disk, names::TRANSACTION_PROOF).len(), files(disk, names::LOG).len());
     });
@@ -663,10 +687,16 @@ fn an_old_snapshot_reopens_no_transaction_whose_marker_has_expired() {
     });
 }
 
+/// Returns the snapshots below the last segment, and the others.
+fn snapshots_around_last_segment(disk: &SimDisk) -> (Vec<PathBuf>, Vec<PathBuf>) {
+    let last = files(disk, names::LOG).pop().expect("there is a segment");
+    files(disk, names::PRODUCER_SNAPSHOT).into_iter().partition(|path| path.file_stem() < last.file_stem())
+}
+
 /// Apache Kafka keeps the snapshots of the segments that it compacts.
 #[test]
 fn a_stamped_snapshot_reopens_no_transaction_that_kafka_has_compacted_away() {
-    for is_newest_too in [false, true] {
+    for (is_newest_too, has_retention) in [(false, false), (true, false), (true, true)] {
         scheduled(move |disk| {
             let running = start_with_open_transaction(disk);
             let open = running.log.oldest_open_transaction().unwrap();
@@ -674,8 +704,13 @@ fn a_stamped_snapshot_reopens_no_transaction_that_kafka_has_compacted_away() {
             end_and_expire(&running);
             running.dir.close().unwrap();
             remove_stamps(disk, |_| {});
-            for path in files(disk, names::PRODUCER_SNAPSHOT).iter().rev().skip(usize::from(!is_newest_too)) {
-                store_whole(disk, path, &outdated).unwrap();
+            let (compacted, newer) = snapshots_around_last_segment(disk);
+            compacted.iter().for_each(|path| store_whole(disk, path, &outdated).unwrap());
+            if is_newest_too {
+                newer.iter().for_each(|path| remove(disk, path));
+            }
+            if has_retention {
+                remove_first_segment(disk);
             }
             let running = start(disk);
             if !is_newest_too {
@@ -684,4 +719,74 @@ fn a_stamped_snapshot_reopens_no_transaction_that_kafka_has_compacted_away() {
             wait_until("all records are stable", || running.log.last_stable_offset() == running.log.log_end_offset());
         });
     }
+}
+
+fn append_to_transaction(log: &Arc<Log>, producer_id: i64, sequence: i32) {
+    let builder = BatchBuilder::new(0, Compression::None).producer(producer_id, 0, sequence).transactional();
+    append(log, builder.append(NOW_MS, Some(b"open"), Some(b"aborted"), &[]).build());
+}
+
+#[test]
+fn the_snapshot_of_the_last_segment_stays_proven_after_compaction_has_removed_a_first_batch() {
+    scheduled(|disk| {
+        let running = start_with_open_transaction(disk);
+        append_to_transaction(&running.log, 3, 1);
+        append(&running.log, end_txn_marker(NOW_MS, 3, 0, false, 0));
+        running.clean_all();
+        running.dir.close().unwrap();
+        snapshots_around_last_segment(disk).1[1..].iter().for_each(|path| remove(disk, path));
+        let running = start(disk);
+        fill(&running.log, ROUNDS..ROUNDS + 1);
+        running.dir.close().unwrap();
+        assert!(is_newest_snapshot_stamped(disk));
+    });
+}
+
+/// The producer ids in the log lines of all tests.
+static LOGGED_PRODUCERS: Mutex<Vec<String>> = Mutex::new(Vec::new());
+
+struct ProducerLines;
+
+impl Subscriber for ProducerLines {
+    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
+        metadata.fields().field("producer_id").is_some()
+    }
+
+    fn event(&self, event: &Event<'_>) {
+        event.record(&mut |field: &Field, value: &dyn Debug| {
+            if field.name() == "producer_id" {
+                LOGGED_PRODUCERS.lock().expect("no thread panics with the lock").push(format!("{value:?}"));
+            }
+        });
+    }
+
+    fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {
+        span::Id::from_u64(1)
+    }
+
+    fn record(&self, _: &span::Id, _: &span::Record<'_>) {}
+    fn record_follows_from(&self, _: &span::Id, _: &span::Id) {}
+    fn enter(&self, _: &span::Id) {}
+    fn exit(&self, _: &span::Id) {}
+}
+
+#[test]
+fn a_proof_warns_of_a_missed_transaction_but_not_of_one_that_retention_has_shortened() {
+    const SHORTENED: i64 = 7_001;
+    const MISSED: i64 = 7_002;
+    tracing::subscriber::set_global_default(ProducerLines).unwrap();
+    let is_logged = |id: i64| LOGGED_PRODUCERS.lock().unwrap().contains(&id.to_string());
+    scheduled(move |disk| {
+        let running = start(disk);
+        append_to_transaction(&running.log, SHORTENED, 0);
+        fill(&running.log, 0..ROUNDS);
+        append_to_transaction(&running.log, MISSED, 0);
+        append_to_transaction(&running.log, SHORTENED, 1);
+        running.dir.close().unwrap();
+        remove_stamps(disk, |entries| entries.retain(|entry| entry.producer_id != MISSED));
+        remove_first_segment(disk);
+        let running = start(disk);
+        wait_until("the proof has ended", || running.log.last_stable_offset() == i64::from(ROUNDS) * 4 + 1);
+        assert!(is_logged(MISSED) && !is_logged(SHORTENED));
+    });
 }
