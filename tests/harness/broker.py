@@ -47,7 +47,7 @@ def free_ports(count):
 
 def yeoul_binary():
     """The path of the tested program."""
-    return os.environ.get("YEOUL", str(debug_folder() / "yeoul"))
+    return os.path.abspath(os.environ.get("YEOUL", debug_folder() / "yeoul"))
 
 
 def debug_folder():

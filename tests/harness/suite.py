@@ -61,6 +61,9 @@ class Suite:
         verdict = "failed: " + ", ".join(self.failed) if self.failed else "none failed"
         later = f"; {self.postponed} left to the night (NIGHTLY=1)" if self.postponed else ""
         print(f"{self.name} against {default_kind()}: {self.passed} checks passed, {verdict}{later}", flush=True)
+        if self.postponed and not self.passed and not self.failed:
+            print("No check ran, because these checks are long. To run them, set NIGHTLY=1.", flush=True)
+            return 2
         return 1 if self.failed else 0
 
 

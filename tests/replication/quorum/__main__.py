@@ -26,8 +26,6 @@ def run(suite, name, cluster):
 def main():
     """Runs all clusters."""
     suite = Suite("quorum")
-    if not suite.nightly("all checks, because each needs controllers of Apache Kafka"):
-        return suite.end()
     with KafkaTools() as tools:
         for name, (kind, *arguments) in CLUSTERS.items():
             with tempfile.TemporaryDirectory(prefix="yeoul-quorum-") as home:
