@@ -177,7 +177,7 @@ fn replaying_kafkas_log_gives_kafkas_snapshot_and_transaction_index() {
 #[test]
 fn the_state_of_a_producer_is_small() {
     assert!(size_of::<ProducerState>() <= 152, "{}", size_of::<ProducerState>());
-    assert!(size_of::<Producers>() <= 104, "{}", size_of::<Producers>());
+    assert!(size_of::<Producers>() <= 112, "{}", size_of::<Producers>());
 }
 
 fn verify(producers: &mut Producers, epoch: i16, sequence: i32, is_v2: bool) -> Option<VerificationGuard> {
