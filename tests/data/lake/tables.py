@@ -119,7 +119,7 @@ class Tables:
 
     def other_cluster(self):
         before = self.lake.complete("t-raw")
-        with (patch("broker.CLUSTER_ID", "YW5vdGhlci1jbHVzdGVyIQ"), tempfile.TemporaryDirectory(prefix="yeoul-lake-") as home,
+        with (patch("tests.harness.broker.CLUSTER_ID", "YW5vdGhlci1jbHVzdGVyIQ"), tempfile.TemporaryDirectory(prefix="yeoul-lake-") as home,
               Broker(home, "yeoul") as broker):
             create_topic(broker, "t-raw")
             send(producer_for(broker), "t-raw", b"foreign")
