@@ -8,6 +8,8 @@ use std::sync::LazyLock;
 
 use serde::Deserialize;
 
+use crate::repository::root;
+
 /// The folders of `crates/`. A crate may use its own folder and the earlier ones.
 const FOLDERS: [&str; 6] = ["base", "rules", "data", "broker", "tools", "yeoul"];
 /// Crates outside `rules/` that work without tokio, so that any thread can call them.
@@ -87,10 +89,6 @@ impl Dependency {
     fn short_name(&self) -> String {
         self.path.as_deref().and_then(|path| path.file_name()?.to_str()).unwrap_or(&self.name).to_owned()
     }
-}
-
-fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("this crate is in crates/")
 }
 
 fn packages() -> Vec<Package> {

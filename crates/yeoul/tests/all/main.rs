@@ -1,6 +1,7 @@
 //! The integration tests of `yeoul`. They are one program, because Cargo compiles and links each program separately.
 
 mod crate_dependencies;
+mod repository;
 mod settings;
 mod simulated_crates;
 mod style;

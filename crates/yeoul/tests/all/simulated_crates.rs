@@ -3,6 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use crate::repository::rust_files;
+
 /// The crates in `crates/broker` that start threads or take locks.
 const SIMULATED: [&str; 3] = ["storage", "quorum", "server"];
 /// Parts of the standard library and of tokio whose behavior a seed cannot determine, and their replacements.
@@ -23,13 +25,7 @@ const REPLACED: [(&str, &str); 12] = [
 
 fn simulated_sources() -> Vec<PathBuf> {
     let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("../broker");
-    SIMULATED.iter().flat_map(|name| sources(&crates.join(name).join("src"))).collect()
-}
-
-fn sources(folder: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(folder).expect("a folder can be listed");
-    let paths = entries.map(|entry| entry.expect("a folder can be listed").path());
-    paths.flat_map(|path| if path.is_dir() { sources(&path) } else { vec![path] }).collect()
+    SIMULATED.iter().flat_map(|name| rust_files(&crates.join(name).join("src"))).collect()
 }
 
 /// Returns the lines of a file before its tests, and writes grouped imports such as `std::time::{Duration, Instant}` as single ones.

@@ -1,30 +1,17 @@
 //! Checks the style rules of CONTRIBUTING.md that a program can check.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
+
+use crate::repository::{root, rust_files};
 
 const FILE_LINES_MAX: usize = 1000;
 
 /// Returns all Rust files of the crates, the fuzzer and the benchmark driver.
 fn sources() -> Vec<(PathBuf, String)> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let mut found = Vec::new();
-    for folder in ["crates", "fuzz", "bench/driver"] {
-        collect(&root.join(folder), &mut found);
-    }
+    let found = ["crates", "fuzz", "bench/driver"].map(|folder| rust_files(&root().join(folder))).concat();
     assert!(!found.is_empty());
-    found
-}
-
-fn collect(folder: &Path, found: &mut Vec<(PathBuf, String)>) {
-    for entry in fs::read_dir(folder).expect("the folder can be listed") {
-        let path = entry.expect("the folder can be listed").path();
-        if path.is_dir() && !path.ends_with("target") {
-            collect(&path, found);
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
-            found.push((path.clone(), fs::read_to_string(&path).expect("sources are text")));
-        }
-    }
+    found.iter().map(|path| (path.clone(), fs::read_to_string(path).expect("sources are text"))).collect()
 }
 
 /// Fails if a file contains the word. The word is split in two, so that this file does not contain it.
