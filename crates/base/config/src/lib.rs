@@ -48,7 +48,7 @@ pub use pattern::Pattern;
 pub use properties::{Properties, PropertiesError};
 pub use providers::{Sources, resolve_references};
 pub use reference::reference_page;
-pub use setting::{Bounds, Importance, Kind, Preset, Scope, Setting, Update, nearest, setting, settings};
+pub use setting::{Bounds, Importance, Kind, Preset, Scope, Setting, Update, closest, nearest, setting, settings};
 pub use throttled_replicas::ThrottledReplicas;
 pub use topic::{
     CleanupPolicy, CompressionType, TimestampType, TopicConfig, validate_topic_config, validate_topic_configs,

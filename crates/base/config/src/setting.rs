@@ -196,24 +196,16 @@ pub fn setting(scope: Scope, name: &str) -> Option<&'static Setting> {
 
 /// The known key that is closest to `name`, if the difference is small enough for a typing error.
 pub fn nearest(scope: Scope, name: &str) -> Option<&'static str> {
-    let distances = settings(scope).iter().map(|row| (distance(row.name, name), row.name));
-    distances.min().filter(|(distance, _)| *distance <= 1 + name.len() / 6).map(|(_, name)| name)
+    closest(name, settings(scope).iter().map(|row| row.name))
 }
 
-/// The Levenshtein distance in bytes. Only the first 100 bytes of `written` count, more than any key has.
-fn distance(known: &str, written: &str) -> usize {
-    let written = &written.as_bytes()[..written.len().min(100)];
-    let mut row: Vec<usize> = (0..=written.len()).collect();
-    for (i, a) in known.bytes().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, b) in written.iter().enumerate() {
-            let change = diagonal + usize::from(a != *b);
-            diagonal = row[j + 1];
-            row[j + 1] = change.min(diagonal + 1).min(row[j] + 1);
-        }
-    }
-    row[written.len()]
+/// The name that is closest to `written`, if the difference is small enough for a typing error.
+pub fn closest<'a>(written: &str, names: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+    let distance_max = 1 + written.len() / 6;
+    // The lengths exclude most names, and they bound the work for a very long text.
+    let near = names.into_iter().filter(|name| name.len().abs_diff(written.len()) <= distance_max);
+    let distances = near.map(|name| (strsim::osa_distance(name, written), name));
+    distances.min().filter(|(distance, _)| *distance <= distance_max).map(|(_, name)| name)
 }
 
 #[cfg(test)]

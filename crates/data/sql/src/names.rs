@@ -57,22 +57,8 @@ pub fn explain_missing(name: &str, existing: &[String]) -> String {
 /// Returns the most similar topic, if the difference is small enough for a typing error.
 fn nearest<'a>(name: &str, existing: &'a [String]) -> Option<&'a String> {
     let name = Some(name).filter(|name| name.len() <= NAME_BYTES_MAX)?.to_ascii_lowercase();
-    let distances = existing.iter().map(|topic| (distance(&topic.to_ascii_lowercase(), &name), topic));
+    let distances = existing.iter().map(|topic| (strsim::levenshtein(&topic.to_ascii_lowercase(), &name), topic));
     distances.min().filter(|(distance, _)| *distance <= 1 + name.len() / 4).map(|(_, topic)| topic)
-}
-
-/// Returns the Levenshtein distance in bytes.
-fn distance(first: &str, second: &str) -> usize {
-    let mut previous: Vec<usize> = (0..=second.len()).collect();
-    for (index, a) in first.bytes().enumerate() {
-        let mut row = vec![index + 1];
-        for (column, b) in second.bytes().enumerate() {
-            let replaced = previous[column] + usize::from(a != b);
-            row.push(replaced.min(previous[column + 1] + 1).min(row[column] + 1));
-        }
-        previous = row;
-    }
-    previous[second.len()]
 }
 
 #[cfg(test)]
