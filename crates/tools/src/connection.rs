@@ -80,6 +80,16 @@ pub struct Brokers {
 }
 
 impl Brokers {
+    /// Returns these flags for a command that the user can paste, each after a space. Omits the default address.
+    pub fn flags(&self) -> String {
+        let servers = Some(self.bootstrap_server.join(",")).filter(|servers| servers != DEFAULT_BROKER);
+        let file = self.command_config.as_ref().map(|file| file.to_string_lossy().into_owned());
+        let flag = |name, value: String| format!(" --{name} {}", config::shell_word(&value));
+        let flags =
+            [servers.map(|servers| flag("bootstrap-server", servers)), file.map(|file| flag("command-config", file))];
+        flags.into_iter().flatten().collect()
+    }
+
     /// Connects to the cluster.
     pub async fn connect(&self) -> Result<Cluster, Failure> {
         connect_admin(&self.bootstrap_server, self.command_config.as_deref()).await

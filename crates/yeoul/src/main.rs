@@ -5,7 +5,6 @@ mod command_conventions;
 mod command_line;
 mod commands;
 mod logging;
-mod shell;
 mod stop_signals;
 mod tips;
 

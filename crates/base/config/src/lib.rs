@@ -21,6 +21,7 @@ mod properties;
 mod providers;
 mod reference;
 mod setting;
+mod shell;
 mod throttled_replicas;
 mod topic;
 mod value;
@@ -49,6 +50,7 @@ pub use properties::{Properties, PropertiesError};
 pub use providers::{Sources, resolve_references};
 pub use reference::reference_page;
 pub use setting::{Bounds, Importance, Kind, Preset, Scope, Setting, Update, closest, nearest, setting, settings};
+pub use shell::shell_word;
 pub use throttled_replicas::ThrottledReplicas;
 pub use topic::{
     CleanupPolicy, CompressionType, TimestampType, TopicConfig, validate_topic_config, validate_topic_configs,

@@ -30,8 +30,8 @@ use yeoul_tools::terminal::progress::waiting;
 
 use super::running_brokers::running_brokers;
 use super::server::{format_standalone, program, read_config, stop_within};
-use crate::shell::shell_word;
 use crate::stop_signals::StopSignals;
+use config::shell_word;
 use directory::Directory;
 use trade::Trade;
 

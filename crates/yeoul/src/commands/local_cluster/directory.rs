@@ -16,7 +16,7 @@ use yeoul_tools::terminal::failure::Failure;
 use super::StartArgs;
 use crate::commands::running_brokers::{console_conflict, running_brokers};
 use crate::commands::server::{program, read_config};
-use crate::shell::shell_word;
+use config::shell_word;
 
 /// The name of a node's properties file.
 pub const PROPERTIES: &str = "server.properties";

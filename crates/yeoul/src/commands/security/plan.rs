@@ -1,6 +1,6 @@
 //! The nodes, settings and instructions of `yeoul security init`. Pure.
 
-use crate::shell::shell_word;
+use config::shell_word;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 

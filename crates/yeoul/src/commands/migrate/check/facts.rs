@@ -12,7 +12,7 @@ use protocol::messages::metadata_response::MetadataResponseTopic;
 
 use super::described::NodeSettings;
 use super::startup::Startup;
-use crate::shell::shell_word;
+use config::shell_word;
 
 /// The program of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]

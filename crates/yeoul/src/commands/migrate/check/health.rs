@@ -9,7 +9,7 @@ use protocol::messages::metadata_response::MetadataResponsePartition;
 
 use super::facts::{Facts, Gap, Node, Part};
 use super::findings::{Area, Findings, Severity};
-use crate::shell::shell_word;
+use config::shell_word;
 
 /// A healthy voter fetches twice a second.
 const VOTER_DELAY_MS_MAX: i64 = 5000;

@@ -9,7 +9,7 @@ use super::features::release;
 use super::findings::{Area, Findings};
 use super::listeners::ListenerSettings;
 use super::startup::usable_config;
-use crate::shell::shell_word;
+use config::shell_word;
 
 const OWN_PREFIX: &str = "yeoul.";
 const VALIDATOR: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler";
