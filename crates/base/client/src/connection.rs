@@ -283,6 +283,11 @@ impl Connection {
         Ok(())
     }
 
+    /// Returns the address and the options with which the connection was opened.
+    pub(crate) fn origin(&self) -> (&str, &ClientOptions) {
+        (&self.shared.address, &self.shared.options)
+    }
+
     /// Whether responses can still arrive.
     pub fn is_open(&self) -> bool {
         locked(&self.shared.waiting).closed.is_none()

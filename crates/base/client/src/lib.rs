@@ -15,6 +15,7 @@ mod error;
 pub mod http;
 mod partitioner;
 mod producer;
+mod report;
 mod security;
 mod warnings;
 
@@ -40,4 +41,5 @@ pub use producer::{
     Delivery, DeliveryResult, GroupMember, Producer, ProducerOptions, ProducerRecord, Receipt, TransactionError,
     TransactionOptions, TransactionRefusal, TransactionalProducer,
 };
+pub use report::{REPORT_CLIENT_ID, ReportKind, ReportRequest, ReportResponse};
 pub use security::{LoginKeys, Lookup, Security, SecurityError, jaas_file};

@@ -27,6 +27,10 @@ pub(crate) struct RequestInfo {
 
 /// Counts a finished request, and exports or logs it if configured.
 pub(super) fn note(broker: &Broker, peer: &Peer, request: &RequestInfo, finish: &Finish) {
+    // Report has no name in Kafka's protocol, and it waits for a sample on purpose.
+    if request.key == super::report::REPORT {
+        return;
+    }
     broker.meters.api(request.key).note(request.version, request.request_bytes, finish);
     if let Some(tracer) = &broker.meters.tracer {
         tracer.offer(&*broker.node.host.random, || span(broker, peer, request, finish));

@@ -11,6 +11,7 @@
 //! | `lists`, `guards` | before a handler: the memory of a request, and the permissions for it as a whole |
 //! | `throttling`, `auditing`, `finished` | around and after a handler: quotas, the audit trail, metrics |
 //! | `forwarding`, `envelope`, `inspect` | requests that another node or the console passes on |
+//! | `report` | findings for Yeoul's own commands |
 //! | `cluster_view`, `new_leaders`, `operations` | parts of responses |
 
 mod cluster;
@@ -33,6 +34,7 @@ pub(crate) mod inspect;
 mod lists;
 mod new_leaders;
 mod operations;
+mod report;
 mod throttling;
 
 use std::future::Future;
@@ -110,6 +112,8 @@ const TIMESTAMP_LOOKUPS_MAX: usize = 4;
 pub(crate) struct ApiState {
     /// The permits of requests that search records by their timestamp.
     timestamp_lookups: Arc<Semaphore>,
+    /// The permits for writing a report.
+    reports: Semaphore,
     creation_failures: CreationFailures,
     pub(crate) client_metrics: ClientMetrics,
 }
@@ -118,6 +122,7 @@ impl Default for ApiState {
     fn default() -> ApiState {
         ApiState {
             timestamp_lookups: Arc::new(Semaphore::new(TIMESTAMP_LOOKUPS_MAX)),
+            reports: Semaphore::new(report::REPORTS_MAX),
             creation_failures: CreationFailures::default(),
             client_metrics: ClientMetrics::default(),
         }
@@ -373,6 +378,13 @@ impl Call {
         }
     }
 
+    /// Puts the request under its client's quotas. Returns the facts for metrics and logs.
+    fn begin(&mut self, broker: &Broker) -> RequestInfo {
+        self.throttle = Throttle::of(broker, self);
+        let (client_id, throttle) = (Arc::clone(&self.client_id), self.throttle.clone());
+        RequestInfo { key: self.key, version: self.version, client_id, request_bytes: self.request_bytes, throttle }
+    }
+
     /// Returns the client's current permissions.
     pub(crate) fn access(&self, broker: &Broker) -> Access {
         broker.access(&self.peer, self.key)
@@ -533,6 +545,10 @@ impl Requests {
         if call.key == INSPECT && inspect::is_offered(&self.broker, &call) {
             return inspect::start(&self.broker, call, reader);
         }
+        if call.key == report::REPORT && report::is_offered(&call) {
+            *ticket = Some(call.begin(&self.broker));
+            return report::start(&self.broker, call, reader);
+        }
         let served = rows_on(call.listener).find(|row| row.key == call.key);
         let Some(row) = served else {
             return Err(CloseReason(format!("{} is not supported on this listener", call.key)));
@@ -544,9 +560,7 @@ impl Requests {
                 "this node has not loaded the ACLs yet; if {principal} is a node of the cluster, add it to super.users"
             )));
         }
-        let (key, version, client_id) = (call.key, call.version, Arc::clone(&call.client_id));
-        call.throttle = Throttle::of(&self.broker, &call);
-        *ticket = Some(RequestInfo { key, version, client_id, request_bytes, throttle: call.throttle.clone() });
+        *ticket = Some(call.begin(&self.broker));
         if row.versions(&self.broker).contains(call.version) {
             return Ok(row.run_in_turn(&self.broker, call, reader, None));
         }

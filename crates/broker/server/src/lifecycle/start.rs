@@ -22,6 +22,7 @@ use crate::membership::assignments::{self, Event};
 use crate::membership::heartbeats::Heartbeats;
 use crate::membership::{active_controller, registration, single_node, stored_epoch, voters};
 use crate::monitoring::http;
+use crate::monitoring::sampling;
 use crate::monitoring::status::{BrokerStatus, Serving, Stage};
 use crate::network::{Gate, Limits, connection_limits};
 use crate::node::StartError;
@@ -217,6 +218,9 @@ impl Server {
         crate::coordinators::groups::start(&broker);
         transactions::start(&broker);
         crate::coordinators::share::coordinators::start(&broker);
+        if self.console_url().is_some() {
+            sampling::start(&broker);
+        }
         let limits = self.listen(listeners, 0, broker.node.config().limits.queued_requests_max);
         broker.meters.client_limits.get_or_init(|| limits);
         // Compaction needs the topic configurations, which are known only now.

@@ -5,7 +5,7 @@
 //! | [`http`], `status` | the HTTP listener, and the stage of the broker that it shows |
 //! | `metrics`, `caches` | collect the metrics for a request |
 //! | [`inspection`] | the console's access to the broker |
-//! | `sampling`, `changes` | the console's sample, and its list of recent changes |
+//! | `sampling`, `changes` | the sample for the console and `yeoul lag`, and the list of recent changes |
 
 pub(crate) mod caches;
 pub(crate) mod changes;
@@ -19,17 +19,22 @@ use std::sync::Arc;
 
 use changes::ChangeLog;
 use host::Host;
-use sampling::Start;
+use sampling::{Sampler, Start};
 
 /// The history that a broker keeps for the consoles.
 pub(crate) struct Monitoring {
     /// None if the program has no console.
     pub(crate) changes: Option<Arc<ChangeLog>>,
+    sampler: Arc<Sampler>,
     start: Start,
 }
 
 impl Monitoring {
     pub(crate) fn new(host: &Host, has_console: bool) -> Monitoring {
-        Monitoring { changes: has_console.then(|| ChangeLog::new(host)), start: Start::now(&*host.clock) }
+        Monitoring {
+            changes: has_console.then(|| ChangeLog::new(host)),
+            sampler: Arc::default(),
+            start: Start::now(&*host.clock),
+        }
     }
 }

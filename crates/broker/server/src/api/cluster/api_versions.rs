@@ -7,7 +7,7 @@ use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use protocol::{ApiKey, DecodeError, ErrorCode, Message, Reader};
 
 use crate::Broker;
-use crate::api::{Call, Handle, Row, inspect, rows_on};
+use crate::api::{Call, Handle, Row, inspect, report, rows_on};
 use crate::network::{Done, Software, Started};
 
 /// The first version with the name and version of the client software.
@@ -89,7 +89,7 @@ fn supported(broker: &Broker, call: &Call) -> ApiVersionsResponse {
     let shown = |feature: &(&str, i16, i16)| feature.1 > 0 || call.version >= LEVEL_ZERO_SINCE;
     let apis = rows_on(call.listener).filter(|row| row.advertised).map(|row| advertised(broker, row));
     ApiVersionsResponse {
-        api_keys: apis.chain(inspect::advertised(broker, call)).collect(),
+        api_keys: apis.chain(inspect::advertised(broker, call)).chain(report::advertised(call)).collect(),
         supported_features: metadata::readable_features().filter(shown).map(feature).collect(),
         finalized_features: committed.image.features.iter().chain(kraft_version).map(finalized).collect(),
         finalized_features_epoch: committed.offset - 1,

@@ -15,7 +15,6 @@ use super::exposure::{Guard, with_host_check};
 use super::routes::router;
 use super::serve::HttpListener;
 use crate::monitoring::inspection::{Inspector, tls_listener};
-use crate::monitoring::sampling;
 use crate::monitoring::status::BrokerStatus;
 use crate::node::StartError;
 use crate::node::listeners::BindError;
@@ -45,7 +44,6 @@ pub(crate) async fn start(
     let inspector = Inspector::new(host, config, status, address)?;
     let mut routes = router(Arc::clone(status), Guard::new(config, status, inspector.clone())?);
     if let Some(console) = console.filter(|_| config.monitoring.has_console) {
-        tokio::spawn(sampling::run(inspector.clone()));
         routes = with_console(routes, console(inspector.clone()));
     }
     if inspector.is_loopback() {

@@ -27,7 +27,6 @@ pub use login_mode::{LoginMode, NoLogin, is_secured};
 pub use send::{CLIENT_ID, SendError};
 
 use crate::Broker;
-use crate::monitoring::sampling::Sampler;
 use crate::monitoring::status::{BrokerStatus, Serving, Stage};
 use crate::network::{Identity, Peer};
 use crate::security::access::Access;
@@ -82,7 +81,7 @@ pub enum State {
 
 /// The permissions of a viewer at one moment. The checks take no lock and log nothing.
 #[derive(Clone)]
-pub struct Permissions(Option<Access>);
+pub struct Permissions(pub(super) Option<Access>);
 
 impl Permissions {
     /// Whether the ACLs allow an operation, directly or by implication. The cluster needs no name.
@@ -113,7 +112,6 @@ struct Shared {
     is_loopback: bool,
     login_mode: LoginMode,
     password_checks: login::PasswordChecks,
-    sampler: Sampler,
 }
 
 impl Inspector {
@@ -132,7 +130,6 @@ impl Inspector {
             is_loopback,
             login_mode: LoginMode::of(config, is_loopback)?,
             password_checks: login::PasswordChecks::new(&*host.random),
-            sampler: Sampler::default(),
         })))
     }
 
@@ -149,10 +146,6 @@ impl Inspector {
     pub(crate) fn serving(&self) -> Option<Arc<Serving>> {
         let Stage::Serving(serving) = self.0.status.stage() else { return None };
         self.0.initial_config.node.roles.broker.then_some(serving)
-    }
-
-    pub(crate) fn sampler(&self) -> &Sampler {
-        &self.0.sampler
     }
 
     fn broker(&self) -> Option<Arc<Broker>> {

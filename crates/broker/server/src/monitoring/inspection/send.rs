@@ -82,7 +82,7 @@ impl Inspector {
         let frame = inspect::encode(request, version)
             .map_err(|error| SendError::Rejected { node_id, reason: error.to_string() })?;
         let response = exchange(&broker, viewer, node_id, frame, time_limit).await;
-        self.sampler().note_request(R::API_KEY);
+        broker.monitoring.sampler.note_request(R::API_KEY);
         inspect::decode::<R>(response?, version).map_err(|_| SendError::Unanswered { node_id })
     }
 

@@ -1,4 +1,5 @@
-//! Takes the console's sample: every minute, and every 5 seconds while somebody looks.
+//! Takes the sample for the console and for `yeoul lag`: every minute, and every 5 seconds while somebody looks.
+//! A broker without a console starts at the first request for a report.
 //!
 //! 1. A single task asks each broker for its counters, offsets, groups and disks. It waits at most a second.
 //! 2. `diagnostics::Merger` (pure) derives rates and lag. The leaders look up the timestamps of the groups' next messages.
@@ -13,8 +14,8 @@ mod reading;
 mod round;
 mod schedule;
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use authorizer::{Operation, ResourceType};
@@ -28,8 +29,10 @@ use tokio::time::{Instant, timeout, timeout_at};
 pub(crate) use reading::Start;
 pub(crate) use round::{answer_lookups, answer_reading};
 
-use crate::monitoring::inspection::{Inspector, Permissions, State};
+use crate::Broker;
+use crate::monitoring::inspection::{Inspector, Permissions};
 use crate::node::long_work::run_blocking;
+use crate::security::access::Access;
 use round::Rounds;
 use schedule::{Cost, SMALL_ENTRIES};
 
@@ -45,6 +48,7 @@ pub(crate) struct Sampler {
     change_demand: AtomicU64,
     last_look: Mutex<Option<Instant>>,
     wake: Notify,
+    has_started: AtomicBool,
 }
 
 #[derive(Clone)]
@@ -63,6 +67,7 @@ impl Default for Sampler {
             change_demand: AtomicU64::new(0),
             last_look: Mutex::new(None),
             wake: Notify::new(),
+            has_started: AtomicBool::new(false),
         }
     }
 }
@@ -107,15 +112,30 @@ impl Sampler {
     }
 }
 
-/// Takes samples until the broker stops. Takes none at the start, because the first page demands it.
-pub(crate) async fn run(inspector: Inspector) {
-    let (sampler, mut rounds) = (inspector.sampler(), Rounds::default());
-    let (mut started, mut demands) = (Instant::now(), 0);
-    while matches!(inspector.state(), State::Starting | State::Serving) {
+/// Starts the sampling task, unless it runs already.
+pub(crate) fn start(broker: &Arc<Broker>) {
+    if broker.monitoring.sampler.has_started.swap(true, Ordering::AcqRel) {
+        return;
+    }
+    let sampling = run(Arc::clone(&broker.monitoring.sampler), Arc::downgrade(broker));
+    let mut stopping = broker.node.stopping.clone();
+    tokio::spawn(async move {
+        tokio::select! {
+            biased;
+            _ = stopping.wait_for(|stopping| *stopping) => {}
+            () = sampling => {}
+        }
+    });
+}
+
+/// Takes no sample at the start, because the first page demands it.
+async fn run(sampler: Arc<Sampler>, broker: Weak<Broker>) {
+    let (mut rounds, mut started, mut demands) = (Rounds::default(), Instant::now(), 0);
+    loop {
         sampler.until_due(started, demands).await;
         (started, demands) = (Instant::now(), sampler.demands.load(Ordering::Acquire));
-        let Some(serving) = inspector.serving() else { continue };
-        let (sample, cost) = rounds.next(&serving.broker).await;
+        let Some(broker) = broker.upgrade() else { return };
+        let (sample, cost) = rounds.next(&broker).await;
         let before = sampler.newest.send_replace(Some(Taken { sample, started, demands, cost }));
         by_size(cost.entries, || drop(before));
         if !cost.pause().is_zero() {
@@ -125,7 +145,7 @@ pub(crate) async fn run(inspector: Inspector) {
 }
 
 /// Runs work on this many partitions, offsets and members. Large work leaves the worker's connections to another thread.
-fn by_size<T>(entries: usize, work: impl FnOnce() -> T) -> T {
+pub(crate) fn by_size<T>(entries: usize, work: impl FnOnce() -> T) -> T {
     if entries <= SMALL_ENTRIES { work() } else { run_blocking(work) }
 }
 
@@ -135,16 +155,27 @@ impl Inspector {
     /// Waits for a new sample after a change through [`send`](Inspector::send), after a change of the number of topics, and if a sample is cheap.
     /// Call it once for each page. For the next 30 seconds, the broker takes a sample every 5 seconds.
     pub async fn sample(&self, permissions: &Permissions) -> Option<Arc<Sample>> {
-        let topic_count = self.serving()?.broker.node.published().image.topics.len();
-        let sample = self.sampler().look(topic_count).await?;
-        if !permissions.is_restricted() {
-            return Some(sample);
-        }
-        let describes = |resource, name: &str| permissions.allows(Operation::Describe, resource, name);
-        Some(sample.visible_to(diagnostics::Permissions {
-            topic: &|name| describes(ResourceType::Topic, name),
-            group: &|id| describes(ResourceType::Group, id),
-            cluster: describes(ResourceType::Cluster, ""),
-        }))
+        let sample = newest(&self.serving()?.broker).await?;
+        Some(restricted(&sample, permissions.0.as_ref()?))
     }
+}
+
+/// Returns the newest sample with all resources. `None` if the first sample takes longer than [`PAGE_WAIT_MAX`].
+pub(crate) async fn newest(broker: &Arc<Broker>) -> Option<Arc<Sample>> {
+    start(broker);
+    let topic_count = broker.node.published().image.topics.len();
+    broker.monitoring.sampler.look(topic_count).await
+}
+
+/// Returns the sample without the resources that a client may not describe.
+pub(crate) fn restricted(sample: &Arc<Sample>, access: &Access) -> Arc<Sample> {
+    if !access.is_restricted() {
+        return Arc::clone(sample);
+    }
+    let describes = |resource, name: &str| access.allows_operation(Operation::Describe, resource, name);
+    sample.visible_to(diagnostics::Permissions {
+        topic: &|name| describes(ResourceType::Topic, name),
+        group: &|id| describes(ResourceType::Group, id),
+        cluster: describes(ResourceType::Cluster, ""),
+    })
 }

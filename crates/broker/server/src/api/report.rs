@@ -1,0 +1,56 @@
+//! Report: the findings that Yeoul's commands show, such as the causes of lag. [`client::ReportKind`] lists them.
+//!
+//! Any client of a broker listener may ask. Each report contains only the resources that the client may describe.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use client::{REPORT_CLIENT_ID, ReportKind, ReportRequest, ReportResponse};
+use protocol::messages::api_versions_response::ApiVersion;
+use protocol::{ApiKey, ErrorCode, Listener, Message, Reader, Request};
+
+use super::Call;
+use crate::Broker;
+use crate::network::{CloseReason, Started};
+
+pub(super) const REPORT: ApiKey = ReportRequest::API_KEY;
+/// Holds a group id of 32,767 bytes with the escapes of JSON.
+const QUERY_BYTES_MAX: usize = 256 << 10;
+/// The reports that a broker writes at once. Each can copy a part of the sample.
+pub(super) const REPORTS_MAX: usize = 2;
+
+/// Whether a call comes from a connection that a command has opened for Report.
+pub(super) fn is_offered(call: &Call) -> bool {
+    &*call.client_id == REPORT_CLIENT_ID && call.listener == Listener::Broker
+}
+
+/// Returns the entry of Report for an ApiVersions response.
+pub(super) fn advertised(call: &Call) -> Option<ApiVersion> {
+    is_offered(call).then_some(ApiVersion { api_key: REPORT.0, min_version: 0, max_version: 0 })
+}
+
+/// Starts a Report request.
+pub(super) fn start(broker: &Arc<Broker>, call: Call, mut reader: Reader) -> Result<Started, CloseReason> {
+    let request = ReportRequest::decode(&mut reader, call.version)?;
+    if request.query.len() > QUERY_BYTES_MAX {
+        return Err(CloseReason(format!("the query of a report has more than {QUERY_BYTES_MAX} bytes")));
+    }
+    let (broker, caller) = (Arc::clone(broker), call.clone());
+    Ok(call.asking(async move {
+        match answer(&broker, &caller, request).await {
+            Ok(report) => ReportResponse { error_code: 0, report },
+            Err(error) => ReportResponse { error_code: error.code(), report: Bytes::new() },
+        }
+    }))
+}
+
+async fn answer(broker: &Arc<Broker>, call: &Call, request: ReportRequest) -> Result<Bytes, ErrorCode> {
+    match ReportKind::from_code(request.kind).ok_or(ErrorCode::UnsupportedVersion)? {
+        ReportKind::Lag => lag(broker, call, &request.query).await,
+    }
+}
+
+async fn lag(broker: &Arc<Broker>, _: &Call, _: &[u8]) -> Result<Bytes, ErrorCode> {
+    let _turn = broker.api.reports.acquire().await;
+    Err(ErrorCode::UnsupportedVersion)
+}
