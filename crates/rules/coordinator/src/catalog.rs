@@ -6,6 +6,8 @@ use config::keys::{Key, OfGroup};
 use metadata::{Image, Topic};
 use twox_hash::XxHash3_64;
 
+use crate::Growth;
+
 /// The version of Kafka's hash function for topics.
 const TOPIC_HASH_VERSION: u8 = 0;
 
@@ -15,6 +17,8 @@ pub(crate) struct Catalog {
     pub image: Arc<Image>,
     /// Grows when subscriptions may refer to other partitions than before.
     pub version: u64,
+    /// The last growths of topics, the oldest first.
+    pub growths: Vec<Growth>,
 }
 
 /// States are equal if their logs are equal.

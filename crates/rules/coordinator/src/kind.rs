@@ -17,6 +17,7 @@ use protocol::messages::{ListGroupsRequest, ListGroupsResponse, OffsetCommitRequ
 
 use crate::catalog::Catalog;
 use crate::context::Context;
+use crate::hold::Hold;
 use crate::{CommittedOffset, GroupSummary, GroupType, LiveGroups, Rebalance, Rejection};
 
 /// A group of any kind in the memory of its coordinator.
@@ -57,6 +58,16 @@ pub(crate) trait AnyGroup {
 
     /// The offsets of a subscribed topic do not expire, and nobody can delete them.
     fn is_subscribed_to(&self, topic: &str) -> bool;
+
+    /// Whether a member is known to subscribe to the topic.
+    fn reads(&self, topic: &str) -> bool {
+        self.is_subscribed_to(topic)
+    }
+
+    /// `None` if this kind of group has no holds.
+    fn hold(&self) -> Option<&Hold> {
+        None
+    }
 
     /// The start of the retention of an offset, in milliseconds since 1970. `None` while the offset is in use.
     fn unused_since(&self, topic: &str, offset: &CommittedOffset) -> Option<i64> {

@@ -25,6 +25,8 @@
 //! - **Share groups.** Check each heartbeat with [`validate_share_heartbeat`]. Execute each [`StateChange`] in a notice or a reply, and
 //!   report its outcome. If DeleteGroups returns a change, repeat the request after the change has succeeded.
 //! - **Streams groups** (KIP-1071). Check each heartbeat with [`validate_streams_heartbeat`], and create the [`MissingTopics`] in its reply.
+//! - **New partitions.** Before a new image, pass each [`Growth`] to [`GroupCoordinatorState::note_growths`] and in a
+//!   [`Request::TopicsGrown`].
 //! - **Memory.** Call [`GroupCoordinatorState::set_room`] before a request, and count the [`Resized`] groups after each input.
 //! - **Timers.** Each partition has one timer, set by [`Effect::SetTimer`](coordinator_runtime::Effect::SetTimer).
 //! - **Stopping.** Call [`resign`](coordinator_runtime::Runtime::resign) with `NOT_COORDINATOR`, or with `COORDINATOR_NOT_AVAILABLE` when the broker stops.
@@ -38,6 +40,7 @@
 //!   generation in the log. Kafka reverts only the one change.
 //! - OffsetFetch, DescribeGroups and ListGroups wait for earlier writes until a commit times out. After that, OffsetFetch returns the
 //!   replicated offsets, and the other two can show uncommitted changes.
+//! - Groups start at offset 0 of new partitions, and the coordinator can hold partitions: see `docs/decisions/holds.md`.
 //! - `docs/decisions/consumer-groups.md` lists the differences of consumer groups.
 //! - `docs/decisions/share-members.md` lists the differences of share groups.
 //! - `docs/decisions/streams-groups.md` lists the differences of streams groups.
@@ -52,6 +55,7 @@ mod consumer;
 mod context;
 mod counts;
 mod group;
+mod hold;
 mod kind;
 mod log;
 mod memory;
@@ -71,11 +75,12 @@ mod subscription;
 mod summary;
 
 pub use consumer::{ConsumerRecord, TopicRegex, validate_heartbeat};
+pub use hold::SKIP_MEMBER_ID;
 pub use log::{Loader, LogRecord, to_batches};
 pub use memory::Resized;
 pub use notice::{Cause, GroupType, Notice, Rebalance};
 pub use offsets::{
-    Offsets, offset_fetch_groups, offset_fetch_response, txn_offset_commit_request, txn_offset_commit_response,
+    Growth, Offsets, offset_fetch_groups, offset_fetch_response, txn_offset_commit_request, txn_offset_commit_response,
 };
 pub use partition::group_partition;
 pub use record::{CommittedOffset, Record};

@@ -42,7 +42,7 @@ impl Resized {
     /// Notes the group of a request that can change its size without a record.
     pub(crate) fn note_request(&mut self, request: &Request) {
         use Request::*;
-        if matches!(request, JoinGroup { .. } | LeaveGroup { .. } | StreamsGroupHeartbeat { .. }) {
+        if matches!(request, JoinGroup { .. } | LeaveGroup { .. } | Skip(_) | StreamsGroupHeartbeat { .. }) {
             self.note(request.group_id().unwrap_or_default());
         }
     }

@@ -15,6 +15,10 @@ pub enum Notice {
     Rebalance(Arc<str>, GroupType, Rebalance),
     /// The assignment of a member, or the topics of a regular expression, exceed `max.message.bytes`. The group keeps its assignment.
     TooLarge(Arc<str>),
+    /// The new assignment of a group omits this many held partitions. 0 means that a hold has ended.
+    Withheld(Arc<str>, usize),
+    /// A group lacks offset 0 for the new partitions of this topic, because the memory for groups is full.
+    NoStartOffsets(Arc<str>, Arc<str>),
     /// The broker must initialize partitions of a share group, and report the outcome with [`ShareRequest`](crate::ShareRequest).
     ShareState(StateChange),
 }
@@ -70,11 +74,13 @@ pub enum Cause {
     SettingsChanged,
     /// The group exceeds `group.max.size`, or its record exceeds `max.message.bytes`.
     GroupTooLarge,
+    /// The coordinator takes partitions from the members, or returns them.
+    PartitionsHeld,
 }
 
 impl Cause {
     /// All causes.
-    pub const ALL: [Cause; 10] = [
+    pub const ALL: [Cause; 11] = [
         Cause::MemberJoined,
         Cause::MemberLeft,
         Cause::MemberRejoined,
@@ -85,6 +91,7 @@ impl Cause {
         Cause::AssignorChanged,
         Cause::SettingsChanged,
         Cause::GroupTooLarge,
+        Cause::PartitionsHeld,
     ];
 
     /// The name in the log, in metrics and in JSON.
@@ -100,6 +107,7 @@ impl Cause {
             Cause::AssignorChanged => "assignor_changed",
             Cause::SettingsChanged => "settings_changed",
             Cause::GroupTooLarge => "group_too_large",
+            Cause::PartitionsHeld => "partitions_held",
         }
     }
 
@@ -116,6 +124,9 @@ impl Cause {
             Cause::AssignorChanged => "requested another assignor",
             Cause::SettingsChanged => "the assignment settings of the group changed",
             Cause::GroupTooLarge => "the group exceeds group.max.size, or max.message.bytes of __consumer_offsets",
+            Cause::PartitionsHeld => {
+                "the coordinator holds or releases partitions, for a skip or for the order of keys"
+            }
         }
     }
 }

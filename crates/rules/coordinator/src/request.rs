@@ -18,7 +18,7 @@ use protocol::messages::{
 use protocol::records::EndTxn;
 
 use crate::transactions::Producer;
-use crate::{MissingTopics, Rejection, ShareReply, ShareRequest};
+use crate::{Growth, MissingTopics, Rejection, ShareReply, ShareRequest};
 
 /// The sender of a JoinGroup or a ConsumerGroupHeartbeat, and a random number for its member id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -128,6 +128,18 @@ pub enum Request {
         /// The result of [`txn_offset_commit_request`](crate::txn_offset_commit_request).
         request: OffsetCommitRequest,
     },
+    /// Moves a group forward to these offsets, also while it has members. Returns [`Reply::OffsetCommit`]. The broker resolves topics as
+    /// for OffsetCommit.
+    ///
+    /// | error of a partition | meaning |
+    /// |---|---|
+    /// | none | the committed offset is at least the requested one. A negative offset changes nothing |
+    /// | `REBALANCE_IN_PROGRESS` | a skip waits for a member or a transaction. Repeat the request, because a new coordinator forgets it |
+    /// | `INCONSISTENT_GROUP_PROTOCOL` | the members are no plain consumers |
+    Skip(OffsetCommitRequest),
+    /// Internal request before the metadata with new partitions: commits offset 0 for them in each group that reads their topic. Returns
+    /// [`Reply::TopicsGrown`].
+    TopicsGrown(Vec<Growth>),
     /// Ends a transaction in all groups of the partition. Returns [`Reply::WriteMarker`]. Before, the broker checks the marker's epochs.
     WriteMarker(Producer, EndTxn),
     /// Returns [`Reply::OffsetDelete`].
@@ -164,6 +176,7 @@ impl Request {
             Request::LeaveGroup { request, .. } => Some(&request.group_id),
             Request::OffsetCommit { request, .. } | Request::TxnOffsetCommit { request, .. } => Some(&request.group_id),
             Request::OffsetFetch { request, .. } => Some(&request.group_id),
+            Request::Skip(request) => Some(&request.group_id),
             Request::Share(request) => Some(request.group_id()),
             Request::StreamsGroupHeartbeat { request, .. } => Some(&request.group_id),
             Request::OffsetDelete(request) => Some(&request.group_id),
@@ -173,7 +186,10 @@ impl Request {
             | Request::DescribeStreamsGroup { group_id }
             | Request::DescribeGroup { group_id, .. }
             | Request::DeleteGroup { group_id } => Some(group_id),
-            Request::ListGroups(_) | Request::TopicsDeleted { .. } | Request::WriteMarker(..) => None,
+            Request::ListGroups(_)
+            | Request::TopicsDeleted { .. }
+            | Request::TopicsGrown(_)
+            | Request::WriteMarker(..) => None,
         }
     }
 }
@@ -201,5 +217,6 @@ pub enum Reply {
     ListGroups(ListGroupsResponse),
     DeleteGroup(DeletableGroupResult),
     TopicsDeleted(ErrorCode),
+    TopicsGrown(ErrorCode),
     WriteMarker(ErrorCode),
 }

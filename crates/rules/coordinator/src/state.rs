@@ -103,6 +103,11 @@ pub enum Timer {
         /// The group id.
         group: Arc<str>,
     },
+    /// The next review of the partitions that a group must not read.
+    Hold {
+        /// The group id.
+        group: Arc<str>,
+    },
     /// The next check for expired offsets.
     Retention,
 }
@@ -139,7 +144,8 @@ impl GroupCoordinatorState {
     /// Replaces the cluster metadata. If topics, their sizes or permissions may have changed, each consumer group checks its subscriptions
     /// at its next heartbeat.
     pub fn set_image(&mut self, image: Arc<Image>, affects_subscriptions: bool) {
-        self.catalog = Catalog { image, version: self.catalog.version + u64::from(affects_subscriptions) };
+        self.catalog.image = image;
+        self.catalog.version += u64::from(affects_subscriptions);
     }
 
     /// The stored state of a group, if it exists.
@@ -313,6 +319,8 @@ impl ReplicatedState for GroupCoordinatorState {
             group.start_sessions(&mut context);
             live.groups.insert(id, group);
         }
+        live.repeat_recent_growths(&mut context);
+        live.restore_holds(&mut context);
         context.set_timer(Timer::Retention, self.settings.offsets_retention_check_interval_ms);
         live
     }
@@ -354,6 +362,8 @@ impl ReplicatedState for GroupCoordinatorState {
             Request::TxnOffsetCommit { version, producer, request } => {
                 live.commit(version, Some(producer), request, &mut context)
             }
+            Request::Skip(request) => live.skip(&request, &mut context),
+            Request::TopicsGrown(growths) => live.start_new_partitions(&growths, &mut context),
             Request::WriteMarker(producer, end) => {
                 context.append(Record::Marker(producer, end));
                 Reply::WriteMarker(ErrorCode::None)
@@ -417,6 +427,10 @@ impl ReplicatedState for GroupCoordinatorState {
             }
             Timer::Sync { group } => {
                 live.groups.get_mut(group).into_iter().for_each(|group| group.sync_timer_fired(&mut context));
+            }
+            Timer::Hold { group } => {
+                live.resized.note(group);
+                live.holding(group).into_iter().for_each(|group| crate::hold::review(group, &mut context));
             }
             Timer::Retention => self.expire_offsets(live, &mut context),
         }

@@ -130,6 +130,11 @@ impl Publisher {
                         self.quotas.apply(&image.image.quotas);
                     }
                     let delta = delta.filter(|_| has_partitions);
+                    // The changes that a starting broker replays are not recent.
+                    if has_partitions {
+                        let (before, now_ms) = (self.published.get(), self.clock.now_ms());
+                        self.groups.start_new_partitions(&before.image, &image.image, delta.as_ref(), now_ms);
+                    }
                     // Older metadata contains the leaderships of the previous process, and may lack partitions that are on disk.
                     has_partitions |= self.incarnation.registration(&image.image).is_some();
                     // A coordinator that starts with this image must already know its topics.

@@ -44,12 +44,13 @@ impl LiveGroups {
         context: &mut Context,
     ) -> Result<(), Rejection> {
         let mut group = ConsumerGroup::new(id.clone(), context);
-        if let Some(classic) = self.groups.get(&id) {
+        if let Some(classic) = self.groups.get_mut(&id) {
             let members = upgraded_members(classic, instance_id, context)?;
             let generation = classic.generation.max(1);
             let is_rebalancing = !matches!(classic.phase, Phase::Empty | Phase::Stable);
             group.interrupted_rebalance = classic.last_rebalance.clone().filter(|_| is_rebalancing);
             group.last_rebalance.clone_from(&classic.last_rebalance);
+            group.hold = std::mem::take(&mut classic.hold);
             let waiting =
                 self.groups.remove(&id).into_iter().flat_map(|old| old.abandon(ErrorCode::RebalanceInProgress));
             waiting.for_each(|(token, reply)| context.reply(token, reply));
@@ -70,7 +71,9 @@ impl LiveGroups {
         context: &mut Context,
     ) -> Option<&mut Group> {
         let mut classic = self.consumer_groups.get(group_id)?.to_classic(leaving, context)?;
-        self.consumer_groups.remove(group_id)?.delete(context);
+        let old = self.consumer_groups.remove(group_id)?;
+        old.delete(context);
+        classic.hold = old.hold;
         classic.save(context);
         leaving.iter().for_each(|id| classic.remove(id, context));
         classic.start_sessions(context);

@@ -13,6 +13,7 @@ mod classic;
 mod conversion;
 mod describe;
 mod heartbeat;
+mod hold;
 mod index;
 mod members;
 mod memory;
@@ -44,6 +45,7 @@ use self::resolution::Resolution;
 use crate::catalog::Catalog;
 use crate::context::Context;
 use crate::counts::Sign;
+use crate::hold::Hold;
 use crate::kind::AnyGroup;
 use crate::pace::Pace;
 use crate::rejection::check_static_member;
@@ -67,6 +69,7 @@ pub(crate) struct ConsumerGroup {
     /// The version of the catalog for which the stored metadata hash is correct.
     hashed_version: Option<u64>,
     pace: Pace,
+    hold: Hold,
     /// A group epoch whose target assignment is too large for the log.
     oversized_epoch: Option<i32>,
     /// The rebalance of a classic group that a conversion has interrupted. The next group epoch completes it.
@@ -86,6 +89,7 @@ impl ConsumerGroup {
             resolutions: BTreeMap::new(),
             hashed_version: None,
             pace: Pace::new(context),
+            hold: Hold::default(),
             oversized_epoch: None,
             interrupted_rebalance: None,
             state_since_ms: None,
@@ -161,6 +165,14 @@ impl AnyGroup for ConsumerGroup {
 
     fn is_empty(&self) -> bool {
         self.saved.members.is_empty()
+    }
+
+    fn live_bytes(&self) -> usize {
+        self.hold.bytes()
+    }
+
+    fn hold(&self) -> Option<&Hold> {
+        Some(&self.hold)
     }
 
     fn summary(&self, catalog: &Catalog) -> GroupSummary {

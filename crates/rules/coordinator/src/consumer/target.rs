@@ -93,7 +93,8 @@ impl ConsumerGroup {
 
     fn assign(&mut self, context: &mut Context) {
         let assignment_epoch = self.saved.group_epoch();
-        let targets = assignor::assign(self.assignor(context.settings), &self.spec(context));
+        let mut targets = assignor::assign(self.assignor(context.settings), &self.spec(context));
+        let withheld = self.trim_targets(&mut targets, context);
         let old_sizes = self.saved.targets.values().map(|target| target.len());
         if !context.take_target_room(old_sizes, targets.iter().map(|target| target.len()), PARTITION_BYTES) {
             return;
@@ -107,6 +108,7 @@ impl ConsumerGroup {
             return context.decision.send(Notice::TooLarge(self.id.clone()));
         }
         records.into_iter().for_each(|record| self.write(record, context));
+        self.hold.withhold(&self.id, withheld, context);
         let value =
             ConsumerGroupTargetAssignmentMetadataValue { assignment_epoch, assignment_timestamp: context.now.wall_ms };
         self.write(ConsumerRecord::AssignmentEpoch(Some(value)), context);

@@ -6,6 +6,7 @@ use protocol::messages::OffsetCommitRequest;
 use super::{Group, Phase};
 use crate::catalog::Catalog;
 use crate::context::Context;
+use crate::hold::{Hold, Holding};
 use crate::kind::AnyGroup;
 use crate::{CommittedOffset, GroupSummary, GroupType, Rebalance, Record};
 
@@ -27,7 +28,7 @@ impl AnyGroup for Group {
     }
 
     fn live_bytes(&self) -> usize {
-        self.member_bytes + self.protocol_type().len()
+        self.member_bytes + self.protocol_type().len() + self.hold.bytes()
     }
 
     fn summary(&self, _: &Catalog) -> GroupSummary {
@@ -66,6 +67,14 @@ impl AnyGroup for Group {
 
     fn is_subscribed_to(&self, topic: &str) -> bool {
         self.has_subscriber(topic)
+    }
+
+    fn reads(&self, topic: &str) -> bool {
+        self.topics().contains(topic)
+    }
+
+    fn hold(&self) -> Option<&Hold> {
+        Some(&self.hold)
     }
 
     /// The time from which the retention of an offset counts, in milliseconds since 1970 (KIP-211). For an empty group, that is the time at

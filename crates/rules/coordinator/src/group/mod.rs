@@ -9,6 +9,7 @@
 //! ```
 
 mod describe;
+mod hold;
 mod join;
 mod join_known;
 mod kind;
@@ -33,6 +34,7 @@ pub(crate) use join::{Joining, STRING_BYTES_MAX, join_error};
 pub(crate) use leave::leave_each;
 pub(crate) use member::{AwaitingJoin, Member, Session};
 
+use crate::hold::Hold;
 use crate::subscription::subscribed_topics;
 use crate::{Cause, Rebalance, Record, Timer, context::Context};
 
@@ -101,6 +103,7 @@ pub(crate) struct Group {
     is_initial_rebalance: bool,
     /// Whether a member has joined since the initial delay was last extended.
     has_new_member: bool,
+    pub hold: Hold,
     pub last_rebalance: Option<Rebalance>,
 }
 
@@ -125,6 +128,7 @@ impl Group {
             join_wait: JoinWait::Final,
             is_initial_rebalance: false,
             has_new_member: false,
+            hold: Hold::default(),
             last_rebalance: None,
         }
     }

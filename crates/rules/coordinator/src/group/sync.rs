@@ -30,6 +30,10 @@ impl Group {
                 }
             },
         }
+        // A group that rebalances often is stable only for moments, which the timer of its hold would miss.
+        if self.phase == Phase::Stable && self.missing_syncs == 0 {
+            crate::hold::review(self, context);
+        }
     }
 
     fn check_sync(&self, request: &SyncGroupRequest) -> Result<(), ErrorCode> {
@@ -72,6 +76,7 @@ impl Group {
             // Copied, so that the request's frame does not stay in memory.
             member.assignment = given.map_or_else(Bytes::new, |given| Bytes::copy_from_slice(given));
         }
+        self.trim_assignments(context);
         if !self.try_save(context) {
             self.cancel_syncs(ErrorCode::UnknownServerError, context);
             return self.rebalance(Rebalance::new(Cause::GroupTooLarge), context);

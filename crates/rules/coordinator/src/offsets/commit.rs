@@ -36,7 +36,11 @@ impl LiveGroups {
         {
             group.renew_session(&request.member_id, context);
         }
-        let (response, records) = decide_offsets(&request, producer, context);
+        let (response, mut records) = decide_offsets(&request, producer, context);
+        let is_reset = producer.is_none() && request.generation_id_or_member_epoch < 0;
+        if let Some(group) = self.holding(&request.group_id) {
+            group.hold_mut().guard_skips(&mut records, is_reset);
+        }
         if records.iter().map(Record::offset_bytes_min).sum::<usize>() > context.settings.batch_bytes_max {
             return Reply::OffsetCommit(commit_error(&request, ErrorCode::InvalidCommitOffsetSize));
         }
@@ -114,7 +118,7 @@ pub(crate) fn commit_error(request: &OffsetCommitRequest, error: ErrorCode) -> O
     each_partition(request, |_, _| error)
 }
 
-fn each_partition(
+pub(crate) fn each_partition(
     request: &OffsetCommitRequest,
     mut decide: impl FnMut(&OffsetCommitRequestTopic, &OffsetCommitRequestPartition) -> ErrorCode,
 ) -> OffsetCommitResponse {

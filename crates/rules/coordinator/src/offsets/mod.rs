@@ -5,16 +5,21 @@ mod delete;
 mod fencing;
 mod fetch;
 mod memory;
+mod new_partitions;
 mod pending;
 mod retention;
 mod txn_commit;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(crate) use commit::commit_error;
+use metadata::Topic;
+
+pub(crate) use commit::{commit_error, each_partition};
 pub(crate) use fencing::Committer;
 pub(crate) use fetch::fetch_error;
 pub use fetch::{offset_fetch_groups, offset_fetch_response};
+pub use new_partitions::Growth;
+pub(crate) use new_partitions::start_at_zero;
 pub(crate) use pending::{OffsetKey, OffsetState, PendingOffset};
 pub use txn_commit::{txn_offset_commit_request, txn_offset_commit_response};
 
@@ -39,6 +44,11 @@ impl<T> Offsets<T> {
     /// The partitions of a topic with an offset.
     pub(crate) fn partitions_of(&self, topic: &str) -> impl Iterator<Item = i32> {
         self.0.get(topic).into_iter().flat_map(|partitions| partitions.keys().copied())
+    }
+
+    /// The topics with an offset.
+    pub(crate) fn topic_names(&self) -> impl Iterator<Item = &str> {
+        self.0.keys().map(String::as_str)
     }
 
     /// Whether there are no offsets.
@@ -71,13 +81,17 @@ impl<T> Offsets<T> {
 }
 
 impl SavedGroup {
-    fn is_pending(&self, topic: &str, partition: i32) -> bool {
+    pub(crate) fn is_pending(&self, topic: &str, partition: i32) -> bool {
         self.pending.get(topic, partition).is_some()
     }
 
     /// Whether the partition has a committed or a pending offset.
     fn has_offset(&self, topic: &str, partition: i32) -> bool {
         self.offsets.get(topic, partition).is_some() || self.is_pending(topic, partition)
+    }
+
+    fn has_offsets_of(&self, topic: &str) -> bool {
+        self.offsets.0.contains_key(topic) || self.pending.0.contains_key(topic)
     }
 
     /// The topics with a committed or a pending offset.
@@ -97,6 +111,19 @@ impl GroupCoordinatorState {
     fn offsets(&self, group_id: &str) -> Option<&Offsets> {
         self.groups.get(group_id).map(|saved| &saved.offsets)
     }
+}
+
+/// Builds the record of an offset that the coordinator commits itself.
+pub(crate) fn own_commit(group_id: &str, topic: &Topic, partition: i32, offset: i64, now_ms: i64) -> Record {
+    let value = Some(CommittedOffset {
+        offset,
+        leader_epoch: -1,
+        metadata: String::new(),
+        commit_timestamp_ms: now_ms,
+        expire_timestamp_ms: None,
+        topic_id: topic.id,
+    });
+    Record::Offset { group_id: group_id.to_owned(), topic: topic.name.to_string(), partition, value, producer: None }
 }
 
 fn tombstone(group_id: &str, topic: &str, partition: i32) -> Record {

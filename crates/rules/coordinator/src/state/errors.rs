@@ -62,6 +62,8 @@ pub(super) fn refusal(request: Request, error: ErrorCode) -> Reply {
         Request::OffsetCommit { request, .. } | Request::TxnOffsetCommit { request, .. } => {
             Reply::OffsetCommit(commit_error(&request, error))
         }
+        Request::Skip(request) => Reply::OffsetCommit(commit_error(&request, error)),
+        Request::TopicsGrown(_) => Reply::TopicsGrown(error),
         Request::Share(_) => Reply::Share(Err(error.into())),
         Request::OffsetFetch { request, .. } => Reply::OffsetFetch(fetch_error(request, error)),
         Request::OffsetDelete(_) => {
@@ -114,6 +116,7 @@ pub(super) fn failed(reply: Reply, error: ErrorCode) -> Reply {
         Reply::ListGroups(_) => Reply::ListGroups(list_error(code)),
         Reply::DeleteGroup(reply) => Reply::DeleteGroup(DeletableGroupResult { error_code: code, ..reply }),
         Reply::TopicsDeleted(_) => Reply::TopicsDeleted(of_append(error)),
+        Reply::TopicsGrown(_) => Reply::TopicsGrown(of_append(error)),
         Reply::WriteMarker(_) => MARKER_FAILED,
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use authorizer::{Check, checks};
-use coordinator::{Reply, Request};
+use coordinator::{Reply, Request, SKIP_MEMBER_ID};
 use futures::future::{BoxFuture, OptionFuture};
 use metadata::{Image, Topic};
 use protocol::ErrorCode;
@@ -24,12 +24,13 @@ const TOPIC_IDS_SINCE: i16 = 10;
 impl Handle for OffsetCommitRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
         let version = call.version;
-        let send = |request| {
+        let send = |request: OffsetCommitRequest| {
             let reset = PossibleReset::begin(broker, &call.peer, &request);
-            let reply = broker
-                .coordinators
-                .groups
-                .request_for(Some(&call.holder()), Request::OffsetCommit { version, request });
+            let request = match request.member_id.as_str() {
+                SKIP_MEMBER_ID => Request::Skip(request),
+                _ => Request::OffsetCommit { version, request },
+            };
+            let reply = broker.coordinators.groups.request_for(Some(&call.holder()), request);
             async move {
                 let reply = reply.await;
                 OptionFuture::from(reset.map(|reset| Box::pin(reset.finish(&reply)))).await;

@@ -23,7 +23,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use config::BrokerConfig;
 use coordinator::transactions::Producer;
-use coordinator::{GroupCoordinatorState, Record, Rejection, Reply, Request, Resized, Settings, ShareRequest};
+use coordinator::{GroupCoordinatorState, Growth, Record, Rejection, Reply, Request, Resized, Settings, ShareRequest};
 use futures::FutureExt;
 use metadata::{Delta, Image};
 use protocol::compression::Compression;
@@ -46,6 +46,20 @@ impl Groups {
     /// Removes the committed offsets of deleted topics, also from partitions that are still being loaded. Does not wait for it.
     pub fn topics_deleted(&self, topics: &[String]) {
         self.announce(&Request::TopicsDeleted { topics: topics.to_vec() });
+    }
+
+    /// Starts the groups at offset 0 of the partitions that `image` adds to `before`. Call it before [`set_image`](Self::set_image), which
+    /// lets members get these partitions. `delta` is `None` if it is unknown, and `now_ms` is the time since 1970.
+    pub(crate) fn start_new_partitions(&self, before: &Image, image: &Image, delta: Option<&Delta>, now_ms: i64) {
+        let changed: Vec<_> = match delta {
+            Some(delta) => delta.changed_partitions.keys().filter_map(|id| image.topics.by_id(*id)).collect(),
+            None => image.topics.iter().collect(),
+        };
+        let growths: Vec<_> = changed.into_iter().filter_map(|topic| Growth::of(before, topic, now_ms)).collect();
+        if !growths.is_empty() {
+            self.configure(|state| state.note_growths(&growths));
+            self.announce(&Request::TopicsGrown(growths));
+        }
     }
 
     /// Replaces the metadata image. `delta` leads from `before` to `image`; `None` if it is unknown.
@@ -122,6 +136,7 @@ impl CoordinatorState for GroupCoordinatorState {
             request,
             OffsetCommit { .. }
                 | TxnOffsetCommit { .. }
+                | Skip(_)
                 | WriteMarker(..)
                 | OffsetDelete(_)
                 | DeleteGroup { .. }
@@ -131,7 +146,8 @@ impl CoordinatorState for GroupCoordinatorState {
 
     /// `COORDINATOR_NOT_AVAILABLE` reports a commit timeout, after which the records stay in the log.
     fn must_repeat(reply: &Reply) -> bool {
-        !matches!(reply, Reply::TopicsDeleted(ErrorCode::None | ErrorCode::CoordinatorNotAvailable))
+        let (Reply::TopicsDeleted(error) | Reply::TopicsGrown(error)) = reply else { return true };
+        !matches!(error, ErrorCode::None | ErrorCode::CoordinatorNotAvailable)
     }
 }
 

@@ -27,6 +27,20 @@ fn report(broker: &Arc<Broker>, notice: Notice) {
             let (protocol, cause) = (group_type.name(), rebalance.cause.name());
             tracing::info!(group = &*group, protocol, cause, "a group rebalances, because {rebalance}");
         }
+        Notice::Withheld(group, 0) => tracing::info!(group = &*group, "a group gets its held partitions"),
+        Notice::Withheld(group, partitions) => {
+            tracing::info!(
+                group = &*group,
+                partitions,
+                "the coordinator holds partitions, so that no member reads them"
+            );
+        }
+        Notice::NoStartOffsets(group, topic) => tracing::warn!(
+            group = &*group,
+            topic = &*topic,
+            hint = "raise yeoul.state.groups.bytes.max",
+            "a group applies auto.offset.reset to new partitions, because the memory for groups is full"
+        ),
         Notice::ShareState(change) => drop(super::share_state::start(broker, change)),
         Notice::TooLarge(group) => tracing::warn!(
             group = &*group,

@@ -34,6 +34,13 @@ impl Leases {
         coordinator.configure(|state| state.limit_growth(Some(room)));
     }
 
+    /// Gives the next decision the room of a new sender, for state that the coordinator adds without a request.
+    pub(super) fn grant_own<S: CoordinatorState>(&self, coordinator: &mut Runtime<S>) {
+        if let Some(table) = &self.table {
+            coordinator.configure(|state| state.limit_growth(Some(table.room(""))));
+        }
+    }
+
     /// Ends the room of the previous sender.
     pub(super) fn revoke<S: CoordinatorState>(&self, coordinator: &mut Runtime<S>) {
         if self.table.is_some() {

@@ -217,6 +217,7 @@ impl<S: CoordinatorState> Partition<S> {
     pub(super) fn finish_load(&self, log_end_offset: i64) {
         self.turn(|inner, now| {
             if inner.load_at_ms.is_none() {
+                inner.leases.grant_own(&mut inner.coordinator);
                 inner.coordinator.loaded(now, log_end_offset);
                 inner.leases.forget_lost(&inner.coordinator);
                 std::mem::take(&mut inner.announcements)
@@ -383,6 +384,7 @@ impl<S: CoordinatorState> Inner<S> {
     }
 
     fn announce(&mut self, now: Now, request: S::Request) {
+        self.leases.grant_own(&mut self.coordinator);
         let token = self.request(now, request.clone());
         self.announcements.push((token, request));
     }

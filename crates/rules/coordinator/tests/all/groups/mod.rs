@@ -1,6 +1,7 @@
 //! Tests groups from their creation to their end, with a log that is replayed after crashes.
 
 mod consumer_groups;
+mod holds;
 mod memory;
 mod share_groups;
 mod streams_groups;

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use coordinator::{Coordinator, GroupCoordinatorState, Loader, Notice, Record, Reply, Request, Settings};
+use coordinator::{Coordinator, GroupCoordinatorState, Growth, Loader, Notice, Record, Reply, Request, Settings};
 use coordinator_runtime::{Effect, Now, Token};
 use metadata::Image;
 use protocol::ErrorCode;
@@ -32,6 +32,8 @@ pub struct TestCoordinator {
     replies: BTreeMap<Token, Reply>,
     pub reloads: usize,
     pub image: Arc<Image>,
+    /// The growths of topics that the broker remembers at the next load.
+    pub growths: Vec<Growth>,
     pub notices: Vec<Notice>,
     /// The last "random" number.
     pub last_random: u128,
@@ -51,6 +53,7 @@ impl TestCoordinator {
             replies: BTreeMap::new(),
             reloads: 0,
             image: Arc::default(),
+            growths: Vec::new(),
             notices: Vec::new(),
             last_random: 0,
         };
@@ -168,6 +171,7 @@ impl TestCoordinator {
 
     fn load(&mut self, high_watermark: usize) {
         self.coordinator.configure(|state| state.set_image(self.image.clone(), true));
+        self.coordinator.configure(|state| state.note_growths(&self.growths));
         let mut loader = Loader::new();
         for (key, value) in &self.log {
             let batch = BatchBuilder::new(0, Compression::None);

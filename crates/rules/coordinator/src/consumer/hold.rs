@@ -1,0 +1,70 @@
+//! The [holds](crate::hold) of a consumer group: the targets of its members omit partitions.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use metadata::Topic;
+
+use super::ConsumerGroup;
+use super::record::Partitions;
+use crate::catalog::Catalog;
+use crate::context::Context;
+use crate::hold::{Hold, Holding, PartitionSet};
+use crate::kind::AnyGroup;
+use crate::{Cause, Rebalance};
+
+impl ConsumerGroup {
+    /// Removes the held partitions from new targets, and returns them.
+    pub(super) fn trim_targets(&self, targets: &mut [Partitions], context: &Context) -> PartitionSet {
+        let (mut withheld, mut held) = (PartitionSet::default(), Partitions::new());
+        for topic in self.index.topics.keys().filter_map(|name| context.catalog.image.topics.by_name(name)) {
+            for number in self.hold.held(&self.id, topic, context) {
+                withheld.set(&topic.name, number, Some(()));
+                held.insert((topic.id, number));
+            }
+        }
+        if !held.is_empty() {
+            targets.iter_mut().for_each(|target| target.retain(|partition| !held.contains(partition)));
+        }
+        withheld
+    }
+}
+
+impl Holding for ConsumerGroup {
+    fn id(&self) -> &Arc<str> {
+        &self.id
+    }
+
+    fn hold_mut(&mut self) -> &mut Hold {
+        &mut self.hold
+    }
+
+    fn topics(&self) -> BTreeSet<String> {
+        self.index.topics.keys().cloned().collect()
+    }
+
+    fn assigned(&self, catalog: &Catalog) -> Option<PartitionSet> {
+        let mut assigned = PartitionSet::default();
+        for (topic_id, number) in self.saved.targets.values().flat_map(|target| target.iter()) {
+            if let Some(topic) = catalog.image.topics.by_id(*topic_id) {
+                assigned.set(&topic.name, *number, Some(()));
+            }
+        }
+        Some(assigned)
+    }
+
+    /// The target of a member that has left is gone, until the assignor runs again.
+    fn last_known(&self, _: &str, last_assigned: i32) -> Option<i32> {
+        (!self.is_assigning()).then_some(last_assigned)
+    }
+
+    fn is_revoking(&self, topic: &Topic, partition: i32) -> bool {
+        self.index.holders.of(&(topic.id, partition)) > 0
+    }
+
+    fn reassign(&mut self, context: &mut Context) {
+        if !self.is_empty() && !self.is_assigning() {
+            self.next_epoch(Rebalance::new(Cause::PartitionsHeld), context);
+        }
+    }
+}

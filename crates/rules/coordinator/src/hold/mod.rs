@@ -1,0 +1,163 @@
+//! Holds: partitions that no member of a classic group or a consumer group gets for a while.
+//!
+//! 1. Each new assignment omits the partitions that [`Hold::held`] returns, and the group remembers them as withheld.
+//! 2. A timer reviews the group. The group rebalances if a withheld partition is no longer held, or if a member has a partition to skip.
+//!
+//! The log stores no hold. A new coordinator treats each subscribed partition without a member as withheld, so its first review
+//! either continues the hold or ends it. `docs/decisions/holds.md` has the reasons.
+
+mod skip;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use metadata::Topic;
+
+pub use skip::SKIP_MEMBER_ID;
+
+use self::skip::Skip;
+use crate::catalog::Catalog;
+use crate::context::Context;
+use crate::kind::AnyGroup;
+use crate::offsets::start_at_zero;
+use crate::{LiveGroups, Notice, Offsets, Timer};
+
+/// The time between two reviews of a group with a hold.
+const REVIEW_INTERVAL_MS: i64 = 1_000;
+/// The tree for the partitions of a topic, without the name.
+const TOPIC_BYTES: usize = 512;
+/// A withheld partition or a skip.
+const PARTITION_BYTES: usize = 64;
+
+/// Partition numbers by topic name.
+pub(crate) type PartitionSet = Offsets<()>;
+
+/// The holds of a group.
+#[derive(Debug, Default)]
+pub(crate) struct Hold {
+    skips: Offsets<Skip>,
+    /// The partitions that the current assignment omits.
+    withheld: PartitionSet,
+}
+
+/// A group whose assignment the coordinator can change.
+pub(crate) trait Holding: AnyGroup {
+    fn id(&self) -> &Arc<str>;
+
+    fn hold_mut(&mut self) -> &mut Hold;
+
+    /// The topics that members subscribe to.
+    fn topics(&self) -> BTreeSet<String>;
+
+    /// The partitions in the current assignment. `None` if the coordinator must not change it, as for Kafka Streams.
+    fn assigned(&self, catalog: &Catalog) -> Option<PartitionSet>;
+
+    /// The last partition of a topic that the group knows, given the last one in its assignment. `None` if the assignment is incomplete.
+    fn last_known(&self, topic: &str, last_assigned: i32) -> Option<i32>;
+
+    /// Whether a member may still read a partition that the assignment omits.
+    fn is_revoking(&self, topic: &Topic, partition: i32) -> bool;
+
+    /// Starts a rebalance, unless a new assignment is due anyway.
+    fn reassign(&mut self, context: &mut Context);
+}
+
+impl Hold {
+    /// The partitions of a topic that no member may get now.
+    pub fn held(&self, _group_id: &str, topic: &Topic, _context: &Context) -> BTreeSet<i32> {
+        self.waiting_skips(&topic.name).collect()
+    }
+
+    /// Notes the partitions that a new assignment omits.
+    pub fn withhold(&mut self, group_id: &Arc<str>, withheld: PartitionSet, context: &mut Context) {
+        if self.withheld != withheld {
+            context.decision.send(Notice::Withheld(group_id.clone(), withheld.iter().count()));
+        }
+        self.withheld = withheld;
+        self.schedule_review(group_id, context);
+    }
+
+    /// The estimated memory in bytes.
+    pub fn bytes(&self) -> usize {
+        let topics = self.skips.topic_names().chain(self.withheld.topic_names());
+        topics.map(|topic| TOPIC_BYTES + topic.len()).sum::<usize>()
+            + (self.skips.iter().count() + self.withheld.iter().count()) * PARTITION_BYTES
+    }
+
+    fn is_empty(&self) -> bool {
+        self.skips.is_empty() && self.withheld.is_empty()
+    }
+
+    fn schedule_review(&self, group_id: &Arc<str>, context: &mut Context) {
+        if !self.is_empty() {
+            context.set_timer(Timer::Hold { group: group_id.clone() }, REVIEW_INTERVAL_MS);
+        }
+    }
+
+    /// Whether members may get a withheld partition now.
+    fn has_ended(&self, group_id: &str, context: &Context) -> bool {
+        self.withheld.topic_names().filter_map(|name| context.catalog.image.topics.by_name(name)).any(|topic| {
+            let held = self.held(group_id, topic, context);
+            let is_free = |number| topic.partition(number).is_some() && !held.contains(&number);
+            self.withheld.partitions_of(&topic.name).any(is_free)
+        })
+    }
+}
+
+impl LiveGroups {
+    pub(crate) fn holding(&mut self, group_id: &str) -> Option<&mut dyn Holding> {
+        match self.groups.get_mut(group_id) {
+            Some(group) => Some(group),
+            None => Some(self.consumer_groups.get_mut(group_id)?),
+        }
+    }
+
+    /// The topics and partitions that the assignment of a group omits, because the coordinator holds them.
+    pub fn withheld(&self, group_id: &str) -> Vec<(String, i32)> {
+        let withheld = self.find(group_id).and_then(AnyGroup::hold).into_iter().flat_map(|hold| hold.withheld.iter());
+        withheld.map(|(topic, partition, ())| (topic.to_owned(), partition)).collect()
+    }
+
+    /// Compares the loaded assignments with the topics. The previous coordinator may have held partitions, or missed new ones.
+    pub(crate) fn restore_holds(&mut self, context: &mut Context) {
+        let classic = self.groups.values_mut().map(|group| group as &mut dyn Holding);
+        for group in classic.chain(self.consumer_groups.values_mut().map(|group| group as &mut dyn Holding)) {
+            restore(group, context);
+        }
+    }
+}
+
+/// Completes the skips of a group that are ready, and rebalances if its assignment does not match its holds.
+pub(crate) fn review(group: &mut dyn Holding, context: &mut Context) {
+    if group.is_empty() {
+        group.hold_mut().withheld = PartitionSet::default();
+    }
+    if group.hold_mut().is_empty() {
+        return;
+    }
+    let id = group.id().clone();
+    let must_revoke = skip::advance(group, context);
+    if must_revoke || group.hold_mut().has_ended(&id, context) {
+        group.reassign(context);
+    }
+    group.hold_mut().schedule_review(&id, context);
+}
+
+fn restore(group: &mut dyn Holding, context: &mut Context) {
+    let catalog = context.catalog;
+    let Some(assigned) = group.assigned(catalog) else { return };
+    let (id, mut withheld) = (group.id().clone(), PartitionSet::default());
+    for topic in group.topics().iter().filter_map(|name| catalog.image.topics.by_name(name)) {
+        let numbers = topic.partitions().map(|(number, _)| number);
+        for number in numbers.filter(|number| assigned.get(&topic.name, *number).is_none()) {
+            withheld.set(&topic.name, number, Some(()));
+        }
+        let end = i32::try_from(topic.partition_count()).unwrap_or(i32::MAX);
+        let last_assigned = assigned.partitions_of(&topic.name).last().filter(|last| (0..end - 1).contains(last));
+        if let Some(last) = last_assigned.and_then(|last| group.last_known(&topic.name, last)) {
+            start_at_zero(&id, topic, last.saturating_add(1)..end, context);
+        }
+    }
+    group.hold_mut().withheld = withheld;
+    group.hold_mut().schedule_review(&id, context);
+}

@@ -1,0 +1,134 @@
+//! Moves a running group forward: holds a partition until no member reads it, commits the new offset, and assigns it again.
+//!
+//! The sender has saved the records before it asks. A skip therefore completes without its sender, and needs no lease.
+
+use protocol::ErrorCode;
+use protocol::messages::OffsetCommitRequest;
+
+use super::{Hold, Holding, PartitionSet, review};
+use crate::context::Context;
+use crate::offsets::{commit_error, each_partition, own_commit};
+use crate::{LiveGroups, Record, Reply};
+
+/// An OffsetCommit with this member id is a [`Request::Skip`](crate::Request::Skip). Apache Kafka rejects it, if its generation is not
+/// negative.
+pub const SKIP_MEMBER_ID: &str = "yeoul-skip";
+/// How long the group ignores commits before the end of a skip. It is the default of `max.poll.interval.ms`.
+const GUARD_MS: i64 = 300_000;
+/// A skip and its committed offset, each in a new tree, without the topic's name.
+const SKIP_BYTES: usize = 2_048;
+
+/// The move of a group in one partition.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Skip {
+    /// The next offset to read.
+    offset: i64,
+    /// The uptime until which the skip protects its offset. `None` while the skip waits for the partition.
+    guards_until_ms: Option<i64>,
+}
+
+impl Hold {
+    pub(super) fn waiting_skips(&self, topic: &str) -> impl Iterator<Item = i32> {
+        self.skips.partitions_of(topic).filter(|partition| self.waits(topic, *partition))
+    }
+
+    fn waits(&self, topic: &str, partition: i32) -> bool {
+        self.skips.get(topic, partition).is_some_and(|skip| skip.guards_until_ms.is_none())
+    }
+
+    /// Drops the records of a commit that would undo a recent skip. A worker thread can commit long after its member has lost the
+    /// partition, and an error would end its program. The reset by an administrator ends the skips of its partitions instead.
+    pub fn guard_skips(&mut self, records: &mut Vec<Record>, is_reset: bool) {
+        records.retain(|record| {
+            let Record::Offset { topic, partition, value: Some(value), .. } = record else { return true };
+            if is_reset {
+                self.skips.set(topic, *partition, None);
+            }
+            self.skips
+                .get(topic, *partition)
+                .is_none_or(|skip| skip.guards_until_ms.is_none() || skip.offset <= value.offset)
+        });
+    }
+
+    fn add_skip(&mut self, topic: &str, partition: i32, offset: i64) {
+        let offset = self.skips.get(topic, partition).map_or(offset, |skip| skip.offset.max(offset));
+        self.skips.set(topic, partition, Some(Skip { offset, guards_until_ms: None }));
+    }
+}
+
+impl LiveGroups {
+    /// Handles a [`Request::Skip`](crate::Request::Skip).
+    pub(crate) fn skip(&mut self, request: &OffsetCommitRequest, context: &mut Context) -> Reply {
+        if let Err(error) = self.add_skips(request, context) {
+            return Reply::OffsetCommit(commit_error(request, error));
+        }
+        self.holding(&request.group_id).into_iter().for_each(|group| review(group, context));
+        let hold = self.find(&request.group_id).and_then(|group| group.hold());
+        Reply::OffsetCommit(each_partition(request, |topic, partition| {
+            let waits = hold.is_some_and(|hold| hold.waits(&topic.name, partition.partition_index));
+            if waits { ErrorCode::RebalanceInProgress } else { ErrorCode::None }
+        }))
+    }
+
+    fn add_skips(&mut self, request: &OffsetCommitRequest, context: &Context) -> Result<(), ErrorCode> {
+        let group_id = request.group_id.as_str();
+        self.find(group_id).ok_or(ErrorCode::GroupIdNotFound)?;
+        let group = self.holding(group_id).filter(|group| group.assigned(context.catalog).is_some());
+        let hold = group.ok_or(ErrorCode::InconsistentGroupProtocol)?.hold_mut();
+        let wanted = request.topics.iter().flat_map(|topic| {
+            topic.partitions.iter().map(|it| (topic.name.as_str(), it.partition_index, it.committed_offset))
+        });
+        let forward = wanted.filter(|(topic, number, offset)| is_forward(group_id, topic, *number, *offset, context));
+        let added = forward.clone().filter(|(topic, number, _)| hold.skips.get(topic, *number).is_none());
+        if !context.has_room(added.map(|(topic, ..)| SKIP_BYTES + 2 * topic.len()).sum()) {
+            return Err(ErrorCode::InvalidCommitOffsetSize);
+        }
+        forward.for_each(|(topic, number, offset)| hold.add_skip(topic, number, offset));
+        Ok(())
+    }
+}
+
+fn is_forward(group_id: &str, topic: &str, partition: i32, offset: i64, context: &Context) -> bool {
+    let committed = context.saved.get(group_id).and_then(|saved| saved.offsets.get(topic, partition));
+    offset >= 0 && committed.is_none_or(|committed| committed.offset < offset)
+}
+
+/// Completes the skips whose partitions no member reads. Returns whether the assignment still contains a partition to skip.
+pub(super) fn advance(group: &mut dyn Holding, context: &mut Context) -> bool {
+    let skips = std::mem::take(&mut group.hold_mut().skips);
+    let has_waiting = skips.iter().any(|(.., skip)| skip.guards_until_ms.is_none());
+    let assigned = if has_waiting { group.assigned(context.catalog) } else { Some(PartitionSet::default()) };
+    let Some(assigned) = assigned else { return false };
+    let mut must_revoke = false;
+    for (topic, partition, skip) in skips.iter() {
+        let is_assigned = assigned.get(topic, partition).is_some();
+        let next = match skip.guards_until_ms {
+            Some(until_ms) => (context.now.uptime_ms < until_ms).then_some(*skip),
+            None => try_complete(group, (topic, partition), *skip, is_assigned, context),
+        };
+        must_revoke |= is_assigned && next.is_some_and(|skip| skip.guards_until_ms.is_none());
+        group.hold_mut().skips.set(topic, partition, next);
+    }
+    must_revoke
+}
+
+/// Returns the next state of a waiting skip. It ends if its topic is gone, or if the group has passed its offset.
+fn try_complete(
+    group: &dyn Holding,
+    (name, partition): (&str, i32),
+    skip: Skip,
+    is_assigned: bool,
+    context: &mut Context,
+) -> Option<Skip> {
+    let (group_id, topic) = (&**group.id(), context.catalog.image.topics.by_name(name)?);
+    if !is_forward(group_id, name, partition, skip.offset, context) {
+        return None;
+    }
+    // The new offset would replace that of an open transaction, which can be higher.
+    let is_pending = context.saved.get(group_id).is_some_and(|saved| saved.is_pending(name, partition));
+    if is_assigned || is_pending || group.is_revoking(topic, partition) {
+        return Some(skip);
+    }
+    context.append(own_commit(group_id, topic, partition, skip.offset, context.now.wall_ms));
+    (!group.is_empty()).then_some(Skip { guards_until_ms: Some(context.now.uptime_ms + GUARD_MS), ..skip })
+}

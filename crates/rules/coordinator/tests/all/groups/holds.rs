@@ -1,0 +1,314 @@
+//! Tests held partitions, skips, and the start offsets of new partitions.
+
+use coordinator::transactions::Producer;
+use coordinator::{Growth, Notice, Reply, Request, SKIP_MEMBER_ID, Settings};
+use protocol::ErrorCode;
+use protocol::messages::consumer_protocol_assignment::TopicPartition;
+use protocol::messages::sync_group_request::SyncGroupRequestAssignment;
+use protocol::messages::{ConsumerProtocolAssignment, JoinGroupRequest, SyncGroupRequest};
+use protocol::records::EndTxn;
+
+use super::consumer_groups::requests::{Partitions, assigned, embed, extract, joining, owning, staying};
+use crate::support::TestCoordinator;
+use crate::support::requests::{GROUP, join_request};
+
+const WAITS: ErrorCode = ErrorCode::RebalanceInProgress;
+const DONE: ErrorCode = ErrorCode::None;
+
+fn with_topic(partition_count: usize) -> TestCoordinator {
+    let mut group = TestCoordinator::new(Settings { initial_rebalance_delay_ms: 0, ..Settings::default() });
+    group.grow("t", partition_count);
+    group
+}
+
+fn skip(group: &mut TestCoordinator, partition: i32, offset: i64) -> ErrorCode {
+    group.commit_error(Request::Skip(group.commit_request(SKIP_MEMBER_ID, i32::MAX, partition, offset)))
+}
+
+fn offsets(group: &TestCoordinator) -> Vec<(i32, i64)> {
+    let saved = group.coordinator.state().group(GROUP).into_iter().flat_map(|saved| saved.offsets.iter());
+    saved.map(|(_, partition, committed)| (partition, committed.offset)).collect()
+}
+
+fn commit(group: &mut TestCoordinator, member_id: &str, generation: i32, partition: i32, offset: i64) {
+    let token = group.send_commit(member_id, generation, partition, offset);
+    assert_eq!(group.committed(token), 0);
+}
+
+/// Adds partitions to the topic, as the broker does. A coordinator that fails first misses the announcement.
+fn grow(group: &mut TestCoordinator, count: usize) -> Vec<Growth> {
+    let before = group.image.clone();
+    group.grow("t", count);
+    Growth::of(&before, group.image.topics.by_name("t").unwrap(), group.now().wall_ms).into_iter().collect()
+}
+
+/// The only member of a classic group.
+struct Leader {
+    request: JoinGroupRequest,
+    generation: i32,
+}
+
+impl Leader {
+    fn new(group: &mut TestCoordinator) -> Leader {
+        Leader { request: join_request(&group.new_member_id(), None), generation: 0 }
+    }
+
+    /// Joins, assigns these partitions to itself, and returns those that it receives.
+    fn rebalance(&mut self, group: &mut TestCoordinator, partitions: &[i32]) -> Vec<i32> {
+        let token = group.send_join(self.request.clone());
+        let joined = group.joined(token);
+        (self.request.member_id, self.generation) = (joined.member_id.clone(), joined.generation_id);
+        let assigned_partitions = vec![TopicPartition { topic: "t".to_owned(), partitions: partitions.to_vec() }];
+        let assignment = embed(&ConsumerProtocolAssignment { assigned_partitions, user_data: Some("mine".into()) });
+        let request = SyncGroupRequest {
+            group_id: GROUP.to_owned(),
+            generation_id: self.generation,
+            member_id: joined.member_id.clone(),
+            assignments: vec![SyncGroupRequestAssignment { member_id: joined.member_id, assignment }],
+            ..SyncGroupRequest::default()
+        };
+        let token = group.send(Request::SyncGroup { version: 3, request });
+        let received: ConsumerProtocolAssignment = extract(&group.synced(token).assignment);
+        assert_eq!(received.user_data, Some("mine".into()));
+        received.assigned_partitions.into_iter().flat_map(|topic| topic.partitions).collect()
+    }
+
+    fn must_join(&self, group: &mut TestCoordinator) -> bool {
+        group.advance(1_000);
+        group.heartbeat(&self.request.member_id, self.generation) == ErrorCode::RebalanceInProgress.code()
+    }
+
+    fn commit(&self, group: &mut TestCoordinator, partition: i32, offset: i64) {
+        commit(group, &self.request.member_id, self.generation, partition, offset);
+    }
+}
+
+/// A classic group that has read 10 records of the first of two partitions.
+fn classic() -> (TestCoordinator, Leader) {
+    let mut group = with_topic(2);
+    let mut leader = Leader::new(&mut group);
+    assert_eq!(leader.rebalance(&mut group, &[0, 1]), [0, 1]);
+    leader.commit(&mut group, 0, 10);
+    (group, leader)
+}
+
+#[test]
+fn a_classic_group_skips_in_two_rebalances_without_a_second_request() {
+    let (mut group, mut leader) = classic();
+    assert_eq!(skip(&mut group, 0, 50), WAITS);
+    assert!(leader.must_join(&mut group));
+    assert_eq!(offsets(&group), [(0, 10)]);
+    assert_eq!(leader.rebalance(&mut group, &[0, 1]), [1]);
+    assert_eq!(offsets(&group), [(0, 50)]);
+    assert!(leader.must_join(&mut group));
+    assert_eq!(leader.rebalance(&mut group, &[0, 1]), [0, 1]);
+    assert_eq!(skip(&mut group, 0, 50), DONE);
+    assert!(!leader.must_join(&mut group));
+}
+
+#[test]
+fn a_skip_never_moves_a_group_backward() {
+    let (mut group, mut leader) = classic();
+    assert_eq!((skip(&mut group, 0, 10), skip(&mut group, 1, -1)), (DONE, DONE));
+    assert!(!leader.must_join(&mut group));
+    assert_eq!(skip(&mut group, 0, 50), WAITS);
+    leader.commit(&mut group, 0, 70);
+    leader.rebalance(&mut group, &[0, 1]);
+    assert_eq!((skip(&mut group, 0, 50), offsets(&group)), (DONE, vec![(0, 70)]));
+}
+
+#[test]
+fn a_late_commit_does_not_undo_a_skip_but_a_reset_does() {
+    let (mut group, mut leader) = classic();
+    skip(&mut group, 0, 50);
+    leader.rebalance(&mut group, &[0, 1]);
+    leader.rebalance(&mut group, &[0, 1]);
+    leader.commit(&mut group, 0, 11);
+    assert_eq!(offsets(&group), [(0, 50)]);
+    group.leave(&leader.request.member_id);
+    commit(&mut group, "", -1, 0, 3);
+    let mut next = Leader::new(&mut group);
+    next.rebalance(&mut group, &[0, 1]);
+    next.commit(&mut group, 0, 4);
+    assert_eq!(offsets(&group), [(0, 4)]);
+}
+
+#[test]
+fn a_static_member_that_restarts_in_a_failing_record_does_not_get_its_partition() {
+    let mut group = with_topic(1);
+    let mut member = Leader { request: join_request("", Some("i")), generation: 0 };
+    member.rebalance(&mut group, &[0]);
+    assert_eq!(skip(&mut group, 0, 1), WAITS);
+    member.request.member_id.clear();
+    assert_eq!(member.rebalance(&mut group, &[0]), [0; 0]);
+    assert_eq!(offsets(&group), [(0, 1)]);
+}
+
+/// Starts a skip that an open transaction delays, and lets the member give up the partition.
+fn held_by_transaction() -> (TestCoordinator, Leader, Producer) {
+    let (mut group, mut leader) = classic();
+    let (producer, request) = (Producer::new(7, 0), group.commit_request("", -1, 0, 70));
+    group.call(Request::TxnOffsetCommit { version: 4, producer, request });
+    skip(&mut group, 0, 50);
+    assert_eq!(leader.rebalance(&mut group, &[0, 1]), [1]);
+    assert!(!leader.must_join(&mut group));
+    (group, leader, producer)
+}
+
+#[test]
+fn a_skip_waits_for_the_offset_of_an_open_transaction() {
+    for (committed, offset) in [(true, 70), (false, 50)] {
+        let (mut group, leader, producer) = held_by_transaction();
+        assert_eq!(group.coordinator.live().unwrap().withheld(GROUP), [("t".to_owned(), 0)]);
+        group.call(Request::WriteMarker(producer, EndTxn { committed, coordinator_epoch: 0 }));
+        assert!(leader.must_join(&mut group));
+        assert_eq!(offsets(&group), [(0, offset)]);
+    }
+}
+
+#[test]
+fn a_new_coordinator_assigns_the_partition_that_a_classic_assignment_lacks() {
+    let (mut group, mut leader, _) = held_by_transaction();
+    group.restart();
+    assert!(leader.must_join(&mut group));
+    assert_eq!(leader.rebalance(&mut group, &[0, 1]), [0, 1]);
+    group.restart();
+    assert!(!leader.must_join(&mut group));
+}
+
+#[test]
+fn kafka_streams_and_unknown_groups_cannot_skip() {
+    let mut group = with_topic(1);
+    assert_eq!(skip(&mut group, 0, 5), ErrorCode::GroupIdNotFound);
+    let mut streams = Leader::new(&mut group);
+    streams.request.protocols[0].name = "stream".to_owned();
+    assert_eq!(streams.rebalance(&mut group, &[0, 1]), [0, 1]);
+    assert_eq!(skip(&mut group, 0, -1), ErrorCode::InconsistentGroupProtocol);
+}
+
+/// Sends heartbeats of the member `a`, which reports `owned`, until it receives an assignment. Returns its epoch and partitions.
+fn next_assignment(group: &mut TestCoordinator, mut epoch: i32, owned: &Partitions) -> (i32, Partitions) {
+    for _ in 0..3 {
+        group.advance(1_000);
+        let response = group.beat(owning("a", epoch, owned));
+        epoch = response.member_epoch;
+        if let Some(partitions) = assigned(&response) {
+            return (epoch, partitions);
+        }
+    }
+    panic!("no new assignment");
+}
+
+/// A consumer group whose member must give up the first of two partitions. Returns its epoch and the other partition.
+fn revoking() -> (TestCoordinator, i32, Partitions) {
+    let mut group = with_topic(2);
+    let (epoch, all) = (group.beat(joining("a", &["t"])).member_epoch, group.partitions_of("t"));
+    assert_eq!(skip(&mut group, 0, 50), WAITS);
+    let (epoch, rest) = next_assignment(&mut group, epoch, &all);
+    assert!(rest.iter().eq(all.last()));
+    (group, epoch, rest)
+}
+
+#[test]
+fn a_consumer_group_skips_when_its_member_has_revoked_the_partition() {
+    let (mut group, epoch, rest) = revoking();
+    assert_eq!((skip(&mut group, 0, 50), offsets(&group)), (WAITS, vec![]));
+    assert_eq!(next_assignment(&mut group, epoch, &rest).1, group.partitions_of("t"));
+    assert_eq!(offsets(&group), [(0, 50)]);
+}
+
+#[test]
+fn a_skip_completes_when_a_hanging_member_is_fenced() {
+    let (mut group, ..) = revoking();
+    group.advance(10_000);
+    assert_eq!(offsets(&group), [(0, 50)]);
+    assert_eq!(assigned(&group.beat(joining("b", &["t"]))), Some(group.partitions_of("t")));
+}
+
+#[test]
+fn a_new_coordinator_assigns_the_partition_that_the_targets_lack() {
+    let (mut group, epoch, rest) = revoking();
+    let epoch = group.beat(owning("a", epoch, &rest)).member_epoch;
+    group.restart();
+    assert_eq!(next_assignment(&mut group, epoch, &rest).1, group.partitions_of("t"));
+}
+
+#[test]
+fn a_running_group_without_commits_starts_at_0_of_new_partitions_only() {
+    for is_classic in [true, false] {
+        let mut group = with_topic(2);
+        match is_classic {
+            true => drop(Leader::new(&mut group).rebalance(&mut group, &[0, 1])),
+            false => drop(group.beat(joining("a", &["t"]))),
+        }
+        let growths = grow(&mut group, 2);
+        assert_eq!(group.call(Request::TopicsGrown(growths)), Reply::TopicsGrown(ErrorCode::None));
+        assert_eq!(offsets(&group), [(2, 0), (3, 0)]);
+    }
+}
+
+#[test]
+fn a_growth_keeps_existing_offsets_and_ignores_groups_of_other_topics() {
+    let mut group = with_topic(1);
+    group.beat(joining("a", &["other"]));
+    let growths = grow(&mut group, 2);
+    group.call(Request::TopicsGrown(growths.clone()));
+    assert_eq!(offsets(&group), []);
+    group.beat(staying("a", -1));
+    commit(&mut group, "", -1, 1, 9);
+    group.call(Request::TopicsGrown(growths));
+    assert_eq!(offsets(&group), [(1, 9), (2, 0)]);
+}
+
+#[test]
+fn a_growth_respects_the_memory_for_groups() {
+    let (mut group, _) = classic();
+    let growths = grow(&mut group, 100);
+    group.coordinator.configure(|state| state.set_room(1_000));
+    group.call(Request::TopicsGrown(growths));
+    assert_eq!(offsets(&group), [(0, 10)]);
+    assert_eq!(group.notices.last(), Some(&Notice::NoStartOffsets(GROUP.into(), "t".into())));
+}
+
+#[test]
+fn a_new_coordinator_finds_a_missed_growth_in_the_assignment() {
+    let (mut group, _) = classic();
+    grow(&mut group, 1);
+    group.restart();
+    assert_eq!(offsets(&group), [(0, 10), (2, 0)]);
+}
+
+#[test]
+fn a_new_coordinator_repeats_only_a_recent_growth_for_an_empty_group() {
+    for (age_ms, expected) in [(10_000, vec![(0, 10), (2, 0)]), (600_000, vec![(0, 10)])] {
+        let mut group = with_topic(2);
+        commit(&mut group, "", -1, 0, 10);
+        group.growths = grow(&mut group, 1);
+        group.advance(age_ms);
+        group.restart();
+        assert_eq!(offsets(&group), expected);
+    }
+}
+
+#[test]
+fn a_partition_of_a_member_that_has_left_is_not_new() {
+    let mut group = with_topic(2);
+    let epoch = group.beat(joining("a", &["t"])).member_epoch;
+    group.beat(joining("b", &["t"]));
+    let all = group.partitions_of("t");
+    assert!(next_assignment(&mut group, epoch, &all).1.iter().eq(all.first()));
+    group.beat(staying("b", -1));
+    group.restart();
+    assert_eq!(offsets(&group), []);
+}
+
+#[test]
+fn a_partition_that_only_the_leader_knows_waits_for_its_start_offset() {
+    let (mut group, mut leader) = classic();
+    assert_eq!(leader.rebalance(&mut group, &[0, 1, 2]), [0, 1]);
+    assert!(!leader.must_join(&mut group));
+    let growths = grow(&mut group, 1);
+    group.call(Request::TopicsGrown(growths));
+    assert!(leader.must_join(&mut group));
+    assert_eq!(leader.rebalance(&mut group, &[0, 1, 2]), [0, 1, 2]);
+}
