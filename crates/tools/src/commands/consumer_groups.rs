@@ -10,6 +10,7 @@ pub mod listing;
 pub mod new_offsets;
 mod regex;
 pub mod reset;
+mod skip;
 pub mod time;
 mod watch;
 
@@ -39,6 +40,10 @@ use crate::terminal::table::{Output, Report};
 /// Runs the command. Like Kafka's tool, it prints errors on standard output and returns 0. With JSON output, the exit code is not 0.
 pub fn run(args: &ConsumerGroupsArgs) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
+    // Kafka's tool has no such action, so its errors have an exit code.
+    if args.skip.skip {
+        return block_on(skip::run(&skip::Skip::parse(args)?, &args.general, &mut out));
+    }
     let done = args.action(now_ms()).and_then(|action| match action {
         Action::ValidateRegex(regex) => Ok(writeln!(out, "{}", regex::verdict(&regex))?),
         action => block_on(act(args, action, &mut out)),

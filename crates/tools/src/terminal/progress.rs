@@ -112,7 +112,7 @@ impl Work {
     }
 
     /// Updates the progress line, unless that was done just before. Callers call this often.
-    fn update(&mut self) {
+    pub(crate) fn update(&mut self) {
         let now = self.begin.elapsed();
         if self.has_terminal && is_due(self.updated, now) {
             self.updated = now;

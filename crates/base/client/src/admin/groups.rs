@@ -1,6 +1,6 @@
 //! Lists, describes and deletes groups, and changes their committed offsets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::messages::consumer_group_describe_response as consumer;
 use protocol::messages::describe_groups_response as classic;
@@ -71,6 +71,8 @@ pub struct DescribedMember {
     pub assigned: Vec<TopicPartition>,
     /// The partitions of its target assignment. Only the consumer protocol has it.
     pub target: Option<Vec<TopicPartition>>,
+    /// The regular expression of its subscription. Only the consumer protocol reports it.
+    pub regex: Option<String>,
     /// Its member epoch. The classic protocol has none.
     pub epoch: Option<i32>,
     /// Whether it uses the consumer protocol, in a group of that protocol. `None` if the broker does not report it (KIP-1099).
@@ -228,6 +230,40 @@ impl Cluster {
         check(code(&response), None)
     }
 
+    /// Asks Yeoul to move a group forward to these offsets, also while it has members. `member_id` marks the commit as a skip. Returns the
+    /// partitions whose skip still waits; repeat the call until there are none. A negative offset changes nothing.
+    ///
+    /// # Errors
+    /// The error of the first partition that fails. INCONSISTENT_GROUP_PROTOCOL if the members are no plain consumers, and
+    /// UNKNOWN_MEMBER_ID from Apache Kafka.
+    pub async fn skip_offsets(
+        &mut self,
+        group_id: &str,
+        member_id: &str,
+        offsets: &[(TopicPartition, i64)],
+    ) -> Result<BTreeSet<TopicPartition>, ClientError> {
+        let request = OffsetCommitRequest {
+            group_id: group_id.to_owned(),
+            member_id: member_id.to_owned(),
+            // With a negative generation, Apache Kafka would store the offsets of an empty group, also those that move it backward.
+            generation_id_or_member_epoch: i32::MAX,
+            topics: commit_topics(offsets),
+            ..OffsetCommitRequest::default()
+        };
+        let waits = ErrorCode::RebalanceInProgress.code();
+        let code = |response: &OffsetCommitResponse| {
+            let mut codes = response.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code);
+            codes.find(|code| ![0, waits].contains(code)).unwrap_or(0)
+        };
+        let (_, response) = self.call_group_coordinator(group_id, &request, COMMIT_BY_NAME_MAX, code).await?;
+        check(code(&response), None)?;
+        let waiting = response.topics.iter().flat_map(|topic| {
+            let partitions = topic.partitions.iter().filter(|it| it.error_code == waits);
+            partitions.map(|it| (topic.name.clone(), it.partition_index))
+        });
+        Ok(waiting.collect())
+    }
+
     /// Deletes a group and its committed offsets.
     ///
     /// # Errors
@@ -304,6 +340,7 @@ fn described(group: consumer::DescribedGroup, coordinator: Coordinator) -> Descr
         host: member.client_host,
         assigned: topic_partitions(member.assignment),
         target: Some(topic_partitions(member.target_assignment)),
+        regex: member.subscribed_topic_regex.filter(|regex| !regex.is_empty()),
         epoch: Some(member.member_epoch),
         is_upgraded: (member.member_type >= 0).then_some(member.member_type != CLASSIC_MEMBER),
     };

@@ -5,6 +5,7 @@ use clap::Args;
 use super::flags::{self, Distances, General, Reset, ResetFlags, VIEWS, usage};
 use super::listing::Listing;
 use super::reset::TopicChoice;
+use super::skip::SkipFlags;
 use crate::commands::HELP;
 use crate::terminal::failure::{Failure, say};
 use crate::terminal::suggested_values::SuggestedValues;
@@ -18,6 +19,7 @@ const EXAMPLES: &str = "\
   yeoul consumer-groups --bootstrap-server 127.0.0.1:9092 --reset-offsets --group airports --topic flights:0,2 \\
       --to-datetime 2026-11-27T08:30:00.000 --dry-run
   yeoul consumer-groups --bootstrap-server 127.0.0.1:9092 --reset-offsets --group airports --all-topics --to-earliest --execute
+  yeoul consumer-groups --bootstrap-server 127.0.0.1:9092 --skip --group airports --topic flights:2 --records 1 --save-to flights.skipped
   yeoul consumer-groups --bootstrap-server 127.0.0.1:9092 --delete --group airports";
 
 const ONE_ACTION: &str = "Command must include exactly one action: --list, --describe, --delete, --reset-offsets, \
@@ -91,6 +93,8 @@ pub struct ConsumerGroupsArgs {
     pub reset: ResetFlags,
     #[command(flatten)]
     pub distances: Distances,
+    #[command(flatten)]
+    pub skip: SkipFlags,
 }
 
 /// The requested action.

@@ -38,6 +38,11 @@ impl General {
         reject(self.brokers.bootstrap_server.is_empty(), "Missing required argument \"[bootstrap-server]\"")
     }
 
+    /// Returns the flags that select the cluster, for a command that the user can paste.
+    pub fn broker_flags(&self) -> String {
+        self.brokers.flags()
+    }
+
     /// Connects with the time limit of `--timeout`, which overrides the client settings.
     pub async fn connect(&self) -> Result<Cluster, Failure> {
         let options = self.brokers.options_within(Duration::from_millis(self.timeout))?;

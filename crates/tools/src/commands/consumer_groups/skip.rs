@@ -1,0 +1,254 @@
+//! `--skip`: saves the next records of a group in another topic, and then moves the group behind them while its members run.
+//!
+//! The coordinator learns the new offsets only after the brokers have acknowledged the whole copy. Any earlier failure skips nothing.
+
+mod copy;
+mod range;
+
+use std::collections::BTreeSet;
+use std::io::Write;
+use std::time::Duration;
+
+use clap::Args;
+use client::{ClientError, Cluster, DescribedGroup, OffsetSpec, TopicPartition};
+use config::shell_word;
+use coordinator::SKIP_MEMBER_ID;
+use protocol::ErrorCode;
+use tokio::time::{Instant, sleep};
+
+use self::copy::SaveTopic;
+use self::range::{Extent, Range, name};
+use super::flags::{self, General, reject, usage};
+use super::reset::TopicChoice;
+use super::{ConsumerGroupsArgs, new_offsets};
+use crate::terminal::failure::{Failure, say};
+use crate::terminal::progress::Work;
+use crate::terminal::table::Table;
+
+const HEADING: &str = "Options of --skip, besides --to-offset, --to-latest and --execute";
+/// The time between two requests while the group gives up its partitions.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// With default settings, each healthy member has sent a heartbeat after this time.
+const PATIENCE: Duration = Duration::from_secs(6);
+
+/// The flags that only `--skip` has.
+#[derive(Args, Debug, Default)]
+pub struct SkipFlags {
+    /// Save the next records of a group in another topic, and move the group behind them while it runs
+    #[arg(long, help_heading = "Actions")]
+    pub skip: bool,
+    /// Skip this many records of a partition
+    #[arg(long, value_name = "N", requires = "skip", value_parser = clap::value_parser!(u64).range(1..), help_heading = HEADING)]
+    records: Option<u64>,
+    /// The topic for the skipped records. It is created if it does not exist
+    #[arg(long, value_name = "TOPIC", requires = "skip", help_heading = HEADING)]
+    save_to: Option<String>,
+    /// The number of partitions of a new topic for the skipped records (default: one for each skipped partition)
+    #[arg(long, value_name = "N", requires = "skip", value_parser = clap::value_parser!(i32).range(1..), help_heading = HEADING)]
+    partitions: Option<i32>,
+}
+
+/// The options of `--skip`.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Skip {
+    group: String,
+    /// Empty for all topics of the group.
+    topics: Vec<TopicChoice>,
+    extent: Extent,
+    save_to: String,
+    partitions: Option<i32>,
+    execute: bool,
+}
+
+impl Skip {
+    /// Checks the flags of a command line with `--skip`.
+    pub fn parse(args: &ConsumerGroupsArgs) -> Result<Skip, Failure> {
+        args.general.check()?;
+        let (own, reset) = (&args.skip, &args.reset);
+        let actions = [args.list, args.describe, args.delete, args.reset_offsets, args.delete_offsets];
+        reject(
+            actions.contains(&true) || args.validate_regex.is_some(),
+            "--skip cannot be combined with another action",
+        )?;
+        reject(reset.dry_run && reset.execute, "--skip takes either --dry-run or --execute")?;
+        reject(args.all_topics && !args.topic.is_empty(), "--skip takes either --topic or --all-topics")?;
+        let ([group], false) = (&args.group[..], args.all_groups) else {
+            return usage("--skip needs a single --group");
+        };
+        let Some(save_to) = own.save_to.clone() else {
+            return usage(
+                "--skip needs --save-to TOPIC for the skipped records. --reset-offsets discards records instead",
+            );
+        };
+        let scenarios = reset.with(&args.distances);
+        scenarios.check_single()?;
+        let extent = match (own.records, reset.positions.to_offset, reset.positions.to_latest) {
+            (Some(count), ..) if scenarios.is_empty() => Extent::Records(count),
+            (None, Some(offset @ 0..), _) => Extent::ToOffset(offset),
+            (None, _, true) => Extent::ToLatest,
+            _ => return usage("--skip needs one of --records N, --to-offset N (0 or more) and --to-latest"),
+        };
+        let (group, topics) = (group.clone(), flags::topics(&args.topic)?);
+        Ok(Skip { group, topics, extent, save_to, partitions: own.partitions, execute: reset.execute })
+    }
+
+    /// The command that executes a preview. For a single partition it names the offset, so that a second run skips nothing.
+    fn command(&self, ranges: &[Range], general: &General) -> Option<String> {
+        let [Range { partition, end, .. }] = ranges else { return None };
+        let [group, topic, save_to] = [&self.group, &name(partition), &self.save_to].map(|word| shell_word(word));
+        let partitions = self.partitions.map(|count| format!(" --partitions {count}")).unwrap_or_default();
+        Some(format!(
+            "yeoul consumer-groups{} --skip --group {group} --topic {topic} --to-offset {end} --save-to {save_to}{partitions} --execute",
+            general.broker_flags()
+        ))
+    }
+}
+
+/// Previews or executes a skip.
+pub async fn run(skip: &Skip, general: &General, out: &mut impl Write) -> Result<(), Failure> {
+    let (mut cluster, form) = (general.connect().await?, general.form);
+    let unchanged = |failure| match failure {
+        Failure::Failed(reason) => Failure::Failed(format!("{reason}\nNothing was skipped.")),
+        other => other,
+    };
+    let (group, mut ranges) = plan(&mut cluster, skip).await.map_err(unchanged)?;
+    if ranges.is_empty() {
+        form.remark(format_args!("Group {} is already there, so there is nothing to skip.", skip.group))?;
+        return Ok(write!(out, "{}", table(skip, &ranges).show(form.output))?);
+    }
+    let save_topic = SaveTopic::check(&mut cluster, skip, &group, &ranges, general).await.map_err(unchanged)?;
+    ranges.iter().filter_map(Range::warning).for_each(|warning| say(format_args!("{warning}")));
+    if !skip.execute {
+        write!(out, "{}", table(skip, &ranges).show(form.output))?;
+        let next = skip.command(&ranges, general).map_or("add --execute.".to_owned(), |line| format!("run:\n  {line}"));
+        return Ok(form.remark(format_args!(
+            "\nThis is a preview. To save these records in {} and skip them, {next}",
+            skip.save_to
+        ))?);
+    }
+    save_topic.fill(&mut cluster, &mut ranges).await.map_err(unchanged)?;
+    check_no_rewind(&mut cluster, skip, &ranges).await.map_err(unchanged)?;
+    let saved = format!("Saved {} records in {}", ranges.iter().map(|range| range.records).sum::<u64>(), skip.save_to);
+    move_group(&mut cluster, skip, &ranges).await.map_err(|error| {
+        Failure::Failed(format!(
+            "{saved}, but the group may not have moved: {error}\nA second run saves the records again."
+        ))
+    })?;
+    write!(out, "{}", table(skip, &ranges).show(form.output))?;
+    Ok(form.remark(format_args!("\n{saved}. Group {} continues behind them.", skip.group))?)
+}
+
+fn table(skip: &Skip, ranges: &[Range]) -> Table {
+    let mut table = Table::new(&["GROUP", "TOPIC", "PARTITION", "CURRENT-OFFSET", "NEW-OFFSET", "RECORDS"]);
+    for Range { partition: (topic, number), committed, end, records, .. } in ranges {
+        let (group, topic) = (skip.group.as_str(), topic.as_str());
+        table.add([
+            group.into(),
+            topic.into(),
+            (*number).into(),
+            (*committed).into(),
+            (*end).into(),
+            (*records).into(),
+        ]);
+    }
+    table
+}
+
+/// Returns the ranges that are not empty. Checks that the user may move the group, and that its coordinator can.
+async fn plan(cluster: &mut Cluster, skip: &Skip) -> Result<(DescribedGroup, Vec<Range>), Failure> {
+    let group = cluster.describe_group(&skip.group).await?;
+    let committed = new_offsets::committed(cluster, &skip.group).await?;
+    let assigned = group.members.iter().flat_map(|member| &member.assigned);
+    let chosen = new_offsets::partitions(cluster, &skip.topics).await?;
+    let partitions = range::select(assigned.chain(committed.keys()).collect(), chosen, skip.extent)?;
+
+    let unmoved: Vec<_> = partitions.iter().map(|partition| (partition.clone(), -1)).collect();
+    let waiting = cluster.skip_offsets(&skip.group, SKIP_MEMBER_ID, &unmoved).await.map_err(refusal)?;
+    if !waiting.is_empty() {
+        return Err(Failure::Failed(format!("An earlier skip has not ended. {}", range::obstacle(&group, &waiting))));
+    }
+
+    let wanted = |spec| partitions.iter().map(|partition| (partition.clone(), spec)).collect();
+    let starts = cluster.list_offsets(wanted(OffsetSpec::Earliest), false).await?;
+    let ends = cluster.list_offsets(wanted(OffsetSpec::Latest), true).await?;
+    let mut ranges = Vec::new();
+    for ((partition, start), (_, end)) in starts.into_iter().zip(ends) {
+        let unknown = |error| Failure::Failed(format!("Cannot read the offsets of {}: {error}", name(&partition)));
+        let log = start.map_err(unknown)?.offset..end.map_err(unknown)?.offset;
+        ranges.extend(Range::new(partition.clone(), committed.get(&partition).copied(), log, skip.extent)?);
+    }
+    if let (Extent::Records(count), [range]) = (skip.extent, &mut ranges[..]) {
+        copy::shorten(cluster, range, count).await?;
+    }
+    Ok((group, ranges))
+}
+
+/// Explains why the coordinator does not move a group.
+fn refusal(error: ClientError) -> Failure {
+    let reason = match error.code() {
+        Some(ErrorCode::InconsistentGroupProtocol) => {
+            "The members of this group are no plain consumers, as in Kafka Streams"
+        }
+        Some(ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration) => "This broker cannot move a running group",
+        _ => return Failure::Failed(format!("Cannot move the group: {error}")),
+    };
+    Failure::Failed(format!("{reason}. Stop the members, and use --reset-offsets."))
+}
+
+/// After a rewind during the copy, the group would skip records that the copy lacks.
+async fn check_no_rewind(cluster: &mut Cluster, skip: &Skip, ranges: &[Range]) -> Result<(), Failure> {
+    let committed = new_offsets::committed(cluster, &skip.group).await?;
+    match ranges.iter().find(|range| committed.get(&range.partition).copied() < range.committed) {
+        Some(range) => {
+            Err(Failure::Failed(format!("The group moved backward in {} during the copy.", name(&range.partition))))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Repeats the request until the group has moved, because a new coordinator does not know it.
+async fn move_group(cluster: &mut Cluster, skip: &Skip, ranges: &[Range]) -> Result<(), ClientError> {
+    let offsets: Vec<_> = ranges.iter().map(|range| (range.partition.clone(), range.end)).collect();
+    let (mut work, mut explain_at) = (Work::new("moving the group"), Some(Instant::now() + PATIENCE));
+    loop {
+        let waiting: BTreeSet<TopicPartition> = cluster.skip_offsets(&skip.group, SKIP_MEMBER_ID, &offsets).await?;
+        if waiting.is_empty() {
+            return Ok(());
+        }
+        if explain_at.take_if(|at| *at <= Instant::now()).is_some() {
+            let obstacle = range::obstacle(&cluster.describe_group(&skip.group).await?, &waiting);
+            say(format_args!(
+                "The records are saved. {obstacle}\nThe coordinator completes the skip, also if you stop this command."
+            ));
+        }
+        work.update();
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(line: &str) -> Result<Skip, Failure> {
+        Skip::parse(&crate::line::flags(&format!("--bootstrap-server h:1 --skip {line}")))
+    }
+
+    #[test]
+    fn a_skip_needs_a_group_a_save_topic_and_a_single_extent() {
+        let skip = parse("--group g --save-to s --records 2").unwrap();
+        assert_eq!((skip.extent, skip.execute), (Extent::Records(2), false));
+        for line in [
+            "--save-to s --to-latest",
+            "--group g --to-latest",
+            "--group g --save-to s",
+            "--group g --save-to s --to-earliest",
+            "--group g --save-to s --to-offset -1",
+            "--group g --save-to s --records 1 --to-latest",
+            "--group g --save-to s --to-offset 1 --to-latest",
+            "--group g --save-to s --to-latest --delete",
+        ] {
+            assert!(matches!(parse(line), Err(Failure::Usage(_))), "{line}");
+        }
+    }
+}

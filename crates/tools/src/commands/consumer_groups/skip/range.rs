@@ -1,0 +1,153 @@
+//! The rules for the partitions and offsets of a skip. Pure.
+
+use std::collections::BTreeSet;
+
+use client::{DescribedGroup, TopicPartition};
+
+use crate::terminal::failure::Failure;
+
+/// A message lists at most this many partitions or members.
+const LISTED_MAX: usize = 5;
+
+/// How far a group skips.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Extent {
+    /// This many records. Markers, aborted records and the gaps of compaction do not count.
+    Records(u64),
+    /// To this offset, which the group reads next.
+    ToOffset(i64),
+    /// To the last stable offset.
+    ToLatest,
+}
+
+/// The records that a group skips in a partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Range {
+    pub partition: TopicPartition,
+    pub committed: Option<i64>,
+    /// The first offset to save.
+    pub start: i64,
+    /// The new offset of the group, and the end of the copy, exclusive.
+    pub end: i64,
+    /// The number of records. Until somebody has read them, it is the number of offsets, which can be higher.
+    pub records: u64,
+}
+
+impl Range {
+    /// Returns `None` if the group would not move forward. `log` goes from the log start offset to the last stable offset. With
+    /// [`Extent::Records`], the range reaches the end of the log, and the caller shortens it.
+    pub fn new(
+        partition: TopicPartition,
+        committed: Option<i64>,
+        log: std::ops::Range<i64>,
+        extent: Extent,
+    ) -> Result<Option<Range>, Failure> {
+        let end = if let Extent::ToOffset(offset) = extent { offset } else { log.end };
+        if end <= committed.unwrap_or(log.start) {
+            return Ok(None);
+        }
+        if end > log.end {
+            return Err(Failure::Failed(format!(
+                "{} ends at offset {}, or an open transaction starts there, so the records up to {end} cannot be saved. Use --to-latest.",
+                name(&partition),
+                log.end
+            )));
+        }
+        // An offset before the log's start would make the members apply auto.offset.reset.
+        let (start, end) = (committed.unwrap_or(log.start).max(log.start), end.max(log.start));
+        Ok(Some(Range { partition, committed, start, end, records: end.abs_diff(start) }))
+    }
+
+    /// Says why the range does not start at the committed offset.
+    pub fn warning(&self) -> Option<String> {
+        let (name, start) = (name(&self.partition), self.start);
+        match self.committed {
+            None => Some(format!("The group has no offset in {name}, so the skip starts at the oldest record.")),
+            Some(offset) if offset < start => Some(format!(
+                "The offsets {offset} to {} of {name} are already deleted, and cannot be saved.",
+                start - 1
+            )),
+            Some(_) => None,
+        }
+    }
+}
+
+/// Returns the partitions to skip. The group has the partitions in `read`; `chosen` is empty without `--topic`.
+pub fn select(
+    read: BTreeSet<&TopicPartition>,
+    chosen: Vec<TopicPartition>,
+    extent: Extent,
+) -> Result<BTreeSet<TopicPartition>, Failure> {
+    let topics: BTreeSet<&String> = read.iter().map(|(topic, _)| topic).collect();
+    if let Some((topic, _)) = chosen.iter().find(|(topic, _)| !topics.contains(topic)) {
+        return Err(Failure::Failed(format!("The group has neither offsets nor members for the topic {topic}.")));
+    }
+    let selected: BTreeSet<_> =
+        if chosen.is_empty() { read.into_iter().cloned().collect() } else { chosen.into_iter().collect() };
+    match selected.first() {
+        None => Err(Failure::failed("The group has neither offsets nor assigned partitions.")),
+        Some(first) if selected.len() > 1 && extent != Extent::ToLatest => Err(Failure::Failed(format!(
+            "--records and --to-offset apply to a single partition, but {} are selected. Name it, as in --topic {}.",
+            selected.len(),
+            name(first)
+        ))),
+        Some(_) => Ok(selected),
+    }
+}
+
+/// Says for whom a skip of these partitions waits, and what helps.
+pub fn obstacle(group: &DescribedGroup, waiting: &BTreeSet<TopicPartition>) -> String {
+    let owners = group.members.iter().filter(|member| member.assigned.iter().any(|it| waiting.contains(it)));
+    let owners = owners.map(|member| format!("{} (client {} at {})", member.member_id, member.client_id, member.host));
+    let owners = owners.take(LISTED_MAX).collect::<Vec<_>>().join(", ").replace(char::is_control, "\u{fffd}");
+    let partitions = waiting.iter().take(LISTED_MAX).map(name).collect::<Vec<_>>().join(", ");
+    if owners.is_empty() {
+        return format!(
+            "The skip of {partitions} waits for a rebalance, or for a transaction with offsets of the group."
+        );
+    }
+    format!(
+        "The skip waits until the member {owners} gives up {partitions}. If the member hangs in a record, restart it. Otherwise the \
+         coordinator removes it after its session timeout or its max.poll.interval.ms."
+    )
+}
+
+/// Formats a partition as `--topic` takes it.
+pub fn name((topic, partition): &TopicPartition) -> String {
+    format!("{topic}:{partition}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn of(topic: &str, partition: i32) -> TopicPartition {
+        (topic.to_owned(), partition)
+    }
+
+    /// The offsets of a skip in a log from 10 to 100.
+    fn offsets(committed: Option<i64>, extent: Extent) -> Result<Option<(i64, i64)>, Failure> {
+        Ok(Range::new(of("t", 0), committed, 10..100, extent)?.map(|range| (range.start, range.end)))
+    }
+
+    #[test]
+    fn a_range_goes_forward_and_stays_inside_the_log() {
+        assert_eq!(offsets(Some(20), Extent::ToOffset(21)), Ok(Some((20, 21))));
+        assert_eq!(offsets(Some(21), Extent::ToOffset(21)), Ok(None));
+        assert_eq!(offsets(Some(120), Extent::ToLatest), Ok(None));
+        assert_eq!(offsets(None, Extent::ToLatest), Ok(Some((10, 100))));
+        assert_eq!(offsets(Some(3), Extent::ToLatest), Ok(Some((10, 100))));
+        assert_eq!(offsets(Some(3), Extent::ToOffset(4)), Ok(Some((10, 10))));
+        assert!(offsets(Some(20), Extent::ToOffset(101)).is_err());
+    }
+
+    #[test]
+    fn only_a_skip_to_the_end_applies_to_several_partitions() {
+        let read = [of("t", 0), of("t", 1)];
+        let select = |chosen, extent| select(read.iter().collect(), chosen, extent).map(|selected| selected.len()).ok();
+        assert_eq!(select(vec![], Extent::ToLatest), Some(2));
+        assert_eq!(select(vec![], Extent::Records(1)), None);
+        assert_eq!(select(vec![of("t", 2)], Extent::Records(1)), Some(1));
+        assert_eq!(select(vec![of("other", 0)], Extent::ToLatest), None);
+    }
+}
