@@ -125,7 +125,7 @@ class Causes:
         wait_until(are_found, SECONDS_MAX, f"the causes are {expected}", 0.25)
         get = self.setup.browser.get
         get("/groups/stalled").says("Member worker-2 on 127.0.0.1 makes no progress in 1 of 2 partitions", "Restart the member")
-        get("/groups/shared").says("Two applications share this group", "It holds 1 of 2 partitions", "group.id=report-job")
+        get("/groups/shared").says("Two applications share this group", "contain different names", "report-job-a, 127.0.0.1")
         get("/groups/slow").says("Falling behind", "than the producers write", "What to do Run ")
         get("/groups/hot").says("Partition 1 gets 100 % of the messages of skewed")
         get("/groups/late").says("Loses unread messages in 1 h 5", "deletes messages after 3 h", "3 h: messages are deleted")

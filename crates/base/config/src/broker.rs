@@ -19,7 +19,7 @@ pub use monitoring::{Monitoring, TracesEndpoint};
 pub use network::Network;
 pub use node::{Node, Roles, Voter};
 pub use replication::{ReplicaSelector, Replication};
-pub use sections::{ConsumerGroups, Groups, Limits, LogCleaner, Logs, OffsetsTopic, Topics};
+pub use sections::{ConsumerGroups, GroupNames, Groups, Limits, LogCleaner, Logs, OffsetsTopic, Topics};
 pub use share::{ShareGroups, ShareTopic};
 pub use streams::StreamsGroups;
 pub use transactions::{TransactionTopic, Transactions};
@@ -57,6 +57,8 @@ pub struct BrokerConfig {
     pub log_cleaner: LogCleaner,
     /// Limits and timeouts of groups.
     pub groups: Groups,
+    /// The rules for unknown and shared group names.
+    pub group_names: GroupNames,
     /// Consumer groups (KIP-848).
     pub consumer_groups: ConsumerGroups,
     /// Share groups (KIP-932).
@@ -124,6 +126,7 @@ impl BrokerConfig {
             replication: Replication::read(&layers),
             log_cleaner: LogCleaner::read(&layers),
             groups: Groups::read(&layers),
+            group_names: GroupNames::read(&layers),
             consumer_groups: ConsumerGroups::read(&layers),
             share_groups: ShareGroups::read(&layers),
             share_topic: ShareTopic::read(&layers),
@@ -148,6 +151,7 @@ impl BrokerConfig {
             replication: Replication::read(&layers),
             log_cleaner: LogCleaner::read(&layers),
             groups: Groups::read(&layers),
+            group_names: GroupNames::read(&layers),
             consumer_groups: ConsumerGroups::read(&layers),
             share_groups: ShareGroups::read(&layers),
             share_topic: ShareTopic::read(&layers),

@@ -173,6 +173,7 @@ const ASSIGNOR_OF_STREAMS: &str = "streams.assignor.name";
 fn group_default(name: &str) -> String {
     match name {
         ASSIGNOR_OF_STREAMS => "group.streams.assignors".to_owned(),
+        own if own.starts_with("yeoul.group.") => own.to_owned(),
         _ => format!("group.{name}"),
     }
 }

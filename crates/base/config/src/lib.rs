@@ -27,8 +27,8 @@ mod topic;
 mod value;
 
 pub use broker::{
-    Authorization, BrokerConfig, ConsumerGroups, Groups, Limits, Logs, Monitoring, Network, Node, OffsetsTopic,
-    ReplicaSelector, Replication, Roles, ShareGroups, ShareTopic, StreamsGroups, Topics, TracesEndpoint,
+    Authorization, BrokerConfig, ConsumerGroups, GroupNames, Groups, Limits, Logs, Monitoring, Network, Node,
+    OffsetsTopic, ReplicaSelector, Replication, Roles, ShareGroups, ShareTopic, StreamsGroups, Topics, TracesEndpoint,
     TransactionTopic, Transactions, Voter,
 };
 pub use client_metrics::{

@@ -6,7 +6,8 @@ use crate::WILDCARD;
 
 /// The addresses to which an ACL applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Hosts {
+pub enum Hosts {
+    /// Each address.
     All,
     /// The addresses that share these leading bits.
     Range(IpAddr, u8),
@@ -15,7 +16,8 @@ pub(crate) enum Hosts {
 }
 
 impl Hosts {
-    pub(crate) fn parse(text: &str) -> Hosts {
+    /// Reads `*`, an address or a CIDR range.
+    pub fn parse(text: &str) -> Hosts {
         if text == WILDCARD {
             return Hosts::All;
         }
@@ -24,7 +26,7 @@ impl Hosts {
     }
 
     /// `client` must be canonical: an IPv4 address must not be mapped to IPv6.
-    pub(crate) fn contains(self, client: IpAddr) -> bool {
+    pub fn contains(self, client: IpAddr) -> bool {
         let (difference, bits) = match (self, client) {
             (Hosts::Range(IpAddr::V4(first), bits), IpAddr::V4(client)) => {
                 ((first.to_bits() ^ client.to_bits()).leading_zeros(), bits)

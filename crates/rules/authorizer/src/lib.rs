@@ -17,5 +17,5 @@ pub use acl::{Acl, CLUSTER_NAME, Operation, PatternType, Permission, ResourceTyp
 pub use checks::Check;
 pub use decision::{Subject, Verdict};
 pub use filter::Filter;
-pub use hosts::is_valid_range;
+pub use hosts::{Hosts, is_valid_range};
 pub use index::Index;

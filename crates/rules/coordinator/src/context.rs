@@ -19,6 +19,8 @@ pub(crate) struct Context<'a> {
     /// The bytes by which the decision may still enlarge its group.
     pub room: Cell<usize>,
     pub lacked_room: Cell<bool>,
+    /// The group of a loaded member whose principal and library the decision has learned.
+    pub identified: Option<Arc<str>>,
     pub now: Now,
     pub decision: &'a mut Decision<GroupCoordinatorState>,
 }

@@ -34,6 +34,15 @@ pub(crate) trait AnyGroup {
 
     fn is_empty(&self) -> bool;
 
+    /// The number of members.
+    fn size(&self) -> usize;
+
+    /// The topics to which a member subscribes. Empty if the protocol has no subscriptions, and `None` if they are unknown or
+    /// more than [`TOPICS_MAX`](crate::sharing::TOPICS_MAX).
+    fn subscription(&self, _member_id: &str) -> Option<Vec<String>> {
+        Some(Vec::new())
+    }
+
     /// The memory of the parts that the log does not store, in bytes.
     fn live_bytes(&self) -> usize {
         0

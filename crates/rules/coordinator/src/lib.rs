@@ -66,9 +66,11 @@ mod partition;
 mod record;
 mod rejection;
 mod request;
+mod reservation;
 mod sessions;
 mod settings;
 mod share;
+mod sharing;
 mod state;
 mod streams;
 mod subscription;
@@ -86,10 +88,12 @@ pub use partition::group_partition;
 pub use record::{CommittedOffset, Record};
 pub use rejection::Rejection;
 pub use request::{Caller, Reply, Request};
+pub use reservation::{Denial, Reservation};
 pub use settings::Settings;
 pub use share::{
     ShareRecord, ShareReply, ShareRequest, StateAction, StateChange, TopicChange, validate_share_heartbeat,
 };
+pub use sharing::application_name;
 pub use state::{GroupCoordinatorState, LiveGroups, SavedGroup, Timer};
 pub use streams::{MissingTopics, StreamsRecord, StreamsStatus, validate_streams_heartbeat};
 pub use summary::{GroupSummary, MemberSummary};

@@ -56,7 +56,9 @@ impl GroupCoordinatorState {
 
     /// Returns the estimated memory of a group in bytes. 0 if the group does not exist.
     pub fn bytes_of(&self, live: &LiveGroups, group_id: &str) -> usize {
-        let of_leader = |group: &dyn AnyGroup| group_bytes(group.group_type(), group_id) + group.live_bytes();
+        let of_leader = |group: &dyn AnyGroup| {
+            group_bytes(group.group_type(), group_id) + group.live_bytes() + live.watches.bytes_of(group_id)
+        };
         live.find(group_id).map_or(0, of_leader) + self.group(group_id).map_or(0, |saved| saved.bytes)
     }
 

@@ -3,7 +3,9 @@
 use std::fmt;
 use std::sync::Arc;
 
-use crate::StateChange;
+use diagnostics::{Sharing, Side};
+
+use crate::{Denial, StateChange};
 
 /// Texts from clients are cut after this many characters.
 const TEXT_CHARS_MAX: usize = 255;
@@ -21,6 +23,12 @@ pub enum Notice {
     NoStartOffsets(Arc<str>, Arc<str>),
     /// The broker must initialize partitions of a share group, and report the outcome with [`ShareRequest`](crate::ShareRequest).
     ShareState(StateChange),
+    /// Two applications use a group, or may do so.
+    Shared(Arc<str>, Box<Sharing>),
+    /// A group has shown no sign of a second application for a minute.
+    Separated(Arc<str>),
+    /// A client may not use a group. The group id is cut, and has no control characters.
+    Denied(String, Box<Side>, Denial),
 }
 
 /// The protocol of a group.
@@ -169,7 +177,7 @@ impl fmt::Display for Rebalance {
     }
 }
 
-fn printable(text: &str) -> String {
+pub(crate) fn printable(text: &str) -> String {
     let replace = |character: char| if character.is_control() { char::REPLACEMENT_CHARACTER } else { character };
     text.chars().take(TEXT_CHARS_MAX).map(replace).collect()
 }

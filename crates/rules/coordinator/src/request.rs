@@ -20,7 +20,7 @@ use protocol::records::EndTxn;
 use crate::transactions::Producer;
 use crate::{Growth, MissingTopics, Rejection, ShareReply, ShareRequest};
 
-/// The sender of a JoinGroup or a ConsumerGroupHeartbeat, and a random number for its member id.
+/// The sender of a join, a heartbeat or a commit, and a random number for its member id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Caller {
     /// The client id from the request header; empty if there is none.
@@ -29,10 +29,16 @@ pub struct Caller {
     pub client_host: String,
     /// The name and version of the client software, if the client sent them (KIP-511).
     pub client_software: Option<Arc<str>>,
+    /// The principal, as `User:alice`.
+    pub principal: Option<Arc<str>>,
+    /// The number of the connection. A later connection has a larger number.
+    pub connection: u64,
+    /// Whether the sender is a tool, whose commit without a member is a reset of offsets.
+    pub is_admin: bool,
     /// The round-trip time of the connection if the client is librdkafka, otherwise 0. librdkafka uses the heartbeat interval as its
     /// request timeout.
     pub librdkafka_round_trip_ms: u32,
-    /// 128 random bits, different for each request.
+    /// 128 random bits, different for each request. 0 in a commit.
     pub random: u128,
 }
 
@@ -108,6 +114,8 @@ pub enum Request {
     OffsetCommit {
         /// The request's version.
         version: i16,
+        /// The sender.
+        caller: Caller,
         /// The message.
         request: OffsetCommitRequest,
     },
@@ -123,6 +131,8 @@ pub enum Request {
     TxnOffsetCommit {
         /// The version of the TxnOffsetCommit request.
         version: i16,
+        /// The sender.
+        caller: Caller,
         /// The owner of the transaction.
         producer: Producer,
         /// The result of [`txn_offset_commit_request`](crate::txn_offset_commit_request).
@@ -167,6 +177,18 @@ pub enum Request {
 }
 
 impl Request {
+    /// Returns the sender of a request to join a group or to stay in it, and whether it joins. `None` for a classic heartbeat.
+    pub(crate) fn member(&self) -> Option<(&Caller, bool)> {
+        let (caller, epoch) = match self {
+            Request::JoinGroup { caller, .. } => (caller, 0),
+            Request::ConsumerGroupHeartbeat { caller, request } => (caller, request.member_epoch),
+            Request::StreamsGroupHeartbeat { caller, request, .. } => (caller, request.member_epoch),
+            Request::Share(ShareRequest::Heartbeat(caller, request)) => (caller, request.member_epoch),
+            _ => return None,
+        };
+        (epoch >= 0).then_some((caller, epoch == 0))
+    }
+
     /// The group of the request; `None` if it applies to all groups of the partition.
     pub fn group_id(&self) -> Option<&str> {
         match self {

@@ -20,7 +20,16 @@ struct Session {
     /// The member must revoke its partitions by then. A classic member must send its next JoinGroup or SyncGroup.
     rebalance_by_ms: Option<i64>,
     timer_ms: Option<i64>,
-    arrival: Option<(Option<Arc<str>>, i64)>,
+    presence: Presence,
+}
+
+/// The facts about a member that the log does not store. Times are in milliseconds since 1970.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Presence {
+    pub client_software: Option<Arc<str>>,
+    pub principal: Option<Arc<str>>,
+    pub joined_ms: Option<i64>,
+    pub heard_ms: Option<i64>,
 }
 
 impl Session {
@@ -43,7 +52,8 @@ impl Sessions {
     /// Starts or extends a session.
     pub fn renew(&mut self, id: &Arc<str>, timeout_ms: i32, context: &mut Context) {
         let by_ms = context.now.uptime_ms + i64::from(timeout_ms);
-        self.change(id, |session| session.heartbeat_by_ms = Some(by_ms), context);
+        let times = (Some(by_ms), Some(context.now.wall_ms));
+        self.change(id, |session| (session.heartbeat_by_ms, session.presence.heard_ms) = times, context);
     }
 
     /// Starts the rebalance timeout, unless it already runs.
@@ -67,17 +77,20 @@ impl Sessions {
         cause
     }
 
-    /// Keeps the data of a member's first join for [`Sessions::arrival`].
-    pub fn note_arrival(&mut self, id: &str, caller: &Caller, context: &Context) {
-        if let Some(session) = self.members.get_mut(id) {
-            session.arrival.get_or_insert_with(|| (caller.client_software.clone(), context.now.wall_ms));
+    /// Keeps the data of a member's first join. After a load, the member's next heartbeat restores all but the time.
+    pub fn note_caller(&mut self, id: &str, caller: &Caller, is_join: bool, context: &mut Context) {
+        let Some(Session { presence, .. }) = self.members.get_mut(id) else { return };
+        if is_join {
+            presence.joined_ms.get_or_insert(context.now.wall_ms);
+        }
+        if presence.principal.is_none() && (is_join || caller.principal.is_some()) {
+            (presence.principal, presence.client_software) = (caller.principal.clone(), caller.client_software.clone());
+            context.identified = Some(self.group_id.clone());
         }
     }
 
-    /// The client software of a member, and the time of its join in milliseconds since 1970. The log stores neither.
-    pub fn arrival(&self, id: &str) -> (Option<Arc<str>>, Option<i64>) {
-        let arrival = self.members.get(id).and_then(|session| session.arrival.clone());
-        arrival.map_or((None, None), |(software, at_ms)| (software, Some(at_ms)))
+    pub fn presence(&self, id: &str) -> Presence {
+        self.members.get(id).map(|session| session.presence.clone()).unwrap_or_default()
     }
 
     pub fn end(&mut self, id: &Arc<str>, context: &mut Context) {

@@ -1,6 +1,6 @@
 //! The settings of groups.
 
-use config::{ConsumerGroups, ShareGroups, StreamsGroups};
+use config::{ConsumerGroups, GroupNames, ShareGroups, StreamsGroups};
 use protocol::compression::Compression;
 
 /// Limits and delays of groups, with the names of Kafka's broker settings. The broker fills them from its configuration.
@@ -32,6 +32,8 @@ pub struct Settings {
     pub share: ShareGroups,
     /// The defaults and limits of streams groups.
     pub streams: StreamsGroups,
+    /// The rules for unknown and shared group names.
+    pub names: GroupNames,
 }
 
 impl Default for Settings {
@@ -51,6 +53,7 @@ impl Default for Settings {
             consumer: ConsumerGroups::default(),
             share: ShareGroups::default(),
             streams: StreamsGroups::default(),
+            names: GroupNames::default(),
         }
     }
 }

@@ -21,7 +21,9 @@ use crate::context::Context;
 use crate::group::{Group, Joining, leave_each};
 use crate::memory::{group_bytes, metadata_bytes};
 use crate::offsets::{OffsetKey, OffsetState, Offsets, PendingOffset};
+use crate::reservation::LoggedDenials;
 use crate::share::{SavedShareGroup, ShareGroup};
+use crate::sharing::Watches;
 use crate::streams::{Heartbeat, SavedStreamsGroup, StreamsGroup};
 use crate::{
     ConsumerRecord, GroupType, Notice, Record, Reply, Request, Resized, Settings, ShareRecord, ShareReply,
@@ -79,6 +81,8 @@ pub struct LiveGroups {
     pub(crate) consumer_groups: BTreeMap<Arc<str>, ConsumerGroup>,
     pub(crate) share_groups: BTreeMap<Arc<str>, ShareGroup>,
     pub(crate) streams_groups: BTreeMap<Arc<str>, StreamsGroup>,
+    pub(crate) watches: Watches,
+    pub(crate) logged_denials: LoggedDenials,
     /// The broker takes these notes after each input.
     pub resized: Resized,
 }
@@ -105,6 +109,11 @@ pub enum Timer {
     },
     /// The next review of the partitions that a group must not read.
     Hold {
+        /// The group id.
+        group: Arc<str>,
+    },
+    /// The next review of a group for a second application.
+    Sharing {
         /// The group id.
         group: Arc<str>,
     },
@@ -139,6 +148,7 @@ impl GroupCoordinatorState {
         self.settings.consumer.clone_from(&config.consumer_groups);
         self.settings.share.clone_from(&config.share_groups);
         self.settings.streams.clone_from(&config.streams_groups);
+        self.settings.names.clone_from(&config.group_names);
     }
 
     /// Replaces the cluster metadata. If topics, their sizes or permissions may have changed, each consumer group checks its subscriptions
@@ -161,9 +171,68 @@ impl GroupCoordinatorState {
             saved: &self.groups,
             room,
             lacked_room,
+            identified: None,
             now,
             decision,
         }
+    }
+
+    /// Passes a request to its rule. Returns `None` if the rule replies by itself, now or later.
+    fn answer(&self, live: &mut LiveGroups, token: Token, request: Request, context: &mut Context) -> Option<Reply> {
+        let reply = match request {
+            Request::JoinGroup { version, caller, request } => {
+                live.join(Joining { token, version, caller, request }, context);
+                return None;
+            }
+            Request::SyncGroup { version, request } => {
+                live.sync(token, version, request, context);
+                return None;
+            }
+            Request::Heartbeat(request) => Reply::Heartbeat(live.heartbeat(&request, context)),
+            Request::LeaveGroup { version, request } => live.leave(version, request, context),
+            Request::ConsumerGroupHeartbeat { caller, request } => live.consumer_heartbeat(&caller, request, context),
+            Request::DescribeConsumerGroup { group_id } => {
+                Reply::DescribeConsumerGroup(self.describe_consumer_group(live, group_id))
+            }
+            Request::RegexResolved { group_id, regex, topics, metadata_offset } => {
+                if let Some(group) = live.consumer_groups.get_mut(group_id.as_str()) {
+                    group.regex_resolved(regex, topics, metadata_offset, context);
+                }
+                Reply::RegexResolved
+            }
+            Request::Share(request) => Reply::Share(self.decide_share(live, token, request, context)),
+            Request::StreamsGroupHeartbeat { version, caller, request } => {
+                live.streams_heartbeat(Heartbeat { version, caller, request: *request }, context)
+            }
+            Request::DescribeStreamsGroup { group_id } => {
+                Reply::DescribeStreamsGroup(self.describe_streams_group(live, group_id))
+            }
+            Request::OffsetCommit { version, caller, request } => live.commit(version, &caller, None, request, context),
+            Request::TxnOffsetCommit { version, caller, producer, request } => {
+                live.commit(version, &caller, Some(producer), request, context)
+            }
+            Request::Skip(request) => live.skip(&request, context),
+            Request::TopicsGrown(growths) => live.start_new_partitions(&growths, context),
+            Request::WriteMarker(producer, end) => {
+                context.append(Record::Marker(producer, end));
+                Reply::WriteMarker(ErrorCode::None)
+            }
+            Request::OffsetFetch { request, require_stable } => {
+                Reply::OffsetFetch(self.fetch_offsets(request, require_stable))
+            }
+            Request::OffsetDelete(request) => self.delete_offsets(live, request, context),
+            Request::DescribeGroup { version, group_id } => live.describe(version, group_id),
+            Request::ListGroups(request) => Reply::ListGroups(live.list(&request)),
+            Request::DeleteGroup { group_id } => match live.delete_share_state(token, &group_id, context) {
+                Some(change) => Reply::Share(Ok(ShareReply::Change(change))),
+                None => self.delete_group(live, group_id, context),
+            },
+            Request::TopicsDeleted { topics } => {
+                live.forget_deleted_share_topics(context);
+                self.delete_topic_offsets(&topics, context)
+            }
+        };
+        Some(reply)
     }
 
     fn set_metadata(&mut self, group_id: &str, metadata: Option<GroupMetadataValue>) {
@@ -321,69 +390,25 @@ impl ReplicatedState for GroupCoordinatorState {
         }
         live.repeat_recent_growths(&mut context);
         live.restore_holds(&mut context);
+        self.groups.keys().for_each(|group_id| live.schedule_review(group_id, &mut context));
         context.set_timer(Timer::Retention, self.settings.offsets_retention_check_interval_ms);
         live
     }
 
     fn decide(&self, live: &mut LiveGroups, now: Now, token: Token, request: Request, decision: &mut Decision<Self>) {
         let mut context = self.context(now, decision);
+        if let Some(denial) = live.denial(&request, &mut context) {
+            return context.reply(token, errors::denied(request, &denial));
+        }
         live.resized.note_request(&request);
-        let reply = match request {
-            Request::JoinGroup { version, caller, request } => {
-                live.join(Joining { token, version, caller, request }, &mut context);
-                return self.note_resized(live, &context);
-            }
-            Request::SyncGroup { version, request } => {
-                live.sync(token, version, request, &mut context);
-                return self.note_resized(live, &context);
-            }
-            Request::Heartbeat(request) => Reply::Heartbeat(live.heartbeat(&request, &mut context)),
-            Request::LeaveGroup { version, request } => live.leave(version, request, &mut context),
-            Request::ConsumerGroupHeartbeat { caller, request } => {
-                live.consumer_heartbeat(&caller, request, &mut context)
-            }
-            Request::DescribeConsumerGroup { group_id } => {
-                Reply::DescribeConsumerGroup(self.describe_consumer_group(live, group_id))
-            }
-            Request::RegexResolved { group_id, regex, topics, metadata_offset } => {
-                if let Some(group) = live.consumer_groups.get_mut(group_id.as_str()) {
-                    group.regex_resolved(regex, topics, metadata_offset, &mut context);
-                }
-                Reply::RegexResolved
-            }
-            Request::Share(request) => Reply::Share(self.decide_share(live, token, request, &mut context)),
-            Request::StreamsGroupHeartbeat { version, caller, request } => {
-                live.streams_heartbeat(Heartbeat { version, caller, request: *request }, &mut context)
-            }
-            Request::DescribeStreamsGroup { group_id } => {
-                Reply::DescribeStreamsGroup(self.describe_streams_group(live, group_id))
-            }
-            Request::OffsetCommit { version, request } => live.commit(version, None, request, &mut context),
-            Request::TxnOffsetCommit { version, producer, request } => {
-                live.commit(version, Some(producer), request, &mut context)
-            }
-            Request::Skip(request) => live.skip(&request, &mut context),
-            Request::TopicsGrown(growths) => live.start_new_partitions(&growths, &mut context),
-            Request::WriteMarker(producer, end) => {
-                context.append(Record::Marker(producer, end));
-                Reply::WriteMarker(ErrorCode::None)
-            }
-            Request::OffsetFetch { request, require_stable } => {
-                Reply::OffsetFetch(self.fetch_offsets(request, require_stable))
-            }
-            Request::OffsetDelete(request) => self.delete_offsets(live, request, &mut context),
-            Request::DescribeGroup { version, group_id } => live.describe(version, group_id),
-            Request::ListGroups(request) => Reply::ListGroups(live.list(&request)),
-            Request::DeleteGroup { group_id } => match live.delete_share_state(token, &group_id, &mut context) {
-                Some(change) => Reply::Share(Ok(ShareReply::Change(change))),
-                None => self.delete_group(live, group_id, &mut context),
-            },
-            Request::TopicsDeleted { topics } => {
-                live.forget_deleted_share_topics(&mut context);
-                self.delete_topic_offsets(&topics, &mut context)
-            }
-        };
-        context.reply(token, reply);
+        let applicant = live.note_request(&request, &mut context);
+        if let Some(reply) = self.answer(live, token, request, &mut context) {
+            context.reply(token, reply);
+        }
+        if let Some(applicant) = applicant {
+            live.note_outcome(applicant, token, &mut context);
+        }
+        live.note_changes(&mut context);
         self.note_resized(live, &context);
     }
 
@@ -432,10 +457,12 @@ impl ReplicatedState for GroupCoordinatorState {
                 live.resized.note(group);
                 live.holding(group).into_iter().for_each(|group| crate::hold::review(group, &mut context));
             }
+            Timer::Sharing { group } => live.review_sharing(group, &mut context),
             Timer::Retention => self.expire_offsets(live, &mut context),
         }
         if let Timer::Session { group, .. } | Timer::Join { group } | Timer::Sync { group } = &timer {
             live.resized.note(group);
+            live.note_changes(&mut context);
         }
         self.note_resized(live, &context);
     }

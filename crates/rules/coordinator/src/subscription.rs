@@ -35,6 +35,11 @@ pub(crate) fn subscribed_topics(metadata: Bytes) -> Option<Vec<String>> {
     (0..count).map(|_| reader.string(false).ok()).collect()
 }
 
+/// Returns the number of topics that a subscription announces, without decoding them.
+pub(crate) fn topic_count(metadata: &[u8]) -> Option<usize> {
+    usize::try_from(i32::from_be_bytes(*metadata.get(size_of::<i16>()..)?.first_chunk()?)).ok()
+}
+
 /// Returns the partitions of an assignment (ConsumerProtocolAssignment) by topic, or `None` if the bytes are invalid.
 pub(crate) fn assigned_partitions(assignment: Bytes) -> Option<Vec<(String, Vec<i32>)>> {
     let mut reader = Reader::new(assignment);

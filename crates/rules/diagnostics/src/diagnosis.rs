@@ -1,8 +1,6 @@
 //! Finds the reason why a group is behind.
 
-use std::collections::BTreeSet;
-
-use crate::{Application, Diagnosis, Forecast, Group, GroupPartition, GroupTopic, GroupType, Sample};
+use crate::{Diagnosis, Forecast, Group, GroupPartition, GroupTopic, GroupType, Sample};
 
 /// Kafka's states of a group whose members wait for an assignment.
 const REBALANCING: [&str; 4] = ["PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling"];
@@ -31,7 +29,7 @@ impl Sample {
         let (topic, worst) = group.partitions().max_by_key(|(_, read)| read.lag.ms())?;
         match worst.member {
             Some(member) if worst.is_stalled() && !is_share => {
-                return group.other_application(member).or_else(|| group.stalled_member(member));
+                return group.other_application().or_else(|| group.stalled_member(member));
             }
             None if worst.is_stalled() || !group.members.is_empty() => {
                 return Some(Diagnosis::Unassigned { topic: topic.topic.clone() });
@@ -65,30 +63,10 @@ impl Group {
         self.partitions().filter_map(|(_, read)| read.committed_ms).max()
     }
 
-    /// Whether the first two applications compete for messages. They do not if each reads its own topics.
-    pub(crate) fn splits_messages(&self) -> bool {
-        let [first, second, ..] = &self.applications[..] else { return false };
-        let topics = |application| self.held_by(application).map(|(read, _)| &read.topic).collect::<BTreeSet<_>>();
-        let (first, second) = (topics(first), topics(second));
-        first.is_empty() != second.is_empty() || !first.is_disjoint(&second)
-    }
-
-    fn held_by(&self, application: &Application) -> impl Iterator<Item = (&GroupTopic, &GroupPartition)> {
-        let is_held = |member: u32| application.members.binary_search(&member).is_ok();
-        self.partitions().filter(move |(topic, read)| topic.members_of(read).any(is_held))
-    }
-
-    fn other_application(&self, stalled_member: u32) -> Option<Diagnosis> {
-        let (main, others) = self.applications.split_first()?;
-        let other = others.iter().find(|application| application.members.contains(&stalled_member))?;
-        let advances = self.held_by(other).any(|(_, read)| read.consumed_per_second > Some(0.0));
-        (!advances && self.splits_messages()).then(|| Diagnosis::OtherApplication {
-            application: other.name.clone(),
-            joined_ms: other.joined_ms,
-            held_partitions: self.held_by(other).count(),
-            partitions: self.partitions().count(),
-            main_application: main.name.clone(),
-        })
+    fn other_application(&self) -> Option<Diagnosis> {
+        let [main_application, application] =
+            self.shared().map(|found| [&found.first, &found.second].map(|side| side.label().to_owned()))?;
+        Some(Diagnosis::OtherApplication { application, main_application })
     }
 
     fn stalled_member(&self, index: u32) -> Option<Diagnosis> {

@@ -9,7 +9,7 @@ use serde::Serialize;
 use crate::history::{Day, Hour, Point, combined};
 use crate::merge::Pace;
 use crate::topic::{known_sum, known_total, numbered};
-use crate::{DAY_MS, Forecast, Lag, Lookup, Reason};
+use crate::{DAY_MS, Forecast, Lag, Lookup, Reason, Sharing};
 
 /// The progress of a group in a topic, or in all its topics.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, JsonSchema)]
@@ -65,8 +65,8 @@ pub struct Group {
     pub topics: Vec<GroupTopic>,
     /// The members, ordered by client id.
     pub members: Vec<Member>,
-    /// The applications of the members, oldest first. Client ids tell them apart.
-    pub applications: Vec<Application>,
+    /// The coordinator's finding that two applications use the group.
+    pub sharing: Option<Box<Sharing>>,
 }
 
 /// A topic that a group reads.
@@ -154,20 +154,11 @@ pub struct Member {
     pub host: String,
     /// The name and version of the client library (KIP-511); `None` if the client sent none, or after the coordinator moved.
     pub software: Option<String>,
+    /// The principal; `None` after the coordinator moved, until the member commits or joins. Only the preview of a reservation shows it.
+    #[serde(skip)]
+    pub principal: Option<String>,
     /// The time at which the member joined; `None` after the coordinator moved.
     pub joined_ms: Option<i64>,
-}
-
-/// The members of a group whose client ids have the same stem.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
-pub struct Application {
-    /// The stem: `report-job` for `report-job-a` and `report-job-b`.
-    pub name: String,
-    /// The time at which its oldest member joined.
-    pub joined_ms: Option<i64>,
-    /// The indexes of its members in the group's members.
-    #[serde(skip)]
-    pub members: Vec<u32>,
 }
 
 /// The reason why a group is behind.
@@ -181,16 +172,10 @@ pub enum Diagnosis {
     },
     /// The members wait for a new assignment.
     Rebalancing,
-    /// A second application holds partitions, and its committed offsets do not advance.
+    /// A second application uses the group, and the committed offsets of a member do not advance.
     OtherApplication {
         /// The name of that application.
         application: String,
-        /// The time at which it joined.
-        joined_ms: Option<i64>,
-        /// The number of partitions that it holds.
-        held_partitions: usize,
-        /// The number of the group's partitions.
-        partitions: usize,
         /// The application that gets the partitions when the second application leaves.
         main_application: String,
     },
@@ -284,7 +269,7 @@ impl Group {
             progress: Progress::of_topics(&topics, !self.members.is_empty()),
             topics,
             members: self.members.clone(),
-            applications: self.applications.clone(),
+            sharing: self.sharing.as_ref().map(|sharing| Box::new(sharing.restricted(&is_visible))),
         }
     }
 }

@@ -7,7 +7,6 @@
 
 #![warn(clippy::missing_errors_doc)]
 
-mod application;
 mod broker;
 mod cluster;
 mod diagnosis;
@@ -18,13 +17,13 @@ mod lag;
 mod merge;
 mod problem;
 mod reading;
+mod sharing;
 mod topic;
 mod wire;
 
-pub use application::application_name;
 pub use broker::{Broker, BrokerState, Disk, DiskState, GrowingTopic, Process, Shortage};
 pub use cluster::{Permissions, Sample, SilentBroker, Totals};
-pub use group::{Application, Diagnosis, Group, GroupPartition, GroupTopic, GroupType, Member, Progress};
+pub use group::{Diagnosis, Group, GroupPartition, GroupTopic, GroupType, Member, Progress};
 pub use history::Point;
 pub use lag::{BEHIND_MS, Forecast, Lag, Reason};
 pub use merge::{Draft, Merger};
@@ -33,6 +32,7 @@ pub use reading::{
     Commit, DiskReading, GroupReading, LARGEST_TOPICS, Layout, LogReading, Lookup, MemberReading, PartitionLayout,
     Position, Reading, ShareOffset, TopicLayout, TopicReading,
 };
+pub use sharing::{Separation, Sharing, SharingKind, Side};
 pub use topic::{Counters, Health, HotPartition, LogExtent, Partition, Retention, Topic, Traffic};
 pub use wire::{Wire, decode, encode};
 

@@ -340,9 +340,9 @@ fn spare_disk(filling: &Disk, owner: &Broker) -> Option<(String, u64)> {
 /// A group has at most a single problem. Its diagnosis names a second application as the cause of a loss.
 fn of_group(group: &Group, now_ms: i64) -> Option<Problem> {
     loss(group, now_ms).or_else(|| {
-        let [first, second, ..] = &group.applications[..] else { return None };
-        let (first, second) = (first.name.clone(), second.name.clone());
-        group.splits_messages().then(|| Problem::SharedGroup { group: group.id.clone(), first, second })
+        let [first, second] =
+            group.shared().map(|found| [&found.first, &found.second].map(|side| side.label().to_owned()))?;
+        Some(Problem::SharedGroup { group: group.id.clone(), first, second })
     })
 }
 

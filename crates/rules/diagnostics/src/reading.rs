@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use protocol::Uuid;
 
-use crate::{Counters, DiskState, GroupType, LogExtent, Member, Process, Retention};
+use crate::{Counters, DiskState, GroupType, LogExtent, Member, Process, Retention, Sharing};
 
 /// The brokers and topics in the metadata.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -125,6 +125,8 @@ pub struct GroupReading {
     pub commits: Vec<(String, Vec<Commit>)>,
     /// The progress of a share group by topic. Partitions without a start offset are missing.
     pub share_offsets: Vec<(String, Vec<ShareOffset>)>,
+    /// The finding that two applications use the group.
+    pub sharing: Option<Box<Sharing>>,
 }
 
 /// A member with its assignment.

@@ -9,11 +9,12 @@ use protocol::Uuid;
 
 use crate::{
     Commit, Counters, DiskReading, DiskState, GroupReading, GroupType, LogExtent, LogReading, Lookup, Member,
-    MemberReading, Position, Process, Reading, Retention, ShareOffset, Shortage, TopicReading,
+    MemberReading, Position, Process, Reading, Retention, ShareOffset, Sharing, SharingKind, Shortage, Side,
+    TopicReading,
 };
 
 /// Raise this with each change of the encoding. A broker with another version counts as silent.
-const VERSION: u8 = 3;
+const VERSION: u8 = 4;
 
 /// A value that brokers exchange.
 pub trait Wire: Sized {
@@ -151,6 +152,16 @@ impl<T: Wire> Wire for Option<T> {
     }
 }
 
+impl<T: Wire> Wire for Box<T> {
+    fn put(&self, out: &mut Vec<u8>) {
+        T::put(self, out);
+    }
+
+    fn take(input: &mut &[u8]) -> Option<Self> {
+        T::take(input).map(Box::new)
+    }
+}
+
 impl<A: Wire, B: Wire> Wire for (A, B) {
     fn put(&self, out: &mut Vec<u8>) {
         self.0.put(out);
@@ -195,6 +206,17 @@ impl Wire for GroupType {
             [GroupType::Classic, GroupType::Consumer, GroupType::Share, GroupType::Streams],
         );
         all.into_iter().find(|group_type| *group_type as u8 == number)
+    }
+}
+
+impl Wire for SharingKind {
+    fn put(&self, out: &mut Vec<u8>) {
+        out.push(*self as u8);
+    }
+
+    fn take(input: &mut &[u8]) -> Option<Self> {
+        let number = *input.split_off_first()?;
+        SharingKind::RULES.into_iter().map(|(kind, ..)| kind).find(|kind| *kind as u8 == number)
     }
 }
 
@@ -244,9 +266,11 @@ structures! {
     LogReading { partition, in_sync_min, extent, memory_offset, counters }
     LogExtent { first_offset, next_offset, size_bytes, last_append_ms, in_memory_since_ms }
     Counters { messages, produced_bytes, consumed_bytes }
-    GroupReading { id, group_type, state, state_since_ms, protocol_type, members, commits, share_offsets }
+    GroupReading { id, group_type, state, state_since_ms, protocol_type, members, commits, share_offsets, sharing }
+    Sharing { rule, kind, evidence, is_warning, since_ms, first, second }
+    Side { name, client_id, principal, library, hosts, topics, members, joined_ms }
     MemberReading { member, assignment }
-    Member { member_id, instance_id, client_id, host, software, joined_ms }
+    Member { member_id, instance_id, client_id, host, software, principal, joined_ms }
     Commit { partition, offset, at_ms }
     ShareOffset { partition, start_offset, complete_count }
     Position { topic_id, partition, offset }

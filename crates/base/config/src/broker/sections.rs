@@ -206,6 +206,36 @@ impl Groups {
     }
 }
 
+/// The rules for unknown and shared group names.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GroupNames {
+    /// `yeoul.group.auto.create.enable`.
+    pub creates_groups: bool,
+    /// `yeoul.group.auto.create.allowed`.
+    pub created_groups: Vec<String>,
+    /// `yeoul.group.sharing` is `allow`.
+    pub allows_sharing: bool,
+    /// `yeoul.group.sharing.grace.ms`.
+    pub sharing_grace_ms: i64,
+}
+
+impl GroupNames {
+    pub(super) fn read(layers: &Layers) -> GroupNames {
+        GroupNames {
+            creates_groups: layers.get(YEOUL_GROUP_AUTO_CREATE_ENABLE),
+            created_groups: layers.get(YEOUL_GROUP_AUTO_CREATE_ALLOWED),
+            allows_sharing: layers.get(YEOUL_GROUP_SHARING).eq_ignore_ascii_case("allow"),
+            sharing_grace_ms: layers.get(YEOUL_GROUP_SHARING_GRACE_MS),
+        }
+    }
+}
+
+impl Default for GroupNames {
+    fn default() -> Self {
+        GroupNames::read(&Layers::default())
+    }
+}
+
 /// Consumer groups (KIP-848).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerGroups {

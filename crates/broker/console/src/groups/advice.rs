@@ -134,10 +134,7 @@ fn of_diagnosis(cx: &Context, view: &GroupDetails, diagnosis: &Diagnosis) -> Adv
     match diagnosis {
         Diagnosis::NoMembers { committed_ms } => no_members(cx, view, *committed_ms),
         Diagnosis::Rebalancing => rebalancing(cx),
-        Diagnosis::OtherApplication { application, joined_ms, held_partitions, partitions, main_application } => {
-            let held = [*held_partitions, *partitions];
-            other_application(cx, application, *joined_ms, held, main_application)
-        }
+        Diagnosis::OtherApplication { .. } => Advice::default(),
         Diagnosis::StalledMember { client_id, host, committed_ms, stalled_partitions, partitions } => {
             let cause = t!(
                 cx,
@@ -191,38 +188,6 @@ fn rebalancing(cx: &Context) -> Advice {
             ),
         ],
     }
-}
-
-fn other_application(cx: &Context, other: &str, joined_ms: Option<i64>, held: [usize; 2], main: &str) -> Advice {
-    let application = || name(other);
-    let joined = match joined_ms {
-        Some(ms) => t!(
-            cx,
-            "{application} joined this group ({time}), and its offsets do not advance.",
-            application = application(),
-            time = cx.time(ms, Precision::Minute)
-        ),
-        None => t!(cx, "{application} is in this group, and its offsets do not advance.", application = application()),
-    };
-    let [held, all] = held.map(|count| cx.count(count));
-    let holds = t!(cx, "It holds {held} of {partitions} partitions.", held = held, partitions = all);
-    Advice { causes: vec![html! { (joined) " " (holds) }], steps: separate(cx, other, main) }
-}
-
-/// Returns the steps that give an application its own group.
-fn separate(cx: &Context, other: &str, main: &str) -> Vec<Markup> {
-    let set = t!(cx, "Give {application} its own group in its settings:", application = name(other));
-    // The client chooses its id. A line break in it would add a setting to the copied text.
-    let id = other.replace(|c: char| !c.is_alphanumeric() && !"._".contains(c), "-");
-    vec![
-        html! { (set) (ui::code(cx, format!("group.id={id}"))) },
-        t!(
-            cx,
-            "Restart {application}. Application {main} then gets its partitions.",
-            application = name(other),
-            main = name(main)
-        ),
-    ]
 }
 
 fn restart_member(cx: &Context, view: &GroupDetails, client_id: &str) -> Vec<Markup> {
@@ -348,18 +313,6 @@ fn add_problem(cx: &Context, view: &GroupDetails, problem: &Problem, advice: &mu
                 advice.steps.insert(0, reset);
             }
             advice.steps.push(longer_retention(topic));
-        }
-        Problem::SharedGroup { first, second, .. }
-            if !matches!(view.diagnosis, Some(Diagnosis::OtherApplication { .. })) =>
-        {
-            let cause = t!(
-                cx,
-                "{first} and {second} each get only a part of the messages.",
-                first = name(first),
-                second = name(second)
-            );
-            advice.causes.push(cause);
-            advice.steps.extend(separate(cx, second, first));
         }
         _ => {}
     }

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use diagnostics::{
-    Application, Diagnosis, Forecast, Group, GroupPartition, GroupTopic, GroupType, Lag, Point, Problem, Progress,
-    Sample,
+    Diagnosis, Forecast, Group, GroupPartition, GroupTopic, GroupType, Lag, Point, Problem, Progress, Sample,
+    Separation, Sharing,
 };
 
 use super::members::{GroupMembers, MembersQuery};
@@ -51,7 +51,10 @@ pub(super) struct GroupDetails {
     pub(super) diagnosis: Option<Diagnosis>,
     /// The number of members that have no partition, because there are more members than partitions.
     pub(super) idle_members: usize,
-    applications: Vec<Application>,
+    /// The coordinator's finding that two applications use the group.
+    pub(super) sharing: Option<Box<Sharing>>,
+    /// The steps that give the second application its own group.
+    pub(super) separation: Option<Separation>,
     /// The lag in milliseconds during the last 24 hours.
     history: Vec<Point>,
     /// The names of the topics.
@@ -125,7 +128,8 @@ pub(super) async fn gather(cx: Context, query: GroupQuery) -> Result<GroupDetail
         problem: problem.cloned(),
         diagnosis: sample.diagnosis(&group),
         idle_members: if sees_all_topics { idle_members(&group) } else { 0 },
-        applications: group.applications.clone(),
+        sharing: group.sharing.clone(),
+        separation: group.separation(),
         history: group.lag_history(sample.at_ms),
         topics: group.topics.iter().map(|read| read.topic.clone()).collect(),
         sorting,
@@ -203,6 +207,7 @@ pub(super) fn render(cx: &Context, view: &GroupDetails) -> Page {
             }
         }
         (advice::render(cx, view))
+        section #sharing data-live { (super::sharing::render(cx, view)) }
         @if !view.is_without_consumers() {
             dl.figures #figures data-live { (figures(cx, view)) }
             section #history data-live { h2 { (t!(cx, "Lag in the last 24 hours")) } (chart(cx, view)) }
@@ -225,8 +230,8 @@ fn figures(cx: &Context, view: &GroupDetails) -> Markup {
     let last_hour = known(last_hour_ms.map(|ms| html! { (cx.signed_duration(ms)) }));
     let consumed = known(consumed_per_second.map(|rate| t!(cx, "{rate}/s", rate = cx.rate(rate))));
     let produced = produced_per_second.map(|rate| t!(cx, "of {rate} produced a second", rate = cx.rate(rate)));
-    let count = view.applications.len();
-    let applications = (count > 0).then(|| tn!(cx, count, "{n} application", "{n} applications"));
+    // Two programs with equal settings look like two instances, so the console never knows that there is only one.
+    let applications = view.sharing.as_ref().filter(|it| it.is_warning).map(|_| t!(cx, "at least 2 applications"));
     html! {
         (ui::figure(t!(cx, "Lag"), progress::lag(cx, lag), Some(behind), None))
         (ui::figure(t!(cx, "Last hour"), last_hour, Some(progress::forecast(cx, forecast)), None))

@@ -65,7 +65,28 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ("Lag in the last 24 hours", "지난 24시간의 지연"),
     ("{rate}/s", "초당 {rate}개"),
     ("of {rate} produced a second", "초당 {rate}개 생산됨"),
-    ("{n} applications", "애플리케이션 {n}개"),
+    ("at least 2 applications", "애플리케이션 2개 이상"),
+    ("Applications", "애플리케이션"),
+    ("Application", "애플리케이션"),
+    ("They can still belong to a single application.", "그래도 하나의 애플리케이션일 수 있습니다."),
+    (
+        "The coordinator rejected a join for its protocol, its assignors or its topology.",
+        "코디네이터가 프로토콜, 할당 전략 또는 토폴로지가 다른 참여 요청을 거부했습니다.",
+    ),
+    (
+        "A client that is not a member commits offsets while the group has members.",
+        "그룹에 멤버가 있는데 멤버가 아닌 클라이언트가 오프셋을 커밋합니다.",
+    ),
+    ("Two connections take turns to commit the same partition.", "두 연결이 같은 파티션의 오프셋을 번갈아 커밋합니다."),
+    (
+        "A member got partitions of a topic to which it does not subscribe.",
+        "멤버가 구독하지 않은 토픽의 파티션을 받았습니다.",
+    ),
+    ("The members have different principals.", "멤버의 프린시펄이 서로 다릅니다."),
+    ("The members use different client libraries.", "멤버가 서로 다른 클라이언트 라이브러리를 씁니다."),
+    ("The client ids of the members contain different names.", "멤버의 클라이언트 ID에 서로 다른 이름이 있습니다."),
+    ("The members have no topic in common.", "멤버가 함께 구독하는 토픽이 없습니다."),
+    ("Two members are the same task of Kafka Connect.", "두 멤버가 Kafka Connect의 같은 태스크입니다."),
     (
         "The chart appears when the broker has measured the lag twice.",
         "브로커가 지연 시간을 두 번 측정하면 차트가 나타납니다.",
@@ -150,20 +171,6 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "메시지 처리에 오래 걸리는 멤버가 있으면 `max.poll.interval.ms`를 늘리거나 `max.poll.records`를 줄이세요.",
     ),
     (
-        "{application} joined this group ({time}), and its offsets do not advance.",
-        "{application} 애플리케이션이 이 그룹에 참여했고({time}) 오프셋이 증가하지 않습니다.",
-    ),
-    (
-        "{application} is in this group, and its offsets do not advance.",
-        "{application} 애플리케이션이 이 그룹에 있고 오프셋이 증가하지 않습니다.",
-    ),
-    ("It holds {held} of {partitions} partitions.", "파티션 {partitions}개 중 {held}개를 맡고 있습니다."),
-    ("Give {application} its own group in its settings:", "{application} 설정에서 별도의 그룹을 지정하세요."),
-    (
-        "Restart {application}. Application {main} then gets its partitions.",
-        "{application} 애플리케이션을 다시 시작하세요. 그러면 {main} 애플리케이션이 그 파티션을 맡습니다.",
-    ),
-    (
         "Read the log of {member}. It may wait for another system, or fail on the same message again and again.",
         "{member} 멤버의 로그를 확인하세요. 다른 시스템을 기다리거나 같은 메시지에서 계속 실패하고 있을 수 있습니다.",
     ),
@@ -223,10 +230,6 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     (
         "With `auto.offset.reset=latest`, the consumers also skip the remaining messages. To read them, first [reset the offsets](url) to the oldest message.",
         "`auto.offset.reset=latest`이면 컨슈머가 남은 메시지도 건너뜁니다. 남은 메시지를 읽으려면 먼저 가장 오래된 메시지로 [오프셋을 재설정](url)하세요.",
-    ),
-    (
-        "{first} and {second} each get only a part of the messages.",
-        "{first}, {second} 애플리케이션이 각각 메시지의 일부만 받습니다.",
     ),
     (
         "A broker did not answer: {reason}. Check the [brokers](url), then try again.",

@@ -12,6 +12,7 @@ mod readers;
 mod requests;
 mod reset;
 mod reset_page;
+mod sharing;
 
 use crate::prelude::*;
 

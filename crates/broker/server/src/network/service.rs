@@ -145,6 +145,10 @@ pub struct Peer {
     pub(crate) rejected_batches: RejectedBatches,
     /// The commits without a member that have moved offsets forward, in a row. They distinguish consumers from tools.
     pub(crate) forward_commits: AtomicU8,
+    /// Whether the connection has sent a request that a consumer does not send to its coordinator.
+    pub(crate) is_admin: AtomicBool,
+    /// The texts that group coordinators get: the address, the software and the principal.
+    pub(crate) group_texts: OnceLock<(String, Option<Arc<str>>, Arc<str>)>,
 }
 
 impl Peer {
@@ -162,6 +166,8 @@ impl Peer {
             session: None,
             rejected_batches: RejectedBatches::default(),
             forward_commits: AtomicU8::new(0),
+            is_admin: AtomicBool::new(false),
+            group_texts: OnceLock::new(),
         }
     }
 

@@ -1,7 +1,8 @@
 //! The checks of the controller: the settings of a resource as they would be after the change.
 
+use authorizer::Hosts;
 use config::keys::broker::MIN_INSYNC_REPLICAS;
-use config::keys::group::ERRORS_DEADLETTERQUEUE_TOPIC_NAME;
+use config::keys::group::{ERRORS_DEADLETTERQUEUE_TOPIC_NAME, YEOUL_GROUP_ALLOWED_HOSTS, YEOUL_GROUP_OWNER};
 use config::{Overrides, Scope, setting, validate_client_metrics, validate_group_configs, validate_topic_configs};
 use metadata::{ConfigResource, ResourceType};
 use protocol::ErrorCode;
@@ -12,6 +13,8 @@ use crate::{Context, Refusal};
 
 /// Maximum length of a value in UTF-16 units, as Kafka counts.
 const VALUE_LENGTH_MAX: usize = i16::MAX as usize;
+/// A message quotes this much of an owner.
+const OWNER_CHARS_MAX: usize = 255;
 
 /// Checks the settings that a resource would have after these records.
 pub(super) fn check(context: &Context<'_>, resource: &ConfigResource, records: &[ConfigRecord]) -> Result<(), Refusal> {
@@ -74,6 +77,7 @@ fn check_settings(context: &Context<'_>, resource: &ConfigResource, settings: &O
         ResourceType::GROUP if resource.name.is_empty() => default_refused("group"),
         ResourceType::GROUP => validate_group_configs(context.config, settings)
             .and_then(|()| check_dead_letter_topic(settings))
+            .and_then(|()| check_reservation(context, &resource.name, settings))
             .map_err(invalid),
         ResourceType::CLIENT_METRICS if resource.name.is_empty() => {
             Err(Refusal::new(ErrorCode::InvalidRequest, "Subscription name can't be empty"))
@@ -121,6 +125,25 @@ fn check_node_exists(context: &Context<'_>, name: &str) -> Result<(), Refusal> {
     }
     let message = format!("No node with id {name} found.");
     Err(Refusal::new(ErrorCode::BrokerIdNotRegistered, message))
+}
+
+/// Two teams can reserve a name at the same time. The second must fail.
+fn check_reservation(context: &Context<'_>, group_id: &str, settings: &Overrides) -> Result<(), String> {
+    let text = |name| settings.get(name).map_or("", |text| text.trim());
+    let (old, new) = (context.image.configs.of_group(group_id).text(YEOUL_GROUP_OWNER), text(YEOUL_GROUP_OWNER.name));
+    if let Some(old) = old.filter(|old| !old.is_empty() && !new.is_empty() && *old != new) {
+        let old: String = old.chars().take(OWNER_CHARS_MAX).collect();
+        return Err(format!(
+            "The group is reserved for {old}. Its owner can end that with `yeoul consumer-groups --release`."
+        ));
+    }
+    let hosts = text(YEOUL_GROUP_ALLOWED_HOSTS.name);
+    if !hosts.is_empty() && hosts.split(',').any(|host| Hosts::parse(host.trim()) == Hosts::Nothing) {
+        return Err(format!(
+            "{YEOUL_GROUP_ALLOWED_HOSTS} must contain IP addresses or ranges such as 10.1.0.0/16, not host names."
+        ));
+    }
+    Ok(())
 }
 
 /// The broker checks the other rules for the topic when it writes a letter, because they depend on settings that can change.

@@ -101,7 +101,7 @@ impl ConsumerGroup {
         self.update_target(context);
         self.reconcile(id, Some(&owned), is_resubscribed, context);
         self.renew_session(id, context);
-        self.sessions.note_arrival(id, &joining.caller, context);
+        self.sessions.note_caller(id, &joining.caller, true, context);
         self.sessions.stop_rebalance_timeout(id);
         self.start_rebalance_timeout(id, context);
         Ok(JoinGroupResponse {

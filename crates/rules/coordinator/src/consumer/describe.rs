@@ -12,6 +12,7 @@ use super::{ConsumerGroup, Rejection, is_classic};
 use crate::catalog::Catalog;
 use crate::group::CONSUMER;
 use crate::kind::AnyGroup;
+use crate::sessions::Presence;
 use crate::{GroupCoordinatorState, GroupSummary, GroupType, LiveGroups, MemberSummary};
 
 /// Builds the description of a group that is not available.
@@ -45,7 +46,7 @@ impl GroupCoordinatorState {
 impl ConsumerGroup {
     pub(super) fn summarize(&self, catalog: &Catalog) -> GroupSummary {
         let summary = |(id, member): (&Arc<str>, &Arc<Member>)| {
-            let (client_software, joined_ms) = self.sessions.arrival(id);
+            let Presence { client_software, principal, joined_ms, heard_ms } = self.sessions.presence(id);
             let held: Partitions = self.assignment(id).held().copied().collect();
             let topics = with_names(held, catalog).topic_partitions.into_iter();
             MemberSummary {
@@ -54,6 +55,8 @@ impl ConsumerGroup {
                 client_id: member.client_id.clone(),
                 client_host: member.client_host.clone(),
                 client_software,
+                principal,
+                heard_ms,
                 joined_ms,
                 assignment: topics.map(|topic| (topic.topic_name, topic.partitions)).collect(),
             }

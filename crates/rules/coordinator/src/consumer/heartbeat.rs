@@ -131,9 +131,7 @@ impl ConsumerGroup {
         }
         let has_new_partitions = !must_catch_up && self.reconcile(&id, owned.as_ref(), is_resubscribed, context);
         self.renew_session(&id, context);
-        if request.member_epoch == JOIN_EPOCH {
-            self.sessions.note_arrival(&id, caller, context);
-        }
+        self.sessions.note_caller(&id, caller, request.member_epoch == JOIN_EPOCH, context);
 
         let regex = self.start_resolution(&member, context);
         let assignment = self.assignment(&id);

@@ -50,6 +50,7 @@ use crate::kind::AnyGroup;
 use crate::pace::Pace;
 use crate::rejection::check_static_member;
 use crate::sessions::Sessions;
+use crate::sharing::TOPICS_MAX;
 use crate::{GroupSummary, GroupType, Rebalance, Record, Rejection};
 
 /// A heartbeat with this epoch joins the group.
@@ -173,6 +174,20 @@ impl AnyGroup for ConsumerGroup {
 
     fn hold(&self) -> Option<&Hold> {
         Some(&self.hold)
+    }
+
+    fn size(&self) -> usize {
+        self.saved.members.len()
+    }
+
+    fn subscription(&self, member_id: &str) -> Option<Vec<String>> {
+        let member = self.saved.members.get(member_id)?;
+        let matched = match regex_of(member) {
+            Some(regex) => &self.saved.regexes.get(regex)?.topics[..],
+            None => &[],
+        };
+        let named = &member.subscribed_topic_names[..];
+        (named.len() + matched.len() <= TOPICS_MAX).then(|| [named, matched].concat())
     }
 
     fn summary(&self, catalog: &Catalog) -> GroupSummary {

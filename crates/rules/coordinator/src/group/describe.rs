@@ -40,6 +40,8 @@ impl Group {
             client_id: member.client_id.clone(),
             client_host: member.client_host.clone(),
             client_software: member.client_software.clone(),
+            principal: member.principal.clone(),
+            heard_ms: member.awaiting_join.map_or(member.heard_ms, |_| Some(i64::MAX)),
             joined_ms: member.joined_ms,
             assignment: is_consumer
                 .then(|| assigned_partitions(member.assignment.clone()))

@@ -8,6 +8,8 @@ use crate::catalog::Catalog;
 use crate::context::Context;
 use crate::hold::{Hold, Holding};
 use crate::kind::AnyGroup;
+use crate::sharing::TOPICS_MAX;
+use crate::subscription::{subscribed_topics, topic_count};
 use crate::{CommittedOffset, GroupSummary, GroupType, Rebalance, Record};
 
 impl AnyGroup for Group {
@@ -29,6 +31,18 @@ impl AnyGroup for Group {
 
     fn live_bytes(&self) -> usize {
         self.member_bytes + self.protocol_type().len() + self.hold.bytes()
+    }
+
+    fn size(&self) -> usize {
+        self.members.len()
+    }
+
+    fn subscription(&self, member_id: &str) -> Option<Vec<String>> {
+        if !self.is_consumer_group() {
+            return Some(Vec::new());
+        }
+        let metadata = &self.members.get(member_id)?.protocols.first()?.metadata;
+        (topic_count(metadata)? <= TOPICS_MAX).then(|| subscribed_topics(metadata.clone()))?
     }
 
     fn summary(&self, _: &Catalog) -> GroupSummary {

@@ -29,9 +29,11 @@ pub(crate) struct Member {
     pub instance_id: Option<String>,
     pub client_id: String,
     pub client_host: String,
-    /// The log stores neither the software nor the time, so both are `None` after a load.
+    /// The log stores neither the software, the principal nor the times, so they are `None` after a load.
     pub client_software: Option<Arc<str>>,
+    pub principal: Option<Arc<str>>,
     pub joined_ms: Option<i64>,
+    pub heard_ms: Option<i64>,
     pub rebalance_timeout_ms: i32,
     pub session_timeout_ms: i32,
     /// The supported protocols in order of preference, with the member's metadata for each.

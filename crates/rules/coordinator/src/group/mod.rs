@@ -105,6 +105,8 @@ pub(crate) struct Group {
     has_new_member: bool,
     pub hold: Hold,
     pub last_rebalance: Option<Rebalance>,
+    /// The connection of the last commit without a member.
+    pub committer: Option<u64>,
 }
 
 impl Group {
@@ -130,6 +132,7 @@ impl Group {
             has_new_member: false,
             hold: Hold::default(),
             last_rebalance: None,
+            committer: None,
         }
     }
 

@@ -82,7 +82,9 @@ fn from_member_metadata(saved: &MemberMetadata, protocol: Option<&str>) -> Membe
         client_id: saved.client_id.clone(),
         client_host: saved.client_host.clone(),
         client_software: None,
+        principal: None,
         joined_ms: None,
+        heard_ms: None,
         rebalance_timeout_ms,
         session_timeout_ms: saved.session_timeout,
         protocols: vec![JoinGroupRequestProtocol {

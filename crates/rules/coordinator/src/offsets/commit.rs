@@ -10,7 +10,7 @@ use crate::context::Context;
 use crate::group::Group;
 use crate::memory::group_bytes;
 use crate::transactions::Producer;
-use crate::{CommittedOffset, GroupType, LiveGroups, Record, Reply};
+use crate::{Caller, CommittedOffset, GroupType, LiveGroups, Record, Reply};
 
 /// From this version on, the error for an unknown group is GROUP_ID_NOT_FOUND.
 const GROUP_ID_NOT_FOUND_FROM: i16 = 9;
@@ -24,6 +24,7 @@ impl LiveGroups {
     pub(crate) fn commit(
         &mut self,
         version: i16,
+        caller: &Caller,
         producer: Option<Producer>,
         request: OffsetCommitRequest,
         context: &mut Context,
@@ -35,6 +36,7 @@ impl LiveGroups {
             && let Some(group) = self.groups.get_mut(request.group_id.as_str())
         {
             group.renew_session(&request.member_id, context);
+            group.identify(&request.member_id, caller, context);
         }
         let (response, mut records) = decide_offsets(&request, producer, context);
         let is_reset = producer.is_none() && request.generation_id_or_member_epoch < 0;

@@ -12,6 +12,7 @@ use super::{ShareGroup, assignor};
 use crate::catalog::Catalog;
 use crate::consumer::by_topic;
 use crate::kind::AnyGroup;
+use crate::sessions::Presence;
 use crate::{GroupCoordinatorState, GroupSummary, GroupType, LiveGroups, MemberSummary, Rejection};
 
 impl GroupCoordinatorState {
@@ -36,13 +37,15 @@ impl GroupCoordinatorState {
 impl ShareGroup {
     pub(super) fn summarize(&self, catalog: &Catalog) -> GroupSummary {
         let summary = |(id, member): (&Arc<str>, &Arc<Member>)| {
-            let (client_software, joined_ms) = self.sessions.arrival(id);
+            let Presence { client_software, principal, joined_ms, heard_ms } = self.sessions.presence(id);
             MemberSummary {
                 id: id.to_string(),
                 instance_id: None,
                 client_id: member.client_id.clone(),
                 client_host: member.client_host.clone(),
                 client_software,
+                principal,
+                heard_ms,
                 joined_ms,
                 assignment: self
                     .assigned_topics(id, catalog)

@@ -99,9 +99,7 @@ impl ShareGroup {
         let is_full = request.subscribed_topic_names.is_some();
         let has_new_partitions = self.reconcile(&id, is_full, context);
         self.renew_session(&id, context);
-        if request.member_epoch == JOIN_EPOCH {
-            self.sessions.note_arrival(&id, caller, context);
-        }
+        self.sessions.note_caller(&id, caller, request.member_epoch == JOIN_EPOCH, context);
 
         let assignment = self.saved.assignment(&id);
         Ok(ShareGroupHeartbeatResponse {

@@ -39,6 +39,7 @@ use crate::counts::{Counts, Sign};
 use crate::kind::AnyGroup;
 use crate::pace::Pace;
 use crate::sessions::Sessions;
+use crate::sharing::TOPICS_MAX;
 use crate::{GroupSummary, GroupType, LiveGroups, Rebalance, Record, Rejection};
 
 /// A share group in the memory of its coordinator.
@@ -165,6 +166,14 @@ impl AnyGroup for ShareGroup {
 
     fn is_empty(&self) -> bool {
         self.saved.members.is_empty()
+    }
+
+    fn size(&self) -> usize {
+        self.saved.members.len()
+    }
+
+    fn subscription(&self, member_id: &str) -> Option<Vec<String>> {
+        Some(&self.saved.members.get(member_id)?.subscribed_topic_names).filter(|all| all.len() <= TOPICS_MAX).cloned()
     }
 
     fn summary(&self, catalog: &Catalog) -> GroupSummary {

@@ -12,7 +12,7 @@ use protocol::messages::{
 use crate::consumer::describe_error;
 use crate::group::{join_error, sync_error};
 use crate::offsets::{commit_error, fetch_error};
-use crate::{Rejection, Reply, Request, streams};
+use crate::{Denial, Rejection, Reply, Request, streams};
 
 /// From this version on, DescribeGroups returns an error for an unknown group. Older versions return the state Dead (KIP-1043).
 const DESCRIBE_UNKNOWN_FROM: i16 = 6;
@@ -76,6 +76,17 @@ pub(super) fn refusal(request: Request, error: ErrorCode) -> Reply {
         Request::DeleteGroup { group_id } => Reply::DeleteGroup(deletion(group_id, error)),
         Request::TopicsDeleted { .. } => Reply::TopicsDeleted(error),
         Request::WriteMarker(..) => MARKER_FAILED,
+    }
+}
+
+/// Builds the reply to a client that may not use the group. Only the newer protocols have a field for the reason.
+pub(super) fn denied(request: Request, denial: &Denial) -> Reply {
+    let rejection = Rejection::new(ErrorCode::GroupAuthorizationFailed, format!("Not authorized: {denial}."));
+    match request {
+        Request::ConsumerGroupHeartbeat { .. } => Reply::ConsumerGroupHeartbeat(rejection.into(), None),
+        Request::StreamsGroupHeartbeat { .. } => Reply::StreamsGroupHeartbeat(rejection.into(), None),
+        Request::Share(_) => Reply::Share(Err(rejection)),
+        other => refusal(other, rejection.error),
     }
 }
 

@@ -17,6 +17,8 @@ use crate::context::Context;
 use crate::group::STRING_BYTES_MAX;
 use crate::{Caller, Rejection};
 
+/// Kafka's message for a member whose topology differs from that of its group.
+pub(crate) const OTHER_TOPOLOGY: &str = "Topology updates are not supported yet.";
 /// A partition and an offset.
 const TASK_OFFSET_BYTES: usize = 12;
 
@@ -82,7 +84,7 @@ impl StreamsGroup {
         let offered = Arc::new(Topology::new(offered));
         match &self.saved.topology {
             Some(stored) if stored.epoch() > offered.epoch() || stored.is_same_as(&offered) => Ok(stored.clone()),
-            Some(_) => Err(Rejection::new(ErrorCode::InvalidRequest, "Topology updates are not supported yet.")),
+            Some(_) => Err(Rejection::new(ErrorCode::InvalidRequest, OTHER_TOPOLOGY)),
             None if self.fits(&StreamsRecord::Topology(Some(offered.clone())), context) => Ok(offered),
             None => Err(too_large(ErrorCode::StreamsInvalidTopology, "The topology exceeds")),
         }

@@ -17,6 +17,7 @@ use super::{StreamsGroup, assignor};
 use crate::catalog::Catalog;
 use crate::consumer::sorted;
 use crate::kind::AnyGroup;
+use crate::sessions::Presence;
 use crate::{GroupCoordinatorState, GroupSummary, GroupType, LiveGroups, MemberSummary, Rejection};
 
 /// Builds the description of a group that is not available.
@@ -50,14 +51,16 @@ impl GroupCoordinatorState {
 impl StreamsGroup {
     pub(super) fn summarize(&self, catalog: &Catalog) -> GroupSummary {
         let summary = |(id, member): (&Arc<str>, &Arc<Member>)| {
-            let ((client_software, joined_ms), [active, ..]) =
-                (self.sessions.arrival(id), self.input_partitions(roles(&self.saved.assignment(id).assigned), catalog));
+            let Presence { client_software, principal, joined_ms, heard_ms } = self.sessions.presence(id);
+            let [active, ..] = self.input_partitions(roles(&self.saved.assignment(id).assigned), catalog);
             MemberSummary {
                 id: id.to_string(),
                 instance_id: member.instance_id.clone(),
                 client_id: member.client_id.clone(),
                 client_host: member.client_host.clone(),
                 client_software,
+                principal,
+                heard_ms,
                 joined_ms,
                 assignment: active.into_iter().map(|input| (input.topic, input.partitions)).collect(),
             }

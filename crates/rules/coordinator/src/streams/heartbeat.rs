@@ -98,9 +98,7 @@ impl StreamsGroup {
         let must_catch_up = is_behind && known_epoch < self.saved.assignment_epoch();
         let has_new_tasks = !must_catch_up && self.reconcile(id, owned, context);
         self.renew_session(id, context);
-        if epoch == JOIN_EPOCH {
-            self.sessions.note_arrival(id, &heartbeat.caller, context);
-        }
+        self.sessions.note_caller(id, &heartbeat.caller, epoch == JOIN_EPOCH, context);
 
         // Clients report their tasks after an error. A difference can mean that they have missed a response with the same epoch.
         let assignment = self.saved.assignment(id);

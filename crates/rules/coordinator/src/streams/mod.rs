@@ -33,6 +33,7 @@ use std::sync::Arc;
 use protocol::ErrorCode;
 use protocol::messages::OffsetCommitRequest;
 
+pub(crate) use admission::OTHER_TOPOLOGY;
 pub(crate) use describe::describe_error;
 pub(crate) use heartbeat::Heartbeat;
 pub use layout::MissingTopics;
@@ -190,6 +191,10 @@ impl AnyGroup for StreamsGroup {
 
     fn live_bytes(&self) -> usize {
         self.task_offsets.values().map(|offsets| offsets.current.bytes + offsets.end.bytes).sum()
+    }
+
+    fn size(&self) -> usize {
+        self.saved.members.len()
     }
 
     fn summary(&self, catalog: &Catalog) -> GroupSummary {

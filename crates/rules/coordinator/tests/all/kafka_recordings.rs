@@ -109,7 +109,7 @@ impl Conversation {
             topic.name.clone_from(&self.topic);
             topic.topic_id = self.topic_id;
         }
-        Request::OffsetCommit { version, request }
+        Request::OffsetCommit { version, caller: Default::default(), request }
     }
 
     fn fetch(&self, version: i16, request: OffsetFetchRequest) -> Vec<Request> {

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use super::Cursor;
 use super::pace::{Observation, Pace};
-use crate::application::applications;
 use crate::group::LagHistory;
 use crate::topic::distance;
 use crate::{
@@ -97,7 +96,7 @@ fn draft_group(
     sample: &Sample,
     before: Option<&Group>,
 ) -> Group {
-    let GroupReading { id, group_type, state, state_since_ms, protocol_type, members, .. } = reading;
+    let GroupReading { id, group_type, state, state_since_ms, protocol_type, members, sharing, .. } = reading;
     let at = Observation { now_ms: sample.at_ms, is_deserted: members.is_empty() && !protocol_type.is_empty() };
     let by_topic = || claims.chunk_by(|a, b| a.topic_index == b.topic_index);
     let mut topics = Vec::with_capacity(by_topic().count());
@@ -110,8 +109,8 @@ fn draft_group(
         topics.push(read);
     }
     let members: Vec<_> = members.into_iter().map(|reading| reading.member).collect();
-    let (applications, progress) = (applications(&members), Progress::UNKNOWN);
-    Group { id, group_type, coordinator, state, state_since_ms, protocol_type, progress, topics, members, applications }
+    let progress = Progress::UNKNOWN;
+    Group { id, group_type, coordinator, state, state_since_ms, protocol_type, progress, topics, members, sharing }
 }
 
 fn further_members(claims: &[Claim]) -> Vec<(i32, u32)> {

@@ -21,6 +21,7 @@ pub(in crate::api) const DENIED_TOPICS: &str =
 
 impl Handle for ConsumerGroupDescribeRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
+        call.note_admin();
         let access = call.access(broker);
         let described: Vec<_> =
             self.group_ids.iter().map(|group_id| describe(broker, &access, &self, group_id.clone())).collect();

@@ -16,6 +16,7 @@ use crate::security::access::Access;
 
 impl Handle for DescribeGroupsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
+        call.note_admin();
         let (groups, access) = (self.groups.iter().cloned(), call.access(broker));
         let described: Vec<_> =
             groups.map(|group_id| describe(broker, &access, call.version, &self, group_id)).collect();

@@ -28,6 +28,10 @@ const SHARE_SINCE: i16 = 6;
 
 impl Handle for FindCoordinatorRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
+        // A consumer of librdkafka commits on a connection of its own, and its admin client does not.
+        if call.peer.software.get().is_some_and(|software| software.is_librdkafka()) {
+            call.note_admin();
+        }
         let Some(topic) = topic_of(self.key_type, call.version)
             .ok()
             .filter(|topic| should_create(broker, topic) && allows_any_key(broker, &call, &self))

@@ -2,6 +2,7 @@
 
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use coordinator::{Caller, Reply, Request};
 use host::Random;
@@ -13,6 +14,9 @@ use crate::api::{Call, Handle};
 use crate::coordinators::shell::error_code_of;
 use crate::monitoring::changes;
 use crate::network::Started;
+
+/// The default client ids of Java's admin client, of Yeoul's commands and of the console.
+const ADMIN_CLIENT_IDS: [&str; 3] = ["adminclient-", "yeoul-admin", crate::monitoring::inspection::CLIENT_ID];
 
 impl Handle for JoinGroupRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
@@ -53,11 +57,33 @@ impl Call {
         let round_trip = librdkafka.and_then(|software| software.round_trip.get());
         Caller {
             librdkafka_round_trip_ms: round_trip.map_or(0, |time| u32::try_from(time.as_millis()).unwrap_or(u32::MAX)),
-            client_id: self.client_id.to_string(),
-            client_host: client_host(self.peer.address.ip()),
-            client_software: self.peer.software.get().map(|known| format!("{} {}", known.name, known.version).into()),
             random: draw(&*broker.node.host.random),
+            ..self.committer()
         }
+    }
+
+    /// Like [`Call::caller`], without the fields that only members need.
+    pub(in crate::api) fn committer(&self) -> Caller {
+        let peer = &self.peer;
+        let (host, software, principal) = peer.group_texts.get_or_init(|| {
+            let software = peer.software.get().map(|known| format!("{} {}", known.name, known.version).into());
+            (client_host(peer.address.ip()), software, peer.identity.principal.as_str().into())
+        });
+        let has_admin_id = ADMIN_CLIENT_IDS.iter().any(|start| self.client_id.starts_with(start));
+        Caller {
+            client_id: self.client_id.to_string(),
+            client_host: host.clone(),
+            client_software: software.clone(),
+            principal: Some(principal.clone()),
+            connection: peer.connection_id,
+            is_admin: has_admin_id || peer.is_admin.load(Ordering::Relaxed),
+            ..Caller::default()
+        }
+    }
+
+    /// Notes that the connection belongs to a tool. The protocol has no other way to tell a reset of offsets from the commit of a consumer.
+    pub(in crate::api) fn note_admin(&self) {
+        self.peer.is_admin.store(true, Ordering::Relaxed);
     }
 }
 

@@ -28,7 +28,7 @@ impl Handle for OffsetCommitRequest {
             let reset = PossibleReset::begin(broker, &call.peer, &request);
             let request = match request.member_id.as_str() {
                 SKIP_MEMBER_ID => Request::Skip(request),
-                _ => Request::OffsetCommit { version, request },
+                _ => Request::OffsetCommit { version, caller: call.committer(), request },
             };
             let reply = broker.coordinators.groups.request_for(Some(&call.holder()), request);
             async move {

@@ -22,6 +22,7 @@ const DESCRIPTION_NOT_STORED: i8 = 1;
 
 impl Handle for StreamsGroupDescribeRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
+        call.note_admin();
         let access = call.access(broker);
         let described: Vec<_> =
             self.group_ids.iter().map(|group_id| describe(broker, &access, &self, group_id.clone())).collect();

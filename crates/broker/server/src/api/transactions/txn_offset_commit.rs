@@ -33,7 +33,7 @@ impl Handle for TxnOffsetCommitRequest {
                 Arc::clone(broker),
                 call.holder(),
                 verification,
-                Request::TxnOffsetCommit { version, producer, request },
+                Request::TxnOffsetCommit { version, caller: call.committer(), producer, request },
             )
         };
         let request = txn_offset_commit_request(self);

@@ -24,6 +24,7 @@ use bytes::Bytes;
 use config::BrokerConfig;
 use coordinator::transactions::Producer;
 use coordinator::{GroupCoordinatorState, Growth, Record, Rejection, Reply, Request, Resized, Settings, ShareRequest};
+use diagnostics::Sharing;
 use futures::FutureExt;
 use metadata::{Delta, Image};
 use protocol::compression::Compression;
@@ -73,6 +74,14 @@ impl Groups {
     pub(crate) fn last_rebalance(&self, group_id: &str) -> Option<(String, String, i64)> {
         let rebalance = self.peek(self.partition_of(group_id)?, |_, live| live.last_rebalance(group_id).cloned())??;
         Some((rebalance.cause.name().to_owned(), rebalance.to_string(), rebalance.at_ms))
+    }
+
+    /// Returns the groups of this broker that two applications use, or may use.
+    pub(crate) fn shared_groups(&self) -> Vec<(Arc<str>, Sharing)> {
+        let copy = |(id, sharing): (&Arc<str>, &Sharing)| (id.clone(), sharing.clone());
+        let of_partition =
+            |number| self.peek(number, |state, live| state.shared_groups(live).map(copy).collect::<Vec<_>>());
+        self.partitions_led().into_iter().filter_map(of_partition).flatten().collect()
     }
 
     /// Ends a transaction in a partition now. The future returns the error for WriteTxnMarkers after the marker is committed.
@@ -210,6 +219,7 @@ fn settings(broker: &BrokerConfig) -> Settings {
         consumer: broker.consumer_groups.clone(),
         share: broker.share_groups.clone(),
         streams: broker.streams_groups.clone(),
+        names: broker.group_names.clone(),
         ..Settings::default()
     }
 }

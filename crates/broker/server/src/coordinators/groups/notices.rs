@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
+use config::shell_word;
 use coordinator::Notice;
+use diagnostics::Sharing;
 
 use crate::Broker;
 
@@ -42,10 +44,31 @@ fn report(broker: &Arc<Broker>, notice: Notice) {
             "a group applies auto.offset.reset to new partitions, because the memory for groups is full"
         ),
         Notice::ShareState(change) => drop(super::share_state::start(broker, change)),
+        Notice::Shared(group, sharing) => report_sharing(&group, &sharing),
+        Notice::Separated(group) => tracing::info!(group = &*group, "a group no longer shows a second application"),
+        Notice::Denied(group, client, denial) => tracing::warn!(
+            group,
+            hint = "give the client another group.id, or admit it with `yeoul consumer-groups --reserve`",
+            "the coordinator rejected {client}, because {denial}"
+        ),
         Notice::TooLarge(group) => tracing::warn!(
             group = &*group,
             hint = "raise max.message.bytes of the topic __consumer_offsets, and restart a member",
             "a group keeps its old assignment, because it subscribes to more topics or partitions than a record can hold"
         ),
+    }
+}
+
+fn report_sharing(group: &str, sharing: &Sharing) {
+    let Sharing { rule, evidence, first, second, .. } = sharing;
+    let describe = format!("yeoul consumer-groups --describe --group={}", shell_word(group));
+    let hint = format!(
+        "give {} its own group.id. `{describe}` shows the commands that copy the offsets (--from-group) and reserve the name (--reserve)",
+        second.label()
+    );
+    if sharing.is_warning {
+        tracing::warn!(group, rule, hint, "two applications share a group: {first} and {second}. {evidence}");
+    } else {
+        tracing::info!(group, "the members of a group can be two applications: {first} and {second}. {evidence}");
     }
 }

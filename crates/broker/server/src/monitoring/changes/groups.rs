@@ -145,7 +145,7 @@ fn is_reset(log: &ChangeLog, peer: &Peer, moves: &BTreeMap<&str, Move>) -> bool 
 /// Notes a new member of a group, if it is the first one of its application. A random client id names no application.
 pub(crate) fn note_join(broker: &Broker, group: &str, client_id: &str) {
     let Some(log) = broker.monitoring.changes.as_ref().filter(|_| group.len() <= GROUP_BYTES_MAX) else { return };
-    let application = shortened(diagnostics::application_name(client_id));
+    let application = shortened(&coordinator::application_name(client_id));
     if application.is_empty() {
         return;
     }

@@ -44,7 +44,8 @@ pub(super) fn entries(group: &GroupReading) -> usize {
 fn slice(state: &GroupCoordinatorState, live: &LiveGroups, after: Option<&str>) -> Vec<GroupReading> {
     let (mut slice, mut size) = (Vec::new(), 0);
     for (summary, offsets) in state.summaries(live, after) {
-        let group = of_group(summary, offsets);
+        let sharing = state.sharing(live, &summary.id).cloned().map(Box::new);
+        let group = GroupReading { sharing, ..of_group(summary, offsets) };
         size += entries(&group);
         slice.push(group);
         if size >= SLICE_ENTRIES {
@@ -77,6 +78,7 @@ fn of_group(summary: GroupSummary, offsets: Option<&Offsets>) -> GroupReading {
         members: summary.members.into_iter().map(of_member).collect(),
         commits,
         share_offsets: Vec::new(),
+        sharing: None,
     }
 }
 
@@ -87,6 +89,7 @@ fn of_member(summary: MemberSummary) -> MemberReading {
         client_id: abridged(&summary.client_id),
         host: summary.client_host.trim_start_matches('/').to_owned(),
         software: summary.client_software.as_deref().map(abridged),
+        principal: summary.principal.as_deref().map(str::to_owned),
         joined_ms: summary.joined_ms,
     };
     MemberReading { member, assignment: summary.assignment }

@@ -116,7 +116,7 @@ impl Client {
 
     pub async fn commit_as(&self, member_id: &str, generation: i32, offset: i64) -> i16 {
         let request = self.commit_request(member_id, generation, offset);
-        match self.request(Request::OffsetCommit { version: 9, request }).await {
+        match self.request(Request::OffsetCommit { version: 9, caller: Default::default(), request }).await {
             Ok(Reply::OffsetCommit(response)) => response.topics[0].partitions[0].error_code,
             other => panic!("{other:?}"),
         }

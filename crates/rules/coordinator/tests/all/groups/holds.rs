@@ -148,7 +148,7 @@ fn a_static_member_that_restarts_in_a_failing_record_does_not_get_its_partition(
 fn held_by_transaction() -> (TestCoordinator, Leader, Producer) {
     let (mut group, mut leader) = classic();
     let (producer, request) = (Producer::new(7, 0), group.commit_request("", -1, 0, 70));
-    group.call(Request::TxnOffsetCommit { version: 4, producer, request });
+    group.call(Request::TxnOffsetCommit { version: 4, caller: Default::default(), producer, request });
     skip(&mut group, 0, 50);
     assert_eq!(leader.rebalance(&mut group, &[0, 1]), [1]);
     assert!(!leader.must_join(&mut group));

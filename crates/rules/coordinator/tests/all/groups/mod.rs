@@ -4,6 +4,7 @@ mod consumer_groups;
 mod holds;
 mod memory;
 mod share_groups;
+mod sharing;
 mod streams_groups;
 
 use coordinator::transactions::Producer;
@@ -304,7 +305,7 @@ fn an_offset_is_not_returned_for_a_later_topic_with_the_same_name() {
     let mut group = TestCoordinator::new(Settings::default());
     let mut request = group.commit_request("", -1, 0, 41);
     request.topics[0].topic_id = Uuid([1; 16]);
-    let commit = group.send(Request::OffsetCommit { version: 10, request });
+    let commit = group.send(Request::OffsetCommit { version: 10, caller: Default::default(), request });
     assert_eq!(group.committed(commit), NONE);
     for (topic_id, offset) in [(Uuid([1; 16]), 41), (Uuid([2; 16]), -1), (Uuid::ZERO, 41)] {
         let mut request = group.fetch_request(0);
@@ -324,7 +325,12 @@ fn a_transaction_commits_offsets_for_a_current_member_or_without_a_member() {
         ("stranger", generation, ErrorCode::UnknownMemberId),
     ] {
         let request = group.commit_request(member_id, generation, 0, 41);
-        let token = group.send(Request::TxnOffsetCommit { version: 5, producer: Producer::new(1, 0), request });
+        let token = group.send(Request::TxnOffsetCommit {
+            version: 5,
+            caller: Default::default(),
+            producer: Producer::new(1, 0),
+            request,
+        });
         assert_eq!(group.committed(token), code(expected));
     }
 }

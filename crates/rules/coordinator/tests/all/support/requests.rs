@@ -114,7 +114,7 @@ impl TestCoordinator {
 
     pub fn send_commit(&mut self, member_id: &str, generation: i32, partition: i32, offset: i64) -> Token {
         let request = self.commit_request(member_id, generation, partition, offset);
-        self.send(Request::OffsetCommit { version: 9, request })
+        self.send(Request::OffsetCommit { version: 9, caller: Default::default(), request })
     }
 
     pub fn commit_request(&self, member_id: &str, generation: i32, partition: i32, offset: i64) -> OffsetCommitRequest {

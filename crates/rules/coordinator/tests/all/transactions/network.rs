@@ -52,7 +52,12 @@ impl Sender {
     }
 
     pub fn send_offset(&self, version: i16, request: OffsetCommitRequest) -> Call {
-        let content = Content::Offset(Box::new(Request::TxnOffsetCommit { version, producer: self.producer, request }));
+        let content = Content::Offset(Box::new(Request::TxnOffsetCommit {
+            version,
+            caller: Default::default(),
+            producer: self.producer,
+            request,
+        }));
         let api = TransactionalApi::TxnOffsetCommit(version);
         Call::Write(Write { sender: self.clone(), api, log: OFFSETS, sequence: -1, content })
     }

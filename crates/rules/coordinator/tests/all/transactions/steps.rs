@@ -40,9 +40,11 @@ pub fn parse_call(step: &str) -> Call {
     Call::Group(Box::new(match words.text() {
         "describe" => return Call::Coordinator(transactions::Request::Describe(words.text().into())),
         "fetch_offset" => return fetch_offset(words.number(), words.text() == "stable"),
-        "commit_offset" => {
-            Request::OffsetCommit { version: 9, request: offset_commit(words.number(), words.number(), -1) }
-        }
+        "commit_offset" => Request::OffsetCommit {
+            version: 9,
+            caller: Default::default(),
+            request: offset_commit(words.number(), words.number(), -1),
+        },
         "delete_group" => Request::DeleteGroup { group_id: "g".to_owned() },
         "delete_topic" => Request::TopicsDeleted { topics: vec!["t".to_owned()] },
         "delete_offset" => {

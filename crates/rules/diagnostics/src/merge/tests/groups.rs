@@ -1,12 +1,17 @@
 //! Lag, forecasts and diagnoses of groups.
 
 use super::*;
-use crate::{Group, GroupType, ShareOffset};
+use crate::{Group, GroupType, ShareOffset, Sharing, SharingKind, Side};
 
 fn group_after_minutes(partitions: &[(&str, i64, i64)], minutes: i64) -> (Progress, Option<Diagnosis>, Vec<Problem>) {
     let mut cluster = Cluster::new().with_topic("a", &vec![20; partitions.len()]).with_group("g", "a", partitions);
     let sample = cluster.after_minutes(minutes);
     (sample.groups[0].progress, sample.diagnosis(&sample.groups[0]), sample.problems.clone())
+}
+
+fn sharing(first: &str, second: &str) -> Box<Sharing> {
+    let side = |name: &str| Side { name: Some(name.to_owned()), ..Side::default() };
+    Box::new(Sharing::new(SharingKind::Names, side(first), side(second)))
 }
 
 fn progress(sample: &Sample) -> Progress {
@@ -30,7 +35,11 @@ fn a_group_with_little_lag_keeps_up() {
 #[test]
 fn a_second_application_without_commits_makes_the_group_lose_messages() {
     let partitions = [("invoice-export-1", 0, 20), ("report-job-a", 19 * 3_600, 0), ("report-job-b", 19 * 3_600, 0)];
-    let (progress, diagnosis, problems) = group_after_minutes(&partitions, 110);
+    let mut cluster = Cluster::new().with_topic("a", &[20; 3]).with_group("g", "a", &partitions);
+    cluster.groups[0].sharing = Some(sharing("invoice-export", "report-job"));
+    let sample = cluster.after_minutes(110);
+    let (progress, diagnosis, problems) =
+        (progress(&sample), sample.diagnosis(&sample.groups[0]), sample.problems.clone());
     let (lag, in_ms) = (Lag::Exact { ms: 20 * HOUR_MS + 50 * MINUTE_MS }, 3 * HOUR_MS + 10 * MINUTE_MS);
     assert_eq!((progress.lag, progress.forecast), (lag, Forecast::LosesMessages { in_ms }));
     assert!(progress.last_hour_ms.unwrap().abs_diff(HOUR_MS) < 10);
@@ -50,21 +59,19 @@ fn a_second_application_without_commits_makes_the_group_lose_messages() {
     assert_eq!(problems[0].severity(), Severity::Critical);
     let other = Diagnosis::OtherApplication {
         application: "report-job".to_owned(),
-        joined_ms: Some(START_MS + 1),
-        held_partitions: 2,
-        partitions: 3,
         main_application: "invoice-export".to_owned(),
     };
     assert_eq!(diagnosis, Some(other));
 }
 
 #[test]
-fn two_applications_are_a_warning_unless_they_read_different_topics() {
+fn a_warning_of_the_coordinator_is_a_problem_and_its_note_is_not() {
     let mut cluster = Cluster::new().with_topic("a", &[20, 20]).with_topic("b", &[20, 20]);
     cluster = cluster.with_group("g", "a", &[("shop", 0, 20), ("audit", 0, 20)]);
+    cluster.groups[0].sharing = Some(sharing("shop", "audit"));
     let shared = Problem::SharedGroup { group: "g".into(), first: "shop".to_owned(), second: "audit".to_owned() };
     assert_eq!(cluster.sample().problems, [shared]);
-    cluster.groups[0].members[1].assignment[0].0 = "b".to_owned();
+    cluster.groups[0].sharing.as_mut().unwrap().is_warning = false;
     assert_eq!(cluster.sample().problems, []);
 }
 

@@ -171,6 +171,7 @@ impl TestCoordinator {
     pub fn commit_partition(&mut self, member_id: &str, epoch: i32, partition: (Uuid, i32)) -> ErrorCode {
         self.commit_error(Request::OffsetCommit {
             version: 9,
+            caller: Default::default(),
             request: self.partition_commit(member_id, epoch, partition),
         })
     }

@@ -147,12 +147,17 @@ fn an_old_epoch_commits_only_partitions_that_the_member_has_held_since() {
     assert_eq!(group.commit_partition("", -1, own), ErrorCode::UnknownMemberId);
     let (producer, request) = (Producer::new(1, 0), group.partition_commit("a", 2, moved));
     assert_eq!(
-        group.commit_error(Request::OffsetCommit { version: 8, request: request.clone() }),
+        group.commit_error(Request::OffsetCommit { version: 8, caller: Default::default(), request: request.clone() }),
         ErrorCode::UnsupportedVersion
     );
     for (version, expected) in [(5, ErrorCode::IllegalGeneration), (6, ErrorCode::StaleMemberEpoch)] {
         assert_eq!(
-            group.commit_error(Request::TxnOffsetCommit { version, producer, request: request.clone() }),
+            group.commit_error(Request::TxnOffsetCommit {
+                version,
+                caller: Default::default(),
+                producer,
+                request: request.clone()
+            }),
             expected
         );
     }

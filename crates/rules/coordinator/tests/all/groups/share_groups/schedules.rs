@@ -278,7 +278,7 @@ impl Schedule {
             }
             _ => {
                 let request = OffsetCommitRequest { group_id, ..self.group.commit_request("", -1, 0, 7) };
-                self.group.send(Request::OffsetCommit { version: 9, request })
+                self.group.send(Request::OffsetCommit { version: 9, caller: Default::default(), request })
             }
         };
     }

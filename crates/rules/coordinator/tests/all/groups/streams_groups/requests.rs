@@ -123,6 +123,6 @@ impl TestCoordinator {
     pub fn commit_input(&mut self, member_id: &str, epoch: i32, topic: &str, partition: i32) -> ErrorCode {
         let mut request = self.commit_request(member_id, epoch, partition, 1);
         topic.clone_into(&mut request.topics[0].name);
-        self.commit_error(Request::OffsetCommit { version: 9, request })
+        self.commit_error(Request::OffsetCommit { version: 9, caller: Default::default(), request })
     }
 }

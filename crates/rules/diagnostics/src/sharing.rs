@@ -1,0 +1,223 @@
+//! A coordinator's finding that two applications use the same group, and the commands that separate them.
+
+use std::fmt;
+
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::{Group, GroupType};
+
+/// Two applications in a group. All texts are short, and have no control characters.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct Sharing {
+    /// The rule of `docs/shared-groups.md`, from `A` to `F`.
+    pub rule: String,
+    /// The observation that meets the rule.
+    pub kind: SharingKind,
+    /// The observation as an English sentence. It names no topic.
+    pub evidence: String,
+    /// False for a note: the members differ, but they can belong to a single application.
+    pub is_warning: bool,
+    /// The time at which the coordinator first reported it.
+    pub since_ms: i64,
+    /// The application that used the group first.
+    pub first: Side,
+    /// The application that should move to another group.
+    pub second: Side,
+}
+
+/// The observation that tells two applications apart.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum SharingKind {
+    /// The coordinator rejected a join for its protocol, its assignors or its topology.
+    RejectedJoin,
+    /// A client that is not a member commits offsets while the group has members.
+    OutsideCommits,
+    /// Two connections take turns to commit the same partition.
+    AlternatingCommits,
+    /// A member got partitions of a topic to which it does not subscribe.
+    ForeignAssignment,
+    /// The members have different principals.
+    Principals,
+    /// The members use different client libraries.
+    Libraries,
+    /// The client ids contain different names.
+    #[default]
+    Names,
+    /// The members have no topic in common.
+    Topics,
+    /// Two members are the same task of Kafka Connect.
+    ConnectTask,
+}
+
+impl SharingKind {
+    /// Each kind with its rule and its sentence, in the order of the variants.
+    pub(crate) const RULES: [(SharingKind, &str, &str); 9] = [
+        (Self::RejectedJoin, "A", "The coordinator rejected a join for its protocol, its assignors or its topology."),
+        (Self::OutsideCommits, "B", "A client that is not a member commits offsets while the group has members."),
+        (Self::AlternatingCommits, "C", "Two connections take turns to commit the same partition."),
+        (Self::ForeignAssignment, "D", "A member got partitions of a topic to which it does not subscribe."),
+        (Self::Principals, "E", "The members have different principals."),
+        (Self::Libraries, "E", "The members use different client libraries."),
+        (Self::Names, "E", "The client ids of the members contain different names."),
+        (Self::Topics, "E", "The members have no topic in common."),
+        (Self::ConnectTask, "F", "Two members are the same task of Kafka Connect."),
+    ];
+}
+
+/// One of the two applications. It displays as `billing (client billing-1 on 10.0.0.7, User:app, librdkafka, topic orders)`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct Side {
+    /// The client id without the parts that number its instances. `None` for the default id of a library.
+    pub name: Option<String>,
+    /// The client id of its oldest member.
+    pub client_id: String,
+    /// The principal, if the coordinator knows it.
+    pub principal: Option<String>,
+    /// The name of the client library, if the coordinator knows it.
+    pub library: Option<String>,
+    /// Up to three addresses.
+    pub hosts: Vec<String>,
+    /// Up to three topics.
+    pub topics: Vec<String>,
+    /// The number of its members. 0 for a client that only commits, or that could not join.
+    pub members: u32,
+    /// The time at which its oldest member joined; `None` after the coordinator moved.
+    pub joined_ms: Option<i64>,
+}
+
+impl Side {
+    /// Returns the name, or else the client id.
+    pub fn label(&self) -> &str {
+        self.name.as_deref().unwrap_or(&self.client_id)
+    }
+}
+
+impl fmt::Display for Side {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{} (client {} on {}", self.label(), self.client_id, self.hosts.join(" and "))?;
+        self.principal.iter().chain(&self.library).try_for_each(|text| write!(formatter, ", {text}"))?;
+        self.topics.iter().try_for_each(|topic| write!(formatter, ", topic {topic}"))?;
+        formatter.write_str(")")
+    }
+}
+
+/// The steps that separate two applications. Each command is a list of unquoted arguments for `yeoul consumer-groups`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct Separation {
+    /// A group id for the second application.
+    pub new_group: String,
+    /// Copies the committed offsets to the new group. `None` if the group has none.
+    pub copy: Option<Vec<String>>,
+    /// Reserves the group for the first application. `None` if no name, principal or host tells it from the second.
+    pub reserve: Option<Vec<String>>,
+}
+
+impl Sharing {
+    /// Creates a warning without a time.
+    pub fn new(kind: SharingKind, first: Side, second: Side) -> Sharing {
+        let (_, rule, evidence) = SharingKind::RULES[kind as usize];
+        Sharing {
+            rule: rule.to_owned(),
+            kind,
+            evidence: evidence.to_owned(),
+            is_warning: true,
+            since_ms: 0,
+            first,
+            second,
+        }
+    }
+
+    /// Returns the steps that move the second application out of a group.
+    pub fn separation(&self, group_id: &str, has_offsets: bool) -> Separation {
+        let new_group = format!("{group_id}-{}", plain(self.second.name.as_deref().unwrap_or("2")));
+        let words = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect();
+        let copy = ["--reset-offsets", "--group", &new_group, "--from-group", group_id, "--all-topics", "--execute"];
+        let owner = plain(self.first.name.as_deref().unwrap_or(group_id));
+        let reserve = self.condition().map(|(flag, value)| {
+            words(&["--reserve", "--adopt", "--group", group_id, "--owner", &owner, flag, &value])
+        });
+        Separation { copy: has_offsets.then(|| words(&copy)), new_group, reserve }
+    }
+
+    /// Returns the flag and the value of a condition that only the first application meets.
+    fn condition(&self) -> Option<(&'static str, String)> {
+        let (first, second) = (&self.first, &self.second);
+        if first.principal != second.principal && second.principal.is_some() && first.principal.is_some() {
+            return Some(("--principal", first.principal.clone()?));
+        }
+        let is_own_prefix = |name: &&String| first.client_id.starts_with(*name) && !second.client_id.starts_with(*name);
+        if let Some(name) = first.name.as_ref().filter(is_own_prefix).filter(|name| !name.contains([',', '*'])) {
+            return Some(("--client-id", format!("{name}*")));
+        }
+        // A longer list can lack hosts.
+        let are_own_hosts = first.hosts.len() < 3 && first.hosts.iter().all(|host| !second.hosts.contains(host));
+        (are_own_hosts && second.hosts.len() < 3).then(|| ("--host", first.hosts.join(",")))
+    }
+
+    /// Returns the finding without the topics that a viewer may not describe.
+    #[must_use]
+    pub fn restricted(&self, is_visible: impl Fn(&str) -> bool) -> Sharing {
+        let mut sharing = self.clone();
+        for side in [&mut sharing.first, &mut sharing.second] {
+            side.topics.retain(|topic| is_visible(topic));
+        }
+        sharing
+    }
+}
+
+impl Group {
+    /// Returns the finding of the coordinator, unless it is only a note.
+    pub fn shared(&self) -> Option<&Sharing> {
+        self.sharing.as_deref().filter(|sharing| sharing.is_warning)
+    }
+
+    /// Returns the steps that move the second application out of this group. `None` without a finding.
+    pub fn separation(&self) -> Option<Separation> {
+        let has_offsets = self.group_type != GroupType::Share && self.committed_ms().is_some();
+        Some(self.sharing.as_ref()?.separation(&self.id, has_offsets))
+    }
+}
+
+/// Clients choose their names, and users copy the result into a file of settings.
+fn plain(name: &str) -> String {
+    name.replace(|letter: char| !letter.is_alphanumeric() && !"._".contains(letter), "-").trim_matches('-').to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn side(name: Option<&str>, client_id: &str, host: &str) -> Side {
+        let (name, client_id) = (name.map(str::to_owned), client_id.to_owned());
+        Side { name, client_id, hosts: vec![host.to_owned()], ..Side::default() }
+    }
+
+    fn reserve(first: Side, second: Side) -> Option<String> {
+        Some(Sharing { first, second, ..Sharing::default() }.separation("g", true).reserve?[4..].join(" "))
+    }
+
+    #[test]
+    fn each_kind_has_its_own_rule() {
+        assert!(SharingKind::RULES.iter().enumerate().all(|(index, (kind, ..))| *kind as usize == index));
+    }
+
+    #[test]
+    fn the_suggested_reservation_admits_only_the_first_application() {
+        let billing = || side(Some("billing"), "billing-1", "10.0.0.1");
+        let audit = side(Some("audit"), "audit-1", "10.0.0.1");
+        assert_eq!(reserve(billing(), audit).unwrap(), "--owner billing --client-id billing*");
+        let longer = |host| side(Some("billing-audit"), "billing-audit-1", host);
+        assert_eq!(reserve(billing(), longer("10.0.0.2")).unwrap(), "--owner billing --host 10.0.0.1");
+        assert_eq!(reserve(billing(), longer("10.0.0.1")), None);
+        let of = |principal: &str| Side { principal: Some(principal.to_owned()), ..side(None, "rdkafka", "10.0.0.1") };
+        assert_eq!(reserve(of("User:a"), of("User:b")).unwrap(), "--owner g --principal User:a");
+    }
+
+    #[test]
+    fn a_client_cannot_add_a_setting_to_the_suggested_group_id() {
+        let sharing = Sharing { second: side(Some("a b=c"), "a b=c", "h"), ..Sharing::default() };
+        assert_eq!(sharing.separation("g", false).new_group, "g-a-b-c");
+    }
+}

@@ -1,0 +1,111 @@
+//! The lines that `--describe` adds on standard error: a second application with its remedy, and the reservation of the group.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use client::{ClientError, Cluster, Connection, ReportKind};
+use config::shell_word;
+use coordinator::Reservation;
+use diagnostics::{NameReport, Sharing};
+
+use super::flags::General;
+use crate::scripts::is_called_as_script;
+use crate::terminal::failure::say;
+
+/// Prints the findings and the reservations of some groups. A failure prints nothing, because the description is complete without them.
+pub async fn explain(cluster: &mut Cluster, ids: &BTreeSet<String>, general: &General) {
+    if is_called_as_script() {
+        return;
+    }
+    let reports = match ids.first() {
+        Some(id) if ids.len() == 1 => report_of(cluster, id).await.map(Vec::from_iter),
+        Some(_) => all_reports(cluster).await,
+        None => return,
+    };
+    for report in reports.unwrap_or_default().iter().filter(|report| ids.contains(&report.group)) {
+        lines(report, &general.broker_flags()).iter().for_each(|line| say(format_args!("{line}")));
+    }
+}
+
+/// Asks the coordinator of a group. Returns `None` if it is not Yeoul.
+pub(super) async fn report_of(cluster: &mut Cluster, id: &str) -> Result<Option<NameReport>, ClientError> {
+    Ok(ask(&cluster.coordinator(id).await?, id).await?.pop())
+}
+
+async fn all_reports(cluster: &mut Cluster) -> Result<Vec<NameReport>, ClientError> {
+    let mut reports = Vec::new();
+    for broker in cluster.metadata(Some(&[]), false).await?.brokers {
+        reports.extend(ask(&cluster.node(broker.node_id).await?, "").await?);
+    }
+    Ok(reports)
+}
+
+async fn ask(connection: &Connection, id: &str) -> Result<Vec<NameReport>, ClientError> {
+    let report = connection.report(ReportKind::GroupNames, Bytes::copy_from_slice(id.as_bytes())).await?;
+    Ok(report.and_then(|report| diagnostics::decode(&report)).unwrap_or_default())
+}
+
+pub(super) fn reservation_of(report: &NameReport) -> Option<Reservation<'_>> {
+    Reservation::new(std::array::from_fn(|index| report.reservation.get(index)?.as_deref()))
+}
+
+/// Returns the owner and the conditions, as the end of a sentence.
+pub(super) fn conditions(Reservation { owner, client_ids, principals, hosts }: Reservation<'_>) -> String {
+    let lists = [("client id", client_ids), ("principal", principals), ("host", hosts)].into_iter();
+    let given: Vec<_> = lists.filter(|(_, list)| !list.is_empty()).map(|(noun, list)| format!("{noun} {list}")).collect();
+    if given.is_empty() {
+        return printable(&format!("{owner}. It has no condition, so it admits all clients."));
+    }
+    printable(&format!("{owner}. It admits only clients with {}.", given.join(" and ")))
+}
+
+/// Clients choose these texts, and a terminal would execute their control characters.
+pub(super) fn printable(text: &str) -> String {
+    text.replace(char::is_control, "\u{fffd}")
+}
+
+fn lines(report: &NameReport, broker_flags: &str) -> Vec<String> {
+    let id = printable(&report.group);
+    let reserved = reservation_of(report).map(|it| format!("\nGroup {id} is reserved for {}", conditions(it)));
+    let Some(sharing) = &report.sharing else { return Vec::from_iter(reserved) };
+    let Sharing { rule, evidence, first, second, .. } = sharing;
+    let heading = match sharing.is_warning {
+        true => format!("\nWarning: two applications share group {id} (rule {rule}). {evidence}"),
+        false => format!("\nNote on group {id}: {evidence} If they are two applications, they need two groups."),
+    };
+    let sides = [format!("  first:  {first}"), format!("  second: {second}")];
+    let steps = sharing.is_warning.then(|| steps(report, sharing, broker_flags)).into_iter().flatten();
+    [heading].into_iter().chain(sides).chain(steps).chain(reserved).collect()
+}
+
+fn steps(report: &NameReport, sharing: &Sharing, broker_flags: &str) -> Vec<String> {
+    let command = |words: Vec<String>| {
+        let words: Vec<_> = words.iter().map(|word| shell_word(word)).collect();
+        format!("\n     yeoul consumer-groups{broker_flags} {}", words.join(" "))
+    };
+    let separation = sharing.separation(&report.group, report.has_offsets);
+    let steps = [
+        separation.copy.map(|copy| format!("Copy the offsets to a new group:{}", command(copy))),
+        Some(format!("Restart the second application with group.id={}", printable(&separation.new_group))),
+        separation.reserve.map(|reserve| format!("Reserve the name for the first application:{}", command(reserve))),
+    ];
+    let numbered = steps.into_iter().flatten().zip(1..).map(|(step, number)| format!("  {number}. {step}"));
+    ["To separate them:".to_owned()].into_iter().chain(numbered).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use diagnostics::{SharingKind, Side};
+
+    use super::*;
+
+    #[test]
+    fn a_hostile_group_id_reaches_neither_the_terminal_nor_the_shell() {
+        let side = |name: &str| Side { name: Some(name.to_owned()), client_id: name.to_owned(), ..Side::default() };
+        let sharing = Some(Sharing::new(SharingKind::Names, side("billing"), side("audit")));
+        let report = NameReport { group: "-\u{1b};".to_owned(), sharing, has_offsets: true, ..NameReport::default() };
+        let text = lines(&report, "").join(" ").replace('\n', " ");
+        assert!(!text.contains(char::is_control), "{text}");
+        assert!(text.contains(r"--reserve --adopt $'\x2d\x2dgroup\x3d\x2d\x1b\x3b' --owner billing --client-id 'billing*'"), "{text}");
+    }
+}
