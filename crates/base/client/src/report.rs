@@ -17,12 +17,15 @@ pub const REPORT_CLIENT_ID: &str = "yeoul-report";
 pub enum ReportKind {
     /// `LagQuery` and `LagReport` of the crate `diagnostics`, as JSON. Each broker reports the groups of the whole cluster.
     Lag = 0,
+    /// The query is a group id, or empty for all shared and reserved groups of the coordinator. The report is a list of
+    /// `diagnostics::NameReport`, in the encoding of that crate.
+    GroupNames = 1,
 }
 
 impl ReportKind {
     /// Returns `None` for a kind of a later version.
     pub fn from_code(code: i8) -> Option<ReportKind> {
-        [ReportKind::Lag].into_iter().find(|kind| *kind as i8 == code)
+        [ReportKind::Lag, ReportKind::GroupNames].into_iter().find(|kind| *kind as i8 == code)
     }
 }
 

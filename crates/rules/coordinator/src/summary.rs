@@ -45,6 +45,11 @@ pub struct MemberSummary {
 }
 
 impl GroupCoordinatorState {
+    /// Returns a group, if it exists.
+    pub fn summary(&self, live: &LiveGroups, group_id: &str) -> Option<GroupSummary> {
+        Some(live.find(group_id)?.summary(&self.catalog))
+    }
+
     /// Returns the groups whose ids follow `after`, in order, with their committed offsets.
     pub fn summaries<'a>(
         &'a self,

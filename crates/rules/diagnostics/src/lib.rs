@@ -32,7 +32,7 @@ pub use reading::{
     Commit, DiskReading, GroupReading, LARGEST_TOPICS, Layout, LogReading, Lookup, MemberReading, PartitionLayout,
     Position, Reading, ShareOffset, TopicLayout, TopicReading,
 };
-pub use sharing::{Separation, Sharing, SharingKind, Side};
+pub use sharing::{NameReport, Separation, Sharing, SharingKind, Side};
 pub use topic::{Counters, Health, HotPartition, LogExtent, Partition, Retention, Topic, Traffic};
 pub use wire::{Wire, decode, encode};
 

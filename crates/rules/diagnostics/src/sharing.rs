@@ -5,7 +5,7 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::{Group, GroupType};
+use crate::{Group, GroupType, Member};
 
 /// Two applications in a group. All texts are short, and have no control characters.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
@@ -103,6 +103,23 @@ impl fmt::Display for Side {
     }
 }
 
+/// The users and the owner of a group name, for `yeoul consumer-groups`. The group need not exist.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NameReport {
+    /// The group id.
+    pub group: String,
+    /// The finding that two applications use it.
+    pub sharing: Option<Sharing>,
+    /// The members. Their texts can contain control characters.
+    pub members: Vec<Member>,
+    /// Whether the group has committed offsets.
+    pub has_offsets: bool,
+    /// The topics of these offsets that the caller may describe.
+    pub topics: Vec<String>,
+    /// The owner, the client ids, the principals and the hosts of the reservation. Empty if the caller may not read the group's settings.
+    pub reservation: Vec<Option<String>>,
+}
+
 /// The steps that separate two applications. Each command is a list of unquoted arguments for `yeoul consumer-groups`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Separation {
@@ -132,13 +149,13 @@ impl Sharing {
     /// Returns the steps that move the second application out of a group.
     pub fn separation(&self, group_id: &str, has_offsets: bool) -> Separation {
         let new_group = format!("{group_id}-{}", plain(self.second.name.as_deref().unwrap_or("2")));
-        let words = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect();
-        let copy = ["--reset-offsets", "--group", &new_group, "--from-group", group_id, "--all-topics", "--execute"];
+        let copy = command(&["--reset-offsets"], &[("--group", &new_group), ("--from-group", group_id)]);
+        let copy = has_offsets.then(|| [copy, command(&["--all-topics", "--execute"], &[])].concat());
         let owner = plain(self.first.name.as_deref().unwrap_or(group_id));
         let reserve = self.condition().map(|(flag, value)| {
-            words(&["--reserve", "--adopt", "--group", group_id, "--owner", &owner, flag, &value])
+            command(&["--reserve", "--adopt"], &[("--group", group_id), ("--owner", &owner), (flag, &value)])
         });
-        Separation { copy: has_offsets.then(|| words(&copy)), new_group, reserve }
+        Separation { new_group, copy, reserve }
     }
 
     /// Returns the flag and the value of a condition that only the first application meets.
@@ -180,9 +197,18 @@ impl Group {
     }
 }
 
+/// Returns the words of a command. As a word of its own, a value that starts with a hyphen would be another flag.
+fn command(flags: &[&str], options: &[(&str, &str)]) -> Vec<String> {
+    let option = |(name, value): &(&str, &str)| match value.starts_with('-') {
+        true => vec![format!("{name}={value}")],
+        false => vec![(*name).to_owned(), (*value).to_owned()],
+    };
+    flags.iter().map(|flag| (*flag).to_owned()).chain(options.iter().flat_map(option)).collect()
+}
+
 /// Clients choose their names, and users copy the result into a file of settings.
 fn plain(name: &str) -> String {
-    name.replace(|letter: char| !letter.is_alphanumeric() && !"._".contains(letter), "-").trim_matches('-').to_owned()
+    name.replace(|letter: char| !letter.is_alphanumeric() && !"._".contains(letter), "-")
 }
 
 #[cfg(test)]

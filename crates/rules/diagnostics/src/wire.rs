@@ -9,8 +9,8 @@ use protocol::Uuid;
 
 use crate::{
     Commit, Counters, DiskReading, DiskState, GroupReading, GroupType, LogExtent, LogReading, Lookup, Member,
-    MemberReading, Position, Process, Reading, Retention, ShareOffset, Sharing, SharingKind, Shortage, Side,
-    TopicReading,
+    MemberReading, NameReport, Position, Process, Reading, Retention, ShareOffset, Sharing, SharingKind, Shortage,
+    Side, TopicReading,
 };
 
 /// Raise this with each change of the encoding. A broker with another version counts as silent.
@@ -267,6 +267,7 @@ structures! {
     LogExtent { first_offset, next_offset, size_bytes, last_append_ms, in_memory_since_ms }
     Counters { messages, produced_bytes, consumed_bytes }
     GroupReading { id, group_type, state, state_since_ms, protocol_type, members, commits, share_offsets, sharing }
+    NameReport { group, sharing, members, has_offsets, topics, reservation }
     Sharing { rule, kind, evidence, is_warning, since_ms, first, second }
     Side { name, client_id, principal, library, hosts, topics, members, joined_ms }
     MemberReading { member, assignment }

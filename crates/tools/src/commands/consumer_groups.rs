@@ -9,7 +9,9 @@ pub mod flags;
 pub mod listing;
 pub mod new_offsets;
 mod regex;
+mod reservation;
 pub mod reset;
+pub mod sharing;
 mod skip;
 pub mod time;
 mod watch;
@@ -67,8 +69,12 @@ async fn act(args: &ConsumerGroupsArgs, action: Action, out: &mut impl Write) ->
                 return watch(&mut cluster, &groups, Duration::from_secs(seconds), output, out).await;
             }
             let options = DescribeOptions { view, verbose: args.verbose, output };
-            describe(&mut cluster, &groups, options, out).await
+            let described = describe(&mut cluster, &groups, options, out).await;
+            out.flush()?;
+            sharing::explain(&mut cluster, &groups, &args.general).await;
+            described
         }
+        Action::Reservation(change) => reservation::run(&mut cluster, &change, &args.general, out).await,
         Action::Delete => {
             let groups = groups(&mut cluster, args).await?;
             delete(&mut cluster, groups, output, out).await

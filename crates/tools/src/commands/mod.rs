@@ -103,7 +103,7 @@ pub enum Command {
     /// Consume records in a share group, print them and acknowledge them
     ConsoleShareConsumer(console_consumer::ConsoleShareConsumerArgs),
     /// List, describe, reset and delete consumer groups
-    ConsumerGroups(consumer_groups::ConsumerGroupsArgs),
+    ConsumerGroups(Box<consumer_groups::ConsumerGroupsArgs>),
     /// List, describe, reset and delete share groups
     ShareGroups(share_groups::ShareGroupsArgs),
     /// List, describe, reset and delete streams groups

@@ -11,6 +11,7 @@ use protocol::{ApiKey, ErrorCode, Listener, Message, Reader, Request};
 
 use super::Call;
 use crate::Broker;
+use crate::coordinators::groups::names;
 use crate::network::{CloseReason, Started};
 
 pub(super) const REPORT: ApiKey = ReportRequest::API_KEY;
@@ -47,6 +48,11 @@ pub(super) fn start(broker: &Arc<Broker>, call: Call, mut reader: Reader) -> Res
 async fn answer(broker: &Arc<Broker>, call: &Call, request: ReportRequest) -> Result<Bytes, ErrorCode> {
     match ReportKind::from_code(request.kind).ok_or(ErrorCode::UnsupportedVersion)? {
         ReportKind::Lag => lag(broker, call, &request.query).await,
+        ReportKind::GroupNames => {
+            let group_id = str::from_utf8(&request.query).map_err(|_| ErrorCode::InvalidGroupId)?;
+            let _turn = broker.api.reports.acquire().await;
+            Ok(diagnostics::encode(&names::report(broker, &call.access(broker), group_id)?).into())
+        }
     }
 }
 

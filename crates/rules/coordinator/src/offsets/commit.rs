@@ -53,7 +53,8 @@ impl LiveGroups {
         }
         if creates_group {
             let id: std::sync::Arc<str> = request.group_id.into();
-            self.groups.insert(id.clone(), Group::new(id, context.now.wall_ms));
+            let group = self.groups.entry(id.clone()).or_insert(Group::new(id, context.now.wall_ms));
+            group.committer = Some(caller.connection);
         }
         records.into_iter().for_each(|record| context.append(record));
         Reply::OffsetCommit(response)

@@ -4,6 +4,7 @@ use clap::Args;
 
 use super::flags::{self, Distances, General, Reset, ResetFlags, VIEWS, usage};
 use super::listing::Listing;
+use super::reservation::{Change, ReservationFlags};
 use super::reset::TopicChoice;
 use super::skip::SkipFlags;
 use crate::commands::HELP;
@@ -20,6 +21,7 @@ const EXAMPLES: &str = "\
       --to-datetime 2026-11-27T08:30:00.000 --dry-run
   yeoul consumer-groups --bootstrap-server 127.0.0.1:9092 --reset-offsets --group airports --all-topics --to-earliest --execute
   yeoul consumer-groups --bootstrap-server 127.0.0.1:9092 --skip --group airports --topic flights:2 --records 1 --save-to flights.skipped
+  yeoul consumer-groups --bootstrap-server 127.0.0.1:9092 --reserve --group billing --owner payments --client-id 'billing-*'
   yeoul consumer-groups --bootstrap-server 127.0.0.1:9092 --delete --group airports";
 
 const ONE_ACTION: &str = "Command must include exactly one action: --list, --describe, --delete, --reset-offsets, \
@@ -95,6 +97,8 @@ pub struct ConsumerGroupsArgs {
     pub distances: Distances,
     #[command(flatten)]
     pub skip: SkipFlags,
+    #[command(flatten)]
+    pub reservation: ReservationFlags,
 }
 
 /// The requested action.
@@ -106,6 +110,7 @@ pub enum Action {
     Reset(Reset),
     DeleteOffsets(Vec<TopicChoice>),
     ValidateRegex(String),
+    Reservation(Change),
 }
 
 /// The details that `--describe` shows.
@@ -131,7 +136,15 @@ impl ConsumerGroupsArgs {
         self.check_views()?;
         self.check_reset()?;
         self.check_conflicts()?;
-        let actions = [self.list, self.describe, self.delete, self.reset_offsets, self.delete_offsets];
+        self.reservation.check()?;
+        let actions = [
+            self.list,
+            self.describe,
+            self.delete,
+            self.reset_offsets,
+            self.delete_offsets,
+            self.reservation.is_action(),
+        ];
         let count = actions.iter().filter(|is_set| **is_set).count();
         match &self.validate_regex {
             Some(regex) if count == 0 => Ok(Action::ValidateRegex(regex.clone())),
@@ -141,6 +154,9 @@ impl ConsumerGroupsArgs {
     }
 
     fn only_action(&self, now_ms: i64) -> Result<Action, Failure> {
+        if self.reservation.is_action() {
+            return self.reservation.change(&self.group, &self.reset).map(Action::Reservation);
+        }
         if self.list {
             let listing = Listing { states: self.state.clone(), types: self.r#type.clone() };
             listing.check().map_err(Failure::Usage)?;

@@ -79,13 +79,19 @@ impl ReservationFlags {
             return usage("--reserve needs --owner with the name of a team or an application.");
         }
         if let Some(name) = self.principal.iter().find(|name| !name.contains([':', '*'])) {
-            return usage(format!("A principal starts with its type. Write --principal {}.", shell_word(&format!("User:{name}"))));
+            return usage(format!(
+                "A principal starts with its type. Write --principal {}.",
+                shell_word(&format!("User:{name}"))
+            ));
         }
         if [&self.client_id, &self.principal, &self.host].into_iter().flatten().any(|value| value.trim().is_empty()) {
-            return usage("--client-id, --principal and --host need a value. An empty condition would admit all clients.");
+            return usage(
+                "--client-id, --principal and --host need a value. An empty condition would admit all clients.",
+            );
         }
         run.check_not_both()?;
-        let list = |values: &[String], separator| (!values.is_empty()).then(|| values.join(separator).trim().to_owned());
+        let list =
+            |values: &[String], separator| (!values.is_empty()).then(|| values.join(separator).trim().to_owned());
         Ok(Change {
             group: group.clone(),
             values: [owner, list(&self.client_id, ","), list(&self.principal, ";"), list(&self.host, ",")],
@@ -98,7 +104,12 @@ impl ReservationFlags {
 }
 
 /// Checks a change against its group, and stores it unless it is a preview.
-pub async fn run(cluster: &mut Cluster, change: &Change, general: &General, out: &mut impl Write) -> Result<(), Failure> {
+pub async fn run(
+    cluster: &mut Cluster,
+    change: &Change,
+    general: &General,
+    out: &mut impl Write,
+) -> Result<(), Failure> {
     // This request also waits until the coordinator has loaded the group.
     cluster.group_offsets(&change.group).await?;
     let Some(group) = sharing::report_of(cluster, &change.group).await? else {
@@ -162,7 +173,8 @@ impl Change {
             Some(wanted) => format!("Group {id} {verb} reserved for {}", sharing::conditions(wanted)),
             None => format!("Group {id} {verb} open to all clients."),
         };
-        let next = (!is_executed).then(|| "Nothing has changed. To apply this, run the command with --execute.".to_owned());
+        let next =
+            (!is_executed).then(|| "Nothing has changed. To apply this, run the command with --execute.".to_owned());
         heading.into_iter().chain(members).chain([result]).chain(next).collect()
     }
 

@@ -52,7 +52,8 @@ pub(super) fn reservation_of(report: &NameReport) -> Option<Reservation<'_>> {
 /// Returns the owner and the conditions, as the end of a sentence.
 pub(super) fn conditions(Reservation { owner, client_ids, principals, hosts }: Reservation<'_>) -> String {
     let lists = [("client id", client_ids), ("principal", principals), ("host", hosts)].into_iter();
-    let given: Vec<_> = lists.filter(|(_, list)| !list.is_empty()).map(|(noun, list)| format!("{noun} {list}")).collect();
+    let given: Vec<_> =
+        lists.filter(|(_, list)| !list.is_empty()).map(|(noun, list)| format!("{noun} {list}")).collect();
     if given.is_empty() {
         return printable(&format!("{owner}. It has no condition, so it admits all clients."));
     }
@@ -106,6 +107,9 @@ mod tests {
         let report = NameReport { group: "-\u{1b};".to_owned(), sharing, has_offsets: true, ..NameReport::default() };
         let text = lines(&report, "").join(" ").replace('\n', " ");
         assert!(!text.contains(char::is_control), "{text}");
-        assert!(text.contains(r"--reserve --adopt $'\x2d\x2dgroup\x3d\x2d\x1b\x3b' --owner billing --client-id 'billing*'"), "{text}");
+        assert!(
+            text.contains(r"--reserve --adopt $'\x2d\x2dgroup\x3d\x2d\x1b\x3b' --owner billing --client-id 'billing*'"),
+            "{text}"
+        );
     }
 }

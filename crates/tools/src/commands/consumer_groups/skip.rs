@@ -65,7 +65,14 @@ impl Skip {
     pub fn parse(args: &ConsumerGroupsArgs) -> Result<Skip, Failure> {
         args.general.check()?;
         let (own, reset) = (&args.skip, &args.reset);
-        let actions = [args.list, args.describe, args.delete, args.reset_offsets, args.delete_offsets];
+        let actions = [
+            args.list,
+            args.describe,
+            args.delete,
+            args.reset_offsets,
+            args.delete_offsets,
+            args.reservation.is_action(),
+        ];
         reject(
             actions.contains(&true) || args.validate_regex.is_some(),
             "--skip cannot be combined with another action",

@@ -25,7 +25,10 @@ pub(crate) fn report(broker: &Broker, access: &Access, group_id: &str) -> Result
     let configured = published.image.configs.of_type(metadata::ResourceType::GROUP).map(|group| group.name.as_str());
     let ids: BTreeSet<&str> = shared.iter().map(|(id, _)| &**id).chain(configured).collect();
     let reports = ids.into_iter().filter_map(|id| of_group(broker, access, id, false).ok());
-    Ok(reports.filter(|it| it.sharing.is_some() || it.reservation.iter().any(Option::is_some)).take(GROUPS_MAX).collect())
+    Ok(reports
+        .filter(|it| it.sharing.is_some() || it.reservation.iter().any(Option::is_some))
+        .take(GROUPS_MAX)
+        .collect())
 }
 
 fn of_group(broker: &Broker, access: &Access, id: &str, with_members: bool) -> Result<NameReport, ErrorCode> {
@@ -35,17 +38,19 @@ fn of_group(broker: &Broker, access: &Access, id: &str, with_members: bool) -> R
     let groups = &broker.coordinators.groups;
     let read = |state: &GroupCoordinatorState, live: &LiveGroups| {
         let (summary, offsets) = (with_members.then(|| state.summary(live, id)).flatten(), state.group(id));
-        let topics: BTreeSet<_> = offsets.iter().flat_map(|saved| saved.offsets.iter()).map(|(topic, ..)| topic).collect();
+        let topics: BTreeSet<_> =
+            offsets.iter().flat_map(|saved| saved.offsets.iter()).map(|(topic, ..)| topic).collect();
         NameReport {
-            group: id.to_owned(),
             sharing: state.sharing(live, id).cloned(),
             members: summary.into_iter().flat_map(|it| it.members).map(|it| of_member(it).member).collect(),
             has_offsets: !topics.is_empty(),
             topics: topics.into_iter().filter(|_| with_members).map(str::to_owned).collect(),
-            reservation: Vec::new(),
+            ..NameReport::default()
         }
     };
-    let mut report = groups.partition_of(id).and_then(|it| groups.peek(it, read)).ok_or(ErrorCode::NotCoordinator)?;
+    let partition = groups.partition_of(id).filter(|it| groups.partitions_led().contains(it));
+    let found = groups.peek(partition.ok_or(ErrorCode::NotCoordinator)?, read);
+    let mut report = NameReport { group: id.to_owned(), ..found.ok_or(ErrorCode::CoordinatorLoadInProgress)? };
     let is_visible = |topic: &str| access.allows_operation(Operation::Describe, ResourceType::Topic, topic);
     report.topics.retain(|topic| is_visible(topic));
     report.sharing = report.sharing.map(|sharing| sharing.restricted(is_visible));

@@ -82,7 +82,7 @@ fn of_group(summary: GroupSummary, offsets: Option<&Offsets>) -> GroupReading {
     }
 }
 
-fn of_member(summary: MemberSummary) -> MemberReading {
+pub(crate) fn of_member(summary: MemberSummary) -> MemberReading {
     let member = Member {
         member_id: abridged(&summary.id),
         instance_id: summary.instance_id.as_deref().map(abridged),

@@ -26,6 +26,7 @@ use quorum::watch;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout, timeout_at};
 
+pub(crate) use groups::of_member;
 pub(crate) use reading::Start;
 pub(crate) use round::{answer_lookups, answer_reading};
 

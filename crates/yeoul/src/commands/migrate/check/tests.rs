@@ -280,6 +280,14 @@ fn a_missing_permission_blocks_and_names_the_acl() {
 }
 
 #[test]
+fn the_way_back_names_a_reservation_once() {
+    let mut group = resource(Scope::Group, "yeoul.group.owner", "payments");
+    group.overrides.insert("yeoul.group.allowed.hosts".to_owned(), "10.0.0.1".to_owned());
+    let facts = Facts { resources: vec![group], ..cluster("", "") };
+    assert_finds(&facts, Program::ApacheKafka, Severity::Blocker, &["--release --group=a`"]);
+}
+
+#[test]
 fn the_way_back_names_own_settings_and_listeners_that_apache_kafka_reads_differently() {
     let blocks = |facts, expected: &[&str]| assert_finds(&facts, Program::ApacheKafka, Severity::Blocker, expected);
     let yeoul = |file: &str, dynamic| cluster(&format!("yeoul.journal.bytes.max=4194304\n{file}"), dynamic);

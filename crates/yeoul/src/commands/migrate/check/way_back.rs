@@ -1,6 +1,7 @@
 //! Rules for the return to Apache Kafka: state that only Yeoul knows, and settings that Apache Kafka reads differently.
 
 use config::keys::broker::*;
+use config::keys::group::YEOUL_GROUP_OWNER;
 use config::{Overrides, Properties};
 use metadata::METADATA_VERSION;
 
@@ -12,6 +13,7 @@ use super::startup::usable_config;
 use config::shell_word;
 
 const OWN_PREFIX: &str = "yeoul.";
+const CONDITION_PREFIX: &str = "yeoul.group.allowed.";
 const VALIDATOR: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler";
 const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
 
@@ -21,7 +23,19 @@ pub fn judge(facts: &Facts, findings: &mut Findings) {
         findings.note(Area::Features, "the cluster", &problem, "do not start an older release");
     }
     for resource in &facts.resources {
-        for (key, remedy) in own_settings(facts, &resource.entity(), &resource.overrides) {
+        let is_reserved = resource.overrides.contains_key(YEOUL_GROUP_OWNER.name);
+        if is_reserved {
+            let problem = "the group has a reservation, which Apache Kafka does not enforce";
+            let (flags, group) = (&facts.connection_flags, shell_word(&resource.name));
+            let remedy = format!(
+                "protect the group with ACLs, and run `yeoul consumer-groups {flags} --release --group={group}`"
+            );
+            findings.block(Area::Access, &resource.subject(), problem, &remedy);
+        }
+        let is_released =
+            |key: &str| is_reserved && (key == YEOUL_GROUP_OWNER.name || key.starts_with(CONDITION_PREFIX));
+        let own = own_settings(facts, &resource.entity(), &resource.overrides);
+        for (key, remedy) in own.into_iter().filter(|(key, _)| !is_released(key)) {
             let problem = format!("Apache Kafka silently drops `{key}` from its metadata, so the nodes would disagree");
             findings.block(Area::Settings, &resource.subject(), &problem, &remedy);
         }
