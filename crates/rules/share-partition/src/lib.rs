@@ -18,8 +18,8 @@ mod settings;
 
 pub use acknowledgements::{AcknowledgeType, AcknowledgementBatch, Acknowledgements};
 pub use partition::{
-    AcknowledgeError, AcquireMode, Acquired, Acquisition, Cause, DeadRecords, Demand, LogBatch, SharePartition,
-    StateBatch, StateWrite,
+    AcknowledgeError, AcquireMode, Acquired, Acquisition, Cause, DeadRecords, Demand, Key, LogBatch, LogKeys,
+    SharePartition, StateBatch, StateWrite,
 };
 pub use sessions::{Departure, FINAL_EPOCH, INITIAL_EPOCH, Member, Outcome, Sessions, TopicPartition};
 pub use settings::{OffsetReset, Settings};

@@ -184,6 +184,13 @@ impl Sessions {
         self.users.contains_key(group_id)
     }
 
+    /// Returns the number of sessions of a group that contain a partition.
+    pub fn readers(&self, group_id: &Arc<str>, partition: TopicPartition) -> usize {
+        let first = |group_id| Member { group_id, member_id: Arc::default() };
+        let of_group = self.sessions.range(first(Arc::clone(group_id))..first(format!("{group_id}\0").into()));
+        of_group.filter(|(_, session)| session.partitions.contains_key(&partition)).count()
+    }
+
     /// Returns the number of sessions.
     pub fn count(&self) -> usize {
         self.sessions.len()

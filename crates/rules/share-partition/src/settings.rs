@@ -17,6 +17,8 @@ pub struct Settings {
     pub offset_reset: OffsetReset,
     /// Whether the group has a dead letter topic (KIP-1191).
     pub has_dead_letters: bool,
+    /// Whether `yeoul.share.order` is `key`.
+    pub orders_keys: bool,
 }
 
 impl Default for Settings {
@@ -30,6 +32,7 @@ impl Default for Settings {
             reads_committed: false,
             offset_reset: OffsetReset::Latest,
             has_dead_letters: false,
+            orders_keys: false,
         }
     }
 }

@@ -6,6 +6,7 @@ mod arguments;
 pub mod deletion_results;
 pub mod describe;
 pub mod flags;
+pub mod from_group;
 pub mod listing;
 pub mod new_offsets;
 mod regex;
@@ -80,6 +81,7 @@ async fn act(args: &ConsumerGroupsArgs, action: Action, out: &mut impl Write) ->
             delete(&mut cluster, groups, output, out).await
         }
         Action::Reset(reset) => {
+            let reset = args.source.look_up(&mut cluster, reset).await?;
             let groups = groups(&mut cluster, args).await?;
             let mut report = Report::new(args.general.form);
             let plan = plan(&mut cluster, &groups, &reset, &mut report).await?;

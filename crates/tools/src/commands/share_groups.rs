@@ -46,7 +46,14 @@ async fn act(args: &ShareGroupsArgs, action: Action) -> Result<(), Failure> {
             group_kind::delete(cluster, &mut results, output).await;
             GroupKind::Share.print_deletion(&results, output)
         }
-        Action::Reset(options) => reset(cluster, only_group(&args.group)?, &options, args.general.form).await,
+        Action::Reset(options) => {
+            let options = args.source.look_up(cluster, options).await?;
+            reset(cluster, only_group(&args.group)?, &options, args.general.form).await?;
+            if args.source.is_set() && !options.execute {
+                say(format_args!("This is a preview. Add --execute to set these offsets."));
+            }
+            Ok(())
+        }
         Action::DeleteOffsets => delete_offsets(cluster, only_group(&args.group)?, &args.topic, output).await,
     }
 }

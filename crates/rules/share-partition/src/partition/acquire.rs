@@ -6,6 +6,9 @@ use std::sync::Arc;
 use super::{Lock, Run, SharePartition, State};
 use crate::Settings;
 
+/// Without key order, no offset is blocked.
+static ALL_OFFSETS: Range<i64> = i64::MIN..i64::MAX;
+
 /// The meaning of a fetch's `max_records` (KIP-1206).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AcquireMode {
@@ -53,7 +56,8 @@ pub struct Acquisition {
     pub ranges: Vec<Acquired>,
     /// The number of their offsets.
     pub count: i64,
-    /// Whether records near the delivery limit have ended the acquisition. The response must contain no further records of the partition.
+    /// Whether records near the delivery limit, or the member's fair share, have ended the acquisition. The response must contain no
+    /// further records of the partition.
     pub is_throttled: bool,
 }
 
@@ -73,12 +77,32 @@ impl Acquisition {
 
 impl SharePartition {
     /// Returns the first offset at or after `floor` that a member can acquire. Returns `None` if the limit of locks permits none.
+    ///
+    /// With key order, this can also be the first offset with a missing key.
     pub fn next_offset(&self, floor: i64, settings: &Settings) -> Option<i64> {
         let end_offset = self.runs.end_offset();
-        match self.runs.overlapping(&(floor..end_offset)).iter().find(|run| run.is_acquirable()) {
-            Some(run) => Some(run.offsets.start.max(floor)),
+        match self.acquirable(floor..end_offset, settings).next() {
+            Some((offsets, _)) => Some(offsets.start),
+            None if settings.orders_keys => self.missing_keys(settings).map(|it| it.start).filter(|it| floor <= *it),
             None => (self.free_locks(settings) > 0 && floor <= end_offset).then_some(end_offset),
         }
+    }
+
+    /// Returns the parts of `within` that are in flight and that a member can acquire, ascending, each with its run.
+    pub(super) fn acquirable(
+        &self,
+        within: Range<i64>,
+        settings: &Settings,
+    ) -> impl Iterator<Item = (Range<i64>, &Run)> {
+        let unblocked = match &self.keys {
+            _ if !settings.orders_keys => std::slice::from_ref(&ALL_OFFSETS),
+            Some(keys) => &keys.unblocked[..],
+            None => &[],
+        };
+        unblocked.iter().map(move |offsets| intersection(offsets, &within)).flat_map(|offsets| {
+            let runs = self.runs.overlapping(&offsets).iter().filter(|run| run.is_acquirable());
+            runs.map(move |run| (intersection(&run.offsets, &offsets), run))
+        })
     }
 
     /// Locks records for a member. `batches` are consecutive batches of the log from a read at `read_offset`.
@@ -95,6 +119,7 @@ impl SharePartition {
         let Some(last) = batches.last().filter(|_| read_offset <= self.runs.end_offset()) else {
             return Acquisition::default();
         };
+        self.keys.take_if(|_| !settings.orders_keys);
         let start_offset = self.start_offset();
         let lock = Lock {
             member_id: Arc::clone(&demand.member_id),
@@ -105,7 +130,9 @@ impl SharePartition {
         let chosen: Vec<_> =
             acquisition.ranges.iter().map(|range| (range.offsets.clone(), range.delivery_count)).collect();
         self.runs.edit(&chosen, |run, count| (run.state, run.deliveries) = (State::Acquired(lock.clone()), *count));
-        if !acquisition.is_throttled {
+        if settings.orders_keys {
+            acquisition.is_throttled |= acquisition.count > 0;
+        } else if !acquisition.is_throttled {
             self.acquire_new(demand, batches, &lock, settings, &mut acquisition);
         }
         // Without a stored start offset, the next leader would apply share.auto.offset.reset again and could skip these records.
@@ -131,9 +158,21 @@ impl SharePartition {
                 break;
             }
         }
-        self.runs.edit(&missing, |run, ()| {
+        self.archive_holes(&missing);
+    }
+
+    /// With key order, the next write stores the holes. The next leader may not have compacted its log yet, and would deliver an old
+    /// record after its successor.
+    pub(super) fn archive_holes(&mut self, holes: &[(Range<i64>, ())]) {
+        let (start_offset, is_ordered) = (self.start_offset(), self.keys.is_some());
+        self.runs.edit(holes, |run, ()| {
             if run.is_acquirable() {
                 run.state = State::Archived;
+                self.must_write |= is_ordered;
+                // The start offset of the write covers a leading hole.
+                if is_ordered && run.offsets.start > start_offset {
+                    run.change(State::Archived, None);
+                }
             }
         });
         self.runs.advance();
@@ -148,7 +187,7 @@ impl SharePartition {
     ) -> Acquisition {
         let mut acquisition = Acquisition::default();
         let (mut records_max, mut mode, mut previous) = (demand.records_max, demand.mode, None);
-        for run in self.runs.overlapping(&read).iter().filter(|run| run.is_acquirable()) {
+        for (offsets, run) in self.acquirable(read, settings) {
             let is_same_batch = previous.replace(&run.batch) == Some(&run.batch);
             let throttle = throttled_size(run, settings);
             let can_join =
@@ -160,13 +199,8 @@ impl SharePartition {
             if let Some(size) = throttle.filter(|_| acquisition.count == 0) {
                 (records_max, mode) = (records_max.min(size), AcquireMode::RecordLimit);
             }
-            let first = run.offsets.start.max(read.start);
-            let end = rounded(first.saturating_add(records_max - acquisition.count), mode, batches);
-            acquisition.add(
-                first..end.min(run.offsets.end).min(read.end),
-                run.deliveries.saturating_add(1),
-                is_same_batch,
-            );
+            let end = rounded(offsets.start.saturating_add(records_max - acquisition.count), mode, batches);
+            acquisition.add(offsets.start..end.min(offsets.end), run.deliveries.saturating_add(1), is_same_batch);
         }
         acquisition
     }
@@ -198,6 +232,10 @@ impl SharePartition {
             }
         }
     }
+}
+
+fn intersection(first: &Range<i64>, second: &Range<i64>) -> Range<i64> {
+    first.start.max(second.start)..first.end.min(second.end)
 }
 
 /// Moves the end of a range to the end of its batch, if the mode permits it.

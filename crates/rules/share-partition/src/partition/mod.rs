@@ -15,6 +15,7 @@
 
 mod acknowledge;
 mod acquire;
+mod order;
 mod runs;
 #[cfg(test)]
 mod scenarios;
@@ -24,6 +25,8 @@ mod store;
 
 pub use acknowledge::AcknowledgeError;
 pub use acquire::{AcquireMode, Acquired, Acquisition, Demand, LogBatch};
+use order::Keys;
+pub use order::{Key, LogKeys};
 use runs::{Lock, Run, Runs, State};
 pub use store::{StateBatch, StateWrite};
 
@@ -57,6 +60,8 @@ pub struct DeadRecords {
 #[derive(Clone, Debug)]
 pub struct SharePartition {
     runs: Runs,
+    /// `None` unless the group keeps the order of keys.
+    keys: Option<Keys>,
     /// Whether the state has changed since the last write began.
     must_write: bool,
     is_writing: bool,
@@ -74,6 +79,7 @@ impl SharePartition {
     pub fn new(start_offset: i64) -> SharePartition {
         SharePartition {
             runs: Runs::new(start_offset),
+            keys: None,
             must_write: false,
             is_writing: false,
             stored_start_offset: None,
@@ -88,7 +94,7 @@ impl SharePartition {
         self.runs.start_offset()
     }
 
-    /// Returns the number of offsets from the start offset to the last delivered offset.
+    /// Returns the number of offsets from the start offset to the last offset that was delivered or waits for its key.
     pub fn in_flight(&self) -> i64 {
         self.runs.end_offset() - self.runs.start_offset()
     }
@@ -114,6 +120,7 @@ impl SharePartition {
         if log_start_offset > self.start_offset() {
             self.runs.start_at(log_start_offset);
             self.runs.advance();
+            self.unblock();
             self.must_write = true;
         }
     }

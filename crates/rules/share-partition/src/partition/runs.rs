@@ -60,6 +60,10 @@ impl Run {
         self.state == State::Available && self.unstored.is_none()
     }
 
+    pub(super) fn is_finished(&self) -> bool {
+        self.state.is_complete() && self.unstored.is_none()
+    }
+
     pub(super) fn lock(&self) -> Option<&Lock> {
         match &self.state {
             State::Acquired(lock) => Some(lock),
@@ -161,7 +165,7 @@ impl Runs {
 
     /// Moves the start offset past the leading runs that are complete and stored.
     pub(super) fn advance(&mut self) {
-        let finished = self.list.iter().take_while(|run| run.state.is_complete() && run.unstored.is_none());
+        let finished = self.list.iter().take_while(|run| run.is_finished());
         if let Some(end) = finished.last().map(|run| run.offsets.end) {
             self.start_at(end);
         }

@@ -14,6 +14,9 @@ struct Leader {
     log: Vec<LogBatch>,
     settings: Settings,
     mode: AcquireMode,
+    /// The key at an offset, or `None` if compaction has removed the record.
+    key: fn(i64) -> Option<Key>,
+    members: usize,
     now_ms: i64,
 }
 
@@ -23,14 +26,26 @@ impl Leader {
             (0..100).map(|index| LogBatch { offsets: index * 10..index * 10 + 10, is_deliverable: true }).collect();
         let settings = Settings::default();
         let partition = SharePartition::restore(0, &[], &settings);
-        Leader { partition, log, settings, mode: AcquireMode::BatchOptimized, now_ms: 0 }
+        Leader { partition, log, settings, mode: AcquireMode::BatchOptimized, key: |_| None, members: 1, now_ms: 0 }
+    }
+
+    fn ordered(key: fn(i64) -> Option<Key>) -> Leader {
+        Leader { key, settings: Settings { orders_keys: true, ..Settings::default() }, ..Leader::new() }
     }
 
     /// Returns the offsets and the delivery count of each range.
     fn fetch(&mut self, member_id: &str, records_max: i64) -> Vec<(Range<i64>, i16)> {
+        if let Some(missing) = self.partition.missing_keys(&self.settings) {
+            let offsets = missing.start..missing.end.min(1_000);
+            let records = offsets.clone().filter_map(|offset| Some((offset, (self.key)(offset)?))).collect();
+            self.partition.add_keys(&LogKeys { offsets, records });
+        }
         let Some(offset) = self.partition.next_offset(0, &self.settings) else { return Vec::new() };
         let batches = &self.log[self.log.partition_point(|batch| batch.offsets.end <= offset)..];
-        let demand = Demand { member_id: member_id.into(), mode: self.mode, records_max, batch_size: 20 };
+        let mut demand = Demand { member_id: member_id.into(), mode: self.mode, records_max, batch_size: 20 };
+        if self.settings.orders_keys {
+            demand = self.partition.fair_share(&demand, self.members, &self.settings);
+        }
         let acquisition = self.partition.acquire(&demand, offset, batches, &self.settings, self.now_ms);
         acquisition.ranges.into_iter().map(|range| (range.offsets, range.delivery_count)).collect()
     }
@@ -255,4 +270,94 @@ fn a_member_can_acknowledge_records_that_retention_has_removed() {
     assert_eq!(states(&leader.settle(0..20, Release)), [(15, 19, 0, 1)]);
     leader.partition.set_log_start(500);
     assert_eq!(leader.fetch("a", 1), [(500..510, 1)]);
+}
+
+fn three_keys(offset: i64) -> Option<Key> {
+    Some(Key::Hash(offset.unsigned_abs() % 3))
+}
+
+#[test]
+fn a_key_is_free_only_after_its_acknowledgement_is_stored() {
+    let mut leader = Leader::ordered(three_keys);
+    assert_eq!(leader.fetch("a", 500), [(0..3, 1)]);
+    assert_eq!(leader.acknowledge("a", &[(1..2, Accept)]), Ok(()));
+    assert_eq!(leader.fetch("b", 500), []);
+    leader.write(false);
+    assert_eq!(leader.fetch("b", 500), []);
+    leader.settle(1..2, Accept);
+    assert_eq!(leader.fetch("b", 500), [(4..5, 1)]);
+}
+
+#[test]
+fn a_released_or_expired_record_returns_before_its_successor() {
+    let mut leader = Leader::ordered(three_keys);
+    leader.fetch("a", 500);
+    leader.settle(0..1, Release);
+    leader.settle(1..2, Reject);
+    assert_eq!(leader.fetch("a", 500), [(0..1, 2), (4..5, 1)]);
+    leader.wait(30_000);
+    leader.write(true);
+    assert_eq!(leader.fetch("b", 500), [(0..1, 3), (2..3, 2), (4..5, 2)]);
+}
+
+#[test]
+fn a_key_waits_for_its_dead_letter_and_repeats_a_failed_write() {
+    let mut leader = Leader::ordered(|_| Some(Key::Hash(0)));
+    leader.settings.has_dead_letters = true;
+    leader.fetch("a", 500);
+    leader.settle(0..1, Reject);
+    assert_eq!(leader.fetch("a", 500), []);
+    leader.partition.archive(&leader.partition.dead_records()[0]);
+    leader.write(false);
+    assert_eq!(leader.fetch("a", 500), []);
+    assert_eq!(states(&leader.write(true)), [(0, 0, 4, 1)]);
+    assert_eq!(leader.fetch("a", 500), [(1..2, 1)]);
+}
+
+#[test]
+fn each_member_takes_a_share_of_the_records_without_a_key() {
+    let mut leader = Leader::ordered(|_| Some(Key::Null));
+    assert_eq!(leader.fetch("a", 500), [(0..64, 1)]);
+    leader.members = 40;
+    assert_eq!([leader.fetch("b", 500), leader.fetch("c", 500)], [[(64..88, 1)], [(88..111, 1)]]);
+    assert_eq!(leader.fetch("d", 2), [(111..113, 1)]);
+    assert_eq!(leader.partition.keys_bytes(), 0);
+}
+
+#[test]
+fn an_unreadable_record_waits_for_all_keys_and_all_keys_wait_for_it() {
+    let mut leader = Leader::ordered(|offset| Some(if offset == 2 { Key::Unknown } else { Key::Hash(offset as u64) }));
+    assert_eq!(leader.fetch("a", 5), [(0..2, 1)]);
+    leader.settle(0..2, Accept);
+    assert_eq!(leader.fetch("a", 5), [(2..3, 1)]);
+    leader.settle(2..3, Reject);
+    assert_eq!(leader.fetch("a", 5), [(3..8, 1)]);
+}
+
+#[test]
+fn key_order_stores_compacted_offsets_for_a_leader_that_still_has_their_records() {
+    let mut leader = Leader::ordered(|offset| three_keys(offset).filter(|_| ![0, 2].contains(&offset)));
+    assert_eq!(leader.fetch("a", 500), [(1..2, 1), (3..4, 1), (5..6, 1)]);
+    let write = leader.write(true);
+    assert_eq!((write.start_offset, states(&write)), (1, vec![(2, 2, 4, 0)]));
+}
+
+#[test]
+fn key_order_can_start_and_end_while_members_hold_records() {
+    let mut leader = Leader { key: three_keys, ..Leader::new() };
+    assert_eq!(leader.fetch("a", 10), [(0..10, 1)]);
+    leader.settings.orders_keys = true;
+    leader.settle(1..10, Accept);
+    assert_eq!(leader.fetch("b", 500), [(10..12, 1)]);
+    leader.settings.orders_keys = false;
+    assert_eq!(leader.fetch("c", 5), [(12..20, 1)]);
+    assert_eq!(leader.partition.keys_bytes(), 0);
+}
+
+#[test]
+fn a_member_that_holds_keys_waits_longer_the_older_its_locks_are() {
+    let mut leader = Leader::ordered(three_keys);
+    leader.fetch("a", 500);
+    let wait = |member_id, now_ms| leader.partition.wait_max_ms(member_id, &leader.settings, now_ms);
+    assert_eq!([wait("a", 0), wait("a", 1_000), wait("b", 0)], [Some(5), Some(250), None]);
 }

@@ -6,6 +6,7 @@
 //! - `counted`: delivery counts stay within the limit, and grow by one under one leader.
 //! - `in_order`: no start offset passes an unfinished record.
 //! - `no_false_reset`: the leader never takes the result of its own writes for a reset.
+//! - `key_order`: with key order, a member receives a record only if no leader can deliver an earlier record with its key again.
 //! - `nothing_lost`: after the faults stop, each record is finished, and each dead record has its letter.
 
 use std::collections::BTreeMap;
@@ -31,6 +32,8 @@ impl Dice {
 #[derive(Clone, Default)]
 struct Offset {
     is_deliverable: bool,
+    /// `None` for a null key.
+    key: Option<u64>,
     /// The member and the end of its lock.
     lock: Option<(&'static str, i64)>,
     /// The count of the last delivery by the current leader.
@@ -42,6 +45,8 @@ struct Offset {
     /// A member has received the confirmation of its acceptance or rejection.
     is_confirmed: bool,
     has_letter: bool,
+    /// The write of its end has failed without key order, when the leader does not repeat it.
+    ended_without_order: bool,
 }
 
 /// An acknowledgement that waits for its write: the offset, the type, and the lock before.
@@ -70,6 +75,7 @@ impl World {
             deliveries_max: 2 + dice.below(5) as i16,
             locks_max: 5 + dice.below(40) as i32,
             has_dead_letters: dice.below(2) == 0,
+            orders_keys: dice.below(2) == 0,
             ..Settings::default()
         };
         let (mut log, mut offsets) = (Vec::new(), Vec::new());
@@ -80,6 +86,8 @@ impl World {
             offsets.resize(start + 1 + dice.below(8) as usize, Offset { is_deliverable, ..Offset::default() });
             log.push(LogBatch { offsets: start as i64..offsets.len() as i64, is_deliverable });
         }
+        let keys = 2 + dice.below(12);
+        offsets.iter_mut().for_each(|model| model.key = dice.below(keys).unsigned_abs().checked_sub(1));
         let partition = SharePartition::restore(0, &[], &settings);
         World {
             dice,
@@ -99,7 +107,8 @@ impl World {
     fn step(&mut self) {
         let member = MEMBERS[self.dice.below(3) as usize];
         match self.dice.below(100) {
-            0..25 => self.fetch(member),
+            0..24 => self.fetch(member),
+            24 => self.settings.orders_keys ^= true,
             25..50 => self.acknowledge(member, None),
             50..66 => self.begin_write(),
             66..78 => self.end_write(true, true),
@@ -116,7 +125,37 @@ impl World {
         assert!(self.partition.continues(self.stored_start, &self.stored_batches()), "no_false_reset");
     }
 
+    /// Reads some of the missing keys. The broker cannot read every 17th record.
+    fn read_keys(&mut self) {
+        let Some(missing) = self.partition.missing_keys(&self.settings) else { return };
+        let end = missing.end.min(missing.start + 1 + self.dice.below(30)).min(self.offsets.len() as i64);
+        let key = |offset: i64| match self.offsets[offset as usize].key {
+            Some(_) if offset % 17 == 16 => Key::Unknown,
+            key => key.map_or(Key::Null, Key::Hash),
+        };
+        let records = (missing.start..end).filter(|offset| self.offsets[*offset as usize].is_deliverable);
+        let read = LogKeys { offsets: missing.start..end, records: records.map(|it| (it, key(it))).collect() };
+        match self.dice.below(12) {
+            0 => self.end_write(true, true),
+            1 => self.delete_records(),
+            _ => {}
+        }
+        self.partition.add_keys(&read);
+    }
+
+    /// Returns the earlier records with the key of this record that a new leader would deliver.
+    fn predecessors(&self, offset: i64) -> Vec<i64> {
+        let key = self.offsets[offset as usize].key;
+        let is_open = |earlier: &i64| {
+            let model = &self.offsets[*earlier as usize];
+            let is_stored = self.stored.get(earlier).is_some_and(|(_, state)| *state >= 2);
+            model.is_deliverable && key.is_some() && model.key == key && !is_stored && !model.ended_without_order
+        };
+        (self.stored_start.max(self.log_start)..offset).filter(is_open).collect()
+    }
+
     fn fetch(&mut self, member: &'static str) {
+        self.read_keys();
         let Some(offset) = self.partition.next_offset(0, &self.settings) else { return };
         // Other requests and writes can run during the read.
         if self.dice.below(4) == 0 {
@@ -125,17 +164,23 @@ impl World {
         let rest = &self.log[self.log.partition_point(|batch| batch.offsets.end <= offset)..];
         let batches = &rest[..rest.len().min(1 + self.dice.below(6) as usize)];
         let mode = if self.dice.below(2) == 0 { AcquireMode::RecordLimit } else { AcquireMode::BatchOptimized };
-        let demand = Demand {
+        let mut demand = Demand {
             member_id: member.into(),
             mode,
             records_max: 1 + self.dice.below(15),
             batch_size: self.dice.below(10),
         };
+        if self.settings.orders_keys {
+            demand = self.partition.fair_share(&demand, 1 + self.dice.below(3) as usize, &self.settings);
+        }
         let acquisition = self.partition.acquire(&demand, offset, batches, &self.settings, self.now_ms);
         assert!(mode == AcquireMode::BatchOptimized || acquisition.count <= demand.records_max, "record_limit");
         assert!(acquisition.ranges.is_sorted_by(|a, b| a.offsets.end <= b.offsets.start));
         for Acquired { offsets, delivery_count } in acquisition.ranges {
             assert!(offsets.start >= self.log_start && !offsets.is_empty());
+            for offset in offsets.clone().filter(|_| self.settings.orders_keys) {
+                assert_eq!(self.predecessors(offset), [], "key_order at {offset}");
+            }
             for model in &mut self.offsets[offsets.start as usize..offsets.end as usize] {
                 let is_locked = model.lock.is_some_and(|(_, end_ms)| end_ms > self.now_ms);
                 assert!(model.is_deliverable && !is_locked && !model.is_confirmed, "one_lock");
@@ -204,6 +249,10 @@ impl World {
                     *stored = (batch.delivery_count, batch.delivery_state).max(*stored);
                 }
             }
+        }
+        let given_up = write.batches.iter().filter(|it| it.delivery_state == 4 && self.partition.keys.is_none());
+        for offset in given_up.flat_map(|batch| batch.first_offset..=batch.last_offset) {
+            self.offsets[offset as usize].ended_without_order |= !takes_effect;
         }
         self.partition.end_write(&write, is_confirmed);
         for (offset, kind, lock) in acknowledged {

@@ -81,13 +81,20 @@ impl SharePartition {
             self.stored_end_offset = self.stored_end_offset.max(end_offset(&write.batches));
         }
         for run in self.runs.all_mut() {
-            let rollback = run.unstored.take_if(|unstored| unstored.is_sent).and_then(|sent| sent.rollback);
-            if let Some(lock) = rollback.filter(|_| !is_stored) {
+            let Some(failed) = run.unstored.take_if(|unstored| unstored.is_sent).filter(|_| !is_stored) else {
+                continue;
+            };
+            if let Some(lock) = failed.rollback {
                 run.state = State::Acquired(lock);
+            } else if self.keys.is_some() && run.state == State::Archived {
+                // The next leader would deliver the record again, after the successors that it unblocks.
+                run.change(State::Archived, None);
+                self.must_write = true;
             }
         }
         self.runs.advance();
         self.runs.merge();
+        self.unblock();
     }
 }
 

@@ -3,6 +3,7 @@
 use clap::Args;
 
 use super::flags::{self, Distances, General, Reset, ResetFlags, VIEWS, usage};
+use super::from_group::FromGroup;
 use super::listing::Listing;
 use super::reservation::{Change, ReservationFlags};
 use super::reset::TopicChoice;
@@ -99,6 +100,8 @@ pub struct ConsumerGroupsArgs {
     pub skip: SkipFlags,
     #[command(flatten)]
     pub reservation: ReservationFlags,
+    #[command(flatten)]
+    pub source: FromGroup,
 }
 
 /// The requested action.
@@ -240,6 +243,10 @@ impl ConsumerGroupsArgs {
     }
 
     fn reset(&self, now_ms: i64) -> Result<Reset, Failure> {
+        if self.source.is_set() {
+            flags::only_group(&self.group)?;
+            return FromGroup::parse(&self.reset, &self.distances, &self.topic);
+        }
         if self.topic.is_empty() && !self.all_topics && self.reset.positions.from_file.is_none() {
             return usage("One of the reset scopes should be defined: --all-topics, --topic.");
         }

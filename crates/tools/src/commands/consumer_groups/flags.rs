@@ -15,7 +15,7 @@ use crate::terminal::table::Form;
 /// The heading of the flags that select what a command shows.
 pub const VIEWS: &str = "Options of --describe and --list";
 /// The heading of the flags for a reset in the help.
-const NEW_OFFSETS: &str = "New offsets of a reset";
+pub const NEW_OFFSETS: &str = "New offsets of a reset";
 
 /// The name of a flag without hyphens, and whether the command line has the flag.
 pub type Flag = (&'static str, bool);

@@ -167,6 +167,11 @@ impl FilePlan {
         Ok(plan)
     }
 
+    /// Returns the plan of a file whose lines have no group.
+    pub fn of_only_group(offsets: Vec<(TopicPartition, i64)>) -> FilePlan {
+        FilePlan { groups: [(None, offsets)].into() }
+    }
+
     /// Returns the offsets of a group. Lines without a group apply if it is the only selected group.
     pub fn of_group(&self, group: &str, is_only: bool) -> Option<&[(TopicPartition, i64)]> {
         let named = self.groups.get(&Some(group.to_owned()));

@@ -4,6 +4,7 @@ use clap::Args;
 
 use crate::commands::HELP;
 use crate::commands::consumer_groups::flags::{self, Distances, General, Reset, ResetFlags, VIEWS, reject, usage};
+use crate::commands::consumer_groups::from_group::FromGroup;
 use crate::commands::consumer_groups::listing;
 use crate::group_kind::GroupKind;
 use crate::terminal::failure::Failure;
@@ -68,6 +69,8 @@ pub struct ShareGroupsArgs {
 
     #[command(flatten)]
     pub reset: ResetFlags,
+    #[command(flatten)]
+    pub source: FromGroup,
 }
 
 /// The requested action.
@@ -100,6 +103,9 @@ impl ShareGroupsArgs {
             }
             [false, true, false, false, false] => Ok(Action::Describe(self.view())),
             [false, false, true, false, false] => Ok(Action::Delete),
+            [false, false, false, true, false] if self.source.is_set() => {
+                FromGroup::parse(&self.reset, &Distances::default(), &self.topic).map(Action::Reset)
+            }
             [false, false, false, true, false] => {
                 let topics = (!self.all_topics).then_some(&self.topic[..]);
                 self.reset.parse(&Distances::default(), topics, now_ms).map(Action::Reset)
@@ -156,6 +162,9 @@ impl ShareGroupsArgs {
     }
 
     fn check_reset(&self) -> Result<(), Failure> {
+        if self.source.is_set() {
+            return reject(self.group.is_empty(), "Option [reset-offsets] takes the option: [group]");
+        }
         self.reset.check_either()?;
         reject(self.group.is_empty(), "Option [reset-offsets] takes the option: [group]")?;
         let has_file = self.reset.positions.from_file.is_some();
@@ -199,6 +208,13 @@ mod tests {
         }
         assert!(matches!(action(&words), Ok(Action::Reset(Reset { execute: false, .. }))));
         assert!(action(&format!("{words} --all-topics")).is_err());
+    }
+
+    #[test]
+    fn a_reset_from_a_group_needs_no_scope_and_previews_by_default() {
+        let words = "--reset-offsets --group s --from-group g";
+        assert!(matches!(action(words), Ok(Action::Reset(Reset { execute: false, topics: None, .. }))));
+        assert!(action(&format!("{words} --to-latest")).is_err());
     }
 
     #[test]

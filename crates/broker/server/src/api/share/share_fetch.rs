@@ -10,6 +10,7 @@ use futures::future::select_all;
 use protocol::messages::share_fetch_response::{AcquiredRecords, PartitionData, ShareFetchableTopicResponse};
 use protocol::messages::{ShareFetchRequest, ShareFetchResponse};
 use protocol::{ErrorCode, Records};
+use quota::Holder;
 use share_partition::{
     AcknowledgementBatch, AcquireMode, Acquired, Demand, FINAL_EPOCH, INITIAL_EPOCH, Member, Outcome, Settings,
     TopicPartition,
@@ -148,7 +149,8 @@ impl Target {
         let mut has_more = self.was_open;
         while has_more && !room.is_full() {
             let (demand, bytes_max) = (&room.demand, room.bytes_max - room.bytes);
-            let portion = Portion { demand, floor: self.floor, bytes_max, min_one_batch: room.bytes == 0 };
+            let portion =
+                Portion { demand, holder: &room.holder, floor: self.floor, bytes_max, min_one_batch: room.bytes == 0 };
             match delivery.deliver(broker, portion, settings).await {
                 Ok(delivered) => {
                     has_more =
@@ -211,6 +213,7 @@ fn empty((_, partition_index): TopicPartition) -> PartitionData {
 /// The remaining room in the response.
 struct Room {
     demand: Demand,
+    holder: Holder,
     bytes_max: usize,
     bytes: usize,
 }
@@ -280,7 +283,7 @@ impl ShareFetch {
             settings,
             acl_fingerprint: access.fingerprint(),
             targets,
-            room: Room { demand, bytes_max, bytes: 0 },
+            room: Room { demand, holder: call.holder(), bytes_max, bytes: 0 },
             bytes_min: size(request.min_bytes).min(bytes_max),
             deadline,
             awaited: Duration::ZERO,
@@ -291,6 +294,7 @@ impl ShareFetch {
     async fn run(mut self, applied: Applied) -> Done {
         if !self.room.is_full() {
             self.await_loads().await;
+            self.shorten_wait();
             self.await_records().await;
         }
         let acknowledged = applied.results(&self.broker).await;
@@ -314,6 +318,17 @@ impl ShareFetch {
                     break;
                 }
             }
+        }
+    }
+
+    /// With key order, a member that holds locks must soon be able to acknowledge them.
+    fn shorten_wait(&mut self) {
+        let (member_id, now_ms) = (&self.member.member_id, self.broker.node.host.clock.uptime_ms());
+        let ordered = self.deliveries().filter(|_| self.settings.orders_keys);
+        let waits =
+            ordered.filter_map(|it| it.inspect(|records| records.wait_max_ms(member_id, &self.settings, now_ms))?);
+        if let Some(wait_ms) = waits.min() {
+            self.deadline = self.deadline.min(Instant::now() + Duration::from_millis(wait_ms.unsigned_abs()));
         }
     }
 

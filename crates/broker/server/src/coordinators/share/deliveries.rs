@@ -22,6 +22,8 @@ use crate::security::client_state::Lease;
 
 /// The number of partitions that can keep a [`Window`](super::window::Window) between two fetches.
 const WINDOWS_MAX: usize = 32;
+/// The number of fetches of groups with key order that can decompress batches at the same time.
+const DECOMPRESSIONS_MAX: usize = 4;
 /// The memory of a session without its group id and its partitions.
 const SESSION_BYTES: usize = 1_024;
 /// The memory of a partition in a session.
@@ -32,6 +34,7 @@ pub(crate) struct Deliveries {
     /// Lock it before the state of a [`Delivery`].
     registry: Mutex<Registry>,
     pub(super) window_permits: Arc<Semaphore>,
+    pub(super) decompression_permits: Arc<Semaphore>,
     pub(crate) meters: DeliveryMeters,
 }
 
@@ -62,6 +65,7 @@ impl Default for Deliveries {
         Deliveries {
             registry: Mutex::new(Registry::default()),
             window_permits: Arc::new(Semaphore::new(WINDOWS_MAX)),
+            decompression_permits: Arc::new(Semaphore::new(DECOMPRESSIONS_MAX)),
             meters,
         }
     }
@@ -128,7 +132,8 @@ impl Deliveries {
         registry.get(group_id, partition).unwrap_or_else(|| {
             let id @ (topic_id, number) = id_of(partition);
             let key = SharePartitionKey { group_id: Arc::clone(group_id), topic_id, partition: number };
-            let delivery = Arc::new(Delivery::new(key, Arc::clone(partition)));
+            let keys_lease = broker.security.client_state.share_sessions.lease();
+            let delivery = Arc::new(Delivery::new(key, Arc::clone(partition), keys_lease));
             registry.groups.entry(Arc::clone(group_id)).or_default().insert(id, Arc::clone(&delivery));
             tokio::spawn(driver::run(Arc::clone(broker), Arc::clone(&delivery)));
             delivery
@@ -204,5 +209,6 @@ pub(crate) fn settings(broker: &Broker, group_id: &str) -> Settings {
         reads_committed: own.text(SHARE_ISOLATION_LEVEL).map_or(reads_committed, is_committed),
         offset_reset: own.text(SHARE_AUTO_OFFSET_RESET).and_then(OffsetReset::parse).unwrap_or(offset_reset),
         has_dead_letters: dead_letters::is_enabled(broker, group_id),
+        orders_keys: own.text(YEOUL_SHARE_ORDER) == Some("key"),
     }
 }

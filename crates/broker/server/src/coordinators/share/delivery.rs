@@ -6,14 +6,21 @@ use bytes::Bytes;
 use coordinator::share_state::SharePartitionKey;
 use host::threads::Mutex;
 use protocol::ErrorCode;
+use quota::Holder;
 use share_partition::{Acknowledgements, Acquisition, Demand, Settings, SharePartition};
 use storage::{ReadLimit, Watch};
 use tokio::sync::futures::OwnedNotified;
 use tokio::sync::{Notify, oneshot};
 
+use super::deliveries::Deliveries;
+use super::keys;
 use super::window::{KeptWindow, Window};
 use crate::Broker;
 use crate::partitions::Partition;
+use crate::security::client_state::Lease;
+
+/// The number of offsets that a group with key order can have in flight, even if its client has no memory left.
+const KEYS_MIN: usize = 16;
 
 /// The error of a partition in a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,7 +43,7 @@ pub(super) type Waiter = oneshot::Sender<Result<(), Failure>>;
 pub(crate) struct Delivery {
     pub(crate) key: SharePartitionKey,
     pub(super) state: Mutex<State>,
-    /// Wakes the waiting fetches: the log has grown, locks are free, or the delivery has loaded or ended.
+    /// Wakes the waiting fetches: the log has grown, locks or keys are free, or the delivery has loaded or ended.
     pub(super) changed: Arc<Notify>,
     /// Wakes the driver.
     pub(super) work: Notify,
@@ -55,11 +62,22 @@ pub(super) struct State {
     /// The requests that wait for the next write.
     pub(super) waiters: Vec<Waiter>,
     pub(super) window: Option<KeptWindow>,
+    /// The memory of the keys in `records`.
+    keys_lease: Lease,
+}
+
+impl State {
+    /// Notes the memory of the keys. Growth counts for `holder`.
+    pub(super) fn charge_keys(&mut self, holder: Option<&Holder>) {
+        self.keys_lease.resize(self.records.as_ref().map_or(0, SharePartition::keys_bytes), holder);
+    }
 }
 
 /// The part of a partition that a fetch still needs.
 pub(crate) struct Portion<'a> {
     pub(crate) demand: &'a Demand,
+    /// The client that pays for the memory of keys.
+    pub(crate) holder: &'a Holder,
     /// The offset after the batches that the response already contains.
     pub(crate) floor: i64,
     pub(crate) bytes_max: usize,
@@ -79,11 +97,19 @@ pub(crate) struct Delivered {
 }
 
 impl Delivery {
-    pub(super) fn new(key: SharePartitionKey, partition: Arc<Partition>) -> Delivery {
+    pub(super) fn new(key: SharePartitionKey, partition: Arc<Partition>, keys_lease: Lease) -> Delivery {
         let changed = Arc::new(Notify::new());
         let of_log = Arc::clone(&changed);
         let _log_watch = partition.log.watch(Arc::new(move || of_log.notify_waiters()));
-        let state = State { partition, records: None, must_read: true, ended: None, waiters: Vec::new(), window: None };
+        let state = State {
+            partition,
+            records: None,
+            must_read: true,
+            ended: None,
+            waiters: Vec::new(),
+            window: None,
+            keys_lease,
+        };
         Delivery { key, state: Mutex::new(state), changed, work: Notify::new(), turn: Default::default(), _log_watch }
     }
 
@@ -145,6 +171,7 @@ impl Delivery {
         let mut state = self.state.lock();
         state.waiters.drain(..).for_each(|waiter| drop(waiter.send(Err(failure.clone()))));
         (state.records, state.window, state.ended) = (None, None, Some(failure));
+        state.charge_keys(None);
         self.changed.notify_waiters();
     }
 
@@ -206,15 +233,68 @@ impl Delivery {
     ) -> Result<Delivered, ErrorCode> {
         let _turn = self.turn.lock().await;
         let Some(offset) = self.readable_offset(portion.floor, settings) else { return Ok(Delivered::default()) };
-        let window = match self.window_at(broker, offset, read_limit(settings)).await {
-            // Retention has overtaken the read.
-            Err(ErrorCode::OffsetOutOfRange) => None,
-            window => Some(window?),
+        let result = match settings.orders_keys {
+            true => self.acquire_in_order(broker, &portion, settings).await,
+            false => self.acquire(broker, offset, &portion, settings).await,
         };
-        let mut delivered =
-            window.map(|window| self.acquire(broker, &window, offset, &portion, settings)).unwrap_or_default();
+        let mut delivered = match result {
+            // Retention has overtaken the read.
+            Err(ErrorCode::OffsetOutOfRange) => Delivered::default(),
+            result => result?,
+        };
         delivered.has_progressed = self.next_offset(portion.floor, settings) != Some(offset);
         Ok(delivered)
+    }
+
+    /// Reads further keys, and locks the member's share of the records that no key blocks.
+    async fn acquire_in_order(
+        &self,
+        broker: &Broker,
+        portion: &Portion<'_>,
+        settings: &Settings,
+    ) -> Result<Delivered, ErrorCode> {
+        self.read_keys(broker, portion.holder, settings).await?;
+        let id = (self.key.topic_id, self.key.partition);
+        let members = Deliveries::with_sessions(broker, |sessions| sessions.readers(&self.key.group_id, id));
+        let demand = self.inspect(|records| records.fair_share(portion.demand, members, settings));
+        let next = demand.filter(|demand| demand.records_max > 0).zip(self.readable_offset(portion.floor, settings));
+        let Some((demand, offset)) = next else { return Ok(Delivered::default()) };
+        let delivered = self.acquire(broker, offset, &Portion { demand: &demand, ..*portion }, settings).await?;
+        let (batches, ranges) = (delivered.batches.clone(), delivered.acquisition.ranges.clone());
+        let is_compressed = batches.iter().any(keys::is_compressed);
+        let trimmed = keys::with_opened(broker, is_compressed, move || keys::trim(batches, &ranges)).await;
+        Ok(Delivered { batches: trimmed.unwrap_or(delivered.batches), ..delivered })
+    }
+
+    /// Reads the log once for missing keys. The kept window stays, because the members need earlier batches.
+    async fn read_keys(&self, broker: &Broker, holder: &Holder, settings: &Settings) -> Result<(), ErrorCode> {
+        let (partition, up_to) = (self.partition(), read_limit(settings));
+        let missing = self.inspect(|records| records.missing_keys(settings)).flatten();
+        let Some(mut wanted) = missing.filter(|it| it.start < partition.log.readable_end(up_to)) else { return Ok(()) };
+        wanted.end = wanted.end.min(wanted.start.saturating_add(self.room_for_keys(broker, holder)));
+        if wanted.is_empty() {
+            return Ok(());
+        }
+        let now_ms = broker.node.host.clock.uptime_ms();
+        let kept = self.state.lock().window.as_mut().and_then(|kept| kept.reuse(wanted.start, up_to, now_ms));
+        let window = match kept {
+            Some(window) => window,
+            None => Arc::new(Window::read(broker, &partition, wanted.start, up_to, false).await?),
+        };
+        let read = window.keys(broker, wanted).await?;
+        let mut state = self.state.lock();
+        state.records.iter_mut().for_each(|records| records.add_keys(&read));
+        state.charge_keys(Some(holder));
+        self.work.notify_one();
+        Ok(())
+    }
+
+    /// Returns the number of further keys that fit into the memory. A quarter of the table remains for sessions.
+    fn room_for_keys(&self, broker: &Broker, holder: &Holder) -> i64 {
+        let table = &broker.security.client_state.share_sessions;
+        let room = table.room(holder).saturating_sub(table.limit().bytes_max / 4) / SharePartition::KEY_BYTES;
+        let held = self.inspect(SharePartition::keys_bytes).unwrap_or(0) / SharePartition::KEY_BYTES;
+        i64::try_from(room.max(KEYS_MIN.saturating_sub(held))).unwrap_or(i64::MAX)
     }
 
     async fn window_at(&self, broker: &Broker, offset: i64, up_to: ReadLimit) -> Result<Arc<Window>, ErrorCode> {
@@ -232,21 +312,21 @@ impl Delivery {
         Ok(window)
     }
 
-    fn acquire(
+    async fn acquire(
         &self,
         broker: &Broker,
-        window: &Window,
         offset: i64,
         portion: &Portion<'_>,
         settings: &Settings,
-    ) -> Delivered {
+    ) -> Result<Delivered, ErrorCode> {
+        let window = self.window_at(broker, offset, read_limit(settings)).await?;
         let batches = window.batches_from(offset, portion.bytes_max, portion.min_one_batch);
         let now_ms = broker.node.host.clock.uptime_ms();
         let acquire = |records: &mut SharePartition| records.acquire(portion.demand, offset, batches, settings, now_ms);
         let acquisition = self.state.lock().records.as_mut().map(acquire).unwrap_or_default();
         self.work.notify_one();
         let (batches, end_offset) = window.containing(&acquisition.ranges);
-        Delivered { acquisition, batches, end_offset, has_progressed: false }
+        Ok(Delivered { acquisition, batches, end_offset, has_progressed: false })
     }
 }
 

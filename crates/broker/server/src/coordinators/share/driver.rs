@@ -186,13 +186,21 @@ impl Driver {
             (None, Err(failure)) => self.warn("store", failure),
             (None, Ok(())) => {}
         }
-        if let Some(records) = &mut self.delivery.state.lock().records {
-            records.end_write(&write, result.is_ok());
-        }
+        self.end_write(&write, result.is_ok());
         waiters.into_iter().for_each(|waiter| drop(waiter.send(result.clone())));
         self.delivery.changed.notify_waiters();
         self.has_dead_records.notify_one();
+        // With key order, the next write can repeat this write.
+        if fenced.is_none() && result.is_err() && self.settings().orders_keys {
+            sleep(RETRY_DELAY).await;
+        }
         fenced.map_or(Ok(()), Err)
+    }
+
+    fn end_write(&self, write: &StateWrite, is_stored: bool) {
+        let mut state = self.delivery.state.lock();
+        state.records.iter_mut().for_each(|records| records.end_write(write, is_stored));
+        state.charge_keys(None);
     }
 
     fn warn(&self, action: &str, failure: &Failure) {

@@ -2,15 +2,17 @@
 //!
 //! A fetch usually needs only a part of a window. The following fetches of the group use the rest, and the disk sees large reads.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use protocol::ErrorCode;
 use protocol::records::{BatchHeader, Batches};
-use share_partition::{Acquired, LogBatch};
+use share_partition::{Acquired, LogBatch, LogKeys};
 use storage::{AbortedTransaction, Log, ReadLimit, ReadRequest, SliceData};
 use tokio::sync::OwnedSemaphorePermit;
 
+use super::keys;
 use crate::Broker;
 use crate::network::FileSlice;
 use crate::partitions::{Partition, PartitionRead};
@@ -111,6 +113,14 @@ impl Window {
         &self.batches[first..self.batches.len().min(first + fitting.max(usize::from(min_one_batch)))]
     }
 
+    /// Reads the keys from `wanted.start` on. The result can end before `wanted.end`.
+    pub(super) async fn keys(self: Arc<Self>, broker: &Broker, wanted: Range<i64>) -> Result<LogKeys, ErrorCode> {
+        let first = self.index_of(wanted.start);
+        let is_compressed = self.contents[first..].iter().any(keys::is_compressed);
+        let read = move || keys::read(self.batches[first..].iter().zip(&self.contents[first..]), &wanted);
+        keys::with_opened(broker, is_compressed, read).await
+    }
+
     /// Returns each batch that contains some of these records, and the offset after the last of them.
     pub(super) fn containing(&self, ranges: &[Acquired]) -> (Vec<Bytes>, i64) {
         let (mut contents, mut next) = (Vec::new(), 0);
@@ -144,8 +154,8 @@ impl KeptWindow {
     pub(super) fn reuse(&mut self, offset: i64, up_to: ReadLimit, now_ms: i64) -> Option<Arc<Window>> {
         self.expires_ms = now_ms + UNUSED_MS;
         let window = &self.window;
-        (window.up_to == up_to && (window.read_offset..window.end_offset()).contains(&offset))
-            .then(|| Arc::clone(window))
+        let start_offset = window.batches.first().map_or(i64::MAX, |first| first.offsets.start).min(window.read_offset);
+        (window.up_to == up_to && (start_offset..window.end_offset()).contains(&offset)).then(|| Arc::clone(window))
     }
 }
 
