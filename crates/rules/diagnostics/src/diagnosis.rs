@@ -1,6 +1,7 @@
 //! Finds the reason why a group is behind.
 
-use crate::{Diagnosis, Forecast, Group, GroupPartition, GroupTopic, GroupType, Sample};
+use crate::capacity::{HEADROOM, capacity};
+use crate::{Client, Diagnosis, Forecast, Group, GroupPartition, GroupTopic, GroupType, Sample, Trend};
 
 /// Kafka's states of a group whose members wait for an assignment.
 const REBALANCING: [&str; 4] = ["PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling"];
@@ -18,7 +19,7 @@ impl Sample {
             return Some(Diagnosis::NoMembers { committed_ms: group.committed_ms() });
         }
         if REBALANCING.contains(&&*group.state) {
-            return Some(Diagnosis::Rebalancing);
+            return Some(Diagnosis::Rebalancing { since_ms: group.state_since_ms, last: None });
         }
         // The members of this streams group have no tasks, because topics are missing.
         if &*group.state == "NotReady" {
@@ -29,8 +30,19 @@ impl Sample {
         let (topic, worst) = group.partitions().max_by_key(|(_, read)| read.lag.ms())?;
         match worst.member {
             Some(member) if worst.is_stalled() && !is_share => {
-                return group.other_application().or_else(|| group.stalled_member(member));
+                if group.held_by(member).any(|read| read.consumed_per_second.is_none() && read.lag.is_behind()) {
+                    return Some(Diagnosis::Measuring);
+                }
+                if !group.held_by(member).any(GroupPartition::advances) {
+                    return group.other_application().or_else(|| group.stalled_member(member));
+                }
+                // Clients work through the fetched messages of a partition before they turn to the next partition.
+                if !group.held_by(member).any(|read| read.advances() && read.lag.is_behind()) {
+                    return group.stuck_partition(topic, worst);
+                }
             }
+            // Members read the rest of the topic, so the coordinator holds this partition or is about to assign it.
+            None if topic.partitions.iter().any(|read| read.member.is_some()) => return None,
             None if worst.is_stalled() || !group.members.is_empty() => {
                 return Some(Diagnosis::Unassigned { topic: topic.topic.clone() });
             }
@@ -40,17 +52,57 @@ impl Sample {
             return None;
         }
         // Without its rate, the partition may still turn out to be stalled.
-        worst.consumed_per_second?;
-        self.hot_partition(topic, worst).filter(|_| !is_share).or_else(|| group.too_slow())
+        if worst.consumed_per_second.is_none() || worst.produced_per_second.is_none() {
+            return Some(Diagnosis::Measuring);
+        }
+        let exceeds_member = !is_share && worst.produced_per_second > group.member_per_second();
+        self.hot_partition(topic, worst).filter(|_| exceeds_member).or_else(|| self.too_slow(group, topic))
+    }
+
+    fn too_slow(&self, group: &Group, read: &GroupTopic) -> Option<Diagnosis> {
+        let (consumed_per_second, produced_per_second) =
+            group.progress.consumed_per_second.zip(group.progress.produced_per_second)?;
+        let (members, member_per_second) = (group.members.len(), group.member_per_second()?);
+        if consumed_per_second >= produced_per_second {
+            return None;
+        }
+        let rates =
+            |read: &GroupTopic| read.partitions.iter().map(|read| read.produced_per_second.unwrap_or(0.0)).collect();
+        let is_read = |read: &&GroupTopic| members == 0 || read.partitions.iter().any(|read| read.member.is_some());
+        let topics: Vec<Vec<f64>> = group.topics.iter().filter(is_read).map(rates).collect();
+        let capacity = match group.group_type {
+            GroupType::Share => crate::Capacity::Members {
+                needed: ((produced_per_second * HEADROOM / member_per_second).ceil() as usize).max(members + 1),
+            },
+            _ => capacity(&topics, members, member_per_second, self.topic(&read.topic)?.partitions.len()),
+        };
+        Some(Diagnosis::TooSlow {
+            consumed_per_second,
+            produced_per_second,
+            member_per_second,
+            members,
+            partitions: topics.iter().map(Vec::len).max()?,
+            topic: read.topic.clone(),
+            capacity,
+        })
     }
 
     fn hot_partition(&self, read: &GroupTopic, worst: &GroupPartition) -> Option<Diagnosis> {
         let hot = self.topic(&read.topic)?.hot_partition().filter(|hot| hot.partition == worst.partition)?;
-        Some(Diagnosis::HotPartition { topic: read.topic.clone(), partition: hot.partition, share: hot.share })
+        Some(Diagnosis::HotPartition {
+            topic: read.topic.clone(),
+            partition: hot.partition,
+            share: hot.share,
+            key: None,
+        })
     }
 }
 
 impl GroupPartition {
+    fn advances(&self) -> bool {
+        self.consumed_per_second > Some(0.0)
+    }
+
     /// Whether there are unread messages, and the committed offset does not advance.
     pub(crate) fn is_stalled(&self) -> bool {
         self.consumed_per_second == Some(0.0) && self.messages_behind > Some(0) && self.lag.ms() != Some(0)
@@ -72,7 +124,13 @@ impl Group {
     fn stalled_member(&self, index: u32) -> Option<Diagnosis> {
         let member = self.members.get(index as usize)?;
         let stalled = || self.partitions().filter(|(_, read)| read.member == Some(index) && read.is_stalled());
+        let (topic, worst) = stalled().max_by_key(|(_, read)| read.lag.ms())?;
         Some(Diagnosis::StalledMember {
+            member_id: member.member_id.clone(),
+            instance_id: member.instance_id.clone(),
+            topic: topic.topic.clone(),
+            partition: worst.partition,
+            offset: worst.committed_offset,
             client_id: member.client_id.clone(),
             host: member.host.clone(),
             committed_ms: stalled().filter_map(|(_, read)| read.committed_ms).max(),
@@ -81,15 +139,48 @@ impl Group {
         })
     }
 
-    fn too_slow(&self) -> Option<Diagnosis> {
-        let (consumed_per_second, produced_per_second) =
-            self.progress.consumed_per_second.zip(self.progress.produced_per_second)?;
-        let (members, partitions) = (self.members.len(), self.partitions().count());
-        (consumed_per_second < produced_per_second).then_some(Diagnosis::TooSlow {
-            consumed_per_second,
-            produced_per_second,
-            members,
-            partitions,
+    fn stuck_partition(&self, topic: &GroupTopic, read: &GroupPartition) -> Option<Diagnosis> {
+        let member = self.member_of(read)?;
+        Some(Diagnosis::StuckPartition {
+            member: Client { client_id: member.client_id.clone(), host: member.host.clone() },
+            topic: topic.topic.clone(),
+            partition: read.partition,
+            offset: read.committed_offset?,
+            since_ms: read.committed_ms,
         })
+    }
+
+    fn held_by(&self, member: u32) -> impl Iterator<Item = &GroupPartition> {
+        self.partitions().map(|(_, read)| read).filter(move |read| read.member == Some(member))
+    }
+
+    /// Returns the average pace of the members with a backlog. The other members read only as fast as producers write.
+    fn member_per_second(&self) -> Option<f64> {
+        if self.group_type == GroupType::Share || self.members.is_empty() {
+            return Some(self.progress.consumed_per_second? / self.members.len().max(1) as f64)
+                .filter(|rate| *rate > 0.0);
+        }
+        let mut paces = vec![(0.0, false); self.members.len()];
+        for (_, read) in self.partitions() {
+            if let Some((rate, has_backlog)) = read.member.and_then(|member| paces.get_mut(member as usize)) {
+                *rate += read.consumed_per_second.unwrap_or(0.0);
+                *has_backlog |= read.lag.is_behind();
+            }
+        }
+        paces.retain(|(rate, has_backlog)| *has_backlog && *rate > 0.0);
+        (!paces.is_empty()).then(|| paces.iter().map(|(rate, _)| rate).sum::<f64>() / paces.len() as f64)
+    }
+
+    /// Returns the direction in which the number of unread messages moves.
+    pub fn trend(&self) -> Trend {
+        let progress = &self.progress;
+        match (progress.lag.ms(), progress.consumed_per_second, progress.produced_per_second) {
+            (Some(0), ..) => Trend::Steady,
+            (Some(_), Some(0.0), _) => Trend::Growing,
+            (Some(_), Some(consumed), Some(produced)) if produced > consumed * HEADROOM => Trend::Growing,
+            (Some(_), Some(consumed), Some(produced)) if consumed > produced * HEADROOM => Trend::Shrinking,
+            (Some(_), Some(_), Some(_)) => Trend::Steady,
+            _ => Trend::Unknown,
+        }
     }
 }

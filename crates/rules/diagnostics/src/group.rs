@@ -161,64 +161,6 @@ pub struct Member {
     pub joined_ms: Option<i64>,
 }
 
-/// The reason why a group is behind.
-#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
-#[serde(tag = "kind", rename_all = "snake_case")]
-pub enum Diagnosis {
-    /// No consumer runs.
-    NoMembers {
-        /// The time of the group's last commit.
-        committed_ms: Option<i64>,
-    },
-    /// The members wait for a new assignment.
-    Rebalancing,
-    /// A second application uses the group, and the committed offsets of a member do not advance.
-    OtherApplication {
-        /// The name of that application.
-        application: String,
-        /// The application that gets the partitions when the second application leaves.
-        main_application: String,
-    },
-    /// A member holds partitions with unread messages, and its committed offsets do not advance.
-    StalledMember {
-        /// The client id of the member with the largest lag.
-        client_id: String,
-        /// Its address.
-        host: String,
-        /// The time of the last commit for its stalled partitions.
-        committed_ms: Option<i64>,
-        /// The number of its stalled partitions.
-        stalled_partitions: usize,
-        /// The number of the group's partitions.
-        partitions: usize,
-    },
-    /// The group has committed offsets for a topic, but no member reads the partition with the largest lag.
-    Unassigned {
-        /// The name of the topic.
-        topic: Arc<str>,
-    },
-    /// The partition with the largest lag gets far more than its share of the messages. More members do not help.
-    HotPartition {
-        /// The name of the topic.
-        topic: Arc<str>,
-        /// The number of the partition.
-        partition: i32,
-        /// Its share of the topic's messages, from 0 to 1.
-        share: f64,
-    },
-    /// The members read more slowly than producers write. More members help if there are fewer members than partitions.
-    TooSlow {
-        /// Consumed messages a second.
-        consumed_per_second: f64,
-        /// Produced messages a second.
-        produced_per_second: f64,
-        /// The number of members.
-        members: usize,
-        /// The number of the group's partitions.
-        partitions: usize,
-    },
-}
-
 impl Group {
     /// Returns the group's figures for a topic.
     pub fn topic(&self, name: &str) -> Option<&GroupTopic> {

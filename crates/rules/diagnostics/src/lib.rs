@@ -8,6 +8,8 @@
 #![warn(clippy::missing_errors_doc)]
 
 mod broker;
+mod capacity;
+mod cause;
 mod cluster;
 mod diagnosis;
 mod forecast;
@@ -22,8 +24,9 @@ mod topic;
 mod wire;
 
 pub use broker::{Broker, BrokerState, Disk, DiskState, GrowingTopic, Process, Shortage};
+pub use cause::{Capacity, Client, Diagnosis, HotKey, Quota, Rebalance, RewoundPartition, Trend};
 pub use cluster::{Permissions, Sample, SilentBroker, Totals};
-pub use group::{Diagnosis, Group, GroupPartition, GroupTopic, GroupType, Member, Progress};
+pub use group::{Group, GroupPartition, GroupTopic, GroupType, Member, Progress};
 pub use history::Point;
 pub use lag::{BEHIND_MS, Forecast, Lag, Reason};
 pub use merge::{Draft, Merger};

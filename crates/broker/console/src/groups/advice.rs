@@ -133,9 +133,9 @@ fn without_members(cx: &Context, view: &GroupDetails) -> Markup {
 fn of_diagnosis(cx: &Context, view: &GroupDetails, diagnosis: &Diagnosis) -> Advice {
     match diagnosis {
         Diagnosis::NoMembers { committed_ms } => no_members(cx, view, *committed_ms),
-        Diagnosis::Rebalancing => rebalancing(cx),
+        Diagnosis::Rebalancing { .. } => rebalancing(cx),
         Diagnosis::OtherApplication { .. } => Advice::default(),
-        Diagnosis::StalledMember { client_id, host, committed_ms, stalled_partitions, partitions } => {
+        Diagnosis::StalledMember { client_id, host, committed_ms, stalled_partitions, partitions, .. } => {
             let cause = t!(
                 cx,
                 "Member {member} on {host} makes no progress in {stalled} of {partitions} partitions.",
@@ -148,14 +148,15 @@ fn of_diagnosis(cx: &Context, view: &GroupDetails, diagnosis: &Diagnosis) -> Adv
             Advice { causes, steps: restart_member(cx, view, client_id) }
         }
         Diagnosis::Unassigned { topic } => unassigned(cx, view, topic),
-        Diagnosis::HotPartition { topic, partition, share } => hot_partition(cx, topic, *partition, *share),
+        Diagnosis::HotPartition { topic, partition, share, .. } => hot_partition(cx, topic, *partition, *share),
         Diagnosis::TooSlow { members: 0, .. } => undiagnosed(cx, view),
-        Diagnosis::TooSlow { consumed_per_second, produced_per_second, members, partitions } => {
+        Diagnosis::TooSlow { consumed_per_second, produced_per_second, members, partitions, .. } => {
             let advice = too_slow(cx, *consumed_per_second, *produced_per_second, *members, *partitions);
             let more =
                 t!(cx, "Run more members, or make them faster. A share group can use more members than partitions.");
             if view.is_share_group() { Advice { steps: vec![more], ..advice } } else { advice }
         }
+        _ => undiagnosed(cx, view),
     }
 }
 

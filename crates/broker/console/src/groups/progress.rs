@@ -94,13 +94,13 @@ pub(crate) fn cells(cx: &Context, progress: &diagnostics::Progress, problem: Opt
 pub(crate) fn cause_cell(cx: &Context, diagnosis: Option<&Diagnosis>) -> Markup {
     let cause = match diagnosis {
         Some(Diagnosis::NoMembers { .. }) => t!(cx, "no members"),
-        Some(Diagnosis::Rebalancing) => t!(cx, "rebalancing"),
+        Some(Diagnosis::Rebalancing { .. }) => t!(cx, "rebalancing"),
         Some(Diagnosis::OtherApplication { .. }) => t!(cx, "second application"),
         Some(Diagnosis::StalledMember { .. }) => t!(cx, "stuck"),
         Some(Diagnosis::Unassigned { .. }) => t!(cx, "unread topic"),
         Some(Diagnosis::HotPartition { .. }) => t!(cx, "busy partition"),
         Some(Diagnosis::TooSlow { .. }) => t!(cx, "too slow"),
-        None => return html! { td.lo.quiet { (DASH) } },
+        _ => return html! { td.lo.quiet { (DASH) } },
     };
     html! { td.lo { (cause) } }
 }

@@ -78,11 +78,11 @@ fn a_warning_of_the_coordinator_is_a_problem_and_its_note_is_not() {
 #[test]
 fn a_member_without_progress_is_named() {
     let (_, diagnosis, _) = group_after_minutes(&[("app-1", 0, 20), ("app-2", 0, 0), ("app-2", 0, 0)], 2);
-    let (client_id, host, committed_ms) = ("app-2".to_owned(), String::new(), Some(START_MS));
-    assert_eq!(
-        diagnosis,
-        Some(Diagnosis::StalledMember { client_id, host, committed_ms, stalled_partitions: 2, partitions: 3 })
-    );
+    let Some(Diagnosis::StalledMember { client_id, committed_ms, stalled_partitions, partitions, .. }) = diagnosis
+    else {
+        panic!("{diagnosis:?}")
+    };
+    assert_eq!((&*client_id, committed_ms, stalled_partitions, partitions), ("app-2", Some(START_MS), 2, 3));
 }
 
 #[test]
@@ -112,9 +112,10 @@ fn a_slow_group_falls_behind_and_loses_messages_later_than_a_stalled_group() {
         let (progress, diagnosis, problems) = group_after_minutes(&[("app", 600, 15)], minutes);
         let in_ms = 4 * (DAY_MS - 10 * MINUTE_MS) - minutes * MINUTE_MS;
         assert_eq!((progress.forecast, problems[0].severity()), (Forecast::LosesMessages { in_ms }, Severity::Warning));
-        let slow =
-            Diagnosis::TooSlow { consumed_per_second: 15.0, produced_per_second: 20.0, members: 1, partitions: 1 };
-        assert_eq!(diagnosis, Some(slow));
+        assert!(matches!(
+            diagnosis,
+            Some(Diagnosis::TooSlow { consumed_per_second: 15.0, produced_per_second: 20.0, .. })
+        ));
     }
     assert_eq!(group_after_minutes(&[("app", 600, 19)], 30).0.forecast, Forecast::FallingBehind);
     assert_eq!(group_after_minutes(&[("app", 600, 20)], 30).0.forecast, Forecast::KeepsUp);
@@ -127,7 +128,7 @@ fn a_hot_partition_explains_the_lag() {
     let sample = cluster.after_minutes(1);
     assert_eq!(
         sample.diagnosis(&sample.groups[0]),
-        Some(Diagnosis::HotPartition { topic: "a".into(), partition: 1, share: 0.9 })
+        Some(Diagnosis::HotPartition { topic: "a".into(), partition: 1, share: 0.9, key: None })
     );
 }
 
@@ -402,4 +403,33 @@ fn each_member_of_a_share_group_has_the_shared_partition_and_none_is_blamed() {
     let mut stalled = Group::clone(group);
     stalled.topics[0].partitions[0].consumed_per_second = Some(0.0);
     assert!(!matches!(sample.diagnosis(&stalled), Some(Diagnosis::StalledMember { .. })));
+}
+
+#[test]
+fn a_member_that_works_through_another_partition_is_slow_and_not_stalled() {
+    let (_, diagnosis, _) = group_after_minutes(&[("app", 600, 30), ("app", 600, 0)], 2);
+    assert!(
+        matches!(diagnosis, Some(Diagnosis::TooSlow { capacity: Capacity::Members { needed: 2 }, .. })),
+        "{diagnosis:?}"
+    );
+}
+
+#[test]
+fn a_partition_is_stuck_if_its_member_keeps_up_elsewhere() {
+    let (_, diagnosis, _) = group_after_minutes(&[("app", 0, 20), ("app", 600, 0)], 2);
+    assert!(matches!(diagnosis, Some(Diagnosis::StuckPartition { partition: 1, .. })), "{diagnosis:?}");
+}
+
+#[test]
+fn the_first_sample_of_a_group_with_fresh_commits_blames_nobody() {
+    assert_eq!(group_after_minutes(&[("app", 600, 0)], 0).1, Some(Diagnosis::Measuring));
+}
+
+#[test]
+fn a_partition_without_a_member_does_not_make_its_topic_unread() {
+    let mut cluster =
+        Cluster::new().with_topic("a", &[20, 20]).with_group("g", "a", &[("app", 0, 20), ("app", 600, 0)]);
+    cluster.groups[0].members[0].assignment[0].1.pop();
+    let sample = cluster.after_minutes(2);
+    assert_eq!(sample.diagnosis(&sample.groups[0]), None);
 }
