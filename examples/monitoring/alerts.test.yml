@@ -252,3 +252,17 @@ tests:
             exp_annotations:
               summary: "The table groups of a:9095 rejects new state of a client"
               description: "The log names the principal, and the setting that raises the limit."
+
+  - interval: 1m
+    input_series:
+      - series: 'yeoul_group_shared{job="shop",instance="a:9095",consumergroup="g",rule="E",evidence="They differ.",first="billing",second="audit"}'
+        values: _x5 1x50
+    alert_rule_test:
+      - {alertname: YeoulGroupShared, eval_time: 4m}
+      - alertname: YeoulGroupShared
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: shop, instance: "a:9095", consumergroup: g, rule: E, evidence: They differ., first: billing, second: audit}
+            exp_annotations:
+              summary: "billing and audit share the group g"
+              description: "They differ. Give the second its own group.id. `yeoul consumer-groups --describe` prints the commands."

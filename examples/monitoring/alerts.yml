@@ -149,3 +149,10 @@ groups:
         annotations:
           summary: "The table {{ $labels.table }} of {{ $labels.instance }} rejects new state of a client"
           description: "The log names the principal, and the setting that raises the limit."
+
+      - alert: YeoulGroupShared
+        expr: yeoul_group_shared == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.first }} and {{ $labels.second }} share the group {{ $labels.consumergroup }}"
+          description: "{{ $labels.evidence }} Give the second its own group.id. `yeoul consumer-groups --describe` prints the commands."

@@ -182,12 +182,12 @@ impl Change {
         let [owner, client_ids, principals, hosts] = &self.values;
         let rejected = rejected.iter().map(|(member, reason)| {
             let Member { member_id, client_id, host, principal, .. } = member;
-            json!({"member_id": member_id, "client_id": client_id, "host": host, "principal": principal, "reason": reason})
+            json!({"consumerId": member_id, "clientId": client_id, "host": host, "principal": principal, "reason": reason})
         });
         json!({
             "group": self.group, "action": if self.is_release { "release" } else { "reserve" }, "executed": is_executed,
-            "owner": owner, "client_ids": client_ids, "principals": principals, "hosts": hosts,
-            "rejected_members": rejected.collect::<Vec<_>>(),
+            "owner": owner, "clientIds": client_ids, "principals": principals, "hosts": hosts,
+            "rejectedMembers": rejected.collect::<Vec<_>>(),
         })
     }
 }
