@@ -1,0 +1,301 @@
+"""`consumer-groups --skip`, and the start of running groups in new partitions."""
+
+import json
+import subprocess
+import tempfile
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing, suppress
+from pathlib import Path
+
+from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient, NewPartitions, NewTopic
+
+from tests.compatibility.clients.builds import built
+from tests.compatibility.clients.go_client import FOLDER as GO_FOLDER
+from tests.harness.broker import Broker, java, yeoul_binary
+from tests.harness.checks import check, same, wait_until
+
+SECONDS_MAX = 60
+PROPERTIES = {
+    "group.consumer.heartbeat.interval.ms": "500", "group.consumer.min.heartbeat.interval.ms": "500", "transaction.state.log.num.partitions": "1"}
+CLASSIC = {"heartbeat.interval.ms": 200}
+PROTOCOLS = {
+    "eager": CLASSIC,
+    "cooperative": {**CLASSIC, "partition.assignment.strategy": "cooperative-sticky"},
+    "consumer": {"group.protocol": "consumer"},
+}
+BAD = b"bad"
+
+
+class Member:
+    """Commits each record. It retries a bad record for ever, or hangs in it until `close`."""
+
+    def __init__(self, settings, topics, hangs):
+        self.values, self.has_failed, self.stopping = [], False, threading.Event()
+        self.consumer, self.hangs = Consumer(settings), hangs
+        self.consumer.subscribe(topics)
+        self.thread = threading.Thread(target=self.consume, daemon=True)
+        self.thread.start()
+
+    def consume(self):
+        with closing(self.consumer):
+            while not self.stopping.is_set():
+                record = self.consumer.poll(0.05)
+                # A rebalance can have taken the partition.
+                with suppress(KafkaException):
+                    if record is not None and not record.error():
+                        self.process(record)
+
+    def process(self, record):
+        if record.value() != BAD:
+            self.values.append(record.value())
+            self.consumer.commit(record, asynchronous=False)
+            return
+        self.has_failed = True
+        self.stopping.wait(None if self.hangs else 0.1)
+        self.consumer.seek(TopicPartition(record.topic(), record.partition(), record.offset()))
+
+    def close(self):
+        self.stopping.set()
+        self.thread.join(SECONDS_MAX)
+
+
+class Case(ExitStack):
+    """A group, and a topic with the same name. The members end with it."""
+
+    def __init__(self, broker, name, partitions=1):
+        super().__init__()
+        self.broker, self.name, self.saved = broker, name, f"{name}.skipped"
+        self.servers = {"bootstrap.servers": broker.bootstrap, "log_level": 2}
+        self.settings = {**self.servers, "group.id": name, "enable.auto.commit": False, "fetch.wait.max.ms": 100}
+        self.admin, self.producer = AdminClient(self.servers), Producer(self.servers)
+        self.outsider = self.enter_context(closing(Consumer({**self.settings, "enable.partition.eof": True})))
+        self.create(name, partitions)
+
+    def create(self, topic, partitions=1, config=None):
+        self.admin.create_topics([NewTopic(topic, partitions, config=config or {})])[topic].result(SECONDS_MAX)
+
+    def write(self, *values, partition=0, **fields):
+        for value in values:
+            self.producer.produce(self.name, value, partition=partition, **fields)
+        same(self.producer.flush(SECONDS_MAX), 0)
+
+    def member(self, settings, topics=None, hangs=False):
+        member = Member({**self.settings, "auto.offset.reset": "earliest", **settings}, topics or [self.name], hangs)
+        return self.enter_context(closing(member))
+
+    def commit(self, offset):
+        self.outsider.commit(offsets=[TopicPartition(self.name, 0, offset)], asynchronous=False)
+
+    def committed(self):
+        return self.outsider.committed([TopicPartition(self.name, 0)], SECONDS_MAX)[0].offset
+
+    def command(self, words):
+        return [yeoul_binary(), "consumer-groups", "--bootstrap-server", self.broker.bootstrap, "--group", self.name, *words.split()]
+
+    def run(self, words):
+        return subprocess.run(self.command(words), capture_output=True, text=True, timeout=SECONDS_MAX)
+
+    def json(self, words):
+        done = self.run(f"{words} --output json")
+        check(done.returncode == 0, f"{words} failed: {done.stderr}")
+        return json.loads(done.stdout)
+
+    def skip(self, words):
+        """Returns the new offset and the number of records of each partition."""
+        return [(row["newOffset"], row["records"]) for row in self.json(f"--skip --save-to {self.saved} {words}")]
+
+    def refused(self, words, reason):
+        done = self.run(f"--skip --execute {words}")
+        check(done.returncode == 1 and reason in done.stderr and "Nothing was skipped" in done.stderr, f"{words}: {done}")
+        return done.stderr
+
+    def paste(self, text):
+        """Runs the command in a message."""
+        line = next(line for line in text.splitlines() if line.startswith("  yeoul "))
+        subprocess.run(["bash", "-c", f'yeoul() {{ "$0" "$@"; }}; {line}', yeoul_binary()], capture_output=True, timeout=SECONDS_MAX, check=True)
+
+    def saved_records(self):
+        partitions = self.admin.list_topics(self.saved, SECONDS_MAX).topics[self.saved].partitions
+        self.outsider.assign([TopicPartition(self.saved, number, OFFSET_BEGINNING) for number in partitions])
+        records, open_count = [], len(partitions)
+        while open_count:
+            record = self.outsider.poll(SECONDS_MAX)
+            if record.error():
+                open_count -= 1
+            else:
+                records.append(record)
+        return records
+
+    def is_stable(self, member_count):
+        done = self.run("--describe --state --output json")
+        return done.returncode == 0 and [(row["state"], row["members"]) for row in json.loads(done.stdout)] == [("Stable", member_count)]
+
+
+def until(condition, sentence):
+    wait_until(condition, SECONDS_MAX, sentence, pause=0.1)
+
+
+def failing_record(broker, protocol, is_static=False):
+    with Case(broker, f"failing-{protocol}-{is_static}", 2) as case:
+        case.write(b"first")
+        case.write(BAD, key=b"k", headers=[("h", b"v")], timestamp=1_000)
+        case.write(b"last")
+        members = [case.member({**PROTOCOLS[protocol], **({"group.instance.id": name} if is_static else {})}) for name in "ab"]
+        until(lambda: case.is_stable(2) and case.committed() == 1, "the group stops at the bad record")
+        preview = case.run(f"--skip --topic {case.name}:0 --records 1 --save-to {case.saved}").stdout
+        check(case.committed() == 1 and case.saved not in case.admin.list_topics(timeout=SECONDS_MAX).topics, "the preview changes nothing")
+        case.paste(preview)
+        until(lambda: any(b"last" in member.values for member in members), "the group continues behind the bad record")
+        case.paste(preview)
+        same([(it.key(), it.value(), it.headers(), it.timestamp()[1]) for it in case.saved_records()], [(b"k", BAD, [("h", b"v")], 1_000)])
+
+
+def backlog(broker):
+    with Case(broker, "backlog", 2) as case:
+        for partition in range(2):
+            case.write(BAD, partition=partition)
+        for number in range(3_000):
+            case.producer.produce(case.name, str(number), key=str(number % 50))
+        case.write()
+        member = case.member(PROTOCOLS["cooperative"])
+        until(lambda: member.has_failed, "the member stops before its first commit")
+        same(sum(count for _, count in case.skip("--to-latest --partitions 5 --execute")), 3_002)
+        case.write(b"new", partition=1)
+        until(lambda: member.values, "the member reads new records")
+        same(member.values, [b"new"])
+        records = [record for record in case.saved_records() if record.key()]
+        same(len({record.partition() for record in records}), 5)
+        for key in range(50):
+            same([int(record.value()) for record in records if int(record.key()) == key], list(range(key, 3_000, 50)))
+
+
+def transactions(broker):
+    with Case(broker, "transactions") as case:
+        producer = Producer({**case.servers, "transactional.id": case.name})
+        producer.init_transactions(SECONDS_MAX)
+        for value, end in [(b"aborted", producer.abort_transaction), (b"committed", producer.commit_transaction), (b"open", None)]:
+            producer.begin_transaction()
+            producer.produce(case.name, value)
+            producer.flush(SECONDS_MAX)
+            if end:
+                end(SECONDS_MAX)
+        case.commit(0)
+        case.refused(f"--to-offset 5 --save-to {case.saved}", "open transaction")
+        same(case.skip("--records 1 --execute"), [(3, 1)])
+        same(case.skip("--to-latest --execute"), [(4, 0)])
+        same([record.value() for record in case.saved_records()], [b"committed"])
+
+
+def failed_copies(broker):
+    with Case(broker, "copies") as case:
+        case.write(bytes(range(256)), timestamp=1_000)
+        case.commit(0)
+        case.create("copies.compacted", config={"cleanup.policy": "compact"})
+        case.create(case.saved, config={"max.message.bytes": "200"})
+        case.refused("--to-latest --save-to copies", "the group reads this topic")
+        case.refused("--to-latest --save-to copies.compacted", "compaction")
+        case.paste(case.refused(f"--to-latest --save-to {case.saved}", "retention.ms"))
+        case.paste(case.refused(f"--to-latest --save-to {case.saved}", "max.message.bytes"))
+        same(case.committed(), 0)
+        same(case.skip("--to-latest --execute"), [(1, 1)])
+
+
+def new_partitions(broker, protocol):
+    with Case(broker, f"growing-{protocol}") as case:
+        case.write(b"old")
+        settings = {**PROTOCOLS[protocol], "auto.offset.reset": "latest", "topic.metadata.refresh.interval.ms": 1_000}
+        member = case.member(settings, [f"^{case.name}.*"])
+        until(member.consumer.assignment, "the member has the old partition")
+        case.admin.create_partitions([NewPartitions(case.name, 2)])[case.name].result(SECONDS_MAX)
+        case.producer = Producer(case.servers)
+        case.write(*[b"new"] * 20, partition=1)
+        until(lambda: len(member.values) >= 20, "the member reads all records of the new partition")
+        same(member.values, [b"new"] * 20)
+        if protocol == "consumer":
+            case.refused(f"--to-latest --save-to {case.saved}", "the group reads this topic")
+
+
+def hanging_member(broker, protocol):
+    with Case(broker, f"hanging-{protocol}") as case:
+        case.write(BAD, b"last")
+        hanging = case.member({**PROTOCOLS[protocol], "client.id": "hangs"}, hangs=True)
+        until(lambda: hanging.has_failed, "the member hangs")
+        words = f"--records 1 --save-to {case.saved}"
+        with subprocess.Popen(case.command(f"--skip --execute {words}"), stderr=subprocess.PIPE, text=True) as skip:
+            message = next((line for line in skip.stderr if "waits" in line), "")
+            skip.kill()
+        check("client hangs" in message and "restart it" in message, message)
+        case.refused(words, "An earlier skip")
+        hanging.close()
+        restarted = case.member(PROTOCOLS[protocol])
+        until(lambda: restarted.values, "the restarted member continues")
+        check(not restarted.has_failed, "the restarted member got the bad record")
+
+
+def restart_in_a_hold(broker, protocol):
+    """An open transaction keeps the partition held while the broker is killed."""
+    with Case(broker, f"restart-{protocol}") as case:
+        case.write(BAD)
+        member = case.member({**PROTOCOLS[protocol], "reconnect.backoff.max.ms": 200})
+        until(lambda: member.has_failed, "the member stops at the bad record")
+        producer = Producer({**case.servers, "transactional.id": case.name})
+        producer.init_transactions(SECONDS_MAX)
+        producer.begin_transaction()
+        producer.send_offsets_to_transaction([TopicPartition(case.name, 0, 0)], case.outsider.consumer_group_metadata(), SECONDS_MAX)
+        with subprocess.Popen(case.command(f"--skip --to-latest --save-to {case.saved} --execute"), stderr=subprocess.DEVNULL) as skip:
+            until(lambda: case.is_stable(1) and not member.consumer.assignment(), "the coordinator holds the partition")
+            skip.kill()
+        broker.kill()
+        broker.restart()
+        until(member.consumer.assignment, "the member gets the partition again")
+
+
+def other_client(broker, client, protocol):
+    with Case(broker, f"{client}-{protocol}", 2) as case:
+        for partition in range(2):
+            case.write(*[b"old"] * 5_000, partition=partition)
+        program = java([str(Path(__file__).with_name("SlowMember.java"))]) if client == "java" else [franz_member()]
+        output = broker.home / case.name
+        for _ in range(2):
+            member = subprocess.Popen([*program, broker.bootstrap, case.name, protocol], stdout=case.enter_context(output.open("a")))
+            case.callback(member.wait)
+            case.callback(member.kill)
+        until(lambda: case.is_stable(2) and "old" in output.read_text(), "both members read")
+        same(case.json("--describe --state")[0]["groupEpoch"] is not None, protocol == "consumer")
+        begin = time.monotonic()
+        same([offset for offset, _ in case.skip("--to-latest --execute")], [5_000, 5_000])
+        for partition in range(2):
+            case.write(b"new", partition=partition)
+        until(lambda: output.read_text().count("new") >= 2 and case.is_stable(2), "the members read the new records")
+        return f"{time.monotonic() - begin:.1f} s from the command to the new records"
+
+
+def franz_member():
+    def build(path):
+        subprocess.run(["go", "build", "-o", path, "./slowmember"], cwd=GO_FOLDER, check=True, timeout=600)
+    return built("slowmember", [*GO_FOLDER.glob("go.*"), GO_FOLDER / "slowmember/main.go"], build)
+
+
+def run(suite):
+    cases = [
+        *((f"a running group skips a failing record: {protocol}", failing_record, protocol) for protocol in PROTOCOLS),
+        ("static members skip a failing record", failing_record, "eager", True),
+        ("the copy of a backlog keeps the order of each key", backlog),
+        ("a skip saves only committed records, and stops at an open transaction", transactions),
+        ("a failed copy skips nothing, and its message has the remedy", failed_copies),
+        *((f"a running group reads new partitions from offset 0: {protocol}", new_partitions, protocol) for protocol in ["eager", "consumer"]),
+    ]
+    if suite.nightly("skips with a hanging member"):
+        cases += [(f"a skip names a hanging member, and outlives its command: {protocol}", hanging_member, protocol) for protocol in PROTOCOLS]
+    with tempfile.TemporaryDirectory() as home, Broker(home, properties=PROPERTIES) as broker:
+        with ThreadPoolExecutor(len(cases)) as pool:
+            for title, future in [(title, pool.submit(action, broker, *arguments)) for title, action, *arguments in cases]:
+                suite.step(title, future.result)
+        for protocol in PROTOCOLS if suite.nightly("holds with a restart of the broker, with Java and with franz-go") else []:
+            suite.step(f"a restart of the broker ends a hold: {protocol}", restart_in_a_hold, broker, protocol)
+            for client in ["java", "franz"]:
+                suite.step(f"running members skip their backlog: {client}, {protocol}", other_client, broker, client, protocol)
+        suite.last_words_of(broker)
