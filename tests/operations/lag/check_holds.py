@@ -33,7 +33,7 @@ class Member:
     """Commits each record. It retries a bad record for ever, or hangs in it until `close`."""
 
     def __init__(self, settings, topics, hangs):
-        self.values, self.has_failed, self.stopping = [], False, threading.Event()
+        self.values, self.partitions, self.has_failed, self.stopping = [], [], False, threading.Event()
         self.consumer, self.hangs = Consumer(settings), hangs
         self.consumer.subscribe(topics)
         self.thread = threading.Thread(target=self.consume, daemon=True)
@@ -43,6 +43,7 @@ class Member:
         with closing(self.consumer):
             while not self.stopping.is_set():
                 record = self.consumer.poll(0.05)
+                self.partitions = self.consumer.assignment()
                 # A rebalance can have taken the partition.
                 with suppress(KafkaException):
                     if record is not None and not record.error():
@@ -208,7 +209,7 @@ def new_partitions(broker, protocol):
         case.write(b"old")
         settings = {**PROTOCOLS[protocol], "auto.offset.reset": "latest", "topic.metadata.refresh.interval.ms": 1_000}
         member = case.member(settings, [f"^{case.name}.*"])
-        until(member.consumer.assignment, "the member has the old partition")
+        until(lambda: member.partitions, "the member has the old partition")
         case.admin.create_partitions([NewPartitions(case.name, 2)])[case.name].result(SECONDS_MAX)
         case.producer = Producer(case.servers)
         case.write(*[b"new"] * 20, partition=1)
@@ -246,11 +247,11 @@ def restart_in_a_hold(broker, protocol):
         producer.begin_transaction()
         producer.send_offsets_to_transaction([TopicPartition(case.name, 0, 0)], case.outsider.consumer_group_metadata(), SECONDS_MAX)
         with subprocess.Popen(case.command(f"--skip --to-latest --save-to {case.saved} --execute"), stderr=subprocess.DEVNULL) as skip:
-            until(lambda: case.is_stable(1) and not member.consumer.assignment(), "the coordinator holds the partition")
+            until(lambda: case.is_stable(1) and not member.partitions, "the coordinator holds the partition")
             skip.kill()
         broker.kill()
         broker.restart()
-        until(member.consumer.assignment, "the member gets the partition again")
+        until(lambda: member.partitions, "the member gets the partition again")
 
 
 def other_client(broker, client, protocol):

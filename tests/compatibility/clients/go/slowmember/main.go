@@ -20,7 +20,7 @@ func main() {
 	case "eager":
 		options = append(options, kgo.Balancers(kgo.StickyBalancer()))
 	case "consumer":
-		options = append(options, kgo.WithContext(context.WithValue(context.Background(), "opt_in_kafka_next_gen_balancer_beta", true)))
+		options = append(options, kgo.ServerSideBalancer())
 	}
 	client, err := kgo.NewClient(options...)
 	if err != nil {
