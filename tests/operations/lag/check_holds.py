@@ -184,6 +184,7 @@ def transactions(broker):
             if end:
                 end(SECONDS_MAX)
         case.commit(0)
+        case.json("--reserve --adopt --owner payments --client-id payments-*")
         case.refused(f"--to-offset 5 --save-to {case.saved}", "open transaction")
         same(case.skip("--records 1 --execute"), [(3, 1)])
         same(case.skip("--to-latest --execute"), [(4, 0)])
@@ -225,11 +226,13 @@ def hanging_member(broker, protocol):
         hanging = case.member({**PROTOCOLS[protocol], "client.id": "hangs"}, hangs=True)
         until(lambda: hanging.has_failed, "the member hangs")
         words = f"--records 1 --save-to {case.saved}"
-        with subprocess.Popen(case.command(f"--skip --execute {words}"), stderr=subprocess.PIPE, text=True) as skip:
+        with subprocess.Popen(case.command(f"--skip --execute {words}"), stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as skip:
             message = next((line for line in skip.stderr if "waits" in line), "")
             skip.kill()
         check("client hangs" in message and "restart it" in message, message)
-        case.refused(words, "An earlier skip")
+        # A cooperative librdkafka rebalances once in the background, so this skip is complete.
+        if protocol != "cooperative":
+            case.refused(words, "An earlier skip")
         hanging.close()
         restarted = case.member(PROTOCOLS[protocol])
         until(lambda: restarted.values, "the restarted member continues")
@@ -285,7 +288,7 @@ def run(suite):
         *((f"a running group skips a failing record: {protocol}", failing_record, protocol) for protocol in PROTOCOLS),
         ("static members skip a failing record", failing_record, "eager", True),
         ("the copy of a backlog keeps the order of each key", backlog),
-        ("a skip saves only committed records, and stops at an open transaction", transactions),
+        ("a skip of a reserved group saves only committed records, and stops at an open transaction", transactions),
         ("a failed copy skips nothing, and its message has the remedy", failed_copies),
         *((f"a running group reads new partitions from offset 0: {protocol}", new_partitions, protocol) for protocol in ["eager", "consumer"]),
     ]

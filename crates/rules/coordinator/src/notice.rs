@@ -19,6 +19,8 @@ pub enum Notice {
     TooLarge(Arc<str>),
     /// The new assignment of a group omits this many held partitions. 0 means that a hold has ended.
     Withheld(Arc<str>, usize),
+    /// A skip has moved a group in this topic and partition to this offset.
+    Skipped(Arc<str>, Arc<str>, i32, i64),
     /// A group lacks offset 0 for the new partitions of this topic, because the memory for groups is full.
     NoStartOffsets(Arc<str>, Arc<str>),
     /// The broker must initialize partitions of a share group, and report the outcome with [`ShareRequest`](crate::ShareRequest).

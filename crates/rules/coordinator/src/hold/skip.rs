@@ -2,13 +2,14 @@
 //!
 //! The sender has saved the records before it asks. A skip therefore completes without its sender, and needs no lease.
 
-use protocol::ErrorCode;
+use metadata::Topic;
 use protocol::messages::OffsetCommitRequest;
+use protocol::{ErrorCode, Uuid};
 
 use super::{Hold, Holding, PartitionSet, review};
 use crate::context::Context;
 use crate::offsets::{commit_error, each_partition, own_commit};
-use crate::{LiveGroups, Record, Reply};
+use crate::{LiveGroups, Notice, Record, Reply};
 
 /// An OffsetCommit with this member id is a [`Request::Skip`](crate::Request::Skip). Apache Kafka rejects it, if its generation is not
 /// negative.
@@ -21,6 +22,8 @@ const SKIP_BYTES: usize = 2_048;
 /// The move of a group in one partition.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Skip {
+    /// A new topic with the same name has other records.
+    topic_id: Uuid,
     /// The next offset to read.
     offset: i64,
     /// The uptime until which the skip protects its offset. `None` while the skip waits for the partition.
@@ -50,9 +53,10 @@ impl Hold {
         });
     }
 
-    fn add_skip(&mut self, topic: &str, partition: i32, offset: i64) {
-        let offset = self.skips.get(topic, partition).map_or(offset, |skip| skip.offset.max(offset));
-        self.skips.set(topic, partition, Some(Skip { offset, guards_until_ms: None }));
+    fn add_skip(&mut self, topic: &Topic, partition: i32, offset: i64) {
+        let earlier = self.skips.get(&topic.name, partition).filter(|skip| skip.topic_id == topic.id);
+        let offset = earlier.map_or(offset, |skip| skip.offset.max(offset));
+        self.skips.set(&topic.name, partition, Some(Skip { topic_id: topic.id, offset, guards_until_ms: None }));
     }
 }
 
@@ -83,7 +87,10 @@ impl LiveGroups {
         if !context.has_room(added.map(|(topic, ..)| SKIP_BYTES + 2 * topic.len()).sum()) {
             return Err(ErrorCode::InvalidCommitOffsetSize);
         }
-        forward.for_each(|(topic, number, offset)| hold.add_skip(topic, number, offset));
+        for (name, number, offset) in forward {
+            let topic = context.catalog.image.topics.by_name(name).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+            hold.add_skip(topic, number, offset);
+        }
         Ok(())
     }
 }
@@ -100,27 +107,28 @@ pub(super) fn advance(group: &mut dyn Holding, context: &mut Context) -> bool {
     let assigned = if has_waiting { group.assigned(context.catalog) } else { Some(PartitionSet::default()) };
     let Some(assigned) = assigned else { return false };
     let mut must_revoke = false;
-    for (topic, partition, skip) in skips.iter() {
-        let is_assigned = assigned.get(topic, partition).is_some();
+    for (name, partition, skip) in skips.iter() {
+        let Some(topic) = context.catalog.image.topics.by_id(skip.topic_id) else { continue };
+        let is_assigned = assigned.get(name, partition).is_some();
         let next = match skip.guards_until_ms {
             Some(until_ms) => (context.now.uptime_ms < until_ms).then_some(*skip),
             None => try_complete(group, (topic, partition), *skip, is_assigned, context),
         };
         must_revoke |= is_assigned && next.is_some_and(|skip| skip.guards_until_ms.is_none());
-        group.hold_mut().skips.set(topic, partition, next);
+        group.hold_mut().skips.set(name, partition, next);
     }
     must_revoke
 }
 
-/// Returns the next state of a waiting skip. It ends if its topic is gone, or if the group has passed its offset.
+/// Returns the next state of a waiting skip. It ends if the group has passed its offset.
 fn try_complete(
     group: &dyn Holding,
-    (name, partition): (&str, i32),
+    (topic, partition): (&Topic, i32),
     skip: Skip,
     is_assigned: bool,
     context: &mut Context,
 ) -> Option<Skip> {
-    let (group_id, topic) = (&**group.id(), context.catalog.image.topics.by_name(name)?);
+    let (group_id, name) = (&**group.id(), &*topic.name);
     if !is_forward(group_id, name, partition, skip.offset, context) {
         return None;
     }
@@ -130,5 +138,6 @@ fn try_complete(
         return Some(skip);
     }
     context.append(own_commit(group_id, topic, partition, skip.offset, context.now.wall_ms));
+    context.decision.send(Notice::Skipped(group.id().clone(), topic.name.clone(), partition, skip.offset));
     (!group.is_empty()).then_some(Skip { guards_until_ms: Some(context.now.uptime_ms + GUARD_MS), ..skip })
 }

@@ -22,7 +22,7 @@ use super::flags::{self, General, reject, usage};
 use super::reset::TopicChoice;
 use super::{ConsumerGroupsArgs, new_offsets};
 use crate::terminal::failure::{Failure, say};
-use crate::terminal::progress::Work;
+use crate::terminal::progress::{Work, waiting};
 use crate::terminal::table::Table;
 
 const HEADING: &str = "Options of --skip, besides --to-offset, --to-latest and --execute";
@@ -135,12 +135,17 @@ pub async fn run(skip: &Skip, general: &General, out: &mut impl Write) -> Result
     }
     save_topic.fill(&mut cluster, &mut ranges).await.map_err(unchanged)?;
     check_no_rewind(&mut cluster, skip, &ranges).await.map_err(unchanged)?;
-    let saved = format!("Saved {} records in {}", ranges.iter().map(|range| range.records).sum::<u64>(), skip.save_to);
+    let count = ranges.iter().map(|range| range.records).sum::<u64>();
+    let saved = format!("Saved {count} record{} in {}", if count == 1 { "" } else { "s" }, skip.save_to);
     move_group(&mut cluster, skip, &ranges).await.map_err(|error| {
         Failure::Failed(format!(
             "{saved}, but the group may not have moved: {error}\nA second run saves the records again."
         ))
     })?;
+    if !waiting("waiting for the rebalance", has_settled(&mut cluster, &skip.group)).await {
+        let moved = ranges.iter().map(|range| range.partition.clone()).collect();
+        say(format_args!("The group has its new offsets, but still rebalances. {}", range::obstacle(&group, &moved)));
+    }
     write!(out, "{}", table(skip, &ranges).show(form.output))?;
     Ok(form.remark(format_args!("\n{saved}. Group {} continues behind them.", skip.group))?)
 }
@@ -231,6 +236,19 @@ async fn move_group(cluster: &mut Cluster, skip: &Skip, ranges: &[Range]) -> Res
         work.update();
         sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Whether the members get their partitions back in time. A cooperative librdkafka accepts the first rebalance of a skip also while its
+/// application hangs, but not the second.
+async fn has_settled(cluster: &mut Cluster, group_id: &str) -> bool {
+    let deadline = Instant::now() + PATIENCE;
+    while Instant::now() < deadline {
+        if cluster.describe_group(group_id).await.is_ok_and(|group| matches!(&*group.state, "Stable" | "Empty")) {
+            return true;
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+    false
 }
 
 #[cfg(test)]

@@ -37,6 +37,9 @@ fn report(broker: &Arc<Broker>, notice: Notice) {
                 "the coordinator holds partitions, so that no member reads them"
             );
         }
+        Notice::Skipped(group, topic, partition, offset) => {
+            tracing::info!(group = &*group, topic = &*topic, partition, offset, "a group skips records");
+        }
         Notice::NoStartOffsets(group, topic) => tracing::warn!(
             group = &*group,
             topic = &*topic,

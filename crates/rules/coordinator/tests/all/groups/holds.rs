@@ -134,6 +134,17 @@ fn a_late_commit_does_not_undo_a_skip_but_a_reset_does() {
 }
 
 #[test]
+fn a_skip_does_not_apply_to_a_new_topic_with_the_same_name() {
+    let (mut group, mut leader) = classic();
+    assert_eq!(skip(&mut group, 1, 50), WAITS);
+    group.delete_topic("t");
+    group.grow("t", 2);
+    leader.rebalance(&mut group, &[0, 1]);
+    assert!(leader.must_join(&mut group));
+    assert_eq!((leader.rebalance(&mut group, &[0, 1]), offsets(&group)), (vec![0, 1], vec![(0, 10)]));
+}
+
+#[test]
 fn a_static_member_that_restarts_in_a_failing_record_does_not_get_its_partition() {
     let mut group = with_topic(1);
     let mut member = Leader { request: join_request("", Some("i")), generation: 0 };
