@@ -16,6 +16,7 @@ pub mod http;
 mod partitioner;
 mod producer;
 mod report;
+pub mod reset;
 mod security;
 mod warnings;
 

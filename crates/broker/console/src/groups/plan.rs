@@ -1,31 +1,8 @@
-//! The new offsets of a reset, and their effects. The rules are those of `kafka-consumer-groups --reset-offsets`.
+//! The effects of a reset, and its form. [`client::reset`] determines the new offsets.
 
+use client::reset::{PartitionOffsets, Scenario, Target};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-/// The rule for the new offset of a partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Target {
-    Oldest,
-    Newest,
-    Offset(i64),
-    /// The committed offset plus this number, which can be negative.
-    Shift(i64),
-    /// The first message with at least this timestamp.
-    Time(i64),
-}
-
-/// The offsets of a partition.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Position {
-    /// The log start offset.
-    pub(super) first: i64,
-    /// The high watermark.
-    pub(super) next: i64,
-    pub(super) committed: Option<i64>,
-    /// The first offset at or after [`Target::Time`].
-    pub(super) at_time: Option<i64>,
-}
 
 /// The new offset of a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -52,30 +29,23 @@ pub(super) struct OffsetEffect {
     pub(super) is_adjusted: bool,
 }
 
-impl Position {
-    /// Returns the effect of a target. `None` if the target is a shift and there is no committed offset.
-    pub(super) fn effect(self, topic: String, partition: i32, target: Target) -> Option<OffsetEffect> {
-        let requested = match target {
-            Target::Oldest => self.first,
-            Target::Newest => self.next,
-            Target::Offset(offset) => offset,
-            Target::Shift(count) => self.committed?.saturating_add(count),
-            Target::Time(_) => self.at_time.unwrap_or(self.next),
-        };
-        let new_offset = self.nearest(requested);
-        let start = self.committed.map_or(new_offset, |offset| self.nearest(offset));
-        Some(OffsetEffect {
-            change: OffsetChange { topic, partition, current_offset: self.committed, new_offset },
-            skipped: distance(start, new_offset),
-            repeated: distance(new_offset, start),
-            remaining: distance(new_offset, self.next),
-            is_adjusted: new_offset != requested,
-        })
-    }
-
-    fn nearest(self, offset: i64) -> i64 {
-        offset.min(self.next).max(self.first)
-    }
+/// Returns the effect of a scenario. `None` for a shift without a committed offset.
+pub(super) fn effect(
+    topic: String,
+    partition: i32,
+    known: PartitionOffsets,
+    scenario: Scenario,
+) -> Option<OffsetEffect> {
+    let target = known.target(scenario)?;
+    let new_offset = target.offset();
+    let start = known.committed.map_or(new_offset, |offset| known.nearest(offset));
+    Some(OffsetEffect {
+        change: OffsetChange { topic, partition, current_offset: known.committed, new_offset },
+        skipped: distance(start, new_offset),
+        repeated: distance(new_offset, start),
+        remaining: distance(new_offset, known.latest),
+        is_adjusted: matches!(target, Target::Nearest(..)),
+    })
 }
 
 fn distance(from: i64, to: i64) -> u64 {
@@ -127,47 +97,54 @@ pub(super) fn parse_partitions(text: &str) -> Option<Vec<i32>> {
 mod tests {
     use super::*;
 
-    const POSITION: Position = Position { first: 10, next: 20, committed: Some(15), at_time: Some(12) };
+    const POSITION: PartitionOffsets =
+        PartitionOffsets { earliest: 10, latest: 20, committed: Some(15), at_time: Some(12) };
 
     /// Returns the new offset, and the skipped and repeated messages.
-    fn outcome(position: Position, target: Target) -> Option<(i64, u64, u64)> {
-        position.effect("t".to_owned(), 0, target).map(|it| (it.change.new_offset, it.skipped, it.repeated))
+    fn outcome(position: PartitionOffsets, scenario: Scenario) -> Option<(i64, u64, u64)> {
+        effect("t".to_owned(), 0, position, scenario).map(|it| (it.change.new_offset, it.skipped, it.repeated))
     }
 
     #[test]
     fn each_target_determines_the_offset_and_the_effect() {
-        assert_eq!(outcome(POSITION, Target::Oldest), Some((10, 0, 5)));
-        assert_eq!(outcome(POSITION, Target::Newest), Some((20, 5, 0)));
-        assert_eq!(outcome(POSITION, Target::Offset(15)), Some((15, 0, 0)));
-        assert_eq!(outcome(POSITION, Target::Shift(1)), Some((16, 1, 0)));
-        assert_eq!(outcome(POSITION, Target::Time(7)), Some((12, 0, 3)));
-        assert_eq!(outcome(Position { at_time: None, ..POSITION }, Target::Time(7)), Some((20, 5, 0)));
+        assert_eq!(outcome(POSITION, Scenario::ToEarliest), Some((10, 0, 5)));
+        assert_eq!(outcome(POSITION, Scenario::ToLatest), Some((20, 5, 0)));
+        assert_eq!(outcome(POSITION, Scenario::ToOffset(15)), Some((15, 0, 0)));
+        assert_eq!(outcome(POSITION, Scenario::ShiftBy(1)), Some((16, 1, 0)));
+        assert_eq!(outcome(POSITION, Scenario::ToTime(7)), Some((12, 0, 3)));
+        assert_eq!(outcome(PartitionOffsets { at_time: None, ..POSITION }, Scenario::ToTime(7)), Some((20, 5, 0)));
     }
 
     #[test]
     fn an_offset_outside_the_log_becomes_the_nearest_valid_offset() {
-        assert_eq!(outcome(POSITION, Target::Shift(i64::MAX)), Some((20, 5, 0)));
-        assert_eq!(outcome(POSITION, Target::Offset(i64::MIN)), Some((10, 0, 5)));
-        assert!(POSITION.effect("t".to_owned(), 0, Target::Offset(21)).unwrap().is_adjusted);
+        assert_eq!(outcome(POSITION, Scenario::ShiftBy(i64::MAX)), Some((20, 5, 0)));
+        assert_eq!(outcome(POSITION, Scenario::ToOffset(i64::MIN)), Some((10, 0, 5)));
+        assert!(effect("t".to_owned(), 0, POSITION, Scenario::ToOffset(21)).unwrap().is_adjusted);
     }
 
     #[test]
     fn messages_that_do_not_exist_are_neither_skipped_nor_repeated() {
-        assert_eq!(outcome(Position { committed: Some(3), ..POSITION }, Target::Offset(12)), Some((12, 2, 0)));
-        assert_eq!(outcome(Position { committed: Some(99), ..POSITION }, Target::Offset(12)), Some((12, 0, 8)));
+        assert_eq!(
+            outcome(PartitionOffsets { committed: Some(3), ..POSITION }, Scenario::ToOffset(12)),
+            Some((12, 2, 0))
+        );
+        assert_eq!(
+            outcome(PartitionOffsets { committed: Some(99), ..POSITION }, Scenario::ToOffset(12)),
+            Some((12, 0, 8))
+        );
     }
 
     #[test]
     fn a_partition_without_a_committed_offset_cannot_be_shifted() {
-        let position = Position { committed: None, ..POSITION };
-        assert_eq!(outcome(position, Target::Shift(1)), None);
-        assert_eq!(outcome(position, Target::Oldest), Some((10, 0, 0)));
+        let position = PartitionOffsets { committed: None, ..POSITION };
+        assert_eq!(outcome(position, Scenario::ShiftBy(1)), None);
+        assert_eq!(outcome(position, Scenario::ToEarliest), Some((10, 0, 0)));
     }
 
     #[test]
     fn encoded_changes_can_be_decoded() {
         let effect = |topic: &str, partition, committed| {
-            Position { committed, ..POSITION }.effect(topic.to_owned(), partition, Target::Newest).unwrap()
+            effect(topic.to_owned(), partition, PartitionOffsets { committed, ..POSITION }, Scenario::ToLatest).unwrap()
         };
         let effects = [effect("a.b", 0, Some(0)), effect("a.b", 1, None), effect("7", 3, Some(i64::MAX))];
         assert_eq!(decode(&encode(&effects)), Some(effects.map(|effect| effect.change).to_vec()));

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use client::TopicPartition;
+use client::reset::{PartitionOffsets, Scenario};
 use diagnostics::GroupType;
 use protocol::ErrorCode;
 
-use super::plan::{self, OffsetChange, OffsetEffect, Position, Target};
+use super::plan::{self, OffsetChange, OffsetEffect};
 use super::requests::{self, EARLIEST, LATEST, Offsets};
 use super::reset_page;
 use crate::prelude::*;
@@ -207,13 +208,14 @@ async fn make_plan(cx: &Context, to: To, query: &ResetQuery, committed: &Offsets
     // The end comes last, so that it is not before a message that arrives between the requests.
     let first = requests::offsets_at(cx, &selected, EARLIEST).await?;
     let at_time =
-        if let Target::Time(ms) = target { requests::offsets_at(cx, &selected, ms).await? } else { Offsets::new() };
+        if let Scenario::ToTime(ms) = target { requests::offsets_at(cx, &selected, ms).await? } else { Offsets::new() };
     let next = requests::offsets_at(cx, &selected, LATEST).await?;
     let effect = |key: &TopicPartition| {
         let [first, next, committed, at_time] = [&first, &next, committed, &at_time].map(|all| all.get(key).copied());
         let missing = || requests::unknown_offset(cx, &key.0, key.1, ErrorCode::OffsetNotAvailable);
-        let (first, next) = first.zip(next).ok_or_else(missing)?;
-        Position { first, next, committed, at_time }.effect(key.0.clone(), key.1, target).ok_or_else(|| {
+        let (earliest, latest) = first.zip(next).ok_or_else(missing)?;
+        let known = PartitionOffsets { earliest, latest, committed, at_time };
+        plan::effect(key.0.clone(), key.1, known, target).ok_or_else(|| {
             let message = t!(
                 cx,
                 "Partition {partition} has no committed offset to move from. Select other partitions.",
@@ -228,20 +230,20 @@ async fn make_plan(cx: &Context, to: To, query: &ResetQuery, committed: &Offsets
     Ok(ResetPlan { skipped, repeated, command: command(cx, query, &selected, target).to_string(), partitions })
 }
 
-fn parse_target(cx: &Context, to: To, query: &ResetQuery) -> Result<Target> {
+fn parse_target(cx: &Context, to: To, query: &ResetQuery) -> Result<Scenario> {
     let number = |text: &Option<String>| text.as_ref()?.trim().replace(',', "").parse::<i64>().ok();
     match to {
-        To::Oldest => Ok(Target::Oldest),
-        To::Newest => Ok(Target::Newest),
-        To::Offset => (number(&query.offset).filter(|offset| *offset >= 0).map(Target::Offset))
+        To::Oldest => Ok(Scenario::ToEarliest),
+        To::Newest => Ok(Scenario::ToLatest),
+        To::Offset => (number(&query.offset).filter(|offset| *offset >= 0).map(Scenario::ToOffset))
             .ok_or_else(|| Error::invalid(t!(cx, "Enter an offset of 0 or more.")).field("offset")),
-        To::Shift => number(&query.shift).map(Target::Shift).ok_or_else(|| {
+        To::Shift => number(&query.shift).map(Scenario::ShiftBy).ok_or_else(|| {
             Error::invalid(t!(cx, "Enter a number of messages. A negative number moves back.")).field("shift")
         }),
         To::Time => {
             // ListOffsets gives negative timestamps other meanings.
             let ms = query.time.as_deref().and_then(|text| cx.parse_time(text)).filter(|ms| *ms >= 0);
-            ms.map(Target::Time)
+            ms.map(Scenario::ToTime)
                 .ok_or_else(|| Error::invalid(t!(cx, "Enter a date and a time, from 1970 on.")).field("time"))
         }
     }
@@ -284,7 +286,7 @@ fn joined(numbers: &[i32]) -> String {
     numbers.iter().map(i32::to_string).collect::<Vec<_>>().join(",")
 }
 
-fn command(cx: &Context, query: &ResetQuery, selected: &[TopicPartition], target: Target) -> Command {
+fn command(cx: &Context, query: &ResetQuery, selected: &[TopicPartition], target: Scenario) -> Command {
     let command = Command::new(cx, "consumer-groups").option("--group", cx.name());
     let command = match (&query.topic, &query.partitions) {
         (None, _) => command.flag("--all-topics"),
@@ -296,11 +298,12 @@ fn command(cx: &Context, query: &ResetQuery, selected: &[TopicPartition], target
     };
     let command = command.flag("--reset-offsets");
     let command = match target {
-        Target::Oldest => command.flag("--to-earliest"),
-        Target::Newest => command.flag("--to-latest"),
-        Target::Offset(offset) => command.option("--to-offset", offset),
-        Target::Shift(count) => command.option("--shift-by", count),
-        Target::Time(ms) => command.option("--to-datetime", cx.iso(ms)),
+        Scenario::ToEarliest => command.flag("--to-earliest"),
+        Scenario::ToLatest => command.flag("--to-latest"),
+        Scenario::ToCurrent => command.flag("--to-current"),
+        Scenario::ToOffset(offset) => command.option("--to-offset", offset),
+        Scenario::ShiftBy(count) => command.option("--shift-by", count),
+        Scenario::ToTime(ms) => command.option("--to-datetime", cx.iso(ms)),
     };
     command.flag("--execute")
 }

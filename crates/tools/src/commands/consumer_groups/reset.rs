@@ -1,8 +1,9 @@
-//! Determines the new offsets for `--reset-offsets`. Pure.
+//! The selections, files and tables of `--reset-offsets`. [`client::reset`] determines the new offsets. Pure.
 
 use std::collections::BTreeMap;
 
 use client::TopicPartition;
+pub use client::reset::{PartitionOffsets, Scenario, Target};
 use serde_json::{Value, json};
 
 use crate::java::order::{DEFAULT_CAPACITY, name_hash, partition_hash, sort_as_java_map};
@@ -19,89 +20,22 @@ pub enum Goal {
     File(FilePlan),
 }
 
-/// A rule for the new offset in a partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Scenario {
-    /// This offset.
-    ToOffset(i64),
-    /// The earliest record.
-    ToEarliest,
-    /// The end of the log.
-    ToLatest,
-    /// The committed offset.
-    ToCurrent,
-    /// The committed offset plus this number of records, which can be negative.
-    ShiftBy(i64),
-    /// The first record with at least this timestamp, in milliseconds since 1970.
-    ToTime(i64),
-}
-
-/// The offsets of a partition that the rules need.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct PartitionOffsets {
-    /// The offset of the earliest record.
-    pub earliest: i64,
-    /// The log end offset.
-    pub latest: i64,
-    /// The committed offset of the group.
-    pub committed: Option<i64>,
-    /// The offset of the first record with the requested timestamp or a later one.
-    pub at_time: Option<i64>,
-}
-
-/// The new offset in a partition.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Target {
-    /// The requested offset.
-    At(i64),
-    /// The end of the log, because no record is as new as the requested time.
-    NoRecordSince(i64),
-    /// The requested offset, which is out of range, and the nearest valid offset.
-    Nearest(i64, i64),
-}
-
-impl Target {
-    /// Returns the new offset.
-    pub fn offset(&self) -> i64 {
-        match self {
-            Target::At(offset) | Target::NoRecordSince(offset) | Target::Nearest(_, offset) => *offset,
-        }
-    }
-}
-
 /// Returns the new offset of a partition.
 ///
 /// # Errors
 /// Kafka's message if a group without a committed offset is shifted.
 pub fn target(scenario: Scenario, partition: &TopicPartition, known: PartitionOffsets) -> Result<Target, Failure> {
-    Ok(match scenario {
-        Scenario::ToOffset(offset) => within(offset, known),
-        Scenario::ToEarliest => Target::At(known.earliest),
-        Scenario::ToLatest => Target::At(known.latest),
-        Scenario::ToCurrent => Target::At(known.committed.unwrap_or(known.latest)),
-        Scenario::ShiftBy(count) => match known.committed {
-            Some(offset) => within(offset.saturating_add(count), known),
-            None => {
-                let (topic, partition) = partition;
-                return Err(Failure::Usage(format!(
-                    "Cannot shift offset for partition {topic}-{partition} since there is no current committed offset"
-                )));
-            }
-        },
-        Scenario::ToTime(_) => known.at_time.map_or(Target::NoRecordSince(known.latest), Target::At),
+    known.target(scenario).ok_or_else(|| {
+        let (topic, partition) = partition;
+        Failure::Usage(format!(
+            "Cannot shift offset for partition {topic}-{partition} since there is no current committed offset"
+        ))
     })
 }
 
 /// Returns Kafka's message about a group that has members.
 pub fn active_group_message(group: &str, state: &str) -> String {
     format!("Assignments can only be reset if the group '{group}' is inactive, but the current state is {state}.")
-}
-
-fn within(offset: i64, known: PartitionOffsets) -> Target {
-    match offset.min(known.latest).max(known.earliest) {
-        nearest if nearest == offset => Target::At(offset),
-        nearest => Target::Nearest(offset, nearest),
-    }
 }
 
 /// A topic and some of its partitions, for example `orders:0,2`. `None` means all partitions.
@@ -287,46 +221,14 @@ pub fn sort_by_partition<T>(entries: &mut [T], partition_of: impl Fn(&T) -> &Top
 mod tests {
     use super::*;
 
-    const KNOWN: PartitionOffsets =
-        PartitionOffsets { earliest: 10, latest: 20, committed: Some(15), at_time: Some(12) };
-
     fn topic_partition(topic: &str, partition: i32) -> TopicPartition {
         (topic.to_owned(), partition)
     }
 
-    fn target_of(scenario: Scenario, known: PartitionOffsets) -> Target {
-        target(scenario, &topic_partition("t", 0), known).unwrap()
-    }
-
     #[test]
-    fn each_scenario_determines_the_offset() {
-        for (scenario, expected) in [
-            (Scenario::ToOffset(11), Target::At(11)),
-            (Scenario::ToEarliest, Target::At(10)),
-            (Scenario::ToLatest, Target::At(20)),
-            (Scenario::ToCurrent, Target::At(15)),
-            (Scenario::ShiftBy(-3), Target::At(12)),
-            (Scenario::ToTime(7), Target::At(12)),
-        ] {
-            assert_eq!(target_of(scenario, KNOWN), expected, "{scenario:?}");
-        }
-    }
-
-    #[test]
-    fn an_offset_out_of_range_becomes_the_nearest_valid_offset() {
-        assert_eq!(target_of(Scenario::ToOffset(99), KNOWN), Target::Nearest(99, 20));
-        assert_eq!(target_of(Scenario::ToOffset(-5), KNOWN), Target::Nearest(-5, 10));
-        assert_eq!(target_of(Scenario::ShiftBy(i64::MAX), KNOWN), Target::Nearest(i64::MAX, 20));
-        assert_eq!(target_of(Scenario::ShiftBy(-6), KNOWN).offset(), 10);
-    }
-
-    #[test]
-    fn a_group_without_a_committed_offset_moves_to_the_end_and_cannot_be_shifted() {
-        let uncommitted = PartitionOffsets { committed: None, at_time: None, ..KNOWN };
-        assert_eq!(target_of(Scenario::ToCurrent, uncommitted), Target::At(20));
-        assert_eq!(target_of(Scenario::ToTime(7), uncommitted), Target::NoRecordSince(20));
+    fn a_shift_without_a_committed_offset_fails_with_the_message_of_apache_kafka() {
         let words = "Cannot shift offset for partition t-0 since there is no current committed offset";
-        let result = target(Scenario::ShiftBy(1), &topic_partition("t", 0), uncommitted);
+        let result = target(Scenario::ShiftBy(1), &topic_partition("t", 0), PartitionOffsets::default());
         assert_eq!(result, Err(Failure::Usage(words.to_owned())));
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use client::TopicPartition;
 
-use crate::commands::consumer_groups::reset::{Goal, PartitionOffsets, Scenario};
+use crate::commands::consumer_groups::reset::{Goal, PartitionOffsets, Scenario, Target};
 use crate::java::order::{DEFAULT_CAPACITY, partition_hash, sort_as_java_map};
 
 /// Returns the lines that name the topics to reset, and the topics that do not exist.
@@ -82,30 +82,27 @@ fn position(
     starts_early: bool,
 ) -> (i64, Option<String>) {
     let current = known.committed.unwrap_or(if starts_early { known.earliest } else { known.latest });
-    match (scenario, known.at_time) {
-        (Scenario::ToEarliest, _) => (known.earliest, None),
-        (Scenario::ToLatest, _) => (known.latest, None),
-        (Scenario::ToCurrent, _) => (current, None),
-        (Scenario::ToOffset(offset), _) => within(offset, known),
-        (Scenario::ShiftBy(count), _) => within(current.saturating_add(count), known),
-        (Scenario::ToTime(_), Some(offset)) => (offset, None),
-        (Scenario::ToTime(_), None) => {
-            let warning = format!(
-                "Partition {partition} from topic {topic} is empty, without a committed record. Falling back to latest known offset."
-            );
-            (known.latest, Some(warning))
+    let target = PartitionOffsets { committed: Some(current), ..known }.target(scenario).unwrap_or(Target::At(current));
+    let warning = match (scenario, &target) {
+        (_, Target::NoRecordSince(_)) => Some(format!(
+            "Partition {partition} from topic {topic} is empty, without a committed record. Falling back to latest known offset."
+        )),
+        (Scenario::ToOffset(_) | Scenario::ShiftBy(_), Target::At(offset) | Target::Nearest(offset, _)) => {
+            limit_warning(*offset, known)
         }
-    }
+        _ => None,
+    };
+    (target.offset(), warning)
 }
 
 /// Kafka's tool also warns about an offset that equals a limit.
-fn within(offset: i64, known: PartitionOffsets) -> (i64, Option<String>) {
+fn limit_warning(offset: i64, known: PartitionOffsets) -> Option<String> {
     let (limit, relation) = match offset {
         _ if offset >= known.latest => (known.latest, "higher than latest"),
         _ if offset <= known.earliest => (known.earliest, "lower than earliest"),
-        _ => return (offset, None),
+        _ => return None,
     };
-    (limit, Some(format!("New offset ({offset}) is {relation} offset. Value will be set to {limit}")))
+    Some(format!("New offset ({offset}) is {relation} offset. Value will be set to {limit}"))
 }
 
 #[cfg(test)]
