@@ -159,21 +159,38 @@ impl Cluster {
         count: i32,
         assignment: Option<&[Vec<i32>]>,
     ) -> Result<(), ClientError> {
+        self.create_ordered_partitions(topic, count, assignment, -1, false).await.map(drop)
+    }
+
+    /// Like [`create_partitions`](Self::create_partitions), and asks Yeoul to keep the order of keys. Producers must learn the new count
+    /// within `key_order_delay_ms`. Returns whether the cluster keeps the order. Apache Kafka grows without that, so validate first.
+    ///
+    /// # Errors
+    /// Also INVALID_PARTITIONS if the order cannot be kept. The message has the reason.
+    pub async fn create_ordered_partitions(
+        &mut self,
+        topic: &str,
+        count: i32,
+        assignment: Option<&[Vec<i32>]>,
+        key_order_delay_ms: i64,
+        validate_only: bool,
+    ) -> Result<bool, ClientError> {
         let on = |nodes: &Vec<i32>| CreatePartitionsAssignment { broker_ids: nodes.clone() };
         let wanted = CreatePartitionsTopic {
             name: topic.to_owned(),
             count,
             assignments: assignment.map(|partitions| partitions.iter().map(on).collect()),
+            key_order_delay_ms,
         };
         let request = CreatePartitionsRequest {
             topics: vec![wanted],
             timeout_ms: millis(self.options().request_timeout),
-            validate_only: false,
+            validate_only,
         };
-        let response = self.call_any(&request).await?;
+        let results = self.call_any(&request).await?.results;
         self.forget(topic);
-        let mut results = response.results.iter();
-        results.try_for_each(|result| check(result.error_code, result.error_message.as_deref()))
+        results.iter().try_for_each(|result| check(result.error_code, result.error_message.as_deref()))?;
+        Ok(results.iter().any(|result| result.keeps_key_order))
     }
 
     /// Describes topics, sorted by name.

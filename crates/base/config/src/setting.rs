@@ -222,7 +222,7 @@ mod tests {
             }
         }
         assert_eq!(settings(Scope::Broker).len(), 408);
-        assert_eq!(settings(Scope::Topic).len(), 43);
+        assert_eq!(settings(Scope::Topic).len(), 45);
     }
 
     #[test]

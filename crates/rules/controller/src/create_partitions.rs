@@ -1,10 +1,13 @@
 //! CreatePartitions (KIP-195, KIP-599), with the rules of Apache Kafka.
 
-use metadata::{Image, Partition, Topic};
+use std::collections::BTreeMap;
+
+use metadata::growth::{self, Growth, Step};
+use metadata::{Image, Partition, ResourceType, Topic};
 use protocol::ErrorCode;
 use protocol::messages::create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic};
 use protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
-use protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse, MetadataRecord};
+use protocol::messages::{ConfigRecord, CreatePartitionsRequest, CreatePartitionsResponse, MetadataRecord};
 
 use crate::coordinator_topics::check_growth;
 use crate::create_topics::PARTITIONS_MAX;
@@ -41,6 +44,37 @@ pub fn create_partitions(
     Decision { records, reply: CreatePartitionsResponse { results, ..Default::default() } }
 }
 
+/// Completes a decision for the topics whose keys must keep their order. Their settings precede the partitions in the same batch, so no
+/// coordinator sees a new partition without them.
+pub fn store_growths(
+    image: &Image,
+    request: &CreatePartitionsRequest,
+    now_ms: i64,
+    mut decision: Decision<CreatePartitionsResponse>,
+) -> Decision<CreatePartitionsResponse> {
+    let ordered = request.topics.iter().filter(|topic| topic.key_order_delay_ms >= 0);
+    let ordered: BTreeMap<&str, _> = ordered.map(|topic| (&*topic.name, topic)).collect();
+    let mut settings = Vec::new();
+    for result in decision.reply.results.iter_mut().filter(|result| result.error_code == 0) {
+        let Some((requested, topic)) = ordered.get(&*result.name).zip(image.topics.by_name(&result.name)) else {
+            continue;
+        };
+        result.keeps_key_order = true;
+        let from = i32::try_from(topic.partition_count()).unwrap_or(i32::MAX);
+        let step = Step { from, to: requested.count, at_ms: now_ms, delay_ms: requested.key_order_delay_ms };
+        settings.extend(Growth::of(image, topic).unwrap_or_default().settings_with(topic.id, step).map(
+            |(name, value)| {
+                let (resource_type, resource_name) = (ResourceType::TOPIC.0, result.name.clone());
+                MetadataRecord::from(ConfigRecord { resource_type, resource_name, name: name.to_owned(), value })
+            },
+        ));
+    }
+    if !request.validate_only {
+        decision.records.splice(..0, settings);
+    }
+    decision
+}
+
 /// The number of additional partitions; 0 if the topic is unknown or has enough.
 fn missing_partitions(image: &Image, requested: &CreatePartitionsTopic) -> usize {
     let current = image.topics.by_name(&requested.name).map(|topic| topic.partition_count());
@@ -56,6 +90,7 @@ fn result(name: &str, added: Result<(), Refusal>) -> CreatePartitionsTopicResult
             name,
             error_code: error.code(),
             error_message: Some(message).filter(|message| !message.is_empty()),
+            keeps_key_order: false,
         },
     }
 }
@@ -69,6 +104,9 @@ fn add_partitions(
     let topic = context.image.topics.by_name(&requested.name).ok_or_else(unknown)?;
     let additional = additional(topic, requested)?;
     check_growth(&topic.name)?;
+    let is_compacted = TopicRules::new(context, topic).is_compacted();
+    growth::check(context.image, topic, requested.count, requested.key_order_delay_ms >= 0, is_compacted)
+        .map_err(|obstacle| Refusal::new(ErrorCode::InvalidPartitions, obstacle.to_string()))?;
     let first_number = topic.partition_count();
     let mut partitions = match &requested.assignments {
         Some(_) => assigned(context, topic, requested)?,

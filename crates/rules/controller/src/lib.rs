@@ -86,7 +86,7 @@ pub use bootstrap::bootstrap;
 pub use brokers::{Registration, fence_broker, register_broker, unfence_broker};
 pub use client_quotas::{alter_client_quotas, describe_client_quotas, quota_address};
 pub use controllers::{controller_registration, register_controller, unregister_controller};
-pub use create_partitions::create_partitions;
+pub use create_partitions::{create_partitions, store_growths};
 pub use create_topics::create_topics;
 pub use delegation_tokens::{NewToken, TokenChange, create_token, expire_token, remove_expired_tokens, renew_token};
 pub use delete_topics::delete_topics;

@@ -213,6 +213,11 @@ impl<'a> TopicRules<'a> {
         *self.allows_unclean_election.get_or_init(read)
     }
 
+    pub(crate) fn is_compacted(&self) -> bool {
+        let policy = self.setting(topic::CLEANUP_POLICY, broker::LOG_CLEANUP_POLICY);
+        policy.is_some_and(|words| words.iter().any(|word| word == "compact"))
+    }
+
     fn setting<T: ValueType>(&self, own: Key<OfTopic, T>, default: Key<OfBroker, T>) -> Option<T> {
         let of_topic = self.image.configs.of_topic(&self.topic.name).text(own);
         T::from_text(of_topic.or_else(|| default_setting(self.image, self.config, default))?)

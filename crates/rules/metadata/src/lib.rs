@@ -6,6 +6,8 @@
 
 #![warn(clippy::missing_errors_doc)]
 
+pub mod growth;
+
 mod chunked_set;
 mod cluster;
 mod configs;

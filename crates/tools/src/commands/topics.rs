@@ -2,6 +2,7 @@
 
 mod arguments;
 mod describe;
+mod growth;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
@@ -51,7 +52,9 @@ async fn act(args: &TopicsArgs, out: &mut impl Write) -> Result<(), Failure> {
         Action::List => list(&mut cluster, args, out).await,
         Action::Describe => describe(&mut cluster, args, out).await,
         Action::Delete => delete(&mut cluster, args).await,
-        Action::Alter { partitions, assignment } => alter(&mut cluster, args, partitions, assignment.as_deref()).await,
+        Action::Alter { partitions, assignment } => {
+            alter(&mut cluster, args, partitions, assignment.as_deref(), out).await
+        }
     }
 }
 
@@ -99,12 +102,22 @@ async fn alter(
     args: &TopicsArgs,
     partitions: i32,
     assignment: Option<&[Vec<i32>]>,
+    out: &mut impl Write,
 ) -> Result<(), Failure> {
     let names = existing(cluster, args).await?;
-    for topic in cluster.describe_topics(&names).await? {
+    let topics = cluster.describe_topics(&names).await?;
+    if args.keep_key_order {
+        let delay_ms = args.key_order_delay.unwrap_or(metadata::growth::DELAY_DEFAULT_MS);
+        let request = growth::Request { count: partitions, assignment, delay_ms };
+        return growth::grow(cluster, &topics, request, args.form.output, out).await;
+    }
+    for topic in topics {
         // The list contains the existing partitions too, which do not move.
         let new = assignment.map(|all| all.get(topic.partitions.len()..).unwrap_or_default());
         cluster.create_partitions(&topic.name, partitions, new).await?;
+        if !is_called_as_script() {
+            growth::warn_of_moved_keys(&topic.name, topic.partitions.len(), partitions);
+        }
     }
     Ok(())
 }

@@ -207,7 +207,7 @@ fn new_topic(cx: &Context, form: &Form) -> Result<NewTopic> {
     })
 }
 
-fn positive<T: TryFrom<u32>>(cx: &Context, text: &str, field: &'static str) -> Result<Option<T>> {
+pub(super) fn positive<T: TryFrom<u32>>(cx: &Context, text: &str, field: &'static str) -> Result<Option<T>> {
     if text.trim().is_empty() {
         return Ok(None);
     }

@@ -21,6 +21,50 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "At most this many members of a group can read at the same time. You can add partitions later, but not remove them.",
         "한 그룹에서 동시에 읽을 수 있는 멤버의 최대 수입니다. 파티션은 나중에 늘릴 수 있지만 줄일 수는 없습니다.",
     ),
+    ("No partitions were added.", "파티션을 추가하지 못했습니다."),
+    (
+        "The controller of this cluster cannot keep the order of keys. Upgrade it first.",
+        "이 클러스터의 컨트롤러는 키 순서를 유지할 수 없습니다. 먼저 컨트롤러를 업그레이드하세요.",
+    ),
+    (
+        "Enter a number above {count}. Partitions cannot be removed.",
+        "{count}보다 큰 수를 입력하세요. 파티션은 줄일 수 없습니다.",
+    ),
+    (
+        "The last growth is still in progress. Try again in {time}, when all old partitions have a leader.",
+        "이전 파티션 추가가 아직 진행 중입니다. {time} 뒤, 기존 파티션에 모두 리더가 있을 때 다시 시도하세요.",
+    ),
+    (
+        "Keys keep their order only with a multiple of {count}, such as {double}.",
+        "키 순서를 유지하려면 파티션 수가 {count}의 배수여야 합니다. 예: {double}",
+    ),
+    (
+        "Keys cannot keep their order in a compacted topic. Copy the messages to a new topic with more partitions.",
+        "컴팩션 토픽에서는 키 순서를 유지할 수 없습니다. 파티션이 더 많은 새 토픽으로 메시지를 복사하세요.",
+    ),
+    (
+        "Keys keep their order only if the topic has at most {count} partitions.",
+        "키 순서는 파티션이 {count}개 이하인 토픽에서만 유지할 수 있습니다.",
+    ),
+    (
+        "The Kafka Streams application {group} reads this topic, and its state does not move with the keys. Copy the messages to a new topic with more partitions.",
+        "Kafka Streams 애플리케이션({group})이 이 토픽을 읽고 있으며, 그 상태는 키와 함께 옮겨지지 않습니다. 파티션이 더 많은 새 토픽으로 메시지를 복사하세요.",
+    ),
+    ("Add partitions", "파티션 추가"),
+    ("Keep the order of each key", "키별 순서 유지"),
+    ("Read new partitions at once", "새 파티션을 바로 읽기"),
+    ("Add partitions to {topic}", "{topic} 토픽에 파티션 추가"),
+    ("Keys that move", "옮겨지는 키"),
+    ("The topic grows from {old} to {count} partitions.", "파티션이 {old}개에서 {count}개로 늘어납니다."),
+    (
+        "Groups get the new partitions after {time}, when they have read the older messages of the keys that move.",
+        "그룹은 {time} 뒤, 옮겨지는 키의 이전 메시지를 다 읽은 다음에 새 파티션을 받습니다.",
+    ),
+    (
+        "Keys move to other partitions. A group can read a new message of a key before the older ones.",
+        "키가 다른 파티션으로 옮겨집니다. 그룹이 같은 키의 새 메시지를 이전 메시지보다 먼저 읽을 수 있습니다.",
+    ),
+    ("The messages that exist stay in the old partitions.", "이미 있는 메시지는 기존 파티션에 남습니다."),
     ("Replicas", "복제본"),
     ("Delete messages after", "메시지 보존 기간"),
     ("Topic {topic} was not deleted.", "{topic} 토픽을 삭제하지 못했습니다."),

@@ -3,6 +3,7 @@
 mod create;
 mod delete;
 mod delete_messages;
+mod grow;
 mod header;
 pub(crate) mod korean;
 mod leaders;
@@ -28,6 +29,7 @@ pub(crate) fn routes(routes: &mut Routes) {
     messages::routes(routes);
     produce::routes(routes);
     partitions::routes(routes);
+    grow::routes(routes);
     settings::routes(routes);
     setting::routes(routes);
     delete_messages::routes(routes);

@@ -122,6 +122,7 @@ fn body(cx: &Context, list: &PartitionList, typed: &str, error: Option<&Error>) 
             }
             (ui::table("partitions", &columns, Some((cx, &list.sorting)), rows))
             (ui::pages(cx, &list.paging))
+            @if !list.topic.internal && !cx.is_readonly() { p { (super::grow::button(cx, &list.topic.name)) } }
         }
     }
 }

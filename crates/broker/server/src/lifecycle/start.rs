@@ -216,6 +216,7 @@ impl Server {
         fetch_sessions::expiry::start(&broker.node, &broker.partitions.fetch_sessions);
         replication::start(&broker.node, &broker.partitions.replicas, &broker.log_dirs.directories);
         crate::coordinators::groups::start(&broker);
+        crate::coordinators::groups::growth::start(&broker);
         transactions::start(&broker);
         crate::coordinators::share::coordinators::start(&broker);
         if self.console_url().is_some() {

@@ -1,10 +1,11 @@
 //! Compares CreatePartitions with Apache Kafka.
 
-use controller::{create_partitions, create_topics};
+use controller::{create_partitions, create_topics, store_growths};
+use metadata::growth::Growth;
 use protocol::ErrorCode;
 use protocol::messages::create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic};
 use protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
-use protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
+use protocol::messages::{ConfigRecord, CreatePartitionsRequest, CreatePartitionsResponse};
 
 use crate::support::{TestCluster, broker};
 
@@ -29,7 +30,7 @@ fn on(count: i32, assignments: &[&[i32]]) -> CreatePartitionsTopic {
 
 fn ask(cluster: &mut TestCluster, topics: Vec<CreatePartitionsTopic>, validate_only: bool) -> CreatePartitionsResponse {
     let request = CreatePartitionsRequest { topics, validate_only, ..Default::default() };
-    cluster.run(|context| create_partitions(context, &request))
+    cluster.run(|context| store_growths(context.image, &request, 1000, create_partitions(context, &request)))
 }
 
 fn count(cluster: &TestCluster) -> usize {
@@ -129,4 +130,45 @@ fn coordinator_topics_keep_their_partition_count() {
         }
         assert_eq!(cluster.image().topics.by_name(name).map(|topic| topic.partition_count()), Some(2));
     }
+}
+
+fn ordered(count: i32) -> Vec<CreatePartitionsTopic> {
+    vec![CreatePartitionsTopic { key_order_delay_ms: 500, ..to("t", count) }]
+}
+
+/// Returns the old count and the end of the delay of each step that precedes a partition.
+fn steps_before(cluster: &TestCluster, partition: i32) -> Vec<(i32, i64)> {
+    let growth = Growth::of(cluster.image(), cluster.image().topics.by_name("t").expect("it was made"));
+    growth.unwrap_or_default().parents(partition).map(|parent| (parent.step.from, parent.step.due_ms())).collect()
+}
+
+fn set(cluster: &mut TestCluster, name: &str, value: &str) {
+    let (name, value) = (name.to_owned(), Some(value.to_owned()));
+    cluster.apply(&[ConfigRecord { resource_type: 2, resource_name: "t".to_owned(), name, value }.into()]);
+}
+
+#[test]
+fn a_growth_that_is_rejected_or_only_validated_stores_nothing() {
+    let mut cluster = kafka();
+    let message = ask(&mut cluster, ordered(8), false).results.remove(0).error_message.unwrap();
+    assert!(message.contains("a multiple of 3") && message.contains("6 or 9"), "{message}");
+    assert!(ask(&mut cluster, ordered(6), true).results[0].keeps_key_order);
+    set(&mut cluster, "cleanup.policy", "delete,compact");
+    assert!(ask(&mut cluster, ordered(6), false).results.remove(0).error_message.unwrap().contains("compacted"));
+    assert_eq!((count(&cluster), steps_before(&cluster, 5)), (3, Vec::new()));
+}
+
+#[test]
+fn a_topic_grows_again_only_when_all_ends_are_known_and_keeps_the_earlier_step() {
+    let mut cluster = kafka();
+    assert!(ask(&mut cluster, ordered(6), false).results[0].keeps_key_order);
+    set(&mut cluster, "yeoul.growth.ends", "3:0:5,3:2:0");
+    for topics in [ordered(12), vec![to("t", 7)]] {
+        assert!(
+            ask(&mut cluster, topics, false).results.remove(0).error_message.unwrap().contains("still in progress")
+        );
+    }
+    set(&mut cluster, "yeoul.growth.ends", "3:0:5,3:2:0,3:1:9");
+    ask(&mut cluster, ordered(12), false);
+    assert_eq!((count(&cluster), steps_before(&cluster, 11)), (12, vec![(6, 1500), (3, 1500)]));
 }

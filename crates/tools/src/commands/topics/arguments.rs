@@ -25,7 +25,7 @@ const EXAMPLES: &str = "\
   yeoul topics --bootstrap-server 127.0.0.1:9092 --create --topic flights --partitions 6 --config retention.ms=86400000
   yeoul topics --bootstrap-server 127.0.0.1:9092 --list
   yeoul topics --bootstrap-server 127.0.0.1:9092 --describe --topic 'flights|airports'
-  yeoul topics --bootstrap-server 127.0.0.1:9092 --alter --topic flights --partitions 12
+  yeoul topics --bootstrap-server 127.0.0.1:9092 --alter --topic flights --partitions 12 --keep-key-order
   yeoul topics --bootstrap-server 127.0.0.1:9092 --delete --topic flights";
 
 const ONE_ACTION: &str = "Command must include exactly one action: --list, --describe, --create, --alter or --delete";
@@ -64,6 +64,12 @@ pub struct TopicsArgs {
     /// Number of partitions
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     pub partitions: Option<i32>,
+    /// With --alter to a multiple: groups read the older records of a key before those in its new partition
+    #[arg(long)]
+    pub keep_key_order: bool,
+    /// Time in which all producers refresh their metadata, such as 90s; keys that move wait this long [default: 11m]
+    #[arg(long, value_name = "TIME", requires = "keep_key_order", value_parser = super::growth::parse_delay)]
+    pub key_order_delay: Option<i64>,
     /// Number of replicas of each partition
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     pub replication_factor: Option<i32>,
@@ -168,9 +174,10 @@ impl TopicsArgs {
 
     /// Returns the first flag that cannot be combined with the action or with another flag.
     fn first_conflict(&self, action: &'static str) -> Option<(&'static str, &'static str)> {
-        let allowed: [(&str, bool, &[&str]); 12] = [
+        let allowed: [(&str, bool, &[&str]); 13] = [
             ("config", !self.config.is_empty(), &["create"]),
             ("partitions", self.partitions.is_some(), &["create", "alter"]),
+            ("keep-key-order", self.keep_key_order, &["alter"]),
             ("replication-factor", self.replication_factor.is_some(), &["create"]),
             ("replica-assignment", self.replica_assignment.is_some(), &["create", "alter"]),
             ("under-replicated-partitions", self.under_replicated_partitions, &["describe"]),

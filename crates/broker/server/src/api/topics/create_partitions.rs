@@ -20,9 +20,10 @@ impl Forwardable for CreatePartitionsRequest {
         }
         let mutations = Mutations::of(broker, call);
         let decided = broker.node.change(|context, _| {
-            mutations.limit(controller::create_partitions(context, self), |decision, admit| {
+            let decision = mutations.limit(controller::create_partitions(context, self), |decision, admit| {
                 controller::limit_created_partitions(context.image, self, decision, admit)
-            })
+            });
+            controller::store_growths(context.image, self, broker.node.host.clock.now_ms(), decision)
         });
         decided.await
     }
@@ -45,6 +46,7 @@ impl Forwardable for CreatePartitionsRequest {
             name: topic.name.clone(),
             error_code: error.code(),
             error_message: error_message.clone(),
+            keeps_key_order: false,
         };
         CreatePartitionsResponse { results: self.topics.iter().map(refused).collect(), ..Default::default() }
     }

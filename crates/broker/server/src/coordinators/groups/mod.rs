@@ -11,6 +11,7 @@
 //!    coordinators, and reports the outcome. A later heartbeat assigns them.
 
 pub(crate) mod group_replicas;
+pub(crate) mod growth;
 pub(crate) mod names;
 pub(crate) mod share_offsets;
 pub(crate) mod share_progress;

@@ -22,6 +22,6 @@ mod driver;
 mod keys;
 mod lanes;
 mod state_channel;
-mod window;
+pub(super) mod window;
 
 pub(crate) use state_channel::StateChannel;

@@ -28,7 +28,7 @@ const UNUSED_MS: i64 = 1_000;
 const SLICE_OVERHEAD_MAX: usize = 4;
 
 /// The result of one read.
-pub(super) struct Window {
+pub(crate) struct Window {
     read_offset: i64,
     up_to: ReadLimit,
     batches: Vec<LogBatch>,
@@ -43,7 +43,7 @@ pub(super) struct Window {
 
 impl Window {
     /// Reads from the batch that contains `offset`. Batches in the tail are not copied.
-    pub(super) async fn read(
+    pub(crate) async fn read(
         broker: &Broker,
         partition: &Arc<Partition>,
         offset: i64,
@@ -94,7 +94,16 @@ impl Window {
         Ok(())
     }
 
-    fn end_offset(&self) -> i64 {
+    /// Returns the offset after each batch with records for applications.
+    pub(crate) fn record_ends(&self) -> impl Iterator<Item = i64> {
+        let is_data = |content: &Bytes| BatchHeader::parse(content).is_ok_and(|header| !header.is_control());
+        let batches = self.batches.iter().zip(&self.contents);
+        batches
+            .filter(move |(batch, content)| batch.is_deliverable && is_data(content))
+            .map(|(batch, _)| batch.offsets.end)
+    }
+
+    pub(crate) fn end_offset(&self) -> i64 {
         self.batches.last().map_or(self.read_offset, |last| last.offsets.end)
     }
 

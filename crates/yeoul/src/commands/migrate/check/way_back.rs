@@ -2,6 +2,7 @@
 
 use config::keys::broker::*;
 use config::keys::group::YEOUL_GROUP_OWNER;
+use config::keys::topic::YEOUL_GROWTH_STEPS;
 use config::{Overrides, Properties};
 use metadata::METADATA_VERSION;
 
@@ -23,6 +24,12 @@ pub fn judge(facts: &Facts, findings: &mut Findings) {
         findings.note(Area::Features, "the cluster", &problem, "do not start an older release");
     }
     for resource in &facts.resources {
+        if resource.overrides.contains_key(YEOUL_GROWTH_STEPS.name) {
+            let problem =
+                "the topic has grown with `--keep-key-order`, and Apache Kafka gives groups its new partitions at once";
+            let remedy = "first wait until the delay has passed, and all groups read the new partitions";
+            findings.warn(Area::Settings, &resource.subject(), problem, remedy);
+        }
         let is_reserved = resource.overrides.contains_key(YEOUL_GROUP_OWNER.name);
         if is_reserved {
             let problem = "the group has a reservation, which Apache Kafka does not enforce";

@@ -1,0 +1,242 @@
+//! Adds partitions to a topic, with the rules of [`metadata::growth`].
+
+use config::{Overrides, TopicConfig};
+use diagnostics::GroupType;
+use metadata::growth::{self, DELAY_DEFAULT_MS, Obstacle, PARENTS_MAX};
+use metadata::{ConfigResource, Topic};
+use protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use protocol::messages::{CreatePartitionsRequest, DescribeGroupsRequest};
+
+use super::create::{positive, until_published};
+use super::header::{find, find_previewed};
+use super::leaders::{CHANGE_TIMEOUT_MS, check, only, send, unanswered};
+use super::loss::preview;
+use crate::prelude::*;
+
+const PATH: &str = "add-partitions";
+
+pub(super) fn routes(routes: &mut Routes) {
+    let path = "/topics/{name}/add-partitions";
+    routes.page(path, show);
+    routes.form(path, submit);
+    routes.json(
+        Method::POST,
+        path,
+        Doc("addPartitions", "Adds partitions to a topic, or checks that it can grow."),
+        grow,
+    );
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Input {
+    /// The number of partitions after the change.
+    partitions: i32,
+    /// Whether groups get a new partition only after they have read the older records of its keys. Needs a multiple of the current number.
+    keep_key_order: bool,
+    /// The time in which all producers refresh their metadata; 11 minutes by default. Only with `keep_key_order`.
+    delay_ms: Option<u32>,
+    /// The id from a preview. The request fails with status 409 if the topic has another id.
+    topic_id: Option<String>,
+    /// Only checks the request.
+    #[serde(default)]
+    dry_run: bool,
+}
+
+/// The effects of adding partitions.
+#[derive(Serialize, JsonSchema)]
+struct TopicGrowth {
+    topic: String,
+    topic_id: String,
+    old_partitions: usize,
+    partitions: i32,
+    /// The time for which groups at least wait for the new partitions. It is null if keys do not keep their order.
+    delay_ms: Option<i64>,
+    /// The same change as a command line.
+    command: String,
+    dry_run: bool,
+}
+
+async fn grow(cx: Context, input: Input) -> Result<TopicGrowth> {
+    let topic = find_previewed(&cx, input.topic_id.as_deref())?;
+    cx.require(Operation::Alter, ResourceType::Topic, &topic.name)?;
+    check_count(&cx, &topic, &input)?;
+    let delay_ms = input.keep_key_order.then(|| input.delay_ms.map_or(DELAY_DEFAULT_MS, i64::from));
+    if input.keep_key_order {
+        refuse_streams_input(&cx, &topic).await?;
+    }
+    let (count, key_order_delay_ms) = (input.partitions, delay_ms.unwrap_or(-1));
+    let wanted = CreatePartitionsTopic { name: topic.name.to_string(), count, assignments: None, key_order_delay_ms };
+    // Another controller would add the partitions and ignore the delay.
+    for validate_only in [true].into_iter().chain((!input.dry_run).then_some(false)) {
+        let request =
+            CreatePartitionsRequest { topics: vec![wanted.clone()], timeout_ms: CHANGE_TIMEOUT_MS, validate_only };
+        let result = only(&cx, send(&cx, &request).await?.results)?;
+        check(&t!(cx, "No partitions were added."), result.error_code, result.error_message.as_deref())?;
+        if input.keep_key_order && !result.keeps_key_order {
+            return Err(Error::conflict(t!(
+                cx,
+                "The controller of this cluster cannot keep the order of keys. Upgrade it first."
+            )));
+        }
+    }
+    if !input.dry_run {
+        until_published(&cx, |image| image.topics.by_id(topic.id).is_none_or(|now| now.partition(count - 1).is_some()))
+            .await;
+    }
+    Ok(TopicGrowth {
+        topic: topic.name.to_string(),
+        topic_id: topic.id.to_string(),
+        old_partitions: topic.partition_count(),
+        partitions: count,
+        delay_ms,
+        command: command(&cx, &topic, count, delay_ms).to_string(),
+        dry_run: input.dry_run,
+    })
+}
+
+/// The controller checks the same rules, but answers in English.
+fn check_count(cx: &Context, topic: &Topic, input: &Input) -> Result<()> {
+    let invalid = |message| Error::invalid(message).field("partitions");
+    if topic.partition(input.partitions.max(1) - 1).is_some() {
+        return Err(invalid(t!(
+            cx,
+            "Enter a number above {count}. Partitions cannot be removed.",
+            count = topic.partition_count()
+        )));
+    }
+    let (image, resource) = (cx.inspector().image(), ConfigResource::topic(&*topic.name));
+    let overrides: Overrides =
+        image.configs.of(&resource).map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+    let is_compacted = TopicConfig::resolve(&cx.inspector().config(), &overrides).cleanup_policy.compact;
+    growth::check(&image, topic, input.partitions, input.keep_key_order, is_compacted).map_err(|obstacle| match obstacle {
+        Obstacle::InProgress(step) => Error::conflict(t!(
+            cx,
+            "The last growth is still in progress. Try again in {time}, when all old partitions have a leader.",
+            time = cx.duration(step.due_ms().saturating_sub(cx.inspector().now_ms()).max(1000))
+        )),
+        Obstacle::NoMultiple(count) => {
+            invalid(t!(cx, "Keys keep their order only with a multiple of {count}, such as {double}.", count = count, double = count * 2))
+        }
+        Obstacle::Compacted => Error::conflict(t!(
+            cx,
+            "Keys cannot keep their order in a compacted topic. Copy the messages to a new topic with more partitions."
+        )),
+        Obstacle::TooLarge => {
+            Error::conflict(t!(cx, "Keys keep their order only if the topic has at most {count} partitions.", count = PARENTS_MAX))
+        }
+    })
+}
+
+async fn refuse_streams_input(cx: &Context, topic: &Topic) -> Result<()> {
+    let (sample, image) = (cx.sample().await?, cx.inspector().image());
+    let readers: Vec<_> =
+        sample.readers(&topic.name).map(|(group, _)| (group.id.to_string(), group.group_type)).collect();
+    for (id, group_type) in readers {
+        let mut is_streams = group_type == GroupType::Streams;
+        if group_type == GroupType::Classic {
+            let request = DescribeGroupsRequest { groups: vec![id.clone()], ..Default::default() };
+            let response = cx.inspector().send_to_coordinator(cx.viewer(), &id, &request).await;
+            let assignor = only(cx, response.map_err(|error| unanswered(cx, error))?.groups)?.protocol_data;
+            is_streams = growth::is_streams_application(&id, &assignor, image.topics.iter().map(|topic| &*topic.name));
+        }
+        if is_streams {
+            return Err(Error::conflict(t!(
+                cx,
+                "The Kafka Streams application {group} reads this topic, and its state does not move with the keys. Copy the messages to a new topic with more partitions.",
+                group = ui::group_link(&id)
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn command(cx: &Context, topic: &Topic, count: i32, delay_ms: Option<i64>) -> Command {
+    // The option is a regular expression, in which a dot would also match other topics.
+    let command = Command::new(cx, "topics").flag("--alter").option("--topic", topic.name.replace('.', r"\."));
+    let command = command.option("--partitions", count);
+    match delay_ms {
+        None => command,
+        Some(DELAY_DEFAULT_MS) => command.flag("--keep-key-order"),
+        Some(ms) => command.flag("--keep-key-order").option("--key-order-delay", format!("{}s", ms as f64 / 1000.0)),
+    }
+}
+
+/// Returns the link to the form, or the reason why the reader cannot add partitions.
+pub(super) fn button(cx: &Context, topic: &str) -> Markup {
+    let link = html! { a.button href=(urls::topic(topic).join(PATH)) { (t!(cx, "Add partitions")) } };
+    ui::change(cx, &[(Operation::Alter, ResourceType::Topic, topic)], link)
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Form {
+    partitions: String,
+    /// `move` if keys need not keep their order.
+    keys: String,
+    topic_id: Option<String>,
+}
+
+async fn apply(cx: &Context, form: &Form, dry_run: bool) -> Result<TopicGrowth> {
+    let (partitions, topic_id) = (positive(cx, &form.partitions, "partitions")?.unwrap_or(0), form.topic_id.clone());
+    grow(cx.clone(), Input { partitions, keep_key_order: form.keys != "move", delay_ms: None, topic_id, dry_run }).await
+}
+
+async fn show(cx: Context, form: Form) -> Result<Response> {
+    if form.partitions.is_empty() {
+        return render(&cx, &Form { partitions: (find(&cx)?.partition_count() * 2).to_string(), ..form }, None);
+    }
+    render(&cx, &form, Some(apply(&cx, &form, true).await))
+}
+
+async fn submit(cx: Context, form: Form) -> Result<Response> {
+    match apply(&cx, &form, false).await {
+        Ok(grown) => Ok(redirect(urls::topic(&grown.topic).join("partitions"))),
+        failed => render(&cx, &form, Some(failed)),
+    }
+}
+
+fn render(cx: &Context, form: &Form, outcome: Option<Result<TopicGrowth>>) -> Result<Response> {
+    let (topic, url) = (find(cx)?, urls::topic(cx.name()).join(PATH));
+    let error = outcome.as_ref().and_then(|outcome| outcome.as_ref().err());
+    let choices = [("keep", t!(cx, "Keep the order of each key")), ("move", t!(cx, "Read new partitions at once"))];
+    let title = t!(cx, "Add partitions to {topic}", topic = ui::topic_link(&topic.name));
+    let body = html! {
+        h1 { (title) }
+        @if let Some(obstacle) = ui::obstacle(cx, &[(Operation::Alter, ResourceType::Topic, &topic.name)]) { (obstacle) } @else {
+            (ui::form_error(error))
+            form.fields action=(url) {
+                (ui::input(t!(cx, "Partitions"), "partitions", &form.partitions, error).kind("number").required()
+                    .attribute("min", topic.partition_count() + 1))
+                (ui::select(t!(cx, "Keys that move"), "keys", &form.keys, choices))
+                button { (t!(cx, "Preview")) }
+            }
+            @if let Some(Ok(growth)) = &outcome { (confirmation(cx, growth, &form.keys, &url)) }
+        }
+    };
+    Ok(Page::new(Section::Topics, plain(&title), body)
+        .status(error.map_or(StatusCode::OK, |error| error.status))
+        .respond(cx))
+}
+
+fn confirmation(cx: &Context, growth: &TopicGrowth, keys: &str, url: &Url) -> Markup {
+    let effects = html! {
+        li {
+            b { (t!(cx, "The topic grows from {old} to {count} partitions.", old = growth.old_partitions, count = growth.partitions)) }
+            " " (t!(cx, "You cannot undo this."))
+        }
+        @if let Some(ms) = growth.delay_ms {
+            li { (t!(cx, "Groups get the new partitions after {time}, when they have read the older messages of the keys that move.", time = cx.duration(ms))) }
+        } @else {
+            li.critical { (t!(cx, "Keys move to other partitions. A group can read a new message of a key before the older ones.")) }
+        }
+        li { (t!(cx, "The messages that exist stay in the old partitions.")) }
+    };
+    let fields = html! {
+        input type="hidden" name="topic_id" value=(growth.topic_id);
+        input type="hidden" name="partitions" value=(growth.partitions);
+        input type="hidden" name="keys" value=(keys);
+        button.main { (t!(cx, "Add partitions")) }
+    };
+    html! { section { (preview(cx, effects, Some(&growth.command))) (ui::post_form(cx, url, "fields", fields)) } }
+}
