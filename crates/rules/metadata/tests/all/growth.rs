@@ -11,7 +11,7 @@ const HOUR_MS: i64 = 3_600_000;
 
 /// From 2 to 4 and then to 8 partitions, with a delay of 1 second.
 fn grown_twice(ends: &str) -> Growth {
-    Growth::parse(ID, &format!("{ID}:2:4:0:1000,{ID}:4:8:5000:1000"), ends).unwrap()
+    Growth::parse(ID, &format!("{ID}:2:4:0:1000,{ID}:4:8:5000:1000"), ends).expect("the steps are valid")
 }
 
 fn awaited(growth: &Growth, partition: i32, [now_ms, started_ms]: [i64; 2], offsets: &[(i32, i64)]) -> Option<i32> {
