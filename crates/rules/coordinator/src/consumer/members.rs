@@ -116,6 +116,9 @@ impl ConsumerGroup {
         if !context.take_room(self.saved.member_bytes(&known_id), member_bytes(id, member)) {
             return Err(Rejection::no_room());
         }
+        if self.saved.members.is_empty() {
+            self.hold.started_ms = context.now.wall_ms;
+        }
         let is_new = !self.saved.members.contains_key(&known_id);
         let (assignor, had_regex_topics) = (self.assignor(context.settings), self.resolved_topics(&known).is_some());
         // The static member takes over an id that is in use, so the partitions of that id need a new owner.

@@ -122,6 +122,9 @@ impl Group {
         if !self.supports(&joining.request.protocol_type, &joining.request.protocols) {
             return joining.refuse(member_id, ErrorCode::InconsistentGroupProtocol, context);
         }
+        if self.members.is_empty() {
+            self.hold.started_ms = context.now.wall_ms;
+        }
         if member_id.is_empty() { self.join_new(joining, context) } else { self.join_known(joining, context) }
     }
 

@@ -6,6 +6,7 @@
 //! The log stores no hold. A new coordinator treats each subscribed partition without a member as withheld, so its first review
 //! either continues the hold or ends it. `docs/decisions/holds.md` has the reasons.
 
+mod key_order;
 mod skip;
 
 use std::collections::BTreeSet;
@@ -38,6 +39,8 @@ pub(crate) struct Hold {
     skips: Offsets<Skip>,
     /// The partitions that the current assignment omits.
     withheld: PartitionSet,
+    /// The time since which the group has members under this coordinator, in milliseconds since 1970.
+    pub started_ms: i64,
 }
 
 /// A group whose assignment the coordinator can change.
@@ -64,8 +67,8 @@ pub(crate) trait Holding: AnyGroup {
 
 impl Hold {
     /// The partitions of a topic that no member may get now.
-    pub fn held(&self, _group_id: &str, topic: &Topic, _context: &Context) -> BTreeSet<i32> {
-        self.waiting_skips(&topic.name).collect()
+    pub fn held(&self, group_id: &str, topic: &Topic, context: &Context) -> BTreeSet<i32> {
+        self.waiting_skips(&topic.name).chain(self.behind_parents(group_id, topic, context)).collect()
     }
 
     /// Notes the partitions that a new assignment omits.
@@ -73,6 +76,7 @@ impl Hold {
         if self.withheld != withheld {
             context.decision.send(Notice::Withheld(group_id.clone(), withheld.iter().count()));
         }
+        self.start_held_at_zero(group_id, &withheld, context);
         self.withheld = withheld;
         self.schedule_review(group_id, context);
     }
@@ -144,6 +148,7 @@ pub(crate) fn review(group: &mut dyn Holding, context: &mut Context) {
 }
 
 fn restore(group: &mut dyn Holding, context: &mut Context) {
+    group.hold_mut().started_ms = context.now.wall_ms;
     let catalog = context.catalog;
     let Some(assigned) = group.assigned(catalog) else { return };
     let (id, mut withheld) = (group.id().clone(), PartitionSet::default());

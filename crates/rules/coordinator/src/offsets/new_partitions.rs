@@ -77,9 +77,16 @@ impl LiveGroups {
 }
 
 /// Commits offset 0 for those of the partitions that have neither a committed nor a pending offset.
-pub(crate) fn start_at_zero(group_id: &str, topic: &Topic, partitions: Range<i32>, context: &mut Context) {
+pub(crate) fn start_at_zero(
+    group_id: &str,
+    topic: &Topic,
+    partitions: impl IntoIterator<Item = i32>,
+    context: &mut Context,
+) {
     let saved = context.saved.get(group_id);
-    let missing = partitions.filter(|partition| !saved.is_some_and(|saved| saved.has_offset(&topic.name, *partition)));
+    let missing = partitions
+        .into_iter()
+        .filter(|partition| !saved.is_some_and(|saved| saved.has_offset(&topic.name, *partition)));
     let records: Vec<_> =
         missing.map(|partition| own_commit(group_id, topic, partition, 0, context.now.wall_ms)).collect();
     if context.take_room(0, growth(group_id, &records, context)) {
