@@ -100,7 +100,7 @@ def continues_a_consumer_group(broker):
 def new_partitions_wait_for_old_ones(broker):
     with KeyedJobs(broker.bootstrap, "grown") as jobs:
         jobs.produce(200, 10)
-        yeoul(broker.bootstrap, "topics --alter --topic grown --partitions 2 --keep-key-order")
+        yeoul(broker.bootstrap, "topics --alter --topic grown --partitions 2 --keep-key-order --key-order-delay 1s")
         jobs.produce(100, 10)
         jobs.start_members(4, 0.002)
         jobs.await_numbers(range(300))
@@ -142,6 +142,7 @@ def run(suite):
         suite.step("librdkafka's members share a backlog, and keep the order of each key through releases", members_share_a_backlog, broker)
         suite.step("aborted records and markers block no key", aborted_records_block_no_key, broker)
         suite.step("--from-group continues at the commits, and at the start of a partition without one", continues_a_consumer_group, broker)
+        suite.step("a partition that --keep-key-order has added waits for the old partition", new_partitions_wait_for_old_ones, broker)
         suite.nightly_step("Java's members keep the order of each key", program_keeps_the_order, broker, "java", java_members)
         suite.nightly_step("franz-go's members keep the order of each key", program_keeps_the_order, broker, "franz", franz_members)
         suite.step("a free key wakes a fetch, and the other keys stay blocked through a crash", keys_stay_blocked_through_a_crash, broker)

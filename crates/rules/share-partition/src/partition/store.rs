@@ -55,6 +55,15 @@ impl SharePartition {
             && start_offset.max(end_offset(batches)) >= self.stored_end_offset
     }
 
+    /// Makes the next write store the start offset if no record is in flight, because no acknowledgement may follow.
+    ///
+    /// Returns whether the caller must write.
+    pub fn store_idle_start(&mut self) -> bool {
+        let is_due = self.in_flight() == 0 && !self.is_writing && self.stored_start_offset != Some(self.start_offset());
+        self.must_write |= is_due;
+        is_due
+    }
+
     /// Returns the changes since the last write. Returns `None` if there are none, or if a write is in progress.
     pub fn begin_write(&mut self) -> Option<StateWrite> {
         if self.is_writing || !self.must_write {

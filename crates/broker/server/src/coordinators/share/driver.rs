@@ -4,9 +4,11 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator::share_state::{StateError, StateUpdate};
+use coordinator::share_state::{SharePartitionKey, StateError, StateUpdate};
 use futures::future::OptionFuture;
 use futures::{StreamExt, stream};
+use metadata::Image;
+use metadata::growth::{Growth, Parent};
 use protocol::ErrorCode;
 use share_partition::{DeadRecords, OffsetReset, Settings, SharePartition, StateBatch, StateWrite};
 use storage::OffsetSpec;
@@ -21,19 +23,22 @@ use crate::coordinators::groups::check_share_groups;
 
 /// The pause after a failure that can repeat at once.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
+/// The pause between two reads of the group's progress, while the partition waits for older partitions.
+const HOLD_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// The number of concurrent writes of dead letters for one partition.
 const DEAD_LETTER_WRITES_MAX: usize = 256;
 
 /// Runs until the group stops using the partition, the leadership ends, or the share coordinator fences this broker.
 pub(super) async fn run(broker: Arc<Broker>, delivery: Arc<Delivery>) {
     let mut stopping = broker.node.stopping.clone();
-    let driver = Driver { broker, delivery, has_dead_records: Notify::new() };
+    let driver = Driver { broker, delivery, has_dead_records: Notify::new(), has_loaded: Notify::new() };
     let failure = tokio::select! {
         biased;
         _ = stopping.wait_for(|stopping| *stopping) => ErrorCode::NotLeaderOrFollower.into(),
         error = driver.leadership_ended() => error.into(),
         result = driver.store() => result.err().unwrap_or_else(|| ErrorCode::NotLeaderOrFollower.into()),
         never = driver.archive() => match never {},
+        never = driver.hold() => match never {},
     };
     driver.broker.coordinators.deliveries.remove(&driver.delivery);
     driver.delivery.end(failure);
@@ -43,6 +48,7 @@ struct Driver {
     broker: Arc<Broker>,
     delivery: Arc<Delivery>,
     has_dead_records: Notify,
+    has_loaded: Notify,
 }
 
 impl Driver {
@@ -136,8 +142,9 @@ impl Driver {
 
     fn replace(&self, records: SharePartition) {
         let mut state = self.delivery.state.lock();
-        state.records = Some(records);
+        (state.records, state.is_held) = (Some(records), true);
         state.waiters.clear();
+        self.has_loaded.notify_one();
         self.has_dead_records.notify_one();
     }
 
@@ -214,6 +221,44 @@ impl Driver {
             reason = failure.message,
             "the broker cannot {action} the state of a share group. Check that __share_group_state has enough in-sync replicas"
         );
+    }
+
+    /// After each load, ends the hold when the group has completed the partitions from which this partition has received keys.
+    async fn hold(&self) -> Infallible {
+        loop {
+            self.has_loaded.notified().await;
+            self.delivery.state.lock().is_held = true;
+            loop {
+                let published = self.broker.node.published();
+                let (offset, parents) = (published.offset, self.parents(&published.image));
+                drop(published);
+                if parents.is_empty() {
+                    break;
+                } else if !self.settings().orders_keys || parents.iter().any(|parent| parent.end.is_none()) {
+                    if self.broker.node.await_published(offset + 1).await.is_err() {
+                        return std::future::pending().await;
+                    }
+                } else if stream::iter(parents).all(|parent| self.has_completed(parent)).await {
+                    break;
+                } else {
+                    sleep(HOLD_CHECK_INTERVAL).await;
+                }
+            }
+            self.delivery.state.lock().is_held = false;
+            self.delivery.changed.notify_waiters();
+        }
+    }
+
+    fn parents(&self, image: &Image) -> Vec<Parent> {
+        let key = &self.delivery.key;
+        let growth = image.topics.by_id(key.topic_id).and_then(|topic| Growth::of(image, topic));
+        growth.map_or_else(Vec::new, |growth| growth.parents(key.partition).filter(|it| it.end != Some(0)).collect())
+    }
+
+    async fn has_completed(&self, parent: Parent) -> bool {
+        let key = SharePartitionKey { partition: parent.partition, ..self.delivery.key.clone() };
+        let summary = persister::summarize(&self.broker, &key).await;
+        summary.ok().zip(parent.end).is_some_and(|(summary, end)| summary.start_offset >= end)
     }
 
     async fn archive(&self) -> Infallible {
