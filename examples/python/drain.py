@@ -1,4 +1,4 @@
-"""Four workers drain a lag of 200 jobs, each of which takes 20 ms. Compares a consumer group, more partitions, and a share group."""
+"""Four workers drain a lag of 200 jobs, each of which takes 20 ms. Compares a consumer group, more partitions, and an ordered share group."""
 
 import os
 import threading
@@ -10,7 +10,7 @@ from confluent_kafka import Consumer, Producer, ShareConsumer
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
 
 SERVERS = {"bootstrap.servers": os.environ.get("BOOTSTRAP_SERVERS", "127.0.0.1:9092")}
-WORKERS, JOBS, JOB_SECONDS = 4, 200, 0.02
+WORKERS, JOBS, KEYS, JOB_SECONDS = 4, 200, 40, 0.02
 admin = AdminClient(SERVERS)
 
 
@@ -19,7 +19,7 @@ def write_jobs(name, partitions):
     # A share group hands out whole batches, so they must be small.
     producer = Producer({**SERVERS, "batch.num.messages": 5})
     for job in range(JOBS):
-        producer.produce(name, str(job), partition=job % partitions)
+        producer.produce(name, str(job), key=str(job % KEYS), partition=job % partitions)
     producer.flush()
 
 
@@ -30,9 +30,10 @@ def consumer_group(name):
 
 
 def share_group(name):
-    """The same for a share group. Its start position is a setting of the group."""
-    earliest = ConfigEntry("share.auto.offset.reset", "earliest", incremental_operation=AlterConfigOpType.SET)
-    group = ConfigResource("group", name, incremental_configs=[earliest])
+    """The same for a share group. Its start position and its order are settings of the group."""
+    changes = {"share.auto.offset.reset": "earliest", "yeoul.share.order": "key"}
+    entries = [ConfigEntry(key, value, incremental_operation=AlterConfigOpType.SET) for key, value in changes.items()]
+    group = ConfigResource("group", name, incremental_configs=entries)
     admin.incremental_alter_configs([group])[group].result()
     settings = {**SERVERS, "group.id": name, "max.poll.records": 5, "log_level": 3}  # librdkafka warns that this client is a preview
     return [ShareConsumer(settings) for _ in range(WORKERS)], lambda member: member.poll(0.1)
@@ -50,13 +51,14 @@ def drain(group, partitions):
         while len(finished) < JOBS:
             for job in fetch(member):
                 time.sleep(JOB_SECONDS)
-                finished[job.value()] = time.monotonic()
+                finished[int(job.value())] = time.monotonic()
                 busy.add(threading.get_ident())
         member.close()
 
     with ThreadPoolExecutor(WORKERS) as pool:
         list(pool.map(work, members))
     admin.delete_topics([name])[name].result()
+    assert all(finished[job - KEYS] < finished[job] for job in range(KEYS, JOBS)), "a key lost its order"
     seconds = max(finished.values()) - min(finished.values()) + JOB_SECONDS
     print(f"{group.__name__:<16}{partitions:<12}{len(busy)} of {WORKERS:<9}{seconds:.1f}")
 

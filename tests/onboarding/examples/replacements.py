@@ -9,7 +9,7 @@ REPLACEMENTS = [
     (r"^cargo run --", "yeoul", "the program is built already"),
     (r"^python3 -m venv \.venv$", "ln -s {venv} .venv", "the suites have an environment with the same packages"),
     (r"^\.venv/bin/pip install -q .*", "true", "the same"),
-    (r"\byeoul (topics|produce|consume|consumer-groups|delete-records|acls|sql)\b(?!.*--bootstrap-server)", r"yeoul \1 --bootstrap-server 127.0.0.1:9092", "the next row"),
+    (r"\byeoul (topics|produce|consume|consumer-groups|lag|delete-records|acls|sql)\b(?!.*--bootstrap-server)", r"yeoul \1 --bootstrap-server 127.0.0.1:9092", "the next row"),
     (r"127\.0\.0\.1:9092,127\.0\.0\.1:9094,127\.0\.0\.1:9096", "{brokers}", "other suites run at the same time"),
     (r"^(yeoul sql .*--topic flights)$", r"echo 'from flights;' | \1", "the suite has no terminal for the prompt"),
     (r"^yeoul local-cluster start$", "another_terminal yeoul local-cluster start --port {port}", "it serves until Ctrl-C"),
@@ -40,7 +40,7 @@ REPLACEMENTS = [
     (r"^((yeoul server|bin/kafka-server-start\.sh)\b.*)", r"another_terminal \1", "it serves until Ctrl-C"),
     (r"^((yeoul |bin/kafka-)(consume|(console|verifiable)(-share)?-consumer)\b(?!.*--max-messages).*)", r"until_ctrl_c \1", "it reads until Ctrl-C"),
     (r"^(yeoul verifiable-producer (?!.*--max-messages).*)", r"until_ctrl_c \1", "it writes until Ctrl-C"),
-    (r"^(yeoul consumer-groups .*--watch.*)", r"until_ctrl_c \1", "it prints until Ctrl-C"),
+    (r"^(yeoul (consumer-groups|lag) .*--watch.*)", r"until_ctrl_c \1", "it prints until Ctrl-C"),
     (r"^(yeoul lake\b.*)", r"""until_ctrl_c bash -c 'exec "$@" 2>&1' - \1 --listen 127.0.0.1:0 --bootstrap-server 127.0.0.1:{port}""",
      "it serves until Ctrl-C"),
 ]
@@ -71,6 +71,7 @@ for topic in flights shop.orders; do
   echo '{{"carrier": "UA", "dest": "IAH"}}' | kcat -P -b 127.0.0.1:{port} -t $topic -p 0
 done
 """
+GROUP = "yeoul consumer-groups --bootstrap-server 127.0.0.1:{port} --reset-offsets --group invoices --topic measured --to-earliest --execute"
 ORDERS = "yeoul topics --bootstrap-server 127.0.0.1:{port} --create --if-not-exists --topic orders"
 TRANSACTIONAL_ID = "yeoul transactions --bootstrap-server 127.0.0.1:{port} forceTerminateTransaction --transactionalId orders-1"
 NO_FLIGHTS = "yeoul topics --bootstrap-server 127.0.0.1:{port} --delete --if-exists --topic flights"
@@ -98,6 +99,7 @@ cd ~/.local/share/yeoul/flights-0
 GIVEN = [
     (r"^yeoul server server\.properties", FORMATTED, "formatted log directories"),
     (r"^yeoul rebalance --bootstrap-server \S+$", SERVER + TOPICS, "a broker, with an HTTP listener for `yeoul cache`"),
+    (r"^yeoul lag .*invoices", GROUP, "the group"),
     (r"^yeoul sql 'select carrier", JSON_TOPICS, "topics with JSON"),
     (r"^yeoul plan --bootstrap-server", WRITING, "traffic"),
     (r"^yeoul completion", SHELLS, "the directories of the shells"),

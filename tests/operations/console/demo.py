@@ -16,6 +16,7 @@ from confluent_kafka.admin import AdminClient
 from tests.harness.broker import STOP_SECONDS_MAX, free_ports, yeoul_binary
 from tests.harness.checks import check, same, wait_until
 from tests.operations.console.web import SECONDS_MAX, Browser
+from tests.operations.lag.applications import lag, shell
 
 TOPICS = {"orders": "customer", "payments": "customer", "stock": "sku"}
 CHART_SECONDS_MAX = 30
@@ -23,7 +24,7 @@ CHART_SECONDS_MAX = 30
 SITUATIONS = {
     "warehouse": ("keeps_up", None, None),
     "fraud-check": ("loses_messages", "too_slow", "loses_messages"),
-    "invoices": ("loses_messages", "stalled_member", "loses_messages"),
+    "invoices": ("loses_messages", "stuck_partition", "loses_messages"),
     "shipping": ("keeps_up", None, "shared_group")}
 
 
@@ -135,9 +136,17 @@ def charts(demo):
 def groups(demo):
     demo.wait_for_situations()
     browser = Browser(demo)
-    browser.get("/").says("stuck", "too slow", "shipping and newsletter each get a part")
+    browser.get("/").says("invoices is stuck at offset", "fraud-check is too slow", "shipping and newsletter each get a part")
     heights = [float(point.split(",")[1]) for point in browser.get("/groups/invoices").page.one("polyline")["points"].split()]
     check(min(heights) < 20, f"a lag of minutes fills its chart: {heights}")
+
+
+def cure(demo):
+    def report():
+        return json.loads(lag(demo.bootstrap, "invoices", "--output", "json").stdout)["groups"][0]
+    (skip,) = [step["command"] for step in report()["steps"] if "--skip" in step["command"]]
+    same(shell(f"{skip} --execute").returncode, 0)
+    wait_until(lambda: report()["headline"] == "invoices keeps up", SECONDS_MAX, "invoices catches up", 0.5)
 
 
 def hangup(demo, home):
@@ -167,5 +176,6 @@ def run(suite):
         suite.step("demo: the overview has charts of the measured traffic within 30 seconds", charts, demo)
         suite.step("demo: a second demo cleans up after kill -9, survives a deleted topic, and ends with its pipe", other_demos, demo, home)
         suite.step("demo: the console recognizes the four groups", groups, demo)
+        suite.step("demo: the advice cures the stuck group", cure, demo)
         suite.step("demo: SIGHUP leaves nothing behind", hangup, demo, home)
         suite.step("demo: SIGTERM during the start prints no warning", early_stop, home)

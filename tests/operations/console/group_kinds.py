@@ -25,7 +25,7 @@ def share_group(setup, raw):
     same([(row["partition"], row["start_offset"]) for row in group["partitions"]], [(0, 4), (1, 9)])
     members = group["members"]["members"]
     check(len(members) == 3 and all(member["assignment"] for member in members), f"the members are {members}")
-    page = browser.get("/groups/packers").says("share group", "Start offset", "Behind by 5", "2 members")
+    page = browser.get("/groups/packers").says("share group", "Start offset", "Lag 5", "2 members")
     check("Reset offsets" not in page.text, "the page offers a reset")
     browser.api("/groups/packers/reset", "POST", {"to": "newest"}, 409)
     browser.api("/groups/packers", "DELETE", status=409)
@@ -36,7 +36,7 @@ def share_group(setup, raw):
 def new_share_group(setup, raw):
     raw.share_member("newcomers", "first", ["orders"])
     same(setup.browser.api("/groups/newcomers")["messages_behind"], None)
-    setup.browser.get("/groups/newcomers").says("Lag unknown", "has no start offset yet")
+    setup.browser.get("/groups/newcomers").says("The lag of newcomers is unknown", "has no start offset yet")
     same(lag_metrics(setup.browser, "newcomers"), [])
 
 
@@ -55,7 +55,7 @@ def streams_group(setup, raw):
     run_command(command_of(browser.get("/groups/counter/reset?to=newest")))
     same(raw.offsets("counter"), {("orders", 0): 10, ("orders", 1): 10})
     raw.streams_member("waiter", "first", "absent", waits=False)
-    browser.get("/groups/waiter").says("Waits for topics")
+    browser.get("/groups/waiter").says("waiter waits for topics")
 
 
 def deletions(setup, raw):

@@ -124,11 +124,11 @@ class Causes:
             return all((self.setup.browser.api(f"/groups/{group}")["diagnosis"] or {}).get("kind") == kind for group, kind in expected.items())
         wait_until(are_found, SECONDS_MAX, f"the causes are {expected}", 0.25)
         get = self.setup.browser.get
-        get("/groups/stalled").says("Member worker-2 on 127.0.0.1 makes no progress in 1 of 2 partitions", "Restart the member")
-        get("/groups/shared").says("Two applications share this group", "contain different names", "report-job-a, 127.0.0.1")
-        get("/groups/slow").says("Falling behind", "than the producers write", "What to do Run ")
+        get("/groups/stalled").says("Member worker-2 (127.0.0.1) makes no progress in 1 of 2 partitions", "Restart the member")
+        get("/groups/shared").says("Two applications share group shared", "contain different names", "report-job-a, 127.0.0.1")
+        get("/groups/slow").says("slow is too slow", "A busy member reads", "What to do")
         get("/groups/hot").says("Partition 1 gets 100 % of the messages of skewed")
-        get("/groups/late").says("Loses unread messages in 1 h 5", "deletes messages after 3 h", "3 h: messages are deleted")
+        get("/groups/late").says("loses unread messages of short-lived in 1 h 5", "deletes messages after 3 h", "3 h: messages are deleted")
         run_command(command_of(get("/groups/unassigned").says("offsets for refunds, but no member reads them")))
         same(self.setup.offsets("unassigned"), {("orders", 0): 10})
 
@@ -140,7 +140,7 @@ def figures(setup):
           [("orders", 0, 4, 6), ("refunds", 0, 9, 1), ("orders", 1, 10, 0)])
     written_ms = BEGIN_MS + 4 * MINUTE_MS
     check(before_ms - 10_000 <= written_ms + group["lag"]["ms"] <= after_ms, f"the lag is not the age of the next message: {group['lag']}")
-    setup.browser.get("/groups/billing").says("Behind by 5", "7 messages", "No consumer of this group runs", "Partitions of 2 topics")
+    setup.browser.get("/groups/billing").says("billing has no running consumer", "7 messages", "Partitions of 2 topics")
     same([row[:1] + row[3:] for row in setup.browser.get("/groups?q=BILL").page.one(id="groups").rows()], [["billing", "no members", "7", "0"]])
     in_topic = {row["id"]: row["messages_behind"] for row in setup.browser.api("/topics/refunds/groups")["groups"]}
     same(in_topic, {"billing": 1, "unassigned": 10})
@@ -194,7 +194,7 @@ def consumer_protocol(setup):
 def other_states(setup):
     broker, get = setup.broker, setup.browser.get
     form_group(broker, "workers", [("connect-1", {"orders": [0]})], "connect")
-    check("Lag" not in get("/groups/workers").says("Not a group of consumers", "connect-1").text, "workers of Connect have a lag")
+    check("Lag" not in get("/groups/workers").says("is not a group of consumers", "connect-1").text, "workers of Connect have a lag")
     form_group(broker, "crowd", [(f"reader-{number:02}", {"refunds": [0] if number == 0 else []}) for number in range(52)])
     get("/groups/crowd").says("has not committed an offset", "51 members have no partition", "Show all 52 members")
     same([row[0] for row in get("/groups/crowd/members?from=51").page.one(id="members").rows()], ["reader-50", "reader-51"])
@@ -205,7 +205,7 @@ def other_states(setup):
     commit(broker, "loser", {("trimmed", 0): 2})
     (deleted,) = setup.admin.delete_records([TopicPartition("trimmed", 0, 7)]).values()
     deleted.result(SECONDS_MAX)
-    loser = get("/groups/loser").says("Lost 5 unread messages", "Topic trimmed deleted messages", "Start the application.")
+    loser = get("/groups/loser").says("loser lost 5 unread messages", "Topic trimmed deleted messages", "Start the application.")
     check("continues at the committed offsets" not in loser.text, "the advice promises deleted offsets")
     get("/groups/loser/reset?to=newest").says("Skips 3 unread messages")
 

@@ -124,7 +124,7 @@ fn headline(cx: &Locale, list: &BrokerList) -> Markup {
     tn!(cx, list.brokers.len(), "{n} broker, {running} running", "{n} brokers, {running} running", running = running)
 }
 
-fn problem_note(cx: &Locale, index: usize, problem: &Problem) -> Markup {
+fn problem_note(cx: &Context, index: usize, problem: &Problem) -> Markup {
     let id = if index == 0 { "problem".to_owned() } else { format!("problem-{index}") };
     html! {
         section class=(Tone::from(problem.severity()).and("note")) id=(id) data-live {

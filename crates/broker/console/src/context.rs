@@ -276,6 +276,15 @@ impl Context {
         self.address_of(self.inspector().node_id()).unwrap_or_default()
     }
 
+    /// Returns the words that connect a command to this cluster.
+    pub(crate) fn connection(&self) -> Vec<String> {
+        let settings = ["--command-config", "client.properties"].into_iter().filter(|_| self.clients_need_settings());
+        ["--bootstrap-server".to_owned(), self.bootstrap_server()]
+            .into_iter()
+            .chain(settings.map(str::to_owned))
+            .collect()
+    }
+
     /// Whether clients need settings for TLS or a login to reach [`Context::bootstrap_server`].
     pub(crate) fn clients_need_settings(&self) -> bool {
         self.inspector().bootstrap_listener().is_some_and(|listener| listener.protocol != SecurityProtocol::Plaintext)

@@ -1,6 +1,7 @@
 //! Counts, sizes, durations and times in the language and the time zone of a reader.
 
 use chrono::{DateTime, Datelike, FixedOffset, NaiveDateTime, Offset, SecondsFormat, Utc};
+use diagnostics::advice::{self, ENGLISH_UNITS, grouped};
 use maud::{Markup, Render, html};
 
 use crate::texts::t;
@@ -72,13 +73,7 @@ impl Locale {
 
     /// Formats a rate without its unit: `1,240`, `2.5`, `0.04`. A positive rate never appears as 0.
     pub(crate) fn rate(&self, rate: f64) -> String {
-        match rate {
-            ..=0.0 => "0".to_owned(),
-            ..0.005 => "< 0.01".to_owned(),
-            ..0.995 => format!("{rate:.2}"),
-            ..9.95 => format!("{rate:.1}").trim_end_matches(".0").to_owned(),
-            _ => grouped(rate.round() as i128),
-        }
+        advice::rate(rate)
     }
 
     /// Formats a fraction: `92 %` for 0.92.
@@ -89,22 +84,10 @@ impl Locale {
 
     /// Formats a duration with at most two units: `41 s`, `3 h 10 min`, `11 days`. A negative duration is 0.
     pub(crate) fn duration(&self, ms: i64) -> String {
-        let unit = |count: i64, english: &str, korean: &str| match self.language {
-            Language::English => format!("{} {english}", self.count(count)),
-            Language::Korean => format!("{}{korean}", self.count(count)),
-        };
-        let days = || unit(ms / DAY_MS, if ms / DAY_MS == 1 { "day" } else { "days" }, "일");
-        let hours = || unit(ms % DAY_MS / HOUR_MS, "h", "시간");
-        let minutes = || unit(ms % HOUR_MS / MINUTE_MS, "min", "분");
-        match ms {
-            1..SECOND_MS => format!("{ms} ms"),
-            ..MINUTE_MS => unit(ms.max(0) / SECOND_MS, "s", "초"),
-            MINUTE_MS..HOUR_MS => minutes(),
-            HOUR_MS..DAY_MS if ms % HOUR_MS < MINUTE_MS => hours(),
-            HOUR_MS..DAY_MS => format!("{} {}", hours(), minutes()),
-            _ if ms < 3 * DAY_MS && ms % DAY_MS >= HOUR_MS => format!("{} {}", days(), hours()),
-            _ => days(),
-        }
+        advice::duration(
+            ms,
+            if self.language == Language::Korean { ["일", "일", "시간", "분", "초"] } else { ENGLISH_UNITS },
+        )
     }
 
     /// Formats the change of a duration: `+1 h`, `−18 min`.
@@ -189,18 +172,6 @@ impl Locale {
     pub(crate) fn unknown(&self) -> Markup {
         html! { span.quiet { (t!(self, "unknown")) } }
     }
-}
-
-fn grouped(count: i128) -> String {
-    let digits = count.unsigned_abs().to_string();
-    let mut text = String::from(if count < 0 { "−" } else { "" });
-    for (index, digit) in digits.chars().enumerate() {
-        if index > 0 && (digits.len() - index).is_multiple_of(3) {
-            text.push(',');
-        }
-        text.push(digit);
-    }
-    text
 }
 
 fn sized(bytes: f64) -> String {

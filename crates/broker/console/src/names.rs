@@ -2,19 +2,12 @@
 
 use std::borrow::Cow;
 
-use maud::{Markup, html};
+use diagnostics::advice::{is_hidden, printable};
+use maud::{Markup, Render};
 
-/// The longest name that a page shows in full. Each topic name fits.
-const NAME_CHARACTERS_MAX: usize = 250;
-
-/// Whether a character is invisible or changes the direction of text, so that one name could look like another.
-pub(crate) fn is_hidden(character: char) -> bool {
-    character.is_control()
-        || matches!(character, '\u{ad}' | '\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{feff}')
-        || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}')
-}
-
-fn escape(text: &str, is_escaped: fn(char) -> bool) -> Cow<'_, str> {
+/// Writes hidden characters as escapes such as `\u{202e}`. Line feeds and tabs remain.
+pub(crate) fn visible(text: &str) -> Cow<'_, str> {
+    let is_escaped = |character| is_hidden(character) && !matches!(character, '\n' | '\t');
     if !text.contains(is_escaped) {
         return Cow::Borrowed(text);
     }
@@ -25,19 +18,9 @@ fn escape(text: &str, is_escaped: fn(char) -> bool) -> Cow<'_, str> {
     Cow::Owned(escaped)
 }
 
-/// Writes hidden characters as escapes such as `\u{202e}`. Line feeds and tabs remain.
-pub(crate) fn visible(text: &str) -> Cow<'_, str> {
-    escape(text, |character| is_hidden(character) && !matches!(character, '\n' | '\t'))
-}
-
 /// Shows a name on one line. A long name is cut, and a blank name gets quotation marks.
 pub(crate) fn name(text: &str) -> Markup {
-    let end = text.char_indices().nth(NAME_CHARACTERS_MAX).map_or(text.len(), |(at, _)| at);
-    let shown = escape(&text[..end], is_hidden);
-    html! {
-        @if shown.is_empty() || shown.trim() != shown { "“" (shown) "”" } @else { (shown) }
-        @if end < text.len() { "…" }
-    }
+    printable(text).render()
 }
 
 /// Returns the position of `part` in `text`. The case of ASCII letters does not matter.

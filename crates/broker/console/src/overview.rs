@@ -3,10 +3,11 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
+use diagnostics::advice::Sentence;
 use diagnostics::{Diagnosis, Disk, DiskState, Group, Point, Problem, Progress, Sample, Severity, Topic, Totals};
 
 use crate::changes::{self, DescribedChange};
-use crate::groups::progress;
+use crate::groups::{advice, progress};
 use crate::locale::MINUTE_MS;
 use crate::prelude::*;
 use crate::problems::DescribedProblem;
@@ -83,6 +84,8 @@ struct GroupBehind {
     problem: Option<Problem>,
     /// The reason why the group is behind.
     diagnosis: Option<Diagnosis>,
+    #[serde(skip)]
+    cause: Option<Sentence>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -145,6 +148,7 @@ fn furthest_behind(sample: &Sample, groups: Vec<&Group>) -> Vec<GroupBehind> {
         progress: group.progress,
         problem: problem(&group.id),
         diagnosis: sample.diagnosis(group),
+        cause: sample.advice(group, &[]).cause,
     };
     groups.into_iter().map(row).collect()
 }
@@ -294,11 +298,11 @@ fn groups_section(cx: &Context, groups: &[GroupBehind]) -> Markup {
         Column::text(t!(cx, "Cause")).wide_only(),
     ];
     let rows = html! {
-        @for GroupBehind { group, progress, problem, diagnosis } in groups {
+        @for GroupBehind { group, progress, problem, cause, .. } in groups {
             tr id=(ui::row_id("group", group)) {
                 th scope="row" { (ui::group_link(group)) }
                 (progress::cells(cx, progress, problem.as_ref()))
-                (progress::cause_cell(cx, diagnosis.as_ref()))
+                @if let Some(cause) = cause { td.lo { (advice::sentence(cx, group, cause)) } } @else { td.lo.quiet { "–" } }
             }
         }
     };

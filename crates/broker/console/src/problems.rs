@@ -2,6 +2,7 @@
 
 use diagnostics::{GrowingTopic, Lag, Problem, Severity, Shortage};
 
+use crate::groups::advice;
 use crate::prelude::*;
 
 /// The brokers that a sentence names.
@@ -13,8 +14,18 @@ impl From<Severity> for Tone {
     }
 }
 
-/// Returns one line without a link.
-pub(crate) fn title(cx: &Locale, problem: &Problem) -> Markup {
+/// Returns one line without a link. For a group that will lose messages, it names the cause.
+pub(crate) fn title(cx: &Context, problem: &Problem) -> Markup {
+    cause(cx, problem).unwrap_or_else(|| effect(cx, problem))
+}
+
+fn cause(cx: &Context, problem: &Problem) -> Option<Markup> {
+    let (Problem::LosesMessages { group, .. }, Some(sample)) = (problem, cx.loaded_sample()) else { return None };
+    let advice = sample.advice(sample.group(group)?, &[]);
+    advice.cause.map(|_| plain(&advice::sentence(cx, group, &advice.headline)).render())
+}
+
+fn effect(cx: &Locale, problem: &Problem) -> Markup {
     match problem {
         Problem::NoLeader { partitions, .. } => {
             tn!(cx, *partitions, "{n} partition has no leader", "{n} partitions have no leader")
@@ -61,7 +72,7 @@ pub(crate) fn title(cx: &Locale, problem: &Problem) -> Markup {
 }
 
 /// Names the limit at which a topic deletes messages.
-pub(crate) fn retention(cx: &Locale, topic: Markup, ms: Option<i64>, bytes: Option<u64>) -> Option<Markup> {
+fn retention(cx: &Locale, topic: Markup, ms: Option<i64>, bytes: Option<u64>) -> Option<Markup> {
     Some(match ms {
         Some(ms) => t!(cx, "Topic {topic} deletes messages after {time}.", topic = topic, time = cx.duration(ms)),
         None => {
@@ -72,7 +83,7 @@ pub(crate) fn retention(cx: &Locale, topic: Markup, ms: Option<i64>, bytes: Opti
 }
 
 /// Returns the sentences below the title.
-pub(crate) fn detail(cx: &Locale, problem: &Problem) -> Markup {
+pub(crate) fn detail(cx: &Context, problem: &Problem) -> Markup {
     let sentences = match problem {
         Problem::NoLeader { topic, more_topics, brokers, .. } => {
             vec![failing_clients(cx, topic, *more_topics), restart(cx, brokers)]
@@ -117,7 +128,8 @@ pub(crate) fn detail(cx: &Locale, problem: &Problem) -> Markup {
         }
         Problem::LosesMessages { topic, lag, retention_ms, retention_bytes, is_abandoned, .. } => {
             let deletes = retention(cx, name(topic), *retention_ms, *retention_bytes);
-            [behind(cx, *lag), deletes, Some(prevent_loss(cx, *is_abandoned))].into_iter().flatten().collect()
+            let loss = cause(cx, problem).map(|_| html! { (effect(cx, problem)) "." });
+            [loss, behind(cx, *lag), deletes, Some(prevent_loss(cx, *is_abandoned))].into_iter().flatten().collect()
         }
         Problem::LostMessages { topic, since_ms, is_abandoned, .. } => {
             let deleted = match since_ms {
@@ -251,7 +263,7 @@ pub(crate) fn url(problem: &Problem) -> Url {
 }
 
 /// Returns the list of problems, with a link for each.
-pub(crate) fn list<'a>(cx: &Locale, problems: impl IntoIterator<Item = &'a Problem>) -> Markup {
+pub(crate) fn list<'a>(cx: &Context, problems: impl IntoIterator<Item = &'a Problem>) -> Markup {
     let items = html! {
         @for problem in problems {
             li class=[Tone::from(problem.severity()).class()] {
@@ -280,7 +292,7 @@ pub(crate) struct DescribedProblem {
 }
 
 impl DescribedProblem {
-    pub(crate) fn new(cx: &Locale, problem: &Problem) -> DescribedProblem {
+    pub(crate) fn new(cx: &Context, problem: &Problem) -> DescribedProblem {
         let (title, detail) = (plain(&title(cx, problem)), plain(&detail(cx, problem)));
         DescribedProblem {
             severity: problem.severity(),

@@ -35,11 +35,12 @@ pub(crate) use {t, tn};
 
 type Arguments<'a> = [(&'a str, &'a dyn Render)];
 
-const TABLES: [&[(&str, &str)]; 5] = [
+const TABLES: [&[(&str, &str)]; 6] = [
     crate::costs::korean::TEXTS,
     crate::queries::korean::TEXTS,
     crate::topics::korean::TEXTS,
     crate::groups::korean::TEXTS,
+    crate::groups::korean_advice::TEXTS,
     crate::korean::TEXTS,
 ];
 
@@ -110,7 +111,7 @@ mod tests {
     fn sources(path: &Path) -> Vec<String> {
         match std::fs::read_dir(path) {
             Ok(entries) => entries.flat_map(|entry| sources(&entry.unwrap().path())).collect(),
-            Err(_) if path.ends_with("texts.rs") => Vec::new(),
+            Err(_) if path.ends_with("texts.rs") || path.ends_with("advice/text.rs") => Vec::new(),
             Err(_) => vec![std::fs::read_to_string(path).unwrap()],
         }
     }
@@ -130,13 +131,15 @@ mod tests {
         }
     }
 
-    /// Returns the key of each call of `t!` and `tn!`, with the names of its arguments.
+    /// Returns the key of each call of `t!`, `tn!` and the advice's `say!`, with the names of its arguments.
     fn calls() -> Vec<(String, BTreeSet<String>)> {
         let mut calls = Vec::new();
-        for code in sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src")) {
+        let folders =
+            ["src", "../../rules/diagnostics/src/advice"].map(|it| Path::new(env!("CARGO_MANIFEST_DIR")).join(it));
+        for code in folders.iter().flat_map(|folder| sources(folder)) {
             for (at, _) in code.match_indices("!(") {
                 let ((sentence, rest), count) = match last_word(&code[..at]) {
-                    "t" => (literal(&code[at..]), None),
+                    "t" | "say" => (literal(&code[at..]), None),
                     "tn" => (literal(literal(&code[at..]).1), Some("n")),
                     _ => continue,
                 };

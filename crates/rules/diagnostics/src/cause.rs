@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 /// The reason why a group is behind.
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
@@ -264,7 +264,7 @@ pub struct HotKey {
 }
 
 /// The direction in which the number of a group's unread messages moves.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Trend {
     /// Producers write more than the group reads, or unread messages age while the group reads none.

@@ -31,6 +31,8 @@ pub struct Sample {
     pub(crate) readers: HashMap<Arc<str>, Vec<(u32, u32)>>,
     /// The groups of earlier samples whose coordinator is away or loads, ordered by id.
     pub(crate) missing_groups: Vec<Arc<Group>>,
+    /// Whether a coordinator is away or loads, so that groups can be missing which no earlier sample had either.
+    pub(crate) lacks_coordinators: bool,
     /// Includes deleted topics. `None` in a sample that lacks some topics.
     pub(crate) history: Option<TrafficHistory>,
     /// Empty in a sample that lacks some topics.
@@ -166,6 +168,7 @@ impl Sample {
             topics,
             groups,
             missing_groups,
+            lacks_coordinators: self.lacks_coordinators,
             ..Sample::default()
         };
         Arc::new(sample.summed())

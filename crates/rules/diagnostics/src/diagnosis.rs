@@ -5,6 +5,8 @@ use crate::{Client, Diagnosis, Forecast, Group, GroupPartition, GroupTopic, Grou
 
 /// Kafka's states of a group whose members wait for an assignment.
 const REBALANCING: [&str; 4] = ["PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling"];
+/// The default of `auto.commit.interval.ms`.
+const STEADY_MS_MAX: i64 = 5_000;
 
 impl Sample {
     /// Returns the reason why a group is behind. `None` if the group keeps up or catches up, or if the figures show no reason.
@@ -51,8 +53,12 @@ impl Sample {
         if matches!(group.progress.forecast, Forecast::KeepsUp | Forecast::CatchesUp { .. }) {
             return None;
         }
-        // Without its rate, the partition may still turn out to be stalled.
-        if worst.consumed_per_second.is_none() || worst.produced_per_second.is_none() {
+        // Without its rate, the partition may still turn out to be stalled. Without the rate of another partition, its member seems slower.
+        let lacks_rate = |read: &GroupPartition| read.messages_behind.is_some() && read.consumed_per_second.is_none();
+        if group.partitions().any(|(_, read)| lacks_rate(read))
+            || worst.consumed_per_second.is_none()
+            || worst.produced_per_second.is_none()
+        {
             return Some(Diagnosis::Measuring);
         }
         let exceeds_member = !is_share && worst.produced_per_second > group.member_per_second();
@@ -177,6 +183,8 @@ impl Group {
         match (progress.lag.ms(), progress.consumed_per_second, progress.produced_per_second) {
             (Some(0), ..) => Trend::Steady,
             (Some(_), Some(0.0), _) => Trend::Growing,
+            // Between two commits, the rates of a group that keeps up differ by chance.
+            (Some(..=STEADY_MS_MAX), Some(_), _) => Trend::Steady,
             (Some(_), Some(consumed), Some(produced)) if produced > consumed * HEADROOM => Trend::Growing,
             (Some(_), Some(consumed), Some(produced)) if consumed > produced * HEADROOM => Trend::Shrinking,
             (Some(_), Some(_), Some(_)) => Trend::Steady,

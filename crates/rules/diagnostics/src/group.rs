@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use protocol::Uuid;
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::history::{Day, Hour, Point, combined};
 use crate::merge::Pace;
@@ -30,7 +30,7 @@ pub struct Progress {
 }
 
 /// The protocol by which a group's members get their partitions.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum GroupType {
     /// A member assigns the partitions, or the group only commits offsets.

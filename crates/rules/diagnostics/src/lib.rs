@@ -7,6 +7,7 @@
 
 #![warn(clippy::missing_errors_doc)]
 
+pub mod advice;
 mod broker;
 mod capacity;
 mod cause;

@@ -199,7 +199,7 @@ fn greeting(program: &str, address: &str, console: &str, data: &Path, has_duckdb
          \n\
          Try in another terminal:\n\
          \x20 {program} consume{broker} --topic orders --max-messages 5\n\
-         \x20 {program} consumer-groups{broker} --describe --group fraud-check\n\
+         \x20 {program} lag{broker}\n\
          \x20 {program} {third}\n\
          \n\
          Stop with Ctrl-C. This deletes {data}\n"
@@ -220,7 +220,7 @@ mod tests {
     #[test]
     fn the_commands_name_another_port_and_need_no_missing_program() {
         let text = |address, has_duckdb| greeting("/my tools/yeoul", address, "", Path::new(""), has_duckdb);
-        assert_eq!(text("127.0.0.1:9192", true).matches(" --bootstrap-server 127.0.0.1:9192 ").count(), 3);
+        assert_eq!(text("127.0.0.1:9192", true).matches(" --bootstrap-server 127.0.0.1:9192").count(), 3);
         assert!(text(DEFAULT_BROKER, true).contains("  '/my tools/yeoul' sql 'select "));
         assert!(!text(DEFAULT_BROKER, false).contains(" sql "));
     }

@@ -4,6 +4,7 @@ mod cache;
 mod completion;
 mod demo;
 mod install_tools;
+mod lag;
 mod lake;
 mod local_cluster;
 mod migrate;
@@ -44,6 +45,8 @@ pub enum Command {
     Rebalance(rebalance::RebalanceArgs),
     /// Move a cluster from Apache Kafka to Yeoul, or back
     Migrate(migrate::MigrateArgs),
+    /// Show how far each group is behind, the cause, and the remedy
+    Lag(lag::LagArgs),
     /// Query topics with SQL, in DuckDB
     Sql(sql::SqlArgs),
     /// Show how much of each partition is in memory, and where consumers read
@@ -85,6 +88,7 @@ impl Command {
             Command::Security(args) => security::run(&args),
             Command::Rebalance(args) => rebalance::run(&args),
             Command::Migrate(args) => migrate::run(&args),
+            Command::Lag(args) => lag::run(&args),
             Command::Sql(args) => sql::run(&args),
             Command::Cache(args) => cache::run(&args),
             Command::Plan(args) => plan::run(&args),

@@ -6,7 +6,6 @@ use data_encoding::HEXLOWER;
 use diagnostics::GroupType;
 use sha2::{Digest, Sha256};
 
-use super::group::tool;
 use super::requests::{self, Offsets};
 use crate::prelude::*;
 
@@ -80,7 +79,7 @@ async fn effects(cx: &Context) -> Result<GroupDeletion> {
         topics: committed.into_keys().map(|(topic, _)| topic).collect(),
         messages_behind: group.and_then(|group| group.progress.messages_behind),
         committed_ms: group.and_then(|group| group.committed_ms()),
-        command: Command::new(cx, tool(group_type)).flag("--delete").option("--group", cx.name()).to_string(),
+        command: Command::new(cx, group_type.tool()).flag("--delete").option("--group", cx.name()).to_string(),
     })
 }
 

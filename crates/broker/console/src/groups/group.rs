@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use diagnostics::advice::Advice;
 use diagnostics::{
     Diagnosis, Forecast, Group, GroupPartition, GroupTopic, GroupType, Lag, Point, Problem, Progress, Sample,
     Separation, Sharing,
@@ -49,12 +50,16 @@ pub(super) struct GroupDetails {
     pub(super) problem: Option<Problem>,
     /// The reason why the group is behind.
     pub(super) diagnosis: Option<Diagnosis>,
+    #[serde(skip)]
+    pub(super) advice: Advice,
     /// The number of members that have no partition, because there are more members than partitions.
     pub(super) idle_members: usize,
     /// The coordinator's finding that two applications use the group.
     pub(super) sharing: Option<Box<Sharing>>,
     /// The steps that give the second application its own group.
     pub(super) separation: Option<Separation>,
+    #[serde(skip)]
+    is_without_consumers: bool,
     /// The lag in milliseconds during the last 24 hours.
     history: Vec<Point>,
     /// The names of the topics.
@@ -127,9 +132,11 @@ pub(super) async fn gather(cx: Context, query: GroupQuery) -> Result<GroupDetail
         progress: group.progress,
         problem: problem.cloned(),
         diagnosis: sample.diagnosis(&group),
+        advice: sample.advice(&group, &cx.connection()),
         idle_members: if sees_all_topics { idle_members(&group) } else { 0 },
         sharing: group.sharing.clone(),
         separation: group.separation(),
+        is_without_consumers: group.is_without_consumers(),
         history: group.lag_history(sample.at_ms),
         topics: group.topics.iter().map(|read| read.topic.clone()).collect(),
         sorting,
@@ -163,24 +170,8 @@ fn idle_members(group: &Group) -> usize {
 }
 
 impl GroupDetails {
-    /// Whether the members use the group only to divide other work, like the workers of Kafka Connect.
-    pub(super) fn is_without_consumers(&self) -> bool {
-        self.group_type == GroupType::Classic
-            && !matches!(&*self.protocol_type, "consumer" | "")
-            && self.topics.is_empty()
-    }
-
     pub(super) fn is_share_group(&self) -> bool {
         self.group_type == GroupType::Share
-    }
-}
-
-/// Returns the command that manages groups of a type.
-pub(super) fn tool(group_type: GroupType) -> &'static str {
-    match group_type {
-        GroupType::Classic | GroupType::Consumer => "consumer-groups",
-        GroupType::Share => "share-groups",
-        GroupType::Streams => "streams-groups",
     }
 }
 
@@ -199,7 +190,7 @@ pub(super) fn render(cx: &Context, view: &GroupDetails) -> Page {
     let body = html! {
         div.head #actions data-live {
             h1 { (name(&view.id)) (type_label(cx, view.group_type)) }
-            @if !view.is_without_consumers() && !view.is_share_group() {
+            @if !view.is_without_consumers && !view.is_share_group() {
                 (may(Operation::Read, html! { a.button href=(url.clone().join("reset")) { (t!(cx, "Reset offsets")) } }))
             }
             @if view.members.paging.total == 0 && !cx.is_readonly() {
@@ -208,7 +199,7 @@ pub(super) fn render(cx: &Context, view: &GroupDetails) -> Page {
         }
         (advice::render(cx, view))
         section #sharing data-live { (super::sharing::render(cx, view)) }
-        @if !view.is_without_consumers() {
+        @if !view.is_without_consumers {
             dl.figures #figures data-live { (figures(cx, view)) }
             section #history data-live { h2 { (t!(cx, "Lag in the last 24 hours")) } (chart(cx, view)) }
             section #progress data-live { (partitions(cx, view)) }

@@ -9,10 +9,6 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ("about {duration}", "약 {duration}"),
     ("no committed offset", "커밋된 오프셋 없음"),
     ("offset beyond the end", "오프셋이 끝을 넘음"),
-    (
-        "A committed offset is beyond the end of its partition, so the group can skip messages. Reset the offsets.",
-        "커밋된 오프셋이 파티션의 끝을 넘어서 그룹이 메시지를 건너뛸 수 있습니다. 오프셋을 재설정하십시오.",
-    ),
     ("messages have no timestamp", "메시지에 타임스탬프 없음"),
     ("the leader does not answer", "리더가 응답하지 않음"),
     ("not measured yet", "아직 측정되지 않음"),
@@ -23,12 +19,6 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ("loses messages in {duration}", "{duration} 뒤 메시지 유실"),
     ("lost {n} messages", "메시지 {n}개 유실됨"),
     ("no members", "멤버 없음"),
-    ("rebalancing", "리밸런싱"),
-    ("second application", "다른 애플리케이션"),
-    ("stuck", "멈춤"),
-    ("unread topic", "읽지 않는 토픽"),
-    ("busy partition", "파티션 쏠림"),
-    ("too slow", "너무 느림"),
     ("two applications share the group", "두 애플리케이션이 그룹을 공유함"),
     ("Name contains", "이름에 포함된 문자열"),
     ("Filter groups", "그룹 필터링"),
@@ -108,129 +98,8 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "{n} members have no partition, because the group has more members than partitions.",
         "멤버가 파티션보다 많아서 멤버 {n}개는 파티션을 맡지 못했습니다.",
     ),
-    ("Lost {n} unread messages", "읽지 않은 메시지 {n}개를 잃었습니다"),
-    ("Can lose unread messages at any moment", "읽지 않은 메시지를 언제든 잃을 수 있습니다"),
-    ("Loses unread messages in {duration}", "{duration} 뒤부터 읽지 않은 메시지를 잃습니다"),
-    ("Two applications share this group", "두 애플리케이션이 이 그룹을 공유합니다"),
-    ("Not a group of consumers", "컨슈머 그룹이 아닙니다"),
-    ("Rebalancing", "리밸런싱 중입니다"),
-    ("Falling behind", "지연이 늘고 있습니다"),
-    ("Catches up in {duration}", "{duration} 뒤에 따라잡습니다"),
-    ("Behind by {lag}", "{lag} 지연되어 있습니다"),
-    ("No members", "멤버가 없습니다"),
     ("The broker has measured no lag since {time}.", "{time} 이후로 측정된 지연이 없습니다."),
-    ("No message has waited for more than a minute.", "1분 넘게 기다린 메시지가 없습니다."),
-    ("Keeps up", "지연 없이 처리하고 있습니다"),
-    (
-        "The members use the protocol {protocol} to divide their work. The group reads no topics, so it has no lag.",
-        "멤버들은 {protocol} 프로토콜로 작업을 나눕니다. 이 그룹은 토픽을 읽지 않으므로 지연이 없습니다.",
-    ),
-    ("The members wait for a new assignment of the partitions.", "멤버들이 파티션 재할당을 기다리고 있습니다."),
-    (
-        "The group has not committed an offset. Its consumers may be new, or store their offsets elsewhere.",
-        "그룹이 오프셋을 커밋한 적이 없습니다. 컨슈머가 방금 시작했거나 오프셋을 다른 곳에 저장할 수 있습니다.",
-    ),
-    (
-        "The messages have no timestamp. Only the number of unread messages is known.",
-        "메시지에 타임스탬프가 없습니다. 읽지 않은 메시지 수만 알 수 있습니다.",
-    ),
-    (
-        "A partition has no leader, or its leader does not answer. Check the [brokers](url).",
-        "리더가 없거나 리더가 응답하지 않는 파티션이 있습니다. [브로커](url)를 확인하세요.",
-    ),
-    (
-        "The broker has not measured the lag yet. It appears in a few seconds.",
-        "브로커가 아직 지연 시간을 측정하지 않았습니다. 몇 초 뒤에 나타납니다.",
-    ),
-    (
-        "The offsets advance without members. Either consumers assign their partitions themselves, or the offsets were just changed.",
-        "멤버가 없는데 오프셋이 증가합니다. 컨슈머가 파티션을 직접 할당하거나, 방금 오프셋이 변경되었습니다.",
-    ),
-    ("No consumer of this group runs.", "이 그룹에서 실행 중인 컨슈머가 없습니다."),
-    (
-        "Member {member} on {host} makes no progress in {stalled} of {partitions} partitions.",
-        "{host}의 {member} 멤버가 파티션 {partitions}개 중 {stalled}개에서 멈춰 있습니다.",
-    ),
     ("Last commit: {time}.", "마지막 커밋: {time}."),
-    ("Start the application.", "애플리케이션을 시작하세요."),
-    ("Restart the member.", "멤버를 다시 시작하세요."),
-    (
-        "Start the application. It continues at the committed offsets.",
-        "애플리케이션을 시작하세요. 커밋된 오프셋부터 이어서 읽습니다.",
-    ),
-    (
-        "If no application needs the group any more, [delete the group](url).",
-        "이 그룹을 쓰는 애플리케이션이 더 없다면 [그룹을 삭제](url)하세요.",
-    ),
-    (
-        "If this lasts or repeats, look for members that joined recently. They restart or time out.",
-        "이 상태가 계속되거나 반복되면 최근에 참여한 멤버를 찾으세요. 그 멤버가 재시작되거나 시간을 초과하고 있습니다.",
-    ),
-    (
-        "If a member needs long for its messages, raise `max.poll.interval.ms` or lower `max.poll.records`.",
-        "메시지 처리에 오래 걸리는 멤버가 있으면 `max.poll.interval.ms`를 늘리거나 `max.poll.records`를 줄이세요.",
-    ),
-    (
-        "Read the log of {member}. It may wait for another system, or fail on the same message again and again.",
-        "{member} 멤버의 로그를 확인하세요. 다른 시스템을 기다리거나 같은 메시지에서 계속 실패하고 있을 수 있습니다.",
-    ),
-    (
-        "Restart the member. The other members take over its partitions in the meantime.",
-        "멤버를 다시 시작하세요. 그동안 다른 멤버가 파티션을 넘겨받습니다.",
-    ),
-    (
-        "To skip a message that always fails, stop all members and [reset the offset](url) of its partition.",
-        "항상 실패하는 메시지를 건너뛰려면 모든 멤버를 중지하고 해당 파티션의 [오프셋을 재설정](url)하세요.",
-    ),
-    (
-        "The group has offsets for {topic}, but no member reads them.",
-        "그룹에 {topic} 토픽의 오프셋이 있지만 읽는 멤버가 없습니다.",
-    ),
-    (
-        "If the application needs this topic, add the topic to its subscription.",
-        "애플리케이션에 이 토픽이 필요하면 구독에 추가하세요.",
-    ),
-    ("Otherwise, delete the offsets:", "필요하지 않으면 오프셋을 삭제하세요."),
-    (
-        "Partition {partition} gets {share} of the messages of {topic}. Only a single member can read it, so more members do not help.",
-        "{topic} 토픽 메시지의 {share}가 {partition}번 파티션에 몰립니다. 한 파티션은 멤버 하나만 읽을 수 있으므로 멤버를 늘려도 소용이 없습니다.",
-    ),
-    (
-        "Look for a frequent key in the [messages of the partition](url).",
-        "[파티션의 메시지](url)에서 자주 나오는 키를 찾으세요.",
-    ),
-    (
-        "Let the producers use a key with more distinct values, or make the consumer faster.",
-        "프로듀서가 값이 더 다양한 키를 쓰게 하거나 컨슈머의 처리 속도를 높이세요.",
-    ),
-    (
-        "The members read fewer messages than the producers write: {consumed} of {produced} a second.",
-        "멤버들은 메시지를 초당 {consumed}개 읽지만 프로듀서는 {produced}개를 씁니다.",
-    ),
-    (
-        "Run at least {needed} members instead of {members}. The group can use up to {partitions}.",
-        "멤버를 {members}개에서 {needed}개 이상으로 늘리세요. 이 그룹은 멤버를 {partitions}개까지 쓸 수 있습니다.",
-    ),
-    (
-        "Run {partitions} members, so that each reads a single partition. Also make the consumers faster, or add partitions.",
-        "멤버마다 파티션 하나를 읽도록 멤버를 {partitions}개 실행하세요. 또한 컨슈머의 처리 속도를 높이거나 파티션을 추가하세요.",
-    ),
-    (
-        "Each partition already has its own member. Make the consumers faster, or add partitions and members.",
-        "이미 파티션마다 멤버가 하나씩 있습니다. 컨슈머의 처리 속도를 높이거나 파티션과 멤버를 추가하세요.",
-    ),
-    (
-        "To gain time, raise the retention in the [settings of the topic](url).",
-        "시간을 벌려면 [토픽 설정](url)에서 보존 기간을 늘리세요.",
-    ),
-    (
-        "Topic {topic} deleted messages before the group read them.",
-        "그룹이 읽기 전에 {topic} 토픽이 메시지를 삭제했습니다.",
-    ),
-    (
-        "With `auto.offset.reset=latest`, the consumers also skip the remaining messages. To read them, first [reset the offsets](url) to the oldest message.",
-        "`auto.offset.reset=latest`이면 컨슈머가 남은 메시지도 건너뜁니다. 남은 메시지를 읽으려면 먼저 가장 오래된 메시지로 [오프셋을 재설정](url)하세요.",
-    ),
     (
         "A broker did not answer: {reason}. Check the [brokers](url), then try again.",
         "브로커가 응답하지 않았습니다: {reason}. [브로커](url)를 확인한 뒤 다시 시도하세요.",
@@ -338,7 +207,6 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ("share group", "공유 그룹"),
     ("streams group", "스트림즈 그룹"),
     ("Start offset", "시작 오프셋"),
-    ("Waits for topics", "토픽을 기다리는 중"),
     ("the share coordinator does not answer", "공유 코디네이터가 응답하지 않음"),
     (
         "The console does not reset share groups. Use `yeoul share-groups --reset-offsets`.",
@@ -356,21 +224,4 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "The internal topics of the application remain. To delete them too, add `--delete-all-internal-topics` to the command.",
         "애플리케이션의 내부 토픽은 그대로 남습니다. 함께 삭제하려면 명령에 `--delete-all-internal-topics` 옵션을 추가하세요.",
     ),
-    (
-        "A topic of the application is missing, or has the wrong number of partitions. The log of the application names it.",
-        "애플리케이션에 필요한 토픽이 없거나 파티션 수가 맞지 않습니다. 어떤 토픽인지는 애플리케이션 로그에서 확인하세요.",
-    ),
-    (
-        "The group has no start offset yet. It gets an offset when a member reads a partition.",
-        "그룹에 아직 시작 오프셋이 없습니다. 멤버가 파티션을 읽으면 오프셋이 생깁니다.",
-    ),
-    (
-        "The share coordinator, which stores the progress of share groups, does not answer. Check the [brokers](url).",
-        "공유 그룹의 진행 상황을 저장하는 공유 코디네이터가 응답하지 않습니다. [브로커](url)를 확인하세요.",
-    ),
-    (
-        "Run more members, or make them faster. A share group can use more members than partitions.",
-        "멤버를 늘리거나 처리 속도를 높이세요. 공유 그룹은 파티션보다 많은 멤버를 쓸 수 있습니다.",
-    ),
-    ("Otherwise, stop all members and delete the offsets:", "필요하지 않으면 모든 멤버를 멈추고 오프셋을 삭제하세요."),
 ];

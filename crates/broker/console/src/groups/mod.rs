@@ -1,9 +1,10 @@
 //! The list of groups, the pages and actions of a group, and the groups of a topic.
 
-mod advice;
+pub(crate) mod advice;
 mod delete;
 mod group;
 pub(crate) mod korean;
+pub(crate) mod korean_advice;
 mod list;
 mod members;
 mod plan;

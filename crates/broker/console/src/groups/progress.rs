@@ -1,6 +1,6 @@
 //! The texts and table cells for lag, rates and forecasts.
 
-use diagnostics::{Diagnosis, Forecast, Lag, Problem, Reason};
+use diagnostics::{Forecast, Lag, Problem, Reason};
 
 use crate::prelude::*;
 
@@ -88,21 +88,6 @@ pub(crate) fn cells(cx: &Context, progress: &diagnostics::Progress, problem: Opt
             td class=[loss.unwrap_or(if is_calm { Tone::Quiet } else { Tone::Plain }).class()] { (text) }
         }
     }
-}
-
-/// Returns the cell Cause. The page of the group explains it.
-pub(crate) fn cause_cell(cx: &Context, diagnosis: Option<&Diagnosis>) -> Markup {
-    let cause = match diagnosis {
-        Some(Diagnosis::NoMembers { .. }) => t!(cx, "no members"),
-        Some(Diagnosis::Rebalancing { .. }) => t!(cx, "rebalancing"),
-        Some(Diagnosis::OtherApplication { .. }) => t!(cx, "second application"),
-        Some(Diagnosis::StalledMember { .. }) => t!(cx, "stuck"),
-        Some(Diagnosis::Unassigned { .. }) => t!(cx, "unread topic"),
-        Some(Diagnosis::HotPartition { .. }) => t!(cx, "busy partition"),
-        Some(Diagnosis::TooSlow { .. }) => t!(cx, "too slow"),
-        _ => return html! { td.lo.quiet { (DASH) } },
-    };
-    html! { td.lo { (cause) } }
 }
 
 /// Formats ascending partition numbers, such as `0–5, 7, 8`. Ends with `…` if there are too many ranges.

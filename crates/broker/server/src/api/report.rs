@@ -4,14 +4,17 @@
 
 use std::sync::Arc;
 
+use authorizer::checks;
 use bytes::Bytes;
 use client::{REPORT_CLIENT_ID, ReportKind, ReportRequest, ReportResponse};
+use diagnostics::advice::LagQuery;
 use protocol::messages::api_versions_response::ApiVersion;
 use protocol::{ApiKey, ErrorCode, Listener, Message, Reader, Request};
 
 use super::Call;
 use crate::Broker;
 use crate::coordinators::groups::names;
+use crate::monitoring::sampling;
 use crate::network::{CloseReason, Started};
 
 pub(super) const REPORT: ApiKey = ReportRequest::API_KEY;
@@ -56,7 +59,18 @@ async fn answer(broker: &Arc<Broker>, call: &Call, request: ReportRequest) -> Re
     }
 }
 
-async fn lag(broker: &Arc<Broker>, _: &Call, _: &[u8]) -> Result<Bytes, ErrorCode> {
+async fn lag(broker: &Arc<Broker>, call: &Call, query: &[u8]) -> Result<Bytes, ErrorCode> {
+    let sample = sampling::newest(broker).await.ok_or(ErrorCode::CoordinatorLoadInProgress)?;
     let _turn = broker.api.reports.acquire().await;
-    Err(ErrorCode::UnsupportedVersion)
+    let query: LagQuery = serde_json::from_slice(query).map_err(|_| ErrorCode::InvalidRequest)?;
+    let access = call.access(broker);
+    if let Some(group) = &query.group {
+        access.check(checks::describe_groups::GROUP, group)?;
+    }
+    sampling::by_size(sample.group_entries(), || {
+        let report = sampling::restricted(&sample, &access)
+            .lag_report(&query, broker.node.host.clock.now_ms())
+            .ok_or(ErrorCode::InvalidRequest)?;
+        serde_json::to_vec(&report).map(Bytes::from).map_err(|_| ErrorCode::UnknownServerError)
+    })
 }

@@ -45,6 +45,8 @@ impl Merger {
         sample.brokers = self.brokers.describe(layout, &readings, &sample);
         sample.totals = Totals { produce_latency_ms: self.brokers.produce_latency_ms(&readings), ..Totals::default() };
         let groups = groups::draft(&mut readings, &sample, &self.previous);
+        sample.lacks_coordinators = readings.values().any(|reading| reading.is_loading_groups)
+            || sample.topic("__consumer_offsets").is_some_and(|topic| topic.health.unreported > 0);
         sample.missing_groups = missing_groups(&self.previous, &sample, &groups, &readings);
         let questions = progress::questions(&groups, &sample.topics);
         Draft { sample, groups, questions }

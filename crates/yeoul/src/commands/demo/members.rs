@@ -1,5 +1,6 @@
 //! The consumers of the shop. They never look into a record, so no content can stop them.
 
+use std::cell::OnceCell;
 use std::convert::Infallible;
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use super::trade::{Layout, connect};
 
 /// The time of the slow group for an order. The console takes a member for stuck after 10 seconds without a commit.
 const SLOW_WORK: Duration = Duration::from_secs(4);
+const STUCK_PARTITION: i32 = 1;
 const COMMIT_INTERVAL: Duration = Duration::from_secs(2);
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
 /// A member that could not leave its group delays its successor for this long.
@@ -24,7 +26,7 @@ enum Habit {
     /// Keeps up, but joins after the rightful member. The console advises the later application to leave.
     Intrudes,
     Slow,
-    /// Stays in its group, but never finishes a record, as if it waited for a service that is down.
+    /// Fails on its first record of [`STUCK_PARTITION`], and keeps up in the other partitions. It continues if that record is skipped.
     Stuck,
 }
 
@@ -36,7 +38,7 @@ struct Member {
     habit: Habit,
 }
 
-/// The slow group has a member for each partition. A member with several partitions would neglect some for minutes, and look stuck.
+/// The slow group has a member for each partition, so that more members cannot help it.
 const MEMBERS: [Member; 7] = [
     Member { group: "warehouse", client_id: "warehouse-1", topic: STOCK, habit: Habit::KeepsUp },
     Member { group: "fraud-check", client_id: "fraud-check-1", topic: ORDERS, habit: Habit::Slow },
@@ -56,29 +58,35 @@ pub fn start(address: &str, layouts: &watch::Receiver<Layout>) {
 
 impl Member {
     async fn run(self, address: String, mut layouts: watch::Receiver<Layout>) {
+        let failing_offset = OnceCell::new();
         loop {
             if self.habit == Habit::Intrudes {
                 sleep(RESTART_PAUSE).await;
             }
-            if let Err(error) = self.take_part(&address, &mut layouts).await {
+            if let Err(error) = self.take_part(&address, &mut layouts, &failing_offset).await {
                 tracing::info!(%error, "{} starts again", self.client_id);
             }
             sleep(RESTART_PAUSE).await;
         }
     }
 
-    async fn take_part(self, address: &str, layouts: &mut watch::Receiver<Layout>) -> Result<(), ClientError> {
+    async fn take_part(
+        self,
+        address: &str,
+        layouts: &mut watch::Receiver<Layout>,
+        failing_offset: &OnceCell<i64>,
+    ) -> Result<(), ClientError> {
         layouts.mark_unchanged();
         let (cluster, topics) = (connect(address, self.client_id).await?, Topics::Named(vec![self.topic.to_owned()]));
         let mut consumer = Consumer::subscribe(cluster, self.consumer_options(), self.group_options(), topics);
         let ended = tokio::select! {
-            Err(error) = self.consume(&mut consumer) => Err(error),
+            Err(error) = self.consume(&mut consumer, failing_offset) => Err(error),
             _ = layouts.changed() => Ok(()),
         };
         ended.and(consumer.close().await)
     }
 
-    async fn consume(self, consumer: &mut Consumer) -> Result<Infallible, ClientError> {
+    async fn consume(self, consumer: &mut Consumer, failing_offset: &OnceCell<i64>) -> Result<Infallible, ClientError> {
         loop {
             let records = consumer.poll().await?;
             let Some(record) = records.first() else { continue };
@@ -89,6 +97,9 @@ impl Member {
                     // A rebalance rejects the commit. The next poll takes part in it, and reports any other error.
                     let _ = consumer.commit().await;
                 }
+                Habit::Stuck
+                    if record.partition != STUCK_PARTITION
+                        || record.offset != *failing_offset.get_or_init(|| record.offset) => {}
                 Habit::Stuck => {
                     consumer.seek(&record.topic, record.partition, record.offset);
                     consumer.commit().await?;
@@ -111,7 +122,7 @@ impl Member {
     }
 
     fn group_options(self) -> GroupOptions {
-        let auto_commit_interval = matches!(self.habit, Habit::KeepsUp | Habit::Intrudes).then_some(COMMIT_INTERVAL);
+        let auto_commit_interval = (self.habit != Habit::Slow).then_some(COMMIT_INTERVAL);
         GroupOptions { session_timeout: SESSION_TIMEOUT, auto_commit_interval, ..GroupOptions::new(self.group) }
     }
 }

@@ -1,0 +1,350 @@
+//! The Korean sentences of `diagnostics::advice`.
+
+/// English sentences with their translations.
+pub(crate) const TEXTS: &[(&str, &str)] = &[
+    ("The transaction has been open for {time}.", "트랜잭션이 {time} 동안 열려 있습니다."),
+    ("Its coordinator aborts it in {time}.", "코디네이터가 {time} 뒤에 이 트랜잭션을 중단합니다."),
+    (
+        "To undo the rewind, stop all members, and return to the earlier offsets. Then start the members:",
+        "되감기를 취소하려면 모든 멤버를 멈추고 이전 오프셋으로 되돌린 뒤 멤버를 다시 시작하세요.",
+    ),
+    (
+        "{attempts} members in a row stopped at this offset of {topic}.",
+        "멤버 {attempts}개가 연달아 {topic} 토픽의 이 오프셋에서 멈췄습니다.",
+    ),
+    (
+        "Member {member} advances in other partitions. It has paused this partition of {topic}, or it retries a record.",
+        "{member} 멤버는 다른 파티션에서는 진행하고 있습니다. {topic} 토픽의 이 파티션을 일시 중지했거나 레코드를 재시도하고 있습니다.",
+    ),
+    (
+        "{group} is too slow: it reads {consumed} of {produced} messages a second",
+        "{group} 그룹이 너무 느립니다: 초당 메시지 {produced}개 중 {consumed}개를 읽습니다",
+    ),
+    ("A busy member reads {rate} messages a second.", "쉬지 않고 일하는 멤버 하나가 메시지를 초당 {rate}개 읽습니다."),
+    (
+        "{group} is behind, and the broker still measures the cause",
+        "{group} 그룹이 지연되고 있으며 브로커가 원인을 측정하는 중입니다",
+    ),
+    ("measuring", "측정 중"),
+    (
+        "The broker must see several commits. This usually takes less than a minute.",
+        "브로커가 커밋을 여러 번 관찰해야 합니다. 보통 1분 안에 끝납니다.",
+    ),
+    ("The offset has not advanced for {time}.", "오프셋이 {time} 동안 증가하지 않았습니다."),
+    ("Start the application.", "애플리케이션을 시작하세요."),
+    (
+        "Start the application. It continues at the committed offsets.",
+        "애플리케이션을 시작하세요. 커밋된 오프셋부터 이어서 읽습니다.",
+    ),
+    (
+        "If no application needs the group any more, [delete the group](url) with its offsets:",
+        "이 그룹을 쓰는 애플리케이션이 더 없다면 오프셋과 함께 [그룹을 삭제](url)하세요.",
+    ),
+    ("{group} has no running consumer", "{group} 그룹에 실행 중인 컨슈머가 없습니다"),
+    ("The last commit was {time} ago.", "마지막 커밋은 {time} 전입니다."),
+    (
+        "{group} waits for an open transaction at offset {offset} of partition {partition}",
+        "{group} 그룹이 {partition}번 파티션의 오프셋 {offset}에서 열린 트랜잭션을 기다립니다",
+    ),
+    (
+        "Producer {producer} has an open transaction in {topic}. With `isolation.level=read_committed`, no consumer can pass it.",
+        "{producer} 프로듀서의 트랜잭션이 {topic} 토픽에 열려 있습니다. `isolation.level=read_committed`인 컨슈머는 그 뒤를 읽을 수 없습니다.",
+    ),
+    ("open transaction", "열린 트랜잭션"),
+    (
+        "{group} was rewound, and reads old messages again",
+        "{group} 그룹의 오프셋이 되감겨 이전 메시지를 다시 읽고 있습니다",
+    ),
+    (
+        "Client {author} moved the offsets back by {messages}, {time} ago.",
+        "{author} 클라이언트가 {time} 전에 오프셋을 {messages}만큼 되돌렸습니다.",
+    ),
+    (
+        "That client is a member. It called `seek`, or `auto.offset.reset` replaced an invalid offset.",
+        "이 클라이언트는 그룹의 멤버입니다. `seek`를 호출했거나 잘못된 오프셋이 `auto.offset.reset`에 따라 바뀌었습니다.",
+    ),
+    ("rewind", "되감기"),
+    (
+        "If the rewind was intended, wait. Messages left to repeat: {left}.",
+        "의도한 되감기라면 기다리세요. 다시 읽을 메시지가 {left}개 남았습니다.",
+    ),
+    ("The rebalance began {time} ago.", "리밸런싱이 {time} 전에 시작되었습니다."),
+    ("{group} is rebalancing", "{group} 그룹이 리밸런싱 중입니다"),
+    ("rebalancing", "리밸런싱"),
+    ("The members wait for a new assignment of the partitions.", "멤버들이 파티션 재할당을 기다리고 있습니다."),
+    (
+        "A member that does not poll delays a rebalance for up to `max.poll.interval.ms`. If this lasts, restart that member:",
+        "폴링하지 않는 멤버는 리밸런싱을 최대 `max.poll.interval.ms`만큼 늦춥니다. 이 상태가 계속되면 그 멤버를 찾아 다시 시작하세요.",
+    ),
+    (
+        "A member needs longer than `max.poll.interval.ms` between two polls. Lower `max.poll.records`, or raise that interval.",
+        "폴링 간격이 `max.poll.interval.ms`를 넘는 멤버가 있습니다. `max.poll.records`를 줄이거나 이 간격을 늘리세요.",
+    ),
+    (
+        "A member crashes, or loses its connection. Read its log. If it only pauses, raise its session timeout.",
+        "비정상 종료되거나 연결이 끊기는 멤버가 있습니다. 그 멤버의 로그를 확인하세요. 잠시 멈출 뿐이라면 세션 타임아웃을 늘리세요.",
+    ),
+    ("{group} rebalanced {count} times in ten minutes", "{group} 그룹이 10분 동안 {count}번 리밸런싱했습니다"),
+    ("rebalance loop", "반복되는 리밸런싱"),
+    ("The client gave this reason: {reason}", "클라이언트가 밝힌 이유: {reason}"),
+    (
+        "Otherwise, delete the offsets. The members can keep running:",
+        "필요하지 않으면 오프셋을 삭제하세요. 멤버는 멈추지 않아도 됩니다.",
+    ),
+    ("Otherwise, stop all members and delete the offsets:", "필요하지 않으면 모든 멤버를 멈추고 오프셋을 삭제하세요."),
+    (
+        "{group} has offsets for {topic}, but no member reads them",
+        "{group} 그룹에 {topic} 토픽의 오프셋이 있지만 읽는 멤버가 없습니다",
+    ),
+    ("unread topic", "읽지 않는 토픽"),
+    (
+        "If the application needs this topic, add the topic to its subscription.",
+        "애플리케이션에 이 토픽이 필요하면 구독에 추가하세요.",
+    ),
+    (
+        "{group} may not read partition {partition} of {topic} yet",
+        "{group} 그룹은 아직 {topic} 토픽의 {partition}번 파티션을 읽을 수 없습니다",
+    ),
+    (
+        "The topic grew with `--keep-key-order`. The group must first read the earlier messages of partition {old}.",
+        "`--keep-key-order`로 파티션을 늘린 토픽입니다. 그룹이 먼저 {old}번 파티션의 이전 메시지를 읽어야 합니다.",
+    ),
+    (
+        "A skip of messages is in progress. It ends when the member has released the partition.",
+        "메시지 건너뛰기가 진행 중입니다. 멤버가 파티션을 반납하면 끝납니다.",
+    ),
+    ("held partition", "보류된 파티션"),
+    ("The wait lasts at least {time} more.", "적어도 {time} 더 기다려야 합니다."),
+    (
+        "{group} is stuck at offset {offset} of partition {partition}",
+        "{group} 그룹이 {partition}번 파티션의 오프셋 {offset}에서 멈췄습니다",
+    ),
+    ("failing record", "실패하는 레코드"),
+    ("{group} waits for its stalled member {member}", "{group} 그룹이 멈춰 있는 {member} 멤버를 기다립니다"),
+    (
+        "Member {member} makes no progress in {stalled} of {partitions} partitions.",
+        "{member} 멤버가 파티션 {partitions}개 중 {stalled}개에서 멈춰 있습니다.",
+    ),
+    (
+        "It stands at offset {offset} of partition {partition} of {topic}.",
+        "{topic} 토픽 {partition}번 파티션의 오프셋 {offset}에 머물러 있습니다.",
+    ),
+    ("stalled member", "멈춘 멤버"),
+    (
+        "Restart the member. Its log may show that it waits for another system, or fails on a record.",
+        "멤버를 다시 시작하세요. 다른 시스템을 기다리는지, 특정 레코드에서 실패하는지는 멤버의 로그에서 확인하세요.",
+    ),
+    (
+        "Broker {broker} delays the fetches of member {member} for {share} of the time.",
+        "{broker}번 브로커가 전체 시간의 {share} 동안 {member} 멤버의 읽기 요청을 지연시킵니다.",
+    ),
+    ("The quota `{key}` is {limit}.", "`{key}` 쿼터는 {limit}입니다."),
+    (
+        "You may not describe the quota. Ask an administrator to raise it.",
+        "쿼터를 조회할 권한이 없습니다. 관리자에게 쿼터 상향을 요청하세요.",
+    ),
+    ("{group} is throttled by a quota", "{group} 그룹이 쿼터에 걸려 있습니다"),
+    ("quota", "쿼터"),
+    (
+        "The unread messages of {topic} are no longer in memory. Member {member} waits for the disk for {share} of the time.",
+        "{topic} 토픽의 읽지 않은 메시지가 메모리에 없습니다. {member} 멤버가 전체 시간의 {share} 동안 디스크를 기다립니다.",
+    ),
+    ("{group} waits for the disk of broker {broker}", "{group} 그룹이 {broker}번 브로커의 디스크를 기다립니다"),
+    ("slow disk", "느린 디스크"),
+    (
+        "Find the other consumers that read from the disk, and pause those that can wait:",
+        "디스크에서 읽는 다른 컨슈머를 찾아 급하지 않은 것을 멈추세요.",
+    ),
+    (
+        "If other brokers have less to do, move partitions to them:",
+        "여유가 있는 브로커가 있으면 파티션을 그쪽으로 옮기세요.",
+    ),
+    (
+        "Partition {partition} gets {share} of the messages of {topic}. Only a single member can read it, so more members do not help.",
+        "{topic} 토픽 메시지의 {share}가 {partition}번 파티션에 몰립니다. 한 파티션은 멤버 하나만 읽을 수 있으므로 멤버를 늘려도 소용이 없습니다.",
+    ),
+    (
+        "Let the producers spread [these messages](url) with a key that has more values, or make the consumer faster.",
+        "프로듀서가 값이 더 다양한 키로 [이 메시지들](url)을 분산하게 하거나 컨슈머의 처리 속도를 높이세요.",
+    ),
+    (
+        "{group} cannot keep up with the hot partition {partition}",
+        "{group} 그룹이 메시지가 몰리는 {partition}번 파티션을 따라가지 못합니다",
+    ),
+    ("hot partition", "파티션 쏠림"),
+    (
+        "{messages} of its last {counted} messages have the key {key}.",
+        "최근 메시지 {counted}개 중 {messages}개의 키가 {key}입니다.",
+    ),
+    (
+        "{messages} of its last {counted} messages have the same key.",
+        "최근 메시지 {counted}개 중 {messages}개의 키가 같습니다.",
+    ),
+    (
+        "{group} cannot keep up with a hot key in partition {partition}",
+        "{group} 그룹이 {partition}번 파티션에 몰리는 키를 따라가지 못합니다",
+    ),
+    ("hot key", "키 쏠림"),
+    (
+        "Each member gets whole partitions, so the member with the most partitions must keep up too.",
+        "멤버는 파티션을 통째로 맡으므로 파티션이 가장 많은 멤버도 따라갈 수 있어야 합니다.",
+    ),
+    ("too slow", "너무 느림"),
+    ("Run {needed} members instead of {members}.", "멤버를 {members}개에서 {needed}개로 늘리세요."),
+    (
+        "A single partition of {topic} gets more than that, so more members are not enough.",
+        "{topic} 토픽은 파티션 하나에 그보다 많은 메시지가 들어오므로 멤버를 늘리는 것만으로는 부족합니다.",
+    ),
+    ("If you can, make the consumer faster.", "가능하면 컨슈머의 처리 속도를 높이세요."),
+    (
+        "The cause of the last rebalance was `{cause}`, by member {member}.",
+        "마지막 리밸런싱의 원인은 {member} 멤버의 `{cause}`입니다.",
+    ),
+    ("The cause of the last rebalance was `{cause}`.", "마지막 리밸런싱의 원인은 `{cause}`입니다."),
+    ("{group} is not a group of consumers", "{group} 그룹은 컨슈머 그룹이 아닙니다"),
+    (
+        "The members use the protocol `{protocol}` to divide their work. The group reads no topics, so it has no lag.",
+        "멤버들은 `{protocol}` 프로토콜로 작업을 나눕니다. 이 그룹은 토픽을 읽지 않으므로 지연이 없습니다.",
+    ),
+    ("{group} waits for topics", "{group} 그룹이 토픽을 기다립니다"),
+    ("missing topic", "토픽 없음"),
+    (
+        "A topic of the application is missing, or has the wrong number of partitions. The log of the application names it.",
+        "애플리케이션에 필요한 토픽이 없거나 파티션 수가 맞지 않습니다. 어떤 토픽인지는 애플리케이션 로그에서 확인하세요.",
+    ),
+    ("The lag of {group} is unknown", "{group} 그룹의 지연 시간을 알 수 없습니다"),
+    ("{group} catches up in {time}", "{group} 그룹이 {time} 뒤에 따라잡습니다"),
+    ("{group} is {time} behind", "{group} 그룹이 {time} 지연되어 있습니다"),
+    ("{group} keeps up", "{group} 그룹이 지연 없이 처리하고 있습니다"),
+    ("No message has waited for more than a minute.", "1분 넘게 기다린 메시지가 없습니다."),
+    (
+        "The offsets advance without members. Either consumers assign their partitions themselves, or the offsets were just changed.",
+        "멤버가 없는데 오프셋이 증가합니다. 컨슈머가 파티션을 직접 할당하거나, 방금 오프셋이 변경되었습니다.",
+    ),
+    (
+        "The group has no start offset yet. It gets an offset when a member reads a partition.",
+        "그룹에 아직 시작 오프셋이 없습니다. 멤버가 파티션을 읽으면 오프셋이 생깁니다.",
+    ),
+    (
+        "The group has not committed an offset. Its consumers may be new, or store their offsets elsewhere.",
+        "그룹이 오프셋을 커밋한 적이 없습니다. 컨슈머가 방금 시작했거나 오프셋을 다른 곳에 저장할 수 있습니다.",
+    ),
+    (
+        "The messages have no timestamp. Only the number of unread messages is known.",
+        "메시지에 타임스탬프가 없습니다. 읽지 않은 메시지 수만 알 수 있습니다.",
+    ),
+    (
+        "A partition has no leader, or its leader does not answer. Check the [brokers](url).",
+        "리더가 없거나 리더가 응답하지 않는 파티션이 있습니다. [브로커](url)를 확인하세요.",
+    ),
+    (
+        "The share coordinator, which stores the progress of share groups, does not answer. Check the [brokers](url).",
+        "공유 그룹의 진행 상황을 저장하는 공유 코디네이터가 응답하지 않습니다. [브로커](url)를 확인하세요.",
+    ),
+    (
+        "The broker has not measured the lag yet. It appears in a few seconds.",
+        "브로커가 아직 지연 시간을 측정하지 않았습니다. 몇 초 뒤에 나타납니다.",
+    ),
+    (
+        "{group} has committed an offset beyond the end of a partition",
+        "{group} 그룹이 파티션의 끝을 넘는 오프셋을 커밋했습니다",
+    ),
+    (
+        "A committed offset is beyond the end of a partition of {topic}, so the group can miss messages.",
+        "커밋된 오프셋이 {topic} 토픽 파티션의 끝을 넘어서 그룹이 메시지를 놓칠 수 있습니다.",
+    ),
+    (
+        "Stop all members, and reset the offset. With `--to-latest` instead, the group skips the existing messages:",
+        "모든 멤버를 멈추고 오프셋을 재설정하세요. 대신 `--to-latest`를 쓰면 기존 메시지를 건너뜁니다.",
+    ),
+    ("The topic deletes messages after {time}.", "이 토픽은 {time} 뒤에 메시지를 삭제합니다."),
+    (
+        "With `auto.offset.reset=latest`, the consumers also skip the remaining messages. To read them, stop all members, and reset the offsets:",
+        "`auto.offset.reset=latest`이면 컨슈머가 남은 메시지도 건너뜁니다. 남은 메시지를 읽으려면 모든 멤버를 멈추고 오프셋을 재설정하세요.",
+    ),
+    ("{group} lost an unread message", "{group} 그룹이 읽지 않은 메시지 1개를 잃었습니다"),
+    ("lost messages", "메시지 유실"),
+    (
+        "Topic {topic} deleted messages before the group read them.",
+        "그룹이 읽기 전에 {topic} 토픽이 메시지를 삭제했습니다.",
+    ),
+    ("second application", "다른 애플리케이션"),
+    (
+        "Stop {second}, and copy the offsets to a new group:",
+        "{second} 애플리케이션을 멈추고 오프셋을 새 그룹에 복사하세요.",
+    ),
+    ("Restart {second} with `group.id={id}`.", "{second} 애플리케이션을 `group.id={id}` 설정으로 다시 시작하세요."),
+    (
+        "Reserve the group for {first}, so that the broker rejects other applications:",
+        "브로커가 다른 애플리케이션을 거부하도록 그룹을 {first} 애플리케이션 전용으로 예약하세요.",
+    ),
+    ("{first} and {second} use the same `group.id`.", "{first}, {second} 애플리케이션이 같은 `group.id`를 씁니다."),
+    (
+        "The group can lose unread messages of {topic} at any moment.",
+        "그룹이 {topic} 토픽의 읽지 않은 메시지를 언제든 잃을 수 있습니다.",
+    ),
+    (
+        "The group loses unread messages of {topic} in {time}.",
+        "그룹이 {time} 뒤부터 {topic} 토픽의 읽지 않은 메시지를 잃습니다.",
+    ),
+    (
+        "This shows a preview. Add `--execute` to make the change.",
+        "이 명령은 미리 보기만 보여 줍니다. 실제로 변경하려면 `--execute`를 추가하세요.",
+    ),
+    (
+        "Look at [the record](url). If the consumer commits batches, the failing record can also be a later record of the batch:",
+        "[레코드](url)를 확인하세요. 컨슈머가 배치 단위로 커밋한다면 실패하는 레코드는 같은 배치의 뒤쪽 레코드일 수도 있습니다.",
+    ),
+    (
+        "If the consumer cannot process the record, skip it. The group keeps running, and topic {saved} gets a copy:",
+        "컨슈머가 처리할 수 없는 레코드라면 건너뛰세요. 그룹은 계속 실행되고 사본은 {saved} 토픽에 저장됩니다.",
+    ),
+    (
+        "If the consumer cannot process the record, stop all members, and skip it:",
+        "컨슈머가 처리할 수 없는 레코드라면 모든 멤버를 멈추고 건너뛰세요.",
+    ),
+    (
+        "An open transaction stops a consumer with `isolation.level=read_committed` in the same way. Check whether a transaction starts at this offset:",
+        "`isolation.level=read_committed`인 컨슈머는 열린 트랜잭션 때문에도 이렇게 멈춥니다. 이 오프셋에서 시작하는 트랜잭션이 있는지 확인하세요.",
+    ),
+    (
+        "If new messages matter more than the order, move the backlog to topic {saved}, and process it later:",
+        "순서보다 새 메시지가 중요하다면 밀린 메시지를 {saved} 토픽으로 옮기고 나중에 처리하세요.",
+    ),
+    (
+        "A share group lets many members read a partition. Create a share group that keeps the order of each key:",
+        "공유 그룹에서는 여러 멤버가 한 파티션을 읽을 수 있습니다. 키별 순서를 지키는 공유 그룹을 만드세요.",
+    ),
+    (
+        "Stop the members of {group}, and copy its offsets to the share group:",
+        "{group} 그룹의 멤버를 멈추고 오프셋을 공유 그룹에 복사하세요.",
+    ),
+    (
+        "Start the application with share consumers and `group.id={id}`. It can have more members than partitions.",
+        "공유 컨슈머와 `group.id={id}` 설정으로 애플리케이션을 시작하세요. 멤버가 파티션보다 많아도 됩니다.",
+    ),
+    (
+        "Raise the quota. The change affects all clients with this quota:",
+        "쿼터를 높이세요. 이 쿼터를 쓰는 모든 클라이언트에 적용됩니다.",
+    ),
+    (
+        "To gain time, raise the retention in the [settings of the topic](url):",
+        "시간을 벌려면 [토픽 설정](url)에서 보존 기간을 늘리세요.",
+    ),
+    (
+        "If the producer hangs, abort its transaction. This discards the transaction's messages, and fences the producer:",
+        "프로듀서가 멈춰 있다면 트랜잭션을 중단하세요. 트랜잭션의 메시지는 폐기되고 해당 프로듀서는 차단됩니다.",
+    ),
+    (
+        "You may not describe the transactional id. Ask an administrator to end the transaction.",
+        "트랜잭션 ID를 조회할 권한이 없습니다. 관리자에게 트랜잭션 종료를 요청하세요.",
+    ),
+    (
+        "No coordinator reports this transaction. Check whether it hangs:",
+        "이 트랜잭션을 아는 코디네이터가 없습니다. 고아 트랜잭션인지 확인하세요.",
+    ),
+    (
+        "If that command lists offset {offset}, abort the transaction:",
+        "그 결과에 오프셋 {offset} 항목이 있으면 트랜잭션을 중단하세요.",
+    ),
+];

@@ -1,0 +1,410 @@
+//! The advice for each cause of lag.
+
+use std::sync::Arc;
+
+use super::{Advice, Case, Page, Sentence, Value, count, name, number, printable, say, topic};
+use crate::{Capacity, Client, Diagnosis, Forecast, GroupType, HotKey, Quota, Rebalance};
+
+impl Case<'_> {
+    pub(super) fn of_cause(self, diagnosis: &Diagnosis) -> Advice {
+        match diagnosis {
+            Diagnosis::NoMembers { committed_ms } => self.no_members(*committed_ms),
+            Diagnosis::OpenTransaction {
+                topic,
+                partition,
+                offset,
+                producer_id,
+                transactional_id,
+                since_ms,
+                expires_ms,
+            } => {
+                let id = transactional_id.as_deref();
+                self.open_transaction(topic, *partition, *offset, *producer_id, id)
+                    .because(
+                        since_ms.map(|ms| say!("The transaction has been open for {time}.", time = self.since(ms))),
+                    )
+                    .because(expires_ms.map(|ms| say!("Its coordinator aborts it in {time}.", time = self.until(ms))))
+                    .then_all(self.end_transaction(id, expires_ms.is_some(), (topic, *partition, *offset)))
+            }
+            Diagnosis::Rewind { author, by_member, at_ms, messages, messages_left, partitions } => {
+                let undo = say!(
+                    "To undo the rewind, stop all members, and return to the earlier offsets. Then start the members:"
+                );
+                self.rewind(author, *by_member, *at_ms, [*messages, *messages_left])
+                    .then(undo.preview(self.undo_rewind(partitions)))
+            }
+            Diagnosis::Rebalancing { since_ms, last } => self.rebalancing(*since_ms, last.as_ref()),
+            Diagnosis::RebalanceLoop { rebalances, last, exceeds_poll_interval } => {
+                self.rebalance_loop(*rebalances, last, *exceeds_poll_interval)
+            }
+            Diagnosis::OtherApplication { .. } => self.second_application(),
+            Diagnosis::Unassigned { topic } => self.unread_topic(topic),
+            Diagnosis::Held { topic, partition, waits_for_partition, until_ms } => {
+                self.held(topic, *partition, *waits_for_partition, *until_ms)
+            }
+            Diagnosis::FailingRecord { topic: read, partition, offset, attempts, since_ms } => {
+                let cause = say!(
+                    "{attempts} members in a row stopped at this offset of {topic}.",
+                    attempts = count(*attempts),
+                    topic = topic(read)
+                );
+                self.stuck(cause, (read, *partition, *offset), *since_ms)
+            }
+            Diagnosis::StuckPartition { member, topic: read, partition, offset, since_ms } => {
+                let cause = say!(
+                    "Member {member} advances in other partitions. It has paused this partition of {topic}, or it retries a record.",
+                    member = client(member),
+                    topic = topic(read)
+                );
+                self.stuck(cause, (read, *partition, *offset), *since_ms)
+            }
+            Diagnosis::StalledMember {
+                client_id,
+                host,
+                topic,
+                partition,
+                offset,
+                committed_ms,
+                stalled_partitions,
+                partitions,
+                ..
+            } => {
+                let member = Client { client_id: client_id.clone(), host: host.clone() };
+                self.stalled_member(&member, (topic, *partition, *offset), [*stalled_partitions, *partitions])
+                    .because(self.last_advance(*committed_ms))
+            }
+            Diagnosis::Throttled { member, broker, time_share, quota } => {
+                self.throttled(member, *broker, *time_share, quota.as_ref())
+            }
+            Diagnosis::SlowDisk { member, broker, topic, time_share } => {
+                self.slow_disk(member, *broker, topic, *time_share)
+            }
+            Diagnosis::HotPartition { topic, partition, share, key } => {
+                self.hot_partition(topic, *partition, *share, key.as_ref())
+            }
+            Diagnosis::TooSlow {
+                consumed_per_second,
+                produced_per_second,
+                member_per_second,
+                members,
+                topic,
+                capacity,
+                ..
+            } => {
+                let headline = say!(
+                    "{group} is too slow: it reads {consumed} of {produced} messages a second",
+                    group = self.name(),
+                    consumed = Value::Rate(*consumed_per_second),
+                    produced = Value::Rate(*produced_per_second)
+                );
+                let speed =
+                    say!("A busy member reads {rate} messages a second.", rate = Value::Rate(*member_per_second));
+                self.add_capacity(Advice::new(headline).because(speed), topic, *members, *capacity)
+                    .then_all(self.skip_backlog(topic))
+            }
+            Diagnosis::Measuring => {
+                Advice::new(say!("{group} is behind, and the broker still measures the cause", group = self.name()))
+                    .summary(say!("measuring"), "ask again in a few seconds")
+                    .because(say!("The broker must see several commits. This usually takes less than a minute."))
+            }
+        }
+    }
+
+    fn last_advance(self, since_ms: Option<i64>) -> Option<Sentence> {
+        since_ms.map(|ms| say!("The offset has not advanced for {time}.", time = self.since(ms)))
+    }
+
+    fn no_members(self, committed_ms: Option<i64>) -> Advice {
+        // A consumer cannot continue at an offset that the topic has deleted.
+        let start = if matches!(self.group.progress.forecast, Forecast::LostMessages { .. }) {
+            say!("Start the application.")
+        } else {
+            say!("Start the application. It continues at the committed offsets.")
+        };
+        let delete = say!(
+            "If no application needs the group any more, [delete the group](url) with its offsets:",
+            url = Value::Link(Page::DeleteGroup)
+        );
+        Advice::new(say!("{group} has no running consumer", group = self.name()))
+            .summary(say!("no members"), "start the application")
+            .because(committed_ms.map(|ms| say!("The last commit was {time} ago.", time = self.since(ms))))
+            .then(start)
+            .then(delete.run(self.on_group("--delete")))
+    }
+
+    fn open_transaction(self, read: &Arc<str>, partition: i32, offset: i64, producer: i64, id: Option<&str>) -> Advice {
+        let headline = say!(
+            "{group} waits for an open transaction at offset {offset} of partition {partition}",
+            group = self.name(),
+            offset = number(offset),
+            partition = number(partition)
+        );
+        let cause = say!(
+            "Producer {producer} has an open transaction in {topic}. With `isolation.level=read_committed`, no consumer can pass it.",
+            producer = id.map_or(number(producer), name),
+            topic = topic(read)
+        );
+        Advice::new(headline).summary(say!("open transaction"), "end the transaction").because(cause)
+    }
+
+    fn rewind(self, author: &Client, by_member: bool, at_ms: i64, [messages, left]: [u64; 2]) -> Advice {
+        let headline = say!("{group} was rewound, and reads old messages again", group = self.name());
+        let (author, time, messages) = (client(author), self.since(at_ms), count(messages));
+        let cause = say!(
+            "Client {author} moved the offsets back by {messages}, {time} ago.",
+            author = author,
+            messages = messages,
+            time = time
+        );
+        let explanation =
+            say!("That client is a member. It called `seek`, or `auto.offset.reset` replaced an invalid offset.");
+        Advice::new(headline)
+            .summary(say!("rewind"), "wait, or undo the rewind")
+            .because(cause)
+            .because(by_member.then_some(explanation))
+            .then(say!("If the rewind was intended, wait. Messages left to repeat: {left}.", left = count(left)))
+    }
+
+    pub(super) fn rebalancing(self, since_ms: Option<i64>, last: Option<&Rebalance>) -> Advice {
+        let time = |ms| say!("The rebalance began {time} ago.", time = self.since(ms));
+        let members = self.on_group("--describe").flag("--members");
+        Advice::new(say!("{group} is rebalancing", group = self.name()))
+            .summary(say!("rebalancing"), "wait, or restart the member that hangs")
+            .because(say!("The members wait for a new assignment of the partitions."))
+            .because(since_ms.map(time))
+            .because(last.map(rebalance_cause))
+            .then(say!("A member that does not poll delays a rebalance for up to `max.poll.interval.ms`. If this lasts, restart that member:").run(members))
+    }
+
+    fn rebalance_loop(self, rebalances: usize, last: &Rebalance, exceeds_poll_interval: bool) -> Advice {
+        let (remedy, step) = if exceeds_poll_interval {
+            let step = say!(
+                "A member needs longer than `max.poll.interval.ms` between two polls. Lower `max.poll.records`, or raise that interval."
+            );
+            ("lower max.poll.records", step)
+        } else {
+            let step = say!(
+                "A member crashes, or loses its connection. Read its log. If it only pauses, raise its session timeout."
+            );
+            ("read the member's log", step)
+        };
+        let headline =
+            say!("{group} rebalanced {count} times in ten minutes", group = self.name(), count = count(rebalances));
+        Advice::new(headline)
+            .summary(say!("rebalance loop"), remedy)
+            .because(rebalance_cause(last))
+            .because(
+                last.reason
+                    .as_deref()
+                    .map(|reason| say!("The client gave this reason: {reason}", reason = name(reason))),
+            )
+            .then(step)
+    }
+
+    fn unread_topic(self, read: &Arc<str>) -> Advice {
+        let delete = match self.has_plain_consumers() {
+            true => say!("Otherwise, delete the offsets. The members can keep running:"),
+            false => say!("Otherwise, stop all members and delete the offsets:"),
+        };
+        Advice::new(say!(
+            "{group} has offsets for {topic}, but no member reads them",
+            group = self.name(),
+            topic = topic(read)
+        ))
+        .summary(say!("unread topic"), format!("subscribe to {read}, or delete its offsets"))
+        .then(say!("If the application needs this topic, add the topic to its subscription."))
+        .then(delete.run(self.on_group("--delete-offsets").option(self.topic_flag(), read)))
+    }
+
+    fn held(self, read: &Arc<str>, partition: i32, waits_for: Option<i32>, until_ms: Option<i64>) -> Advice {
+        let headline = say!(
+            "{group} may not read partition {partition} of {topic} yet",
+            group = self.name(),
+            partition = number(partition),
+            topic = topic(read)
+        );
+        let cause = match waits_for {
+            Some(old) => say!(
+                "The topic grew with `--keep-key-order`. The group must first read the earlier messages of partition {old}.",
+                old = number(old)
+            ),
+            None => say!("A skip of messages is in progress. It ends when the member has released the partition."),
+        };
+        let end = until_ms.filter(|ms| *ms > self.sample.at_ms);
+        Advice::new(headline)
+            .summary(say!("held partition"), "wait")
+            .because(cause)
+            .because(end.map(|ms| say!("The wait lasts at least {time} more.", time = self.until(ms))))
+    }
+
+    fn stuck(self, cause: Sentence, (read, partition, offset): (&Arc<str>, i32, i64), since_ms: Option<i64>) -> Advice {
+        let headline = say!(
+            "{group} is stuck at offset {offset} of partition {partition}",
+            group = self.name(),
+            offset = number(offset),
+            partition = number(partition)
+        );
+        Advice::new(headline)
+            .summary(say!("failing record"), format!("fix the consumer, or skip offset {offset} of {read}:{partition}"))
+            .because(cause)
+            .because(self.last_advance(since_ms))
+            .then_all(self.skip_record(read, partition, offset))
+    }
+
+    fn stalled_member(self, member: &Client, at: (&Arc<str>, i32, Option<i64>), [stalled, all]: [usize; 2]) -> Advice {
+        let (read, partition, offset) = at;
+        let headline = say!(
+            "{group} waits for its stalled member {member}",
+            group = self.name(),
+            member = name(&member.client_id)
+        );
+        let cause = say!(
+            "Member {member} makes no progress in {stalled} of {partitions} partitions.",
+            member = client(member),
+            stalled = count(stalled),
+            partitions = count(all)
+        );
+        let place = |offset| {
+            say!(
+                "It stands at offset {offset} of partition {partition} of {topic}.",
+                offset = number(offset),
+                partition = number(partition),
+                topic = topic(read)
+            )
+        };
+        Advice::new(headline)
+            .summary(
+                say!("stalled member"),
+                format!("restart {} on {}", printable(&member.client_id), printable(&member.host)),
+            )
+            .because(cause)
+            .because(offset.map(place))
+            .then(say!("Restart the member. Its log may show that it waits for another system, or fails on a record."))
+            .then_all(offset.into_iter().flat_map(|offset| self.skip_record(read, partition, offset)))
+    }
+
+    fn throttled(self, member: &Client, broker: i32, time_share: f64, quota: Option<&Quota>) -> Advice {
+        let cause = say!(
+            "Broker {broker} delays the fetches of member {member} for {share} of the time.",
+            broker = number(broker),
+            member = client(member),
+            share = Value::Share(time_share)
+        );
+        let limit =
+            |quota: &Quota| say!("The quota `{key}` is {limit}.", key = name(&quota.key), limit = count(quota.limit));
+        let ask = || say!("You may not describe the quota. Ask an administrator to raise it.").into();
+        Advice::new(say!("{group} is throttled by a quota", group = self.name()))
+            .summary(say!("quota"), "raise the quota")
+            .because(cause)
+            .because(quota.map(limit))
+            .then(quota.map_or_else(ask, |quota| self.raise_quota(quota)))
+    }
+
+    fn slow_disk(self, member: &Client, broker: i32, read: &Arc<str>, time_share: f64) -> Advice {
+        let cause = say!(
+            "The unread messages of {topic} are no longer in memory. Member {member} waits for the disk for {share} of the time.",
+            topic = topic(read),
+            member = client(member),
+            share = Value::Share(time_share)
+        );
+        Advice::new(say!("{group} waits for the disk of broker {broker}", group = self.name(), broker = number(broker)))
+            .summary(say!("slow disk"), "relieve the disk")
+            .because(cause)
+            .then(
+                say!("Find the other consumers that read from the disk, and pause those that can wait:")
+                    .run(self.command("cache")),
+            )
+            .then(say!("If other brokers have less to do, move partitions to them:").preview(self.command("rebalance")))
+    }
+
+    fn hot_partition(self, read: &Arc<str>, partition: i32, share: f64, key: Option<&HotKey>) -> Advice {
+        let cause = say!(
+            "Partition {partition} gets {share} of the messages of {topic}. Only a single member can read it, so more members do not help.",
+            partition = number(partition),
+            share = Value::Share(share),
+            topic = topic(read)
+        );
+        let url = Value::Link(Page::Messages(Arc::clone(read), partition, None));
+        let spread = say!(
+            "Let the producers spread [these messages](url) with a key that has more values, or make the consumer faster.",
+            url = url
+        );
+        let Some(hot) = key.filter(|key| key.messages.saturating_mul(2) >= key.counted) else {
+            let headline = say!(
+                "{group} cannot keep up with the hot partition {partition}",
+                group = self.name(),
+                partition = number(partition)
+            );
+            let advice =
+                Advice::new(headline).summary(say!("hot partition"), "spread the messages, or use a share group");
+            return advice.because(cause).then(spread).then_all(self.ordered_share_group());
+        };
+        let (messages, counted) = (count(hot.messages), count(hot.counted));
+        let frequency = match &hot.key {
+            Some(key) => say!(
+                "{messages} of its last {counted} messages have the key {key}.",
+                messages = messages,
+                counted = counted,
+                key = name(key)
+            ),
+            None => say!(
+                "{messages} of its last {counted} messages have the same key.",
+                messages = messages,
+                counted = counted
+            ),
+        };
+        Advice::new(say!(
+            "{group} cannot keep up with a hot key in partition {partition}",
+            group = self.name(),
+            partition = number(partition)
+        ))
+        .summary(say!("hot key"), "use a key with more values")
+        .because(cause)
+        .because(frequency)
+        .then(spread)
+    }
+
+    fn add_capacity(self, advice: Advice, read: &Arc<str>, members: usize, capacity: Capacity) -> Advice {
+        match capacity {
+            Capacity::Members { needed } => {
+                let whole =
+                    say!("Each member gets whole partitions, so the member with the most partitions must keep up too.");
+                advice
+                    .summary(say!("too slow"), format!("run {needed} members"))
+                    .because((self.group.group_type != GroupType::Share).then_some(whole))
+                    .then(say!(
+                        "Run {needed} members instead of {members}.",
+                        needed = count(needed),
+                        members = count(members)
+                    ))
+            }
+            Capacity::Partitions { .. } => {
+                let remedy =
+                    if self.has_plain_consumers() { "use an ordered share group" } else { "make the members faster" };
+                advice
+                    .summary(say!("too slow"), remedy)
+                    .because(say!(
+                        "A single partition of {topic} gets more than that, so more members are not enough.",
+                        topic = topic(read)
+                    ))
+                    .then_all(self.ordered_share_group())
+                    .then(say!("If you can, make the consumer faster."))
+            }
+        }
+    }
+}
+
+fn client(client: &Client) -> Value {
+    Value::Name(format!("{} ({})", printable(&client.client_id), client.host))
+}
+
+fn rebalance_cause(last: &Rebalance) -> Sentence {
+    match &last.member {
+        Some(member) => say!(
+            "The cause of the last rebalance was `{cause}`, by member {member}.",
+            cause = name(&last.cause),
+            member = client(member)
+        ),
+        None => say!("The cause of the last rebalance was `{cause}`.", cause = name(&last.cause)),
+    }
+}

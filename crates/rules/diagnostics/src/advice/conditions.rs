@@ -1,0 +1,176 @@
+//! The advice for groups without a diagnosis, for invalid offsets, for shared groups, and for the loss of messages.
+
+use std::sync::Arc;
+
+use super::{Advice, Case, Page, Sentence, Step, Value, count, name, say, topic};
+use crate::problem::CRITICAL_MS;
+use crate::{Diagnosis, Forecast, Group, GroupPartition, GroupTopic, GroupType, Lag, Problem, Reason};
+
+impl Group {
+    /// Whether the members use the group only to divide other work, like the workers of Kafka Connect.
+    pub fn is_without_consumers(&self) -> bool {
+        self.group_type == GroupType::Classic
+            && !matches!(&*self.protocol_type, "consumer" | "")
+            && self.topics.is_empty()
+    }
+}
+
+impl Case<'_> {
+    /// Explains a group that is not behind, or whose figures show no cause.
+    pub(super) fn undiagnosed(self) -> Advice {
+        let (group, progress) = (self.name(), self.group.progress);
+        match (progress.lag, progress.forecast) {
+            _ if self.group.is_without_consumers() => Advice::new(say!("{group} is not a group of consumers", group = group)).because(say!(
+                "The members use the protocol `{protocol}` to divide their work. The group reads no topics, so it has no lag.",
+                protocol = name(&self.group.protocol_type)
+            )),
+            _ if &*self.group.state == "NotReady" => Advice::new(say!("{group} waits for topics", group = group))
+                .summary(say!("missing topic"), "read the application's log")
+                .because(say!("A topic of the application is missing, or has the wrong number of partitions. The log of the application names it.")),
+            _ if !matches!(&*self.group.state, "Stable" | "Empty" | "Dead") => self.rebalancing(self.group.state_since_ms, None),
+            (Lag::Unknown { reason }, _) => {
+                Advice::new(say!("The lag of {group} is unknown", group = group)).because(self.unknown_lag(reason))
+            }
+            (_, Forecast::CatchesUp { in_ms }) => {
+                Advice::new(say!("{group} catches up in {time}", group = group, time = Value::Duration(in_ms)))
+            }
+            (Lag::Exact { ms } | Lag::About { ms }, _) if progress.lag.is_behind() => {
+                Advice::new(say!("{group} is {time} behind", group = group, time = Value::Duration(ms)))
+            }
+            _ if !self.group.members.is_empty() => Advice::new(say!("{group} keeps up", group = group))
+                .because(say!("No message has waited for more than a minute.")),
+            _ if progress.consumed_per_second > Some(0.0) => Advice::new(say!("{group} keeps up", group = group)).because(say!(
+                "The offsets advance without members. Either consumers assign their partitions themselves, or the offsets were just changed."
+            )),
+            _ if progress.messages_behind > Some(0) => self.of_cause(&Diagnosis::NoMembers { committed_ms: self.group.committed_ms() }),
+            _ => Advice::new(say!("{group} has no running consumer", group = group)),
+        }
+    }
+
+    fn unknown_lag(self, reason: Reason) -> Option<Sentence> {
+        let url = Value::Link(Page::Brokers);
+        Some(match reason {
+            Reason::OffsetBeyondEnd => return None,
+            Reason::NoCommittedOffset if self.group.group_type == GroupType::Share => {
+                say!("The group has no start offset yet. It gets an offset when a member reads a partition.")
+            }
+            Reason::NoCommittedOffset => {
+                say!(
+                    "The group has not committed an offset. Its consumers may be new, or store their offsets elsewhere."
+                )
+            }
+            Reason::NoTimestamp => say!("The messages have no timestamp. Only the number of unread messages is known."),
+            Reason::LeaderUnavailable => {
+                say!("A partition has no leader, or its leader does not answer. Check the [brokers](url).", url = url)
+            }
+            Reason::ShareCoordinatorUnavailable => say!(
+                "The share coordinator, which stores the progress of share groups, does not answer. Check the [brokers](url).",
+                url = url
+            ),
+            Reason::NotMeasuredYet => say!("The broker has not measured the lag yet. It appears in a few seconds."),
+        })
+    }
+
+    /// Another partition's lag can hide such an offset, so this applies to each group.
+    pub(super) fn with_offsets_beyond_end(self, advice: Advice) -> Advice {
+        let is_beyond = |read: &GroupPartition| read.lag == Lag::Unknown { reason: Reason::OffsetBeyondEnd };
+        let Some((read, _)) = self.group.partitions().find(|(_, read)| is_beyond(read)) else { return advice };
+        let base =
+            Advice::new(say!("{group} has committed an offset beyond the end of a partition", group = self.name()));
+        let advice = if advice.cause.is_some() {
+            advice
+        } else {
+            base.summary(say!("offset beyond the end"), "reset the offset")
+        };
+        let cause = say!(
+            "A committed offset is beyond the end of a partition of {topic}, so the group can miss messages.",
+            topic = topic(&read.topic)
+        );
+        let step = say!(
+            "Stop all members, and reset the offset. With `--to-latest` instead, the group skips the existing messages:"
+        );
+        advice.because(cause).then(self.reset_to_earliest(step, read, is_beyond))
+    }
+
+    fn reset_to_earliest(self, text: Sentence, read: &GroupTopic, is_wrong: impl Fn(&GroupPartition) -> bool) -> Step {
+        let numbers: Vec<i32> =
+            read.partitions.iter().filter(|read| is_wrong(read)).map(|read| read.partition).collect();
+        text.preview(self.reset(&read.topic, &numbers).flag("--to-earliest"))
+    }
+
+    pub(super) fn with_problem(self, advice: Advice, problem: &Problem, diagnosis: Option<&Diagnosis>) -> Advice {
+        match problem {
+            Problem::LosesMessages { topic, in_ms, retention_ms, retention_bytes, .. } => {
+                let by_size =
+                    retention_bytes.map(|bytes| ("retention.bytes", i64::try_from(bytes).unwrap_or(i64::MAX)));
+                let limit = retention_ms.map(|ms| ("retention.ms", ms)).or(by_size).filter(|_| *in_ms <= CRITICAL_MS);
+                advice
+                    .because(coming_loss(topic, *in_ms))
+                    .because(
+                        retention_ms
+                            .map(|ms| say!("The topic deletes messages after {time}.", time = Value::Duration(ms))),
+                    )
+                    .then_all(limit.map(|(setting, limit)| self.gain_time(topic, setting, limit)))
+            }
+            Problem::LostMessages { topic, messages, .. } => self.with_loss(advice, topic, *messages),
+            Problem::SharedGroup { .. } if !matches!(diagnosis, Some(Diagnosis::OtherApplication { .. })) => {
+                let shared = self.second_application();
+                if advice.cause.is_none() {
+                    return shared;
+                }
+                Advice { evidence: [advice.evidence, shared.evidence].concat(), ..advice }.then_all(shared.steps)
+            }
+            _ => advice,
+        }
+    }
+
+    fn with_loss(self, mut advice: Advice, lost: &Arc<str>, messages: u64) -> Advice {
+        // A share group continues at the oldest message by itself.
+        if let Some(read) = self.group.topic(lost).filter(|_| self.group.group_type != GroupType::Share) {
+            let text = say!(
+                "With `auto.offset.reset=latest`, the consumers also skip the remaining messages. To read them, stop all members, and reset the offsets:"
+            );
+            let is_deleted = |read: &GroupPartition| read.committed_offset.is_some_and(|offset| offset < read.position);
+            advice.steps.insert(0, self.reset_to_earliest(text, read, is_deleted));
+        }
+        let headline = match messages {
+            1 => say!("{group} lost an unread message", group = self.name()),
+            _ => say!("{group} lost {n} unread messages", group = self.name(), n = count(messages)),
+        };
+        let retention_ms = self.group.topic(lost).and_then(|read| read.retention_ms);
+        let advice =
+            if advice.cause.is_some() { advice } else { advice.summary(say!("lost messages"), "raise the retention") };
+        Advice { headline, ..advice }
+            .because(say!("Topic {topic} deleted messages before the group read them.", topic = topic(lost)))
+            .then_all(retention_ms.map(|ms| self.gain_time(lost, "retention.ms", ms)))
+    }
+
+    pub(super) fn second_application(self) -> Advice {
+        let advice = Advice::new(say!("Two applications share group {group}", group = self.name()))
+            .summary(say!("second application"), "give each application its own group");
+        let Some((sharing, separation)) = self.group.shared().zip(self.group.separation()) else { return advice };
+        let (first, second) = (|| name(sharing.first.label()), || name(sharing.second.label()));
+        let command =
+            |words: Vec<String>| words.iter().fold(self.command("consumer-groups"), |command, word| command.flag(word));
+        let copy = say!("Stop {second}, and copy the offsets to a new group:", second = second());
+        let start = say!("Restart {second} with `group.id={id}`.", second = second(), id = name(&separation.new_group));
+        let reserve =
+            say!("Reserve the group for {first}, so that the broker rejects other applications:", first = first());
+        advice
+            .because(say!("{first} and {second} use the same `group.id`.", first = first(), second = second()))
+            .then_all(separation.copy.map(|words| copy.run(command(words))))
+            .then(start)
+            .then_all(separation.reserve.map(|words| reserve.run(command(words))))
+    }
+}
+
+fn coming_loss(read: &Arc<str>, in_ms: i64) -> Sentence {
+    match in_ms {
+        ..1000 => say!("The group can lose unread messages of {topic} at any moment.", topic = topic(read)),
+        _ => say!(
+            "The group loses unread messages of {topic} in {time}.",
+            topic = topic(read),
+            time = Value::Duration(in_ms)
+        ),
+    }
+}

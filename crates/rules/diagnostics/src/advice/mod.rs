@@ -1,0 +1,180 @@
+//! The words for a group's condition: a headline, the evidence, and the steps that help. The console and `yeoul lag` show the same advice.
+//!
+//! | module | task |
+//! |---|---|
+//! | `causes` | the advice for each [`Diagnosis`] |
+//! | `conditions` | groups without a diagnosis, and the loss of messages |
+//! | `remedies` | the steps with commands, which several causes share |
+//! | `report` | the answer for `yeoul lag` |
+//! | `text` | sentences and commands as data |
+
+mod causes;
+mod conditions;
+mod remedies;
+mod report;
+mod text;
+
+use std::sync::Arc;
+
+pub use report::{GroupLag, LagQuery, LagReport, PartitionLag, ReportedStep};
+use text::say;
+pub use text::{Command, ENGLISH_UNITS, Page, Sentence, Value, duration, grouped, is_hidden, printable, rate};
+
+use crate::{Diagnosis, Group, GroupType, Problem, Sample};
+
+/// The condition of a group in words.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Advice {
+    /// Names the group and the cause, without a full stop.
+    pub headline: Sentence,
+    /// The cause in two or three words, for a table. `None` if the group needs no help.
+    pub cause: Option<Sentence>,
+    /// The first remedy in a few English words, for a table.
+    pub remedy: Option<String>,
+    /// The facts that show the cause.
+    pub evidence: Vec<Sentence>,
+    /// The remedies, best first.
+    pub steps: Vec<Step>,
+}
+
+/// A thing to do.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Step {
+    /// The instruction. It ends with a colon if a command follows.
+    pub text: Sentence,
+    /// The command that does it.
+    pub command: Option<Command>,
+    /// Whether the command only shows a preview until the reader adds `--execute`.
+    pub previews: bool,
+}
+
+impl Advice {
+    fn new(headline: Sentence) -> Advice {
+        Advice { headline, cause: None, remedy: None, evidence: Vec::new(), steps: Vec::new() }
+    }
+
+    fn summary(self, cause: Sentence, remedy: impl Into<String>) -> Advice {
+        Advice { cause: Some(cause), remedy: Some(remedy.into()), ..self }
+    }
+
+    fn because(mut self, evidence: impl Into<Option<Sentence>>) -> Advice {
+        self.evidence.extend(evidence.into());
+        self
+    }
+
+    fn then(self, step: impl Into<Step>) -> Advice {
+        self.then_all([step.into()])
+    }
+
+    fn then_all(mut self, steps: impl IntoIterator<Item = Step>) -> Advice {
+        self.steps.extend(steps);
+        self
+    }
+}
+
+impl From<Sentence> for Step {
+    fn from(text: Sentence) -> Step {
+        Step { text, command: None, previews: false }
+    }
+}
+
+impl Sentence {
+    fn run(self, command: Command) -> Step {
+        Step { text: self, command: Some(command), previews: false }
+    }
+
+    fn preview(self, command: Command) -> Step {
+        Step { previews: true, ..self.run(command) }
+    }
+}
+
+impl Step {
+    /// Returns the sentence that follows a command with a preview.
+    pub fn note(&self) -> Option<Sentence> {
+        self.previews.then(|| say!("This shows a preview. Add `--execute` to make the change."))
+    }
+}
+
+impl Sample {
+    /// Returns the advice for a group of this sample. `connection` has the words that connect a command to the cluster.
+    pub fn advice(&self, group: &Group, connection: &[String]) -> Advice {
+        Case { sample: self, group, connection }.advice(self.diagnosis(group).as_ref(), self.problem_of(group))
+    }
+
+    fn problem_of(&self, group: &Group) -> Option<&Problem> {
+        self.problems.iter().find(|problem| problem.group() == Some(&group.id))
+    }
+}
+
+/// The group for which the advice is written.
+#[derive(Clone, Copy)]
+struct Case<'a> {
+    sample: &'a Sample,
+    group: &'a Group,
+    connection: &'a [String],
+}
+
+impl Case<'_> {
+    fn advice(self, diagnosis: Option<&Diagnosis>, problem: Option<&Problem>) -> Advice {
+        let advice = diagnosis.map_or_else(|| self.undiagnosed(), |diagnosis| self.of_cause(diagnosis));
+        let advice = self.with_offsets_beyond_end(advice);
+        match problem {
+            Some(problem) => self.with_problem(advice, problem, diagnosis),
+            None => advice,
+        }
+    }
+
+    fn name(self) -> Value {
+        name(&self.group.id)
+    }
+
+    /// Returns the time from `ms` to the sample.
+    fn since(self, ms: i64) -> Value {
+        Value::Duration(self.sample.at_ms.saturating_sub(ms).max(0) / 1000 * 1000)
+    }
+
+    fn until(self, ms: i64) -> Value {
+        Value::Duration(ms.saturating_sub(self.sample.at_ms))
+    }
+
+    fn command(self, tool: &str) -> Command {
+        Command::new(tool, self.connection)
+    }
+
+    /// Starts the tool for the group's type, with an action on the group.
+    fn on_group(self, action: &str) -> Command {
+        self.command(self.group.group_type.tool()).flag(action).option("--group", &self.group.id)
+    }
+
+    /// Whether the members are consumers that each own their partitions. Only such a group can skip while it runs.
+    fn has_plain_consumers(self) -> bool {
+        matches!(self.group.group_type, GroupType::Classic | GroupType::Consumer)
+    }
+}
+
+impl GroupType {
+    /// Returns the command that manages groups of this type.
+    pub fn tool(self) -> &'static str {
+        match self {
+            GroupType::Classic | GroupType::Consumer => "consumer-groups",
+            GroupType::Share => "share-groups",
+            GroupType::Streams => "streams-groups",
+        }
+    }
+}
+
+fn name(text: &str) -> Value {
+    Value::Name(text.to_owned())
+}
+
+fn topic(name: &Arc<str>) -> Value {
+    Value::Topic(Arc::clone(name))
+}
+
+fn number(number: impl Into<i64>) -> Value {
+    Value::Number(number.into())
+}
+
+fn count(count: impl TryInto<u64>) -> Value {
+    Value::Count(count.try_into().unwrap_or(u64::MAX))
+}

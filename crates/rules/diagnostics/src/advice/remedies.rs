@@ -1,0 +1,138 @@
+//! The steps with commands, which several causes share.
+
+use std::sync::Arc;
+
+use super::{Case, Command, Page, Step, Value, name, number, say};
+use crate::{GroupType, Quota, RewoundPartition};
+
+const TOPIC_NAME_BYTES_MAX: usize = 249;
+
+impl Case<'_> {
+    /// Returns the steps that show and skip the record at an offset. The target is an offset, so a second call skips nothing more.
+    pub(super) fn skip_record(self, read: &Arc<str>, partition: i32, offset: i64) -> Vec<Step> {
+        let url = Value::Link(Page::Messages(Arc::clone(read), partition, Some(offset)));
+        let consume = self.command("consume").option("--topic", read).option("--partition", partition);
+        let look = say!(
+            "Look at [the record](url). If the consumer commits batches, the failing record can also be a later record of the batch:",
+            url = url
+        );
+        let (saved, next) = (derived_topic(read, "skipped"), offset.saturating_add(1));
+        let skip = if self.has_plain_consumers() {
+            let command = self.on_group("--skip").option("--topic", format!("{read}:{partition}"));
+            say!(
+                "If the consumer cannot process the record, skip it. The group keeps running, and topic {saved} gets a copy:",
+                saved = name(&saved)
+            )
+            .preview(command.option("--to-offset", next).option("--save-to", &saved))
+        } else {
+            say!("If the consumer cannot process the record, stop all members, and skip it:")
+                .preview(self.reset(read, &[partition]).option("--to-offset", next))
+        };
+        let transaction = say!(
+            "An open transaction stops a consumer with `isolation.level=read_committed` in the same way. Check whether a transaction starts at this offset:"
+        );
+        let producers = self.command("transactions").flag("describe-producers").option("--topic", read);
+        vec![
+            transaction.run(producers.option("--partition", partition)),
+            look.run(consume.option("--offset", offset).option("--max-messages", 1)),
+            skip,
+        ]
+    }
+
+    pub(super) fn skip_backlog(self, read: &Arc<str>) -> Option<Step> {
+        let saved = derived_topic(read, "backlog");
+        let command = self.on_group("--skip").option("--topic", read).flag("--to-latest").option("--save-to", &saved);
+        let text = say!(
+            "If new messages matter more than the order, move the backlog to topic {saved}, and process it later:",
+            saved = name(&saved)
+        );
+        (self.has_plain_consumers() && !self.group.members.is_empty()).then(|| text.preview(command))
+    }
+
+    /// Starts a reset of some partitions. The caller adds the target.
+    pub(super) fn reset(self, read: &str, partitions: &[i32]) -> Command {
+        let numbers: Vec<String> = partitions.iter().map(i32::to_string).collect();
+        self.on_group("--reset-offsets").option(self.topic_flag(), format!("{read}:{}", numbers.join(",")))
+    }
+
+    pub(super) fn undo_rewind(self, partitions: &[RewoundPartition]) -> Command {
+        if let [only] = partitions {
+            return self.reset(&only.topic, &[only.partition]).option("--to-offset", only.from_offset);
+        }
+        let lines = partitions.iter().map(|it| format!("{},{},{}", it.topic, it.partition, it.from_offset));
+        self.on_group("--reset-offsets").option("--from-file", "/dev/stdin").reading(lines)
+    }
+
+    pub(super) fn topic_flag(self) -> &'static str {
+        if self.group.group_type == GroupType::Streams { "--input-topic" } else { "--topic" }
+    }
+
+    /// Returns the steps that continue the group as a share group that keeps the order of each key.
+    pub(super) fn ordered_share_group(self) -> Vec<Step> {
+        let id = format!("{}-shared", self.group.id);
+        let order = self.command("configs").flag("--alter").option("--group", &id);
+        let offsets = self.command("share-groups").flag("--reset-offsets").option("--group", &id);
+        let steps = [
+            say!("A share group lets many members read a partition. Create a share group that keeps the order of each key:")
+                .run(order.option("--add-config", "yeoul.share.order=key")),
+            say!("Stop the members of {group}, and copy its offsets to the share group:", group = self.name())
+                .preview(offsets.option("--from-group", &self.group.id)),
+            say!("Start the application with share consumers and `group.id={id}`. It can have more members than partitions.", id = name(&id))
+                .into(),
+        ];
+        steps.into_iter().filter(|_| self.has_plain_consumers()).collect()
+    }
+
+    /// The new limit is at least twice the old limit. A limit on bytes also covers twice the rate of the producers.
+    pub(super) fn raise_quota(self, quota: &Quota) -> Step {
+        let topics = self.group.topics.iter().filter_map(|read| self.sample.topic(&read.topic)?.traffic);
+        let produced: f64 = topics.map(|traffic| traffic.produced_bytes_per_second).sum();
+        let needed = if quota.key == "consumer_byte_rate" { produced as u64 } else { 0 };
+        let limit = quota.limit.max(needed).max(1).saturating_mul(2);
+        let command = quota.entity.iter().fold(self.command("configs").flag("--alter"), |command, (kind, entity)| {
+            let command = command.option("--entity-type", kind);
+            match entity {
+                Some(entity) => command.option("--entity-name", entity),
+                None => command.flag("--entity-default"),
+            }
+        });
+        say!("Raise the quota. The change affects all clients with this quota:")
+            .run(command.option("--add-config", format!("{}={limit}", quota.key)))
+    }
+
+    /// Doubles a limit of a topic's retention.
+    pub(super) fn gain_time(self, read: &Arc<str>, setting: &str, limit: i64) -> Step {
+        let command = self.command("configs").flag("--alter").option("--topic", read);
+        say!(
+            "To gain time, raise the retention in the [settings of the topic](url):",
+            url = Value::Link(Page::Settings(Arc::clone(read)))
+        )
+        .run(command.option("--add-config", format!("{setting}={}", limit.saturating_mul(2))))
+    }
+
+    pub(super) fn end_transaction(self, id: Option<&str>, is_known: bool, at: (&str, i32, i64)) -> Vec<Step> {
+        let (read, partition, offset) = at;
+        let in_partition =
+            |action| self.command("transactions").flag(action).option("--topic", read).option("--partition", partition);
+        match id {
+            Some(id) => vec![
+                say!("If the producer hangs, abort its transaction. This discards the transaction's messages, and fences the producer:")
+                    .run(self.command("transactions").flag("forceTerminateTransaction").option("--transactionalId", id)),
+            ],
+            None if is_known => {
+                vec![say!("You may not describe the transactional id. Ask an administrator to end the transaction.").into()]
+            }
+            None => vec![
+                say!("No coordinator reports this transaction. Check whether it hangs:").run(in_partition("find-hanging")),
+                say!("If that command lists offset {offset}, abort the transaction:", offset = number(offset))
+                    .run(in_partition("abort").option("--start-offset", offset)),
+            ],
+        }
+    }
+}
+
+/// Returns a valid name for a topic with copies of records.
+fn derived_topic(original: &str, suffix: &str) -> String {
+    let end = original.floor_char_boundary(TOPIC_NAME_BYTES_MAX - 1 - suffix.len());
+    format!("{}.{suffix}", &original[..end])
+}

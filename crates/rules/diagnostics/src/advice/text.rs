@@ -1,0 +1,257 @@
+//! Sentences and commands as data, and their English text.
+//!
+//! A sentence is an English template with values. The template is also the key of the console's translation. It can contain
+//! `{name}` for a value, `[label](name)` for a link to a [`Page`], and code in backticks.
+
+use std::fmt;
+use std::sync::Arc;
+
+use crate::{DAY_MS, HOUR_MS, MINUTE_MS};
+
+/// The longest name that a text shows in full. Each topic name fits.
+const NAME_CHARACTERS_MAX: usize = 250;
+
+/// Builds a [`Sentence`]: `say!("{group} keeps up", group = name(id))`.
+macro_rules! say {
+    ($english:literal $(, $name:ident = $value:expr)* $(,)?) => {
+        $crate::advice::Sentence { english: $english, values: vec![$((stringify!($name), $value)),*] }
+    };
+}
+
+pub(super) use say;
+
+/// A sentence before its translation. `Display` writes it in English, without links and without control characters.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Sentence {
+    /// The template.
+    pub english: &'static str,
+    /// The value of each placeholder and link.
+    pub values: Vec<(&'static str, Value)>,
+}
+
+/// A value in a [`Sentence`].
+#[derive(Clone, Debug, PartialEq)]
+pub enum Value {
+    /// A text that a client chose. It can contain any character.
+    Name(String),
+    /// The name of a topic.
+    Topic(Arc<str>),
+    /// An offset or an id, which appears as in commands.
+    Number(i64),
+    /// A quantity.
+    Count(u64),
+    /// Milliseconds.
+    Duration(i64),
+    /// Events a second.
+    Rate(f64),
+    /// A fraction from 0 to 1.
+    Share(f64),
+    /// The target of a link.
+    Link(Page),
+}
+
+/// A page of the console on which a reader can follow a step.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Page {
+    /// The brokers.
+    Brokers,
+    /// The deletion of the group.
+    DeleteGroup,
+    /// The settings of a topic.
+    Settings(Arc<str>),
+    /// The messages of a topic's partition, from an offset on or the newest.
+    Messages(Arc<str>, i32, Option<i64>),
+}
+
+impl fmt::Display for Sentence {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut rest = self.english;
+        while let Some(at) = rest.find(['{', '[', ']']) {
+            let (text, marked) = rest.split_at(at);
+            formatter.write_str(text)?;
+            let end = match marked.as_bytes()[0] {
+                b'{' => marked.find('}'),
+                b']' => marked.find(')'),
+                _ => None,
+            };
+            let (mark, after) = marked.split_at(end.unwrap_or(0) + 1);
+            if let Some((_, value)) = self.values.iter().find(|(key, _)| *key == mark.trim_matches(['{', '}'])) {
+                value.fmt(formatter)?;
+            }
+            rest = after;
+        }
+        formatter.write_str(rest)
+    }
+}
+
+impl fmt::Display for Value {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&match self {
+            Value::Name(name) => printable(name),
+            Value::Topic(name) => printable(name),
+            Value::Number(number) => number.to_string(),
+            Value::Count(count) => grouped((*count).into()),
+            Value::Duration(ms) => duration(*ms, ENGLISH_UNITS),
+            Value::Rate(per_second) => rate(*per_second),
+            Value::Share(fraction) => format!("{:.0} %", fraction * 100.0),
+            Value::Link(_) => String::new(),
+        })
+    }
+}
+
+/// Formats an integer: `9,000,000`.
+pub fn grouped(count: i128) -> String {
+    let digits = count.unsigned_abs().to_string();
+    let mut text = String::from(if count < 0 { "−" } else { "" });
+    for (index, digit) in digits.chars().enumerate() {
+        if index > 0 && (digits.len() - index).is_multiple_of(3) {
+            text.push(',');
+        }
+        text.push(digit);
+    }
+    text
+}
+
+/// Formats a rate without its unit: `1,240`, `2.5`, `0.04`. A positive rate never appears as 0.
+pub fn rate(rate: f64) -> String {
+    match rate {
+        ..=0.0 => "0".to_owned(),
+        ..0.005 => "< 0.01".to_owned(),
+        ..0.995 => format!("{rate:.2}"),
+        ..9.95 => format!("{rate:.1}").trim_end_matches(".0").to_owned(),
+        _ => grouped(rate.round() as i128),
+    }
+}
+
+/// The units for [`duration`]: a day, several days, hours, minutes and seconds.
+pub const ENGLISH_UNITS: [&str; 5] = [" day", " days", " h", " min", " s"];
+
+/// Formats a duration with at most two units: `41 s`, `3 h 10 min`, `11 days`. A negative duration is 0.
+pub fn duration(ms: i64, [day, days, hour, minute, second]: [&str; 5]) -> String {
+    let unit = |count: i64, unit: &str| grouped(count.into()) + unit;
+    let days = || unit(ms / DAY_MS, if ms / DAY_MS == 1 { day } else { days });
+    let hours = || unit(ms % DAY_MS / HOUR_MS, hour);
+    let minutes = || unit(ms % HOUR_MS / MINUTE_MS, minute);
+    match ms {
+        1..1000 => format!("{ms} ms"),
+        ..MINUTE_MS => unit(ms.max(0) / 1000, second),
+        MINUTE_MS..HOUR_MS => minutes(),
+        HOUR_MS..DAY_MS if ms % HOUR_MS < MINUTE_MS => hours(),
+        HOUR_MS..DAY_MS => format!("{} {}", hours(), minutes()),
+        _ if ms < 3 * DAY_MS && ms % DAY_MS >= HOUR_MS => format!("{} {}", days(), hours()),
+        _ => days(),
+    }
+}
+
+/// Whether a character is invisible or changes the direction of text, so that one name could look like another.
+pub fn is_hidden(character: char) -> bool {
+    character.is_control()
+        || matches!(character, '\u{ad}' | '\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{feff}')
+        || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}')
+}
+
+/// Shows a name on one line. Hidden characters become escapes, a long name is cut, and a blank name gets quotation marks.
+pub fn printable(name: &str) -> String {
+    let (mut shown, mut characters) = (String::new(), name.chars());
+    for character in characters.by_ref().take(NAME_CHARACTERS_MAX) {
+        if is_hidden(character) { shown.extend(character.escape_default()) } else { shown.push(character) }
+    }
+    let rest = if characters.next().is_some() { "…" } else { "" };
+    if shown.is_empty() || shown.trim() != shown { format!("“{shown}”{rest}") } else { shown + rest }
+}
+
+/// A call of a `yeoul` tool that a reader can copy into a shell.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Command(String);
+
+impl Command {
+    /// Starts a command. `connection` has the words that connect the tool to the cluster, such as `--bootstrap-server` and its value.
+    pub fn new(tool: &str, connection: &[String]) -> Command {
+        connection.iter().fold(Command(format!("yeoul {tool}")), |command, word| command.flag(word))
+    }
+
+    /// Appends a word.
+    pub fn flag(self, word: &str) -> Command {
+        Command(format!("{} {}", self.0, quoted(word)))
+    }
+
+    /// Appends an option with its value.
+    pub fn option(self, name: &str, value: impl ToString) -> Command {
+        match value.to_string() {
+            // As a separate word, the tool would read the value as another option.
+            value if value.starts_with('-') => self.flag(&format!("{name}={value}")),
+            value => self.flag(name).flag(&value),
+        }
+    }
+
+    /// Pipes lines into the command.
+    pub(super) fn reading(self, lines: impl Iterator<Item = String>) -> Command {
+        let words: Vec<String> = lines.map(|line| quoted(&line)).collect();
+        Command(format!("printf '%s\\n' {} | {}", words.join(" "), self.0))
+    }
+}
+
+impl fmt::Display for Command {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.0)
+    }
+}
+
+/// Quotes a word for a POSIX shell. Hidden characters become escapes, so that the reader sees all that the shell receives.
+fn quoted(word: &str) -> String {
+    if word.contains(is_hidden) {
+        // A shell without `$'…'`, such as dash, would end the word at an escaped apostrophe and run the rest.
+        let escape = |character: char| match character.to_string() {
+            text if is_hidden(character) || matches!(character, '\'' | '\\') => {
+                text.bytes().map(|byte| format!("\\{byte:03o}")).collect()
+            }
+            text => text,
+        };
+        format!("$'{}'", word.chars().map(escape).collect::<String>())
+    } else if word.starts_with(|c| c != '=')
+        && word.chars().all(|c| c.is_ascii_alphanumeric() || "-_.,:/=+@".contains(c))
+    {
+        word.to_owned()
+    } else if word.ends_with('\\') || word.contains(r"\'") {
+        // The shell fish reads a backslash before an apostrophe as an escape, also within apostrophes.
+        word.split('\\').map(quoted).collect::<Vec<_>>().join(r"\\")
+    } else {
+        format!("'{}'", word.replace('\'', "'\\''"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shell_reads_a_quoted_word_unchanged() {
+        let words =
+            ["a.b:9092", "", "a b", "it's", "$(id)`id`;*", "~", "=x", "a\n1'\\", "\u{202e}한", "!!", r"a\'; b\"];
+        let script = format!("printf '%s\\0' {}", words.map(quoted).join(" "));
+        assert!(!script.contains(is_hidden));
+        match std::process::Command::new("bash").args(["-c", &script]).output() {
+            Ok(output) => assert_eq!(String::from_utf8(output.stdout).unwrap(), words.join("\0") + "\0"),
+            // The Rust tests must pass without other programs. CI has bash, because its scripts need it.
+            Err(error) => assert_eq!(error.kind(), std::io::ErrorKind::NotFound),
+        }
+    }
+
+    #[test]
+    fn no_shell_can_read_an_apostrophe_as_escaped() {
+        assert_eq!(quoted("\n'; id #"), r"$'\012\047; id #'");
+        assert_eq!(quoted(r"a\'; id #"), r"a\\''\''; id #'");
+    }
+
+    #[test]
+    fn a_value_with_a_hyphen_stays_with_its_option() {
+        assert_eq!(Command("x".to_owned()).option("--group", "--all-groups").0, "x --group=--all-groups");
+    }
+
+    #[test]
+    fn a_sentence_has_no_links_and_no_control_characters() {
+        let sentence =
+            say!("[Ask](url) {who}: `x`", who = Value::Name("{url}]\x1b\n".into()), url = Value::Link(Page::Brokers));
+        assert_eq!(sentence.to_string(), r"Ask {url}]\u{1b}\n: `x`");
+    }
+}
