@@ -2,12 +2,12 @@
 
 use std::ffi::{OsStr, OsString};
 
-use clap::CommandFactory;
+use clap::{Command, CommandFactory};
 use yeoul_tools::connection::DEFAULT_BROKER;
 use yeoul_tools::java::deprecated_flags;
 use yeoul_tools::scripts::{command_called, is_script, script};
 
-use crate::Cli;
+use crate::{Cli, plain_words};
 
 /// Short forms of commands.
 const SHORT_FORMS: [(&str, &str); 2] = [("produce", "console-producer"), ("consume", "console-consumer")];
@@ -32,7 +32,11 @@ pub fn normalized(arguments: Vec<OsString>) -> Vec<OsString> {
             let name = ["yeoul", command].map(OsString::from);
             with_two_hyphens(name.into_iter().chain(arguments.into_iter().skip(1)).collect())
         }
-        None => with_default_broker(with_plain_query(with_two_hyphens(with_full_name(with_flags(arguments))))),
+        None => {
+            let line = with_plain_query(with_two_hyphens(with_full_name(with_flags(arguments))));
+            let program = Cli::command();
+            with_default_broker(&program, with_plain_words(&program, line))
+        }
     }
 }
 
@@ -78,13 +82,24 @@ fn with_full_name(mut line: Vec<OsString>) -> Vec<OsString> {
     line
 }
 
+/// Replaces plain words by flags, as in `yeoul produce greetings`.
+fn with_plain_words(program: &Command, mut line: Vec<OsString>) -> Vec<OsString> {
+    if let Some(at) = command_at(&line)
+        && let Some(tool) = program.find_subcommand(&line[at])
+        && let Some(flags) = plain_words::as_flags(program, tool, &line[at + 1..])
+    {
+        line.splice(at + 1.., flags);
+    }
+    line
+}
+
 /// Adds the default address where a command connects to a cluster and the line has no address.
-fn with_default_broker(mut line: Vec<OsString>) -> Vec<OsString> {
+fn with_default_broker(program: &Command, mut line: Vec<OsString>) -> Vec<OsString> {
     if let Some(at) = command_at(&line)
         && !WITHOUT_DEFAULT_BROKER.iter().any(|name| line[at] == *name)
         && !line[at..].iter().any(|word| names_broker(word))
         && deprecated_flags::with_flags(&line[at..]).is_none()
-        && connects(&line[at], line.len() == at + 1)
+        && connects(program, &line[at], line.len() == at + 1)
     {
         line.splice(at + 1..at + 1, ["--bootstrap-server", DEFAULT_BROKER].map(OsString::from));
     }
@@ -92,8 +107,8 @@ fn with_default_broker(mut line: Vec<OsString>) -> Vec<OsString> {
 }
 
 /// Whether a command connects to a cluster. Without arguments, some commands print their help instead.
-fn connects(name: &OsStr, has_no_arguments: bool) -> bool {
-    Cli::command().find_subcommand(name).is_some_and(|command| {
+fn connects(program: &Command, name: &OsStr, has_no_arguments: bool) -> bool {
+    program.find_subcommand(name).is_some_and(|command| {
         let prints_help = command.is_arg_required_else_help_set() && has_no_arguments;
         !prints_help && command.get_arguments().any(|flag| flag.get_long() == Some("bootstrap-server"))
     })

@@ -4,7 +4,9 @@
 mod command_conventions;
 mod command_line;
 mod commands;
+mod help;
 mod logging;
+mod plain_words;
 mod stop_signals;
 mod tips;
 
@@ -13,7 +15,7 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 
 use clap::error::ErrorKind;
-use clap::{ArgAction, Parser};
+use clap::{ArgAction, CommandFactory, Parser};
 use yeoul_tools::java::{deprecated_flags, kafka_syntax};
 use yeoul_tools::terminal::failure::{self, EXIT_FAILURE, EXIT_USAGE, Failure};
 use yeoul_tools::terminal::json_log::is_json;
@@ -48,9 +50,9 @@ struct Cli {
 const EXAMPLES: &str = "\
   yeoul demo
   yeoul server
-  yeoul topics --create --topic flights --partitions 6
-  echo 'UA 1545' | yeoul produce --topic flights
-  yeoul consume --topic flights --from-beginning";
+  yeoul topics create flights --partitions 6
+  echo 'UA 1545' | yeoul produce flights
+  yeoul consume flights --from-beginning";
 
 fn main() -> ExitCode {
     let arguments: Vec<OsString> = std::env::args_os().collect();
@@ -61,7 +63,7 @@ fn main() -> ExitCode {
         return Failure::Failed(reason).report(true);
     }
     let line = command_line::normalized(arguments);
-    let cli = match kafka_syntax::parse::<Cli>(&line) {
+    let cli = match kafka_syntax::parse::<Cli>(help::with_sections(Cli::command()), &line) {
         Ok(cli) => cli,
         Err(mut error) => {
             if line.iter().any(|word| word == "server") {
@@ -138,8 +140,6 @@ fn names_kafka_tool(arguments: impl Iterator<Item = OsString>) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
-
     use super::*;
 
     fn code(line: &str) -> u8 {

@@ -88,7 +88,7 @@ mod tests {
 
     fn error(line: &str) -> String {
         let words = command_line::normalized(line.split(' ').map(OsString::from).collect());
-        let mut error = kafka_syntax::parse::<Cli>(&words).unwrap_err();
+        let mut error = kafka_syntax::parse::<Cli>(Cli::command(), &words).unwrap_err();
         add(&mut error);
         error.to_string()
     }

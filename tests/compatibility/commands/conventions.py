@@ -19,7 +19,7 @@ from tests.harness.checks import check, wait_until
 PAGE = REPOSITORY / "docs" / "commands.md"
 SECONDS_MAX = 60
 # Commands without a counterpart in Kafka.
-OWN = ["server", "demo", "stop", "local-cluster", "security", "rebalance", "migrate", "lag", "cache", "plan", "sql", "lake", "install-tools", "completion"]
+OWN = ["server", "demo", "stop", "local-cluster", "security", "rebalance", "migrate", "wait", "lag", "cache", "plan", "sql", "lake", "install-tools", "completion"]
 ESCAPE = b"\x1b"
 # Commands that accept the flags for a cluster but do not connect. The settings file of the last one is primarily that of a controller.
 OFFLINE = {("features", "version-mapping"), ("features", "feature-dependencies"), ("metadata-quorum", "add-controller")}
@@ -62,10 +62,10 @@ class Conventions:
         done = run(*path, "--help")
         check(done.returncode == 0 and not done.stderr, f"{path} --help exited with {done.returncode}: {done.stderr}")
         text = done.stdout.decode()
-        inner = re.search(r"\nCommands:\n((?:  .*\n)+)", text)
+        inner = "".join(re.findall(r"\n(?:Commands|\w+ commands):\n((?:  .*\n)+)", text))
         if not inner:
             self.helps[tuple(path)] = text
-        for line in inner[1].splitlines() if inner else []:
+        for line in inner.splitlines():
             self.find([*path, line.split()[0]])
 
     def flags(self, path):
@@ -137,7 +137,7 @@ class Conventions:
                 told = done.stdout + done.stderr
                 check("ignored: no.such.setting" in done.stderr, f"{line}: {told}")
                 check("set sasl.mechanism to PLAIN" in told, f"{line}: {told}")
-                check(done.returncode == (0 if path in [("consumer-groups",), ("share-groups",)] else 1), f"{line} exited with {done.returncode}")
+                check(done.returncode == 1, f"{line} exited with {done.returncode}")
 
     def progress(self):
         """A command that waits for more than a second must show this on a terminal, until it continues, and not in a pipe."""

@@ -6,7 +6,7 @@ import subprocess
 from tests.harness.broker import yeoul_binary
 
 EXAMPLES = re.compile(r"^Examples:\n(.*?)^Usage:", re.MULTILINE | re.DOTALL)
-COMMANDS = re.compile(r"^Commands:\n(.*?)^\n", re.MULTILINE | re.DOTALL)
+COMMANDS = re.compile(r"^(?:Commands|\w+ commands):\n(.*?)^\n", re.MULTILINE | re.DOTALL)
 FILE = re.compile(r"^  (?:where|and) (\S+) is (.*)$", re.MULTILINE)
 
 
@@ -20,8 +20,7 @@ class Help:
 
     def commands(self):
         """The names of the commands below this one."""
-        found = COMMANDS.search(self.text)
-        return re.findall(r"^  (\w\S*)", found[1], re.MULTILINE) if found else []
+        return re.findall(r"^  (\w\S*)", "".join(COMMANDS.findall(self.text)), re.MULTILINE)
 
     def files(self):
         """(name, content) of the files that the examples read."""

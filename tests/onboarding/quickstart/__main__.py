@@ -14,7 +14,7 @@ from pathlib import Path
 from tests.harness.broker import START_SECONDS_MAX, STOP_SECONDS_MAX, default_kind, lists_a_broker, yeoul_binary
 from tests.harness.checks import check, wait_until
 from tests.harness.suite import Suite
-from tests.onboarding.quickstart import addresses, first_minutes, local_cluster
+from tests.onboarding.quickstart import addresses, first_minutes, local_cluster, short_commands
 
 TOPIC = "quickstart"
 LINES = ["first line", "second line", "여울"]
@@ -113,6 +113,7 @@ def main():
         if run.process and run.process.poll() is None:
             run.process.kill()
         first_minutes.run_all(suite, Path(home))
+        short_commands.run_all(suite, Path(home))
         addresses.run_all(suite, Path(home))
         local_cluster.run_all(suite, Path(home))
     return suite.end()

@@ -12,6 +12,7 @@ mod quotas;
 use std::io::{self, Write};
 
 use client::{Cluster, ConfigResource, ConfigResourceType};
+use config::Scope;
 use serde_json::Value;
 
 use arguments::Action;
@@ -21,6 +22,7 @@ use entities::{EntityType, Name};
 use crate::connection::block_on;
 use crate::java::order::{DEFAULT_CAPACITY, name_hash, sort_as_java_map};
 use crate::terminal::failure::Failure;
+use crate::terminal::hints;
 use crate::terminal::table::Output;
 
 /// Runs the command. Like Kafka's tool, it prints errors of the cluster with the arguments.
@@ -53,9 +55,21 @@ async fn act(args: &ConfigsArgs, action: &Action, out: &mut impl Write) -> Resul
             if *kind == EntityType::BrokerLoggers {
                 check_loggers(&mut cluster, &resource, changes).await?;
             }
-            cluster.alter_configs(&resource, changes).await?;
+            let values = changes.iter().filter_map(|(name, value)| Some((name.as_str(), value.as_deref()?)));
+            let altered = cluster.alter_configs(&resource, changes).await;
+            altered.map_err(|error| hints::with_config_hints(error, scope(*kind), values))?;
             Ok(writeln!(out, "{}", describe::completed(*kind, name))?)
         }
+    }
+}
+
+fn scope(kind: EntityType) -> Scope {
+    match kind {
+        EntityType::Topics => Scope::Topic,
+        EntityType::Groups => Scope::Group,
+        EntityType::ClientMetrics => Scope::ClientMetrics,
+        EntityType::Brokers | EntityType::BrokerLoggers => Scope::Broker,
+        EntityType::Users | EntityType::Clients | EntityType::Ips => Scope::Quota,
     }
 }
 

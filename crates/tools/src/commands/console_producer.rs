@@ -3,6 +3,7 @@
 mod arguments;
 mod input;
 mod lines;
+mod stall;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,14 +11,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use client::{ClientError, Cluster, DeliveryResult, Producer, ProducerRecord, Receipt};
+use config::shell_word;
 use protocol::ErrorCode;
 use tokio::time::sleep;
 
 pub use arguments::ConsoleProducerArgs;
 use arguments::Plan;
+use stall::Counts;
 
 use crate::automatic_topics::create_if_missing;
-use crate::connection::{block_on, connect, now_ms};
+use crate::connection::{Brokers, block_on, connect, now_ms};
 use crate::scripts::is_called_as_script;
 use crate::terminal::failure::Failure;
 use crate::terminal::interrupt::{Interrupt, exit_on_second_signal};
@@ -27,10 +30,12 @@ const LOOKUP_GRACE: Duration = Duration::from_secs(1);
 
 /// Sends every line. Fails if a record could not be delivered.
 pub fn run(args: ConsoleProducerArgs) -> Result<(), Failure> {
-    block_on(produce(args.plan()?))
+    let brokers =
+        Brokers { bootstrap_server: args.bootstrap_server.clone(), command_config: args.command_config.clone() };
+    block_on(produce(args.plan()?, &brokers))
 }
 
-async fn produce(plan: Plan) -> Result<(), Failure> {
+async fn produce(plan: Plan, brokers: &Brokers) -> Result<(), Failure> {
     let mut interrupt = Interrupt::listen()?;
     exit_on_second_signal(arguments::shutdown_timeout(&plan))?;
     let cluster = tokio::select! {
@@ -39,19 +44,27 @@ async fn produce(plan: Plan) -> Result<(), Failure> {
     };
     // Kafka's tool does not report new topics.
     let lookup = (!is_called_as_script()).then(|| cluster.share_connections());
-    let mut sender = Sender::new(Producer::new(cluster, plan.producer.clone()), lookup, plan);
-    let end = sender.send_input(&mut interrupt).await;
-    sender.finish().await?;
-    end
+    let (counts, linger) = (Counts::default(), plan.producer.linger);
+    let describe = format!("yeoul topics --describe --topic {}{}", shell_word(&plan.topic), brokers.flags());
+    let stall = stall::watch(&counts, linger, &describe, Interrupt::listen()?);
+    let mut sender = Sender::new(Producer::new(cluster, plan.producer.clone()), lookup, plan, &counts);
+    let send = async {
+        let end = sender.send_input(&mut interrupt).await;
+        sender.finish().await.and(end)
+    };
+    tokio::select! {
+        end = send => end,
+        failure = stall, if !is_called_as_script() => Err(failure),
+    }
 }
 
 /// A producer and the records without a result.
-struct Sender {
+struct Sender<'a> {
     producer: Producer,
     /// Looks for the topic before the first record.
     lookup: Option<Cluster>,
     plan: Plan,
-    lines: u64,
+    counts: &'a Counts,
     receipts: VecDeque<(RecordSize, Receipt)>,
     failed: u64,
     last_error: Option<String>,
@@ -65,13 +78,13 @@ struct RecordSize {
     value_bytes: Option<usize>,
 }
 
-impl Sender {
-    fn new(producer: Producer, lookup: Option<Cluster>, plan: Plan) -> Sender {
+impl<'a> Sender<'a> {
+    fn new(producer: Producer, lookup: Option<Cluster>, plan: Plan, counts: &'a Counts) -> Sender<'a> {
         Sender {
             producer,
             lookup,
             plan,
-            lines: 0,
+            counts,
             receipts: VecDeque::new(),
             failed: 0,
             last_error: None,
@@ -103,7 +116,7 @@ impl Sender {
 
     async fn send_lines(&mut self, lines: &[Bytes], interrupt: &mut Interrupt) -> Result<(), Failure> {
         for line in lines {
-            match self.lines {
+            match self.counts.lines.replace(self.counts.lines.get() + 1) {
                 0 => self.send_first(line, interrupt).await?,
                 _ => self.send_line(line).await?,
             }
@@ -137,9 +150,9 @@ impl Sender {
         if let Some(error) = self.plan.error.take() {
             return Err(error);
         }
-        self.lines += 1;
-        let parts = self.plan.format.parse(line, self.lines).map_err(Failure::Failed)?;
-        let parts = parts.typed(self.plan.key_type, self.plan.value_type, self.lines).map_err(Failure::Failed)?;
+        let number = self.counts.lines.get();
+        let parts = self.plan.format.parse(line, number).map_err(Failure::Failed)?;
+        let parts = parts.typed(self.plan.key_type, self.plan.value_type, number).map_err(Failure::Failed)?;
         let size = RecordSize {
             key_bytes: parts.key.as_ref().map(Bytes::len),
             value_bytes: parts.value.as_ref().map(Bytes::len),
@@ -174,6 +187,7 @@ impl Sender {
     }
 
     fn handle_first(&mut self, result: DeliveryResult) {
+        self.counts.results.update(|results| results + 1);
         let size = self.receipts.pop_front().map(|(size, _)| size);
         self.handle(size, result.err());
     }
@@ -198,14 +212,20 @@ impl Sender {
 
     /// Waits for the results of all records.
     async fn finish(mut self) -> Result<(), Failure> {
-        self.producer.flush().await;
-        while !self.receipts.is_empty() {
-            self.next_result().await;
+        while let Some((_, receipt)) = self.receipts.front() {
+            let result = tokio::select! {
+                biased;
+                result = receipt.result() => result,
+                () = self.producer.flush() => receipt.result().await,
+            };
+            self.handle_first(result);
         }
         self.producer.close().await;
         match self.failed {
             0 => Ok(()),
-            failed => Err(Failure::Failed(format!("{failed} of {} records were not delivered", self.lines))),
+            failed => {
+                Err(Failure::Failed(format!("{failed} of {} records were not delivered", self.counts.lines.get())))
+            }
         }
     }
 }

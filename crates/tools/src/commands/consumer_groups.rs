@@ -35,12 +35,14 @@ use reset::{Goal, Plan, TopicChoice};
 use crate::connection::{block_on, now_ms};
 use crate::java::exceptions;
 use crate::java::order::{DEFAULT_CAPACITY, name_hash, sort_as_java_map};
+use crate::scripts::is_called_as_script;
 use crate::terminal::failure::{Failure, say};
+use crate::terminal::hints;
 use crate::terminal::interrupt::Interrupt;
 use crate::terminal::progress::Work;
 use crate::terminal::table::{Output, Report};
 
-/// Runs the command. Like Kafka's tool, it prints errors on standard output and returns 0. With JSON output, the exit code is not 0.
+/// Runs the command. Under the name of Kafka's script, it prints errors on standard output and returns 0, unless the output is JSON.
 pub fn run(args: &ConsumerGroupsArgs) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
     // Kafka's tool has no such action, so its errors have an exit code.
@@ -52,6 +54,9 @@ pub fn run(args: &ConsumerGroupsArgs) -> Result<(), Failure> {
         action => block_on(act(args, action, &mut out)),
     });
     match done {
+        Err(Failure::Failed(reason)) if !is_called_as_script() => {
+            Err(Failure::Failed(exceptions::without_class(&reason)))
+        }
         Err(Failure::Failed(reason)) if args.general.form.output == Output::Text => {
             Ok(writeln!(out, "\nError: Executing consumer group command failed due to {reason}")?)
         }
@@ -131,7 +136,10 @@ async fn describe(
     let mut work = Work::of("describing groups", ids.len());
     for id in ids {
         let group = work.step(cluster.describe_group(id)).await;
-        groups.push(group.map_err(|error| Failure::Failed(exceptions::exception(&error)))?);
+        match group {
+            Ok(group) => groups.push(group),
+            Err(error) => return Err(undescribed(cluster, id, &error).await),
+        }
     }
     let mut work = Work::of("reading offsets of groups", groups.len());
     if options.output == Output::Json {
@@ -158,6 +166,17 @@ async fn describe(
         }
     }
     Ok(())
+}
+
+/// Explains why the cluster did not describe a group.
+async fn undescribed(cluster: &mut Cluster, id: &str, error: &ClientError) -> Failure {
+    let reason = exceptions::exception(error);
+    if is_called_as_script() || error.code() != Some(ErrorCode::GroupIdNotFound) {
+        return Failure::Failed(reason);
+    }
+    let all = cluster.list_groups().await.unwrap_or_default();
+    let others = all.iter().map(|group| group.group_id.as_str()).filter(|other| *other != id);
+    Failure::Failed(format!("{reason} {}", hints::for_missing(id, others, "groups")))
 }
 
 /// Returns the lines about a group. They are empty if there is nothing to print.

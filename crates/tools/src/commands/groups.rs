@@ -30,7 +30,7 @@ pub struct GroupsArgs {
     #[command(flatten)]
     pub brokers: Brokers,
     /// List groups
-    #[arg(long)]
+    #[arg(long, help_heading = "Actions")]
     pub list: bool,
     /// Only groups of this type: classic, consumer, share or streams
     #[arg(long, value_name = "TYPE", hide_possible_values = true, value_parser = SuggestedValues(&["classic", "consumer", "share", "streams"]))]

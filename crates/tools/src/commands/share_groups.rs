@@ -18,15 +18,20 @@ use super::consumer_groups::reset::{self, Plan};
 use super::consumer_groups::{deletion_results, describe, new_offsets, sharing};
 use crate::connection::{block_on, now_ms};
 use crate::group_kind::{self, GroupKind, failure, if_found, print};
+use crate::java::exceptions;
 use crate::java::exceptions::{exception, sentence};
+use crate::scripts::is_called_as_script;
 use crate::terminal::columns::paragraph;
 use crate::terminal::failure::{Failure, say, say_error};
 use crate::terminal::progress::Work;
 use crate::terminal::table::{Form, Output, Report, Table};
 
-/// Runs the command. Like Kafka's tool, it prints most errors on standard output and returns 0. With JSON output, the exit code is not 0.
+/// Runs the command. Under the name of Kafka's script, it prints most errors on standard output and returns 0, unless the output is JSON.
 pub fn run(args: &ShareGroupsArgs) -> Result<(), Failure> {
     match args.action(now_ms()).and_then(|action| block_on(act(args, action))) {
+        Err(Failure::Failed(reason)) if !is_called_as_script() => {
+            Err(Failure::Failed(exceptions::without_class(&reason)))
+        }
         Err(Failure::Failed(reason)) if args.general.form.output == Output::Text => {
             print([format!("\nError: Executing share group command failed due to {reason}")])
         }

@@ -22,8 +22,10 @@ use super::consumer_groups::reset::{self, Goal, Plan, TopicChoice};
 use super::consumer_groups::{self, new_offsets};
 use crate::connection::{block_on, now_ms};
 use crate::group_kind::{self, GroupKind, failure, if_found, print};
+use crate::java::exceptions;
 use crate::java::exceptions::{exception, sentence};
 use crate::java::order::{DEFAULT_CAPACITY, name_hash, sort_as_java_map};
+use crate::scripts::is_called_as_script;
 use crate::terminal::failure::{Failure, say};
 use crate::terminal::progress::Work;
 use crate::terminal::table::{Output, Report};
@@ -31,6 +33,9 @@ use crate::terminal::table::{Output, Report};
 /// Runs the command. Like Kafka's tool, it prints errors on standard output.
 pub fn run(args: &StreamsGroupsArgs) -> Result<(), Failure> {
     match args.action(now_ms()).and_then(|action| block_on(act(args, action))) {
+        Err(Failure::Failed(reason)) if !is_called_as_script() => {
+            Err(Failure::Failed(exceptions::without_class(&reason)))
+        }
         Err(Failure::Failed(reason)) if args.general.form.output == Output::Text => {
             print([format!("\nError: Executing streams group command failed due to {reason}")])?;
             Err(Failure::Reported)

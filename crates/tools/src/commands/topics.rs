@@ -22,6 +22,7 @@ use crate::connection::block_on;
 use crate::java::order::{DEFAULT_CAPACITY, name_hash, sort_as_java_map};
 use crate::scripts::is_called_as_script;
 use crate::terminal::failure::Failure;
+use crate::terminal::hints;
 use crate::terminal::progress::waiting;
 use crate::terminal::table::{Output, Table};
 use crate::topic_filter::TopicFilter;
@@ -78,7 +79,10 @@ async fn create(
     match created {
         Ok(()) => Ok(writeln!(out, "Created topic {}.", topic.name)?),
         Err(error) if if_not_exists && error.code() == Some(ErrorCode::TopicAlreadyExists) => Ok(()),
-        Err(error) => Err(error.into()),
+        Err(error) => {
+            let configs = topic.configs.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+            Err(hints::with_config_hints(error, config::Scope::Topic, configs))
+        }
     }
 }
 
@@ -195,7 +199,13 @@ async fn existing(cluster: &mut Cluster, args: &TopicsArgs) -> Result<Vec<String
     };
     match selection {
         Some(selection) if names.is_empty() && !args.if_exists => {
-            Err(Failure::Failed(format!("{selection} does not exist as expected")))
+            if is_called_as_script() {
+                return Err(Failure::Failed(format!("{selection} does not exist as expected")));
+            }
+            let all = cluster.topics().await?;
+            let all = all.iter().filter_map(|topic| topic.name.as_deref());
+            let hint = hints::for_missing(args.topic.as_deref().unwrap_or_default(), all, "topics");
+            Err(Failure::Failed(format!("{selection} does not exist. {hint}")))
         }
         _ => Ok(names),
     }

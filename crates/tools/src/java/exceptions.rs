@@ -52,6 +52,13 @@ pub fn exception(error: &ClientError) -> String {
     }
 }
 
+/// Removes the class names from a message.
+pub fn without_class(message: &str) -> String {
+    let words =
+        message.split(' ').filter(|word| !(word.starts_with("org.apache.kafka.") && word.ends_with("Exception:")));
+    words.collect::<Vec<_>>().join(" ")
+}
+
 /// Returns the Java class of an error, for example `class org.apache.kafka.common.errors.TimeoutException`.
 pub fn class(code: Option<ErrorCode>) -> String {
     let code = code.unwrap_or(ErrorCode::RequestTimedOut);

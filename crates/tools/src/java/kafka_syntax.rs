@@ -34,7 +34,7 @@ const BY_JOPT: [&str; 23] = [
     "topics",
 ];
 
-/// Parses the words of a command line.
+/// Parses the words of a command line. `program` is the definition of `C`.
 ///
 /// For tools that use jopt-simple, the word after a flag is its value even if it starts with a hyphen. Flags without a value can be
 /// repeated, long flags can start with one hyphen, and words without a flag are ignored. For other Kafka tools, a unique prefix of a flag's
@@ -42,8 +42,8 @@ const BY_JOPT: [&str; 23] = [
 ///
 /// # Errors
 /// Returns clap's error for invalid arguments. Requests for help and for the version are errors too.
-pub fn parse<C: Parser>(line: &[OsString]) -> Result<C, clap::Error> {
-    let mut command = C::command().mut_subcommands(with_kafka_syntax);
+pub fn parse<C: Parser>(program: Command, line: &[OsString]) -> Result<C, clap::Error> {
+    let mut command = program.mut_subcommands(with_kafka_syntax);
     let line = for_clap(&command, line);
     let mut matches = command.try_get_matches_from_mut(line)?;
     C::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))
@@ -82,36 +82,38 @@ fn for_clap(command: &Command, line: &[OsString]) -> Vec<OsString> {
     if let Some(words) = deprecated_flags::with_flags(&line[begin - 1..]) {
         return [line[..begin].to_vec(), words].concat();
     }
-    let flags: Vec<&Arg> = tool.get_arguments().chain(command.get_arguments()).collect();
-    [line[..begin].to_vec(), as_flags(&flags, &line[begin..])].concat()
+    [line[..begin].to_vec(), sort_words(command, tool, &line[begin..]).flags].concat()
 }
 
-/// Returns the flags of a command line with two hyphens, and their values.
-fn as_flags(flags: &[&Arg], words: &[OsString]) -> Vec<OsString> {
-    let mut kept = Vec::new();
+/// The words after the name of a tool, as jopt-simple reads them.
+#[derive(Debug, Default)]
+pub struct SortedWords<'a> {
+    /// The flags with two hyphens, and their values. Unknown flags are among them, so that clap reports them.
+    pub flags: Vec<OsString>,
+    /// The definitions of the known flags.
+    pub given: Vec<&'a Arg>,
+    /// The other words before `--`. Kafka's tools ignore them.
+    pub plain: Vec<OsString>,
+}
+
+/// Separates the flags of a tool and of its program from the other words.
+pub fn sort_words<'a>(program: &'a Command, tool: &'a Command, words: &[OsString]) -> SortedWords<'a> {
+    let known: Vec<&Arg> = tool.get_arguments().chain(program.get_arguments()).collect();
+    let mut sorted = SortedWords::default();
     let mut words = words.iter().peekable();
-    while let Some(word) = words.next() {
-        if word == "--" {
-            break;
-        }
-        let Some((flag, spelled)) = flag_of(flags, word) else {
-            // Pass unknown flags on, so that clap reports them. Ignore other words, like jopt-simple.
-            if begins_with_a_hyphen(word) {
-                kept.push(word.clone());
-            }
+    while let Some(word) = words.next().filter(|word| *word != "--") {
+        let Some((flag, spelled)) = flag_of(&known, word) else {
+            if begins_with_a_hyphen(word) { &mut sorted.flags } else { &mut sorted.plain }.push(word.clone());
             continue;
         };
-        kept.push(spelled);
-        let is_complete = !flag.get_action().takes_values() || has_value(word);
-        if is_complete {
-            continue;
-        }
-        let is_optional = flag.get_num_args().is_some_and(|count| count.min_values() == 0);
-        if let Some(value) = words.next_if(|next| !is_optional || !begins_with_a_hyphen(next)) {
-            kept.push(value.clone());
+        sorted.flags.push(spelled);
+        sorted.given.push(flag);
+        if flag.get_action().takes_values() && !has_value(word) {
+            let is_optional = flag.get_num_args().is_some_and(|count| count.min_values() == 0);
+            sorted.flags.extend(words.next_if(|next| !is_optional || !begins_with_a_hyphen(next)).cloned());
         }
     }
-    kept
+    sorted
 }
 
 /// Finds the long flag for a word with one or two hyphens. Also returns the word with two hyphens.
@@ -163,7 +165,7 @@ mod tests {
 
     fn parsed(words: &str) -> Option<Tool> {
         let words: Vec<OsString> = words.split(' ').map(OsString::from).collect();
-        parse::<Line>(&words).ok().map(|line| line.tool)
+        parse::<Line>(<Line as clap::CommandFactory>::command(), &words).ok().map(|line| line.tool)
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 pub mod columns;
 pub mod failure;
+pub mod hints;
 pub mod interrupt;
 pub mod json_log;
 pub mod progress;

@@ -68,12 +68,25 @@ impl Work {
 
     /// Runs an asynchronous step without counting it.
     pub async fn wait<T>(&mut self, work: impl Future<Output = T>) -> T {
+        self.wait_with(work, Work::show).await
+    }
+
+    /// Like [`Work::wait`], for a step that reports how far it is. `describe` returns the current name of the operation.
+    pub async fn follow<T>(&mut self, work: impl Future<Output = T>, describe: impl Fn() -> String) -> T {
+        let show = |this: &mut Work| {
+            this.operation = describe();
+            this.show();
+        };
+        self.wait_with(work, show).await
+    }
+
+    async fn wait_with<T>(&mut self, work: impl Future<Output = T>, show: impl Fn(&mut Work)) -> T {
         let mut work = pin!(work);
         let result = loop {
             tokio::select! {
                 biased;
                 result = &mut work => break result,
-                () = sleep(SHOWN_EVERY), if self.has_terminal => self.show(),
+                () = sleep(SHOWN_EVERY), if self.has_terminal => show(self),
             }
         };
         hide();

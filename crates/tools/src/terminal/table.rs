@@ -83,6 +83,13 @@ impl Table {
         self.rows.push(row.into());
     }
 
+    /// Like [`Table::show`], but the text has `-` for a missing value, where Kafka's tools print `None`.
+    pub fn show_plainly(mut self, output: Output) -> String {
+        let missing = self.rows.iter_mut().flatten().filter(|cell| output == Output::Text && cell.is_null());
+        missing.for_each(|cell| *cell = "-".into());
+        self.show(output)
+    }
+
     /// Returns whether any row has a value in this column.
     pub(crate) fn has(&self, title: &str) -> bool {
         let column = self.titles.iter().position(|known| *known == title);

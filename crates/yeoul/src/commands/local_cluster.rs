@@ -222,7 +222,7 @@ fn stop_all(status: &Status) -> Result<String, Failure> {
 
 async fn print_status(nodes: &[NodeStatus], output: Output) -> Result<(), Failure> {
     let view = Observer::default().observe(nodes).await;
-    Ok(write!(io::stdout(), "{}", table(nodes, view.as_ref()).show(output))?)
+    Ok(write!(io::stdout(), "{}", table(nodes, view.as_ref()).show_plainly(output))?)
 }
 
 fn table(nodes: &[NodeStatus], view: Option<&ClusterView>) -> Table {

@@ -40,6 +40,24 @@ pub fn run(args: &MigrateArgs) -> Result<(), Failure> {
     }
 }
 
+const WAIT_EXAMPLES: &str = "\
+  yeoul wait --bootstrap-server 127.0.0.1:9092 --timeout-seconds 60";
+
+/// The arguments of `wait`, which is `migrate wait` under a name that also suits a rolling restart.
+#[derive(Args, Debug)]
+#[command(help_template = HELP, before_help = WAIT_EXAMPLES)]
+pub struct WaitArgs {
+    #[command(flatten)]
+    brokers: Brokers,
+    #[command(flatten)]
+    wait: wait::Wait,
+}
+
+/// Runs `yeoul wait`.
+pub fn wait(args: &WaitArgs) -> Result<(), Failure> {
+    block_on(wait::run(&args.wait, &args.brokers))
+}
+
 async fn connect(brokers: &Brokers, options: ClientOptions) -> Result<Cluster, ClientError> {
     let servers = brokers.bootstrap_server.join(",");
     waiting(format!("connecting to {servers}"), Cluster::connect(&servers, options)).await

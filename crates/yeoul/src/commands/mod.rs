@@ -47,6 +47,8 @@ pub enum Command {
     Migrate(migrate::MigrateArgs),
     /// Show how far each group is behind, the cause, and the remedy
     Lag(lag::LagArgs),
+    /// Wait until all nodes run and all replicas are in sync, so that you can stop a node
+    Wait(migrate::WaitArgs),
     /// Query topics with SQL, in DuckDB
     Sql(sql::SqlArgs),
     /// Show how much of each partition is in memory, and where consumers read
@@ -89,6 +91,7 @@ impl Command {
             Command::Rebalance(args) => rebalance::run(&args),
             Command::Migrate(args) => migrate::run(&args),
             Command::Lag(args) => lag::run(&args),
+            Command::Wait(args) => migrate::wait(&args),
             Command::Sql(args) => sql::run(&args),
             Command::Cache(args) => cache::run(&args),
             Command::Plan(args) => plan::run(&args),

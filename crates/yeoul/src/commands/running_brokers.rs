@@ -71,7 +71,7 @@ fn broker_in(process: &OtherProcess) -> Option<RunningBroker> {
         return None;
     }
     let line = command_line::normalized(process.arguments.clone());
-    let settings = match kafka_syntax::parse::<Cli>(&line).ok()?.command {
+    let settings = match kafka_syntax::parse::<Cli>(<Cli as clap::CommandFactory>::command(), &line).ok()?.command {
         Command::Server(args) => server::settings_in(&process.directory, args).unwrap_or_default(),
         Command::Demo(args) => args.settings(),
         _ => return None,

@@ -59,7 +59,11 @@ impl View {
 /// Returns three tables: the partitions, the consumers, and the consumers of each partition.
 pub fn tables(view: &View) -> String {
     let seconds = view.window_seconds;
-    let partitions = view.partitions.iter().map(Partition::row);
+    let (internal, own): (Vec<_>, Vec<_>) =
+        view.partitions.iter().partition(|partition| partition.topic.starts_with("__"));
+    // `__consumer_offsets` alone has 50 partitions, and most of them are empty in a small cluster.
+    let partitions =
+        own.into_iter().chain(internal.into_iter().filter(|partition| partition.bytes > 0)).map(Partition::row);
     let readers = view.readers.iter().map(Reader::row);
     let read = view.readers.iter().flat_map(Reader::rows_of_partitions);
     format!(

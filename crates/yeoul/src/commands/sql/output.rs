@@ -30,7 +30,11 @@ impl Format {
             None if self == Format::Parquet => "--output parquet needs a query",
             _ if self == Format::Parquet && is_terminal => "Parquet is binary. Redirect the output: > result.parquet",
             Some(Some((_, last))) if self != Format::Table && !is_query(last) => {
-                "--output needs a query such as SELECT as the last statement"
+                let first = tokens(last).first().map(|first| first.text.to_lowercase()).unwrap_or_default();
+                match config::closest(&first, QUERIES) {
+                    Some(meant) => return Err(format!("No statement starts with `{first}`. Did you mean `{meant}`?")),
+                    None => "--output needs a query such as SELECT as the last statement",
+                }
             }
             _ => return Ok(()),
         };

@@ -1,5 +1,6 @@
 //! Reads the committed records of topics into temporary files. A read is complete or fails.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
 use std::io::{self, BufWriter, Write};
@@ -19,7 +20,7 @@ use tokio::time::{Instant, timeout_at};
 use yeoul_tools::connection::{Brokers, Settings, connect};
 use yeoul_tools::consumer_options;
 use yeoul_tools::terminal::failure::Failure;
-use yeoul_tools::terminal::progress::waiting;
+use yeoul_tools::terminal::progress::Work;
 use yeoul_tools::terminal::units::{counted, size, span};
 
 /// The records exist already, so a fetch that waits for new records only delays other partitions.
@@ -162,18 +163,26 @@ impl<'a> Reader<'a> {
     /// Reads the newest records up to `bytes_max`, or all records.
     pub async fn read(&mut self, snapshot: &Snapshot, bytes_max: Option<u64>) -> Result<Table, ReadError> {
         let topic = snapshot.topic.clone();
-        let read = waiting(format!("reading {topic}"), self.read_window(snapshot, bytes_max)).await;
+        let bytes = Cell::new(0);
+        let describe = || format!("reading {topic}, {} so far", size(bytes.get()));
+        let read = Work::new(describe()).follow(self.read_window(snapshot, bytes_max, &bytes), describe).await;
         read.map_err(|failure| ReadError { topic, reason: failure.into_reason() })
     }
 
-    async fn read_window(&mut self, snapshot: &Snapshot, bytes_max: Option<u64>) -> Result<Table, Failure> {
+    /// Keeps the size of the lines so far in `progress`.
+    async fn read_window(
+        &mut self,
+        snapshot: &Snapshot,
+        bytes_max: Option<u64>,
+        progress: &Cell<u64>,
+    ) -> Result<Table, Failure> {
         let mut window = Window::new(snapshot.offsets(), bytes_max);
         let (mut rows, mut files) = (Rows::default(), Vec::new());
         while let Some(offsets) = window.next_step() {
             let parts = snapshot.ranges.iter().map(|(partition, all)| (partition.clone(), window.part(all, offsets)));
             let open = parts.filter(|(_, part)| !part.is_empty()).collect();
             let mut step = Step { open, rows: rows.clone(), file: self.scratch.file()?, bytes: 0 };
-            self.read_step(&mut step, window.bytes_free()).await?;
+            self.read_step(&mut step, window.bytes_free(), |bytes| progress.set(window.bytes() + bytes)).await?;
             if step.bytes > window.bytes_free() {
                 window.reject(offsets);
                 continue;
@@ -192,7 +201,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads until the step is complete or exceeds `bytes_max`.
-    async fn read_step(&self, step: &mut Step, bytes_max: u64) -> Result<(), Failure> {
+    async fn read_step(&self, step: &mut Step, bytes_max: u64, report: impl Fn(u64)) -> Result<(), Failure> {
         let starts = step.open.iter().map(|((topic, index), part)| (topic.clone(), *index, Start::At(part.start)));
         let mut consumer = Consumer::assign(self.cluster.share_connections(), self.options.clone(), starts.collect());
         // The consumer would retry for ever.
@@ -202,6 +211,7 @@ impl<'a> Reader<'a> {
             let polled = timeout_at(deadline, consumer.poll()).await.ok().filter(|_| Instant::now() < deadline);
             let records = polled.ok_or_else(|| step.stalled(patience))?.map_err(explain)?;
             step.write(&records, bytes_max).map_err(scratch::explain)?;
+            report(step.bytes);
             if step.advance(&mut consumer) {
                 deadline = Instant::now() + patience;
             }

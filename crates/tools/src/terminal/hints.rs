@@ -1,0 +1,74 @@
+//! What a user probably meant, after the cluster has rejected a name or a value. Pure.
+//!
+//! Kafka's tools give no hints, so the commands add them only under the name `yeoul`.
+
+use client::ClientError;
+use config::{Scope, closest, nearest, parse_value, setting};
+use protocol::ErrorCode;
+
+use super::failure::Failure;
+use super::units::{parse_hours, parse_size};
+use crate::scripts::is_called_as_script;
+
+/// Returns a sentence that names the most similar of the `existing` names, or else the command that lists them.
+pub fn for_missing<'a>(name: &str, existing: impl IntoIterator<Item = &'a str>, list_command: &str) -> String {
+    match closest(name, existing) {
+        Some(similar) => format!("Did you mean '{}'?", similar.escape_debug()),
+        None => format!("`yeoul {list_command} --list` lists those that you may see."),
+    }
+}
+
+/// Returns the failure of a request with these configs, and a hint for each mistyped name and each value with a unit.
+pub(crate) fn with_config_hints<'a>(
+    error: ClientError,
+    scope: Scope,
+    configs: impl Iterator<Item = (&'a str, &'a str)>,
+) -> Failure {
+    let is_wanted = error.code() == Some(ErrorCode::InvalidConfig) && !is_called_as_script();
+    let hints = configs.filter(|_| is_wanted).filter_map(|(name, value)| for_config(scope, name, value));
+    Failure::Failed(hints.fold(error.to_string(), |text, hint| format!("{text}\n{hint}")))
+}
+
+fn for_config(scope: Scope, name: &str, value: &str) -> Option<String> {
+    let Some(row) = setting(scope, name) else {
+        return nearest(scope, name).map(|similar| format!("Did you mean {similar}?"));
+    };
+    parse_value(row, value).err()?;
+    let (unit, number) = if name.ends_with(".ms") {
+        let from_hours = || Some((parse_hours(value).ok()? * 3_600_000.0).round() as u64);
+        ("milliseconds", value.strip_suffix("ms").map_or_else(from_hours, |digits| digits.parse().ok())?)
+    } else {
+        // Kafka's own descriptions say MB and GB for the binary units.
+        ("bytes", parse_size(value).or_else(|_| parse_size(value.trim_end_matches(['B', 'b']))).ok()?)
+    };
+    let is_useful = name.contains("bytes") || name.ends_with(".ms");
+    (is_useful && number.to_string() != value)
+        .then(|| format!("The value is in {unit}. For {value}, write {name}={number}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_value_with_a_unit_is_converted_and_a_mistyped_name_is_corrected() {
+        for (name, value, hint) in [
+            ("retension.ms", "1", "Did you mean retention.ms?"),
+            ("retention.ms", "7d", "The value is in milliseconds. For 7d, write retention.ms=604800000"),
+            ("flush.ms", "500ms", "The value is in milliseconds. For 500ms, write flush.ms=500"),
+            ("segment.bytes", "1GB", "The value is in bytes. For 1GB, write segment.bytes=1073741824"),
+        ] {
+            assert_eq!(for_config(Scope::Topic, name, value).as_deref(), Some(hint));
+        }
+        for (name, value) in [("retention.ms", "7"), ("retention.ms", "x"), ("min.insync.replicas", "1k"), ("zzz", "1")]
+        {
+            assert_eq!(for_config(Scope::Topic, name, value), None, "{name}={value}");
+        }
+    }
+
+    #[test]
+    fn a_missing_name_leads_to_a_similar_name_or_to_the_list() {
+        assert_eq!(for_missing("greeting", ["orders", "greetings"], "topics"), "Did you mean 'greetings'?");
+        assert_eq!(for_missing("nope", ["orders"], "topics"), "`yeoul topics --list` lists those that you may see.");
+    }
+}
