@@ -76,6 +76,8 @@ class Group:
 
     def assign(self, member, partitions):
         (member.incremental_assign if self.is_incremental else member.assign)(partitions)
+        # librdkafka remembers a pause from an earlier assignment.
+        member.resume([partition for partition in partitions if not self.is_stuck])
         member.pause([partition for partition in partitions if self.is_stuck and partition.partition < 2])
 
     def resume(self):
