@@ -53,7 +53,8 @@ def masked(text, case, me):
     """Masks the values that differ between runs."""
     for pattern, instead in MASKS:
         text = pattern.sub(instead, text)
-    return text.replace(me, "ME") if "{me}" in case.arguments else text
+    # The names of Yeoul's own settings start with `yeoul.` for both tools.
+    return re.sub(rf"{me}(?!\.(group|share|growth)\.)", "ME", text) if "{me}" in case.arguments else text
 
 
 class Kafka(KafkaTools):

@@ -150,8 +150,10 @@ def overtaken(case):
     """too slow on a single partition: the command moves the backlog to another topic"""
     _, report = slow_on_a_partition(case)
     report = case.until(lambda group: group["cause"] == "too slow" and group["lag"] > 100, "a backlog")
+    # The lag grows again at once, so the backlog must be much larger than the records that arrive during the skip.
+    case.write(3000)
     case.follow(report, "--to-latest")
-    case.falls_to(report["lag"] * 2 // 3)
+    case.falls_to(1000)
 
 
 def ahead(case):

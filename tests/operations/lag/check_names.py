@@ -77,7 +77,9 @@ class Case(ExitStack):
         """The log and the metric must name both sides in time."""
         self.wait(lambda: "two applications share" in self.log(), "the log has a warning", REPORT_SECONDS_MAX)
         metric = self.metric()
-        check(f'rule="{rule}"' in metric and f'first="{first}",second="{second}"' in metric, f"the metric is {metric!r}")
+        # Connections that take turns have no order.
+        orders = [(first, second), (second, first)] if rule == "C" else [(first, second)]
+        check(f'rule="{rule}"' in metric and any(f'first="{one}",second="{other}"' in metric for one, other in orders), f"the metric is {metric!r}")
 
     def tool(self, words, code=0, name="consumer-groups"):
         done = shell(f"yeoul {name} --bootstrap-server {self.broker.bootstrap} --group {shlex.quote(self.group)} {words}")
