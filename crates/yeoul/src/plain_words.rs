@@ -25,8 +25,8 @@ const NEUTRAL_FLAGS: [&str; 5] = ["bootstrap-server", "command-config", "output"
 /// Returns the words after the name of `tool` with flags in the place of plain words. `None` if the words stay as they are.
 pub fn as_flags(program: &Command, tool: &Command, words: &[OsString]) -> Option<Vec<OsString>> {
     let (_, name_flag) = NAME_FLAGS.iter().find(|(name, _)| *name == tool.get_name())?;
-    let SortedWords { mut flags, given, mut plain } = sort_words(program, tool, words);
-    if given.iter().any(|flag| is_action(flag) || flag.get_long() == Some("include")) {
+    let SortedWords { mut flags, given, has_unknown_flag, mut plain } = sort_words(program, tool, words);
+    if has_unknown_flag || given.iter().any(|flag| is_action(flag) || flag.get_long() == Some("include")) {
         return None;
     }
     if tool.get_arguments().any(is_action) {

@@ -227,7 +227,11 @@ OF_TRANSACTIONS = {f"transactions {command}" for command in ("list", "describe",
 # `tests/run migration` reads the JSON of `migrate check`, and `tests/run console` that of `plan`.
 ELSEWHERE = {"sql", "lag", "share-groups", "streams-groups", "acls", "cache", "plan", "delegation-tokens", "rebalance", "migrate check", "local-cluster status", *OF_TRANSACTIONS}
 # Fields that the calls of this file do not print. They can be missing.
-ELSEWHERE_FIELDS = {"configs": {"entity", "quotas", "credentials", "mechanism", "iterations"}}
+ELSEWHERE_FIELDS = {"configs": {"entity", "quotas", "credentials", "mechanism", "iterations"},
+                    # `tests/run lag` checks the growth of topics, skips and reservations.
+                    "topics": {"delayMs", "oldPartitions"},
+                    "consumer-groups": {"action", "reason", "rejectedMembers", "clientIds", "hosts", "owner", "principal", "principals", "records",
+                                        "executed"}}
 # Fields whose names are settings.
 MAPS = {"configs"}
 

@@ -92,6 +92,8 @@ pub struct SortedWords<'a> {
     pub flags: Vec<OsString>,
     /// The definitions of the known flags.
     pub given: Vec<&'a Arg>,
+    /// Whether a flag is unknown. The word after it may be its value.
+    pub has_unknown_flag: bool,
     /// The other words before `--`. Kafka's tools ignore them.
     pub plain: Vec<OsString>,
 }
@@ -103,6 +105,7 @@ pub fn sort_words<'a>(program: &'a Command, tool: &'a Command, words: &[OsString
     let mut words = words.iter().peekable();
     while let Some(word) = words.next().filter(|word| *word != "--") {
         let Some((flag, spelled)) = flag_of(&known, word) else {
+            sorted.has_unknown_flag |= begins_with_a_hyphen(word);
             if begins_with_a_hyphen(word) { &mut sorted.flags } else { &mut sorted.plain }.push(word.clone());
             continue;
         };
