@@ -78,7 +78,7 @@ def call_all(terminal, examples):
 
 
 def follow_help(suite):
-    """Runs the examples of each command, in the order of `yeoul --help`."""
+    """Runs the examples of each command, in the order of their definition."""
     known = set()
     with new_terminal() as terminal:
         for text in every_help():

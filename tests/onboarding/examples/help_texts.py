@@ -19,8 +19,13 @@ class Help:
         self.text = done.stdout
 
     def commands(self):
-        """The names of the commands below this one."""
-        return re.findall(r"^  (\w\S*)", "".join(COMMANDS.findall(self.text)), re.MULTILINE)
+        """The names of the commands below this one, in the order of their definition. Their examples build on each other in that order."""
+        names = re.findall(r"^  (\w\S*)", "".join(COMMANDS.findall(self.text)), re.MULTILINE)
+        if self.words:
+            return names
+        # The program's help has sections, but the completion script has the original order.
+        script = subprocess.run([yeoul_binary(), "completion", "bash"], check=True, capture_output=True, text=True).stdout
+        return sorted(names, key=re.search(r'opts="(-.*)"', script)[1].split().index)
 
     def files(self):
         """(name, content) of the files that the examples read."""
