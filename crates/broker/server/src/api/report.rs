@@ -13,8 +13,7 @@ use protocol::{ApiKey, ErrorCode, Listener, Message, Reader, Request};
 
 use super::Call;
 use crate::Broker;
-use crate::coordinators::groups::names;
-use crate::monitoring::sampling;
+use crate::monitoring::{group_names, sampling};
 use crate::network::{CloseReason, Started};
 
 pub(super) const REPORT: ApiKey = ReportRequest::API_KEY;
@@ -54,7 +53,7 @@ async fn answer(broker: &Arc<Broker>, call: &Call, request: ReportRequest) -> Re
         ReportKind::GroupNames => {
             let group_id = str::from_utf8(&request.query).map_err(|_| ErrorCode::InvalidGroupId)?;
             let _turn = broker.api.reports.acquire().await;
-            Ok(diagnostics::encode(&names::report(broker, &call.access(broker), group_id)?).into())
+            Ok(diagnostics::encode(&group_names::report(broker, &call.access(broker), group_id)?).into())
         }
     }
 }

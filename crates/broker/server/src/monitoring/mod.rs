@@ -9,6 +9,7 @@
 
 pub(crate) mod caches;
 pub(crate) mod changes;
+pub(crate) mod group_names;
 pub mod http;
 pub mod inspection;
 pub(crate) mod metrics;

@@ -12,7 +12,6 @@
 
 pub(crate) mod group_replicas;
 pub(crate) mod growth;
-pub(crate) mod names;
 pub(crate) mod share_offsets;
 pub(crate) mod share_progress;
 pub(crate) mod share_state;
