@@ -100,6 +100,7 @@ GIVEN = [
     (r"^yeoul server server\.properties", FORMATTED, "formatted log directories"),
     (r"^yeoul rebalance --bootstrap-server \S+$", SERVER + TOPICS, "a broker, with an HTTP listener for `yeoul cache`"),
     (r"^yeoul lag .*invoices", GROUP, "the group"),
+    (r"^yeoul consumer-groups .*--skip --group airports", GROUP.replace("invoices", "airports").replace("measured", "flights"), "offsets"),
     (r"^yeoul sql 'select carrier", JSON_TOPICS, "topics with JSON"),
     (r"^yeoul plan --bootstrap-server", WRITING, "traffic"),
     (r"^yeoul completion", SHELLS, "the directories of the shells"),
