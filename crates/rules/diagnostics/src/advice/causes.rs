@@ -102,12 +102,14 @@ impl Case<'_> {
                 self.add_capacity(Advice::new(headline).because(speed), topic, *members, *capacity)
                     .then_all(self.skip_backlog(topic))
             }
-            Diagnosis::Measuring => {
-                Advice::new(say!("{group} is behind, and the broker still measures the cause", group = self.name()))
-                    .summary(say!("measuring"), "ask again in a few seconds")
-                    .because(say!("The broker must see several commits. This usually takes less than a minute."))
-            }
+            Diagnosis::Measuring => self.measuring(),
         }
+    }
+
+    fn measuring(self) -> Advice {
+        Advice::new(say!("{group} is behind, and the broker still measures the cause", group = self.name()))
+            .summary(say!("measuring"), "ask again in a few seconds")
+            .because(say!("The broker must see several commits. This usually takes less than a minute."))
     }
 
     fn last_advance(self, since_ms: Option<i64>) -> Option<Sentence> {
