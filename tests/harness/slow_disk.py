@@ -8,7 +8,7 @@ The command finds the directory in BENCH_DIR and TMPDIR. The disk's content is i
 be faster. SLOW_DISK_GB sets the size (20). Exit code 3: this machine cannot provide such a disk; the last line says why.
 
 The disk is an ext4 file system on a loop device. The device's file is served over FUSE by this program, which delays its responses: one
-write or flush after the other, and reads at once. This limits every write, whether direct, flushed, or written back by the kernel later.
+write or flush after the other, and reads at once (except in the profile `reads`). This limits every write, whether direct, flushed, or written back by the kernel later.
 The limits of cgroups (`blkio.throttle.write_iops_device`) are less exact: they let ten writes pass at once and then none for 100 ms.
 """
 
@@ -26,7 +26,8 @@ import tempfile
 import time
 from pathlib import Path
 
-PROFILES = {"100MB": (100e6, 0.001), "10ms": (200e6, 0.010)}  # bytes per second, seconds for a flush
+# Written bytes per second, seconds for a flush, and read bytes per second (0: reads do not wait).
+PROFILES = {"100MB": (100e6, 0.001, 0), "10ms": (200e6, 0.010, 0), "reads": (200e6, 0, 4e6)}
 NOT_POSSIBLE = 3
 REQUEST_BYTES_MAX = 1 << 20
 # The protocol of include/uapi/linux/fuse.h: operations, flags, and the sizes of the headers.
@@ -45,14 +46,14 @@ class SlowFile:
 
     def __init__(self, device, file, speed):
         self.device, self.file = device, file
-        self.bytes_per_second, self.flush_seconds = speed
+        self.bytes_per_second, self.flush_seconds, self.read_bytes_per_second = speed
         self.busy_until = 0.0
         self.delayed = collections.deque()  # (time, response)
         signal.signal(signal.SIGUSR1, self.become_fast)
 
     def become_fast(self, *_):
         """For the end: nobody needs the data that the kernel still has to write."""
-        self.bytes_per_second, self.flush_seconds, self.busy_until = float("inf"), 0.0, 0.0
+        self.bytes_per_second, self.flush_seconds, self.read_bytes_per_second, self.busy_until = float("inf"), 0.0, 0, 0.0
 
     def serve(self):
         """Answers requests until the file is unmounted."""
@@ -106,7 +107,7 @@ class SlowFile:
             return self.flush_seconds, b""
         if operation == READ:
             _, at, size = struct.unpack_from("=QQI", body)
-            return None, os.pread(self.file, size, at)
+            return size / self.read_bytes_per_second if self.read_bytes_per_second else None, os.pread(self.file, size, at)
         if operation == FALLOCATE:
             _, at, size, mode = struct.unpack_from("=QQQI", body)
             fallocate(self.file, mode, at, size)

@@ -80,14 +80,17 @@ pub struct Brokers {
 }
 
 impl Brokers {
+    /// Returns these flags and their values, as the arguments of another command.
+    pub fn words(&self) -> Vec<String> {
+        let file =
+            self.command_config.iter().flat_map(|file| ["--command-config".to_owned(), file.display().to_string()]);
+        ["--bootstrap-server".to_owned(), self.bootstrap_server.join(",")].into_iter().chain(file).collect()
+    }
+
     /// Returns these flags for a command that the user can paste, each after a space. Omits the default address.
     pub fn flags(&self) -> String {
-        let servers = Some(self.bootstrap_server.join(",")).filter(|servers| servers != DEFAULT_BROKER);
-        let file = self.command_config.as_ref().map(|file| file.to_string_lossy().into_owned());
-        let flag = |name, value: String| format!(" --{name} {}", config::shell_word(&value));
-        let flags =
-            [servers.map(|servers| flag("bootstrap-server", servers)), file.map(|file| flag("command-config", file))];
-        flags.into_iter().flatten().collect()
+        let omitted = if self.bootstrap_server == [DEFAULT_BROKER] { 2 } else { 0 };
+        self.words().iter().skip(omitted).map(|word| format!(" {}", config::shell_word(word))).collect()
     }
 
     /// Connects to the cluster.

@@ -124,7 +124,7 @@ class Conventions:
             file.write_text("no.such.setting=1\nsecurity.protocol=SASL_SSL\n")
             (Path(home) / "topics.json").write_text('{"topics": [{"topic": "flights"}], "version": 1}')
             for path in [path for path in self.helps if "--command-config" in self.flags(path)]:
-                if path in OFFLINE or path == ("cache",):  # `cache` uses HTTP, and reads only `sasl.jaas.config` and the `ssl.*` settings
+                if path in OFFLINE:
                     continue
                 # A dry run may not need the cluster.
                 line = re.sub(r" --dry-run| --command-config \S+", "", self.example(path)) + f" --command-config {file}"

@@ -31,6 +31,10 @@ class Retry(Exception):
     """Makes a member fetch the same record again."""
 
 
+class Crash(Exception):
+    """Ends a member, which then starts again."""
+
+
 class Background:
     """Repeats a function in a thread until `close`. The function gets the event that `close` sets."""
 
@@ -84,11 +88,13 @@ class Case(ExitStack):
     def background(self, action):
         return self.enter_context(closing(Background(action)))
 
-    def member(self, work=None, settings=None):
-        """Starts a member that commits each record after its work."""
+    def member(self, work=None, settings=None, batch=1, topic=None):
+        """Starts a member that polls this many records at once, and commits each record after its work."""
         settings = {
             **self.servers, "group.id": self.name, "client.id": f"{self.name}-1", "auto.offset.reset": "earliest", "enable.auto.offset.store": False,
             "auto.commit.interval.ms": 500, "heartbeat.interval.ms": 300, "fetch.wait.max.ms": 200, **(settings or {})}
+        if settings.get("group.protocol") == "consumer":
+            del settings["heartbeat.interval.ms"]
 
         def process(consumer, record, stopping):
             # A rebalance can have taken the partition.
@@ -102,11 +108,12 @@ class Case(ExitStack):
                     consumer.seek(TopicPartition(record.topic(), record.partition(), record.offset()))
 
         def consume(stopping):
-            with closing(Consumer(settings)) as consumer:
-                consumer.subscribe([self.name])
+            with closing(Consumer(settings)) as consumer, suppress(Crash):
+                consumer.subscribe([topic or self.name])
                 while not stopping.is_set():
-                    if (record := consumer.poll(0.1)) is not None and not record.error():
-                        process(consumer, record, stopping)
+                    for record in consumer.consume(batch, 0.1):
+                        if not record.error() and not stopping.is_set():
+                            process(consumer, record, stopping)
         return self.background(consume)
 
     def yeoul(self, tool, words):

@@ -6,13 +6,14 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
-from confluent_kafka import Consumer, ShareConsumer, TopicPartition
+from confluent_kafka import Consumer, Producer, ShareConsumer, TopicPartition
 
 from tests.harness.broker import Broker
 from tests.harness.checks import check, same
-from tests.operations.lag.applications import Case, Retry, needs
+from tests.harness.slow_disk import slow_disk
+from tests.operations.lag.applications import AGE_MS, SECONDS_MAX, Case, Crash, Retry, needs
 
-SETTINGS = {"group.share.min.heartbeat.interval.ms": 300, "group.share.heartbeat.interval.ms": 300}
+SETTINGS = {"group.min.session.timeout.ms": 1000, "group.share.min.heartbeat.interval.ms": 300, "group.share.heartbeat.interval.ms": 300}
 
 
 def commit(case, offset, topic=None):
@@ -29,6 +30,54 @@ def stopped(case):
     same((report["lag"], report["remedy"]), (15, "start the application"))
     case.member()
     case.falls_to(0)
+
+
+def transaction(case):
+    """open transaction: the command aborts it"""
+    case.create(1)
+    case.write(3)
+    producer = Producer({**case.servers, "transactional.id": "it's open", "transaction.timeout.ms": 600_000})
+    producer.init_transactions(SECONDS_MAX)
+    producer.begin_transaction()
+    producer.produce(case.name, b"open", timestamp=int(time.time() * 1000) - AGE_MS)
+    producer.flush(SECONDS_MAX)
+    case.write(20)
+    case.member(settings={"isolation.level": "read_committed"})
+    report = case.diagnosed("open transaction")
+    same(report["headline"], "transaction waits for an open transaction at offset 3 of partition 0")
+    case.follow(report, "forceTerminateTransaction")
+    # The marker at the end has an offset too.
+    case.falls_to(1)
+
+
+def rewound(case):
+    """rewind: the command returns to the earlier offsets"""
+    case.create(2)
+    for partition in (0, 1):
+        case.write(500, partition=partition)
+    member = case.member()
+    case.until(lambda group: [row["offset"] for row in group["partitions"]] == [500, 500], "the group has read all records")
+    member.close()
+    case.yeoul("consumer-groups", "--reset-offsets --group rewound --topic rewound --to-earliest --execute")
+    member = case.member(needs(0.2))
+    report = case.diagnosed("rewind")
+    check("yeoul-admin" in report["evidence"][0] and "stop all members" in report["steps"][1]["text"], report)
+    member.close()
+    case.follow(report, "--reset-offsets")
+    case.falls_to(0)
+
+
+def looping(case):
+    """rebalance loop: smaller polls end it"""
+    case.create(1)
+    case.write(3000)
+    commit(case, 0)
+    limits = {"max.poll.interval.ms": 2000, "session.timeout.ms": 2000}
+    member = case.member(needs(0.03), batch=100, settings=limits)
+    before = case.diagnosed("rebalance loop", "lower max.poll.records")["lag"]
+    member.close()
+    case.member(needs(0.03), batch=5, settings=limits)
+    case.falls_to(before - 100)
 
 
 def billing(case):
@@ -77,11 +126,44 @@ def invoice(case):
     report = case.diagnosed("failing record")
     same(report["headline"], "invoice is stuck at offset 34 of partition 4")
     same(case.follow(report, "consume"), "poison\n")
-    case.follow(report, "describe-producers")
     case.follow(report, "--skip")
     case.until(lambda group: group["lagMs"] < 60_000, "the group passes the record")
     case.follow(report, "--skip")
     same(case.yeoul("get-offsets", "--topic invoice.skipped | cut -d: -f3 | grep -v '^0$'"), "1\n")
+
+
+def crashing(case, protocol="classic"):
+    """failing record: each member crashes on it, until the command skips it"""
+    def work(record, _):
+        if record.value() == b"poison":
+            raise Crash
+
+    case.create(1)
+    for count, value in [(5, b"job"), (1, b"poison"), (10, b"job")]:
+        case.write(count, value=value)
+    case.member(work, {"group.protocol": protocol})
+    report = case.diagnosed("failing record")
+    same(report["headline"], f"{case.name} is stuck at offset 5 of partition 0")
+    case.follow(report, "--skip")
+    case.falls_to(0)
+
+
+def modern(case):
+    """failing record: the same with the consumer protocol"""
+    crashing(case, "consumer")
+
+
+def held(case):
+    """held partition: wait until the delay of the growth has passed"""
+    case.create(1)
+    case.write(1)
+    case.member(settings={"topic.metadata.refresh.interval.ms": 500})
+    case.falls_to(0)
+    case.yeoul("topics", "--alter --topic held --partitions 2 --keep-key-order --key-order-delay 15s")
+    case.producer = Producer(case.servers)
+    case.write(5, partition=1)
+    same(case.diagnosed("held partition")["headline"], "held may not read partition 1 of held yet")
+    case.falls_to(0)
 
 
 def hanging(case):
@@ -95,13 +177,25 @@ def hanging(case):
     case.falls_to(0)
 
 
+def limited(case):
+    """quota: the command raises it"""
+    case.create(1)
+    case.yeoul("configs", "--alter --entity-type clients --entity-name limited-1 --add-config consumer_byte_rate=10000")
+    case.keep_writing(40, lambda _: {"value": bytes(1000)})
+    case.member(settings={"max.partition.fetch.bytes": 10_000})
+    report = case.until(lambda group: group["cause"] == "quota" and group["lag"] > 100 and group["trend"] == "growing", "a quota causes lag")
+    case.follow(report, "configs")
+    case.falls_to(report["lag"] // 2)
+
+
 def skewed(case):
-    """hot partition: a key with more values spreads the records"""
+    """hot key: a key with more values spreads the records"""
     case.create(4)
     for number in range(4):
         case.member(needs(0.04), settings={"client.id": f"skewed-{number}"})
     producer = case.keep_writing(40, lambda number: {"key": "big-customer" if number % 10 else str(number)})
-    report = case.diagnosed("hot partition")
+    report = case.diagnosed("hot key")
+    check(any("have the key big-customer" in line for line in report["evidence"]), report)
     producer.close()
     case.keep_writing(40, lambda number: {"key": str(number)})
     case.falls_to(report["lag"] // 2)
@@ -147,13 +241,14 @@ def narrow(case):
 
 
 def overtaken(case):
-    """too slow on a single partition: the command moves the backlog to another topic"""
+    """too slow on a single partition: the commands move the backlog to another topic, and add partitions"""
     _, report = slow_on_a_partition(case)
     report = case.until(lambda group: group["cause"] == "too slow" and group["lag"] > 100, "a backlog")
     # The lag grows again at once, so the backlog must be much larger than the records that arrive during the skip.
     case.write(3000)
     case.follow(report, "--to-latest")
     case.falls_to(1000)
+    case.follow(report, "--keep-key-order")
 
 
 def ahead(case):
@@ -165,7 +260,8 @@ def ahead(case):
     same(case.diagnosed("no members")["lag"], 10)
 
 
-CASES = [stopped, billing, forgetful, invoice, hanging, skewed, understaffed, narrow, overtaken, ahead]
+CASES = [stopped, transaction, rewound, looping, billing, forgetful, invoice, crashing, modern, held, hanging, limited, skewed,
+         understaffed, narrow, overtaken, ahead]
 
 
 def play(broker, action):
@@ -175,9 +271,29 @@ def play(broker, action):
     return f"{time.monotonic() - begin:.0f} s"
 
 
+def cold():
+    """slow disk: pause the other reader of a disk that reads 4 MB/s"""
+    settings = {"yeoul.tail.bytes.max": 1 << 20, "yeoul.journal.bytes.max": 64 << 20}
+    with slow_disk("reads") as home, Broker(home, properties=settings) as broker, Case(broker, "cold") as case:
+        case.create(1)
+        case.create(1, "archive")
+        case.write(1000, "archive", bytes(100_000))
+        case.write(100, value=bytes(100_000))
+        broker.restart()
+        others = [case.member(topic="archive", settings={"group.id": f"export-{number}", "client.id": "export"}) for number in range(3)]
+        case.keep_writing(15, lambda _: {"value": bytes(100_000)})
+        case.member()
+        report = case.diagnosed("slow disk")
+        check("export" in case.follow(report, "cache"), "the command does not show the other reader")
+        for other in others:
+            other.close()
+        case.falls_to(report["lag"] // 2)
+
+
 def run(suite):
     """The broker has no HTTP listener. All cases run at the same time."""
     with tempfile.TemporaryDirectory(prefix="yeoul-lag-") as home, Broker(home, properties=SETTINGS) as broker, ThreadPoolExecutor(len(CASES)) as pool:
         for action, result in [(action, pool.submit(play, broker, action)) for action in CASES]:
             suite.step(f"advice: {action.__doc__}", result.result)
         suite.last_words_of(broker)
+    suite.nightly_step(f"advice: {cold.__doc__}", cold)

@@ -145,13 +145,14 @@ def caches(broker):
     check(reader["groups"] == [GROUP] and reader["recent"]["tail_bytes"] > 0, f"{reader}")
     read = {(found["topic"], found["partition"]): found["recent"] for found in reader["partitions"]}
     check(list(read) == [(TOPIC, 0)] and read[TOPIC, 0]["tail_bytes"] == reader["recent"]["tail_bytes"], f"{reader}")
-    table = yeoul_cache(broker)
+    check(partition["broker"] == reader["broker"] == 1, f"{told}")
+    table = yeoul_cache(broker, "--http", f"127.0.0.1:{broker.http_port}")
     check(CLIENT in table and "DISK-WAIT" in table, table)
     consumer.close()
 
 
 def yeoul_cache(broker, *arguments):
-    command = [yeoul_binary(), "cache", "--http", f"127.0.0.1:{broker.http_port}", *arguments]
+    command = [yeoul_binary(), "cache", "--bootstrap-server", broker.bootstrap, *arguments]
     done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=ANSWER_SECONDS)
     check(done.returncode == 0, f"{command} exited with {done.returncode}: {done.stderr}")
     return done.stdout

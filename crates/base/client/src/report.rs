@@ -20,12 +20,14 @@ pub enum ReportKind {
     /// The query is a group id, or empty for all shared and reserved groups of the coordinator. The report is a list of
     /// `diagnostics::NameReport`, in the encoding of that crate.
     GroupNames = 1,
+    /// The query is empty. The report is the JSON of the broker's HTTP path `/cache`. It needs `Describe` on the cluster.
+    Cache = 2,
 }
 
 impl ReportKind {
     /// Returns `None` for a kind of a later version.
     pub fn from_code(code: i8) -> Option<ReportKind> {
-        [ReportKind::Lag, ReportKind::GroupNames].into_iter().find(|kind| *kind as i8 == code)
+        [ReportKind::Lag, ReportKind::GroupNames, ReportKind::Cache].into_iter().find(|kind| *kind as i8 == code)
     }
 }
 

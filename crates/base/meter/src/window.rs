@@ -48,6 +48,11 @@ impl Window {
         self.slots.iter().filter(is_recent).map(|slot| slot.sum.load(Ordering::Relaxed)).sum()
     }
 
+    /// Returns the length of the period that [`Window::recent`] covers at this time.
+    pub fn covered_seconds(now_seconds: u64) -> u64 {
+        WINDOW_SECONDS + now_seconds % SLOT_SECONDS
+    }
+
     /// Returns the total sum.
     pub fn total(&self) -> u64 {
         self.total.load(Ordering::Relaxed)

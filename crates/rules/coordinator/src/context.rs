@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use coordinator_runtime::{Decision, Now, Token};
+use diagnostics::{DROPOUT_WINDOW_MS, Dropout};
 use protocol::messages::{JoinGroupResponse, SyncGroupResponse};
 
 use crate::catalog::Catalog;
@@ -64,6 +65,23 @@ impl Context<'_> {
         let rebalance = Rebalance { at_ms: self.now.wall_ms, ..rebalance };
         self.decision.send(Notice::Rebalance(group_id.clone(), group_type, rebalance.clone()));
         rebalance
+    }
+
+    /// Reports the end of a member to the broker, unless the member has stayed for long. `joined_ms` is in milliseconds since 1970.
+    pub fn report_dropout(
+        &mut self,
+        group_id: &Arc<str>,
+        end: &Rebalance,
+        joined_ms: Option<i64>,
+        poll_interval_ms: i32,
+    ) {
+        let stayed_ms = joined_ms.map(|joined_ms| self.now.wall_ms - joined_ms);
+        let Some(stayed_ms) = stayed_ms.filter(|ms| *ms <= DROPOUT_WINDOW_MS) else { return };
+        let dropout = Dropout {
+            event: diagnostics::Rebalance { at_ms: self.now.wall_ms, ..end.into() },
+            exceeds_poll_interval: end.exceeds_poll_interval(stayed_ms >= poll_interval_ms.into()),
+        };
+        self.decision.send(Notice::DroppedOut(group_id.clone(), Box::new(dropout)));
     }
 
     /// Sets a timer that fires after `after_ms`.

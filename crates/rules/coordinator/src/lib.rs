@@ -87,7 +87,7 @@ pub use offsets::{
 pub use partition::group_partition;
 pub use record::{CommittedOffset, Record};
 pub use rejection::Rejection;
-pub use request::{Caller, Reply, Request};
+pub use request::{Caller, Reply, Request, client_host};
 pub use reservation::{Denial, Reservation};
 pub use settings::Settings;
 pub use share::{

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use diagnostics::{Sharing, Side};
+use diagnostics::{Client, Dropout, Rewind, Sharing, Side};
 
 use crate::{Denial, StateChange};
 
@@ -15,6 +15,10 @@ const TEXT_CHARS_MAX: usize = 255;
 pub enum Notice {
     /// A group has started to rebalance.
     Rebalance(Arc<str>, GroupType, Rebalance),
+    /// A group has lost a member that had joined recently.
+    DroppedOut(Arc<str>, Box<Dropout>),
+    /// A commit has moved offsets of a group backward.
+    Rewound(Arc<str>, Box<Rewind>),
     /// The assignment of a member, or the topics of a regular expression, exceed `max.message.bytes`. The group keeps its assignment.
     TooLarge(Arc<str>),
     /// The new assignment of a group omits this many held partitions. 0 means that a hold has ended.
@@ -167,6 +171,32 @@ impl Rebalance {
     pub(crate) fn with_reason(self, reason: Option<&str>) -> Rebalance {
         Rebalance { reason: reason.filter(|reason| !reason.is_empty()).map(printable), ..self }
     }
+
+    /// Whether the responsible member has exceeded `max.poll.interval.ms`. `could_exceed` says whether it was a member for that long.
+    ///
+    /// Such a member leaves by itself. Java says why, but only with the classic protocol.
+    pub(crate) fn exceeds_poll_interval(&self, could_exceed: bool) -> bool {
+        match (self.cause, &self.reason) {
+            (Cause::MemberLeft, Some(reason)) => reason.contains("poll timeout"),
+            (Cause::MemberLeft, None) => could_exceed,
+            (cause, _) => cause == Cause::RebalanceTimeout,
+        }
+    }
+}
+
+impl From<&Rebalance> for diagnostics::Rebalance {
+    fn from(rebalance: &Rebalance) -> Self {
+        diagnostics::Rebalance {
+            cause: rebalance.cause.name().to_owned(),
+            member: rebalance.member.as_ref().map(|[_, client_id, host]| client(client_id, host)),
+            reason: rebalance.reason.clone(),
+            at_ms: rebalance.at_ms,
+        }
+    }
+}
+
+pub(crate) fn client(client_id: &str, client_host: &str) -> Client {
+    Client { client_id: printable(client_id), host: client_host.trim_start_matches('/').to_owned() }
 }
 
 impl fmt::Display for Rebalance {

@@ -1,5 +1,6 @@
 //! The requests and replies of a coordinator: Kafka's messages, for one group at a time.
 
+use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 
 use protocol::ErrorCode;
@@ -241,4 +242,30 @@ pub enum Reply {
     TopicsDeleted(ErrorCode),
     TopicsGrown(ErrorCode),
     WriteMarker(ErrorCode),
+}
+
+/// Returns [`Caller::client_host`] for an address, as Java formats it: after a slash, and IPv6 without abbreviation.
+pub fn client_host(address: IpAddr) -> String {
+    match address.to_canonical() {
+        IpAddr::V4(address) => format!("/{address}"),
+        IpAddr::V6(address) => format!("/{}", groups_of(address)),
+    }
+}
+
+fn groups_of(address: Ipv6Addr) -> String {
+    address.segments().map(|group| format!("{group:x}")).join(":")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn addresses_are_formatted_as_in_java() {
+        let host = |address: &str| client_host(address.parse().unwrap());
+        assert_eq!(host("127.0.0.1"), "/127.0.0.1");
+        assert_eq!(host("::ffff:10.0.0.7"), "/10.0.0.7");
+        assert_eq!(host("::1"), "/0:0:0:0:0:0:0:1");
+        assert_eq!(host("2001:db8::a0:1"), "/2001:db8:0:0:0:0:a0:1");
+    }
 }

@@ -53,10 +53,12 @@ pub enum Diagnosis {
         /// Its cause; `None` after the coordinator moved.
         last: Option<Rebalance>,
     },
-    /// Members dropped out of the group at least three times in ten minutes, without a deployment that explains it.
+    /// Members dropped out of the group at least three times in half an hour, each soon after it had joined.
     RebalanceLoop {
-        /// The number of these rebalances in the last ten minutes.
-        rebalances: usize,
+        /// The number of these dropouts, at most 16.
+        dropouts: usize,
+        /// The time of the first of them.
+        since_ms: i64,
         /// The last of them.
         last: Rebalance,
         /// Whether the member exceeded `max.poll.interval.ms`. Otherwise, it crashed or lost its connection.
@@ -85,7 +87,7 @@ pub enum Diagnosis {
         /// The earliest end of the hold.
         until_ms: Option<i64>,
     },
-    /// Successive members stopped at the same committed offset. The failing record is at this offset, or later in the same poll.
+    /// Members drop out again and again, and the committed offset stays the same. The failing record is at this offset, or later in the same poll.
     FailingRecord {
         /// The name of the topic.
         topic: Arc<str>,
@@ -93,8 +95,8 @@ pub enum Diagnosis {
         partition: i32,
         /// The committed offset.
         offset: i64,
-        /// The number of members that held the partition at this offset.
-        attempts: u32,
+        /// The number of members that dropped out since the group reached this offset, at most 16.
+        dropouts: usize,
         /// The time at which the committed offset last advanced.
         since_ms: Option<i64>,
     },
@@ -142,7 +144,7 @@ pub enum Diagnosis {
         broker: i32,
         /// The delays as a share of the member's time, from 0 to 1.
         time_share: f64,
-        /// The quota; `None` if the viewer may not describe the cluster.
+        /// The quota; `None` if the viewer may not describe quotas.
         quota: Option<Quota>,
     },
     /// A member spends over half of its time on fetches that wait for the disk.
@@ -207,7 +209,7 @@ pub enum Capacity {
 }
 
 /// A client, as the broker can tell it from others.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
 pub struct Client {
     /// `client.id`.
     pub client_id: String,
@@ -228,7 +230,7 @@ pub struct RewoundPartition {
     pub to_offset: i64,
 }
 
-/// The start of a rebalance.
+/// An event that changes the members of a group, or their assignment.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Rebalance {
     /// The name of the event as in the log and the metrics, such as `member_left`, `session_timeout` or `rebalance_timeout`.
@@ -241,15 +243,17 @@ pub struct Rebalance {
     pub at_ms: i64,
 }
 
-/// A client quota, with the entity for which an operator has set it.
+/// A client quota, with the clients that share it. A quota for exactly these names overrides a default, and affects no other client.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Quota {
     /// `consumer_byte_rate` or `request_percentage`.
     pub key: String,
     /// The limit on each broker, rounded up: bytes a second, or percent of a thread.
     pub limit: u64,
-    /// The parts of the entity: `users` or `clients`, each with a name. `None` stands for `--entity-default`.
-    pub entity: Vec<(String, Option<String>)>,
+    /// The user whose clients share the limit; `None` if the clients of all users share it.
+    pub user: Option<String>,
+    /// The client id whose clients share the limit; `None` if the clients with all ids share it.
+    pub client_id: Option<String>,
 }
 
 /// The most frequent key among the recent messages of a partition.

@@ -6,9 +6,12 @@ use std::sync::Arc;
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use crate::clues::Clues;
 use crate::history::{Day, FirstHours, combined};
 use crate::topic::{TrafficHistory, known_sum, known_total};
-use crate::{Broker, BrokerState, Disk, Forecast, Group, GroupTopic, Health, Point, Problem, Topic, Traffic, problem};
+use crate::{
+    Broker, BrokerState, Detail, Disk, Forecast, Group, GroupTopic, Health, Point, Problem, Topic, Traffic, problem,
+};
 
 /// The figures of a cluster at a point in time.
 #[derive(Clone, Debug, Default)]
@@ -37,6 +40,7 @@ pub struct Sample {
     pub(crate) history: Option<TrafficHistory>,
     /// Empty in a sample that lacks some topics.
     pub(crate) first_hours: FirstHours,
+    pub(crate) clues: Clues,
 }
 
 /// Sums over a sample.
@@ -72,6 +76,8 @@ pub struct Permissions<'a> {
     pub group: &'a dyn Fn(&str) -> bool,
     /// Whether the viewer may describe the cluster: processes, disks, connections and latency.
     pub cluster: bool,
+    /// Whether the viewer may see a detail of a diagnosis.
+    pub detail: &'a dyn Fn(Detail<'_>) -> bool,
 }
 
 impl Sample {
@@ -150,7 +156,8 @@ impl Sample {
             self.missing_groups.iter().filter(|group| (may.group)(&group.id)).cloned().collect();
         let has_all_topics = topics.len() == self.topics.len();
         let has_all_groups = groups.len() + missing_groups.len() == self.groups.len() + self.missing_groups.len();
-        if has_all_topics && has_all_groups && may.cluster {
+        let clues = self.clues.restricted(may);
+        if has_all_topics && has_all_groups && may.cluster && clues == self.clues {
             return Arc::clone(self);
         }
         if !has_all_topics {
@@ -169,6 +176,7 @@ impl Sample {
             groups,
             missing_groups,
             lacks_coordinators: self.lacks_coordinators,
+            clues,
             ..Sample::default()
         };
         Arc::new(sample.summed())

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::history::{Day, Hour, Point, combined};
 use crate::merge::Pace;
 use crate::topic::{known_sum, known_total, numbered};
-use crate::{DAY_MS, Forecast, Lag, Lookup, Reason, Sharing};
+use crate::{DAY_MS, Forecast, Lag, Lookup, Obstacles, Reason, Sharing};
 
 /// The progress of a group in a topic, or in all its topics.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, JsonSchema)]
@@ -67,6 +67,8 @@ pub struct Group {
     pub members: Vec<Member>,
     /// The coordinator's finding that two applications use the group.
     pub sharing: Option<Box<Sharing>>,
+    /// They can name topics that are missing in `topics`. No diagnosis contains such a topic.
+    pub(crate) obstacles: Option<Box<Obstacles>>,
 }
 
 /// A topic that a group reads.
@@ -212,6 +214,7 @@ impl Group {
             topics,
             members: self.members.clone(),
             sharing: self.sharing.as_ref().map(|sharing| Box::new(sharing.restricted(&is_visible))),
+            obstacles: self.obstacles.clone(),
         }
     }
 }

@@ -11,6 +11,7 @@ pub mod advice;
 mod broker;
 mod capacity;
 mod cause;
+mod clues;
 mod cluster;
 mod diagnosis;
 mod forecast;
@@ -20,12 +21,14 @@ mod lag;
 mod merge;
 mod problem;
 mod reading;
+mod setbacks;
 mod sharing;
 mod topic;
 mod wire;
 
 pub use broker::{Broker, BrokerState, Disk, DiskState, GrowingTopic, Process, Shortage};
 pub use cause::{Capacity, Client, Diagnosis, HotKey, Quota, Rebalance, RewoundPartition, Trend};
+pub use clues::{Detail, FetchDelay, Transaction};
 pub use cluster::{Permissions, Sample, SilentBroker, Totals};
 pub use group::{Group, GroupPartition, GroupTopic, GroupType, Member, Progress};
 pub use history::Point;
@@ -33,9 +36,10 @@ pub use lag::{BEHIND_MS, Forecast, Lag, Reason};
 pub use merge::{Draft, Merger};
 pub use problem::{Problem, Severity, Subject};
 pub use reading::{
-    Commit, DiskReading, GroupReading, LARGEST_TOPICS, Layout, LogReading, Lookup, MemberReading, PartitionLayout,
-    Position, Reading, ShareOffset, TopicLayout, TopicReading,
+    Commit, DiskReading, GroupReading, HeldPartition, LARGEST_TOPICS, Layout, LogReading, Lookup, MemberReading,
+    Obstacles, PartitionLayout, Position, Reading, ShareOffset, TopicLayout, TopicReading,
 };
+pub use setbacks::{DROPOUT_WINDOW_MS, Dropout, Rewind, SetbackBook, Setbacks};
 pub use sharing::{NameReport, Separation, Sharing, SharingKind, Side};
 pub use topic::{Counters, Health, HotPartition, LogExtent, Partition, Retention, Topic, Traffic};
 pub use wire::{Wire, decode, encode};

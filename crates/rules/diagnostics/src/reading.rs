@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use protocol::Uuid;
 
-use crate::{Counters, DiskState, GroupType, LogExtent, Member, Process, Retention, Sharing};
+use crate::{
+    Counters, DiskState, FetchDelay, GroupType, LogExtent, Member, Process, Rebalance, Retention, Setbacks, Sharing,
+};
 
 /// The brokers and topics in the metadata.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -60,6 +62,8 @@ pub struct Reading {
     pub groups: Vec<GroupReading>,
     /// Whether groups are missing because a coordinator still loads its log.
     pub is_loading_groups: bool,
+    /// The clients whose fetches have waited for a quota or for the disk, ordered by client.
+    pub delays: Vec<FetchDelay>,
 }
 
 /// A log directory.
@@ -127,6 +131,31 @@ pub struct GroupReading {
     pub share_offsets: Vec<(String, Vec<ShareOffset>)>,
     /// The finding that two applications use the group.
     pub sharing: Option<Box<Sharing>>,
+    /// `None` if there are none, as for most groups.
+    pub obstacles: Option<Box<Obstacles>>,
+}
+
+/// The reasons for lag that only the coordinator of a group knows.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Obstacles {
+    /// The recent dropouts and rewinds.
+    pub setbacks: Setbacks,
+    /// The start of the rebalance that is in progress.
+    pub rebalance: Option<Rebalance>,
+    /// The partitions that no member may get yet, ordered by topic and number.
+    pub held: Vec<HeldPartition>,
+}
+
+/// A partition that the coordinator withholds from the members.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct HeldPartition {
+    /// The name of the topic.
+    pub topic: Arc<str>,
+    /// The number of the partition.
+    pub partition: i32,
+    /// After a growth that keeps the order of keys: the old partition that the group must read first, and the end of the growth's delay.
+    /// `None` during a skip.
+    pub parent: Option<(i32, i64)>,
 }
 
 /// A member with its assignment.
@@ -190,4 +219,13 @@ pub enum Lookup {
     Timestamp(i64),
     /// Only transaction markers follow.
     NoMessage,
+    /// The next message is at the last stable offset: it starts an open transaction.
+    Unstable {
+        /// Its timestamp; negative if it has none.
+        timestamp: i64,
+        /// Its offset.
+        offset: i64,
+        /// The id of its producer.
+        producer_id: i64,
+    },
 }

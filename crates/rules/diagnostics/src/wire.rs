@@ -8,8 +8,9 @@ use std::sync::Arc;
 use protocol::Uuid;
 
 use crate::{
-    Commit, Counters, DiskReading, DiskState, GroupReading, GroupType, LogExtent, LogReading, Lookup, Member,
-    MemberReading, NameReport, Position, Process, Reading, Retention, ShareOffset, Sharing, SharingKind, Shortage,
+    Client, Commit, Counters, DiskReading, DiskState, Dropout, FetchDelay, GroupReading, GroupType, HeldPartition,
+    HotKey, LogExtent, LogReading, Lookup, Member, MemberReading, NameReport, Obstacles, Position, Process, Quota,
+    Reading, Rebalance, Retention, Rewind, RewoundPartition, Setbacks, ShareOffset, Sharing, SharingKind, Shortage,
     Side, TopicReading,
 };
 
@@ -229,6 +230,10 @@ impl Wire for Lookup {
                 out.push(2);
                 timestamp.put(out);
             }
+            Lookup::Unstable { timestamp, offset, producer_id } => {
+                out.push(3);
+                [timestamp, offset, producer_id].into_iter().for_each(|number| number.put(out));
+            }
         }
     }
 
@@ -237,6 +242,11 @@ impl Wire for Lookup {
             0 => Some(Lookup::Skipped),
             1 => Some(Lookup::NoMessage),
             2 => i64::take(input).map(Lookup::Timestamp),
+            3 => Some(Lookup::Unstable {
+                timestamp: i64::take(input)?,
+                offset: i64::take(input)?,
+                producer_id: i64::take(input)?,
+            }),
             _ => None,
         }
     }
@@ -257,7 +267,7 @@ macro_rules! structures {
 }
 
 structures! {
-    Reading { process, uptime_ms, produce_latency, disks, topics, groups, is_loading_groups }
+    Reading { process, uptime_ms, produce_latency, disks, topics, groups, is_loading_groups, delays }
     Process { started_ms, version, connections, shortage }
     Shortage { budget, used, max, holder_used, principal, address, client_id }
     DiskReading { path, state, partitions, space, largest_topics }
@@ -266,7 +276,18 @@ structures! {
     LogReading { partition, in_sync_min, extent, memory_offset, counters }
     LogExtent { first_offset, next_offset, size_bytes, last_append_ms, in_memory_since_ms }
     Counters { messages, produced_bytes, consumed_bytes }
-    GroupReading { id, group_type, state, state_since_ms, protocol_type, members, commits, share_offsets, sharing }
+    GroupReading { id, group_type, state, state_since_ms, protocol_type, members, commits, share_offsets, sharing, obstacles }
+    Obstacles { setbacks, rebalance, held }
+    Setbacks { dropouts, rewind }
+    Dropout { event, exceeds_poll_interval }
+    Rebalance { cause, member, reason, at_ms }
+    Rewind { author, by_member, at_ms, partitions }
+    RewoundPartition { topic, partition, from_offset, to_offset }
+    HeldPartition { topic, partition, parent }
+    FetchDelay { client, period_ms, throttled_ms, disk_ms, quota }
+    Quota { key, limit, user, client_id }
+    Client { client_id, host }
+    HotKey { key, messages, counted }
     NameReport { group, sharing, members, has_offsets, topics, reservation }
     Sharing { rule, kind, evidence, is_warning, since_ms, first, second }
     Side { name, client_id, principal, library, hosts, topics, members, joined_ms }

@@ -3,8 +3,10 @@
 mod table;
 
 use std::io::{self, Write};
-use std::path::PathBuf;
+use std::path::Path;
 
+use bytes::Bytes;
+use client::ReportKind;
 use client::http::{Endpoint, Response, Url};
 use config::keys::client::SASL_JAAS_CONFIG;
 use config::{HostPort, Properties, is_loopback, parse_host_port};
@@ -13,7 +15,7 @@ use protocol::Secret;
 use sasl::LoginModule;
 use serde_json::Value;
 use yeoul_tools::HELP;
-use yeoul_tools::connection::{read_properties, resolve_references};
+use yeoul_tools::connection::{Brokers, block_on, read_properties, resolve_references};
 use yeoul_tools::terminal::failure::Failure;
 use yeoul_tools::terminal::table::{Form, Output};
 
@@ -23,60 +25,117 @@ use table::{View, tables};
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
 const EXAMPLES: &str = "\
-  yeoul cache --http 127.0.0.1:9095
-  yeoul cache --http 127.0.0.1:9095 --topic flights --output json";
+  yeoul cache
+  yeoul cache --broker 1 --topic flights --output json
+  yeoul cache --http 127.0.0.1:9095";
 
 /// Shows the size of each partition in the memory tail, in the page cache and on disk. Also shows where consumers found their records
 /// in the last minute.
 #[derive(Debug, clap::Args)]
 #[command(help_template = HELP, before_help = EXAMPLES)]
 pub struct CacheArgs {
-    /// Address of the broker's `yeoul.http.listener`; begin with `https://` if it uses TLS
-    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9095")]
-    http: String,
-    /// Properties file with `sasl.jaas.config` for the login, and the `ssl.*` settings for HTTPS
-    #[arg(long, value_name = "FILE")]
-    command_config: Option<PathBuf>,
+    /// Only this broker
+    #[arg(long, value_name = "ID", conflicts_with = "http")]
+    broker: Option<i32>,
+    /// Ask a broker's `yeoul.http.listener` instead; begin with `https://` if it uses TLS
+    #[arg(long, value_name = "HOST:PORT")]
+    http: Option<String>,
     /// Only partitions of this topic
     #[arg(long, value_name = "TOPIC")]
     topic: Option<String>,
     #[command(flatten)]
     form: Form,
+    #[command(flatten)]
+    brokers: Brokers,
 }
 
-/// Requests the data from the broker and prints it.
+/// Requests the data from the brokers and prints it.
 pub fn run(args: &CacheArgs) -> Result<(), Failure> {
-    let (endpoint, authorization) = endpoint(args)?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let response = match &authorization {
-        Some(authorization) => runtime.block_on(endpoint.get_as(authorization)),
-        None => runtime.block_on(endpoint.get()),
+    let responses = match &args.http {
+        Some(address) => vec![(None, block_on(ask_listener(address, args.brokers.command_config.as_deref()))?)],
+        None => block_on(ask_brokers(args))?,
     };
-    if let Some(refusal) = response.as_ref().ok().and_then(refusal) {
-        return Err(Failure::failed(format_args!("yeoul cache: {}: {refusal}", args.http)));
-    }
-    let response = response.and_then(Response::success);
-    let response = response.map_err(|error| request_failed(&args.http, &error))?;
-    let mut view: Value = serde_json::from_slice(&response).map_err(|error| invalid_response(&error))?;
-    if let Some(topic) = &args.topic {
-        keep_topic(&mut view, topic);
+    let mut views = Vec::new();
+    for (broker, response) in responses {
+        let mut view: Value = serde_json::from_slice(&response).map_err(|error| invalid_response(&error))?;
+        args.topic.iter().for_each(|topic| keep_topic(&mut view, topic));
+        views.push((broker, view));
     }
     let text = match args.form.output {
-        Output::Json => format!("{view:#}\n"),
-        Output::Text => tables(&View::deserialize_from(view).map_err(|error| invalid_response(&error))?),
+        Output::Json => format!("{:#}\n", joined(views)),
+        Output::Text => text(views)?,
     };
     io::stdout().lock().write_all(text.as_bytes())?;
     Ok(())
 }
 
+/// Returns the id and the response of each chosen broker.
+async fn ask_brokers(args: &CacheArgs) -> Result<Vec<(Option<i32>, Bytes)>, Failure> {
+    let mut cluster = args.brokers.connect().await?;
+    let mut ids: Vec<i32> = cluster.metadata(Some(&[]), false).await?.brokers.iter().map(|it| it.node_id).collect();
+    ids.sort_unstable();
+    if let Some(id) = args.broker.filter(|id| !ids.contains(id)) {
+        return Err(Failure::failed(format_args!("Broker {id} does not run. These brokers run: {ids:?}")));
+    }
+    let mut responses = Vec::new();
+    for id in args.broker.map_or(ids, |id| vec![id]) {
+        let report = async { cluster.node(id).await?.report(ReportKind::Cache, Bytes::new()).await };
+        let response = report.await.map_err(|error| Failure::failed(format_args!("Broker {id}: {error}")))?;
+        let other = || {
+            Failure::failed(format_args!(
+                "Broker {id} is not Yeoul, so it cannot report its cache. Choose a broker with --broker"
+            ))
+        };
+        responses.push((Some(id), response.ok_or_else(other)?));
+    }
+    Ok(responses)
+}
+
+async fn ask_listener(address: &str, settings: Option<&Path>) -> Result<Bytes, Failure> {
+    let (endpoint, authorization) = endpoint(address, settings)?;
+    let response = match &authorization {
+        Some(authorization) => endpoint.get_as(authorization).await,
+        None => endpoint.get().await,
+    };
+    if let Some(refusal) = response.as_ref().ok().and_then(refusal) {
+        return Err(Failure::failed(format_args!("yeoul cache: {address}: {refusal}")));
+    }
+    response.and_then(Response::success).map_err(|error| request_failed(address, &error))
+}
+
+/// Returns the tables of each broker, with a heading if there are several brokers.
+fn text(views: Vec<(Option<i32>, Value)>) -> Result<String, Failure> {
+    let has_several = views.len() > 1;
+    let of_broker = |(broker, view): (Option<i32>, Value)| {
+        let heading = broker.filter(|_| has_several).map(|id| format!("Broker {id}\n")).unwrap_or_default();
+        Ok(heading + &tables(&View::deserialize_from(view).map_err(|error| invalid_response(&error))?))
+    };
+    Ok(views.into_iter().map(of_broker).collect::<Result<Vec<_>, Failure>>()?.join("\n"))
+}
+
+/// Returns a single view, in which each partition and each reader names its broker.
+fn joined(views: Vec<(Option<i32>, Value)>) -> Value {
+    let mut all = views.first().and_then(|(_, view)| view.as_object().cloned()).unwrap_or_default();
+    for list in ["partitions", "readers"] {
+        let entries = views.iter().flat_map(|(broker, view)| {
+            view[list].as_array().into_iter().flatten().filter_map(Value::as_object).cloned().map(move |mut entry| {
+                entry.extend(broker.map(|id| ("broker".to_owned(), id.into())));
+                entry
+            })
+        });
+        all.insert(list.to_owned(), entries.collect());
+    }
+    all.into()
+}
+
 /// Returns the endpoint and the value of the header `Authorization`.
-fn endpoint(args: &CacheArgs) -> Result<(Endpoint, Option<Secret>), Failure> {
-    let invalid = || Failure::Usage(format!("--http {}: expected host:port", args.http));
-    let (scheme, address) = args.http.split_once("://").unwrap_or(("http", &args.http));
+fn endpoint(http: &str, settings: Option<&Path>) -> Result<(Endpoint, Option<Secret>), Failure> {
+    let invalid = || Failure::Usage(format!("--http {http}: expected host:port"));
+    let (scheme, address) = http.split_once("://").unwrap_or(("http", http));
     let (host, port) = parse_host_port(address.trim_end_matches('/')).ok_or_else(invalid)?;
     let host = if host.is_empty() { "127.0.0.1" } else { &host };
     let url = Url::parse(&format!("{scheme}://{}/cache", HostPort(host, port))).ok_or_else(invalid)?;
-    let settings = args.command_config.as_deref().map(read_properties).transpose()?.unwrap_or_default();
+    let settings = settings.map(read_properties).transpose()?.unwrap_or_default();
     let settings = resolve_references(&settings).map_err(Failure::Failed)?;
     let tls = url.is_https().then(|| tls::Connector::new(|key| settings.get(key).map(str::to_owned)));
     let tls = tls.transpose().map_err(Failure::failed)?;

@@ -66,7 +66,7 @@ struct Answer {
 
 /// Asks a broker, and prints its answer.
 pub fn run(args: &LagArgs) -> Result<(), Failure> {
-    let query = LagQuery { group: args.name.clone().or(args.group.clone()), connection: connection(&args.brokers) };
+    let query = LagQuery { group: args.name.clone().or(args.group.clone()), connection: args.brokers.words() };
     block_on(async {
         let mut cluster = args.brokers.connect().await?;
         if args.watch {
@@ -80,14 +80,6 @@ pub fn run(args: &LagArgs) -> Result<(), Failure> {
         let answer = Work::new("measuring").wait(settled(&mut cluster, &query, patience)).await?;
         print(&mut cluster, &query, &answer, args.form.output).await
     })
-}
-
-/// Returns the words that the suggested commands need to reach the cluster.
-fn connection(brokers: &Brokers) -> Vec<String> {
-    let servers = ["--bootstrap-server".to_owned(), brokers.bootstrap_server.join(",")];
-    let settings =
-        brokers.command_config.iter().flat_map(|file| ["--command-config".to_owned(), file.display().to_string()]);
-    servers.into_iter().chain(settings).collect()
 }
 
 /// Only the first request and a closed output end the watch, so that it outlasts the restart of a broker.

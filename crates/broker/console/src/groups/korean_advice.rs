@@ -9,8 +9,16 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "되감기를 취소하려면 모든 멤버를 멈추고 이전 오프셋으로 되돌린 뒤 멤버를 다시 시작하세요.",
     ),
     (
-        "{attempts} members in a row stopped at this offset of {topic}.",
-        "멤버 {attempts}개가 연달아 {topic} 토픽의 이 오프셋에서 멈췄습니다.",
+        "{count} members dropped out since the group reached this offset of {topic}.",
+        "그룹이 {topic} 토픽의 이 오프셋에 도달한 뒤로 멤버가 {count}번 이탈했습니다.",
+    ),
+    (
+        "Read the member's log. If it shows a fault that is not in the record, repair that fault instead of skipping.",
+        "멤버의 로그를 확인하세요. 레코드와 무관한 장애라면 건너뛰지 말고 그 장애를 해결하세요.",
+    ),
+    (
+        "Only the last message is unread. The consumer may commit the offset of its last message instead of the next offset.",
+        "읽지 않은 메시지가 마지막 하나뿐입니다. 컨슈머가 다음 오프셋이 아니라 마지막으로 처리한 메시지의 오프셋을 커밋하고 있을 수 있습니다.",
     ),
     (
         "Member {member} advances in other partitions. It has paused this partition of {topic}, or it retries a record.",
@@ -84,7 +92,7 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "A member crashes, or loses its connection. Read its log. If it only pauses, raise its session timeout.",
         "비정상 종료되거나 연결이 끊기는 멤버가 있습니다. 그 멤버의 로그를 확인하세요. 잠시 멈출 뿐이라면 세션 타임아웃을 늘리세요.",
     ),
-    ("{group} rebalanced {count} times in ten minutes", "{group} 그룹이 10분 동안 {count}번 리밸런싱했습니다"),
+    ("{group} lost a member {count} times in {time}", "{group} 그룹에서 {time} 동안 멤버가 {count}번 이탈했습니다"),
     ("rebalance loop", "반복되는 리밸런싱"),
     ("The client gave this reason: {reason}", "클라이언트가 밝힌 이유: {reason}"),
     (
@@ -131,8 +139,8 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ),
     ("stalled member", "멈춘 멤버"),
     (
-        "Restart the member. Its log may show that it waits for another system, or fails on a record.",
-        "멤버를 다시 시작하세요. 다른 시스템을 기다리는지, 특정 레코드에서 실패하는지는 멤버의 로그에서 확인하세요.",
+        "Restart the member, unless its log shows that it still works on a large batch. It may wait for another system, or fail on a record.",
+        "로그를 확인해 큰 배치를 처리하는 중이 아니라면 멤버를 다시 시작하세요. 다른 시스템을 기다리거나 특정 레코드에서 실패하고 있을 수 있습니다.",
     ),
     (
         "Broker {broker} delays the fetches of member {member} for {share} of the time.",
@@ -304,10 +312,6 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "컨슈머가 처리할 수 없는 레코드라면 모든 멤버를 멈추고 건너뛰세요.",
     ),
     (
-        "An open transaction stops a consumer with `isolation.level=read_committed` in the same way. Check whether a transaction starts at this offset:",
-        "`isolation.level=read_committed`인 컨슈머는 열린 트랜잭션 때문에도 이렇게 멈춥니다. 이 오프셋에서 시작하는 트랜잭션이 있는지 확인하세요.",
-    ),
-    (
         "If new messages matter more than the order, move the backlog to topic {saved}, and process it later:",
         "순서보다 새 메시지가 중요하다면 밀린 메시지를 {saved} 토픽으로 옮기고 나중에 처리하세요.",
     ),
@@ -322,6 +326,10 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     (
         "Start the application with share consumers and `group.id={id}`. It can have more members than partitions.",
         "공유 컨슈머와 `group.id={id}` 설정으로 애플리케이션을 시작하세요. 멤버가 파티션보다 많아도 됩니다.",
+    ),
+    (
+        "Or give {topic} {count} partitions, and run as many members. The backlog stays in the old partitions, so this helps only later:",
+        "또는 {topic} 토픽의 파티션을 {count}개로 늘리고 멤버도 그만큼 실행하세요. 밀린 메시지는 기존 파티션에 남으므로 효과는 나중에 나타납니다.",
     ),
     (
         "Raise the quota. The change affects all clients with this quota:",

@@ -32,6 +32,12 @@ pub(super) fn note(broker: &Broker, peer: &Peer, request: &RequestInfo, finish: 
         return;
     }
     broker.meters.api(request.key).note(request.version, request.request_bytes, finish);
+    if matches!(request.key, ApiKey::FETCH | ApiKey::SHARE_FETCH)
+        && let Some((time, quota)) = request.throttle.as_ref().and_then(|throttle| throttle.delay())
+    {
+        let now = broker.node.host.clock.monotonic().as_secs();
+        broker.meters.readers.of(&request.client_id, peer.address.ip(), now).note_throttle(time, quota, now);
+    }
     if let Some(tracer) = &broker.meters.tracer {
         tracer.offer(&*broker.node.host.random, || span(broker, peer, request, finish));
     }

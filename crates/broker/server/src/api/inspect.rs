@@ -67,7 +67,7 @@ async fn answer(broker: &Arc<Broker>, sender: &Peer, request: InspectRequest) ->
             run(broker, viewer, frame, Some(sender)).await.map_err(|_| ErrorCode::InvalidRequest)
         }
         Kind::Reading => Ok(sampling::answer_reading(broker).await),
-        Kind::Lookups => sampling::answer_lookups(broker, &request.payload),
+        kind @ (Kind::Lookups | Kind::HotKeys) => sampling::answer_positions(broker, kind, &request.payload),
         Kind::Changes => changes::notes_after(broker, &request.payload),
     }
 }

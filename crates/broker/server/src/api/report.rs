@@ -13,7 +13,7 @@ use protocol::{ApiKey, ErrorCode, Listener, Message, Reader, Request};
 
 use super::Call;
 use crate::Broker;
-use crate::monitoring::{group_names, sampling};
+use crate::monitoring::{caches, group_names, sampling};
 use crate::network::{CloseReason, Started};
 
 pub(super) const REPORT: ApiKey = ReportRequest::API_KEY;
@@ -54,6 +54,10 @@ async fn answer(broker: &Arc<Broker>, call: &Call, request: ReportRequest) -> Re
             let group_id = str::from_utf8(&request.query).map_err(|_| ErrorCode::InvalidGroupId)?;
             let _turn = broker.api.reports.acquire().await;
             Ok(diagnostics::encode(&group_names::report(broker, &call.access(broker), group_id)?).into())
+        }
+        ReportKind::Cache => {
+            call.access(broker).check_cluster(checks::describe_log_dirs::CLUSTER)?;
+            serde_json::to_vec(&caches::view(broker).await).map(Bytes::from).map_err(|_| ErrorCode::UnknownServerError)
         }
     }
 }

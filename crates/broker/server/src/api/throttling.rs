@@ -37,6 +37,8 @@ struct State {
     running_since: Option<Instant>,
     time: Duration,
     muted_until: Option<Instant>,
+    /// The quota that has caused `time`.
+    cause: Option<Quota>,
 }
 
 impl Throttle {
@@ -57,7 +59,7 @@ impl Throttle {
         };
         (request_time.is_some() || bytes.is_some() || mutations.is_some()).then(|| {
             let running_since = Some(Instant::now());
-            let state = State { request_time, running_since, time: Duration::ZERO, muted_until: None };
+            let state = State { request_time, running_since, time: Duration::ZERO, muted_until: None, cause: None };
             Arc::new(Throttle { quotas: Arc::clone(&broker.security.quotas), bytes, state: Mutex::new(state) })
         })
     }
@@ -82,7 +84,7 @@ impl Throttle {
     /// Charges the bytes of a Produce request or a ShareFetch response, and mutes the connection at once, so that no further batch slips through.
     pub(super) fn charge_bytes(&self, bytes: usize) {
         if let Some(quota) = &self.bytes {
-            self.impose(self.quotas.with_usage(|usage, now| usage.charge(quota, bytes as f64, now)));
+            self.impose(self.quotas.with_usage(|usage, now| usage.charge(quota, bytes as f64, now)), Some(quota));
         }
     }
 
@@ -102,15 +104,15 @@ impl Throttle {
             }
             time
         });
-        self.impose(time).is_zero()
+        self.impose(time, Some(quota)).is_zero()
     }
 
     /// Checks the request time, and returns the throttle time for the response. `reported` is the throttle time from the controller.
     fn finish(&self, reported: Duration) -> Duration {
         self.record_time();
         let quota = self.state.lock().request_time.take();
-        let own = quota.map(|quota| self.quotas.with_usage(|usage, now| usage.throttle(&quota, now)));
-        self.impose(own.unwrap_or_default().max(reported))
+        let own = quota.as_ref().map(|quota| self.quotas.with_usage(|usage, now| usage.throttle(quota, now)));
+        self.impose(own.unwrap_or_default().max(reported), quota.as_ref())
     }
 
     /// Returns the time until which the connection must not start another request.
@@ -118,11 +120,17 @@ impl Throttle {
         self.state.lock().muted_until
     }
 
+    /// Returns the throttle time of the request with its quota, if a quota of this broker has caused it.
+    pub(super) fn delay(&self) -> Option<(Duration, Quota)> {
+        let state = self.state.lock();
+        Some((state.time, state.cause.clone()?))
+    }
+
     /// Returns the longest throttle time of the request.
-    fn impose(&self, time: Duration) -> Duration {
+    fn impose(&self, time: Duration, cause: Option<&Quota>) -> Duration {
         let mut state = self.state.lock();
         if time > state.time {
-            (state.time, state.muted_until) = (time, Some(Instant::now() + time));
+            (state.time, state.muted_until, state.cause) = (time, Some(Instant::now() + time), cause.cloned());
         }
         state.time
     }

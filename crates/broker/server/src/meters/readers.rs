@@ -1,13 +1,15 @@
-//! Counts for each reader where the bytes came from that it was sent.
+//! Counts for each reader where the bytes came from that it was sent, and how long it waited for quotas.
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use host::threads::RwLock;
+use diagnostics::{Client, FetchDelay};
+use host::threads::{Mutex, RwLock};
 use host::{Clock, HashMap};
 use meter::Window;
+use quota::Quota;
 use storage::TopicIdPartition;
 
 use super::PartitionMeter;
@@ -18,6 +20,10 @@ const READERS_MAX: usize = 1_000;
 const PARTITIONS_MAX: usize = 4_000;
 /// The interval between searches for partitions that are no longer read.
 const LOOK_PAUSE_SECONDS: u64 = 10;
+/// The delays of a new reader count as a part of this period, so that a single slow fetch has little weight.
+const DELAY_PERIOD_SECONDS_MIN: u64 = 10;
+/// A reading omits readers with longer client ids, because clients choose them.
+const DELAYED_ID_BYTES_MAX: usize = 512;
 
 /// Bytes by source, in the last minute and in total.
 #[derive(Debug, Default)]
@@ -97,15 +103,56 @@ pub(crate) struct Reader {
     /// None for the entry that further readers share.
     pub(crate) address: Option<IpAddr>,
     pub(crate) sources: Sources,
+    /// The time of the first fetch, in seconds.
+    since_seconds: u64,
+    /// The throttle times in milliseconds, and the quota that caused the last of them.
+    throttled: Mutex<Option<Box<(Window, Quota)>>>,
     partitions: RwLock<HashMap<TopicIdPartition, Arc<Sources>>>,
     /// Shared by all readers.
     partition_count: Arc<AtomicUsize>,
 }
 
 impl Reader {
-    fn new(client_id: Arc<str>, address: Option<IpAddr>, partition_count: &Arc<AtomicUsize>) -> Reader {
-        let (sources, partitions) = (Sources::default(), RwLock::default());
-        Reader { client_id, address, sources, partitions, partition_count: Arc::clone(partition_count) }
+    fn new((client_id, address): ReaderKey, now_seconds: u64, partition_count: &Arc<AtomicUsize>) -> Reader {
+        Reader {
+            client_id,
+            address,
+            sources: Sources::default(),
+            since_seconds: now_seconds,
+            throttled: Mutex::default(),
+            partitions: RwLock::default(),
+            partition_count: Arc::clone(partition_count),
+        }
+    }
+
+    /// Counts the throttle time of a fetch.
+    pub(crate) fn note_throttle(&self, time: Duration, quota: Quota, now_seconds: u64) {
+        let mut throttled = self.throttled.lock();
+        let times = throttled.take().map(|earlier| earlier.0).unwrap_or_default();
+        times.add(u64::try_from(time.as_millis()).unwrap_or(0), now_seconds);
+        *throttled = Some(Box::new((times, quota)));
+    }
+
+    /// Returns `None` if no fetch of the last minute had to wait.
+    fn delay(&self, now_seconds: u64) -> Option<FetchDelay> {
+        let host = self.address.filter(|_| self.client_id.len() <= DELAYED_ID_BYTES_MAX)?;
+        let throttled = self.throttled.lock();
+        let throttled_ms = throttled.as_deref().map_or(0, |(times, _)| times.recent(now_seconds));
+        let disk_ms = self.sources.recent(now_seconds).disk_wait_us / 1_000;
+        let period_seconds = now_seconds.saturating_sub(self.since_seconds).min(Window::covered_seconds(now_seconds));
+        let quota = throttled.as_deref().map(|(_, Quota { owner, limit })| diagnostics::Quota {
+            key: owner.kind.key().to_owned(),
+            limit: limit.ceil() as u64,
+            user: owner.user.as_deref().map(str::to_owned),
+            client_id: owner.client_id.as_deref().map(str::to_owned),
+        });
+        (throttled_ms > 0 || disk_ms > 0).then(|| FetchDelay {
+            client: Client { client_id: self.client_id.to_string(), host: coordinator::client_host(host).split_off(1) },
+            period_ms: period_seconds.max(DELAY_PERIOD_SECONDS_MIN) * 1_000,
+            throttled_ms,
+            disk_ms,
+            quota,
+        })
     }
 
     /// Returns the counts for a partition. None if too many partitions are counted separately.
@@ -188,7 +235,7 @@ impl Readers {
             readers.retain(|_, reader| reader.sources.responses.recent(now_seconds) > 0);
         }
         let key = if readers.len() >= READERS_MAX { ("".into(), None) } else { key };
-        let made = || Arc::new(Reader::new(Arc::clone(&key.0), key.1, &self.partition_count));
+        let made = || Arc::new(Reader::new(key.clone(), now_seconds, &self.partition_count));
         Arc::clone(readers.entry(key.clone()).or_insert_with(made))
     }
 
@@ -211,6 +258,13 @@ impl Readers {
         let looked_at = self.looked_at.load(Ordering::Relaxed);
         let is_time = now_seconds.saturating_sub(looked_at) >= LOOK_PAUSE_SECONDS;
         is_time && self.looked_at.compare_exchange(looked_at, now_seconds, Ordering::Relaxed, Ordering::Relaxed).is_ok()
+    }
+
+    /// Returns the readers whose recent fetches have waited for a quota or for the disk, ordered by client.
+    pub(crate) fn delays(&self, now_seconds: u64) -> Vec<FetchDelay> {
+        let mut delays: Vec<_> = self.by_key.read().values().filter_map(|reader| reader.delay(now_seconds)).collect();
+        delays.sort_unstable_by(|a, b| a.client.cmp(&b.client));
+        delays
     }
 
     /// Returns all known readers, in no particular order.

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use coordinator::{Reply, Request};
+use coordinator::{Reply, Request, client_host};
 use host::HashMap;
 use meter::WINDOW_SECONDS;
 use serde::Serialize;
@@ -12,13 +12,12 @@ use storage::files::names;
 use crate::Broker;
 use crate::meters::{PartitionReading, SourcesReading};
 use crate::monitoring::metrics::groups_of;
-use crate::monitoring::status::Serving;
 use crate::partitions::Partition;
 
 /// The limit for segment files that one view looks up in the page cache. Further partitions get no page cache numbers.
 const FILES_MAX: usize = 20_000;
 
-/// The response of `/cache`.
+/// The response of `/cache`, and the report for `yeoul cache`.
 #[derive(Debug, Serialize)]
 pub(crate) struct CacheView {
     /// The minimum period that the `recent` values cover.
@@ -79,10 +78,11 @@ impl From<PartitionReading> for ReadPartitionView {
 }
 
 /// Collects the view. Waits until the system reports the contents of its page cache.
-pub(crate) async fn view(serving: &Arc<Serving>) -> CacheView {
-    let readers = readers(&serving.broker).await;
-    let shared = Arc::clone(serving);
-    let views = quorum::spawn_blocking(move || partitions(&shared.broker)).await;
+pub(crate) async fn view(broker: &Arc<Broker>) -> CacheView {
+    // One scan at a time, because each one checks every segment file. The thread keeps the turn, because it continues if the client leaves.
+    let turn = Arc::clone(&broker.monitoring.cache_scan).lock_owned().await;
+    let (readers, shared) = (readers(broker).await, Arc::clone(broker));
+    let views = quorum::spawn_blocking(move || (partitions(&shared), turn).0).await;
     CacheView { window_seconds: WINDOW_SECONDS, partitions: views.unwrap_or_default(), readers }
 }
 
@@ -149,7 +149,8 @@ async fn readers(broker: &Broker) -> Vec<ReaderView> {
         .into_iter()
         .map(|reading| {
             let address = reading.reader.address.map(|address| address.to_string());
-            let member = (reading.reader.client_id.to_string(), format!("/{}", address.as_deref().unwrap_or_default()));
+            let member =
+                (reading.reader.client_id.to_string(), reading.reader.address.map(client_host).unwrap_or_default());
             ReaderView {
                 client_id: Arc::clone(&reading.reader.client_id),
                 address,

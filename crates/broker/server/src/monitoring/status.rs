@@ -17,8 +17,6 @@ pub(crate) struct BrokerStatus {
     started: Duration,
     /// Cached between scrapes. The lock also makes scrapes run one at a time.
     pub(crate) next_records: tokio::sync::Mutex<NextRecords>,
-    /// Held while the page cache is examined, so that only one scan runs at a time.
-    pub(crate) cache_scan: tokio::sync::Mutex<()>,
 }
 
 /// The lifecycle stage of a broker.
@@ -46,7 +44,6 @@ impl BrokerStatus {
             clock,
             started,
             next_records: tokio::sync::Mutex::default(),
-            cache_scan: tokio::sync::Mutex::default(),
         })
     }
 

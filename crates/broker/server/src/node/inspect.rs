@@ -22,11 +22,15 @@ pub(crate) enum Kind {
     Reading = 2,
     /// A list of [`diagnostics::Position`], and a list of [`diagnostics::Lookup`].
     Lookups = 3,
+    /// A list of [`diagnostics::Position`], and a list of optional [`diagnostics::HotKey`].
+    HotKeys = 4,
 }
 
 impl Kind {
     pub(crate) fn from_code(code: i8) -> Option<Kind> {
-        [Kind::Request, Kind::Changes, Kind::Reading, Kind::Lookups].into_iter().find(|kind| *kind as i8 == code)
+        [Kind::Request, Kind::Changes, Kind::Reading, Kind::Lookups, Kind::HotKeys]
+            .into_iter()
+            .find(|kind| *kind as i8 == code)
     }
 }
 

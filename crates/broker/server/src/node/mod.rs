@@ -82,6 +82,18 @@ impl Node {
         self.published.get()
     }
 
+    /// Runs work in a task, and drops the work when the broker stops.
+    pub(crate) fn spawn_until_stop(&self, work: impl Future<Output = ()> + Send + 'static) {
+        let mut stopping = self.stopping.clone();
+        tokio::spawn(async move {
+            tokio::select! {
+                biased;
+                _ = stopping.wait_for(|stopping| *stopping) => {}
+                () = work => {}
+            }
+        });
+    }
+
     /// Returns the current configuration.
     pub(crate) fn config(&self) -> Arc<BrokerConfig> {
         self.config.load_full()

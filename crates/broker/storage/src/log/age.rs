@@ -1,4 +1,4 @@
-//! The times of a log's messages, for monitoring. Nothing here takes the writer's lock or leaves a file open.
+//! The times and the keys of a log's messages, for monitoring. Nothing here takes the writer's lock or leaves a file open.
 
 use bytes::Bytes;
 use protocol::records::{BatchHeader, HEADER_BYTES, TimestampType, records};
@@ -17,6 +17,15 @@ const DECODED_BYTES_MAX: usize = 2 * 1024 * 1024;
 pub enum NextMessage {
     /// Its timestamp in milliseconds since 1970; negative if it has none.
     At(i64),
+    /// It starts the oldest open transaction, so a consumer with `read_committed` does not get it yet.
+    Unstable {
+        /// Its timestamp, as for [`NextMessage::At`].
+        timestamp: i64,
+        /// Its offset, which is the last stable offset.
+        offset: i64,
+        /// The id of its producer.
+        producer_id: i64,
+    },
     /// There is no message below the high watermark. There can be transaction markers and aborted transactions.
     Absent,
 }
@@ -45,10 +54,39 @@ impl Log {
             }
             let header = BatchHeader::parse(&start_of(&data, HEADER_BYTES)?).ok()?;
             if skipped == SKIPPED_BATCHES_MAX || self.has_messages(&header)? {
-                return Some(NextMessage::At(timestamp_at(offset, &header, &data)));
+                let (timestamp, producer_id) = (timestamp_at(offset, &header, &data), header.producer_id);
+                let is_unstable = header.is_transactional()
+                    && offset <= header.base_offset
+                    && header.base_offset == self.last_stable_offset();
+                let unstable = NextMessage::Unstable { timestamp, offset: header.base_offset, producer_id };
+                return Some(if is_unstable { unstable } else { NextMessage::At(timestamp) });
             }
             (offset, skipped) = (header.next_offset(), skipped + 1);
         }
+    }
+
+    /// Returns the keys of the messages before an offset, in the order of their batches from new to old. Reads only from memory, and
+    /// decodes at most a few megabytes.
+    pub fn keys_before(&self, mut offset: i64, count_max: usize) -> Vec<Option<Bytes>> {
+        let (mut keys, mut bytes_left) = (Vec::new(), 2 * DECODED_BYTES_MAX);
+        while keys.len() < count_max
+            && let Some(last) = offset.checked_sub(1).filter(|last| !self.is_below_tail(*last))
+            && let Some(SliceData::Memory(batches)) = self.batch_at(last)
+            && let Some(batch) = batches.first()
+            && let Some(header) = BatchHeader::parse(batch).ok().filter(|header| header.base_offset <= last)
+            && let Ok(decoded) = records(batch, bytes_left)
+        {
+            for record in decoded.map_while(Result::ok) {
+                let bytes: usize = record.key.iter().chain(&record.value).map(|field| field.len()).sum();
+                bytes_left = bytes_left.saturating_sub(bytes);
+                keys.extend((!header.is_control() && keys.len() < count_max).then_some(record.key));
+            }
+            if bytes_left == 0 {
+                break;
+            }
+            (offset, bytes_left) = (header.base_offset, bytes_left.saturating_sub(batch.len()));
+        }
+        keys
     }
 
     /// A consumer with `read_committed` never gets an aborted batch, so it may never commit an offset behind that batch.

@@ -58,6 +58,9 @@ impl LiveGroups {
         rebalance: Rebalance,
         context: &mut Context,
     ) {
+        if let Some(group) = self.consumer_groups.get(group_id) {
+            leaving.iter().for_each(|id| group.report_dropout(id, &rebalance, context));
+        }
         if let Some(classic) = self.downgrade(group_id, leaving, context) {
             return classic.prepare_rebalance(rebalance, context);
         }
@@ -99,6 +102,11 @@ impl ConsumerGroup {
             Some(member) => Rebalance::of_member(cause, member_id, &member.client_id, &member.client_host),
             None => Rebalance::new(cause),
         }
+    }
+
+    fn report_dropout(&self, id: &str, end: &Rebalance, context: &mut Context) {
+        let Some(member) = self.saved.members.get(id) else { return };
+        context.report_dropout(&self.id, end, self.sessions.presence(id).joined_ms, member.rebalance_timeout_ms);
     }
 
     /// Stores a new or changed member, and starts a rebalance if necessary. Returns whether its subscription has changed.
@@ -166,6 +174,7 @@ impl ConsumerGroup {
 
     /// Keeps the assigned partitions of a static member that has left, until it returns or its session ends.
     pub(super) fn suspend(&mut self, id: &Arc<str>, context: &mut Context) {
+        self.report_dropout(id, &self.caused_by(Cause::MemberLeft, id), context);
         let current = self.assignment(id);
         let assigned = current.assigned.keys().map(|partition| (*partition, JOIN_EPOCH)).collect();
         let assignment = Assignment { epoch: STATIC_LEAVE_EPOCH, assigned, revoking: [].into(), ..current.clone() };

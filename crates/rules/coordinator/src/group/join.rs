@@ -182,7 +182,9 @@ impl Group {
     fn replace_static(&mut self, joining: &Joining, old_id: &Arc<str>, new_id: Arc<str>, context: &mut Context) {
         let old_leader = self.leader.clone();
         let Some(index) = self.members.get_index_of(old_id) else { return };
+        let restart = self.caused_by(Cause::MemberRejoined, old_id);
         let Some(old) = self.take(old_id) else { return };
+        context.report_dropout(&self.id, &restart, old.joined_ms, old.rebalance_timeout_ms);
         context.cancel_timer(self.session_timer(&old.id));
         reject_waiting_requests(&old, ErrorCode::FencedInstanceId, old_id, context);
         let was_leader = old_leader.as_ref() == Some(old_id);

@@ -76,8 +76,6 @@ impl Group {
             self.check_member(&leaving.member_id, instance_id)?;
             leaving.member_id.as_str().into()
         };
-        let rebalance = self.caused_by(Cause::MemberLeft, &member_id);
-        self.remove(&member_id, context);
-        Ok(rebalance)
+        Ok(self.drop_out(Cause::MemberLeft, &member_id, leaving.reason.as_deref(), context))
     }
 }

@@ -151,6 +151,16 @@ impl Group {
         }
     }
 
+    /// Removes a member that leaves or has missed a deadline, and returns the cause for the rebalance.
+    fn drop_out(&mut self, cause: Cause, member_id: &str, reason: Option<&str>, context: &mut Context) -> Rebalance {
+        let end = self.caused_by(cause, member_id).with_reason(reason);
+        if let Some(member) = self.members.get(member_id) {
+            context.report_dropout(&self.id, &end, member.joined_ms, member.rebalance_timeout_ms);
+        }
+        self.remove(member_id, context);
+        end
+    }
+
     pub fn enter(&mut self, phase: Phase, context: &Context) {
         self.phase = phase;
         self.phase_since_ms = context.now.wall_ms;

@@ -9,7 +9,7 @@ use protocol::messages::JoinGroupResponse;
 use protocol::messages::join_group_response::JoinGroupResponseMember;
 
 use super::{AwaitingJoin, Group, JoinWait, Phase, sync_error};
-use crate::{GroupType, Rebalance, Timer, context::Context};
+use crate::{Cause, GroupType, Rebalance, Timer, context::Context};
 
 /// Up to the version before this one, the protocol name in the response cannot be null.
 const PROTOCOL_NULLABLE_FROM: i16 = 7;
@@ -108,7 +108,7 @@ impl Group {
         let absent: Vec<Arc<str>> =
             self.members.values().filter(|member| is_absent(member)).map(|member| member.id.clone()).collect();
         for member_id in absent {
-            self.remove(&member_id, context);
+            self.drop_out(Cause::RebalanceTimeout, &member_id, None, context);
         }
     }
 

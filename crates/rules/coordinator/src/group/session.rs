@@ -71,8 +71,7 @@ impl Group {
             let left_ms = member.session.deadline_ms - context.now.uptime_ms;
             extend(&self.id, member, left_ms, context);
         } else if !member.is_awaiting_response() {
-            let rebalance = self.caused_by(Cause::SessionTimeout, member_id);
-            self.remove(member_id, context);
+            let rebalance = self.drop_out(Cause::SessionTimeout, member_id, None, context);
             self.rebalance_after_removal(rebalance, context);
         }
     }

@@ -133,7 +133,7 @@ impl Group {
             self.members.values().filter(|member| member.is_sync_missing).map(|member| member.id.clone()).collect();
         let rebalance = self.caused_by(Cause::RebalanceTimeout, silent.first().map_or("", |id| id));
         for member_id in silent {
-            self.remove(&member_id, context);
+            self.drop_out(Cause::RebalanceTimeout, &member_id, None, context);
         }
         self.prepare_rebalance(rebalance, context);
     }

@@ -1,24 +1,35 @@
 //! Holds the new partitions of a topic that has [grown and keeps the order of keys](metadata::growth).
 
-use metadata::Topic;
-use metadata::growth::{Growth, Reader};
+use std::collections::BTreeMap;
+
+use metadata::growth::{Growth, Parent, Reader};
+use metadata::{Image, Topic};
 
 use super::{Hold, PartitionSet};
+use crate::SavedGroup;
 use crate::context::Context;
 use crate::offsets::start_at_zero;
 
 impl Hold {
     /// The partitions of a topic whose keys have older records that the group has not read.
     pub(super) fn behind_parents(&self, group_id: &str, topic: &Topic, context: &Context) -> Vec<i32> {
-        let Some(growth) = Growth::of(&context.catalog.image, topic) else { return Vec::new() };
-        let saved = context.saved.get(group_id);
+        let awaited =
+            self.awaited_parents(&context.catalog.image, topic, context.saved.get(group_id), context.now.wall_ms);
+        awaited.into_keys().collect()
+    }
+
+    /// The same partitions, each with the parent that the group must read first.
+    pub(super) fn awaited_parents(
+        &self,
+        image: &Image,
+        topic: &Topic,
+        saved: Option<&SavedGroup>,
+        now_ms: i64,
+    ) -> BTreeMap<i32, Parent> {
+        let Some(growth) = Growth::of(image, topic) else { return BTreeMap::new() };
         let offset = |partition| Some(saved?.offsets.get(&topic.name, partition)?.offset);
-        let reader = Reader { now_ms: context.now.wall_ms, started_ms: self.started_ms, offset: &offset };
-        topic
-            .partitions()
-            .map(|(number, _)| number)
-            .filter(|number| growth.awaited(*number, reader).is_some())
-            .collect()
+        let reader = Reader { now_ms, started_ms: self.started_ms, offset: &offset };
+        topic.partitions().filter_map(|(number, _)| Some((number, growth.awaited(number, reader)?))).collect()
     }
 
     /// Without an offset, `auto.offset.reset=latest` would skip the records that arrive during the hold.

@@ -12,6 +12,7 @@ mod skip;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use diagnostics::HeldPartition;
 use metadata::Topic;
 
 pub use skip::SKIP_MEMBER_ID;
@@ -21,7 +22,7 @@ use crate::catalog::Catalog;
 use crate::context::Context;
 use crate::kind::AnyGroup;
 use crate::offsets::start_at_zero;
-use crate::{LiveGroups, Notice, Offsets, Timer};
+use crate::{GroupCoordinatorState, LiveGroups, Notice, Offsets, Timer};
 
 /// The time between two reviews of a group with a hold.
 const REVIEW_INTERVAL_MS: i64 = 1_000;
@@ -108,18 +109,29 @@ impl Hold {
     }
 }
 
+impl GroupCoordinatorState {
+    /// Returns the partitions that the assignment of a group omits, ordered by topic and number. `now_ms` is in milliseconds since 1970.
+    pub fn held_partitions(&self, live: &LiveGroups, group_id: &str, now_ms: i64) -> Vec<HeldPartition> {
+        let Some(hold) = live.find(group_id).and_then(AnyGroup::hold) else { return Vec::new() };
+        let (image, mut held) = (&self.catalog.image, Vec::new());
+        for topic in hold.withheld.topic_names().filter_map(|name| image.topics.by_name(name)) {
+            let parents = hold.awaited_parents(image, topic, self.group(group_id), now_ms);
+            held.extend(hold.withheld.partitions_of(&topic.name).map(|partition| HeldPartition {
+                topic: topic.name.clone(),
+                partition,
+                parent: parents.get(&partition).map(|parent| (parent.partition, parent.step.due_ms())),
+            }));
+        }
+        held
+    }
+}
+
 impl LiveGroups {
     pub(crate) fn holding(&mut self, group_id: &str) -> Option<&mut dyn Holding> {
         match self.groups.get_mut(group_id) {
             Some(group) => Some(group),
             None => Some(self.consumer_groups.get_mut(group_id)?),
         }
-    }
-
-    /// The topics and partitions that the assignment of a group omits, because the coordinator holds them.
-    pub fn withheld(&self, group_id: &str) -> Vec<(String, i32)> {
-        let withheld = self.find(group_id).and_then(AnyGroup::hold).into_iter().flat_map(|hold| hold.withheld.iter());
-        withheld.map(|(topic, partition, ())| (topic.to_owned(), partition)).collect()
     }
 
     /// Compares the loaded assignments with the topics. The previous coordinator may have held partitions, or missed new ones.

@@ -1,5 +1,6 @@
 //! OffsetCommit and TxnOffsetCommit.
 
+use diagnostics::{Rewind, RewoundPartition};
 use protocol::ErrorCode;
 use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
@@ -9,8 +10,9 @@ use super::memory::growth;
 use crate::context::Context;
 use crate::group::Group;
 use crate::memory::group_bytes;
+use crate::notice::client;
 use crate::transactions::Producer;
-use crate::{Caller, CommittedOffset, GroupType, LiveGroups, Record, Reply};
+use crate::{Caller, CommittedOffset, GroupType, LiveGroups, Notice, Record, Reply};
 
 /// From this version on, the error for an unknown group is GROUP_ID_NOT_FOUND.
 const GROUP_ID_NOT_FOUND_FROM: i16 = 9;
@@ -51,6 +53,7 @@ impl LiveGroups {
         if !context.has_room(of_group + growth(&request.group_id, &records, context)) {
             return Reply::OffsetCommit(commit_error(&request, ErrorCode::InvalidCommitOffsetSize));
         }
+        report_rewind(caller, &request, &records, context);
         if creates_group {
             let id: std::sync::Arc<str> = request.group_id.into();
             let group = self.groups.entry(id.clone()).or_insert(Group::new(id, context.now.wall_ms));
@@ -73,6 +76,25 @@ impl LiveGroups {
             None if version >= not_found_from => Err(ErrorCode::GroupIdNotFound),
             None => Err(ErrorCode::IllegalGeneration),
         }
+    }
+}
+
+/// Tells the broker if the records of a commit move offsets backward.
+fn report_rewind(caller: &Caller, request: &OffsetCommitRequest, records: &[Record], context: &mut Context) {
+    let Some(saved) = context.saved.get(&request.group_id) else { return };
+    let rewound = |record: &Record| {
+        let Record::Offset { topic, partition, value: Some(value), .. } = record else { return None };
+        let (from_offset, to_offset) = (saved.offsets.get(topic, *partition)?.offset, value.offset);
+        let rewound =
+            || RewoundPartition { topic: topic.as_str().into(), partition: *partition, from_offset, to_offset };
+        (0..from_offset).contains(&to_offset).then(rewound)
+    };
+    let partitions: Vec<_> = records.iter().filter_map(rewound).collect();
+    if !partitions.is_empty() {
+        let (author, by_member) =
+            (client(&caller.client_id, &caller.client_host), request.generation_id_or_member_epoch >= 0);
+        let rewind = Rewind { author, by_member, at_ms: context.now.wall_ms, partitions };
+        context.decision.send(Notice::Rewound(request.group_id.as_str().into(), Box::new(rewind)));
     }
 }
 

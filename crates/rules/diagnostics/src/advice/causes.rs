@@ -34,18 +34,18 @@ impl Case<'_> {
                     .then(undo.preview(self.undo_rewind(partitions)))
             }
             Diagnosis::Rebalancing { since_ms, last } => self.rebalancing(*since_ms, last.as_ref()),
-            Diagnosis::RebalanceLoop { rebalances, last, exceeds_poll_interval } => {
-                self.rebalance_loop(*rebalances, last, *exceeds_poll_interval)
+            Diagnosis::RebalanceLoop { dropouts, since_ms, last, exceeds_poll_interval } => {
+                self.rebalance_loop(*dropouts, *since_ms, last, *exceeds_poll_interval)
             }
             Diagnosis::OtherApplication { .. } => self.second_application(),
             Diagnosis::Unassigned { topic } => self.unread_topic(topic),
             Diagnosis::Held { topic, partition, waits_for_partition, until_ms } => {
                 self.held(topic, *partition, *waits_for_partition, *until_ms)
             }
-            Diagnosis::FailingRecord { topic: read, partition, offset, attempts, since_ms } => {
+            Diagnosis::FailingRecord { topic: read, partition, offset, dropouts, since_ms } => {
                 let cause = say!(
-                    "{attempts} members in a row stopped at this offset of {topic}.",
-                    attempts = count(*attempts),
+                    "{count} members dropped out since the group reached this offset of {topic}.",
+                    count = count(*dropouts),
                     topic = topic(read)
                 );
                 self.stuck(cause, (read, *partition, *offset), *since_ms)
@@ -116,6 +116,12 @@ impl Case<'_> {
         since_ms.map(|ms| say!("The offset has not advanced for {time}.", time = self.since(ms)))
     }
 
+    fn single_unread(self, read: &str, partition: i32) -> Option<Sentence> {
+        (self.group.topic(read)?.partition(partition)?.messages_behind == Some(1)).then(|| {
+            say!("Only the last message is unread. The consumer may commit the offset of its last message instead of the next offset.")
+        })
+    }
+
     fn no_members(self, committed_ms: Option<i64>) -> Advice {
         // A consumer cannot continue at an offset that the topic has deleted.
         let start = if matches!(self.group.progress.forecast, Forecast::LostMessages { .. }) {
@@ -178,7 +184,7 @@ impl Case<'_> {
             .then(say!("A member that does not poll delays a rebalance for up to `max.poll.interval.ms`. If this lasts, restart that member:").run(members))
     }
 
-    fn rebalance_loop(self, rebalances: usize, last: &Rebalance, exceeds_poll_interval: bool) -> Advice {
+    fn rebalance_loop(self, dropouts: usize, since_ms: i64, last: &Rebalance, exceeds_poll_interval: bool) -> Advice {
         let (remedy, step) = if exceeds_poll_interval {
             let step = say!(
                 "A member needs longer than `max.poll.interval.ms` between two polls. Lower `max.poll.records`, or raise that interval."
@@ -190,8 +196,12 @@ impl Case<'_> {
             );
             ("read the member's log", step)
         };
-        let headline =
-            say!("{group} rebalanced {count} times in ten minutes", group = self.name(), count = count(rebalances));
+        let headline = say!(
+            "{group} lost a member {count} times in {time}",
+            group = self.name(),
+            count = count(dropouts),
+            time = self.since(since_ms)
+        );
         Advice::new(headline)
             .summary(say!("rebalance loop"), remedy)
             .because(rebalance_cause(last))
@@ -250,6 +260,8 @@ impl Case<'_> {
             .summary(say!("failing record"), format!("fix the consumer, or skip offset {offset} of {read}:{partition}"))
             .because(cause)
             .because(self.last_advance(since_ms))
+            .because(self.single_unread(read, partition))
+            .then(say!("Read the member's log. If it shows a fault that is not in the record, repair that fault instead of skipping."))
             .then_all(self.skip_record(read, partition, offset))
     }
 
@@ -281,7 +293,8 @@ impl Case<'_> {
             )
             .because(cause)
             .because(offset.map(place))
-            .then(say!("Restart the member. Its log may show that it waits for another system, or fails on a record."))
+            .because(self.single_unread(read, partition))
+            .then(say!("Restart the member, unless its log shows that it still works on a large batch. It may wait for another system, or fail on a record."))
             .then_all(offset.into_iter().flat_map(|offset| self.skip_record(read, partition, offset)))
     }
 
@@ -380,9 +393,12 @@ impl Case<'_> {
                         members = count(members)
                     ))
             }
-            Capacity::Partitions { .. } => {
-                let remedy =
-                    if self.has_plain_consumers() { "use an ordered share group" } else { "make the members faster" };
+            Capacity::Partitions { needed, .. } => {
+                let remedy = if self.has_plain_consumers() {
+                    "use a share group, or add partitions"
+                } else {
+                    "make the members faster"
+                };
                 advice
                     .summary(say!("too slow"), remedy)
                     .because(say!(
@@ -390,6 +406,7 @@ impl Case<'_> {
                         topic = topic(read)
                     ))
                     .then_all(self.ordered_share_group())
+                    .then_all(self.grow(read, needed))
                     .then(say!("If you can, make the consumer faster."))
             }
         }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Case, Command, Page, Step, Value, name, number, say};
+use super::{Case, Command, Page, Step, Value, count, name, number, say, topic};
 use crate::{GroupType, Quota, RewoundPartition};
 
 const TOPIC_NAME_BYTES_MAX: usize = 249;
@@ -28,15 +28,7 @@ impl Case<'_> {
             say!("If the consumer cannot process the record, stop all members, and skip it:")
                 .preview(self.reset(read, &[partition]).option("--to-offset", next))
         };
-        let transaction = say!(
-            "An open transaction stops a consumer with `isolation.level=read_committed` in the same way. Check whether a transaction starts at this offset:"
-        );
-        let producers = self.command("transactions").flag("describe-producers").option("--topic", read);
-        vec![
-            transaction.run(producers.option("--partition", partition)),
-            look.run(consume.option("--offset", offset).option("--max-messages", 1)),
-            skip,
-        ]
+        vec![look.run(consume.option("--offset", offset).option("--max-messages", 1)), skip]
     }
 
     pub(super) fn skip_backlog(self, read: &Arc<str>) -> Option<Step> {
@@ -83,19 +75,30 @@ impl Case<'_> {
         steps.into_iter().filter(|_| self.has_plain_consumers()).collect()
     }
 
+    /// Growth with key order refuses compacted topics and the inputs of Kafka Streams.
+    pub(super) fn grow(self, read: &Arc<str>, partitions: usize) -> Option<Step> {
+        let is_compacted = self.sample.topic(read).and_then(|it| it.retention).is_some_and(|it| it.compacted);
+        let command = self.command("topics").flag("--alter").option("--topic", read).option("--partitions", partitions);
+        let text = say!(
+            "Or give {topic} {count} partitions, and run as many members. The backlog stays in the old partitions, so this helps only later:",
+            topic = topic(read),
+            count = count(partitions)
+        );
+        (self.has_plain_consumers() && !is_compacted).then(|| text.run(command.flag("--keep-key-order")))
+    }
+
     /// The new limit is at least twice the old limit. A limit on bytes also covers twice the rate of the producers.
     pub(super) fn raise_quota(self, quota: &Quota) -> Step {
         let topics = self.group.topics.iter().filter_map(|read| self.sample.topic(&read.topic)?.traffic);
         let produced: f64 = topics.map(|traffic| traffic.produced_bytes_per_second).sum();
         let needed = if quota.key == "consumer_byte_rate" { produced as u64 } else { 0 };
         let limit = quota.limit.max(needed).max(1).saturating_mul(2);
-        let command = quota.entity.iter().fold(self.command("configs").flag("--alter"), |command, (kind, entity)| {
-            let command = command.option("--entity-type", kind);
-            match entity {
-                Some(entity) => command.option("--entity-name", entity),
-                None => command.flag("--entity-default"),
-            }
-        });
+        let entity = [("--user", &quota.user), ("--client", &quota.client_id)];
+        let command =
+            entity.into_iter().fold(self.command("configs").flag("--alter"), |command, (flag, name)| match name {
+                Some(name) => command.option(flag, name),
+                None => command,
+            });
         say!("Raise the quota. The change affects all clients with this quota:")
             .run(command.option("--add-config", format!("{}={limit}", quota.key)))
     }

@@ -96,7 +96,8 @@ fn draft_group(
     sample: &Sample,
     before: Option<&Group>,
 ) -> Group {
-    let GroupReading { id, group_type, state, state_since_ms, protocol_type, members, sharing, .. } = reading;
+    let GroupReading { id, group_type, state, state_since_ms, protocol_type, members, sharing, obstacles, .. } =
+        reading;
     let at = Observation { now_ms: sample.at_ms, is_deserted: members.is_empty() && !protocol_type.is_empty() };
     let by_topic = || claims.chunk_by(|a, b| a.topic_index == b.topic_index);
     let mut topics = Vec::with_capacity(by_topic().count());
@@ -110,7 +111,19 @@ fn draft_group(
     }
     let members: Vec<_> = members.into_iter().map(|reading| reading.member).collect();
     let progress = Progress::UNKNOWN;
-    Group { id, group_type, coordinator, state, state_since_ms, protocol_type, progress, topics, members, sharing }
+    Group {
+        id,
+        group_type,
+        coordinator,
+        state,
+        state_since_ms,
+        protocol_type,
+        progress,
+        topics,
+        members,
+        sharing,
+        obstacles,
+    }
 }
 
 fn further_members(claims: &[Claim]) -> Vec<(i32, u32)> {
@@ -160,7 +173,8 @@ fn draft_partition(
     at: Observation,
 ) -> GroupPartition {
     let earlier = before.and_then(|before| Some((before.pace?, before.consumed_per_second)));
-    let pace = claim.commit.map(|commit| Pace::next(earlier, commit, at));
+    let was_idle = before.is_some_and(|before| before.lag.ms() == Some(0));
+    let pace = claim.commit.map(|commit| Pace::next(earlier, commit, was_idle, at));
     let offsets = claim.commit.zip(partition.log);
     let position = offsets.map(|(commit, log)| commit.offset.max(log.first_offset));
     let mut read = GroupPartition {
@@ -187,13 +201,14 @@ fn draft_partition(
 }
 
 /// A timestamp stays valid until the group moves. The absence of messages stays valid until the log grows.
-/// So does a timestamp near the end, because a new marker can abort the transaction of that message.
+/// So does a timestamp near the end, because a new marker can abort the transaction of that message. An open transaction can end at any time.
 fn known_lookup(read: &GroupPartition, before: Option<&GroupPartition>) -> Lookup {
     let is_valid = |before: &&GroupPartition| {
         let is_same_end =
             (before.committed_offset, before.messages_behind) == (read.committed_offset, read.messages_behind);
         let can_change = before.lookup == Lookup::NoMessage || before.messages_behind <= Some(TRANSACTION_OFFSETS_MAX);
-        before.position == read.position && (is_same_end || !can_change)
+        let is_unstable = matches!(before.lookup, Lookup::Unstable { .. });
+        before.position == read.position && !is_unstable && (is_same_end || !can_change)
     };
     before.filter(is_valid).map_or(Lookup::Skipped, |before| before.lookup)
 }

@@ -9,7 +9,7 @@ mod progress;
 mod tests;
 mod topics;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use brokers::BrokerHistories;
@@ -17,12 +17,19 @@ use groups::DraftGroup;
 pub(crate) use pace::Pace;
 use progress::Question;
 
-use crate::{Group, Layout, Lookup, Position, Reading, Sample, Totals};
+use crate::{
+    BEHIND_MS, Group, GroupPartition, GroupTopic, HotKey, Layout, Lookup, Position, Reading, Sample, Totals,
+    Transaction,
+};
 
 /// A rate covers at least this long. A sample that follows sooner repeats the previous rate.
 const WINDOW_MS_MIN: i64 = 4_000;
+/// A sample counts the keys of this many hot partitions at most.
+const HOT_PARTITIONS_MAX: usize = 16;
+/// A sample asks for this many transactions at most.
+const TRANSACTIONS_MAX: usize = 100;
 
-/// Builds a series of samples. Each sample needs two steps, because the lag in time depends on the merged offsets.
+/// Builds a series of samples. Each sample needs a draft first, because the questions to the leaders depend on the merged offsets.
 #[derive(Default)]
 pub struct Merger {
     previous: Arc<Sample>,
@@ -48,18 +55,14 @@ impl Merger {
         sample.lacks_coordinators = readings.values().any(|reading| reading.is_loading_groups)
             || sample.topic("__consumer_offsets").is_some_and(|topic| topic.health.unreported > 0);
         sample.missing_groups = missing_groups(&self.previous, &sample, &groups, &readings);
+        sample.clues.delays = readings.into_iter().map(|(broker, reading)| (broker, reading.delays)).collect();
         let questions = progress::questions(&groups, &sample.topics);
         Draft { sample, groups, questions }
     }
 
-    /// Completes a sample. `lookups` has the results of each leader that answered, in the order of [`Draft::positions`].
-    pub fn finish(&mut self, draft: Draft, lookups: &BTreeMap<i32, Vec<Lookup>>) -> Arc<Sample> {
-        let Draft { mut sample, mut groups, questions } = draft;
-        for (leader, lookups) in lookups {
-            for (question, lookup) in questions.get(leader).into_iter().flatten().zip(lookups) {
-                question.answer(&mut groups, *lookup);
-            }
-        }
+    /// Completes a sample with the answers that its draft has received.
+    pub fn finish(&mut self, draft: Draft) -> Arc<Sample> {
+        let Draft { mut sample, groups, .. } = draft;
         let (before_ms, now_ms) = (self.previous.at_ms, sample.at_ms);
         let finish = |group| Arc::new(progress::finish(group, &sample.topics, before_ms, now_ms));
         sample.groups = groups.into_iter().map(finish).collect();
@@ -77,6 +80,57 @@ impl Draft {
     pub fn positions(&self) -> impl Iterator<Item = (i32, Vec<Position>)> {
         let positions = |questions: &[Question]| questions.iter().map(|question| question.position).collect();
         self.questions.iter().map(move |(leader, questions)| (*leader, positions(questions)))
+    }
+
+    /// Takes the results of each leader that answered, in the order of [`Draft::positions`].
+    pub fn set_lookups(&mut self, lookups: &BTreeMap<i32, Vec<Lookup>>) {
+        for (leader, lookups) in lookups {
+            for (question, lookup) in self.questions.get(leader).into_iter().flatten().zip(lookups) {
+                question.answer(&mut self.groups, *lookup);
+            }
+        }
+    }
+
+    /// Returns the ids of the producers whose open transactions put a group behind. It needs the lookups.
+    pub fn awaited_producers(&self) -> BTreeSet<i64> {
+        let awaited = |(_, read): (_, &GroupPartition)| match read.lookup {
+            Lookup::Unstable { timestamp, producer_id, .. } if timestamp < self.sample.at_ms - BEHIND_MS => {
+                Some(producer_id)
+            }
+            _ => None,
+        };
+        self.groups
+            .iter()
+            .flat_map(|draft| draft.group.partitions())
+            .filter_map(awaited)
+            .take(TRANSACTIONS_MAX)
+            .collect()
+    }
+
+    /// Takes the transactions of [`Draft::awaited_producers`] that a coordinator knows, by producer id.
+    pub fn set_transactions(&mut self, transactions: BTreeMap<i64, Transaction>) {
+        self.sample.clues.transactions = transactions;
+    }
+
+    /// Returns the ends of the hot partitions whose keys each leader must count. A group was behind in their topics in the last sample.
+    pub fn hot_partitions(&self) -> BTreeMap<i32, Vec<Position>> {
+        let earlier = self.groups.iter().filter_map(|draft| draft.before.as_deref()).flat_map(|group| &group.topics);
+        let is_behind = |read: &&GroupTopic| read.progress.lag.is_behind();
+        let names: BTreeSet<&str> = earlier.filter(is_behind).map(|read| &*read.topic).collect();
+        let hot = names.into_iter().filter_map(|name| {
+            let topic = self.sample.topic(name)?;
+            let hot = topic.partition(topic.hot_partition()?.partition)?;
+            Some((hot.leader?, Position { topic_id: topic.id, partition: hot.partition, offset: hot.log?.next_offset }))
+        });
+        let mut by_leader = BTreeMap::<i32, Vec<Position>>::new();
+        hot.take(HOT_PARTITIONS_MAX).for_each(|(leader, position)| by_leader.entry(leader).or_default().push(position));
+        by_leader
+    }
+
+    /// Takes the most frequent key of one of the [`Draft::hot_partitions`].
+    pub fn set_hot_key(&mut self, position: Position, key: HotKey) {
+        let topic = self.sample.topics.iter().find(|topic| topic.id == position.topic_id);
+        self.sample.clues.hot_keys.extend(topic.map(|topic| (topic.name.clone(), key)));
     }
 }
 

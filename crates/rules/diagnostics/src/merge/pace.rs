@@ -9,14 +9,20 @@ use crate::{Commit, MINUTE_MS};
 
 /// Twice the default of `auto.commit.interval.ms`.
 const PATIENCE_MS_MIN: i64 = 10_000;
-/// Kafka Streams commits every 30 seconds.
-const PATIENCE_MS_MAX: i64 = 45_000;
+/// The patience with a group whose commits no sample has seen yet. Kafka Connect commits every minute.
+const FIRST_PATIENCE_MS: i64 = 90_000;
+/// A member can work on a batch for `max.poll.interval.ms`, which is 5 minutes by default.
+const PATIENCE_MS_MAX: i64 = 6 * MINUTE_MS;
 
 /// A commit that an earlier sample found.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Pace {
     offset: i64,
     committed_ms: i64,
+    /// The time of the first commit with this offset that a sample has seen.
+    pub(crate) reached_ms: i64,
+    /// The start of the work on the next messages: `reached_ms`, or the last sample without unread messages.
+    busy_since_ms: i64,
     /// The time of that sample.
     since_ms: i64,
     /// The next commit is overdue after this time.
@@ -34,12 +40,20 @@ pub(super) struct Observation {
 }
 
 impl Pace {
-    /// Returns the new baseline and the messages a second. `before` has both from the previous sample.
-    pub(super) fn next(before: Option<(Pace, Option<f64>)>, commit: Commit, at: Observation) -> (Pace, Option<f64>) {
+    /// Returns the new baseline and the messages a second. `before` has both from the previous sample, and `was_idle` says whether that
+    /// sample found no unread messages.
+    pub(super) fn next(
+        before: Option<(Pace, Option<f64>)>,
+        commit: Commit,
+        was_idle: bool,
+        at: Observation,
+    ) -> (Pace, Option<f64>) {
         let Observation { now_ms, is_deserted } = at;
         let pace = |patience_ms: i64, has_advanced| Pace {
             offset: commit.offset,
             committed_ms: commit.at_ms,
+            reached_ms: commit.at_ms,
+            busy_since_ms: commit.at_ms,
             since_ms: now_ms,
             patience_ms: patience_ms.clamp(PATIENCE_MS_MIN, PATIENCE_MS_MAX) as i32,
             has_advanced,
@@ -47,17 +61,20 @@ impl Pace {
         let age_ms = now_ms.saturating_sub(commit.at_ms);
         let comparable = before.filter(|(before, _)| before.offset <= commit.offset && before.since_ms <= now_ms);
         let Some((before, rate)) = comparable else {
-            return (pace(0, false), (is_deserted || age_ms > PATIENCE_MS_MAX).then_some(0.0));
+            return (pace(0, false), (is_deserted || age_ms > FIRST_PATIENCE_MS).then_some(0.0));
         };
         let elapsed_ms = now_ms - before.since_ms;
         if elapsed_ms < WINDOW_MS_MIN {
             return (before, rate.or(is_deserted.then_some(0.0)));
         }
+        let busy_since_ms = if was_idle { before.since_ms.max(before.busy_since_ms) } else { before.busy_since_ms };
         if commit.offset == before.offset {
             let is_awaited = !is_deserted && commit.at_ms == before.committed_ms && age_ms <= before.patience_ms.into();
-            return (pace(before.patience_ms.into(), false), if is_awaited { rate } else { Some(0.0) });
+            let same = Pace { reached_ms: before.reached_ms, busy_since_ms, ..pace(before.patience_ms.into(), false) };
+            return (same, if is_awaited { rate } else { Some(0.0) });
         }
-        let span_ms = commit.at_ms.saturating_sub(before.committed_ms).clamp(elapsed_ms / 2, elapsed_ms + MINUTE_MS);
+        let start_ms = before.committed_ms.max(busy_since_ms.saturating_sub(MINUTE_MS));
+        let span_ms = commit.at_ms.saturating_sub(start_ms).clamp(elapsed_ms / 2, elapsed_ms + PATIENCE_MS_MAX);
         let rate = distance(before.offset, commit.offset) as f64 * 1e3 / span_ms as f64;
         (pace(span_ms * 3 / 2, true), Some(if is_deserted && !before.has_advanced { 0.0 } else { rate }))
     }

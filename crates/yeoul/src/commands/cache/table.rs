@@ -172,4 +172,19 @@ mod tests {
             "flights  1          -       ::1      3          2.0KiB     0B          1.4MiB     1.5ms"
         );
     }
+
+    #[test]
+    fn internal_topics_come_last_and_only_if_they_have_records() {
+        let partition = |topic, bytes| {
+            let recent =
+                json!({"tail_bytes": 0, "page_cache_bytes": 0, "disk_bytes": 0, "disk_wait_us": 0, "responses": 0});
+            json!({"topic": topic, "partition": 0, "bytes": bytes, "tail_bytes": 0, "recent": recent})
+        };
+        let partitions = [partition("__empty", 0), partition("__used", 9), partition("flights", 0)];
+        let text = tables(
+            &View::deserialize_from(json!({"window_seconds": 60, "partitions": partitions, "readers": []})).unwrap(),
+        );
+        let topics: Vec<_> = text.lines().skip(2).map_while(|line| line.split_whitespace().next()).collect();
+        assert_eq!(topics, ["flights", "__used"]);
+    }
 }

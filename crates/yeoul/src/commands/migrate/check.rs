@@ -85,7 +85,8 @@ pub async fn run(args: &Check, brokers: &Brokers) -> Result<(), Failure> {
     let cluster =
         connect(brokers, client_options(brokers.command_config.as_deref())?).await.map_err(connection_failure)?;
     let facts = waiting("checking the cluster", survey::take(cluster, &controllers, args.to)).await?;
-    let facts = Facts { files, connection_flags: connection_flags(brokers), ..facts };
+    let connection_flags = brokers.words().iter().map(|word| config::shell_word(word)).collect::<Vec<_>>().join(" ");
+    let facts = Facts { files, connection_flags, ..facts };
     let findings = judge(&facts, args.to);
     let printed = match args.form.output {
         Output::Text => writeln!(io::stdout(), "{}", report::text(&facts, &findings, args.to)),
@@ -138,9 +139,4 @@ fn has_only_client_settings(file: &Properties) -> bool {
     let has_any = |keys: &[&str]| keys.iter().any(|key| file.get(key).is_some());
     has_any(&[SECURITY_PROTOCOL.name, BOOTSTRAP_SERVERS.name])
         && !has_any(&[PROCESS_ROLES.name, NODE_ID.name, BROKER_ID.name, LISTENERS.name])
-}
-
-fn connection_flags(brokers: &Brokers) -> String {
-    let file = brokers.command_config.as_ref().map(|file| format!(" --command-config {}", file.display()));
-    format!("--bootstrap-server {}{}", brokers.bootstrap_server.join(","), file.unwrap_or_default())
 }

@@ -1,10 +1,9 @@
 //! JoinGroup (KIP-62, KIP-345, KIP-394, KIP-559, KIP-800): the response is sent when all members of the next generation have joined.
 
-use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use coordinator::{Caller, Reply, Request};
+use coordinator::{Caller, Reply, Request, client_host};
 use host::Random;
 use protocol::ErrorCode;
 use protocol::messages::{JoinGroupRequest, JoinGroupResponse};
@@ -91,30 +90,4 @@ fn draw(random: &dyn Random) -> u128 {
     let mut bytes = [0; 16];
     random.fill(&mut bytes);
     u128::from_ne_bytes(bytes)
-}
-
-/// Formats an address without a host name as Java does: after a slash, and IPv6 without abbreviation.
-fn client_host(address: IpAddr) -> String {
-    match address.to_canonical() {
-        IpAddr::V4(address) => format!("/{address}"),
-        IpAddr::V6(address) => format!("/{}", groups_of(address)),
-    }
-}
-
-fn groups_of(address: Ipv6Addr) -> String {
-    address.segments().map(|group| format!("{group:x}")).join(":")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn addresses_are_formatted_as_in_java() {
-        let host = |address: &str| client_host(address.parse().unwrap());
-        assert_eq!(host("127.0.0.1"), "/127.0.0.1");
-        assert_eq!(host("::ffff:10.0.0.7"), "/10.0.0.7");
-        assert_eq!(host("::1"), "/0:0:0:0:0:0:0:1");
-        assert_eq!(host("2001:db8::a0:1"), "/2001:db8:0:0:0:0:a0:1");
-    }
 }

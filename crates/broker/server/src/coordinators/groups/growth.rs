@@ -31,14 +31,8 @@ type LogEnds = BTreeMap<(Uuid, i32, i32), i64>;
 
 /// Starts the task, which runs until the broker stops.
 pub(crate) fn start(broker: &Arc<Broker>) {
-    let (broker, mut stopping) = (Arc::clone(broker), broker.node.stopping.clone());
-    tokio::spawn(async move {
-        tokio::select! {
-            biased;
-            _ = stopping.wait_for(|stopping| *stopping) => {}
-            () = run(&broker) => {}
-        }
-    });
+    let shared = Arc::clone(broker);
+    broker.node.spawn_until_stop(async move { run(&shared).await });
 }
 
 async fn run(broker: &Broker) {

@@ -10,14 +10,10 @@ use crate::Broker;
 
 /// Starts the task that receives the notices.
 pub(crate) fn start(broker: &Arc<Broker>) {
-    let (broker, mut stopping) = (Arc::clone(broker), broker.node.stopping.clone());
-    tokio::spawn(async move {
+    let shared = Arc::clone(broker);
+    broker.node.spawn_until_stop(async move {
         loop {
-            tokio::select! {
-                biased;
-                _ = stopping.wait_for(|stopping| *stopping) => return,
-                notices = broker.coordinators.groups.messages() => notices.into_iter().for_each(|(_, notice)| report(&broker, notice)),
-            }
+            shared.coordinators.groups.messages().await.into_iter().for_each(|(_, notice)| report(&shared, notice));
         }
     });
 }
@@ -29,6 +25,8 @@ fn report(broker: &Arc<Broker>, notice: Notice) {
             let (protocol, cause) = (group_type.name(), rebalance.cause.name());
             tracing::info!(group = &*group, protocol, cause, "a group rebalances, because {rebalance}");
         }
+        Notice::DroppedOut(group, dropout) => broker.monitoring.setbacks.lock().note_dropout(group, *dropout),
+        Notice::Rewound(group, rewind) => broker.monitoring.setbacks.lock().note_rewind(group, *rewind),
         Notice::Withheld(group, 0) => tracing::info!(group = &*group, "a group gets its held partitions"),
         Notice::Withheld(group, partitions) => {
             tracing::info!(

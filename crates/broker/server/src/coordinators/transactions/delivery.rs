@@ -18,14 +18,8 @@ use crate::coordinators::shell::Sender;
 
 /// Starts the task, which ends when the broker stops.
 pub(crate) fn start(broker: &Arc<Broker>) {
-    let (broker, mut stopping) = (Arc::clone(broker), broker.node.stopping.clone());
-    tokio::spawn(async move {
-        tokio::select! {
-            biased;
-            _ = stopping.wait_for(|stopping| *stopping) => {}
-            () = Delivery::new(&broker).run() => {}
-        }
-    });
+    let shared = Arc::clone(broker);
+    broker.node.spawn_until_stop(async move { Delivery::new(&shared).run().await });
 }
 
 struct Delivery<'a> {

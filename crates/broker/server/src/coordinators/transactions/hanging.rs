@@ -122,7 +122,7 @@ fn open_transactions(broker: &Broker) -> Vec<OpenTransaction> {
 }
 
 /// Returns `None` unless each partition of `__transaction_state` has a leader that responds.
-async fn ask_coordinators(broker: &Broker, producer_ids: &BTreeSet<i64>) -> Option<Coordinated> {
+pub(crate) async fn ask_coordinators(broker: &Broker, producer_ids: &BTreeSet<i64>) -> Option<Coordinated> {
     let answers = join_all(coordinators(broker).into_iter().map(|node_id| ask(broker, node_id, producer_ids))).await;
     let states = answers.into_iter().collect::<Option<Vec<_>>>()?.into_iter().flatten();
     states.map(|state| (state.error_code == 0).then_some((state.producer_id, state))).collect()

@@ -14,7 +14,7 @@ pub(crate) mod producer_ids;
 pub(crate) mod verification;
 
 mod delivery;
-mod hanging;
+pub(crate) mod hanging;
 mod incidents;
 mod marker_queue;
 

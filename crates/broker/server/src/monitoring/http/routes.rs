@@ -66,9 +66,7 @@ async fn cache(State(status): State<Arc<BrokerStatus>>, Extension(names): Extens
         let reason = "This path shows names, so it needs a login with a password or a client certificate. See docs/metrics.md.\n";
         return (StatusCode::FORBIDDEN, reason).into_response();
     }
-    // One scan at a time, because each one checks every segment file.
-    let _turn = status.cache_scan.lock().await;
-    json(StatusCode::OK, &caches::view(&serving).await)
+    json(StatusCode::OK, &caches::view(&serving.broker).await)
 }
 
 async fn metrics(State(status): State<Arc<BrokerStatus>>, Extension(names): Extension<Names>) -> Response {

@@ -119,7 +119,9 @@ impl NextRecords {
             None => {
                 self.lookups += 1;
                 match log.next_message(offset)? {
-                    NextMessage::At(timestamp) => Some(timestamp).filter(|timestamp| *timestamp >= 0),
+                    NextMessage::At(timestamp) | NextMessage::Unstable { timestamp, .. } => {
+                        Some(timestamp).filter(|timestamp| *timestamp >= 0)
+                    }
                     // A follower may lack records that its leader has.
                     NextMessage::Absent => return (offset < log.high_watermark()).then_some(now_ms),
                 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use coordinator::{GroupCoordinatorState, GroupSummary, LiveGroups, MemberSummary, Offsets};
-use diagnostics::{Commit, GroupReading, GroupType, Member, MemberReading};
+use diagnostics::{Commit, GroupReading, GroupType, Member, MemberReading, Obstacles};
 use tokio::task::yield_now;
 
 use crate::Broker;
@@ -20,7 +20,8 @@ pub(super) async fn read(broker: &Arc<Broker>) -> (Vec<GroupReading>, bool) {
     for partition in broker.coordinators.groups.partitions_led() {
         let mut after: Option<Arc<str>> = None;
         loop {
-            let slice = broker.coordinators.groups.peek(partition, |state, live| slice(state, live, after.as_deref()));
+            let slice =
+                broker.coordinators.groups.peek(partition, |state, live| slice(broker, state, live, after.as_deref()));
             is_loading |= slice.is_none();
             let Some(slice) = slice.filter(|slice| !slice.is_empty()) else { break };
             after = slice.last().map(|group| group.id.clone());
@@ -41,11 +42,18 @@ pub(super) fn entries(group: &GroupReading) -> usize {
     1 + members + shared + group.commits.iter().map(|(_, commits)| commits.len()).sum::<usize>()
 }
 
-fn slice(state: &GroupCoordinatorState, live: &LiveGroups, after: Option<&str>) -> Vec<GroupReading> {
-    let (mut slice, mut size) = (Vec::new(), 0);
+fn slice(broker: &Broker, state: &GroupCoordinatorState, live: &LiveGroups, after: Option<&str>) -> Vec<GroupReading> {
+    let (mut slice, mut size, now_ms) = (Vec::new(), 0, broker.node.host.clock.now_ms());
     for (summary, offsets) in state.summaries(live, after) {
         let sharing = state.sharing(live, &summary.id).cloned().map(Box::new);
-        let group = GroupReading { sharing, ..of_group(summary, offsets) };
+        let is_rebalancing = !matches!(summary.state, "Stable" | "Empty");
+        let obstacles = Obstacles {
+            setbacks: broker.monitoring.setbacks.lock().of(&summary.id, now_ms).cloned().unwrap_or_default(),
+            rebalance: live.last_rebalance(&summary.id).filter(|_| is_rebalancing).map(Into::into),
+            held: state.held_partitions(live, &summary.id, now_ms),
+        };
+        let obstacles = (obstacles != Obstacles::default()).then(|| Box::new(obstacles));
+        let group = GroupReading { sharing, obstacles, ..of_group(summary, offsets) };
         size += entries(&group);
         slice.push(group);
         if size >= SLICE_ENTRIES {
@@ -79,6 +87,7 @@ fn of_group(summary: GroupSummary, offsets: Option<&Offsets>) -> GroupReading {
         commits,
         share_offsets: Vec::new(),
         sharing: None,
+        obstacles: None,
     }
 }
 

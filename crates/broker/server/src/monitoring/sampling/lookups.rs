@@ -1,8 +1,8 @@
-//! Looks up the next messages of groups in the logs that this broker leads.
+//! Looks up the next messages of groups, and the keys of hot partitions, in the logs that this broker leads.
 
 use std::time::Duration;
 
-use diagnostics::{Lookup, Position};
+use diagnostics::{HotKey, Lookup, Position};
 use host::threads::uptime;
 use storage::{Log, NextMessage};
 
@@ -39,9 +39,25 @@ pub(super) fn at(broker: &Broker, positions: &[Position]) -> Vec<Lookup> {
     lookups
 }
 
+/// Returns the most frequent key before each position.
+pub(super) fn hot_keys(broker: &Broker, positions: &[Position]) -> Vec<Option<HotKey>> {
+    let deadline = uptime() + TIME_MAX;
+    let count = |position: &Position| {
+        let led =
+            broker.partitions.served.get(position.topic_id, position.partition).filter(|_| uptime() < deadline)?;
+        HotKey::of(led.log.keys_before(position.offset, HotKey::COUNTED_MAX).into_iter())
+    };
+    by_size(positions.len().saturating_mul(LOOKUP_ENTRIES * HotKey::COUNTED_MAX), || {
+        positions.iter().map(count).collect()
+    })
+}
+
 fn next_message(log: &Log, offset: i64) -> Lookup {
     match log.next_message(offset) {
         Some(NextMessage::At(timestamp)) => Lookup::Timestamp(timestamp),
+        Some(NextMessage::Unstable { timestamp, offset, producer_id }) => {
+            Lookup::Unstable { timestamp, offset, producer_id }
+        }
         Some(NextMessage::Absent) => Lookup::NoMessage,
         None => Lookup::Skipped,
     }

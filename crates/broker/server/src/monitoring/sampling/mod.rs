@@ -3,6 +3,7 @@
 //!
 //! 1. A single task asks each broker for its counters, offsets, groups and disks. It waits at most a second.
 //! 2. `diagnostics::Merger` (pure) derives rates and lag. The leaders look up the timestamps of the groups' next messages.
+//!    If a group is behind, they also count the keys of hot partitions, and the coordinators name open transactions.
 //! 3. Each page restricts the newest sample to the ACLs of its viewer.
 //!
 //! See `docs/decisions/console-sample.md`.
@@ -19,7 +20,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use authorizer::{Operation, ResourceType};
-use diagnostics::Sample;
+use diagnostics::{Detail, Sample};
 use host::threads::Mutex;
 use protocol::ApiKey;
 use quorum::watch;
@@ -28,7 +29,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 pub(crate) use groups::of_member;
 pub(crate) use reading::Start;
-pub(crate) use round::{answer_lookups, answer_reading};
+pub(crate) use round::{answer_positions, answer_reading};
 
 use crate::Broker;
 use crate::monitoring::inspection::{Inspector, Permissions};
@@ -118,15 +119,7 @@ pub(crate) fn start(broker: &Arc<Broker>) {
     if broker.monitoring.sampler.has_started.swap(true, Ordering::AcqRel) {
         return;
     }
-    let sampling = run(Arc::clone(&broker.monitoring.sampler), Arc::downgrade(broker));
-    let mut stopping = broker.node.stopping.clone();
-    tokio::spawn(async move {
-        tokio::select! {
-            biased;
-            _ = stopping.wait_for(|stopping| *stopping) => {}
-            () = sampling => {}
-        }
-    });
+    broker.node.spawn_until_stop(run(Arc::clone(&broker.monitoring.sampler), Arc::downgrade(broker)));
 }
 
 /// Takes no sample at the start, because the first page demands it.
@@ -178,5 +171,10 @@ pub(crate) fn restricted(sample: &Arc<Sample>, access: &Access) -> Arc<Sample> {
         topic: &|name| describes(ResourceType::Topic, name),
         group: &|id| describes(ResourceType::Group, id),
         cluster: describes(ResourceType::Cluster, ""),
+        detail: &|detail| match detail {
+            Detail::TransactionalId(id) => describes(ResourceType::TransactionalId, id),
+            Detail::Keys(topic) => access.allows_operation(Operation::Read, ResourceType::Topic, topic),
+            Detail::Quotas => access.allows_operation(Operation::DescribeConfigs, ResourceType::Cluster, ""),
+        },
     })
 }

@@ -47,6 +47,7 @@ pub(super) async fn take(broker: &Arc<Broker>) -> Reading {
         topics,
         groups,
         is_loading_groups,
+        delays: broker.meters.readers.delays(broker.node.host.clock.monotonic().as_secs()),
     }
 }
 

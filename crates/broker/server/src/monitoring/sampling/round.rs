@@ -5,14 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use diagnostics::{Layout, Lookup, Merger, Position, Reading, Sample, Wire};
+use diagnostics::{Draft, Layout, Merger, Position, Reading, Sample, Transaction, Wire};
 use protocol::ErrorCode;
 use tokio::task::JoinSet;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::schedule::Cost;
 use super::{by_size, layout, lookups, reading};
 use crate::Broker;
+use crate::coordinators::transactions::hanging::ask_coordinators;
 use crate::node::inspect::Kind;
 
 /// The time that each step waits for the other brokers.
@@ -37,13 +38,15 @@ impl Rounds {
         let partitions: usize = self.layout.topics.iter().map(|topic| topic.partitions.len()).sum();
         let entries = partitions + readings.values().map(reading::group_entries).sum::<usize>();
         let now_ms = broker.node.host.clock.now_ms();
-        let (draft, positions) = by_size(entries, || {
+        let (mut draft, positions) = by_size(entries, || {
             let draft = self.merger.draft(now_ms, &self.layout, readings);
             let positions = draft.positions().collect();
             (draft, positions)
         });
-        let lookups = look_up(broker, positions, &mut waited).await;
-        let sample = by_size(entries, || self.merger.finish(draft, &lookups));
+        let lookups = ask_leaders(broker, Kind::Lookups, lookups::at, &positions, &mut waited).await;
+        by_size(entries, || draft.set_lookups(&lookups));
+        add_clues(broker, &mut draft, entries, &mut waited).await;
+        let sample = by_size(entries, || self.merger.finish(draft));
         let duration = started.elapsed();
         (sample, Cost { entries, work: duration.saturating_sub(waited), duration })
     }
@@ -66,18 +69,41 @@ impl Rounds {
     }
 }
 
-async fn look_up(
+/// Adds the keys of hot partitions, and the transactions that groups wait for. Most samples need neither.
+async fn add_clues(broker: &Arc<Broker>, draft: &mut Draft, entries: usize, waited: &mut Duration) {
+    let (hot, producers) = by_size(entries, || (draft.hot_partitions(), draft.awaited_producers()));
+    for (leader, keys) in ask_leaders(broker, Kind::HotKeys, lookups::hot_keys, &hot, waited).await {
+        let counted =
+            hot.get(&leader).into_iter().flatten().zip(keys).filter_map(|(position, key)| Some((*position, key?)));
+        counted.for_each(|(position, key)| draft.set_hot_key(position, key));
+    }
+    if producers.is_empty() {
+        return;
+    }
+    let started = Instant::now();
+    let states = timeout(WAIT_MAX, ask_coordinators(broker, &producers)).await.ok().flatten().unwrap_or_default();
+    *waited += started.elapsed();
+    let open = states.into_iter().filter(|(_, state)| !state.topics.is_empty()).map(|(producer_id, state)| {
+        let (since_ms, timeout_ms) = (state.transaction_start_time_ms, state.transaction_timeout_ms);
+        (producer_id, Transaction { id: Some(state.transactional_id), since_ms, timeout_ms })
+    });
+    draft.set_transactions(open.collect());
+}
+
+/// Returns the results of each leader that answers. `answer` is the function that each of them runs for its positions.
+async fn ask_leaders<T: Wire>(
     broker: &Arc<Broker>,
-    mut positions: BTreeMap<i32, Vec<Position>>,
+    kind: Kind,
+    answer: fn(&Broker, &[Position]) -> Vec<T>,
+    positions: &BTreeMap<i32, Vec<Position>>,
     waited: &mut Duration,
-) -> BTreeMap<i32, Vec<Lookup>> {
-    let own = positions.remove(&broker.node.id).unwrap_or_default();
-    let requests = positions.iter().map(|(id, positions)| (*id, encode(positions.len(), positions)));
-    let asked = ask(broker, Kind::Lookups, requests);
-    let own = lookups::at(broker, &own);
-    let mut lookups = answers(asked, waited).await;
-    lookups.insert(broker.node.id, own);
-    lookups
+) -> BTreeMap<i32, Vec<T>> {
+    let others = positions.iter().filter(|(id, _)| **id != broker.node.id);
+    let asked = ask(broker, kind, others.map(|(id, positions)| (*id, encode(positions.len(), positions))));
+    let own = positions.get(&broker.node.id).map(|own| (broker.node.id, answer(broker, own)));
+    let mut results = answers(asked, waited).await;
+    results.extend(own);
+    results
 }
 
 /// Each request has its own task, so that it proceeds while this broker does its own part.
@@ -118,8 +144,11 @@ pub(crate) async fn answer_reading(broker: &Arc<Broker>) -> Bytes {
     by_size(logs + reading::group_entries(&reading), move || diagnostics::encode(&reading).into())
 }
 
-/// Answers [`Kind::Lookups`].
-pub(crate) fn answer_lookups(broker: &Broker, payload: &[u8]) -> Result<Bytes, ErrorCode> {
+/// Answers [`Kind::Lookups`] and [`Kind::HotKeys`].
+pub(crate) fn answer_positions(broker: &Broker, kind: Kind, payload: &[u8]) -> Result<Bytes, ErrorCode> {
     let positions: Vec<Position> = decode(payload).ok_or(ErrorCode::InvalidRequest)?;
-    Ok(encode(positions.len(), &lookups::at(broker, &positions)))
+    Ok(match kind {
+        Kind::HotKeys => encode(positions.len(), &lookups::hot_keys(broker, &positions)),
+        _ => encode(positions.len(), &lookups::at(broker, &positions)),
+    })
 }

@@ -170,7 +170,8 @@ fn held_by_transaction() -> (TestCoordinator, Leader, Producer) {
 fn a_skip_waits_for_the_offset_of_an_open_transaction() {
     for (committed, offset) in [(true, 70), (false, 50)] {
         let (mut group, leader, producer) = held_by_transaction();
-        assert_eq!(group.coordinator.live().unwrap().withheld(GROUP), [("t".to_owned(), 0)]);
+        let held = group.coordinator.state().held_partitions(group.coordinator.live().unwrap(), GROUP, 0);
+        assert_eq!(held, [diagnostics::HeldPartition { topic: "t".into(), partition: 0, parent: None }]);
         group.call(Request::WriteMarker(producer, EndTxn { committed, coordinator_epoch: 0 }));
         assert!(leader.must_join(&mut group));
         assert_eq!(offsets(&group), [(0, offset)]);

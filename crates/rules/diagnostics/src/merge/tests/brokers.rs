@@ -39,7 +39,7 @@ fn a_growing_disk_names_its_topic_and_a_disk_with_space() {
     let steady = sample.disks().last().unwrap();
     assert_eq!((steady.growth_bytes_per_day, steady.full_in_ms, steady.used_share()), (Some(0), None, Some(0.1)));
     assert!(matches!(only_topic(&sample, "b").problems[..], [Problem::DiskFills { growing_topic: None, .. }]));
-    assert_eq!(sample.visible_to(Permissions { topic: &|_| true, group: &|_| true, cluster: false }).problems, []);
+    assert_eq!(sample.visible_to(Permissions { cluster: false, ..EVERYTHING }).problems, []);
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn an_exhausted_budget_is_a_warning_for_viewers_who_may_describe_the_cluster() {
     assert_eq!(expected[0].severity(), Severity::Warning);
     let sample = cluster.sample();
     assert_eq!(sample.problems, expected);
-    let restricted = sample.visible_to(Permissions { topic: &|_| true, group: &|_| true, cluster: false });
+    let restricted = sample.visible_to(Permissions { cluster: false, ..EVERYTHING });
     assert!(restricted.problems.is_empty() && restricted.brokers.iter().all(|broker| broker.process.is_none()));
     cluster.broker(2).process.shortage = None;
     assert!(cluster.after(5).problems.is_empty());

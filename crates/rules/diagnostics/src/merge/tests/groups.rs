@@ -328,10 +328,7 @@ fn a_history_survives_a_silent_or_loading_coordinator_but_not_a_deletion() {
     cluster.silent.insert(1);
     let sample = cluster.after(60);
     assert_eq!((sample.groups.len(), sample.silent[0].groups), (0, 1));
-    assert_eq!(
-        sample.visible_to(Permissions { topic: &|_| true, group: &|_| false, cluster: true }).silent[0].groups,
-        0
-    );
+    assert_eq!(sample.visible_to(Permissions { group: &|_| false, ..EVERYTHING }).silent[0].groups, 0);
     (cluster.silent, cluster.broker(1).is_loading_groups) = (BTreeSet::new(), true);
     cluster.after(60);
     cluster.broker(1).is_loading_groups = false;
@@ -359,9 +356,9 @@ fn a_viewer_sees_only_the_lag_and_the_problems_of_visible_topics() {
     let some = only_topic(&all, "a");
     assert_eq!((progress(&some).lag, progress(&some).messages_behind), (Lag::Exact { ms: 30_000 }, Some(600)));
     assert!(!format!("{some:?}").contains("secret") && some.problems.is_empty());
-    let without_group = all.visible_to(Permissions { topic: &|_| true, group: &|id| id == "h", cluster: false });
+    let without_group = all.visible_to(Permissions { group: &|id| id == "h", cluster: false, ..EVERYTHING });
     assert_eq!((without_group.readers("secret").count(), without_group.totals.connections), (0, None));
-    assert!(Arc::ptr_eq(&all, &all.visible_to(Permissions { topic: &|_| true, group: &|_| true, cluster: true })));
+    assert!(Arc::ptr_eq(&all, &all.visible_to(EVERYTHING)));
 }
 
 /// Returns a cluster with a share group of two members, which both read the only partition.

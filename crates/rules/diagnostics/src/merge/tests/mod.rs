@@ -1,6 +1,7 @@
 //! Scenarios on a model of a cluster with three brokers. Broker 1 coordinates all groups.
 
 mod brokers;
+mod causes;
 mod groups;
 mod payloads;
 mod topics;
@@ -16,6 +17,8 @@ use crate::*;
 const START_MS: i64 = 1_000_000 * 30 * MINUTE_MS;
 const MESSAGE_BYTES: u64 = 100;
 const GB: u64 = 1_000_000_000;
+const EVERYTHING: Permissions<'_> =
+    Permissions { topic: &|_| true, group: &|_| true, cluster: true, detail: &|_| true };
 
 struct ModelPartition {
     leader: Option<i32>,
@@ -45,6 +48,8 @@ struct Cluster {
     down: BTreeSet<i32>,
     /// Replaces the result of each lookup.
     forced_lookup: Option<Lookup>,
+    /// The answer of the coordinators for each producer.
+    transaction: Option<Transaction>,
     /// The positions of the last sample.
     positions: Vec<Position>,
 }
@@ -65,6 +70,7 @@ impl Cluster {
             silent: BTreeSet::new(),
             down: BTreeSet::new(),
             forced_lookup: None,
+            transaction: None,
             positions: Vec::new(),
         }
     }
@@ -146,11 +152,18 @@ impl Cluster {
         let answering = (1..=3).filter(|id| !self.silent.contains(id) && !self.down.contains(id));
         let through_wire = |id| decode(&encode(&self.reading(id))).expect("a reading survives its encoding");
         let readings = answering.map(|id| (id, through_wire(id))).collect();
-        let draft = self.merger.draft(self.now_ms, &self.layout(), readings);
+        let mut draft = self.merger.draft(self.now_ms, &self.layout(), readings);
         self.positions = draft.positions().flat_map(|(_, positions)| positions).collect();
         let look_up = |positions: Vec<Position>| positions.iter().map(|position| self.look_up(position)).collect();
         let lookups = draft.positions().map(|(leader, positions)| (leader, look_up(positions))).collect();
-        self.merger.finish(draft, &lookups)
+        draft.set_lookups(&lookups);
+        let awaited = draft.awaited_producers().into_iter();
+        draft.set_transactions(awaited.filter_map(|id| Some((id, self.transaction.clone()?))).collect());
+        let keys = || ["big", "big", "small"].map(Some).into_iter().chain([None]);
+        for position in draft.hot_partitions().into_values().flatten() {
+            draft.set_hot_key(position, HotKey::of(keys()).expect("three messages have a key"));
+        }
+        self.merger.finish(draft)
     }
 
     fn look_up(&self, position: &Position) -> Lookup {
@@ -204,5 +217,5 @@ impl Cluster {
 }
 
 fn only_topic(sample: &Arc<Sample>, name: &str) -> Arc<Sample> {
-    sample.visible_to(Permissions { topic: &|topic| topic == name, group: &|_| true, cluster: true })
+    sample.visible_to(Permissions { topic: &|topic| topic == name, ..EVERYTHING })
 }

@@ -36,8 +36,9 @@ fn extreme() -> impl Strategy<Value = i64> {
 
 /// Merges and derives everything that a page can ask for.
 fn merge(cluster: &mut Cluster, reading: Reading, lookup: Lookup) {
-    let draft = cluster.merger.draft(cluster.now_ms, &cluster.layout(), [(1, reading)].into());
-    let sample = cluster.merger.finish(draft, &[(1, vec![lookup; 3]), (7, vec![lookup])].into());
+    let mut draft = cluster.merger.draft(cluster.now_ms, &cluster.layout(), [(1, reading)].into());
+    draft.set_lookups(&[(1, vec![lookup; 3]), (7, vec![lookup])].into());
+    let sample = cluster.merger.finish(draft);
     for group in &only_topic(&sample, "a").groups {
         drop((sample.diagnosis(group), group.lag_history(sample.at_ms), sample.produced_history()));
     }

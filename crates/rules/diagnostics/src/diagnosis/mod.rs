@@ -1,56 +1,94 @@
-//! Finds the reason why a group is behind.
+//! Finds the reason why a group is behind. `docs/lag.md` lists the causes.
+
+mod obstacles;
 
 use crate::capacity::{HEADROOM, capacity};
-use crate::{Client, Diagnosis, Forecast, Group, GroupPartition, GroupTopic, GroupType, Sample, Trend};
+use crate::{Client, Diagnosis, Forecast, Group, GroupPartition, GroupTopic, GroupType, Member, Sample, Trend};
 
 /// Kafka's states of a group whose members wait for an assignment.
 const REBALANCING: [&str; 4] = ["PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling"];
 /// The default of `auto.commit.interval.ms`.
 const STEADY_MS_MAX: i64 = 5_000;
 
+/// A group that is behind, with the partition that decides its diagnosis.
+#[derive(Clone, Copy)]
+struct Behind<'a> {
+    sample: &'a Sample,
+    group: &'a Group,
+    topic: &'a GroupTopic,
+    worst: &'a GroupPartition,
+}
+
 impl Sample {
     /// Returns the reason why a group is behind. `None` if the group keeps up or catches up, or if the figures show no reason.
     pub fn diagnosis(&self, group: &Group) -> Option<Diagnosis> {
         let is_at_risk =
             matches!(group.progress.forecast, Forecast::LosesMessages { .. } | Forecast::LostMessages { .. });
-        if !is_at_risk && !group.progress.lag.is_behind() {
+        // The members of a streams group that is not ready have no tasks, because topics are missing.
+        if (!is_at_risk && !group.progress.lag.is_behind()) || &*group.state == "NotReady" {
             return None;
         }
+        // A held partition waits for another partition, so that one matters more.
+        let rank = |(topic, read): &(&GroupTopic, &GroupPartition)| {
+            (read.lag.is_behind() && group.hold_of(topic, read).is_none(), read.lag.ms())
+        };
+        let (topic, worst) = group.partitions().max_by_key(rank)?;
+        let behind = Behind { sample: self, group, topic, worst };
+        // A group whose members crash is often empty or rebalancing, so its dropouts come first.
+        let obstacle = behind.dropouts().or_else(|| behind.no_members()).or_else(|| behind.open_transaction());
+        let obstacle = obstacle.or_else(|| behind.rebalancing()).or_else(|| behind.held());
+        // A member that waits for the broker can commit so rarely that it looks stalled.
+        let obstacle = obstacle.or_else(|| behind.rewind()).or_else(|| behind.delayed_fetches());
+        obstacle.or_else(|| behind.standstill()).or_else(|| behind.slowness())
+    }
+}
+
+impl Behind<'_> {
+    fn no_members(self) -> Option<Diagnosis> {
+        let Behind { group, .. } = self;
         // Consumers that assign partitions to themselves commit offsets without being members.
-        if group.members.is_empty() && group.progress.consumed_per_second.is_none_or(|rate| rate == 0.0) {
-            return Some(Diagnosis::NoMembers { committed_ms: group.committed_ms() });
-        }
-        if REBALANCING.contains(&&*group.state) {
-            return Some(Diagnosis::Rebalancing { since_ms: group.state_since_ms, last: None });
-        }
-        // The members of this streams group have no tasks, because topics are missing.
-        if &*group.state == "NotReady" {
+        (group.members.is_empty() && group.progress.consumed_per_second.is_none_or(|rate| rate == 0.0))
+            .then(|| Diagnosis::NoMembers { committed_ms: group.committed_ms() })
+    }
+
+    fn rebalancing(self) -> Option<Diagnosis> {
+        let last = || self.group.obstacles.as_ref()?.rebalance.clone();
+        self.group
+            .is_rebalancing()
+            .then(|| Diagnosis::Rebalancing { since_ms: self.group.state_since_ms, last: last() })
+    }
+
+    /// Explains an offset that does not advance.
+    fn standstill(self) -> Option<Diagnosis> {
+        let Behind { group, topic, worst, .. } = self;
+        let Some(member) = worst.member else {
+            let is_unread = (worst.is_stalled() || !group.members.is_empty()) && !self.is_between_members();
+            return is_unread.then(|| Diagnosis::Unassigned { topic: topic.topic.clone() });
+        };
+        // A member or a partition does not limit a share group, because several members can read each partition.
+        if !worst.is_stalled() || group.group_type == GroupType::Share {
             return None;
         }
-        // A member or a partition does not limit a share group, because several members can read each partition.
-        let is_share = group.group_type == GroupType::Share;
-        let (topic, worst) = group.partitions().max_by_key(|(_, read)| read.lag.ms())?;
-        match worst.member {
-            Some(member) if worst.is_stalled() && !is_share => {
-                if group.held_by(member).any(|read| read.consumed_per_second.is_none() && read.lag.is_behind()) {
-                    return Some(Diagnosis::Measuring);
-                }
-                if !group.held_by(member).any(GroupPartition::advances) {
-                    return group.other_application().or_else(|| group.stalled_member(member));
-                }
-                // Clients work through the fetched messages of a partition before they turn to the next partition.
-                if !group.held_by(member).any(|read| read.advances() && read.lag.is_behind()) {
-                    return group.stuck_partition(topic, worst);
-                }
-            }
-            // Members read the rest of the topic, so the coordinator holds this partition or is about to assign it.
-            None if topic.partitions.iter().any(|read| read.member.is_some()) => return None,
-            None if worst.is_stalled() || !group.members.is_empty() => {
-                return Some(Diagnosis::Unassigned { topic: topic.topic.clone() });
-            }
-            _ => {}
+        if group.held_by(member).any(|read| read.consumed_per_second.is_none() && read.lag.is_behind()) {
+            return Some(Diagnosis::Measuring);
         }
-        if matches!(group.progress.forecast, Forecast::KeepsUp | Forecast::CatchesUp { .. }) {
+        if !group.held_by(member).any(GroupPartition::advances) {
+            return group.other_application().or_else(|| group.stalled_member(member));
+        }
+        // Clients work through the fetched messages of a partition before they turn to the next partition.
+        let is_busy = group.held_by(member).any(|read| read.advances() && read.lag.is_behind());
+        group.stuck_partition(topic, worst).filter(|_| !is_busy)
+    }
+
+    /// Whether members read the rest of the topic, so that the coordinator is about to assign the partition.
+    fn is_between_members(self) -> bool {
+        self.worst.member.is_none() && self.topic.partitions.iter().any(|read| read.member.is_some())
+    }
+
+    /// Explains offsets that advance too slowly.
+    fn slowness(self) -> Option<Diagnosis> {
+        let Behind { sample, group, topic, worst } = self;
+        if self.is_between_members() || self.recovers() {
             return None;
         }
         // Without its rate, the partition may still turn out to be stalled. Without the rate of another partition, its member seems slower.
@@ -61,10 +99,23 @@ impl Sample {
         {
             return Some(Diagnosis::Measuring);
         }
-        let exceeds_member = !is_share && worst.produced_per_second > group.member_per_second();
-        self.hot_partition(topic, worst).filter(|_| exceeds_member).or_else(|| self.too_slow(group, topic))
+        let exceeds_member =
+            group.group_type != GroupType::Share && worst.produced_per_second > group.member_per_second();
+        sample.hot_partition(topic, worst).filter(|_| exceeds_member).or_else(|| sample.too_slow(group, topic))
     }
 
+    fn recovers(self) -> bool {
+        matches!(self.group.progress.forecast, Forecast::KeepsUp | Forecast::CatchesUp { .. })
+    }
+}
+
+impl Member {
+    fn client(&self) -> Client {
+        Client { client_id: self.client_id.clone(), host: self.host.clone() }
+    }
+}
+
+impl Sample {
     fn too_slow(&self, group: &Group, read: &GroupTopic) -> Option<Diagnosis> {
         let (consumed_per_second, produced_per_second) =
             group.progress.consumed_per_second.zip(group.progress.produced_per_second)?;
@@ -99,7 +150,7 @@ impl Sample {
             topic: read.topic.clone(),
             partition: hot.partition,
             share: hot.share,
-            key: None,
+            key: self.clues.hot_keys.get(&read.topic).cloned(),
         })
     }
 }
@@ -107,6 +158,11 @@ impl Sample {
 impl GroupPartition {
     fn advances(&self) -> bool {
         self.consumed_per_second > Some(0.0)
+    }
+
+    /// Returns the latest time at which the group can have reached its committed offset. Some clients commit the same offset again.
+    fn reached_ms(&self) -> Option<i64> {
+        self.pace.map(|pace| pace.reached_ms)
     }
 
     /// Whether there are unread messages, and the committed offset does not advance.
@@ -119,6 +175,10 @@ impl Group {
     /// Returns the time of the last commit.
     pub fn committed_ms(&self) -> Option<i64> {
         self.partitions().filter_map(|(_, read)| read.committed_ms).max()
+    }
+
+    fn is_rebalancing(&self) -> bool {
+        REBALANCING.contains(&&*self.state)
     }
 
     fn other_application(&self) -> Option<Diagnosis> {
@@ -139,7 +199,7 @@ impl Group {
             offset: worst.committed_offset,
             client_id: member.client_id.clone(),
             host: member.host.clone(),
-            committed_ms: stalled().filter_map(|(_, read)| read.committed_ms).max(),
+            committed_ms: stalled().filter_map(|(_, read)| read.reached_ms()).max(),
             stalled_partitions: stalled().count(),
             partitions: self.partitions().count(),
         })
@@ -148,11 +208,11 @@ impl Group {
     fn stuck_partition(&self, topic: &GroupTopic, read: &GroupPartition) -> Option<Diagnosis> {
         let member = self.member_of(read)?;
         Some(Diagnosis::StuckPartition {
-            member: Client { client_id: member.client_id.clone(), host: member.host.clone() },
+            member: member.client(),
             topic: topic.topic.clone(),
             partition: read.partition,
             offset: read.committed_offset?,
-            since_ms: read.committed_ms,
+            since_ms: read.reached_ms(),
         })
     }
 

@@ -1,0 +1,140 @@
+//! The causes of lag that need more than offsets and rates.
+
+use super::*;
+
+/// Returns a cluster whose only group is ten minutes behind, and reads these messages a second of 20.
+fn behind(pace: i64) -> Cluster {
+    Cluster::new().with_topic("a", &[20]).with_group("g", "a", &[("app", 600, pace)])
+}
+
+fn diagnosis(sample: &Sample) -> Option<Diagnosis> {
+    sample.diagnosis(&sample.groups[0])
+}
+
+fn without_details(sample: &Arc<Sample>) -> Option<Diagnosis> {
+    diagnosis(&sample.visible_to(Permissions { detail: &|_| false, ..EVERYTHING }))
+}
+
+fn obstacles(cluster: &mut Cluster) -> &mut Obstacles {
+    cluster.groups[0].obstacles.get_or_insert_default()
+}
+
+/// Lets a member drop out in each of these minutes.
+fn after_dropouts(mut cluster: Cluster, minutes: usize, exceeds_poll_interval: bool) -> Option<Diagnosis> {
+    cluster.sample();
+    for _ in 0..minutes {
+        let event = Rebalance { at_ms: cluster.after(60).at_ms, ..Rebalance::default() };
+        obstacles(&mut cluster).setbacks.dropouts.push(Dropout { event, exceeds_poll_interval });
+    }
+    diagnosis(&cluster.after(5))
+}
+
+#[test]
+fn members_that_crash_at_the_same_offset_show_a_failing_record_even_between_restarts() {
+    let mut cluster = behind(0);
+    cluster.groups[0].members.clear();
+    assert!(matches!(after_dropouts(cluster, 3, false), Some(Diagnosis::FailingRecord { dropouts: 3, .. })));
+    assert!(matches!(after_dropouts(behind(0), 2, false), Some(Diagnosis::StalledMember { .. })));
+}
+
+#[test]
+fn no_record_is_blamed_if_the_offset_advances_or_the_members_poll_too_late() {
+    for (pace, is_late) in [(5, false), (0, true)] {
+        let found = after_dropouts(behind(pace), 3, is_late);
+        assert!(
+            matches!(found, Some(Diagnosis::RebalanceLoop { exceeds_poll_interval, .. }) if exceeds_poll_interval == is_late)
+        );
+    }
+}
+
+#[test]
+fn no_member_is_blamed_for_an_open_transaction() {
+    let mut cluster = behind(0);
+    cluster.forced_lookup = Some(Lookup::Unstable { timestamp: START_MS - HOUR_MS, offset: 7, producer_id: 9 });
+    assert!(matches!(diagnosis(&cluster.after_minutes(2)), Some(Diagnosis::OpenTransaction { expires_ms: None, .. })));
+    cluster.transaction =
+        Some(Transaction { id: Some("pay".to_owned()), since_ms: cluster.now_ms, timeout_ms: 60_000 });
+    assert_eq!(diagnosis(&cluster.after(5)), Some(Diagnosis::Measuring));
+    let id = |found| match found {
+        Some(Diagnosis::OpenTransaction { transactional_id, .. }) => transactional_id,
+        other => panic!("{other:?}"),
+    };
+    let sample = cluster.after(10);
+    assert_eq!((id(diagnosis(&sample)).as_deref(), id(without_details(&sample))), (Some("pay"), None));
+    cluster.forced_lookup = None;
+    assert!(matches!(diagnosis(&cluster.after(5)), Some(Diagnosis::StalledMember { .. })));
+}
+
+#[test]
+fn a_rewind_explains_the_lag_until_the_group_has_repeated_its_messages() {
+    let mut cluster = behind(10);
+    let to_offset = cluster.groups[0].commits[0].1[0].offset;
+    let partitions =
+        vec![RewoundPartition { topic: "a".into(), partition: 0, from_offset: to_offset + 1_000, to_offset }];
+    obstacles(&mut cluster).setbacks.rewind = Some(Rewind { at_ms: START_MS, partitions, ..Rewind::default() });
+    assert!(matches!(
+        diagnosis(&cluster.after_minutes(1)),
+        Some(Diagnosis::Rewind { messages: 1_000, messages_left: 400, .. })
+    ));
+    assert!(matches!(diagnosis(&cluster.after(60)), Some(Diagnosis::TooSlow { .. })));
+}
+
+#[test]
+fn a_held_partition_is_the_cause_only_if_no_other_partition_is_behind() {
+    let found = |parent_lag_seconds, parent_pace| {
+        let partitions = [("app", parent_lag_seconds, parent_pace), ("app", 600, 0)];
+        let mut cluster = Cluster::new().with_topic("a", &[20, 20]).with_group("g", "a", &partitions);
+        cluster.groups[0].members[0].assignment[0].1.pop();
+        obstacles(&mut cluster).held =
+            vec![HeldPartition { topic: "a".into(), partition: 1, parent: Some((0, START_MS)) }];
+        diagnosis(&cluster.after_minutes(2))
+    };
+    assert!(matches!(found(0, 20), Some(Diagnosis::Held { partition: 1, waits_for_partition: Some(0), .. })));
+    assert!(matches!(found(100, 0), Some(Diagnosis::StalledMember { partition: 0, .. })));
+}
+
+#[test]
+fn the_broker_is_blamed_if_it_delays_a_member_for_half_of_the_time() {
+    let sample = |throttled_ms, disk_ms| {
+        let (mut cluster, client) = (behind(5), Client { client_id: "app".to_owned(), host: String::new() });
+        let quota = Some(Quota::default());
+        cluster.broker(1).delays = vec![FetchDelay { client, period_ms: 60_000, throttled_ms, disk_ms, quota }];
+        cluster.partition("a", 0).log.memory_offset = i64::MAX;
+        cluster.after_minutes(1)
+    };
+    assert!(matches!(diagnosis(&sample(29_000, 29_000)), Some(Diagnosis::TooSlow { .. })));
+    assert!(matches!(diagnosis(&sample(0, 30_000)), Some(Diagnosis::SlowDisk { broker: 1, .. })));
+    assert!(matches!(diagnosis(&sample(30_000, 0)), Some(Diagnosis::Throttled { quota: Some(_), .. })));
+    assert!(matches!(without_details(&sample(30_000, 0)), Some(Diagnosis::Throttled { quota: None, .. })));
+}
+
+#[test]
+fn only_a_viewer_who_may_read_the_topic_sees_its_hot_key() {
+    let partitions = [("app-1", 600, 20), ("app-2", 0, 1)];
+    let sample = Cluster::new().with_topic("a", &[100, 1]).with_group("g", "a", &partitions).after_minutes(2);
+    let key = |found| match found {
+        Some(Diagnosis::HotPartition { key, .. }) => key,
+        other => panic!("{other:?}"),
+    };
+    let hot = HotKey { key: Some("big".to_owned()), messages: 2, counted: 4 };
+    assert_eq!(key(without_details(&sample)), Some(HotKey { key: None, ..hot.clone() }));
+    assert_eq!(key(diagnosis(&sample)), Some(hot));
+}
+
+#[test]
+fn a_member_that_commits_after_batches_of_four_minutes_is_slow_and_not_stalled() {
+    let mut cluster = behind(0);
+    cluster.sample();
+    for second in (5..=720).step_by(5) {
+        cluster.pass(5);
+        if second % 240 == 0 {
+            let commit = &mut cluster.groups[0].commits[0].1[0];
+            (commit.offset, commit.at_ms) = (commit.offset + 480, cluster.now_ms);
+        }
+        let found = diagnosis(&cluster.sample());
+        assert!(
+            second < 240 || matches!(found, Some(Diagnosis::TooSlow { member_per_second: 2.0, .. })),
+            "{second}: {found:?}"
+        );
+    }
+}
