@@ -9,6 +9,7 @@ use diagnostics::{DROPOUT_WINDOW_MS, Dropout};
 use protocol::messages::{JoinGroupResponse, SyncGroupResponse};
 
 use crate::catalog::Catalog;
+use crate::sessions::Presence;
 use crate::{GroupCoordinatorState, GroupType, Notice, Rebalance, Record, Reply, SavedGroup, Settings, Timer};
 
 /// The settings and the time for a decision, and its effects.
@@ -67,19 +68,15 @@ impl Context<'_> {
         rebalance
     }
 
-    /// Reports the end of a member to the broker, unless the member has stayed for long. `joined_ms` is in milliseconds since 1970.
-    pub fn report_dropout(
-        &mut self,
-        group_id: &Arc<str>,
-        end: &Rebalance,
-        joined_ms: Option<i64>,
-        poll_interval_ms: i32,
-    ) {
-        let stayed_ms = joined_ms.map(|joined_ms| self.now.wall_ms - joined_ms);
-        let Some(stayed_ms) = stayed_ms.filter(|ms| *ms <= DROPOUT_WINDOW_MS) else { return };
+    /// Reports the end of a member to the broker, unless the member has stayed for long.
+    pub fn report_dropout(&mut self, group_id: &Arc<str>, end: &Rebalance, presence: &Presence, poll_interval_ms: i32) {
+        let now_ms = self.now.wall_ms;
+        let Some(joined_ms) = presence.joined_ms.filter(|ms| now_ms - ms <= DROPOUT_WINDOW_MS) else { return };
         let dropout = Dropout {
-            event: diagnostics::Rebalance { at_ms: self.now.wall_ms, ..end.into() },
-            exceeds_poll_interval: end.exceeds_poll_interval(stayed_ms >= poll_interval_ms.into()),
+            event: diagnostics::Rebalance { at_ms: now_ms, ..end.into() },
+            joined_ms,
+            heard_ms: presence.heard_ms.unwrap_or(now_ms),
+            exceeds_poll_interval: end.exceeds_poll_interval(now_ms - joined_ms >= poll_interval_ms.into()),
         };
         self.decision.send(Notice::DroppedOut(group_id.clone(), Box::new(dropout)));
     }

@@ -53,7 +53,7 @@ pub enum Diagnosis {
         /// Its cause; `None` after the coordinator moved.
         last: Option<Rebalance>,
     },
-    /// Members dropped out of the group at least three times in half an hour, each soon after it had joined.
+    /// At least three members in a row dropped out of the group in half an hour.
     RebalanceLoop {
         /// The number of these dropouts, at most 16.
         dropouts: usize,

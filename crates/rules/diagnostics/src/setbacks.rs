@@ -21,6 +21,10 @@ const PARTITION_BYTES: usize = 64;
 pub struct Dropout {
     /// The member, the cause and the time.
     pub event: Rebalance,
+    /// The time at which the member joined.
+    pub joined_ms: i64,
+    /// The time of its last heartbeat.
+    pub heard_ms: i64,
     /// Whether the member exceeded `max.poll.interval.ms`, as far as the coordinator can tell.
     pub exceeds_poll_interval: bool,
 }
@@ -41,7 +45,7 @@ pub struct Rewind {
 /// The recent setbacks of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Setbacks {
-    /// Oldest first.
+    /// Oldest first. Each of these members joined after the end of the member before.
     pub dropouts: Vec<Dropout>,
     /// The rewinds since the group last went a day without a setback.
     pub rewind: Option<Rewind>,
@@ -60,12 +64,15 @@ impl SetbackBook {
         self.groups.get(group).filter(|setbacks| setbacks.last_ms() >= now_ms.saturating_sub(DAY_MS))
     }
 
-    /// Adds a dropout, and forgets those outside [`DROPOUT_WINDOW_MS`].
+    /// Adds a dropout, and forgets those outside [`DROPOUT_WINDOW_MS`]. Members that ran at the same time count once, because a single
+    /// deployment ends all of them.
     pub fn note_dropout(&mut self, group: Arc<str>, dropout: Dropout) {
         let now_ms = dropout.event.at_ms;
         self.change(group, now_ms, |Setbacks { dropouts, .. }| {
             dropouts.retain(|earlier| earlier.event.at_ms >= now_ms.saturating_sub(DROPOUT_WINDOW_MS));
-            dropouts.push(dropout);
+            if dropouts.last().is_none_or(|last| last.heard_ms <= dropout.joined_ms) {
+                dropouts.push(dropout);
+            }
             dropouts.drain(..dropouts.len().saturating_sub(DROPOUTS_MAX));
         });
     }
@@ -142,7 +149,12 @@ mod tests {
     use super::*;
 
     fn dropout(at_ms: i64) -> Dropout {
-        Dropout { event: Rebalance { at_ms, ..Rebalance::default() }, exceeds_poll_interval: false }
+        Dropout {
+            event: Rebalance { at_ms, ..Rebalance::default() },
+            joined_ms: at_ms - 1,
+            heard_ms: at_ms,
+            exceeds_poll_interval: false,
+        }
     }
 
     fn rewind(partition: i32, from_offset: i64, to_offset: i64) -> Rewind {
@@ -167,6 +179,13 @@ mod tests {
     fn a_loop_ends_when_its_next_dropout_is_overdue() {
         let setbacks = Setbacks { dropouts: [0, 10_000, 30_000].map(dropout).into(), rewind: None };
         assert_eq!([80_000, 90_000].map(|now_ms| setbacks.current_dropouts(now_ms).len()), [3, 0]);
+    }
+
+    #[test]
+    fn a_deployment_is_a_single_dropout() {
+        let mut book = SetbackBook::default();
+        (1..10).for_each(|at_ms| book.note_dropout("g".into(), Dropout { joined_ms: 0, ..dropout(at_ms) }));
+        assert_eq!(book.of("g", 0).unwrap().dropouts.len(), 1);
     }
 
     #[test]

@@ -197,7 +197,7 @@ impl Group {
     }
 }
 
-/// Returns the words of a command. As a word of its own, a value that starts with a hyphen would be another flag.
+/// Returns the words of a command. As a separate word, a value that starts with a hyphen would be another flag.
 fn command(flags: &[&str], options: &[(&str, &str)]) -> Vec<String> {
     let option = |(name, value): &(&str, &str)| match value.starts_with('-') {
         true => vec![format!("{name}={value}")],

@@ -279,7 +279,7 @@ structures! {
     GroupReading { id, group_type, state, state_since_ms, protocol_type, members, commits, share_offsets, sharing, obstacles }
     Obstacles { setbacks, rebalance, held }
     Setbacks { dropouts, rewind }
-    Dropout { event, exceeds_poll_interval }
+    Dropout { event, joined_ms, heard_ms, exceeds_poll_interval }
     Rebalance { cause, member, reason, at_ms }
     Rewind { author, by_member, at_ms, partitions }
     RewoundPartition { topic, partition, from_offset, to_offset }

@@ -1,4 +1,4 @@
-//! What a user probably meant, after the cluster has rejected a name or a value. Pure.
+//! Suggestions for a name or a value that the cluster has rejected. Pure.
 //!
 //! Kafka's tools give no hints, so the commands add them only under the name `yeoul`.
 

@@ -106,7 +106,7 @@ impl ConsumerGroup {
 
     fn report_dropout(&self, id: &str, end: &Rebalance, context: &mut Context) {
         let Some(member) = self.saved.members.get(id) else { return };
-        context.report_dropout(&self.id, end, self.sessions.presence(id).joined_ms, member.rebalance_timeout_ms);
+        context.report_dropout(&self.id, end, &self.sessions.presence(id), member.rebalance_timeout_ms);
     }
 
     /// Stores a new or changed member, and starts a rebalance if necessary. Returns whether its subscription has changed.

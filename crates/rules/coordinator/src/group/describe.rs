@@ -39,10 +39,10 @@ impl Group {
             instance_id: member.instance_id.clone(),
             client_id: member.client_id.clone(),
             client_host: member.client_host.clone(),
-            client_software: member.client_software.clone(),
-            principal: member.principal.clone(),
-            heard_ms: member.awaiting_join.map_or(member.heard_ms, |_| Some(i64::MAX)),
-            joined_ms: member.joined_ms,
+            client_software: member.presence.client_software.clone(),
+            principal: member.presence.principal.clone(),
+            heard_ms: member.awaiting_join.map_or(member.presence.heard_ms, |_| Some(i64::MAX)),
+            joined_ms: member.presence.joined_ms,
             assignment: is_consumer
                 .then(|| assigned_partitions(member.assignment.clone()))
                 .flatten()

@@ -9,6 +9,7 @@ use protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 
 use super::{AwaitingJoin, Group, Member, Phase, Session, reject_waiting_requests};
+use crate::sessions::Presence;
 use crate::{Caller, Cause, Rebalance, context::Context};
 
 /// From this version on, a client first receives a member id and then joins with it (KIP-394).
@@ -76,10 +77,12 @@ impl Joining {
             instance_id: self.request.group_instance_id.clone(),
             client_id: self.caller.client_id.clone(),
             client_host: self.caller.client_host.clone(),
-            client_software: self.caller.client_software.clone(),
-            principal: self.caller.principal.clone(),
-            joined_ms: Some(context.now.wall_ms),
-            heard_ms: Some(context.now.wall_ms),
+            presence: Presence {
+                client_software: self.caller.client_software.clone(),
+                principal: self.caller.principal.clone(),
+                joined_ms: Some(context.now.wall_ms),
+                heard_ms: Some(context.now.wall_ms),
+            },
             rebalance_timeout_ms: self.rebalance_timeout_ms(),
             session_timeout_ms: self.request.session_timeout_ms,
             protocols: self.protocols(),
@@ -184,7 +187,7 @@ impl Group {
         let Some(index) = self.members.get_index_of(old_id) else { return };
         let restart = self.caused_by(Cause::MemberRejoined, old_id);
         let Some(old) = self.take(old_id) else { return };
-        context.report_dropout(&self.id, &restart, old.joined_ms, old.rebalance_timeout_ms);
+        context.report_dropout(&self.id, &restart, &old.presence, old.rebalance_timeout_ms);
         context.cancel_timer(self.session_timer(&old.id));
         reject_waiting_requests(&old, ErrorCode::FencedInstanceId, old_id, context);
         let was_leader = old_leader.as_ref() == Some(old_id);

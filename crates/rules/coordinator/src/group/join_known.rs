@@ -51,7 +51,7 @@ impl Group {
     fn rejoin(&mut self, joining: &Joining, context: &mut Context) {
         let request = &joining.request;
         let Some(member) = self.members.get_mut(request.member_id.as_str()) else { return };
-        member.heard_ms = Some(context.now.wall_ms);
+        member.presence.heard_ms = Some(context.now.wall_ms);
         self.member_bytes -= member.bytes();
         let old_protocols = std::mem::replace(&mut member.protocols, joining.protocols());
         self.member_bytes += member.bytes();

@@ -6,6 +6,8 @@ use bytes::Bytes;
 use coordinator_runtime::Token;
 use protocol::messages::join_group_request::JoinGroupRequestProtocol;
 
+use crate::sessions::Presence;
+
 /// A JoinGroup request that waits for the rebalance.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct AwaitingJoin {
@@ -29,11 +31,8 @@ pub(crate) struct Member {
     pub instance_id: Option<String>,
     pub client_id: String,
     pub client_host: String,
-    /// The log stores neither the software, the principal nor the times, so they are `None` after a load.
-    pub client_software: Option<Arc<str>>,
-    pub principal: Option<Arc<str>>,
-    pub joined_ms: Option<i64>,
-    pub heard_ms: Option<i64>,
+    /// Empty after a load.
+    pub presence: Presence,
     pub rebalance_timeout_ms: i32,
     pub session_timeout_ms: i32,
     /// The supported protocols in order of preference, with the member's metadata for each.

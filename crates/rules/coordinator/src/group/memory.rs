@@ -28,7 +28,7 @@ pub(super) fn pending_bytes(member_id: &str) -> usize {
 
 impl Member {
     pub(super) fn bytes(&self) -> usize {
-        let texts = [self.instance_id.as_deref(), Some(&self.client_id), self.client_software.as_deref()];
+        let texts = [self.instance_id.as_deref(), Some(&self.client_id), self.presence.client_software.as_deref()];
         member_bytes(self.id.len(), texts, &self.protocols)
     }
 }

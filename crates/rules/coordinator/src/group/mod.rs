@@ -155,7 +155,7 @@ impl Group {
     fn drop_out(&mut self, cause: Cause, member_id: &str, reason: Option<&str>, context: &mut Context) -> Rebalance {
         let end = self.caused_by(cause, member_id).with_reason(reason);
         if let Some(member) = self.members.get(member_id) {
-            context.report_dropout(&self.id, &end, member.joined_ms, member.rebalance_timeout_ms);
+            context.report_dropout(&self.id, &end, &member.presence, member.rebalance_timeout_ms);
         }
         self.remove(member_id, context);
         end

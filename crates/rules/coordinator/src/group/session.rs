@@ -27,17 +27,18 @@ impl Group {
     /// Restarts the session of a member.
     pub fn renew_session(&mut self, member_id: &str, context: &mut Context) {
         if let Some(member) = self.members.get_mut(member_id) {
-            member.heard_ms = Some(context.now.wall_ms);
+            member.presence.heard_ms = Some(context.now.wall_ms);
             extend(&self.id, member, i64::from(member.session_timeout_ms), context);
         }
     }
 
     /// Restores the principal and the software of a loaded member from its join or its commit.
     pub fn identify(&mut self, member_id: &str, caller: &Caller, context: &mut Context) {
-        let is_anonymous = |member: &&mut Member| member.principal.is_none() && caller.principal.is_some();
+        let is_anonymous = |member: &&mut Member| member.presence.principal.is_none() && caller.principal.is_some();
         let Some(member) = self.members.get_mut(member_id).filter(is_anonymous) else { return };
         self.member_bytes -= member.bytes();
-        (member.principal, member.client_software) = (caller.principal.clone(), caller.client_software.clone());
+        (member.presence.principal, member.presence.client_software) =
+            (caller.principal.clone(), caller.client_software.clone());
         self.member_bytes += member.bytes();
         context.identified = Some(self.id.clone());
     }

@@ -8,6 +8,7 @@ use protocol::messages::join_group_request::JoinGroupRequestProtocol;
 
 use super::{CONSUMER, Group, Member, Phase, Session};
 use crate::context::Context;
+use crate::sessions::Presence;
 use crate::{Cause, Rebalance};
 
 impl Group {
@@ -81,10 +82,7 @@ fn from_member_metadata(saved: &MemberMetadata, protocol: Option<&str>) -> Membe
         instance_id: saved.group_instance_id.clone(),
         client_id: saved.client_id.clone(),
         client_host: saved.client_host.clone(),
-        client_software: None,
-        principal: None,
-        joined_ms: None,
-        heard_ms: None,
+        presence: Presence::default(),
         rebalance_timeout_ms,
         session_timeout_ms: saved.session_timeout,
         protocols: vec![JoinGroupRequestProtocol {

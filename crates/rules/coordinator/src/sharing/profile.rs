@@ -184,7 +184,7 @@ impl Profile {
         let (ours, theirs) = (&self.traits, &newer.traits);
         let shares_host = !self.hosts.is_disjoint(&newer.hosts);
         let has_other_topics = self.has_other_topics(newer);
-        // A name that appears only on a host of its own can be the name of that host.
+        // A name that appears only on a single, separate host can be the name of that host.
         let names_count = shares_host || self.hosts.len() > 1 || newer.hosts.len() > 1;
         let names_differ = names_count && differ(&ours.name, &theirs.name);
         if differ(&ours.is_copy, &theirs.is_copy) {

@@ -45,7 +45,7 @@ struct Age {
     sizes: [u32; 2],
 }
 
-/// An event that shows a second application, which can be gone by the next review.
+/// An event that shows a second application, which can have left before the next review.
 #[derive(Debug)]
 struct Incident {
     kind: SharingKind,

@@ -88,7 +88,9 @@ impl Behind<'_> {
     /// Explains offsets that advance too slowly.
     fn slowness(self) -> Option<Diagnosis> {
         let Behind { sample, group, topic, worst } = self;
-        if self.is_between_members() || self.recovers() {
+        if self.is_between_members()
+            || matches!(group.progress.forecast, Forecast::KeepsUp | Forecast::CatchesUp { .. })
+        {
             return None;
         }
         // Without its rate, the partition may still turn out to be stalled. Without the rate of another partition, its member seems slower.
@@ -102,10 +104,6 @@ impl Behind<'_> {
         let exceeds_member =
             group.group_type != GroupType::Share && worst.produced_per_second > group.member_per_second();
         sample.hot_partition(topic, worst).filter(|_| exceeds_member).or_else(|| sample.too_slow(group, topic))
-    }
-
-    fn recovers(self) -> bool {
-        matches!(self.group.progress.forecast, Forecast::KeepsUp | Forecast::CatchesUp { .. })
     }
 }
 

@@ -20,7 +20,7 @@ impl Behind<'_> {
     pub(super) fn dropouts(self) -> Option<Diagnosis> {
         let Behind { sample, group, topic, worst } = self;
         let all = group.obstacles.as_ref()?.setbacks.current_dropouts(sample.at_ms);
-        let (first, last) = all.first().zip(all.last()).filter(|_| all.len() >= DROPOUTS_MIN && !self.recovers())?;
+        let (first, last) = all.first().zip(all.last()).filter(|_| all.len() >= DROPOUTS_MIN)?;
         let dropouts = all.iter().filter(|dropout| Some(dropout.event.at_ms) >= worst.reached_ms()).count();
         let is_record = !last.exceeds_poll_interval && dropouts >= DROPOUTS_MIN && !worst.advances();
         Some(match worst.committed_offset {

@@ -79,3 +79,14 @@ impl Format {
         out.flush()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_misspelled_query_is_not_blamed_on_the_format() {
+        assert!(Format::Csv.check(Some("selec 1"), false).unwrap_err().ends_with("Did you mean `select`?"));
+        assert!(Format::Csv.check(Some("create table t (a int)"), false).unwrap_err().starts_with("--output"));
+    }
+}

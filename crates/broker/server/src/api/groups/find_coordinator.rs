@@ -28,7 +28,7 @@ const SHARE_SINCE: i16 = 6;
 
 impl Handle for FindCoordinatorRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        // A consumer of librdkafka commits on a connection of its own, and its admin client does not.
+        // A consumer of librdkafka commits on a separate connection, and its admin client does not.
         if call.peer.software.get().is_some_and(|software| software.is_librdkafka()) {
             call.note_admin();
         }

@@ -24,7 +24,7 @@ fn after_dropouts(mut cluster: Cluster, minutes: usize, exceeds_poll_interval: b
     cluster.sample();
     for _ in 0..minutes {
         let event = Rebalance { at_ms: cluster.after(60).at_ms, ..Rebalance::default() };
-        obstacles(&mut cluster).setbacks.dropouts.push(Dropout { event, exceeds_poll_interval });
+        obstacles(&mut cluster).setbacks.dropouts.push(Dropout { event, exceeds_poll_interval, ..Dropout::default() });
     }
     diagnosis(&cluster.after(5))
 }

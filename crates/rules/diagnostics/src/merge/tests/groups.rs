@@ -128,7 +128,12 @@ fn a_hot_partition_explains_the_lag() {
     let sample = cluster.after_minutes(1);
     assert_eq!(
         sample.diagnosis(&sample.groups[0]),
-        Some(Diagnosis::HotPartition { topic: "a".into(), partition: 1, share: 0.9, key: None })
+        Some(Diagnosis::HotPartition {
+            topic: "a".into(),
+            partition: 1,
+            share: 0.9,
+            key: Some(HotKey { key: Some("big".to_owned()), messages: 2, counted: 4 })
+        })
     );
 }
 

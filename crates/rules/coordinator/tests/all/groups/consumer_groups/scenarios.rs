@@ -41,7 +41,7 @@ fn error(group: &mut TestCoordinator, request: ConsumerGroupHeartbeatRequest) ->
 fn causes(group: &mut TestCoordinator) -> Vec<Cause> {
     let cause =
         |notice| if let Notice::Rebalance(_, _, rebalance) = notice { rebalance.cause } else { panic!("{notice:?}") };
-    group.notices.drain(..).map(cause).collect()
+    group.notices.drain(..).filter(|notice| !matches!(notice, Notice::DroppedOut(..))).map(cause).collect()
 }
 
 fn settle(group: &mut TestCoordinator, clients: &mut [Client]) -> Vec<usize> {
@@ -411,7 +411,12 @@ fn each_rebalance_of_a_classic_group_names_its_cause_and_its_member() {
     (0..2).for_each(|_| drop(settle(&mut group, &mut clients)));
     let last = group.coordinator.live().unwrap().last_rebalance(GROUP).unwrap().to_string();
     assert!(last.starts_with(&format!("member {silent} (client c at /127.0.0.1) timed out")), "{last}");
-    assert!(group.notices.iter().all(|notice| matches!(notice, Notice::Rebalance(_, GroupType::Classic, _))));
+    let dropout = |notice: &Notice| match notice {
+        Notice::DroppedOut(_, dropout) => Some(dropout.event.cause.clone()),
+        Notice::Rebalance(_, GroupType::Classic, _) => None,
+        _ => panic!("{notice:?}"),
+    };
+    assert_eq!(group.notices.iter().filter_map(dropout).collect::<Vec<_>>(), ["member_left", "session_timeout"]);
     use Cause::*;
     assert_eq!(
         causes(&mut group)[2..],
