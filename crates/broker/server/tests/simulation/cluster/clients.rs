@@ -107,7 +107,7 @@ impl Clients {
         let (sockets, groups) = (network.host(ip(CLIENTS), uptime()), Groups::default());
         let connect = || Connections::new(self, &sockets);
         let (consumer_group, share_group) = (ConsumerGroup::default(), ShareGroup::default());
-        self.create_topics(&mut connect()).await;
+        self.create_topics(&mut connect(), &share_group).await;
         let mut clients = FuturesUnordered::new();
         for partition in 0..PARTITIONS {
             clients.push(self.produce_idempotently(connect(), partition).boxed_local());
@@ -137,10 +137,11 @@ impl Clients {
         self.check(&mut connect(), &groups, &share_group).await;
     }
 
-    async fn create_topics(&self, connections: &mut Connections<'_>) {
+    async fn create_topics(&self, connections: &mut Connections<'_>, share_group: &ShareGroup) {
         // A broker that knows the topic then also knows the settings of the group.
         if self.has(Feature::ShareGroup) {
-            connections.retry(ShareGroup::configure).await;
+            share_group.orders_keys.set(self.any_of(&[false, true]));
+            connections.retry(async |connections| share_group.configure(connections).await).await;
         }
         let unclean = self.has(Feature::UncleanElections).then(|| UncleanTopic::creatable(self));
         for topic in unclean.into_iter().chain([self.layout.features.topic(TOPIC, PARTITIONS, &[])]) {

@@ -1,6 +1,7 @@
 //! The members of a share group (KIP-932) with `read_committed`. They accept records, release them, and let their locks expire.
+//! Half of the runs have key order.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
@@ -38,6 +39,7 @@ const ENDINGS: [ErrorCode; 4] = [
 
 #[derive(Default)]
 pub struct ShareGroup {
+    pub orders_keys: Cell<bool>,
     /// The partition and offset of each record that a member has received.
     delivered: RefCell<BTreeSet<(i32, i64)>>,
     /// The leader epoch in which a broker has confirmed the acceptance of a record, by partition and offset.
@@ -45,14 +47,16 @@ pub struct ShareGroup {
 }
 
 impl ShareGroup {
-    pub async fn configure(connections: &mut Connections<'_>) -> Option<()> {
+    pub async fn configure(&self, connections: &mut Connections<'_>) -> Option<()> {
         let config = |(name, value): (&str, &str)| AlterableConfig {
             name: name.into(),
             config_operation: 0,
             value: Some(value.into()),
         };
-        let configs =
-            [("share.auto.offset.reset", "earliest"), ("share.isolation.level", "read_committed")].map(config).to_vec();
+        let order = ("yeoul.share.order", if self.orders_keys.get() { "key" } else { "none" });
+        let configs = [("share.auto.offset.reset", "earliest"), ("share.isolation.level", "read_committed"), order]
+            .map(config)
+            .to_vec();
         let resource =
             AlterConfigsResource { resource_type: ResourceType::GROUP.0, resource_name: GROUP_ID.to_owned(), configs };
         let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
@@ -115,14 +119,20 @@ impl ShareGroup {
         acquired: &[AcquiredRecords],
         accepted: &BTreeMap<(i32, i64), i32>,
     ) {
+        let mut keys = BTreeSet::new();
         for (header, batch) in verified_batches(bytes).expect("a share fetch returns intact batches") {
-            clients.history.add(partition, header.base_offset, &batch);
+            // With key order, a batch lacks the records of other members, which would look like a loss.
+            if !self.orders_keys.get() || header.records_count > header.last_offset_delta {
+                clients.history.add(partition, header.base_offset, &batch);
+            }
             let is_acquired =
                 |offset| acquired.iter().any(|range| (range.first_offset..=range.last_offset).contains(&offset));
             for record in records_of(&batch).filter(|record| !header.is_control() && is_acquired(record.offset)) {
                 let place = format!("partition={partition} offset={}", record.offset);
                 let is_done = accepted.get(&(partition, record.offset)).is_some_and(|epoch| *epoch <= leader.epoch);
                 assert!(!is_done, "{leader:?} delivers the accepted record at {place} again");
+                let is_free = record.key.clone().is_none_or(|key| keys.insert(key));
+                assert!(is_free || !self.orders_keys.get(), "the record at {place} comes with its predecessor");
                 if header.is_transactional() {
                     clients.outcomes.add(transaction_number(&record), true, &format!("the share fetch at {place}"));
                 }
