@@ -96,16 +96,23 @@ impl Node {
 
     /// Waits until this broker has applied all changes that were committed before this call.
     pub(crate) async fn catch_up(&self) -> Result<(), ChangeError> {
-        let response = self.ask_controller(&describe_quorum_request()).await?;
-        let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
-        let described = partitions.find(|partition| partition.error_code == 0 && partition.high_watermark >= 0);
-        let (offset, mut stopping) =
-            (described.ok_or(QuorumError::NotController)?.high_watermark, self.stopping.clone());
+        let (offset, mut stopping) = (self.committed_offset().await?, self.stopping.clone());
         tokio::select! {
             biased;
             applied = self.await_published(offset) => applied,
             _ = stopping.wait_for(|stopping| *stopping) => Err(ChangeError::Stopping),
         }
+    }
+
+    /// The only voter needs no connection to itself, and its address in the settings can be wrong.
+    async fn committed_offset(&self) -> Result<i64, ChangeError> {
+        if self.quorum.is_only_voter() && self.is_active_controller() {
+            return Ok(self.quorum.image().offset);
+        }
+        let response = self.ask_controller(&describe_quorum_request()).await?;
+        let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+        let described = partitions.find(|partition| partition.error_code == 0 && partition.high_watermark >= 0);
+        Ok(described.ok_or(QuorumError::NotController)?.high_watermark)
     }
 
     /// Returns a response of the active controller when this broker has applied its change, or after [`APPLY_WAIT_MAX`].
