@@ -283,9 +283,31 @@ def franz_member():
     return built("slowmember", [*GO_FOLDER.glob("go.*"), GO_FOLDER / "slowmember/main.go"], build)
 
 
+def grown_backlog(broker):
+    with Case(broker, "grown", 2) as case:
+        case.commit(0)
+        # The older partition needs several fetches, so a copy of both at once would put the newer record in between.
+        case.write(*[bytes(100_000)] * 50, key=b"moved")
+        case.write(b"newest", partition=1, key=b"moved")
+        same(case.skip("--topic grown --to-latest --execute"), [(50, 50), (1, 1)])
+        same([record.value() == b"newest" for record in case.saved_records()].index(True), 50)
+
+
+def unknown_position(broker):
+    with Case(broker, "unknown-position", 2) as case:
+        case.write(b"old")
+        case.member({**CLASSIC, "auto.offset.reset": "latest"})
+        until(lambda: case.is_stable(1), "the member has the partitions")
+        case.refused(f"--topic {case.name}:0 --records 1 --save-to {case.saved}", "its next record is unknown")
+        warnings = case.run(f"--skip --topic {case.name}:0 --to-latest --save-to {case.saved}").stderr
+        check(f"no offset in {case.name}:1" in warnings, warnings)
+
+
 def run(suite):
     cases = [
         *((f"a running group skips a failing record: {protocol}", failing_record, protocol) for protocol in PROTOCOLS),
+        ("the copy keeps the order of a key that has moved to a new partition", grown_backlog),
+        ("a skip does not guess the position of a member without a commit", unknown_position),
         ("static members skip a failing record", failing_record, "eager", True),
         ("the copy of a backlog keeps the order of each key", backlog),
         ("a skip of a reserved group saves only committed records, and stops at an open transaction", transactions),

@@ -125,6 +125,8 @@ pub async fn run(skip: &Skip, general: &General, out: &mut impl Write) -> Result
     }
     let save_topic = SaveTopic::check(&mut cluster, skip, &group, &ranges, general).await.map_err(unchanged)?;
     ranges.iter().filter_map(Range::warning).for_each(|warning| say(format_args!("{warning}")));
+    let committed = new_offsets::committed(&mut cluster, &skip.group).await.map_err(|error| unchanged(error.into()))?;
+    range::risks(&group, &committed, &ranges).for_each(|risk| say(format_args!("{risk}")));
     if !skip.execute {
         write!(out, "{}", table(skip, &ranges).show(form.output))?;
         let next = skip.command(&ranges, general).map_or("add --execute.".to_owned(), |line| format!("run:\n  {line}"));
@@ -190,6 +192,12 @@ async fn plan(cluster: &mut Cluster, skip: &Skip) -> Result<(DescribedGroup, Vec
         ranges.extend(Range::new(partition.clone(), committed.get(&partition).copied(), log, skip.extent)?);
     }
     if let (Extent::Records(count), [range]) = (skip.extent, &mut ranges[..]) {
+        if range.committed.is_none() && !group.members.is_empty() {
+            return Err(Failure::Failed(format!(
+                "The group has no offset in {}, so its next record is unknown. Find the offset in the member's log, and pass the next offset to --to-offset.",
+                name(&range.partition)
+            )));
+        }
         copy::shorten(cluster, range, count).await?;
     }
     Ok((group, ranges))

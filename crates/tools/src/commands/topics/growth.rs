@@ -15,7 +15,12 @@ use crate::terminal::units::{parse_hours, span};
 
 /// Parses a duration such as `90s` or `11m`, and returns milliseconds.
 pub fn parse_delay(text: &str) -> Result<i64, String> {
-    Ok((parse_hours(text)? * 3_600_000.0).round() as i64)
+    match parse_hours(text)? {
+        hours if hours > 24.0 => {
+            Err("the limit is 24h, because no group reads the new partitions during the delay".to_owned())
+        }
+        hours => Ok((hours * 3_600_000.0).round() as i64),
+    }
 }
 
 /// A growth that keeps the order of keys.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use client::{
     ClientError, Cluster, Consumer, ConsumerOptions, ConsumerRecord, DescribedGroup, NewTopic, Producer,
-    ProducerOptions, ProducerRecord, Receipt, Start, TopicPartition,
+    ProducerOptions, ProducerRecord, Receipt, Start,
 };
 use coordinator::TopicRegex;
 use protocol::ErrorCode;
@@ -15,6 +15,7 @@ use tokio::time::{Duration, Instant};
 use super::Skip;
 use super::range::Range;
 use crate::commands::consumer_groups::flags::General;
+use crate::commands::consumer_groups::new_offsets;
 use crate::connection::now_ms;
 use crate::terminal::failure::Failure;
 use crate::terminal::progress::Work;
@@ -52,7 +53,8 @@ impl SaveTopic {
         let name = skip.save_to.as_str();
         let unfit = |reason: &str| Failure::Failed(format!("Cannot save the records in {name}: {reason}"));
         let sources: BTreeSet<&str> = ranges.iter().map(|range| range.partition.0.as_str()).collect();
-        if sources.contains(name) || reads(group, name) {
+        let committed = new_offsets::committed(cluster, &skip.group).await?;
+        if sources.contains(name) || reads(group, name) || committed.keys().any(|(topic, _)| topic == name) {
             return Err(unfit(
                 "the group reads this topic, so it would get the records again. Choose another --save-to.",
             ));
@@ -73,6 +75,9 @@ impl SaveTopic {
                 "compaction would delete all but the last record of each key. Choose another --save-to.",
             ));
         }
+        if settings.text("retention.bytes").parse::<i64>().is_ok_and(|bytes| bytes >= 0) {
+            return Err(unfit("its retention.bytes could delete them. Choose another --save-to."));
+        }
         let retention_ms = settings.text("retention.ms").parse::<i64>().ok();
         let keeps_timestamps = settings.text("message.timestamp.type") != "LogAppendTime";
         Ok(SaveTopic {
@@ -92,28 +97,29 @@ impl SaveTopic {
             cluster.create_topic(topic).await?;
         }
         let producer = Producer::new(cluster.duplicate().await?, self.producer_options());
-        let mut reader = Reader::new(cluster, ranges).await?;
         let total = ranges.iter().map(|range| range.records).sum::<u64>();
         let mut work = Work::of("saving records", usize::try_from(total).unwrap_or(usize::MAX));
-        let (mut receipts, mut counts) = (VecDeque::<Receipt>::new(), BTreeMap::new());
-        while let Some(records) = reader.next().await? {
-            work.add(records.len() as u64);
-            work.update();
-            for record in records {
-                *counts.entry((record.topic.clone(), record.partition)).or_default() += 1;
-                receipts.push_back(producer.send(self.copy_of(record)?).await);
-                let is_full = receipts.len() >= UNACKNOWLEDGED_MAX;
-                if let Some(oldest) = receipts.pop_front_if(|oldest| is_full || oldest.try_result().is_some()) {
-                    self.confirm(&oldest).await?;
+        let mut receipts = VecDeque::<Receipt>::new();
+        // After a growth, the older records of a key are in a partition with a lower number. So the partitions take turns.
+        for range in ranges {
+            let mut reader = Reader::new(cluster, range).await?;
+            range.records = 0;
+            while let Some(records) = reader.next().await? {
+                range.records += records.len() as u64;
+                work.add(records.len() as u64);
+                work.update();
+                for record in records {
+                    receipts.push_back(producer.send(self.copy_of(record)?).await);
+                    let is_full = receipts.len() >= UNACKNOWLEDGED_MAX;
+                    if let Some(oldest) = receipts.pop_front_if(|oldest| is_full || oldest.try_result().is_some()) {
+                        self.confirm(&oldest).await?;
+                    }
                 }
             }
         }
         work.wait(producer.flush()).await;
         for receipt in &receipts {
             self.confirm(receipt).await?;
-        }
-        for Range { partition: (topic, number), records, .. } in ranges {
-            *records = counts.get(&(topic.as_str().into(), *number)).copied().unwrap_or(0);
         }
         Ok(())
     }
@@ -206,7 +212,7 @@ async fn new_settings(cluster: &mut Cluster, sources: BTreeSet<&str>) -> Vec<(St
 
 /// Ends a range behind its first `count` records.
 pub async fn shorten(cluster: &Cluster, range: &mut Range, count: u64) -> Result<(), Failure> {
-    let mut reader = Reader::new(cluster, std::slice::from_ref(range)).await?;
+    let mut reader = Reader::new(cluster, range).await?;
     range.records = 0;
     while let Some(records) = reader.next().await? {
         for record in records {
@@ -220,35 +226,30 @@ pub async fn shorten(cluster: &Cluster, range: &mut Range, count: u64) -> Result
     Ok(())
 }
 
-/// Reads the committed records of ranges. A copy of an aborted record would look committed.
+/// Reads the committed records of a range. A copy of an aborted record would look committed.
 struct Reader {
     consumer: Consumer,
-    ends: BTreeMap<TopicPartition, i64>,
+    end: i64,
     /// The reader fails if no position changes for this long.
     timeout: Duration,
 }
 
 impl Reader {
-    async fn new(cluster: &Cluster, ranges: &[Range]) -> Result<Reader, Failure> {
+    async fn new(cluster: &Cluster, range: &Range) -> Result<Reader, Failure> {
         // A reset would pass over the records that retention deletes during the copy.
         let options =
             ConsumerOptions { read_committed: true, reset: Start::Fail, creates_topics: false, ..Default::default() };
-        let starts = ranges.iter().map(|range| (range.partition.0.clone(), range.partition.1, Start::At(range.start)));
+        let start = (range.partition.0.clone(), range.partition.1, Start::At(range.start));
         Ok(Reader {
-            consumer: Consumer::assign(cluster.duplicate().await?, options, starts.collect()),
-            ends: ranges.iter().map(|range| (range.partition.clone(), range.end)).collect(),
+            consumer: Consumer::assign(cluster.duplicate().await?, options, vec![start]),
+            end: range.end,
             timeout: cluster.options().retry_for,
         })
     }
 
-    /// Returns the next records, which can be none. `None` after the end of all ranges.
+    /// Returns the next records, which can be none. `None` after the end of the range.
     async fn next(&mut self) -> Result<Option<Vec<ConsumerRecord>>, Failure> {
-        for (partition, offset) in self.consumer.offsets() {
-            if self.ends.get(&partition).is_some_and(|end| offset >= *end) {
-                self.consumer.unassign(&partition);
-            }
-        }
-        if self.consumer.assignment().is_empty() {
+        if self.consumer.offsets().into_iter().any(|(_, offset)| offset >= self.end) {
             return Ok(None);
         }
         let (before, deadline) = (self.consumer.offsets(), Instant::now() + self.timeout);
@@ -256,8 +257,7 @@ impl Reader {
             let polled = self.consumer.poll().await;
             let mut records = polled.map_err(|error| Failure::Failed(format!("Cannot read the records: {error}")))?;
             if self.consumer.offsets() != before {
-                let end = |record: &ConsumerRecord| self.ends.get(&(record.topic.to_string(), record.partition));
-                records.retain(|record| end(record).is_some_and(|end| record.offset < *end));
+                records.retain(|record| record.offset < self.end);
                 return Ok(Some(records));
             }
         }

@@ -1,6 +1,6 @@
 //! The rules for the partitions and offsets of a skip. Pure.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use client::{DescribedGroup, TopicPartition};
 
@@ -62,7 +62,9 @@ impl Range {
     pub fn warning(&self) -> Option<String> {
         let (name, start) = (name(&self.partition), self.start);
         match self.committed {
-            None => Some(format!("The group has no offset in {name}, so the skip starts at the oldest record.")),
+            None => Some(format!(
+                "The group has no offset in {name}, so the skip starts at the oldest record. A member that is beyond the new offset returns to it."
+            )),
             Some(offset) if offset < start => Some(format!(
                 "The offsets {offset} to {} of {name} are already deleted, and cannot be saved.",
                 start - 1
@@ -93,6 +95,24 @@ pub fn select(
         ))),
         Some(_) => Ok(selected),
     }
+}
+
+/// Returns the warnings about consumers that the coordinator cannot protect.
+pub fn risks(
+    group: &DescribedGroup,
+    committed: &BTreeMap<TopicPartition, i64>,
+    ranges: &[Range],
+) -> impl Iterator<Item = String> {
+    let is_skipped = |partition: &TopicPartition| ranges.iter().any(|range| range.partition == *partition);
+    let assigned = group.members.iter().flat_map(|member| &member.assigned).filter(|_| group.epochs.is_none());
+    let unsaved: Vec<_> =
+        assigned.filter(|it| !committed.contains_key(*it) && !is_skipped(it)).take(LISTED_MAX).map(name).collect();
+    let reset = format!(
+        "Warning: the group has no offset in {}. The skip causes a rebalance, after which members with auto.offset.reset=latest can miss the unread records there.",
+        unsaved.join(", ")
+    );
+    let outsiders = "Warning: the group has no members. Stop each consumer that assigns its own partitions, because its next commit undoes the skip.";
+    (!unsaved.is_empty()).then_some(reset).into_iter().chain(group.members.is_empty().then(|| outsiders.to_owned()))
 }
 
 /// Says for whom a skip of these partitions waits, and what helps.
