@@ -93,7 +93,7 @@ pub enum Diagnosis {
         topic: Arc<str>,
         /// The number of the partition.
         partition: i32,
-        /// The committed offset.
+        /// The offset of the next message.
         offset: i64,
         /// The number of members that dropped out since the group reached this offset, at most 16.
         dropouts: usize,
@@ -114,7 +114,7 @@ pub enum Diagnosis {
         topic: Arc<str>,
         /// The number of this partition.
         partition: i32,
-        /// The committed offset of this partition; `None` if the group has never committed there.
+        /// The offset of its next message; `None` if the group has never committed there.
         offset: Option<i64>,
         /// The time at which an offset of its stalled partitions last advanced.
         committed_ms: Option<i64>,
@@ -131,7 +131,7 @@ pub enum Diagnosis {
         topic: Arc<str>,
         /// The number of the partition.
         partition: i32,
-        /// The committed offset.
+        /// The offset of the next message.
         offset: i64,
         /// The time at which the committed offset last advanced.
         since_ms: Option<i64>,

@@ -144,6 +144,8 @@ pub struct Obstacles {
     pub rebalance: Option<Rebalance>,
     /// The partitions that no member may get yet, ordered by topic and number.
     pub held: Vec<HeldPartition>,
+    /// The offsets to which a skip has moved the running group in the last minutes, with their topics.
+    pub skips: Vec<(String, Commit)>,
 }
 
 /// A partition that the coordinator withholds from the members.
@@ -219,6 +221,13 @@ pub enum Lookup {
     Timestamp(i64),
     /// Only transaction markers follow.
     NoMessage,
+    /// The next message follows transaction markers, aborted messages or a gap.
+    Later {
+        /// Its timestamp; negative if it has none.
+        timestamp: i64,
+        /// Its offset.
+        offset: i64,
+    },
     /// The next message is at the last stable offset: it starts an open transaction.
     Unstable {
         /// Its timestamp; negative if it has none.

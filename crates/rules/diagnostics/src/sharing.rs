@@ -127,7 +127,7 @@ pub struct Separation {
     pub new_group: String,
     /// Copies the committed offsets to the new group. `None` if the group has none.
     pub copy: Option<Vec<String>>,
-    /// Reserves the group for the first application. `None` if no name, principal or host tells it from the second.
+    /// Reserves the group for the first application. `None` if neither a name nor a principal tells it from the second.
     pub reserve: Option<Vec<String>>,
 }
 
@@ -165,12 +165,9 @@ impl Sharing {
             return Some(("--principal", first.principal.clone()?));
         }
         let is_own_prefix = |name: &&String| first.client_id.starts_with(*name) && !second.client_id.starts_with(*name);
-        if let Some(name) = first.name.as_ref().filter(is_own_prefix).filter(|name| !name.contains([',', '*'])) {
-            return Some(("--client-id", format!("{name}*")));
-        }
-        // A longer list can lack hosts.
-        let are_own_hosts = first.hosts.len() < 3 && first.hosts.iter().all(|host| !second.hosts.contains(host));
-        (are_own_hosts && second.hosts.len() < 3).then(|| ("--host", first.hosts.join(",")))
+        // A condition on hosts would lock the application out when it moves.
+        let name = first.name.as_ref().filter(is_own_prefix).filter(|name| !name.contains([',', '*']))?;
+        Some(("--client-id", format!("{name}*")))
     }
 
     /// Returns the finding without the topics that a viewer may not describe.
@@ -235,7 +232,7 @@ mod tests {
         let audit = side(Some("audit"), "audit-1", "10.0.0.1");
         assert_eq!(reserve(billing(), audit).unwrap(), "--owner billing --client-id billing*");
         let longer = |host| side(Some("billing-audit"), "billing-audit-1", host);
-        assert_eq!(reserve(billing(), longer("10.0.0.2")).unwrap(), "--owner billing --host 10.0.0.1");
+        assert_eq!(reserve(billing(), longer("10.0.0.2")), None);
         assert_eq!(reserve(billing(), longer("10.0.0.1")), None);
         let of = |principal: &str| Side { principal: Some(principal.to_owned()), ..side(None, "rdkafka", "10.0.0.1") };
         assert_eq!(reserve(of("User:a"), of("User:b")).unwrap(), "--owner g --principal User:a");

@@ -13,7 +13,7 @@ use crate::history::Day;
 /// A topic without a message for this long is idle.
 const IDLE_MS: i64 = 7 * DAY_MS;
 /// Below this many messages a second, chance decides the shares of the partitions.
-const HOT_RATE_MIN: f64 = 10.0;
+const HOT_RATE_MIN: f64 = 5.0;
 
 /// Rates of a partition, or their sum.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, JsonSchema)]

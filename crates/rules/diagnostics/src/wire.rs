@@ -230,6 +230,10 @@ impl Wire for Lookup {
                 out.push(2);
                 timestamp.put(out);
             }
+            Lookup::Later { timestamp, offset } => {
+                out.push(4);
+                (*timestamp, *offset).put(out);
+            }
             Lookup::Unstable { timestamp, offset, producer_id } => {
                 out.push(3);
                 [timestamp, offset, producer_id].into_iter().for_each(|number| number.put(out));
@@ -242,6 +246,7 @@ impl Wire for Lookup {
             0 => Some(Lookup::Skipped),
             1 => Some(Lookup::NoMessage),
             2 => i64::take(input).map(Lookup::Timestamp),
+            4 => Wire::take(input).map(|(timestamp, offset)| Lookup::Later { timestamp, offset }),
             3 => Some(Lookup::Unstable {
                 timestamp: i64::take(input)?,
                 offset: i64::take(input)?,
@@ -277,7 +282,7 @@ structures! {
     LogExtent { first_offset, next_offset, size_bytes, last_append_ms, in_memory_since_ms }
     Counters { messages, produced_bytes, consumed_bytes }
     GroupReading { id, group_type, state, state_since_ms, protocol_type, members, commits, share_offsets, sharing, obstacles }
-    Obstacles { setbacks, rebalance, held }
+    Obstacles { setbacks, rebalance, held, skips }
     Setbacks { dropouts, rewind }
     Dropout { event, joined_ms, heard_ms, exceeds_poll_interval }
     Rebalance { cause, member, reason, at_ms }

@@ -35,6 +35,30 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ),
     ("measuring", "측정 중"),
     (
+        "Other partitions stand still too, so the failing record can also be in one of them.",
+        "다른 파티션도 멈춰 있으므로 실패하는 레코드가 그쪽에 있을 수도 있습니다.",
+    ),
+    (
+        "If the group then stands still at the next offset, restart the member. It may have paused the partition.",
+        "그 뒤 다음 오프셋에서도 그룹이 멈춰 있으면 멤버를 다시 시작하세요. 멤버가 파티션을 일시 중지했을 수 있습니다.",
+    ),
+    (
+        "With `yeoul.share.order=key`, a single member at a time works on a key. More members do not help if a key has most of the messages.",
+        "`yeoul.share.order=key`에서는 한 키를 한 번에 멤버 하나만 처리합니다. 메시지 대부분이 한 키에 몰려 있으면 멤버를 늘려도 소용이 없습니다.",
+    ),
+    (
+        "When the share group works, delete {group}. Its members would process the same messages again:",
+        "공유 그룹이 잘 동작하면 {group} 그룹을 삭제하세요. 이 그룹의 멤버를 다시 시작하면 같은 메시지를 또 처리합니다.",
+    ),
+    (
+        "Partition {partition} of {topic} gets messages, but its member has never committed there. The member may hang, or be too slow.",
+        "{topic} 토픽의 {partition}번 파티션에 메시지가 들어오지만 담당 멤버가 한 번도 커밋하지 않았습니다. 멤버가 멈췄거나 너무 느릴 수 있습니다.",
+    ),
+    (
+        "Partition {partition} of {topic} has no member yet. Most clients notice a new partition within five minutes.",
+        "{topic} 토픽의 {partition}번 파티션을 맡은 멤버가 아직 없습니다. 대부분의 클라이언트는 새 파티션을 5분 안에 알아챕니다.",
+    ),
+    (
         "The broker must see several commits. This usually takes less than a minute.",
         "브로커가 커밋을 여러 번 관찰해야 합니다. 보통 1분 안에 끝납니다.",
     ),
@@ -85,8 +109,8 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "폴링하지 않는 멤버는 리밸런싱을 최대 `max.poll.interval.ms`만큼 늦춥니다. 이 상태가 계속되면 그 멤버를 찾아 다시 시작하세요.",
     ),
     (
-        "A member needs longer than `max.poll.interval.ms` between two polls. Lower `max.poll.records`, or raise that interval.",
-        "폴링 간격이 `max.poll.interval.ms`를 넘는 멤버가 있습니다. `max.poll.records`를 줄이거나 이 간격을 늘리세요.",
+        "A member needs longer than `max.poll.interval.ms` between two polls. Lower `max.poll.records` or the size of your batches, or raise that interval.",
+        "폴링 간격이 `max.poll.interval.ms`를 넘는 멤버가 있습니다. `max.poll.records`나 배치 크기를 줄이거나 이 간격을 늘리세요.",
     ),
     (
         "A member crashes, or loses its connection. Read its log. If it only pauses, raise its session timeout.",
@@ -200,8 +224,8 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ("too slow", "너무 느림"),
     ("Run {needed} members instead of {members}.", "멤버를 {members}개에서 {needed}개로 늘리세요."),
     (
-        "A single partition of {topic} gets more than that, so more members are not enough.",
-        "{topic} 토픽은 파티션 하나에 그보다 많은 메시지가 들어오므로 멤버를 늘리는 것만으로는 부족합니다.",
+        "Even a member for each partition of {topic} would not keep up.",
+        "{topic} 토픽의 파티션마다 멤버를 하나씩 두어도 따라가지 못합니다.",
     ),
     ("If you can, make the consumer faster.", "가능하면 컨슈머의 처리 속도를 높이세요."),
     (
@@ -328,8 +352,8 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "공유 컨슈머와 `group.id={id}` 설정으로 애플리케이션을 시작하세요. 멤버가 파티션보다 많아도 됩니다.",
     ),
     (
-        "Or give {topic} {count} partitions, and run as many members. The backlog stays in the old partitions, so this helps only later:",
-        "또는 {topic} 토픽의 파티션을 {count}개로 늘리고 멤버도 그만큼 실행하세요. 밀린 메시지는 기존 파티션에 남으므로 효과는 나중에 나타납니다.",
+        "Or run {count} members, and then give {topic} as many partitions. The backlog stays in the old partitions, so this helps only later:",
+        "또는 멤버를 {count}개 실행한 뒤 {topic} 토픽의 파티션도 그만큼 늘리세요. 밀린 메시지는 기존 파티션에 남으므로 효과는 나중에 나타납니다.",
     ),
     (
         "Raise the quota. The change affects all clients with this quota:",

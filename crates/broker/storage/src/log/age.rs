@@ -15,8 +15,13 @@ const DECODED_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// The first message that a consumer gets from an offset on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NextMessage {
-    /// Its timestamp in milliseconds since 1970; negative if it has none.
-    At(i64),
+    /// Each consumer can get it, or a consumer is already in its transaction.
+    At {
+        /// In milliseconds since 1970; negative if it has none.
+        timestamp: i64,
+        /// The start of its batch, or the requested offset if that is larger.
+        offset: i64,
+    },
     /// It starts the oldest open transaction, so a consumer with `read_committed` does not get it yet.
     Unstable {
         /// Its timestamp, as for [`NextMessage::At`].
@@ -59,7 +64,11 @@ impl Log {
                     && offset <= header.base_offset
                     && header.base_offset == self.last_stable_offset();
                 let unstable = NextMessage::Unstable { timestamp, offset: header.base_offset, producer_id };
-                return Some(if is_unstable { unstable } else { NextMessage::At(timestamp) });
+                return Some(if is_unstable {
+                    unstable
+                } else {
+                    NextMessage::At { timestamp, offset: offset.max(header.base_offset) }
+                });
             }
             (offset, skipped) = (header.next_offset(), skipped + 1);
         }

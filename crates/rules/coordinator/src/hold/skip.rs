@@ -2,6 +2,7 @@
 //!
 //! The sender has saved the records before it asks. A skip therefore completes without its sender, and needs no lease.
 
+use diagnostics::Commit;
 use metadata::Topic;
 use protocol::messages::OffsetCommitRequest;
 use protocol::{ErrorCode, Uuid};
@@ -61,6 +62,14 @@ impl Hold {
 }
 
 impl LiveGroups {
+    /// Returns the offsets to which skips have moved a running group in the last minutes. Their times are 0.
+    pub fn recent_skips(&self, group_id: &str) -> Vec<(String, Commit)> {
+        let skips = self.find(group_id).and_then(|group| group.hold()).into_iter().flat_map(|hold| hold.skips.iter());
+        skips
+            .map(|(topic, partition, skip)| (topic.to_owned(), Commit { partition, offset: skip.offset, at_ms: 0 }))
+            .collect()
+    }
+
     /// Handles a [`Request::Skip`](crate::Request::Skip).
     pub(crate) fn skip(&mut self, request: &OffsetCommitRequest, context: &mut Context) -> Reply {
         if let Err(error) = self.add_skips(request, context) {

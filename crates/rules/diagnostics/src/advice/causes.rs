@@ -187,7 +187,7 @@ impl Case<'_> {
     fn rebalance_loop(self, dropouts: usize, since_ms: i64, last: &Rebalance, exceeds_poll_interval: bool) -> Advice {
         let (remedy, step) = if exceeds_poll_interval {
             let step = say!(
-                "A member needs longer than `max.poll.interval.ms` between two polls. Lower `max.poll.records`, or raise that interval."
+                "A member needs longer than `max.poll.interval.ms` between two polls. Lower `max.poll.records` or the size of your batches, or raise that interval."
             );
             ("lower max.poll.records", step)
         } else {
@@ -250,6 +250,7 @@ impl Case<'_> {
     }
 
     fn stuck(self, cause: Sentence, (read, partition, offset): (&Arc<str>, i32, i64), since_ms: Option<i64>) -> Advice {
+        let stalled = self.group.partitions().filter(|(_, read)| read.is_stalled()).count();
         let headline = say!(
             "{group} is stuck at offset {offset} of partition {partition}",
             group = self.name(),
@@ -260,9 +261,11 @@ impl Case<'_> {
             .summary(say!("failing record"), format!("fix the consumer, or skip offset {offset} of {read}:{partition}"))
             .because(cause)
             .because(self.last_advance(since_ms))
+            .because((stalled > 1).then(|| say!("Other partitions stand still too, so the failing record can also be in one of them.")))
             .because(self.single_unread(read, partition))
             .then(say!("Read the member's log. If it shows a fault that is not in the record, repair that fault instead of skipping."))
             .then_all(self.skip_record(read, partition, offset))
+            .then(say!("If the group then stands still at the next offset, restart the member. It may have paused the partition."))
     }
 
     fn stalled_member(self, member: &Client, at: (&Arc<str>, i32, Option<i64>), [stalled, all]: [usize; 2]) -> Advice {
@@ -386,7 +389,7 @@ impl Case<'_> {
                     say!("Each member gets whole partitions, so the member with the most partitions must keep up too.");
                 advice
                     .summary(say!("too slow"), format!("run {needed} members"))
-                    .because((self.group.group_type != GroupType::Share).then_some(whole))
+                    .because(if self.group.group_type == GroupType::Share { say!("With `yeoul.share.order=key`, a single member at a time works on a key. More members do not help if a key has most of the messages.") } else { whole })
                     .then(say!(
                         "Run {needed} members instead of {members}.",
                         needed = count(needed),
@@ -402,7 +405,7 @@ impl Case<'_> {
                 advice
                     .summary(say!("too slow"), remedy)
                     .because(say!(
-                        "A single partition of {topic} gets more than that, so more members are not enough.",
+                        "Even a member for each partition of {topic} would not keep up.",
                         topic = topic(read)
                     ))
                     .then_all(self.ordered_share_group())

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use super::{Advice, Case, Page, Sentence, Step, Value, count, name, say, topic};
+use super::{Advice, Case, Page, Sentence, Step, Value, count, name, number, say, topic};
 use crate::problem::CRITICAL_MS;
-use crate::{Diagnosis, Forecast, Group, GroupPartition, GroupTopic, GroupType, Lag, Problem, Reason};
+use crate::{BEHIND_MS, Diagnosis, Forecast, Group, GroupPartition, GroupTopic, GroupType, Lag, Problem, Reason};
 
 impl Group {
     /// Whether the members use the group only to divide other work, like the workers of Kafka Connect.
@@ -19,6 +19,9 @@ impl Case<'_> {
     /// Explains a group that is not behind, or whose figures show no cause.
     pub(super) fn undiagnosed(self) -> Advice {
         let (group, progress) = (self.name(), self.group.progress);
+        if let Some(advice) = self.uncommitted_partition().filter(|_| progress.lag.ms().is_some()) {
+            return advice;
+        }
         match (progress.lag, progress.forecast) {
             _ if self.group.is_without_consumers() => Advice::new(say!("{group} is not a group of consumers", group = group)).because(say!(
                 "The members use the protocol `{protocol}` to divide their work. The group reads no topics, so it has no lag.",
@@ -35,7 +38,7 @@ impl Case<'_> {
                 Advice::new(say!("{group} catches up in {time}", group = group, time = Value::Duration(in_ms)))
             }
             (Lag::Exact { ms } | Lag::About { ms }, _) if progress.lag.is_behind() => {
-                Advice::new(say!("{group} is {time} behind", group = group, time = Value::Duration(ms)))
+                Advice::new(say!("{group} is {time} behind", group = group, time = Value::Duration(ms))).because(self.unassigned_partition())
             }
             _ if !self.group.members.is_empty() => Advice::new(say!("{group} keeps up", group = group))
                 .because(say!("No message has waited for more than a minute.")),
@@ -45,6 +48,34 @@ impl Case<'_> {
             _ if progress.messages_behind > Some(0) => self.of_cause(&Diagnosis::NoMembers { committed_ms: self.group.committed_ms() }),
             _ => Advice::new(say!("{group} has no running consumer", group = group)),
         }
+    }
+
+    /// The lag counts only partitions with a commit, so it hides a member that has never finished a message.
+    fn uncommitted_partition(self) -> Option<Advice> {
+        let is_overdue = |read: &GroupPartition| {
+            let joined_ms = self.group.member_of(read).and_then(|member| member.joined_ms);
+            read.lag == Lag::Unknown { reason: Reason::NoCommittedOffset }
+                && read.produced_per_second > Some(0.0)
+                && joined_ms.is_some_and(|ms| ms < self.sample.at_ms - BEHIND_MS)
+        };
+        let (read, partition) = self.group.partitions().find(|(_, read)| is_overdue(read))?;
+        let cause = say!(
+            "Partition {partition} of {topic} gets messages, but its member has never committed there. The member may hang, or be too slow.",
+            partition = number(partition.partition),
+            topic = topic(&read.topic)
+        );
+        Some(Advice::new(say!("The lag of {group} is unknown", group = self.name())).because(cause))
+    }
+
+    fn unassigned_partition(self) -> Option<Sentence> {
+        let is_waiting =
+            |read: &GroupPartition| read.member.is_none() && read.lag.is_behind() && !self.group.members.is_empty();
+        let (read, partition) = self.group.partitions().find(|(_, read)| is_waiting(read))?;
+        Some(say!(
+            "Partition {partition} of {topic} has no member yet. Most clients notice a new partition within five minutes.",
+            partition = number(partition.partition),
+            topic = topic(&read.topic)
+        ))
     }
 
     fn unknown_lag(self, reason: Reason) -> Option<Sentence> {

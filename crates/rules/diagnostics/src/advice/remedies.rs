@@ -6,6 +6,8 @@ use super::{Case, Command, Page, Step, Value, count, name, number, say, topic};
 use crate::{GroupType, Quota, RewoundPartition};
 
 const TOPIC_NAME_BYTES_MAX: usize = 249;
+/// A growth cannot be undone. A larger factor means that the members are broken, and not that partitions are missing.
+const GROWTH_FACTOR_MAX: usize = 16;
 
 impl Case<'_> {
     /// Returns the steps that show and skip the record at an offset. The target is an offset, so a second call skips nothing more.
@@ -71,20 +73,23 @@ impl Case<'_> {
                 .preview(offsets.option("--from-group", &self.group.id)),
             say!("Start the application with share consumers and `group.id={id}`. It can have more members than partitions.", id = name(&id))
                 .into(),
+            say!("When the share group works, delete {group}. Its members would process the same messages again:", group = self.name()).run(self.on_group("--delete")),
         ];
         steps.into_iter().filter(|_| self.has_plain_consumers()).collect()
     }
 
     /// Growth with key order refuses compacted topics and the inputs of Kafka Streams.
     pub(super) fn grow(self, read: &Arc<str>, partitions: usize) -> Option<Step> {
+        let current = self.sample.topic(read)?.partitions.len();
         let is_compacted = self.sample.topic(read).and_then(|it| it.retention).is_some_and(|it| it.compacted);
         let command = self.command("topics").flag("--alter").option("--topic", read).option("--partitions", partitions);
         let text = say!(
-            "Or give {topic} {count} partitions, and run as many members. The backlog stays in the old partitions, so this helps only later:",
+            "Or run {count} members, and then give {topic} as many partitions. The backlog stays in the old partitions, so this helps only later:",
             topic = topic(read),
             count = count(partitions)
         );
-        (self.has_plain_consumers() && !is_compacted).then(|| text.run(command.flag("--keep-key-order")))
+        (self.has_plain_consumers() && !is_compacted && partitions <= current.saturating_mul(GROWTH_FACTOR_MAX))
+            .then(|| text.run(command.flag("--keep-key-order")))
     }
 
     /// The new limit is at least twice the old limit. A limit on bytes also covers twice the rate of the producers.

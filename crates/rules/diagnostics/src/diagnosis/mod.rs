@@ -3,7 +3,10 @@
 mod obstacles;
 
 use crate::capacity::{HEADROOM, capacity};
-use crate::{Client, Diagnosis, Forecast, Group, GroupPartition, GroupTopic, GroupType, Member, Sample, Trend};
+use crate::{
+    Client, Diagnosis, Forecast, Group, GroupPartition, GroupTopic, GroupType, Lag, Lookup, Member, Reason, Sample,
+    Trend,
+};
 
 /// Kafka's states of a group whose members wait for an assignment.
 const REBALANCING: [&str; 4] = ["PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling"];
@@ -24,6 +27,8 @@ impl Sample {
     pub fn diagnosis(&self, group: &Group) -> Option<Diagnosis> {
         let is_at_risk =
             matches!(group.progress.forecast, Forecast::LosesMessages { .. } | Forecast::LostMessages { .. });
+        // Members that drop out or wait for a quota may never reach their first commit.
+        let is_at_risk = is_at_risk || group.progress.lag == Lag::Unknown { reason: Reason::NoCommittedOffset };
         // The members of a streams group that is not ready have no tasks, because topics are missing.
         if (!is_at_risk && !group.progress.lag.is_behind()) || &*group.state == "NotReady" {
             return None;
@@ -34,6 +39,9 @@ impl Sample {
         };
         let (topic, worst) = group.partitions().max_by_key(rank)?;
         let behind = Behind { sample: self, group, topic, worst };
+        if worst.committed_offset.is_none() {
+            return behind.dropouts().or_else(|| behind.delayed_fetches());
+        }
         // A group whose members crash is often empty or rebalancing, so its dropouts come first.
         let obstacle = behind.dropouts().or_else(|| behind.no_members()).or_else(|| behind.open_transaction());
         let obstacle = obstacle.or_else(|| behind.rebalancing()).or_else(|| behind.held());
@@ -62,7 +70,9 @@ impl Behind<'_> {
     fn standstill(self) -> Option<Diagnosis> {
         let Behind { group, topic, worst, .. } = self;
         let Some(member) = worst.member else {
-            let is_unread = (worst.is_stalled() || !group.members.is_empty()) && !self.is_between_members();
+            let is_unread = (worst.is_stalled() || !group.members.is_empty())
+                && !self.is_between_members()
+                && !topic.partitions.iter().any(GroupPartition::advances);
             return is_unread.then(|| Diagnosis::Unassigned { topic: topic.topic.clone() });
         };
         // A member or a partition does not limit a share group, because several members can read each partition.
@@ -92,6 +102,10 @@ impl Behind<'_> {
             || matches!(group.progress.forecast, Forecast::KeepsUp | Forecast::CatchesUp { .. })
         {
             return None;
+        }
+        // The messages of held partitions are not the fault of the members, and the topic has only just grown.
+        if let Some(held) = topic.partitions.iter().find_map(|read| Behind { worst: read, ..self }.held()) {
+            return Some(held);
         }
         // Without its rate, the partition may still turn out to be stalled. Without the rate of another partition, its member seems slower.
         let lacks_rate = |read: &GroupPartition| read.messages_behind.is_some() && read.consumed_per_second.is_none();
@@ -158,6 +172,14 @@ impl GroupPartition {
         self.consumed_per_second > Some(0.0)
     }
 
+    /// Returns the offset of the next message. The committed offset can be that of a transaction marker.
+    fn next_offset(&self) -> Option<i64> {
+        match self.lookup {
+            Lookup::Later { offset, .. } => Some(offset),
+            _ => self.committed_offset.map(|offset| offset.max(self.position)),
+        }
+    }
+
     /// Returns the latest time at which the group can have reached its committed offset. Some clients commit the same offset again.
     fn reached_ms(&self) -> Option<i64> {
         self.pace.map(|pace| pace.reached_ms)
@@ -194,7 +216,7 @@ impl Group {
             instance_id: member.instance_id.clone(),
             topic: topic.topic.clone(),
             partition: worst.partition,
-            offset: worst.committed_offset,
+            offset: worst.next_offset(),
             client_id: member.client_id.clone(),
             host: member.host.clone(),
             committed_ms: stalled().filter_map(|(_, read)| read.reached_ms()).max(),
@@ -209,7 +231,7 @@ impl Group {
             member: member.client(),
             topic: topic.topic.clone(),
             partition: read.partition,
-            offset: read.committed_offset?,
+            offset: read.next_offset()?,
             since_ms: read.reached_ms(),
         })
     }

@@ -23,7 +23,7 @@ impl Behind<'_> {
         let (first, last) = all.first().zip(all.last()).filter(|_| all.len() >= DROPOUTS_MIN)?;
         let dropouts = all.iter().filter(|dropout| Some(dropout.event.at_ms) >= worst.reached_ms()).count();
         let is_record = !last.exceeds_poll_interval && dropouts >= DROPOUTS_MIN && !worst.advances();
-        Some(match worst.committed_offset {
+        Some(match worst.next_offset() {
             Some(offset) if is_record && !matches!(worst.lookup, Lookup::Unstable { .. }) => {
                 let (topic, partition, since_ms) = (topic.topic.clone(), worst.partition, worst.reached_ms());
                 Diagnosis::FailingRecord { topic, partition, offset, dropouts, since_ms }

@@ -30,6 +30,8 @@ struct Claim {
     commit: Option<Commit>,
     share: Option<ShareOffset>,
     member: Option<u32>,
+    /// Whether a skip has recently moved the group in this partition, and to which offset.
+    skipped_to: Option<i64>,
 }
 
 /// Removes the groups from the readings. Returns them ordered by id.
@@ -72,7 +74,7 @@ fn collect_claims(reading: &GroupReading, topic_indexes: &HashMap<&str, usize>, 
         let Some(&topic_index) = topic_indexes.get(topic.as_str()) else { continue };
         claims.extend(offsets.iter().map(|share| {
             let commit = share.position().map(|offset| Commit { partition: share.partition, offset, at_ms: now_ms });
-            Claim { topic_index, partition: share.partition, commit, share: Some(*share), member: None }
+            Claim { topic_index, partition: share.partition, commit, share: Some(*share), ..Claim::default() }
         }));
     }
     for (member, index) in reading.members.iter().zip(0..) {
@@ -85,6 +87,15 @@ fn collect_claims(reading: &GroupReading, topic_indexes: &HashMap<&str, usize>, 
                 ..Claim::default()
             }));
         }
+    }
+    for (topic, skip) in reading.obstacles.iter().flat_map(|obstacles| &obstacles.skips) {
+        let Some(&topic_index) = topic_indexes.get(topic.as_str()) else { continue };
+        claims.push(Claim {
+            topic_index,
+            partition: skip.partition,
+            skipped_to: Some(skip.offset),
+            ..Claim::default()
+        });
     }
     claims.sort_by_key(|claim| (claim.topic_index, claim.partition));
 }
@@ -143,7 +154,11 @@ fn draft_topic(topic: &Topic, claims: &[Claim], before: Option<&GroupTopic>, at:
     let by_partition = || claims.chunk_by(|a, b| a.partition == b.partition);
     let mut partitions = Vec::with_capacity(by_partition().count().min(topic.partitions.len()));
     for same in by_partition() {
-        let claim = Claim { member: same.iter().find_map(|claim| claim.member), ..same[0] };
+        let claim = Claim {
+            member: same.iter().find_map(|claim| claim.member),
+            skipped_to: same.iter().find_map(|claim| claim.skipped_to),
+            ..same[0]
+        };
         let Some(partition) = topic.partition(claim.partition) else { continue };
         partitions.push(draft_partition(
             claim,
@@ -172,7 +187,13 @@ fn draft_partition(
     before: Option<&GroupPartition>,
     at: Observation,
 ) -> GroupPartition {
-    let earlier = before.and_then(|before| Some((before.pace?, before.consumed_per_second)));
+    // A skip is not consumption, so the measurement starts again behind it.
+    let was_skipped = |before: &&GroupPartition| {
+        before.committed_offset < claim.skipped_to && claim.skipped_to <= claim.commit.map(|commit| commit.offset)
+    };
+    let earlier = before
+        .filter(|before| !was_skipped(before))
+        .and_then(|before| Some((before.pace?, before.consumed_per_second)));
     let was_idle = before.is_some_and(|before| before.lag.ms() == Some(0));
     let pace = claim.commit.map(|commit| Pace::next(earlier, commit, was_idle, at));
     let offsets = claim.commit.zip(partition.log);

@@ -119,7 +119,7 @@ impl NextRecords {
             None => {
                 self.lookups += 1;
                 match log.next_message(offset)? {
-                    NextMessage::At(timestamp) | NextMessage::Unstable { timestamp, .. } => {
+                    NextMessage::At { timestamp, .. } | NextMessage::Unstable { timestamp, .. } => {
                         Some(timestamp).filter(|timestamp| *timestamp >= 0)
                     }
                     // A follower may lack records that its leader has.

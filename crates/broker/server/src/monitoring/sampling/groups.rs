@@ -51,6 +51,7 @@ fn slice(broker: &Broker, state: &GroupCoordinatorState, live: &LiveGroups, afte
             setbacks: broker.monitoring.setbacks.lock().of(&summary.id, now_ms).cloned().unwrap_or_default(),
             rebalance: live.last_rebalance(&summary.id).filter(|_| is_rebalancing).map(Into::into),
             held: state.held_partitions(live, &summary.id, now_ms),
+            skips: live.recent_skips(&summary.id),
         };
         let obstacles = (obstacles != Obstacles::default()).then(|| Box::new(obstacles));
         let group = GroupReading { sharing, obstacles, ..of_group(summary, offsets) };

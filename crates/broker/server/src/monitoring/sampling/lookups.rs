@@ -54,7 +54,10 @@ pub(super) fn hot_keys(broker: &Broker, positions: &[Position]) -> Vec<Option<Ho
 
 fn next_message(log: &Log, offset: i64) -> Lookup {
     match log.next_message(offset) {
-        Some(NextMessage::At(timestamp)) => Lookup::Timestamp(timestamp),
+        Some(NextMessage::At { timestamp, offset: found }) if found > offset => {
+            Lookup::Later { timestamp, offset: found }
+        }
+        Some(NextMessage::At { timestamp, .. }) => Lookup::Timestamp(timestamp),
         Some(NextMessage::Unstable { timestamp, offset, producer_id }) => {
             Lookup::Unstable { timestamp, offset, producer_id }
         }

@@ -138,3 +138,54 @@ fn a_member_that_commits_after_batches_of_four_minutes_is_slow_and_not_stalled()
         );
     }
 }
+
+#[test]
+fn the_offset_to_skip_is_that_of_the_next_message_and_not_of_a_marker() {
+    let mut cluster = behind(0);
+    let offset = cluster.groups[0].commits[0].1[0].offset + 1;
+    cluster.forced_lookup = Some(Lookup::Later { timestamp: START_MS - HOUR_MS, offset });
+    let found = diagnosis(&cluster.after_minutes(2));
+    assert!(matches!(found, Some(Diagnosis::StalledMember { offset: Some(named), .. }) if named == offset));
+}
+
+#[test]
+fn a_skip_is_not_consumption() {
+    let mut cluster = behind(0);
+    cluster.after_minutes(2);
+    let commit = &mut cluster.groups[0].commits[0].1[0];
+    (commit.offset, commit.at_ms) = (commit.offset + 1, cluster.now_ms);
+    let skip = ("a".to_owned(), *commit);
+    obstacles(&mut cluster).skips = vec![skip];
+    assert_eq!(diagnosis(&cluster.after(5)), Some(Diagnosis::Measuring));
+    assert!(matches!(diagnosis(&cluster.after(60)), Some(Diagnosis::StalledMember { .. })));
+}
+
+#[test]
+fn a_loop_is_found_before_the_first_commit() {
+    let mut cluster = behind(0);
+    cluster.groups[0].commits[0].1.clear();
+    assert!(matches!(after_dropouts(cluster, 3, true), Some(Diagnosis::RebalanceLoop { .. })));
+}
+
+#[test]
+fn the_offsets_of_consumers_that_assign_their_own_partitions_are_not_unread() {
+    let sample =
+        Cluster::new().with_topic("a", &[20, 20]).with_group("g", "a", &[("", 0, 20), ("", 600, 0)]).after_minutes(2);
+    assert!(!matches!(diagnosis(&sample), Some(Diagnosis::Unassigned { .. })));
+}
+
+#[test]
+fn a_group_does_not_keep_up_while_a_member_has_never_committed() {
+    let mut cluster = Cluster::new().with_topic("a", &[20, 20]).with_group("g", "a", &[("app", 0, 20), ("hung", 0, 0)]);
+    cluster.groups[0].commits[0].1.pop();
+    let sample = cluster.after_minutes(2);
+    assert_eq!(sample.advice(&sample.groups[0], &[]).headline.to_string(), "The lag of g is unknown");
+}
+
+#[test]
+fn a_finding_about_sharing_names_no_hidden_topic() {
+    let mut cluster = behind(0).with_topic("secret", &[0]);
+    let side = Side { topics: vec!["secret".to_owned()], ..Side::default() };
+    cluster.groups[0].sharing = Some(Box::new(Sharing::new(SharingKind::Topics, Side::default(), side)));
+    assert!(!format!("{:?}", only_topic(&cluster.sample(), "a").groups).contains("secret"));
+}
