@@ -98,6 +98,13 @@ def taken_port(demo, home):
     same(set(home.iterdir()), before)
 
 
+def growth(demo):
+    """The demo's controller has no valid address, but the broker must still end the hold of the new partition."""
+    flags = f"--bootstrap-server {demo.bootstrap} --topic stock"
+    same(shell(f"yeoul topics {flags} --alter --partitions 12 --keep-key-order --key-order-delay 0s").returncode, 0)
+    wait_until(lambda: "yeoul.growth.ends" in shell(f"yeoul configs {flags} --describe").stdout, SECONDS_MAX, "the ends are stored", 0.2)
+
+
 def vandalism(demo):
     producer = Producer({"bootstrap.servers": demo.bootstrap})
     producer.produce("stock", b"\xff{", partition=0)
@@ -119,6 +126,7 @@ def other_demos(first, home):
     with running_demo(home) as second:
         same(set(home.iterdir()), {first.directory, second.directory})
         commands(second)
+        growth(second)
         vandalism(second)
         second.process.stdout.close()
         second.ends_cleanly()
@@ -144,7 +152,7 @@ def groups(demo):
 def cure(demo):
     def report():
         return json.loads(lag(demo.bootstrap, "invoices", "--output", "json").stdout)["groups"][0]
-    (skip,) = [step["command"] for step in report()["steps"] if "--skip" in step["command"]]
+    (skip,) = [step["command"] for step in report()["steps"] if "--skip" in (step["command"] or "")]
     same(shell(f"{skip} --execute").returncode, 0)
     wait_until(lambda: report()["headline"] == "invoices keeps up", SECONDS_MAX, "invoices catches up", 0.5)
 
