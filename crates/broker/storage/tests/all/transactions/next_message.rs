@@ -34,9 +34,16 @@ fn the_next_message_is_never_a_marker_in_memory_or_on_disk() {
     assert_eq!(log.last_append_ms(), None);
     append_transaction(&log, 1, &[0, 30_000]);
     append_transaction(&log, 2, &[60_000]);
-    let at = |ms| Some(NextMessage::At(OLD_MS + ms));
-    let expected =
-        [at(0), at(30_000), at(60_000), at(60_000), Some(NextMessage::Absent), Some(NextMessage::Absent), None];
+    let at = |offset, ms| Some(NextMessage::At { timestamp: OLD_MS + ms, offset });
+    let expected = [
+        at(0, 0),
+        at(1, 30_000),
+        at(3, 60_000),
+        at(3, 60_000),
+        Some(NextMessage::Absent),
+        Some(NextMessage::Absent),
+        None,
+    ];
     let found = |log: &Log| [0, 1, 2, 3, 4, 5, 6].map(|offset| log.next_message(offset));
     assert_eq!((found(&log), log.last_append_ms()), (expected, Some(info().now_ms)));
     dir.close().unwrap();
@@ -47,4 +54,15 @@ fn the_next_message_is_never_a_marker_in_memory_or_on_disk() {
     log.become_leader(info().leader_epoch).unwrap();
     assert_eq!((found(&log), log.last_append_ms()), (expected, Some(NOW_MS - 1)));
     assert_eq!(log.memory_start(), (5, None));
+}
+
+#[sim::test]
+fn a_consumer_before_a_marker_waits_for_the_open_transaction_behind_it() {
+    let (dir, _) = open(&SimDisk::new(), 1).unwrap();
+    let log = dir.create_log(&id("t", 0), small_segments()).unwrap();
+    log.become_leader(info().leader_epoch).unwrap();
+    append_transaction(&log, 1, &[0]);
+    let builder = BatchBuilder::new(0, Compression::None).producer(2, 0, 0).transactional();
+    append(&log, builder.append(OLD_MS, Some(b"key"), None, &[]).build());
+    assert_eq!(log.next_message(1), Some(NextMessage::Unstable { timestamp: OLD_MS, offset: 2, producer_id: 2 }));
 }
