@@ -82,6 +82,11 @@ impl Hold {
         self.schedule_review(group_id, context);
     }
 
+    /// Whether the current assignment omits a partition.
+    pub fn withholds(&self, topic: &str, partition: i32) -> bool {
+        self.withheld.get(topic, partition).is_some()
+    }
+
     /// The estimated memory in bytes.
     pub fn bytes(&self) -> usize {
         let topics = self.skips.topic_names().chain(self.withheld.topic_names());

@@ -146,7 +146,7 @@ fn try_complete(
     if is_assigned || is_pending || group.is_revoking(topic, partition) {
         return Some(skip);
     }
-    context.append(own_commit(group_id, topic, partition, skip.offset, context.now.wall_ms));
+    context.append(own_commit(group_id, topic, partition, skip.offset, "", context.now.wall_ms));
     context.decision.send(Notice::Skipped(group.id().clone(), topic.name.clone(), partition, skip.offset));
     (!group.is_empty()).then_some(Skip { guards_until_ms: Some(context.now.uptime_ms + GUARD_MS), ..skip })
 }

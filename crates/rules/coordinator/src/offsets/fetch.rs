@@ -9,6 +9,7 @@ use protocol::messages::offset_fetch_response::{
 use protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
 use protocol::{ErrorCode, Uuid};
 
+use super::new_partitions::START_MARK;
 use crate::{CommittedOffset, GroupCoordinatorState, SavedGroup};
 
 /// From this version on, a request contains several groups.
@@ -148,7 +149,9 @@ fn fetched(partition_index: i32, offset: Option<&CommittedOffset>) -> OffsetFetc
         partition_index,
         committed_offset: offset.map_or(NO_OFFSET, |offset| offset.offset),
         committed_leader_epoch: offset.map_or(-1, |offset| offset.leader_epoch),
-        metadata: Some(offset.map_or_else(String::new, |offset| offset.metadata.clone())),
+        metadata: Some(
+            offset.map(|offset| &offset.metadata).filter(|text| *text != START_MARK).cloned().unwrap_or_default(),
+        ),
         error_code: 0,
     }
 }

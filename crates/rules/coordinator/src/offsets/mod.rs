@@ -114,11 +114,18 @@ impl GroupCoordinatorState {
 }
 
 /// Builds the record of an offset that the coordinator commits itself.
-pub(crate) fn own_commit(group_id: &str, topic: &Topic, partition: i32, offset: i64, now_ms: i64) -> Record {
+pub(crate) fn own_commit(
+    group_id: &str,
+    topic: &Topic,
+    partition: i32,
+    offset: i64,
+    metadata: &str,
+    now_ms: i64,
+) -> Record {
     let value = Some(CommittedOffset {
         offset,
         leader_epoch: -1,
-        metadata: String::new(),
+        metadata: metadata.to_owned(),
         commit_timestamp_ms: now_ms,
         expire_timestamp_ms: None,
         topic_id: topic.id,

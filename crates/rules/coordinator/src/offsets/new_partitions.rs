@@ -14,8 +14,13 @@ use protocol::{ErrorCode, Uuid};
 use super::memory::growth;
 use super::own_commit;
 use crate::context::Context;
-use crate::{GroupCoordinatorState, GroupType, LiveGroups, Notice, Reply};
+use crate::kind::AnyGroup;
+use crate::{CommittedOffset, GroupCoordinatorState, GroupType, LiveGroups, Notice, Reply, SavedGroup};
 
+/// The metadata of the offsets that the coordinator commits here. OffsetFetch omits it, because some clients parse the metadata.
+pub(super) const START_MARK: &str = "yeoul-start";
+/// After this time, members have noticed a new partition and fetched its offset. Sarama refreshes its metadata every 10 minutes.
+const START_MS_MAX: i64 = 20 * 60_000;
 /// How long after a growth a new coordinator repeats it. A failover takes seconds.
 const RECENT_MS: i64 = 300_000;
 /// The most growths that a coordinator remembers.
@@ -88,10 +93,28 @@ pub(crate) fn start_at_zero(
         .into_iter()
         .filter(|partition| !saved.is_some_and(|saved| saved.has_offset(&topic.name, *partition)));
     let records: Vec<_> =
-        missing.map(|partition| own_commit(group_id, topic, partition, 0, context.now.wall_ms)).collect();
+        missing.map(|partition| own_commit(group_id, topic, partition, 0, START_MARK, context.now.wall_ms)).collect();
     if context.take_room(0, growth(group_id, &records, context)) {
         records.into_iter().for_each(|record| context.append(record));
     } else {
         context.decision.send(Notice::NoStartOffsets(group_id.into(), topic.name.clone()));
     }
+}
+
+/// Returns the start offsets that a group no longer needs, because it has never committed. Such a group would read the new partitions from
+/// offset 0 after each restart, and a further growth would wait for its commits for ever.
+pub(super) fn unused_starts<'a>(saved: &'a SavedGroup, group: &dyn AnyGroup, now_ms: i64) -> Vec<(&'a str, i32)> {
+    let is_old = |at_ms: i64| at_ms < now_ms - START_MS_MAX;
+    let is_settled =
+        group.is_empty() || (group.state() == "Stable" && group.last_rebalance().is_none_or(|last| is_old(last.at_ms)));
+    let is_start = |offset: &CommittedOffset| offset.offset == 0 && offset.metadata == START_MARK;
+    if !is_settled || !saved.pending.is_empty() || !saved.offsets.iter().all(|(.., offset)| is_start(offset)) {
+        return Vec::new();
+    }
+    let is_held = |topic, partition| group.hold().is_some_and(|hold| hold.withholds(topic, partition));
+    let unused = saved
+        .offsets
+        .iter()
+        .filter(|(topic, partition, offset)| is_old(offset.commit_timestamp_ms) && !is_held(topic, *partition));
+    unused.map(|(topic, partition, _)| (topic, partition)).collect()
 }

@@ -1,5 +1,6 @@
 //! Removes expired offsets and empty groups without offsets.
 
+use super::new_partitions::unused_starts;
 use super::tombstone;
 use crate::context::Context;
 use crate::kind::AnyGroup;
@@ -33,10 +34,10 @@ impl GroupCoordinatorState {
 /// Removes the expired offsets of a group. Returns whether none are left. Partitions with a pending offset stay, because the tombstone
 /// would delete that offset too.
 fn expire_group(group_id: &str, saved: &SavedGroup, group: &dyn AnyGroup, context: &mut Context) -> bool {
-    let mut is_empty = saved.pending.is_empty();
+    let (mut is_empty, unused) = (saved.pending.is_empty(), unused_starts(saved, group, context.now.wall_ms));
     for (topic, partition, offset) in saved.offsets.iter() {
-        let is_expired =
-            group.unused_since(topic, offset).is_some_and(|since_ms| has_expired(offset, since_ms, context));
+        let is_expired = unused.binary_search(&(topic, partition)).is_ok()
+            || group.unused_since(topic, offset).is_some_and(|since_ms| has_expired(offset, since_ms, context));
         if is_expired && !saved.is_pending(topic, partition) {
             context.append(tombstone(group_id, topic, partition));
         } else {

@@ -260,6 +260,26 @@ fn a_running_group_without_commits_starts_at_0_of_new_partitions_only() {
 }
 
 #[test]
+fn only_a_group_that_never_commits_forgets_its_start_offsets() {
+    for (commits, expected) in [(false, vec![]), (true, vec![(0, 0), (1, 0)])] {
+        let mut group = with_topic(1);
+        let mut leader = Leader::new(&mut group);
+        leader.request.session_timeout_ms = 1_800_000;
+        leader.rebalance(&mut group, &[0]);
+        let growths = grow(&mut group, 1);
+        group.call(Request::TopicsGrown(growths));
+        assert_eq!(leader.rebalance(&mut group, &[0, 1]), [0, 1]);
+        if commits {
+            commit(&mut group, &leader.request.member_id, leader.generation, 0, 0);
+        }
+        group.advance(15 * 60_000);
+        assert!(offsets(&group).contains(&(1, 0)) && !leader.must_join(&mut group));
+        group.advance(20 * 60_000);
+        assert_eq!(offsets(&group), expected);
+    }
+}
+
+#[test]
 fn a_growth_keeps_existing_offsets_and_ignores_groups_of_other_topics() {
     let mut group = with_topic(1);
     group.beat(joining("a", &["other"]));
