@@ -16,6 +16,8 @@ mod shortages;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use diagnostics::SetbackBook;
+use host::threads::Mutex;
 use protocol::ApiKey;
 
 pub(crate) use api::ApiMeter;
@@ -58,6 +60,8 @@ pub(crate) struct Meters {
     pub(crate) uncreated_topics: LogLimiter,
     /// The rebalances of groups by their causes.
     pub(crate) rebalances: RebalanceCounts,
+    /// The dropouts and rewinds of the groups that this broker coordinates.
+    pub(crate) setbacks: Mutex<SetbackBook>,
     /// The number of slow requests.
     pub(crate) slow_requests: AtomicU64,
     /// The exporter of request spans. None if tracing is disabled.
@@ -82,6 +86,7 @@ impl Meters {
             waiting_groups: LogLimiter::each_minute(),
             uncreated_topics: LogLimiter::each_minute(),
             rebalances: RebalanceCounts::default(),
+            setbacks: Mutex::default(),
             slow_requests: AtomicU64::new(0),
             tracer,
         }

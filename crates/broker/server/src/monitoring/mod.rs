@@ -19,16 +19,13 @@ pub(crate) mod status;
 use std::sync::Arc;
 
 use changes::ChangeLog;
-use diagnostics::SetbackBook;
 use host::Host;
-use host::threads::Mutex;
 use sampling::{Sampler, Start};
 
 /// The history that a broker keeps for the consoles.
 pub(crate) struct Monitoring {
     /// None if the program has no console.
     pub(crate) changes: Option<Arc<ChangeLog>>,
-    pub(crate) setbacks: Mutex<SetbackBook>,
     cache_scan: Arc<tokio::sync::Mutex<()>>,
     sampler: Arc<Sampler>,
     start: Start,
@@ -38,7 +35,6 @@ impl Monitoring {
     pub(crate) fn new(host: &Host, has_console: bool) -> Monitoring {
         Monitoring {
             changes: has_console.then(|| ChangeLog::new(host)),
-            setbacks: Mutex::default(),
             cache_scan: Arc::default(),
             sampler: Arc::default(),
             start: Start::now(&*host.clock),

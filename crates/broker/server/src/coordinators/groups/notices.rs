@@ -25,8 +25,8 @@ fn report(broker: &Arc<Broker>, notice: Notice) {
             let (protocol, cause) = (group_type.name(), rebalance.cause.name());
             tracing::info!(group = &*group, protocol, cause, "a group rebalances, because {rebalance}");
         }
-        Notice::DroppedOut(group, dropout) => broker.monitoring.setbacks.lock().note_dropout(group, *dropout),
-        Notice::Rewound(group, rewind) => broker.monitoring.setbacks.lock().note_rewind(group, *rewind),
+        Notice::DroppedOut(group, dropout) => broker.meters.setbacks.lock().note_dropout(group, *dropout),
+        Notice::Rewound(group, rewind) => broker.meters.setbacks.lock().note_rewind(group, *rewind),
         Notice::Withheld(group, 0) => tracing::info!(group = &*group, "a group gets its held partitions"),
         Notice::Withheld(group, partitions) => {
             tracing::info!(

@@ -48,7 +48,7 @@ fn slice(broker: &Broker, state: &GroupCoordinatorState, live: &LiveGroups, afte
         let sharing = state.sharing(live, &summary.id).cloned().map(Box::new);
         let is_rebalancing = !matches!(summary.state, "Stable" | "Empty");
         let obstacles = Obstacles {
-            setbacks: broker.monitoring.setbacks.lock().of(&summary.id, now_ms).cloned().unwrap_or_default(),
+            setbacks: broker.meters.setbacks.lock().of(&summary.id, now_ms).cloned().unwrap_or_default(),
             rebalance: live.last_rebalance(&summary.id).filter(|_| is_rebalancing).map(Into::into),
             held: state.held_partitions(live, &summary.id, now_ms),
             skips: live.recent_skips(&summary.id),
