@@ -142,7 +142,7 @@ def crashing(case, protocol="classic"):
     for count, value in [(5, b"job"), (1, b"poison"), (10, b"job")]:
         case.write(count, value=value)
     case.member(work, {"group.protocol": protocol})
-    report = case.diagnosed("failing record")
+    report = case.diagnosed("failing record or crash")
     same(report["headline"], f"{case.name} is stuck at offset 5 of partition 0")
     case.follow(report, "--skip")
     case.falls_to(0)
@@ -251,6 +251,40 @@ def overtaken(case):
     case.follow(report, "--keep-key-order")
 
 
+def ordered(case, members, seconds):
+    """Starts a share group with key order, whose members need this time for each record."""
+    case.yeoul("configs", f"--alter --group {case.name} --add-config yeoul.share.order=key,share.auto.offset.reset=earliest")
+
+    def consume(stopping):
+        with closing(ShareConsumer({**case.servers, "group.id": case.name, "max.poll.records": 5})) as consumer:
+            consumer.subscribe([case.name])
+            while not stopping.is_set():
+                stopping.wait(seconds * len(consumer.poll(0.1)))
+    for _ in range(members):
+        case.background(consume)
+
+
+def serial(case):
+    """hot key: more members would not help an ordered share group"""
+    case.create(1)
+    ordered(case, 3, 0.2)
+    case.keep_writing(10, lambda number: {"key": "big-customer" if number % 10 else str(number)})
+    check("have the key big-customer" in "".join(case.diagnosed("hot key")["evidence"]), case.found)
+
+
+def waiting(case):
+    """held partition: an ordered share group waits for the delay of the growth too"""
+    case.create(1)
+    case.write(1)
+    ordered(case, 1, 0)
+    case.falls_to(0)
+    case.yeoul("topics", "--alter --topic waiting --partitions 2 --keep-key-order --key-order-delay 15s")
+    case.producer = Producer(case.servers)
+    case.write(5, partition=1)
+    case.diagnosed("held partition")
+    case.falls_to(0)
+
+
 def ahead(case):
     """a commit beyond the end: the command resets it"""
     case.create(1)
@@ -261,7 +295,7 @@ def ahead(case):
 
 
 CASES = [stopped, transaction, rewound, looping, billing, forgetful, invoice, crashing, modern, held, hanging, limited, skewed,
-         understaffed, narrow, overtaken, ahead]
+         understaffed, narrow, overtaken, serial, waiting, ahead]
 
 
 def play(broker, action):

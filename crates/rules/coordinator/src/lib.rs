@@ -77,7 +77,7 @@ mod subscription;
 mod summary;
 
 pub use consumer::{ConsumerRecord, TopicRegex, validate_heartbeat};
-pub use hold::SKIP_MEMBER_ID;
+pub use hold::{SKIP_MEMBER_ID, held_share_partitions};
 pub use log::{Loader, LogRecord, to_batches};
 pub use memory::Resized;
 pub use notice::{Cause, GroupType, Notice, Rebalance};

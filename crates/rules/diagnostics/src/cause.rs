@@ -64,7 +64,8 @@ pub enum Diagnosis {
         /// Whether the member exceeded `max.poll.interval.ms`. Otherwise, it crashed or lost its connection.
         exceeds_poll_interval: bool,
     },
-    /// A second application holds partitions, and its committed offsets do not advance.
+    /// A second application holds partitions, and its committed offsets do not advance. While the finding of the group is only a note,
+    /// it can also be a new version with other topics.
     OtherApplication {
         /// The name of that application.
         application: String,
@@ -87,7 +88,8 @@ pub enum Diagnosis {
         /// The earliest end of the hold.
         until_ms: Option<i64>,
     },
-    /// Members drop out again and again, and the committed offset stays the same. The failing record is at this offset, or later in the same poll.
+    /// Members drop out again and again, and the committed offset stays the same. They crash on a record at this offset or later in
+    /// the same poll, or for another reason.
     FailingRecord {
         /// The name of the topic.
         topic: Arc<str>,
@@ -125,8 +127,8 @@ pub enum Diagnosis {
     },
     /// A member advances in other partitions, but not in this partition. It has paused the partition, or it retries a record.
     StuckPartition {
-        /// The member.
-        member: Client,
+        /// The member; `None` if the consumers assign their own partitions.
+        member: Option<Client>,
         /// The name of the topic.
         topic: Arc<str>,
         /// The number of the partition.
@@ -135,6 +137,23 @@ pub enum Diagnosis {
         offset: i64,
         /// The time at which the committed offset last advanced.
         since_ms: Option<i64>,
+    },
+    /// The offset stands still at the end of a partition. The consumer commits the offset of its last message instead of the next offset,
+    /// or it fails on that message.
+    LastMessage {
+        /// The name of the topic.
+        topic: Arc<str>,
+        /// The number of the partition.
+        partition: i32,
+        /// The offset of the message.
+        offset: i64,
+    },
+    /// The committed offset stands still, and its message is deleted. The consumer hangs, or `auto.offset.reset` has moved it to the end.
+    DeletedOffset {
+        /// The name of the topic.
+        topic: Arc<str>,
+        /// The number of the partition.
+        partition: i32,
     },
     /// A quota delays the fetches of a member.
     Throttled {
@@ -168,6 +187,15 @@ pub enum Diagnosis {
         share: f64,
         /// The most frequent key of its recent messages; `None` if they have no keys, or if the leader has not counted them yet.
         key: Option<HotKey>,
+    },
+    /// In a share group with key order, a single key gets more messages than a member reads. More members do not help.
+    SerialKey {
+        /// The name of the topic.
+        topic: Arc<str>,
+        /// The number of the partition.
+        partition: i32,
+        /// The key.
+        key: HotKey,
     },
     /// Members read more slowly than producers write to their partitions.
     TooSlow {

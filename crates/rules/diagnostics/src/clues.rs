@@ -47,8 +47,8 @@ pub struct FetchDelay {
 pub(crate) struct Clues {
     /// By producer id.
     pub(crate) transactions: BTreeMap<i64, Transaction>,
-    /// By topic, for its hot partition.
-    pub(crate) hot_keys: BTreeMap<Arc<str>, HotKey>,
+    /// By topic and partition.
+    pub(crate) hot_keys: BTreeMap<(Arc<str>, i32), HotKey>,
     /// By broker, ordered by client.
     pub(crate) delays: BTreeMap<i32, Vec<FetchDelay>>,
 }
@@ -65,8 +65,8 @@ impl Clues {
         for transaction in clues.transactions.values_mut() {
             transaction.id.take_if(|id| !(may.detail)(Detail::TransactionalId(id)));
         }
-        clues.hot_keys.retain(|topic, _| (may.topic)(topic));
-        for (topic, hot) in &mut clues.hot_keys {
+        clues.hot_keys.retain(|(topic, _), _| (may.topic)(topic));
+        for ((topic, _), hot) in &mut clues.hot_keys {
             hot.key.take_if(|_| !(may.detail)(Detail::Keys(topic)));
         }
         if !(may.detail)(Detail::Quotas) {

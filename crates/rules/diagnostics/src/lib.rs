@@ -37,7 +37,7 @@ pub use merge::{Draft, Merger};
 pub use problem::{Problem, Severity, Subject};
 pub use reading::{
     Commit, DiskReading, GroupReading, HeldPartition, LARGEST_TOPICS, Layout, LogReading, Lookup, MemberReading,
-    Obstacles, PartitionLayout, Position, Reading, ShareOffset, TopicLayout, TopicReading,
+    Obstacles, PartitionLayout, Position, Reading, ShareOffset, Skip, TopicLayout, TopicReading,
 };
 pub use setbacks::{DROPOUT_WINDOW_MS, Dropout, Rewind, SetbackBook, Setbacks};
 pub use sharing::{NameReport, Separation, Sharing, SharingKind, Side};

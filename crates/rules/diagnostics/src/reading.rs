@@ -144,8 +144,25 @@ pub struct Obstacles {
     pub rebalance: Option<Rebalance>,
     /// The partitions that no member may get yet, ordered by topic and number.
     pub held: Vec<HeldPartition>,
-    /// The offsets to which a skip has moved the running group in the last minutes, with their topics.
-    pub skips: Vec<(String, Commit)>,
+    /// The skips that wait, or that have ended in the last minutes.
+    pub skips: Vec<Skip>,
+    /// Whether a classic group belongs to Kafka Streams.
+    pub is_streams: bool,
+    /// Whether a share group has `yeoul.share.order=key`.
+    pub orders_keys: bool,
+}
+
+/// The move of a group by `consumer-groups --skip` in a partition.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Skip {
+    /// The name of the topic.
+    pub topic: String,
+    /// The number of the partition.
+    pub partition: i32,
+    /// The committed offset that the group had reached by itself when the skip ended. `None` before that, or without a commit.
+    pub from_offset: Option<i64>,
+    /// The next offset to read.
+    pub to_offset: i64,
 }
 
 /// A partition that the coordinator withholds from the members.
@@ -217,24 +234,22 @@ pub enum Lookup {
     /// The leader did not look, or could not read the log.
     #[default]
     Skipped,
-    /// The timestamp of the next message; negative if it has none.
-    Timestamp(i64),
     /// Only transaction markers follow.
     NoMessage,
-    /// The next message follows transaction markers, aborted messages or a gap.
-    Later {
+    /// The next message.
+    Message {
         /// Its timestamp; negative if it has none.
         timestamp: i64,
-        /// Its offset.
+        /// Its offset. It exceeds the position behind transaction markers, aborted messages or a gap.
         offset: i64,
+        /// The id of its producer, if the message is at the last stable offset: it starts an open transaction.
+        open_producer: Option<i64>,
     },
-    /// The next message is at the last stable offset: it starts an open transaction.
-    Unstable {
-        /// Its timestamp; negative if it has none.
-        timestamp: i64,
-        /// Its offset.
-        offset: i64,
-        /// The id of its producer.
-        producer_id: i64,
-    },
+}
+
+impl Lookup {
+    /// Whether the next message starts an open transaction.
+    pub(crate) fn is_unstable(self) -> bool {
+        matches!(self, Lookup::Message { open_producer: Some(_), .. })
+    }
 }

@@ -5,7 +5,7 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::{Group, GroupType, Member};
+use crate::{Group, GroupType, Member, Skip};
 
 /// Two applications in a group. All texts are short, and have no control characters.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
@@ -103,7 +103,7 @@ impl fmt::Display for Side {
     }
 }
 
-/// The users and the owner of a group name, for `yeoul consumer-groups`. The group need not exist.
+/// The users, the owner and the skips of a group name, for `yeoul consumer-groups`. The group need not exist.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NameReport {
     /// The group id.
@@ -118,6 +118,8 @@ pub struct NameReport {
     pub topics: Vec<String>,
     /// The owner, the client ids, the principals and the hosts of the reservation. Empty if the caller may not read the group's settings.
     pub reservation: Vec<Option<String>>,
+    /// The recent skips in the topics that the caller may describe.
+    pub skips: Vec<Skip>,
 }
 
 /// The steps that separate two applications. Each command is a list of unquoted arguments for `yeoul consumer-groups`.

@@ -11,11 +11,11 @@ use crate::{
     Client, Commit, Counters, DiskReading, DiskState, Dropout, FetchDelay, GroupReading, GroupType, HeldPartition,
     HotKey, LogExtent, LogReading, Lookup, Member, MemberReading, NameReport, Obstacles, Position, Process, Quota,
     Reading, Rebalance, Retention, Rewind, RewoundPartition, Setbacks, ShareOffset, Sharing, SharingKind, Shortage,
-    Side, TopicReading,
+    Side, Skip, TopicReading,
 };
 
 /// Raise this with each change of the encoding. A broker with another version counts as silent.
-const VERSION: u8 = 4;
+const VERSION: u8 = 5;
 
 /// A value that brokers exchange.
 pub trait Wire: Sized {
@@ -226,17 +226,9 @@ impl Wire for Lookup {
         match self {
             Lookup::Skipped => out.push(0),
             Lookup::NoMessage => out.push(1),
-            Lookup::Timestamp(timestamp) => {
+            Lookup::Message { timestamp, offset, open_producer } => {
                 out.push(2);
-                timestamp.put(out);
-            }
-            Lookup::Later { timestamp, offset } => {
-                out.push(4);
-                (*timestamp, *offset).put(out);
-            }
-            Lookup::Unstable { timestamp, offset, producer_id } => {
-                out.push(3);
-                [timestamp, offset, producer_id].into_iter().for_each(|number| number.put(out));
+                ((*timestamp, *offset), *open_producer).put(out);
             }
         }
     }
@@ -245,12 +237,10 @@ impl Wire for Lookup {
         match input.split_off_first()? {
             0 => Some(Lookup::Skipped),
             1 => Some(Lookup::NoMessage),
-            2 => i64::take(input).map(Lookup::Timestamp),
-            4 => Wire::take(input).map(|(timestamp, offset)| Lookup::Later { timestamp, offset }),
-            3 => Some(Lookup::Unstable {
+            2 => Some(Lookup::Message {
                 timestamp: i64::take(input)?,
                 offset: i64::take(input)?,
-                producer_id: i64::take(input)?,
+                open_producer: Wire::take(input)?,
             }),
             _ => None,
         }
@@ -282,7 +272,8 @@ structures! {
     LogExtent { first_offset, next_offset, size_bytes, last_append_ms, in_memory_since_ms }
     Counters { messages, produced_bytes, consumed_bytes }
     GroupReading { id, group_type, state, state_since_ms, protocol_type, members, commits, share_offsets, sharing, obstacles }
-    Obstacles { setbacks, rebalance, held, skips }
+    Obstacles { setbacks, rebalance, held, skips, is_streams, orders_keys }
+    Skip { topic, partition, from_offset, to_offset }
     Setbacks { dropouts, rewind }
     Dropout { event, joined_ms, heard_ms, exceeds_poll_interval }
     Rebalance { cause, member, reason, at_ms }
@@ -293,7 +284,7 @@ structures! {
     Quota { key, limit, user, client_id }
     Client { client_id, host }
     HotKey { key, messages, counted }
-    NameReport { group, sharing, members, has_offsets, topics, reservation }
+    NameReport { group, sharing, members, has_offsets, topics, reservation, skips }
     Sharing { rule, kind, evidence, is_warning, since_ms, first, second }
     Side { name, client_id, principal, library, hosts, topics, members, joined_ms }
     MemberReading { member, assignment }

@@ -14,6 +14,8 @@ use thiserror::Error;
 
 use crate::{Image, Topic};
 
+/// The assignor of Kafka Streams in a classic group.
+pub const STREAMS_ASSIGNOR: &str = "stream";
 /// Sarama refreshes its metadata every 10 minutes. Java and librdkafka do so every 5 minutes.
 pub const DELAY_DEFAULT_MS: i64 = 11 * 60_000;
 /// The limit for the partitions before a growth. The ends of all steps must fit into the 32,767 bytes of a setting.
@@ -215,5 +217,5 @@ pub fn is_streams_application<'a>(group_id: &str, assignor: &str, mut topics: im
         let rest = topic.strip_prefix(group_id).and_then(|rest| rest.strip_prefix('-'));
         rest.is_some_and(|rest| rest.ends_with("-changelog") || rest.ends_with("-repartition"))
     };
-    assignor == "stream" || (assignor.is_empty() && topics.any(is_internal))
+    assignor == STREAMS_ASSIGNOR || (assignor.is_empty() && topics.any(is_internal))
 }

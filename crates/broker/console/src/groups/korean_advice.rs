@@ -9,16 +9,8 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "되감기를 취소하려면 모든 멤버를 멈추고 이전 오프셋으로 되돌린 뒤 멤버를 다시 시작하세요.",
     ),
     (
-        "{count} members dropped out since the group reached this offset of {topic}.",
-        "그룹이 {topic} 토픽의 이 오프셋에 도달한 뒤로 멤버가 {count}번 이탈했습니다.",
-    ),
-    (
         "Read the member's log. If it shows a fault that is not in the record, repair that fault instead of skipping.",
         "멤버의 로그를 확인하세요. 레코드와 무관한 장애라면 건너뛰지 말고 그 장애를 해결하세요.",
-    ),
-    (
-        "Only the last message is unread. The consumer may commit the offset of its last message instead of the next offset.",
-        "읽지 않은 메시지가 마지막 하나뿐입니다. 컨슈머가 다음 오프셋이 아니라 마지막으로 처리한 메시지의 오프셋을 커밋하고 있을 수 있습니다.",
     ),
     (
         "Member {member} advances in other partitions. It has paused this partition of {topic}, or it retries a record.",
@@ -41,10 +33,6 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     (
         "If the group then stands still at the next offset, restart the member. It may have paused the partition.",
         "그 뒤 다음 오프셋에서도 그룹이 멈춰 있으면 멤버를 다시 시작하세요. 멤버가 파티션을 일시 중지했을 수 있습니다.",
-    ),
-    (
-        "With `yeoul.share.order=key`, a single member at a time works on a key. More members do not help if a key has most of the messages.",
-        "`yeoul.share.order=key`에서는 한 키를 한 번에 멤버 하나만 처리합니다. 메시지 대부분이 한 키에 몰려 있으면 멤버를 늘려도 소용이 없습니다.",
     ),
     (
         "When the share group works, delete {group}. Its members would process the same messages again:",
@@ -378,5 +366,59 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     (
         "If that command lists offset {offset}, abort the transaction:",
         "그 결과에 오프셋 {offset} 항목이 있으면 트랜잭션을 중단하세요.",
+    ),
+    (
+        "{count} members dropped out since the group reached this offset of {topic}. Either a record makes them crash, or another fault does.",
+        "그룹이 {topic} 토픽의 이 오프셋에 도달한 뒤로 멤버가 {count}번 이탈했습니다. 레코드 때문에 비정상 종료하고 있거나, 다른 장애가 원인입니다.",
+    ),
+    (
+        "With `yeoul.share.order=key`, a single member at a time works on a key, so more members do not help.",
+        "`yeoul.share.order=key`에서는 한 키를 한 번에 멤버 하나만 처리하므로, 멤버를 늘려도 소용이 없습니다.",
+    ),
+    (
+        "Some members have only held partitions, and are idle. To spread the old partitions, run {count} members.",
+        "일부 멤버는 보류된 파티션만 받아서 쉬고 있습니다. 기존 파티션을 고르게 나누려면 멤버를 {count}개 실행하세요.",
+    ),
+    ("failing record or crash", "실패하는 레코드 또는 비정상 종료"),
+    (
+        "The consumers assign their own partitions of {topic}. The consumer of this partition has stopped, or it retries a record.",
+        "컨슈머가 {topic} 토픽의 파티션을 직접 할당합니다. 이 파티션의 컨슈머가 멈췄거나 레코드를 재시도하고 있습니다.",
+    ),
+    (
+        "{group} has not committed the end of partition {partition} of {topic}",
+        "{group} 그룹이 {topic} 토픽 {partition}번 파티션의 끝을 커밋하지 않았습니다",
+    ),
+    (
+        "Look for offset {offset} in the consumer's log. If the consumer has processed it, no message waits. Change the consumer, so that it commits the offset plus 1.",
+        "컨슈머의 로그에서 오프셋 {offset} 항목을 찾으세요. 이미 처리했다면 기다리는 메시지는 없습니다. 오프셋에 1을 더해 커밋하도록 컨슈머를 고치세요.",
+    ),
+    ("last record uncommitted", "마지막 레코드 미커밋"),
+    (
+        "Either the consumer commits the offset of its last message instead of the next offset, or it hangs or fails on that message.",
+        "컨슈머가 다음 오프셋이 아니라 마지막으로 처리한 메시지의 오프셋을 커밋하고 있거나, 그 메시지에서 멈추거나 실패하고 있습니다.",
+    ),
+    ("If the consumer hangs, restart it.", "컨슈머가 멈춰 있다면 다시 시작하세요."),
+    ("{group} stands at a deleted offset", "{group} 그룹이 삭제된 오프셋에 머물러 있습니다"),
+    (
+        "The offset in partition {partition} does not advance. Either the consumer hangs, or it has jumped to the end, and commits only after the next message.",
+        "{partition}번 파티션의 오프셋이 진행하지 않습니다. 컨슈머가 멈춰 있거나, 끝으로 건너뛴 뒤 다음 메시지가 와야 커밋하는 상태입니다.",
+    ),
+    ("deleted offset", "삭제된 오프셋"),
+    (
+        "The new partition {new} stays held until this offset advances.",
+        "이 오프셋이 진행할 때까지 새 {new}번 파티션은 보류됩니다.",
+    ),
+    (
+        "If the member belongs to another application that never commits, that application needs its own `group.id`.",
+        "이 멤버가 커밋하지 않는 다른 애플리케이션에 속한다면, 그 애플리케이션에는 별도의 `group.id`가 필요합니다.",
+    ),
+    (
+        "A member of {group} has partitions of a topic that it does not read",
+        "{group} 그룹의 멤버가 자신이 읽지 않는 토픽의 파티션을 갖고 있습니다",
+    ),
+    ("second application or deployment", "두 번째 애플리케이션 또는 배포"),
+    (
+        "If the two are versions of the same application, finish the deployment. Otherwise, separate them with the next steps.",
+        "둘이 같은 애플리케이션의 서로 다른 버전이라면 배포를 끝내세요. 아니라면 다음 단계에 따라 분리하세요.",
     ),
 ];

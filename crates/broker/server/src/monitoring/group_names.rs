@@ -45,6 +45,7 @@ fn of_group(broker: &Broker, access: &Access, id: &str, with_members: bool) -> R
             members: summary.into_iter().flat_map(|it| it.members).map(|it| of_member(it).member).collect(),
             has_offsets: !topics.is_empty(),
             topics: topics.into_iter().filter(|_| with_members).map(str::to_owned).collect(),
+            skips: if with_members { live.recent_skips(id) } else { Vec::new() },
             ..NameReport::default()
         }
     };
@@ -53,6 +54,7 @@ fn of_group(broker: &Broker, access: &Access, id: &str, with_members: bool) -> R
     let mut report = NameReport { group: id.to_owned(), ..found.ok_or(ErrorCode::CoordinatorLoadInProgress)? };
     let is_visible = |topic: &str| access.allows_operation(Operation::Describe, ResourceType::Topic, topic);
     report.topics.retain(|topic| is_visible(topic));
+    report.skips.retain(|skip| is_visible(&skip.topic));
     report.sharing = report.sharing.map(|sharing| sharing.restricted(is_visible));
     if access.allows_operation(Operation::DescribeConfigs, ResourceType::Group, id) {
         let resource = ConfigResource { resource_type: metadata::ResourceType::GROUP, name: id.to_owned() };

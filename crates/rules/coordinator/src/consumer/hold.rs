@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use config::Assignor;
 use metadata::Topic;
 
 use super::ConsumerGroup;
@@ -14,6 +15,18 @@ use crate::kind::AnyGroup;
 use crate::{Cause, Rebalance};
 
 impl ConsumerGroup {
+    /// Returns the number of partitions that the assignor divides. It excludes the last partitions while they wait for their parents,
+    /// because a member with only such partitions would be idle. The range assignor sees all, so that joined topics keep equal ranges.
+    pub(super) fn assignable_count(&self, topic: &Topic, context: &Context) -> usize {
+        let count = topic.partition_count();
+        if self.assignor(context.settings) == Assignor::Range {
+            return count;
+        }
+        let held = self.hold.behind_parents(&self.id, topic, context);
+        let last = held.into_iter().rev().zip((0..count).rev());
+        count - last.take_while(|(held, number)| usize::try_from(*held) == Ok(*number)).count()
+    }
+
     /// Removes the held partitions from new targets, and returns them.
     pub(super) fn trim_targets(&self, targets: &mut [Partitions], context: &Context) -> PartitionSet {
         let (mut withheld, mut held) = (PartitionSet::default(), Partitions::new());

@@ -122,7 +122,7 @@ impl ConsumerGroup {
         let (mut spec, mut positions, mut subscriptions) = (Spec::default(), BTreeMap::new(), BTreeMap::new());
         for (name, topic) in existing {
             positions.insert(name, spec.topics.len());
-            spec.topics.push((topic.id, topic.partition_count()));
+            spec.topics.push((topic.id, self.assignable_count(topic, context)));
         }
         for (id, member) in &self.saved.members {
             let key = (&member.subscribed_topic_names, regex_of(member));

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use metadata::Topic;
+use metadata::growth::STREAMS_ASSIGNOR;
 use protocol::messages::{ConsumerProtocolAssignment, ConsumerProtocolSubscription};
 
 use super::{Group, Phase};
@@ -11,14 +12,23 @@ use crate::catalog::Catalog;
 use crate::context::Context;
 use crate::hold::{Hold, Holding, PartitionSet};
 use crate::subscription::{decode_embedded, encode_assignment, subscribed_topics};
-use crate::{Cause, Rebalance};
+use crate::{Cause, LiveGroups, Rebalance};
 
-/// The assignor of Kafka Streams. Its user data contains tasks, which must match the partitions.
-const STREAMS_PROTOCOL: &str = "stream";
+impl LiveGroups {
+    /// Whether a classic group has members of Kafka Streams.
+    pub fn is_classic_streams(&self, group_id: &str) -> bool {
+        self.groups.get(group_id).is_some_and(Group::is_streams)
+    }
+}
 
 impl Group {
+    fn is_streams(&self) -> bool {
+        self.supporters.contains_key(STREAMS_ASSIGNOR)
+    }
+
+    /// The user data of Kafka Streams contains tasks, which must match the partitions.
     fn has_plain_consumers(&self) -> bool {
-        self.is_consumer_group() && !self.supporters.contains_key(STREAMS_PROTOCOL)
+        self.is_consumer_group() && !self.is_streams()
     }
 
     /// Removes the held partitions from the assignments of all members.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use diagnostics::{HeldPartition, ShareOffset};
 use metadata::growth::{Growth, Parent, Reader};
 use metadata::{Image, Topic};
 
@@ -12,7 +13,7 @@ use crate::offsets::start_at_zero;
 
 impl Hold {
     /// The partitions of a topic whose keys have older records that the group has not read.
-    pub(super) fn behind_parents(&self, group_id: &str, topic: &Topic, context: &Context) -> Vec<i32> {
+    pub fn behind_parents(&self, group_id: &str, topic: &Topic, context: &Context) -> Vec<i32> {
         let awaited =
             self.awaited_parents(&context.catalog.image, topic, context.saved.get(group_id), context.now.wall_ms);
         awaited.into_keys().collect()
@@ -39,4 +40,22 @@ impl Hold {
             start_at_zero(group_id, topic, self.behind_parents(group_id, topic, context), context);
         }
     }
+}
+
+/// Returns the partitions that wait for a parent in a share group with key order, ordered by topic and number. Their leaders hold them.
+pub fn held_share_partitions(image: &Image, progress: &[(String, Vec<ShareOffset>)]) -> Vec<HeldPartition> {
+    let mut held = Vec::new();
+    for (topic, offsets) in progress.iter().filter_map(|(name, offsets)| Some((image.topics.by_name(name)?, offsets))) {
+        let Some(growth) = Growth::of(image, topic) else { continue };
+        let starts: BTreeMap<_, _> = offsets.iter().map(|it| (it.partition, it.start_offset)).collect();
+        // A leader also waits for a parent without a start offset, so the times do not matter.
+        let offset = |partition| Some(starts.get(&partition).copied().flatten().unwrap_or(0));
+        let reader = Reader { now_ms: 0, started_ms: 0, offset: &offset };
+        held.extend(topic.partitions().filter_map(|(partition, _)| {
+            let parent = growth.awaited(partition, reader).map(|parent| (parent.partition, parent.step.due_ms()));
+            parent.is_some().then(|| HeldPartition { topic: topic.name.clone(), partition, parent })
+        }));
+    }
+    held.sort_by(|a, b| a.topic.cmp(&b.topic));
+    held
 }

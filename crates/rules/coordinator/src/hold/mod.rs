@@ -15,6 +15,7 @@ use std::sync::Arc;
 use diagnostics::HeldPartition;
 use metadata::Topic;
 
+pub use key_order::held_share_partitions;
 pub use skip::SKIP_MEMBER_ID;
 
 use self::skip::Skip;
@@ -80,11 +81,6 @@ impl Hold {
         self.start_held_at_zero(group_id, &withheld, context);
         self.withheld = withheld;
         self.schedule_review(group_id, context);
-    }
-
-    /// Whether the current assignment omits a partition.
-    pub fn withholds(&self, topic: &str, partition: i32) -> bool {
-        self.withheld.get(topic, partition).is_some()
     }
 
     /// The estimated memory in bytes.

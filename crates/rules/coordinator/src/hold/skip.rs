@@ -2,7 +2,6 @@
 //!
 //! The sender has saved the records before it asks. A skip therefore completes without its sender, and needs no lease.
 
-use diagnostics::Commit;
 use metadata::Topic;
 use protocol::messages::OffsetCommitRequest;
 use protocol::{ErrorCode, Uuid};
@@ -27,6 +26,8 @@ pub(super) struct Skip {
     topic_id: Uuid,
     /// The next offset to read.
     offset: i64,
+    /// The committed offset when the skip ended. The members have processed the records before it.
+    reached: Option<i64>,
     /// The uptime until which the skip protects its offset. `None` while the skip waits for the partition.
     guards_until_ms: Option<i64>,
 }
@@ -57,17 +58,25 @@ impl Hold {
     fn add_skip(&mut self, topic: &Topic, partition: i32, offset: i64) {
         let earlier = self.skips.get(&topic.name, partition).filter(|skip| skip.topic_id == topic.id);
         let offset = earlier.map_or(offset, |skip| skip.offset.max(offset));
-        self.skips.set(&topic.name, partition, Some(Skip { topic_id: topic.id, offset, guards_until_ms: None }));
+        self.skips.set(
+            &topic.name,
+            partition,
+            Some(Skip { topic_id: topic.id, offset, reached: None, guards_until_ms: None }),
+        );
     }
 }
 
 impl LiveGroups {
-    /// Returns the offsets to which skips have moved a running group in the last minutes. Their times are 0.
-    pub fn recent_skips(&self, group_id: &str) -> Vec<(String, Commit)> {
+    /// Returns the skips of a group that wait, or that have ended in the last five minutes.
+    pub fn recent_skips(&self, group_id: &str) -> Vec<diagnostics::Skip> {
         let skips = self.find(group_id).and_then(|group| group.hold()).into_iter().flat_map(|hold| hold.skips.iter());
-        skips
-            .map(|(topic, partition, skip)| (topic.to_owned(), Commit { partition, offset: skip.offset, at_ms: 0 }))
-            .collect()
+        let describe = |(topic, partition, skip): (&str, i32, &Skip)| diagnostics::Skip {
+            topic: topic.to_owned(),
+            partition,
+            from_offset: skip.reached,
+            to_offset: skip.offset,
+        };
+        skips.map(describe).collect()
     }
 
     /// Handles a [`Request::Skip`](crate::Request::Skip).
@@ -91,7 +100,9 @@ impl LiveGroups {
         let wanted = request.topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(|it| (topic.name.as_str(), it.partition_index, it.committed_offset))
         });
-        let forward = wanted.filter(|(topic, number, offset)| is_forward(group_id, topic, *number, *offset, context));
+        let forward = wanted.filter(|(topic, number, offset)| {
+            *offset >= 0 && committed(group_id, topic, *number, context) < Some(*offset)
+        });
         let added = forward.clone().filter(|(topic, number, _)| hold.skips.get(topic, *number).is_none());
         if !context.has_room(added.map(|(topic, ..)| SKIP_BYTES + 2 * topic.len()).sum()) {
             return Err(ErrorCode::InvalidCommitOffsetSize);
@@ -104,9 +115,8 @@ impl LiveGroups {
     }
 }
 
-fn is_forward(group_id: &str, topic: &str, partition: i32, offset: i64, context: &Context) -> bool {
-    let committed = context.saved.get(group_id).and_then(|saved| saved.offsets.get(topic, partition));
-    offset >= 0 && committed.is_none_or(|committed| committed.offset < offset)
+fn committed(group_id: &str, topic: &str, partition: i32, context: &Context) -> Option<i64> {
+    Some(context.saved.get(group_id)?.offsets.get(topic, partition)?.offset)
 }
 
 /// Completes the skips whose partitions no member reads. Returns whether the assignment still contains a partition to skip.
@@ -121,7 +131,7 @@ pub(super) fn advance(group: &mut dyn Holding, context: &mut Context) -> bool {
         let is_assigned = assigned.get(name, partition).is_some();
         let next = match skip.guards_until_ms {
             Some(until_ms) => (context.now.uptime_ms < until_ms).then_some(*skip),
-            None => try_complete(group, (topic, partition), *skip, is_assigned, context),
+            None => Some(try_complete(group, (topic, partition), *skip, is_assigned, context)),
         };
         must_revoke |= is_assigned && next.is_some_and(|skip| skip.guards_until_ms.is_none());
         group.hold_mut().skips.set(name, partition, next);
@@ -136,17 +146,19 @@ fn try_complete(
     skip: Skip,
     is_assigned: bool,
     context: &mut Context,
-) -> Option<Skip> {
+) -> Skip {
     let (group_id, name) = (&**group.id(), &*topic.name);
-    if !is_forward(group_id, name, partition, skip.offset, context) {
-        return None;
+    let reached = committed(group_id, name, partition, context);
+    let ended = Skip { reached, guards_until_ms: Some(context.now.uptime_ms + GUARD_MS), ..skip };
+    if reached >= Some(skip.offset) {
+        return ended;
     }
     // The new offset would replace that of an open transaction, which can be higher.
     let is_pending = context.saved.get(group_id).is_some_and(|saved| saved.is_pending(name, partition));
     if is_assigned || is_pending || group.is_revoking(topic, partition) {
-        return Some(skip);
+        return skip;
     }
     context.append(own_commit(group_id, topic, partition, skip.offset, "", context.now.wall_ms));
     context.decision.send(Notice::Skipped(group.id().clone(), topic.name.clone(), partition, skip.offset));
-    (!group.is_empty()).then_some(Skip { guards_until_ms: Some(context.now.uptime_ms + GUARD_MS), ..skip })
+    ended
 }

@@ -14,13 +14,14 @@ use protocol::{ErrorCode, Uuid};
 use super::memory::growth;
 use super::own_commit;
 use crate::context::Context;
+use crate::hold::PartitionSet;
 use crate::kind::AnyGroup;
 use crate::{CommittedOffset, GroupCoordinatorState, GroupType, LiveGroups, Notice, Reply, SavedGroup};
 
 /// The metadata of the offsets that the coordinator commits here. OffsetFetch omits it, because some clients parse the metadata.
 pub(super) const START_MARK: &str = "yeoul-start";
-/// After this time, members have noticed a new partition and fetched its offset. Sarama refreshes its metadata every 10 minutes.
-const START_MS_MAX: i64 = 20 * 60_000;
+/// A member that commits at all does so within this time. It is the default of `max.poll.interval.ms`.
+const FIRST_COMMIT_MS: i64 = 300_000;
 /// How long after a growth a new coordinator repeats it. A failover takes seconds.
 const RECENT_MS: i64 = 300_000;
 /// The most growths that a coordinator remembers.
@@ -101,20 +102,22 @@ pub(crate) fn start_at_zero(
     }
 }
 
-/// Returns the start offsets that a group no longer needs, because it has never committed. Such a group would read the new partitions from
-/// offset 0 after each restart, and a further growth would wait for its commits for ever.
-pub(super) fn unused_starts<'a>(saved: &'a SavedGroup, group: &dyn AnyGroup, now_ms: i64) -> Vec<(&'a str, i32)> {
-    let is_old = |at_ms: i64| at_ms < now_ms - START_MS_MAX;
-    let is_settled =
-        group.is_empty() || (group.state() == "Stable" && group.last_rebalance().is_none_or(|last| is_old(last.at_ms)));
+/// Returns the start offsets that have served their purpose in a group that never commits: members have been reading from them for a
+/// while. Such a group would repeat the new partitions after each restart, and a further growth would wait for its commits for ever.
+///
+/// A partition without a member keeps its offset, however long the group is stopped or the partition is held.
+pub(super) fn used_starts(saved: &SavedGroup, group: &dyn AnyGroup, context: &Context) -> PartitionSet {
+    let mut used = PartitionSet::default();
     let is_start = |offset: &CommittedOffset| offset.offset == 0 && offset.metadata == START_MARK;
-    if !is_settled || !saved.pending.is_empty() || !saved.offsets.iter().all(|(.., offset)| is_start(offset)) {
-        return Vec::new();
+    if saved.offsets.is_empty() || !saved.pending.is_empty() || !saved.offsets.iter().all(|(.., it)| is_start(it)) {
+        return used;
     }
-    let is_held = |topic, partition| group.hold().is_some_and(|hold| hold.withholds(topic, partition));
-    let unused = saved
-        .offsets
-        .iter()
-        .filter(|(topic, partition, offset)| is_old(offset.commit_timestamp_ms) && !is_held(topic, *partition));
-    unused.map(|(topic, partition, _)| (topic, partition)).collect()
+    let summary = group.summary(context.catalog);
+    let changed_ms = summary.state_since_ms.max(group.last_rebalance().map(|last| last.at_ms));
+    if summary.state == "Stable" && changed_ms < Some(context.now.wall_ms - FIRST_COMMIT_MS) {
+        for (topic, numbers) in summary.members.iter().flat_map(|member| &member.assignment) {
+            numbers.iter().for_each(|number| used.set(topic, *number, Some(())));
+        }
+    }
+    used
 }

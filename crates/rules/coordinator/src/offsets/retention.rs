@@ -1,6 +1,6 @@
 //! Removes expired offsets and empty groups without offsets.
 
-use super::new_partitions::unused_starts;
+use super::new_partitions::used_starts;
 use super::tombstone;
 use crate::context::Context;
 use crate::kind::AnyGroup;
@@ -34,9 +34,9 @@ impl GroupCoordinatorState {
 /// Removes the expired offsets of a group. Returns whether none are left. Partitions with a pending offset stay, because the tombstone
 /// would delete that offset too.
 fn expire_group(group_id: &str, saved: &SavedGroup, group: &dyn AnyGroup, context: &mut Context) -> bool {
-    let (mut is_empty, unused) = (saved.pending.is_empty(), unused_starts(saved, group, context.now.wall_ms));
+    let (mut is_empty, used) = (saved.pending.is_empty(), used_starts(saved, group, context));
     for (topic, partition, offset) in saved.offsets.iter() {
-        let is_expired = unused.binary_search(&(topic, partition)).is_ok()
+        let is_expired = used.get(topic, partition).is_some()
             || group.unused_since(topic, offset).is_some_and(|since_ms| has_expired(offset, since_ms, context));
         if is_expired && !saved.is_pending(topic, partition) {
             context.append(tombstone(group_id, topic, partition));

@@ -32,8 +32,6 @@ use crate::{Caller, GroupCoordinatorState, LiveGroups, Notice, Record, Reply, Re
 
 /// A review follows a change after this time, so that it covers all changes of a rebalance.
 const REVIEW_DELAY_MS: i64 = 500;
-/// The assignor of Kafka Streams in a classic group.
-const STREAMS_PROTOCOL: &str = "stream";
 
 /// The groups for which a review is due.
 #[derive(Debug, Default)]
@@ -126,15 +124,14 @@ impl LiveGroups {
     /// Schedules a review if a decision has changed the members of its group.
     pub(crate) fn note_changes(&mut self, context: &mut Context) {
         let changed = context.decision.records().iter().rev().find_map(|record| match record {
-            Record::Group { group_id, value } => Some((group_id.as_str(), value.as_ref()?.protocol.as_deref())),
-            Record::Consumer(id, _) | Record::Share(id, _) | Record::Streams(id, _) => Some((&**id, None)),
+            Record::Group { group_id, value } => value.as_ref().map(|_| group_id.as_str()),
+            Record::Consumer(id, _) | Record::Share(id, _) | Record::Streams(id, _) => Some(&**id),
             Record::Offset { .. } | Record::Marker(..) => None,
         });
-        let changed = changed.map(|(id, protocol)| (id.to_owned(), protocol == Some(STREAMS_PROTOCOL)));
-        match changed.or_else(|| Some((context.identified.take()?.to_string(), false))) {
-            Some((id, true)) => self.review_sharing(&id, context),
-            Some((id, false)) => self.schedule_review(&id, context),
-            None => {}
+        match changed.map(str::to_owned) {
+            Some(id) if self.is_classic_streams(&id) => self.review_sharing(&id, context),
+            Some(id) => self.schedule_review(&id, context),
+            None => context.identified.take().into_iter().for_each(|id| self.schedule_review(&id, context)),
         }
     }
 
@@ -158,8 +155,7 @@ impl LiveGroups {
             (member, topics)
         });
         let profiles = profile::profiles(group_id, members.collect());
-        let is_streams =
-            self.groups.get(group_id).is_some_and(|group| group.protocol.as_deref() == Some(STREAMS_PROTOCOL));
+        let is_streams = self.is_classic_streams(group_id);
         let delay_ms = watch.review(profiles, is_streams, grace_ms(group_id, context), context.now);
         match watch.news(is_allowed(group_id, context.settings, context.catalog), context.now.uptime_ms) {
             Some(News::Finding(sharing)) => context.decision.send(Notice::Shared(id.clone(), sharing)),

@@ -121,6 +121,10 @@ impl Watch {
             } else if left_ms <= 0 || is_known {
                 lasting.get_or_insert_with(|| sharing(kind));
             } else {
+                // Nobody reads such a partition, so the lag needs an explanation before the grace period ends.
+                if kind == SharingKind::ForeignAssignment {
+                    note = Some(Sharing { is_warning: false, ..sharing(kind) });
+                }
                 wait_ms = Some(left_ms.min(wait_ms.unwrap_or(LATER_MS)));
             }
         }

@@ -1,5 +1,6 @@
 //! The advice for each cause of lag.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::{Advice, Case, Page, Sentence, Value, count, name, number, printable, say, topic};
@@ -42,22 +43,14 @@ impl Case<'_> {
             Diagnosis::Held { topic, partition, waits_for_partition, until_ms } => {
                 self.held(topic, *partition, *waits_for_partition, *until_ms)
             }
-            Diagnosis::FailingRecord { topic: read, partition, offset, dropouts, since_ms } => {
-                let cause = say!(
-                    "{count} members dropped out since the group reached this offset of {topic}.",
-                    count = count(*dropouts),
-                    topic = topic(read)
-                );
-                self.stuck(cause, (read, *partition, *offset), *since_ms)
+            Diagnosis::FailingRecord { topic, partition, offset, dropouts, since_ms } => {
+                self.crashes((topic, *partition, *offset), *dropouts, *since_ms)
             }
-            Diagnosis::StuckPartition { member, topic: read, partition, offset, since_ms } => {
-                let cause = say!(
-                    "Member {member} advances in other partitions. It has paused this partition of {topic}, or it retries a record.",
-                    member = client(member),
-                    topic = topic(read)
-                );
-                self.stuck(cause, (read, *partition, *offset), *since_ms)
+            Diagnosis::StuckPartition { member, topic, partition, offset, since_ms } => {
+                self.stuck_partition(member.as_ref(), (topic, *partition, *offset), *since_ms)
             }
+            Diagnosis::LastMessage { topic, partition, offset } => self.last_message(topic, *partition, *offset),
+            Diagnosis::DeletedOffset { topic, partition } => self.deleted_offset(topic, *partition),
             Diagnosis::StalledMember {
                 client_id,
                 host,
@@ -81,6 +74,12 @@ impl Case<'_> {
             }
             Diagnosis::HotPartition { topic, partition, share, key } => {
                 self.hot_partition(topic, *partition, *share, key.as_ref())
+            }
+            Diagnosis::SerialKey { topic, partition, key } => {
+                let cause = say!(
+                    "With `yeoul.share.order=key`, a single member at a time works on a key, so more members do not help."
+                );
+                self.hot_key(cause, topic, *partition, key)
             }
             Diagnosis::TooSlow {
                 consumed_per_second,
@@ -114,12 +113,6 @@ impl Case<'_> {
 
     fn last_advance(self, since_ms: Option<i64>) -> Option<Sentence> {
         since_ms.map(|ms| say!("The offset has not advanced for {time}.", time = self.since(ms)))
-    }
-
-    fn single_unread(self, read: &str, partition: i32) -> Option<Sentence> {
-        (self.group.topic(read)?.partition(partition)?.messages_behind == Some(1)).then(|| {
-            say!("Only the last message is unread. The consumer may commit the offset of its last message instead of the next offset.")
-        })
     }
 
     fn no_members(self, committed_ms: Option<i64>) -> Advice {
@@ -247,6 +240,83 @@ impl Case<'_> {
             .summary(say!("held partition"), "wait")
             .because(cause)
             .because(end.map(|ms| say!("The wait lasts at least {time} more.", time = self.until(ms))))
+            .then_all(self.idle_members(read).filter(|_| waits_for.is_some()).map(Into::into))
+    }
+
+    /// An assignor that does not know the hold can give a member only held partitions.
+    fn idle_members(self, read: &Arc<str>) -> Option<Sentence> {
+        let busy: BTreeSet<_> = self.group.partitions().filter_map(|(_, read)| read.member).collect();
+        let (members, partitions) = (self.group.members.len(), self.sample.topic(read)?.partitions.len());
+        (self.has_plain_consumers() && busy.len() < members && members < partitions).then(|| {
+            say!(
+                "Some members have only held partitions, and are idle. To spread the old partitions, run {count} members.",
+                count = count(partitions)
+            )
+        })
+    }
+
+    fn crashes(self, at: (&Arc<str>, i32, i64), dropouts: usize, since_ms: Option<i64>) -> Advice {
+        let cause = say!(
+            "{count} members dropped out since the group reached this offset of {topic}. Either a record makes them crash, or another fault does.",
+            count = count(dropouts),
+            topic = topic(at.0)
+        );
+        self.stuck(cause, at, since_ms).summary(say!("failing record or crash"), "read the member's log")
+    }
+
+    fn stuck_partition(self, member: Option<&Client>, at: (&Arc<str>, i32, i64), since_ms: Option<i64>) -> Advice {
+        let (read, partition, offset) = at;
+        let Some(member) = member else {
+            let cause = say!(
+                "The consumers assign their own partitions of {topic}. The consumer of this partition has stopped, or it retries a record.",
+                topic = topic(read)
+            );
+            return self.stuck(cause, at, since_ms).summary(say!("failing record or crash"), "read the consumer's log");
+        };
+        let cause = say!(
+            "Member {member} advances in other partitions. It has paused this partition of {topic}, or it retries a record.",
+            member = client(member),
+            topic = topic(read)
+        );
+        self.stuck(cause, at, since_ms)
+            .summary(say!("failing record"), format!("fix the consumer, or skip offset {offset} of {read}:{partition}"))
+            .then(say!("If the group then stands still at the next offset, restart the member. It may have paused the partition."))
+    }
+
+    fn last_message(self, read: &Arc<str>, partition: i32, offset: i64) -> Advice {
+        let headline = say!(
+            "{group} has not committed the end of partition {partition} of {topic}",
+            group = self.name(),
+            partition = number(partition),
+            topic = topic(read)
+        );
+        let check = say!(
+            "Look for offset {offset} in the consumer's log. If the consumer has processed it, no message waits. Change the consumer, so that it commits the offset plus 1.",
+            offset = number(offset)
+        );
+        Advice::new(headline)
+            .summary(say!("last record uncommitted"), "read the consumer's log")
+            .because(say!("Either the consumer commits the offset of its last message instead of the next offset, or it hangs or fails on that message."))
+            .then(check)
+            .then(say!("If the consumer hangs, restart it."))
+            .then_all(self.skip_record(read, partition, offset))
+    }
+
+    /// The advice for the lost messages adds the reset, which helps in both cases.
+    fn deleted_offset(self, read: &Arc<str>, partition: i32) -> Advice {
+        let headline = say!("{group} stands at a deleted offset", group = self.name());
+        let cause = say!(
+            "The offset in partition {partition} does not advance. Either the consumer hangs, or it has jumped to the end, and commits only after the next message.",
+            partition = number(partition)
+        );
+        let mut held = self.group.obstacles.iter().flat_map(|obstacles| &obstacles.held);
+        let child = held.find(|held| held.topic == *read && held.parent.is_some_and(|(parent, _)| parent == partition));
+        Advice::new(headline)
+            .summary(say!("deleted offset"), "stop the members, and reset the offset")
+            .because(cause)
+            .because(child.map(|held| {
+                say!("The new partition {new} stays held until this offset advances.", new = number(held.partition))
+            }))
     }
 
     fn stuck(self, cause: Sentence, (read, partition, offset): (&Arc<str>, i32, i64), since_ms: Option<i64>) -> Advice {
@@ -258,14 +328,11 @@ impl Case<'_> {
             partition = number(partition)
         );
         Advice::new(headline)
-            .summary(say!("failing record"), format!("fix the consumer, or skip offset {offset} of {read}:{partition}"))
             .because(cause)
             .because(self.last_advance(since_ms))
             .because((stalled > 1).then(|| say!("Other partitions stand still too, so the failing record can also be in one of them.")))
-            .because(self.single_unread(read, partition))
             .then(say!("Read the member's log. If it shows a fault that is not in the record, repair that fault instead of skipping."))
             .then_all(self.skip_record(read, partition, offset))
-            .then(say!("If the group then stands still at the next offset, restart the member. It may have paused the partition."))
     }
 
     fn stalled_member(self, member: &Client, at: (&Arc<str>, i32, Option<i64>), [stalled, all]: [usize; 2]) -> Advice {
@@ -296,7 +363,7 @@ impl Case<'_> {
             )
             .because(cause)
             .because(offset.map(place))
-            .because(self.single_unread(read, partition))
+            .because((self.group.members.len() > 1).then(|| say!("If the member belongs to another application that never commits, that application needs its own `group.id`.")))
             .then(say!("Restart the member, unless its log shows that it still works on a large batch. It may wait for another system, or fail on a record."))
             .then_all(offset.into_iter().flat_map(|offset| self.skip_record(read, partition, offset)))
     }
@@ -342,11 +409,6 @@ impl Case<'_> {
             share = Value::Share(share),
             topic = topic(read)
         );
-        let url = Value::Link(Page::Messages(Arc::clone(read), partition, None));
-        let spread = say!(
-            "Let the producers spread [these messages](url) with a key that has more values, or make the consumer faster.",
-            url = url
-        );
         let Some(hot) = key.filter(|key| key.messages.saturating_mul(2) >= key.counted) else {
             let headline = say!(
                 "{group} cannot keep up with the hot partition {partition}",
@@ -355,8 +417,12 @@ impl Case<'_> {
             );
             let advice =
                 Advice::new(headline).summary(say!("hot partition"), "spread the messages, or use a share group");
-            return advice.because(cause).then(spread).then_all(self.ordered_share_group());
+            return advice.because(cause).then(spread(read, partition)).then_all(self.ordered_share_group());
         };
+        self.hot_key(cause, read, partition, hot)
+    }
+
+    fn hot_key(self, cause: Sentence, read: &Arc<str>, partition: i32, hot: &HotKey) -> Advice {
         let (messages, counted) = (count(hot.messages), count(hot.counted));
         let frequency = match &hot.key {
             Some(key) => say!(
@@ -379,7 +445,7 @@ impl Case<'_> {
         .summary(say!("hot key"), "use a key with more values")
         .because(cause)
         .because(frequency)
-        .then(spread)
+        .then(spread(read, partition))
     }
 
     fn add_capacity(self, advice: Advice, read: &Arc<str>, members: usize, capacity: Capacity) -> Advice {
@@ -389,7 +455,7 @@ impl Case<'_> {
                     say!("Each member gets whole partitions, so the member with the most partitions must keep up too.");
                 advice
                     .summary(say!("too slow"), format!("run {needed} members"))
-                    .because(if self.group.group_type == GroupType::Share { say!("With `yeoul.share.order=key`, a single member at a time works on a key. More members do not help if a key has most of the messages.") } else { whole })
+                    .because((self.group.group_type != GroupType::Share).then_some(whole))
                     .then(say!(
                         "Run {needed} members instead of {members}.",
                         needed = count(needed),
@@ -414,6 +480,13 @@ impl Case<'_> {
             }
         }
     }
+}
+
+fn spread(read: &Arc<str>, partition: i32) -> Sentence {
+    say!(
+        "Let the producers spread [these messages](url) with a key that has more values, or make the consumer faster.",
+        url = Value::Link(Page::Messages(Arc::clone(read), partition, None))
+    )
 }
 
 fn client(client: &Client) -> Value {

@@ -179,7 +179,10 @@ impl Case<'_> {
     pub(super) fn second_application(self) -> Advice {
         let advice = Advice::new(say!("Two applications share group {group}", group = self.name()))
             .summary(say!("second application"), "give each application its own group");
-        let Some((sharing, separation)) = self.group.shared().zip(self.group.separation()) else { return advice };
+        let Some((sharing, separation)) = self.group.sharing.as_ref().zip(self.group.separation()) else {
+            return advice;
+        };
+        let advice = if sharing.is_warning { advice } else { self.foreign_assignment() };
         let (first, second) = (|| name(sharing.first.label()), || name(sharing.second.label()));
         let command =
             |words: Vec<String>| words.iter().fold(self.command("consumer-groups"), |command, word| command.flag(word));
@@ -192,6 +195,13 @@ impl Case<'_> {
             .then_all(separation.copy.map(|words| copy.run(command(words))))
             .then(start)
             .then_all(separation.reserve.map(|words| reserve.run(command(words))))
+    }
+
+    /// During the grace period, the two sides can still be versions of a single application.
+    fn foreign_assignment(self) -> Advice {
+        Advice::new(say!("A member of {group} has partitions of a topic that it does not read", group = self.name()))
+            .summary(say!("second application or deployment"), "finish the deployment, or separate the applications")
+            .then(say!("If the two are versions of the same application, finish the deployment. Otherwise, separate them with the next steps."))
     }
 }
 

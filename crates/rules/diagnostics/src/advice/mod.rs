@@ -148,7 +148,7 @@ impl Case<'_> {
 
     /// Whether the members are consumers that each own their partitions. Only such a group can skip while it runs.
     fn has_plain_consumers(self) -> bool {
-        let is_streams = self.group.members.iter().any(|member| member.client_id.contains("-StreamThread-"));
+        let is_streams = self.group.obstacles.as_ref().is_some_and(|obstacles| obstacles.is_streams);
         matches!(self.group.group_type, GroupType::Classic | GroupType::Consumer) && !is_streams
     }
 }

@@ -5,13 +5,15 @@ mod obstacles;
 use crate::capacity::{HEADROOM, capacity};
 use crate::{
     Client, Diagnosis, Forecast, Group, GroupPartition, GroupTopic, GroupType, Lag, Lookup, Member, Reason, Sample,
-    Trend,
+    SharingKind, Trend,
 };
 
 /// Kafka's states of a group whose members wait for an assignment.
 const REBALANCING: [&str; 4] = ["PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling"];
 /// The default of `auto.commit.interval.ms`.
 const STEADY_MS_MAX: i64 = 5_000;
+/// The last message of a partition, and its transaction marker.
+const LAST_OFFSETS: u64 = 2;
 
 /// A group that is behind, with the partition that decides its diagnosis.
 #[derive(Clone, Copy)]
@@ -33,9 +35,10 @@ impl Sample {
         if (!is_at_risk && !group.progress.lag.is_behind()) || &*group.state == "NotReady" {
             return None;
         }
-        // A held partition waits for another partition, so that one matters more.
+        // A held partition waits for another partition, and the last message of a partition may be processed already.
         let rank = |(topic, read): &(&GroupTopic, &GroupPartition)| {
-            (read.lag.is_behind() && group.hold_of(topic, read).is_none(), read.lag.ms())
+            let matters = read.lag.is_behind() && group.hold_of(topic, read).is_none();
+            (matters, matters && !read.is_at_last_message(), read.lag.ms())
         };
         let (topic, worst) = group.partitions().max_by_key(rank)?;
         let behind = Behind { sample: self, group, topic, worst };
@@ -69,12 +72,7 @@ impl Behind<'_> {
     /// Explains an offset that does not advance.
     fn standstill(self) -> Option<Diagnosis> {
         let Behind { group, topic, worst, .. } = self;
-        let Some(member) = worst.member else {
-            let is_unread = (worst.is_stalled() || !group.members.is_empty())
-                && !self.is_between_members()
-                && !topic.partitions.iter().any(GroupPartition::advances);
-            return is_unread.then(|| Diagnosis::Unassigned { topic: topic.topic.clone() });
-        };
+        let Some(member) = worst.member else { return self.without_member() };
         // A member or a partition does not limit a share group, because several members can read each partition.
         if !worst.is_stalled() || group.group_type == GroupType::Share {
             return None;
@@ -83,11 +81,43 @@ impl Behind<'_> {
             return Some(Diagnosis::Measuring);
         }
         if !group.held_by(member).any(GroupPartition::advances) {
-            return group.other_application().or_else(|| group.stalled_member(member));
+            return group
+                .other_application()
+                .or_else(|| self.harmless_standstill())
+                .or_else(|| group.stalled_member(member));
         }
         // Clients work through the fetched messages of a partition before they turn to the next partition.
         let is_busy = group.held_by(member).any(|read| read.advances() && read.lag.is_behind());
-        group.stuck_partition(topic, worst).filter(|_| !is_busy)
+        let foreign = || group.other_application().filter(|_| group.has_foreign_assignment());
+        foreign()
+            .or_else(|| self.harmless_standstill())
+            .or_else(|| group.stuck_partition(topic, worst))
+            .filter(|_| !is_busy)
+    }
+
+    fn without_member(self) -> Option<Diagnosis> {
+        let Behind { group, topic, worst, .. } = self;
+        if self.is_between_members() || (group.members.is_empty() && !worst.is_stalled()) {
+            return None;
+        }
+        if !topic.partitions.iter().any(GroupPartition::advances) {
+            let foreign = group.other_application().filter(|_| group.has_foreign_assignment());
+            return foreign.or_else(|| Some(Diagnosis::Unassigned { topic: topic.topic.clone() }));
+        }
+        // Consumers that assign partitions to themselves read the rest of the topic.
+        let stuck = || self.harmless_standstill().or_else(|| group.stuck_partition(topic, worst));
+        group.members.is_empty().then(stuck)?
+    }
+
+    /// Finds the offsets at which a healthy consumer can stand still too.
+    fn harmless_standstill(self) -> Option<Diagnosis> {
+        let (topic, partition) = (self.topic.topic.clone(), self.worst.partition);
+        let is_lost = matches!(self.topic.progress.forecast, Forecast::LostMessages { .. });
+        if is_lost && self.worst.committed_offset < Some(self.worst.position) {
+            return Some(Diagnosis::DeletedOffset { topic, partition });
+        }
+        let offset = self.worst.next_offset().filter(|_| self.worst.is_at_last_message())?;
+        Some(Diagnosis::LastMessage { topic, partition, offset })
     }
 
     /// Whether members read the rest of the topic, so that the coordinator is about to assign the partition.
@@ -114,6 +144,9 @@ impl Behind<'_> {
             || worst.produced_per_second.is_none()
         {
             return Some(Diagnosis::Measuring);
+        }
+        if let Some(hot) = sample.serial_key(group) {
+            return Some(hot);
         }
         let exceeds_member =
             group.group_type != GroupType::Share && worst.produced_per_second > group.member_per_second();
@@ -162,7 +195,19 @@ impl Sample {
             topic: read.topic.clone(),
             partition: hot.partition,
             share: hot.share,
-            key: self.clues.hot_keys.get(&read.topic).cloned(),
+            key: self.clues.hot_keys.get(&(read.topic.clone(), hot.partition)).cloned(),
+        })
+    }
+
+    /// Finds a key that gets more messages than a member of a share group with key order reads.
+    fn serial_key(&self, group: &Group) -> Option<Diagnosis> {
+        let member_per_second = group.member_per_second().filter(|_| group.orders_keys())?;
+        group.partitions().filter(|(_, read)| read.lag.is_behind()).find_map(|(topic, read)| {
+            let key = self.clues.hot_keys.get(&(topic.topic.clone(), read.partition))?;
+            let produced = read.produced_per_second?;
+            (produced * f64::from(key.messages) / f64::from(key.counted) > member_per_second).then(|| {
+                Diagnosis::SerialKey { topic: topic.topic.clone(), partition: read.partition, key: key.clone() }
+            })
         })
     }
 }
@@ -172,12 +217,14 @@ impl GroupPartition {
         self.consumed_per_second > Some(0.0)
     }
 
+    fn is_at_last_message(&self) -> bool {
+        self.messages_behind.is_some_and(|count| count <= LAST_OFFSETS)
+    }
+
     /// Returns the offset of the next message. The committed offset can be that of a transaction marker.
     fn next_offset(&self) -> Option<i64> {
-        match self.lookup {
-            Lookup::Later { offset, .. } => Some(offset),
-            _ => self.committed_offset.map(|offset| offset.max(self.position)),
-        }
+        let found = if let Lookup::Message { offset, .. } = self.lookup { offset } else { self.position };
+        self.committed_offset.map(|offset| offset.max(self.position).max(found))
     }
 
     /// Returns the latest time at which the group can have reached its committed offset. Some clients commit the same offset again.
@@ -201,9 +248,19 @@ impl Group {
         REBALANCING.contains(&&*self.state)
     }
 
+    /// Whether a share group lets only a single member at a time work on a key.
+    pub(crate) fn orders_keys(&self) -> bool {
+        self.obstacles.as_ref().is_some_and(|obstacles| obstacles.orders_keys)
+    }
+
+    /// Whether a member has partitions of a topic to which it does not subscribe.
+    fn has_foreign_assignment(&self) -> bool {
+        self.sharing.as_ref().is_some_and(|found| found.kind == SharingKind::ForeignAssignment)
+    }
+
     fn other_application(&self) -> Option<Diagnosis> {
-        let [main_application, application] =
-            self.shared().map(|found| [&found.first, &found.second].map(|side| side.label().to_owned()))?;
+        let found = self.sharing.as_ref().filter(|found| found.is_warning || self.has_foreign_assignment())?;
+        let [main_application, application] = [&found.first, &found.second].map(|side| side.label().to_owned());
         Some(Diagnosis::OtherApplication { application, main_application })
     }
 
@@ -226,9 +283,8 @@ impl Group {
     }
 
     fn stuck_partition(&self, topic: &GroupTopic, read: &GroupPartition) -> Option<Diagnosis> {
-        let member = self.member_of(read)?;
         Some(Diagnosis::StuckPartition {
-            member: member.client(),
+            member: self.member_of(read).map(Member::client),
             topic: topic.topic.clone(),
             partition: read.partition,
             offset: read.next_offset()?,

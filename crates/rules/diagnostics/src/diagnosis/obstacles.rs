@@ -24,7 +24,7 @@ impl Behind<'_> {
         let dropouts = all.iter().filter(|dropout| Some(dropout.event.at_ms) >= worst.reached_ms()).count();
         let is_record = !last.exceeds_poll_interval && dropouts >= DROPOUTS_MIN && !worst.advances();
         Some(match worst.next_offset() {
-            Some(offset) if is_record && !matches!(worst.lookup, Lookup::Unstable { .. }) => {
+            Some(offset) if is_record && !worst.lookup.is_unstable() => {
                 let (topic, partition, since_ms) = (topic.topic.clone(), worst.partition, worst.reached_ms());
                 Diagnosis::FailingRecord { topic, partition, offset, dropouts, since_ms }
             }
@@ -38,7 +38,7 @@ impl Behind<'_> {
     }
 
     pub(super) fn open_transaction(self) -> Option<Diagnosis> {
-        let Lookup::Unstable { offset, producer_id, .. } = self.worst.lookup else { return None };
+        let Lookup::Message { offset, open_producer: Some(producer_id), .. } = self.worst.lookup else { return None };
         let known = self.sample.clues.transactions.get(&producer_id);
         let has_lasted =
             known.map_or(self.worst.is_stalled(), |known| known.since_ms < self.sample.at_ms - TRANSACTION_MS_MIN);

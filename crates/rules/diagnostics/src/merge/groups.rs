@@ -88,12 +88,12 @@ fn collect_claims(reading: &GroupReading, topic_indexes: &HashMap<&str, usize>, 
             }));
         }
     }
-    for (topic, skip) in reading.obstacles.iter().flat_map(|obstacles| &obstacles.skips) {
-        let Some(&topic_index) = topic_indexes.get(topic.as_str()) else { continue };
+    for skip in reading.obstacles.iter().flat_map(|obstacles| &obstacles.skips) {
+        let Some(&topic_index) = topic_indexes.get(skip.topic.as_str()) else { continue };
         claims.push(Claim {
             topic_index,
             partition: skip.partition,
-            skipped_to: Some(skip.offset),
+            skipped_to: Some(skip.to_offset),
             ..Claim::default()
         });
     }
@@ -228,8 +228,7 @@ fn known_lookup(read: &GroupPartition, before: Option<&GroupPartition>) -> Looku
         let is_same_end =
             (before.committed_offset, before.messages_behind) == (read.committed_offset, read.messages_behind);
         let can_change = before.lookup == Lookup::NoMessage || before.messages_behind <= Some(TRANSACTION_OFFSETS_MAX);
-        let is_unstable = matches!(before.lookup, Lookup::Unstable { .. });
-        before.position == read.position && !is_unstable && (is_same_end || !can_change)
+        before.position == read.position && !before.lookup.is_unstable() && (is_same_end || !can_change)
     };
     before.filter(is_valid).map_or(Lookup::Skipped, |before| before.lookup)
 }

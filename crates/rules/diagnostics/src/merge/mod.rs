@@ -94,8 +94,8 @@ impl Draft {
     /// Returns the ids of the producers whose open transactions put a group behind. It needs the lookups.
     pub fn awaited_producers(&self) -> BTreeSet<i64> {
         let awaited = |(_, read): (_, &GroupPartition)| match read.lookup {
-            Lookup::Unstable { timestamp, producer_id, .. } if timestamp < self.sample.at_ms - BEHIND_MS => {
-                Some(producer_id)
+            Lookup::Message { timestamp, open_producer, .. } if timestamp < self.sample.at_ms - BEHIND_MS => {
+                open_producer
             }
             _ => None,
         };
@@ -112,15 +112,23 @@ impl Draft {
         self.sample.clues.transactions = transactions;
     }
 
-    /// Returns the ends of the hot partitions whose keys each leader must count. A group was behind in their topics in the last sample.
+    /// Returns the ends of the partitions whose keys each leader must count. They are the hot partitions of the topics in which a group
+    /// was behind in the last sample. For a share group with key order, it is the partition with the largest lag.
     pub fn hot_partitions(&self) -> BTreeMap<i32, Vec<Position>> {
-        let earlier = self.groups.iter().filter_map(|draft| draft.before.as_deref()).flat_map(|group| &group.topics);
+        let earlier = || self.groups.iter().filter_map(|draft| draft.before.as_deref());
         let is_behind = |read: &&GroupTopic| read.progress.lag.is_behind();
-        let names: BTreeSet<&str> = earlier.filter(is_behind).map(|read| &*read.topic).collect();
-        let hot = names.into_iter().filter_map(|name| {
+        let names: BTreeSet<&str> =
+            earlier().flat_map(|group| &group.topics).filter(is_behind).map(|read| &*read.topic).collect();
+        let hot =
+            names.into_iter().filter_map(|name| Some((name, self.sample.topic(name)?.hot_partition()?.partition)));
+        let ordered = earlier().filter(|group| group.orders_keys()).filter_map(|group| {
+            let behind = group.partitions().filter(|(_, read)| read.lag.is_behind());
+            behind.max_by_key(|(_, read)| read.messages_behind).map(|(topic, read)| (&*topic.topic, read.partition))
+        });
+        let hot = hot.chain(ordered).collect::<BTreeSet<_>>().into_iter().filter_map(|(name, number)| {
             let topic = self.sample.topic(name)?;
-            let hot = topic.partition(topic.hot_partition()?.partition)?;
-            Some((hot.leader?, Position { topic_id: topic.id, partition: hot.partition, offset: hot.log?.next_offset }))
+            let hot = topic.partition(number)?;
+            Some((hot.leader?, Position { topic_id: topic.id, partition: number, offset: hot.log?.next_offset }))
         });
         let mut by_leader = BTreeMap::<i32, Vec<Position>>::new();
         hot.take(HOT_PARTITIONS_MAX).for_each(|(leader, position)| by_leader.entry(leader).or_default().push(position));
@@ -130,7 +138,7 @@ impl Draft {
     /// Takes the most frequent key of one of the [`Draft::hot_partitions`].
     pub fn set_hot_key(&mut self, position: Position, key: HotKey) {
         let topic = self.sample.topics.iter().find(|topic| topic.id == position.topic_id);
-        self.sample.clues.hot_keys.extend(topic.map(|topic| (topic.name.clone(), key)));
+        self.sample.clues.hot_keys.extend(topic.map(|topic| ((topic.name.clone(), position.partition), key)));
     }
 }
 

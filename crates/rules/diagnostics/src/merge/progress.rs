@@ -97,14 +97,8 @@ fn set_lags(read: &mut GroupTopic, topic: &Topic, before: Option<&GroupTopic>, e
             (_, None, _) => Lag::Unknown { reason: Reason::LeaderUnavailable },
             _ if is_beyond_end => Lag::Unknown { reason: Reason::OffsetBeyondEnd },
             (.., Lookup::NoMessage) => Lag::Exact { ms: 0 },
-            (
-                ..,
-                Lookup::Timestamp(..0) | Lookup::Later { timestamp: ..0, .. } | Lookup::Unstable { timestamp: ..0, .. },
-            ) => Lag::Unknown { reason: Reason::NoTimestamp },
-            (
-                ..,
-                Lookup::Timestamp(timestamp) | Lookup::Later { timestamp, .. } | Lookup::Unstable { timestamp, .. },
-            ) => {
+            (.., Lookup::Message { timestamp: ..0, .. }) => Lag::Unknown { reason: Reason::NoTimestamp },
+            (.., Lookup::Message { timestamp, .. }) => {
                 let ms = now_ms.saturating_sub(timestamp).max(0);
                 // A share group can complete messages in any order, so an older message may still wait.
                 let is_exact = read.start_offset.is_none() || read.start_offset == read.committed_offset;
@@ -124,9 +118,7 @@ fn first_unread(read: &GroupPartition, log: Option<&LogExtent>, unmoved: Option<
     let has_gap = earlier.max(read.committed_offset) < Some(read.position);
     match read.lookup {
         Lookup::NoMessage if !has_gap => earlier.max(log.map(|log| log.next_offset)),
-        Lookup::Timestamp(_) | Lookup::Later { .. } | Lookup::Unstable { .. } if !has_gap => {
-            earlier.max(Some(read.position))
-        }
+        Lookup::Message { .. } if !has_gap => earlier.max(Some(read.position)),
         _ => earlier,
     }
 }

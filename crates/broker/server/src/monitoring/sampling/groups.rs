@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use coordinator::{GroupCoordinatorState, GroupSummary, LiveGroups, MemberSummary, Offsets};
+use coordinator::{GroupCoordinatorState, GroupSummary, LiveGroups, MemberSummary, Offsets, held_share_partitions};
 use diagnostics::{Commit, GroupReading, GroupType, Member, MemberReading, Obstacles};
 use tokio::task::yield_now;
 
 use crate::Broker;
 use crate::coordinators::groups::share_progress;
+use crate::coordinators::share::deliveries;
 
 /// A slice ends after this many groups, offsets and members, because the coordinator's requests wait meanwhile.
 const SLICE_ENTRIES: usize = 1_000;
@@ -31,7 +32,14 @@ pub(super) async fn read(broker: &Arc<Broker>) -> (Vec<GroupReading>, bool) {
     }
     let mut shares: Vec<_> = groups.iter_mut().filter(|group| group.group_type == GroupType::Share).collect();
     let progress = share_progress::read(broker, shares.iter().map(|group| group.id.clone()).collect()).await;
-    shares.iter_mut().zip(progress).for_each(|(group, offsets)| group.share_offsets = offsets);
+    let published = broker.node.published();
+    for (group, offsets) in shares.iter_mut().zip(progress) {
+        if deliveries::settings(broker, &group.id).orders_keys {
+            let obstacles = group.obstacles.get_or_insert_default();
+            (obstacles.orders_keys, obstacles.held) = (true, held_share_partitions(&published.image, &offsets));
+        }
+        group.share_offsets = offsets;
+    }
     (groups, is_loading)
 }
 
@@ -52,6 +60,8 @@ fn slice(broker: &Broker, state: &GroupCoordinatorState, live: &LiveGroups, afte
             rebalance: live.last_rebalance(&summary.id).filter(|_| is_rebalancing).map(Into::into),
             held: state.held_partitions(live, &summary.id, now_ms),
             skips: live.recent_skips(&summary.id),
+            is_streams: live.is_classic_streams(&summary.id),
+            orders_keys: false,
         };
         let obstacles = (obstacles != Obstacles::default()).then(|| Box::new(obstacles));
         let group = GroupReading { sharing, obstacles, ..of_group(summary, offsets) };

@@ -54,12 +54,9 @@ pub(super) fn hot_keys(broker: &Broker, positions: &[Position]) -> Vec<Option<Ho
 
 fn next_message(log: &Log, offset: i64) -> Lookup {
     match log.next_message(offset) {
-        Some(NextMessage::At { timestamp, offset: found }) if found > offset => {
-            Lookup::Later { timestamp, offset: found }
-        }
-        Some(NextMessage::At { timestamp, .. }) => Lookup::Timestamp(timestamp),
+        Some(NextMessage::At { timestamp, offset }) => Lookup::Message { timestamp, offset, open_producer: None },
         Some(NextMessage::Unstable { timestamp, offset, producer_id }) => {
-            Lookup::Unstable { timestamp, offset, producer_id }
+            Lookup::Message { timestamp, offset, open_producer: Some(producer_id) }
         }
         Some(NextMessage::Absent) => Lookup::NoMessage,
         None => Lookup::Skipped,

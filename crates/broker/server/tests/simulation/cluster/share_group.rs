@@ -132,7 +132,7 @@ impl ShareGroup {
                 let is_done = accepted.get(&(partition, record.offset)).is_some_and(|epoch| *epoch <= leader.epoch);
                 assert!(!is_done, "{leader:?} delivers the accepted record at {place} again");
                 let is_free = record.key.clone().is_none_or(|key| keys.insert(key));
-                assert!(is_free || !self.orders_keys.get(), "the record at {place} comes with its predecessor");
+                assert!(is_free || !self.orders_keys.get(), "a fetch has two records of the key at {place}");
                 if header.is_transactional() {
                     clients.outcomes.add(transaction_number(&record), true, &format!("the share fetch at {place}"));
                 }

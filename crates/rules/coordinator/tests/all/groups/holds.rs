@@ -1,17 +1,19 @@
 //! Tests held partitions, skips, and the start offsets of new partitions.
 
 use coordinator::transactions::Producer;
-use coordinator::{Growth, Notice, Reply, Request, SKIP_MEMBER_ID, Settings};
+use coordinator::{Growth, Notice, Reply, Request, SKIP_MEMBER_ID, Settings, held_share_partitions};
+use diagnostics::{HeldPartition, ShareOffset, Skip};
 use protocol::ErrorCode;
 use protocol::messages::consumer_protocol_assignment::TopicPartition;
 use protocol::messages::sync_group_request::SyncGroupRequestAssignment;
-use protocol::messages::{ConsumerProtocolAssignment, JoinGroupRequest, SyncGroupRequest};
+use protocol::messages::{ConfigRecord, ConsumerProtocolAssignment, JoinGroupRequest, SyncGroupRequest};
 use protocol::records::EndTxn;
 
 use super::consumer_groups::requests::{Partitions, assigned, embed, extract, joining, owning, staying};
 use crate::support::TestCoordinator;
 use crate::support::requests::{GROUP, join_request};
 
+const MINUTE_MS: i64 = 60_000;
 const WAITS: ErrorCode = ErrorCode::RebalanceInProgress;
 const DONE: ErrorCode = ErrorCode::None;
 
@@ -171,7 +173,7 @@ fn a_skip_waits_for_the_offset_of_an_open_transaction() {
     for (committed, offset) in [(true, 70), (false, 50)] {
         let (mut group, leader, producer) = held_by_transaction();
         let held = group.coordinator.state().held_partitions(group.coordinator.live().unwrap(), GROUP, 0);
-        assert_eq!(held, [diagnostics::HeldPartition { topic: "t".into(), partition: 0, parent: None }]);
+        assert_eq!(held, [HeldPartition { topic: "t".into(), partition: 0, parent: None }]);
         group.call(Request::WriteMarker(producer, EndTxn { committed, coordinator_epoch: 0 }));
         assert!(leader.must_join(&mut group));
         assert_eq!(offsets(&group), [(0, offset)]);
@@ -259,23 +261,79 @@ fn a_running_group_without_commits_starts_at_0_of_new_partitions_only() {
     }
 }
 
+/// A classic group without a commit, whose member has not noticed the second partition yet.
+fn grown() -> (TestCoordinator, Leader) {
+    let mut group = with_topic(1);
+    let mut leader = Leader::new(&mut group);
+    leader.request.session_timeout_ms = 1_800_000;
+    leader.rebalance(&mut group, &[0]);
+    let growths = grow(&mut group, 1);
+    group.call(Request::TopicsGrown(growths));
+    (group, leader)
+}
+
 #[test]
-fn only_a_group_that_never_commits_forgets_its_start_offsets() {
+fn only_a_group_that_never_commits_forgets_the_start_offsets_that_it_has_used() {
     for (commits, expected) in [(false, vec![]), (true, vec![(0, 0), (1, 0)])] {
-        let mut group = with_topic(1);
-        let mut leader = Leader::new(&mut group);
-        leader.request.session_timeout_ms = 1_800_000;
-        leader.rebalance(&mut group, &[0]);
-        let growths = grow(&mut group, 1);
-        group.call(Request::TopicsGrown(growths));
+        let (mut group, mut leader) = grown();
+        group.advance(26 * MINUTE_MS);
         assert_eq!(leader.rebalance(&mut group, &[0, 1]), [0, 1]);
         if commits {
-            commit(&mut group, &leader.request.member_id, leader.generation, 0, 0);
+            leader.commit(&mut group, 0, 0);
         }
-        group.advance(15 * 60_000);
+        group.advance(5 * MINUTE_MS);
         assert!(offsets(&group).contains(&(1, 0)) && !leader.must_join(&mut group));
-        group.advance(20 * 60_000);
+        group.advance(10 * MINUTE_MS);
         assert_eq!(offsets(&group), expected);
+    }
+}
+
+#[test]
+fn a_stopped_group_without_commits_keeps_its_start_offsets() {
+    let (mut group, leader) = grown();
+    group.leave(&leader.request.member_id);
+    group.advance(24 * 60 * MINUTE_MS);
+    assert_eq!(offsets(&group), [(1, 0)]);
+}
+
+/// Doubles the partitions of the topic with `--keep-key-order`. `ends` is the value of `yeoul.growth.ends`.
+fn double_in_order(group: &mut TestCoordinator, ends: &str) {
+    let topic = group.image.topics.by_name("t").unwrap().clone();
+    let steps = format!("{}:{}:{}:0:1000", topic.id, topic.partition_count(), 2 * topic.partition_count());
+    for (name, value) in [("yeoul.growth.steps", steps), ("yeoul.growth.ends", ends.to_owned())] {
+        let (resource_name, name) = ("t".to_owned(), name.to_owned());
+        group.change_metadata(ConfigRecord { resource_type: 2, resource_name, name, value: Some(value) });
+    }
+    group.grow("t", topic.partition_count());
+}
+
+#[test]
+fn the_uniform_assignor_spreads_the_old_partitions_during_a_hold() {
+    let mut group = with_topic(2);
+    let (epoch, old) = (group.beat(joining("a", &["t"])).member_epoch, group.partitions_of("t"));
+    double_in_order(&mut group, "");
+    group.beat(joining("b", &["t"]));
+    assert_eq!(next_assignment(&mut group, epoch, &old).1.len(), 1);
+}
+
+#[test]
+fn a_partition_of_an_ordered_share_group_is_held_until_its_parent_is_complete() {
+    let mut group = with_topic(2);
+    double_in_order(&mut group, "2:0:10,2:1:10");
+    let start = |partition, offset| ShareOffset { partition, start_offset: Some(offset), complete_count: 0 };
+    let held = held_share_partitions(&group.image, &[("t".to_owned(), vec![start(0, 10), start(1, 9)])]);
+    assert_eq!(held, [HeldPartition { topic: "t".into(), partition: 3, parent: Some((1, 1_000)) }]);
+}
+
+#[test]
+fn a_skip_remembers_how_far_the_members_came_by_themselves() {
+    for reached in [30, 70] {
+        let (mut group, mut leader) = classic();
+        skip(&mut group, 0, 50);
+        leader.commit(&mut group, 0, reached);
+        leader.rebalance(&mut group, &[0, 1]);
+        let skips = group.coordinator.live().unwrap().recent_skips(GROUP);
+        assert_eq!(skips, [Skip { topic: "t".to_owned(), partition: 0, from_offset: Some(reached), to_offset: 50 }]);
     }
 }
 

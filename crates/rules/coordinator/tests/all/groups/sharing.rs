@@ -274,6 +274,13 @@ mod flagged {
     }
 
     #[test]
+    fn a_foreign_assignment_is_a_note_during_the_grace_period() {
+        let second = App { assigned: Some(vec!["orders"]), ..app("audit", 1).reading(&["refunds"]) };
+        let mut scene = Scene::of([app("billing", 1), second]);
+        assert_eq!(scene.wait(MINUTE_MS).finding().map(|it| (it.rule.as_str(), it.is_warning)), Some(("D", false)));
+    }
+
+    #[test]
     fn two_streams_topologies_with_one_application_id() {
         let streams = |topics| app("g-StreamThread-1", 1).reading(topics).speaking("consumer", &["stream"]);
         let second = App { assigned: Some(vec!["orders"]), ..streams(&["refunds"]) };

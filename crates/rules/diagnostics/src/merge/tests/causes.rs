@@ -15,6 +15,15 @@ fn without_details(sample: &Arc<Sample>) -> Option<Diagnosis> {
     diagnosis(&sample.visible_to(Permissions { detail: &|_| false, ..EVERYTHING }))
 }
 
+fn cause(sample: &Sample) -> String {
+    sample.advice(&sample.groups[0], &[]).cause.map(|cause| cause.to_string()).unwrap_or_default()
+}
+
+fn commands(sample: &Sample) -> String {
+    let steps = sample.advice(&sample.groups[0], &[]).steps;
+    steps.iter().filter_map(|step| Some(step.command.as_ref()?.to_string())).collect()
+}
+
 fn obstacles(cluster: &mut Cluster) -> &mut Obstacles {
     cluster.groups[0].obstacles.get_or_insert_default()
 }
@@ -50,7 +59,7 @@ fn no_record_is_blamed_if_the_offset_advances_or_the_members_poll_too_late() {
 #[test]
 fn no_member_is_blamed_for_an_open_transaction() {
     let mut cluster = behind(0);
-    cluster.forced_lookup = Some(Lookup::Unstable { timestamp: START_MS - HOUR_MS, offset: 7, producer_id: 9 });
+    cluster.forced_lookup = Some(Lookup::Message { timestamp: START_MS - HOUR_MS, offset: 7, open_producer: Some(9) });
     assert!(matches!(diagnosis(&cluster.after_minutes(2)), Some(Diagnosis::OpenTransaction { expires_ms: None, .. })));
     cluster.transaction =
         Some(Transaction { id: Some("pay".to_owned()), since_ms: cluster.now_ms, timeout_ms: 60_000 });
@@ -143,7 +152,7 @@ fn a_member_that_commits_after_batches_of_four_minutes_is_slow_and_not_stalled()
 fn the_offset_to_skip_is_that_of_the_next_message_and_not_of_a_marker() {
     let mut cluster = behind(0);
     let offset = cluster.groups[0].commits[0].1[0].offset + 1;
-    cluster.forced_lookup = Some(Lookup::Later { timestamp: START_MS - HOUR_MS, offset });
+    cluster.forced_lookup = Some(Lookup::Message { timestamp: START_MS - HOUR_MS, offset, open_producer: None });
     let found = diagnosis(&cluster.after_minutes(2));
     assert!(matches!(found, Some(Diagnosis::StalledMember { offset: Some(named), .. }) if named == offset));
 }
@@ -154,7 +163,7 @@ fn a_skip_is_not_consumption() {
     cluster.after_minutes(2);
     let commit = &mut cluster.groups[0].commits[0].1[0];
     (commit.offset, commit.at_ms) = (commit.offset + 1, cluster.now_ms);
-    let skip = ("a".to_owned(), *commit);
+    let skip = Skip { topic: "a".to_owned(), to_offset: commit.offset, ..Skip::default() };
     obstacles(&mut cluster).skips = vec![skip];
     assert_eq!(diagnosis(&cluster.after(5)), Some(Diagnosis::Measuring));
     assert!(matches!(diagnosis(&cluster.after(60)), Some(Diagnosis::StalledMember { .. })));
@@ -168,10 +177,10 @@ fn a_loop_is_found_before_the_first_commit() {
 }
 
 #[test]
-fn the_offsets_of_consumers_that_assign_their_own_partitions_are_not_unread() {
+fn a_stuck_consumer_that_assigns_its_own_partition_is_neither_absent_nor_slow() {
     let sample =
         Cluster::new().with_topic("a", &[20, 20]).with_group("g", "a", &[("", 0, 20), ("", 600, 0)]).after_minutes(2);
-    assert!(!matches!(diagnosis(&sample), Some(Diagnosis::Unassigned { .. })));
+    assert!(matches!(diagnosis(&sample), Some(Diagnosis::StuckPartition { member: None, partition: 1, .. })));
 }
 
 #[test]
@@ -188,4 +197,77 @@ fn a_finding_about_sharing_names_no_hidden_topic() {
     let side = Side { topics: vec!["secret".to_owned()], ..Side::default() };
     cluster.groups[0].sharing = Some(Box::new(Sharing::new(SharingKind::Topics, Side::default(), side)));
     assert!(!format!("{:?}", only_topic(&cluster.sample(), "a").groups).contains("secret"));
+}
+
+#[test]
+fn crashes_at_the_same_offset_are_not_blamed_on_the_record_alone() {
+    let mut cluster = behind(0);
+    cluster.after_minutes(2);
+    let dropout = Dropout { event: Rebalance { at_ms: cluster.now_ms, ..Rebalance::default() }, ..Dropout::default() };
+    obstacles(&mut cluster).setbacks.dropouts = vec![dropout; 3];
+    assert_eq!(cause(&cluster.after(5)), "failing record or crash");
+}
+
+#[test]
+fn a_member_with_a_foreign_partition_is_not_stalled_during_the_grace_period() {
+    for (kind, expected) in
+        [(SharingKind::ForeignAssignment, "second application or deployment"), (SharingKind::Topics, "stalled member")]
+    {
+        let mut cluster = behind(0);
+        let note = Sharing { is_warning: false, ..Sharing::new(kind, Side::default(), Side::default()) };
+        cluster.groups[0].sharing = Some(Box::new(note));
+        let sample = cluster.after_minutes(2);
+        assert_eq!((&*cause(&sample), commands(&sample).contains("--skip")), (expected, kind == SharingKind::Topics));
+    }
+}
+
+#[test]
+fn a_commit_of_the_last_offset_is_not_a_failing_record_and_hides_no_other_cause() {
+    for (other, expected) in [(("app", 0, 20), "last record uncommitted"), (("other", 100, 0), "stalled member")] {
+        let mut cluster = Cluster::new().with_topic("a", &[1, 20]).with_group("g", "a", &[("app", 1, 0), other]);
+        cluster.partition("a", 0).rate = 0;
+        cluster.forced_lookup = Some(message(START_MS - HOUR_MS));
+        assert_eq!(cause(&cluster.after_minutes(2)), expected);
+    }
+}
+
+#[test]
+fn a_deleted_offset_that_holds_a_new_partition_needs_a_reset_and_no_skip() {
+    let mut cluster = behind(0);
+    cluster.partition("a", 0).log.extent.first_offset = cluster.groups[0].commits[0].1[0].offset + 50;
+    obstacles(&mut cluster).held = vec![HeldPartition { topic: "a".into(), partition: 1, parent: Some((0, START_MS)) }];
+    let sample = cluster.after_minutes(2);
+    assert_eq!(cause(&sample), "deleted offset");
+    assert!(commands(&sample).contains("--reset-offsets") && !commands(&sample).contains("--skip"));
+    let evidence = sample.advice(&sample.groups[0], &[]).evidence;
+    assert!(evidence.iter().any(|line| line.to_string().contains("partition 1 stays held")));
+}
+
+#[test]
+fn more_members_do_not_help_an_ordered_share_group_if_a_key_exceeds_a_member() {
+    // The most frequent key has half of the 20 messages a second.
+    for (orders_keys, pace, expected) in [(true, 8, "hot key"), (true, 12, "too slow"), (false, 8, "too slow")] {
+        let mut cluster = behind(pace);
+        cluster.groups[0].group_type = GroupType::Share;
+        obstacles(&mut cluster).orders_keys = orders_keys;
+        assert_eq!(cause(&cluster.after_minutes(2)), expected);
+    }
+}
+
+#[test]
+fn a_hold_that_leaves_members_idle_has_a_remedy() {
+    let partitions = [("app", 0, 20), ("app", 0, 20), ("app", 600, 0), ("idle", 600, 0)];
+    let mut cluster = Cluster::new().with_topic("a", &[20; 4]).with_group("g", "a", &partitions);
+    cluster.groups[0].members.iter_mut().for_each(|member| member.assignment[0].1.retain(|number| *number < 2));
+    let held = |partition| HeldPartition { topic: "a".into(), partition, parent: Some((partition - 2, START_MS)) };
+    obstacles(&mut cluster).held = vec![held(2), held(3)];
+    let sample = cluster.after_minutes(2);
+    assert!(sample.advice(&sample.groups[0], &[]).steps[0].text.to_string().ends_with("run 4 members."));
+}
+
+#[test]
+fn kafka_streams_gets_no_advice_to_skip_while_it_runs() {
+    let mut cluster = behind(0);
+    obstacles(&mut cluster).is_streams = true;
+    assert!(!commands(&cluster.after_minutes(2)).contains("--skip"));
 }

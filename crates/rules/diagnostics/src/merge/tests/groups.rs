@@ -225,7 +225,7 @@ fn deleted_offsets_are_lost_only_if_they_can_be_messages() {
     };
     assert_eq!(forecast(5, Some(Lookup::NoMessage)), Forecast::KeepsUp);
     assert_eq!(forecast(1, None), Forecast::KeepsUp);
-    assert_eq!(forecast(1, Some(Lookup::Timestamp(START_MS))), Forecast::LostMessages { messages: 1 });
+    assert_eq!(forecast(1, Some(message(START_MS))), Forecast::LostMessages { messages: 1 });
     assert_eq!(forecast(2, None), Forecast::LostMessages { messages: 2 });
 }
 
@@ -272,7 +272,7 @@ fn an_unknown_lag_has_a_reason() {
     };
     assert_eq!(reason(|cluster| cluster.groups[0].commits.clear()), Some(Reason::NoCommittedOffset));
     assert_eq!(reason(|cluster| cluster.groups[0].commits[0].1.truncate(1)), None);
-    assert_eq!(reason(|cluster| cluster.forced_lookup = Some(Lookup::Timestamp(-1))), Some(Reason::NoTimestamp));
+    assert_eq!(reason(|cluster| cluster.forced_lookup = Some(message(-1))), Some(Reason::NoTimestamp));
     assert_eq!(reason(|cluster| cluster.forced_lookup = Some(Lookup::Skipped)), Some(Reason::NotMeasuredYet));
     assert_eq!(reason(|cluster| cluster.silent = [2].into()), Some(Reason::LeaderUnavailable));
 }
@@ -294,8 +294,7 @@ fn a_transaction_marker_is_no_lag_until_a_message_follows() {
     (cluster.partition("a", 0).log.extent.next_offset, cluster.forced_lookup) = (1, Some(Lookup::NoMessage));
     let Progress { lag, messages_behind, forecast, .. } = progress(&cluster.after_minutes(3));
     assert_eq!((lag, messages_behind, forecast), (Lag::Exact { ms: 0 }, Some(1), Forecast::KeepsUp));
-    (cluster.partition("a", 0).log.extent.next_offset, cluster.forced_lookup) =
-        (2, Some(Lookup::Timestamp(cluster.now_ms)));
+    (cluster.partition("a", 0).log.extent.next_offset, cluster.forced_lookup) = (2, Some(message(cluster.now_ms)));
     assert_eq!(progress(&cluster.after(5)).lag, Lag::Exact { ms: 5_000 });
 }
 

@@ -170,7 +170,7 @@ impl Cluster {
         let topic = self.topics.values().find(|topic| topic.id == position.topic_id).expect("the topic exists");
         let ModelPartition { rate, log, .. } = &topic.partitions[position.partition as usize];
         let age_ms = (log.extent.next_offset - position.offset) * 1_000 / rate.max(&1);
-        self.forced_lookup.unwrap_or(Lookup::Timestamp(self.now_ms - age_ms))
+        self.forced_lookup.unwrap_or(message(self.now_ms - age_ms))
     }
 
     fn layout(&self) -> Layout {
@@ -214,6 +214,11 @@ impl Cluster {
     fn broker(&mut self, id: i32) -> &mut Reading {
         self.brokers.get_mut(&id).expect("the model has three brokers")
     }
+}
+
+/// The next message is at the position of the lookup.
+fn message(timestamp: i64) -> Lookup {
+    Lookup::Message { timestamp, offset: 0, open_producer: None }
 }
 
 fn only_topic(sample: &Arc<Sample>, name: &str) -> Arc<Sample> {

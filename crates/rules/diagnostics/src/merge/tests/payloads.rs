@@ -73,7 +73,7 @@ proptest! {
             let (log, size_bytes) = (&mut reading.topics[0].logs[0], count.cast_unsigned());
             log.extent = LogExtent { first_offset, next_offset, size_bytes, last_append_ms: Some(last_ms), in_memory_since_ms: None };
             log.counters.messages = size_bytes;
-            merge(&mut cluster, reading, if count % 2 == 0 { Lookup::Skipped } else { Lookup::Timestamp(timestamp) });
+            merge(&mut cluster, reading, if count % 2 == 0 { Lookup::Skipped } else { message(timestamp) });
         }
     }
 }
