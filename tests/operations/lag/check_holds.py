@@ -1,6 +1,7 @@
 """`consumer-groups --skip`, and the start of running groups in new partitions."""
 
 import json
+import re
 import subprocess
 import tempfile
 import threading
@@ -10,7 +11,7 @@ from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, Producer, TopicPartition
-from confluent_kafka.admin import AdminClient, NewPartitions, NewTopic
+from confluent_kafka.admin import AdminClient, ConfigResource, NewPartitions, NewTopic
 
 from tests.compatibility.clients.builds import built
 from tests.compatibility.clients.go_client import FOLDER as GO_FOLDER
@@ -225,7 +226,7 @@ def hanging_member(broker, protocol):
         case.write(BAD, b"last")
         hanging = case.member({**PROTOCOLS[protocol], "client.id": "hangs"}, hangs=True)
         until(lambda: hanging.has_failed, "the member hangs")
-        words = f"--records 1 --save-to {case.saved}"
+        words = f"--to-offset 1 --save-to {case.saved}"
         with subprocess.Popen(case.command(f"--skip --execute {words}"), stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as skip:
             message = next((line for line in skip.stderr if "waits" in line), "")
             skip.kill()
@@ -294,13 +295,40 @@ def grown_backlog(broker):
 
 
 def unknown_position(broker):
-    with Case(broker, "unknown-position", 2) as case:
-        case.write(b"old")
+    with Case(broker, "unknown-position", 3) as case:
+        for partition in (0, 1):
+            case.write(b"old", partition=partition)
         case.member({**CLASSIC, "auto.offset.reset": "latest"})
         until(lambda: case.is_stable(1), "the member has the partitions")
-        case.refused(f"--topic {case.name}:0 --records 1 --save-to {case.saved}", "its next record is unknown")
-        warnings = case.run(f"--skip --topic {case.name}:0 --to-latest --save-to {case.saved}").stderr
-        check(f"no offset in {case.name}:1" in warnings, warnings)
+        first = f"--topic {case.name}:0"
+        case.refused(f"{first} --records 1 --save-to {case.saved}", "its next record is unknown")
+        case.refused(f"{first} --to-latest --save-to {case.saved}", f"no offset in {case.name}:1. ")
+        same(case.skip(f"{first} --to-latest --force --execute"), [(1, 1)])
+        # Without an offset, the member would miss the records that the empty partition gets during the rebalances.
+        same(case.outsider.committed([TopicPartition(case.name, 2)], SECONDS_MAX)[0].offset, 0)
+
+
+def overlap(broker):
+    with Case(broker, "overlap") as case:
+        case.write(*[str(number) for number in range(50_000)])
+        member = case.member(PROTOCOLS["consumer"])
+        until(lambda: case.committed() > 0, "the member reads")
+        done = case.run(f"--skip --to-latest --save-to {case.saved} --execute")
+        named = re.search(r"processed the offsets (\d+) to (\d+) of overlap:0", done.stderr)
+        check(named, done)
+        both = {int(value) for value in member.values} & {int(record.value()) for record in case.saved_records()}
+        same((min(both), max(both)), tuple(map(int, named.groups())))
+
+
+def durable_copy(broker):
+    with Case(broker, "durable") as case:
+        case.write(b"job")
+        case.commit(0)
+        subprocess.run([yeoul_binary(), "configs", "--bootstrap-server", broker.bootstrap, "--alter", "--topic", case.name,
+                        "--add-config", "min.insync.replicas=2"], capture_output=True, timeout=SECONDS_MAX, check=True)
+        case.skip("--to-latest --execute")
+        (settings,) = case.admin.describe_configs([ConfigResource("topic", case.saved)]).values()
+        same(settings.result(SECONDS_MAX)["min.insync.replicas"].value, "2")
 
 
 def run(suite):
@@ -308,6 +336,8 @@ def run(suite):
         *((f"a running group skips a failing record: {protocol}", failing_record, protocol) for protocol in PROTOCOLS),
         ("the copy keeps the order of a key that has moved to a new partition", grown_backlog),
         ("a skip does not guess the position of a member without a commit", unknown_position),
+        ("a skip names the saved records that the members have processed meanwhile", overlap),
+        ("the topic for the copy gets min.insync.replicas of the source", durable_copy),
         ("static members skip a failing record", failing_record, "eager", True),
         ("the copy of a backlog keeps the order of each key", backlog),
         ("a skip of a reserved group saves only committed records, and stops at an open transaction", transactions),

@@ -197,8 +197,7 @@ def instances_are_not_reported(case):
 
 def a_reservation_rejects_others(case):
     says(case.tool("--reserve --owner payments --client-id 'billing-*' --host 127.0.0.0/8").stdout, "is reserved for payments")
-    says(shell(f"yeoul consumer-groups --bootstrap-server {case.broker.bootstrap} --describe --group {case.group}").stderr,
-         "reserved for payments", "client id billing-* and host 127.0.0.0/8")
+    says(case.tool("--describe").stderr, "neither members nor offsets", "reserved for payments", "client id billing-* and host 127.0.0.0/8")
     says(case.tool("--reserve --owner audit --output json", 1).stderr, "reserved for payments", "--release")
     overwrite = shell(f"yeoul configs --bootstrap-server {case.broker.bootstrap} --alter --group {case.group} --add-config yeoul.group.owner=audit")
     says(overwrite.stderr, "reserved for payments")
@@ -228,6 +227,7 @@ def a_reservation_rejects_others(case):
     check("audit" not in "".join(line for line in case.log().splitlines() if "rebalances" in line), "the stranger caused a rebalance")
     says(case.tool("--reserve --owner payments --client-id other --output json", 1).stderr, "member billing-1", "offsets for topic orders", "--adopt")
     case.tool("--release")
+    says(case.tool("--release", 1).stderr, "has no reservation")
     case.consumers.pop().close()
     case.join("audit-3")
 

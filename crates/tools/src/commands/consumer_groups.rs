@@ -138,6 +138,11 @@ async fn describe(
         let group = work.step(cluster.describe_group(id)).await;
         match group {
             Ok(group) => groups.push(group),
+            Err(error)
+                if error.code() == Some(ErrorCode::GroupIdNotFound) && sharing::is_reserved(cluster, id).await =>
+            {
+                say(format_args!("Group {} has neither members nor offsets yet.", sharing::printable(id)));
+            }
             Err(error) => return Err(undescribed(cluster, id, &error).await),
         }
     }

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::flags::{self, General, ResetFlags, usage};
 use super::sharing::{self, printable};
-use crate::terminal::failure::Failure;
+use crate::terminal::failure::{Failure, say};
 use crate::terminal::table::Output;
 
 const HEADING: &str = "Reservations";
@@ -84,6 +84,12 @@ impl ReservationFlags {
                 shell_word(&format!("User:{name}"))
             ));
         }
+        if let Some((kind, name)) =
+            self.principal.iter().filter_map(|it| it.split_once(':')).find(|(kind, _)| is_misspelled(kind))
+        {
+            let right = shell_word(&format!("User:{name}"));
+            return usage(format!("No client has a principal of the type {kind}. Write --principal {right}."));
+        }
         if [&self.client_id, &self.principal, &self.host].into_iter().flatten().any(|value| value.trim().is_empty()) {
             return usage(
                 "--client-id, --principal and --host need a value. An empty condition would admit all clients.",
@@ -103,6 +109,10 @@ impl ReservationFlags {
     }
 }
 
+fn is_misspelled(principal_type: &str) -> bool {
+    principal_type != "User" && principal_type.eq_ignore_ascii_case("User")
+}
+
 /// Checks a change against its group, and stores it unless it is a preview.
 pub async fn run(
     cluster: &mut Cluster,
@@ -116,6 +126,7 @@ pub async fn run(
         return Err(Failure::failed("Only Yeoul has reservations. On Apache Kafka, protect the group with ACLs."));
     };
     change.check(&group, &general.broker_flags()).map_err(Failure::Failed)?;
+    change.hints().for_each(|hint| say(format_args!("{hint}")));
     let rejected = change.rejected(&group.members);
     let executes = !change.dry_run && (change.execute || rejected.is_empty());
     if executes {
@@ -135,6 +146,22 @@ impl Change {
         Reservation::new(self.values.each_ref().map(Option::as_deref))
     }
 
+    /// Warns of names that look like regular expressions or patterns. They are valid, because a name can contain any character.
+    fn hints(&self) -> impl Iterator<Item = String> {
+        let is_regex = |list: &&String| list.contains(".*") || list.contains(['^', '$', '[', '|', '+', '?']);
+        let of_pattern = |list: &String| {
+            format!(
+                "Warning: {} is not read as a regular expression. Only * is special, and stands for any characters, as in billing-*.",
+                printable(list)
+            )
+        };
+        let of_group = self
+            .group
+            .contains('*')
+            .then(|| "Warning: --group names a single group, and * is a part of that name.".to_owned());
+        self.values[1..=2].iter().flatten().filter(is_regex).map(of_pattern).chain(of_group)
+    }
+
     /// Returns the reason why the change must not happen.
     fn check(&self, group: &NameReport, broker_flags: &str) -> Result<(), String> {
         let (id, current, wanted) = (printable(&self.group), sharing::reservation_of(group), self.wanted());
@@ -142,6 +169,10 @@ impl Change {
             let release = format!("yeoul consumer-groups{broker_flags} --release --group={}", shell_word(&self.group));
             let conditions = sharing::conditions(current);
             return Err(format!("Group {id} is reserved for {conditions}\nIts owner can end that with: {release}"));
+        }
+        // The list is empty if the user may not read the settings.
+        if self.is_release && !group.reservation.is_empty() && group.reservation.iter().all(Option::is_none) {
+            return Err(format!("Group {id} has no reservation, so nothing has changed. Check the name."));
         }
         if self.is_release || self.adopts || current == wanted || (group.members.is_empty() && !group.has_offsets) {
             return Ok(());
@@ -219,6 +250,26 @@ mod tests {
         let reserved = NameReport { reservation: change("payments", false).values.into(), ..running };
         assert_eq!(change("payments", false).check(&reserved, ""), Ok(()));
         assert!(change("audit", true).check(&reserved, "").unwrap_err().contains("reserved for payments"));
+    }
+
+    #[test]
+    fn a_regular_expression_gets_a_hint_and_a_principal_in_lower_case_is_refused() {
+        let change = |client_id: &str, principal: &str| {
+            let (owner, client_id, principal) =
+                (Some("o".to_owned()), vec![client_id.to_owned()], vec![principal.to_owned()]);
+            let flags = ReservationFlags { reserve: true, owner, client_id, principal, ..ReservationFlags::default() };
+            flags.change(&["g".to_owned()], &ResetFlags::default()).map(|change| change.hints().count())
+        };
+        assert_eq!([change("billing-*", "User:bob"), change("billing-.*", "User:bob")], [Ok(0), Ok(1)]);
+        assert!(matches!(change("billing-*", "user:bob"), Err(Failure::Usage(text)) if text.contains("User:bob")));
+    }
+
+    #[test]
+    fn a_release_needs_a_reservation() {
+        let release = Change { is_release: true, values: Default::default(), ..change("payments", false) };
+        let report = |values: [Option<String>; 4]| NameReport { reservation: values.into(), ..NameReport::default() };
+        assert!(release.check(&report(Default::default()), "").unwrap_err().contains("no reservation"));
+        assert_eq!(release.check(&report(change("payments", false).values), ""), Ok(()));
     }
 
     #[test]

@@ -27,6 +27,11 @@ pub async fn explain(cluster: &mut Cluster, ids: &BTreeSet<String>, general: &Ge
     }
 }
 
+/// Whether a group has a reservation that [`explain`] prints.
+pub async fn is_reserved(cluster: &mut Cluster, id: &str) -> bool {
+    !is_called_as_script() && matches!(report_of(cluster, id).await, Ok(Some(it)) if reservation_of(&it).is_some())
+}
+
 /// Asks the coordinator of a group. Returns `None` if it is not Yeoul.
 pub(super) async fn report_of(cluster: &mut Cluster, id: &str) -> Result<Option<NameReport>, ClientError> {
     Ok(ask(&cluster.coordinator(id).await?, id).await?.pop())

@@ -5,7 +5,7 @@
 mod copy;
 mod range;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::time::Duration;
 
@@ -17,10 +17,10 @@ use protocol::ErrorCode;
 use tokio::time::{Instant, sleep};
 
 use self::copy::SaveTopic;
-use self::range::{Extent, Range, name};
+use self::range::{Extent, Log, Range, name};
 use super::flags::{self, General, reject, usage};
 use super::reset::TopicChoice;
-use super::{ConsumerGroupsArgs, new_offsets};
+use super::{ConsumerGroupsArgs, new_offsets, sharing};
 use crate::terminal::failure::{Failure, say};
 use crate::terminal::progress::{Work, waiting};
 use crate::terminal::table::Table;
@@ -46,6 +46,9 @@ pub struct SkipFlags {
     /// The number of partitions of a new topic for the skipped records (default: one for each skipped partition)
     #[arg(long, value_name = "N", requires = "skip", value_parser = clap::value_parser!(i32).range(1..), help_heading = HEADING)]
     partitions: Option<i32>,
+    /// Skip although a classic group has no offset in another partition with records
+    #[arg(long, requires = "skip", help_heading = HEADING)]
+    force: bool,
 }
 
 /// The options of `--skip`.
@@ -57,7 +60,17 @@ pub struct Skip {
     extent: Extent,
     save_to: String,
     partitions: Option<i32>,
+    force: bool,
     execute: bool,
+}
+
+/// The changes of a skip.
+struct Plan {
+    group: DescribedGroup,
+    /// The records to save and skip. No range is empty.
+    ranges: Vec<Range>,
+    /// The ends of the empty partitions that the rebalance would otherwise reset. The group gets them as its first offsets.
+    first_offsets: Vec<(TopicPartition, i64)>,
 }
 
 impl Skip {
@@ -96,7 +109,15 @@ impl Skip {
             _ => return usage("--skip needs one of --records N, --to-offset N (0 or more) and --to-latest"),
         };
         let (group, topics) = (group.clone(), flags::topics(&args.topic)?);
-        Ok(Skip { group, topics, extent, save_to, partitions: own.partitions, execute: reset.execute })
+        Ok(Skip {
+            group,
+            topics,
+            extent,
+            save_to,
+            partitions: own.partitions,
+            force: own.force,
+            execute: reset.execute,
+        })
     }
 
     /// The command that executes a preview. For a single partition it names the offset, so that a second run skips nothing.
@@ -104,8 +125,9 @@ impl Skip {
         let [Range { partition, end, .. }] = ranges else { return None };
         let [group, topic, save_to] = [&self.group, &name(partition), &self.save_to].map(|word| shell_word(word));
         let partitions = self.partitions.map(|count| format!(" --partitions {count}")).unwrap_or_default();
+        let force = if self.force { " --force" } else { "" };
         Some(format!(
-            "yeoul consumer-groups{} --skip --group {group} --topic {topic} --to-offset {end} --save-to {save_to}{partitions} --execute",
+            "yeoul consumer-groups{} --skip --group {group} --topic {topic} --to-offset {end} --save-to {save_to}{partitions}{force} --execute",
             general.broker_flags()
         ))
     }
@@ -118,15 +140,18 @@ pub async fn run(skip: &Skip, general: &General, out: &mut impl Write) -> Result
         Failure::Failed(reason) => Failure::Failed(format!("{reason}\nNothing was skipped.")),
         other => other,
     };
-    let (group, mut ranges) = plan(&mut cluster, skip).await.map_err(unchanged)?;
+    let Plan { group, mut ranges, first_offsets } = plan(&mut cluster, skip).await.map_err(unchanged)?;
     if ranges.is_empty() {
         form.remark(format_args!("Group {} is already there, so there is nothing to skip.", skip.group))?;
         return Ok(write!(out, "{}", table(skip, &ranges).show(form.output))?);
     }
     let save_topic = SaveTopic::check(&mut cluster, skip, &group, &ranges, general).await.map_err(unchanged)?;
     ranges.iter().filter_map(Range::warning).for_each(|warning| say(format_args!("{warning}")));
-    let committed = new_offsets::committed(&mut cluster, &skip.group).await.map_err(|error| unchanged(error.into()))?;
-    range::risks(&group, &committed, &ranges).for_each(|risk| say(format_args!("{risk}")));
+    if group.members.is_empty() {
+        say(format_args!(
+            "Warning: the group has no members. Stop each consumer that assigns its own partitions, because its next commit undoes the skip."
+        ));
+    }
     if !skip.execute {
         write!(out, "{}", table(skip, &ranges).show(form.output))?;
         let next = skip.command(&ranges, general).map_or("add --execute.".to_owned(), |line| format!("run:\n  {line}"));
@@ -136,14 +161,19 @@ pub async fn run(skip: &Skip, general: &General, out: &mut impl Write) -> Result
         ))?);
     }
     save_topic.fill(&mut cluster, &mut ranges).await.map_err(unchanged)?;
-    check_no_rewind(&mut cluster, skip, &ranges).await.map_err(unchanged)?;
+    let committed = check_undisturbed(&mut cluster, skip, &ranges).await.map_err(unchanged)?;
     let count = ranges.iter().map(|range| range.records).sum::<u64>();
     let saved = format!("Saved {count} record{} in {}", if count == 1 { "" } else { "s" }, skip.save_to);
-    move_group(&mut cluster, skip, &ranges).await.map_err(|error| {
+    let offsets: Vec<_> =
+        ranges.iter().map(|range| (range.partition.clone(), range.end)).chain(first_offsets).collect();
+    move_group(&mut cluster, skip, &offsets).await.map_err(|error| {
         Failure::Failed(format!(
             "{saved}, but the group may not have moved: {error}\nA second run saves the records again."
         ))
     })?;
+    let skips = recent_skips(&mut cluster, &skip.group).await.unwrap_or_default();
+    let overlaps = ranges.iter().filter_map(|range| range.overlap(committed.get(&range.partition).copied(), &skips));
+    overlaps.for_each(|overlap| say(format_args!("{overlap}")));
     if !waiting("waiting for the rebalance", has_settled(&mut cluster, &skip.group)).await {
         let moved = ranges.iter().map(|range| range.partition.clone()).collect();
         say(format_args!("The group has its new offsets, but still rebalances. {}", range::obstacle(&group, &moved)));
@@ -168,8 +198,8 @@ fn table(skip: &Skip, ranges: &[Range]) -> Table {
     table
 }
 
-/// Returns the ranges that are not empty. Checks that the user may move the group, and that its coordinator can.
-async fn plan(cluster: &mut Cluster, skip: &Skip) -> Result<(DescribedGroup, Vec<Range>), Failure> {
+/// Checks that the user may move the group, and that its coordinator can.
+async fn plan(cluster: &mut Cluster, skip: &Skip) -> Result<Plan, Failure> {
     let group = cluster.describe_group(&skip.group).await?;
     let committed = new_offsets::committed(cluster, &skip.group).await?;
     let assigned = group.members.iter().flat_map(|member| &member.assigned);
@@ -182,13 +212,8 @@ async fn plan(cluster: &mut Cluster, skip: &Skip) -> Result<(DescribedGroup, Vec
         return Err(Failure::Failed(format!("An earlier skip has not ended. {}", range::obstacle(&group, &waiting))));
     }
 
-    let wanted = |spec| partitions.iter().map(|partition| (partition.clone(), spec)).collect();
-    let starts = cluster.list_offsets(wanted(OffsetSpec::Earliest), false).await?;
-    let ends = cluster.list_offsets(wanted(OffsetSpec::Latest), true).await?;
     let mut ranges = Vec::new();
-    for ((partition, start), (_, end)) in starts.into_iter().zip(ends) {
-        let unknown = |error| Failure::Failed(format!("Cannot read the offsets of {}: {error}", name(&partition)));
-        let log = start.map_err(unknown)?.offset..end.map_err(unknown)?.offset;
+    for (partition, log) in logs(cluster, &partitions).await? {
         ranges.extend(Range::new(partition.clone(), committed.get(&partition).copied(), log, skip.extent)?);
     }
     if let (Extent::Records(count), [range]) = (skip.extent, &mut ranges[..]) {
@@ -200,7 +225,27 @@ async fn plan(cluster: &mut Cluster, skip: &Skip) -> Result<(DescribedGroup, Vec
         }
         copy::shorten(cluster, range, count).await?;
     }
-    Ok((group, ranges))
+    let exposed = logs(cluster, &range::exposed(&group, &committed, &ranges)).await?;
+    let first_offsets = range::first_offsets(exposed, skip.force)?;
+    Ok(Plan { group, ranges, first_offsets })
+}
+
+/// Returns the offsets from the start of each log to its last stable offset.
+async fn logs(cluster: &mut Cluster, partitions: &BTreeSet<TopicPartition>) -> Result<Vec<Log>, Failure> {
+    let wanted = |spec| partitions.iter().map(|partition| (partition.clone(), spec)).collect();
+    let starts = cluster.list_offsets(wanted(OffsetSpec::Earliest), false).await?;
+    let ends = cluster.list_offsets(wanted(OffsetSpec::Latest), true).await?;
+    let mut logs = Vec::new();
+    for ((partition, start), (_, end)) in starts.into_iter().zip(ends) {
+        let unknown = |error| Failure::Failed(format!("Cannot read the offsets of {}: {error}", name(&partition)));
+        let offsets = start.map_err(unknown)?.offset..end.map_err(unknown)?.offset;
+        logs.push((partition, offsets));
+    }
+    Ok(logs)
+}
+
+async fn recent_skips(cluster: &mut Cluster, group_id: &str) -> Result<Vec<diagnostics::Skip>, ClientError> {
+    Ok(sharing::report_of(cluster, group_id).await?.map(|report| report.skips).unwrap_or_default())
 }
 
 /// Explains why the coordinator does not move a group.
@@ -215,23 +260,34 @@ fn refusal(error: ClientError) -> Failure {
     Failure::Failed(format!("{reason}. Stop the members, and use --reset-offsets."))
 }
 
-/// After a rewind during the copy, the group would skip records that the copy lacks.
-async fn check_no_rewind(cluster: &mut Cluster, skip: &Skip, ranges: &[Range]) -> Result<(), Failure> {
+/// Returns the committed offsets. After a rewind during the copy, the group would skip records that the copy lacks.
+async fn check_undisturbed(
+    cluster: &mut Cluster,
+    skip: &Skip,
+    ranges: &[Range],
+) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
     let committed = new_offsets::committed(cluster, &skip.group).await?;
-    match ranges.iter().find(|range| committed.get(&range.partition).copied() < range.committed) {
-        Some(range) => {
-            Err(Failure::Failed(format!("The group moved backward in {} during the copy.", name(&range.partition))))
+    let skips = recent_skips(cluster, &skip.group).await?;
+    for range in ranges {
+        let name = name(&range.partition);
+        if committed.get(&range.partition).copied() < range.committed {
+            return Err(Failure::Failed(format!("The group moved backward in {name} during the copy.")));
         }
-        None => Ok(()),
+        if range.skip_among(&skips).is_some_and(|other| other.to_offset > range.start) {
+            return Err(Failure::Failed(format!(
+                "Another skip has moved the group in {name} during the copy. Both commands have saved the records from offset {} on.",
+                range.start
+            )));
+        }
     }
+    Ok(committed)
 }
 
 /// Repeats the request until the group has moved, because a new coordinator does not know it.
-async fn move_group(cluster: &mut Cluster, skip: &Skip, ranges: &[Range]) -> Result<(), ClientError> {
-    let offsets: Vec<_> = ranges.iter().map(|range| (range.partition.clone(), range.end)).collect();
+async fn move_group(cluster: &mut Cluster, skip: &Skip, offsets: &[(TopicPartition, i64)]) -> Result<(), ClientError> {
     let (mut work, mut explain_at) = (Work::new("moving the group"), Some(Instant::now() + PATIENCE));
     loop {
-        let waiting: BTreeSet<TopicPartition> = cluster.skip_offsets(&skip.group, SKIP_MEMBER_ID, &offsets).await?;
+        let waiting: BTreeSet<TopicPartition> = cluster.skip_offsets(&skip.group, SKIP_MEMBER_ID, offsets).await?;
         if waiting.is_empty() {
             return Ok(());
         }

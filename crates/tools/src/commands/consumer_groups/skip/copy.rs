@@ -62,11 +62,9 @@ impl SaveTopic {
         let (settings, missing) = match Settings::of(cluster, name).await {
             Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
                 let partitions = skip.partitions.or(i32::try_from(ranges.len()).ok());
-                let configs = new_settings(cluster, sources).await;
-                let topic =
-                    NewTopic { name: name.to_owned(), partitions, configs: configs.clone(), ..NewTopic::default() };
+                let topic = NewTopic { name: name.to_owned(), partitions, ..like_sources(cluster, sources).await? };
                 cluster.validate_topic(&topic).await.map_err(|error| unfit(&error.to_string()))?;
-                (Settings(configs.into_iter().collect()), Some(topic))
+                (Settings(topic.configs.iter().cloned().collect()), Some(topic))
             }
             settings => (settings.map_err(|error| unfit(&error.to_string()))?, None),
         };
@@ -100,7 +98,7 @@ impl SaveTopic {
         let total = ranges.iter().map(|range| range.records).sum::<u64>();
         let mut work = Work::of("saving records", usize::try_from(total).unwrap_or(usize::MAX));
         let mut receipts = VecDeque::<Receipt>::new();
-        // After a growth, the older records of a key are in a partition with a lower number. So the partitions take turns.
+        // After a growth, the older records of a key are in a partition with a lower number. So the copy finishes each range first.
         for range in ranges {
             let mut reader = Reader::new(cluster, range).await?;
             range.records = 0;
@@ -189,13 +187,18 @@ fn raised(message_bytes_max: usize) -> usize {
     message_bytes_max.max(MESSAGE_BYTES_MIN).saturating_mul(MESSAGE_BYTES_FACTOR).min(i32::MAX as usize)
 }
 
-/// A new topic accepts each record of the sources, and keeps it until somebody deletes it. The copies keep their old timestamps, so any
-/// retention time could delete them soon.
-async fn new_settings(cluster: &mut Cluster, sources: BTreeSet<&str>) -> Vec<(String, String)> {
-    let mut message_bytes_max = 0;
-    for source in sources {
-        let of_source = Settings::of(cluster, source).await.map_or(0, |settings| settings.message_bytes_max());
-        message_bytes_max = message_bytes_max.max(of_source);
+/// A new topic accepts each record of the sources, has as many replicas, and keeps the record until somebody deletes it. The copies keep
+/// their old timestamps, so any retention time could delete them soon.
+async fn like_sources(cluster: &mut Cluster, sources: BTreeSet<&str>) -> Result<NewTopic, Failure> {
+    let names: Vec<_> = sources.into_iter().map(str::to_owned).collect();
+    let (mut message_bytes_max, mut replicas, mut in_sync_min) = (0, None, None);
+    for source in cluster.describe_topics(&names).await? {
+        // A partition has additional replicas while it moves.
+        replicas = replicas.max(source.partitions.iter().map(|partition| partition.replicas.len()).min());
+        if let Ok(settings) = Settings::of(cluster, &source.name).await {
+            message_bytes_max = message_bytes_max.max(settings.message_bytes_max());
+            in_sync_min = in_sync_min.max(settings.text("min.insync.replicas").parse::<usize>().ok());
+        }
     }
     let (bytes, unlimited) = (raised(message_bytes_max).to_string(), i64::MAX.to_string());
     let settings = [
@@ -207,7 +210,10 @@ async fn new_settings(cluster: &mut Cluster, sources: BTreeSet<&str>) -> Vec<(St
         ("message.timestamp.before.max.ms", &unlimited),
         ("message.timestamp.after.max.ms", &unlimited),
     ];
-    settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into()
+    let in_sync_min = in_sync_min.map(|count| ("min.insync.replicas".to_owned(), count.to_string()));
+    let configs = settings.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).chain(in_sync_min);
+    let replication_factor = replicas.and_then(|count| i16::try_from(count).ok());
+    Ok(NewTopic { replication_factor, configs: configs.collect(), ..NewTopic::default() })
 }
 
 /// Ends a range behind its first `count` records.

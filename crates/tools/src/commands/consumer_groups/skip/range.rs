@@ -3,11 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use client::{DescribedGroup, TopicPartition};
+use diagnostics::Skip;
 
 use crate::terminal::failure::Failure;
 
 /// A message lists at most this many partitions or members.
 const LISTED_MAX: usize = 5;
+
+/// A partition, with the offsets from its log start offset to its last stable offset.
+pub type Log = (TopicPartition, std::ops::Range<i64>);
 
 /// How far a group skips.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,6 +76,30 @@ impl Range {
             Some(_) => None,
         }
     }
+
+    /// Returns the coordinator's skip of the same partition.
+    pub fn skip_among<'a>(&self, skips: &'a [Skip]) -> Option<&'a Skip> {
+        skips.iter().find(|skip| (&skip.topic, skip.partition) == (&self.partition.0, self.partition.1))
+    }
+
+    /// Says which saved records the members have processed too. `committed` is the offset after the copy, and `skips` has the
+    /// coordinator's skips after the move.
+    pub fn overlap(&self, committed: Option<i64>, skips: &[Skip]) -> Option<String> {
+        let (name, start) = (name(&self.partition), self.start);
+        let reached = match self.skip_among(skips) {
+            Some(skip) => skip.from_offset?,
+            None if committed >= Some(self.end) => self.end,
+            None => {
+                return Some(format!(
+                    "Warning: the coordinator does not know how far the members came in {name} during the skip. They may have processed saved records."
+                ));
+            }
+        };
+        let last = reached.min(self.end) - 1;
+        (start <= last).then(|| {
+            format!("Warning: the group has processed the offsets {start} to {last} of {name} during the skip. The copy has them too.")
+        })
+    }
 }
 
 /// Returns the partitions to skip. The group has the partitions in `read`; `chosen` is empty without `--topic`.
@@ -97,22 +125,35 @@ pub fn select(
     }
 }
 
-/// Returns the warnings about consumers that the coordinator cannot protect.
-pub fn risks(
+/// Returns the other partitions in which the rebalance of a skip makes a member apply `auto.offset.reset`. A classic member can give up all
+/// its partitions in a rebalance, and it forgets its position where it has no commit.
+pub fn exposed(
     group: &DescribedGroup,
     committed: &BTreeMap<TopicPartition, i64>,
     ranges: &[Range],
-) -> impl Iterator<Item = String> {
-    let is_skipped = |partition: &TopicPartition| ranges.iter().any(|range| range.partition == *partition);
-    let assigned = group.members.iter().flat_map(|member| &member.assigned).filter(|_| group.epochs.is_none());
-    let unsaved: Vec<_> =
-        assigned.filter(|it| !committed.contains_key(*it) && !is_skipped(it)).take(LISTED_MAX).map(name).collect();
-    let reset = format!(
-        "Warning: the group has no offset in {}. The skip causes a rebalance, after which members with auto.offset.reset=latest can miss the unread records there.",
-        unsaved.join(", ")
-    );
-    let outsiders = "Warning: the group has no members. Stop each consumer that assigns its own partitions, because its next commit undoes the skip.";
-    (!unsaved.is_empty()).then_some(reset).into_iter().chain(group.members.is_empty().then(|| outsiders.to_owned()))
+) -> BTreeSet<TopicPartition> {
+    let skipped: BTreeSet<_> = ranges.iter().map(|range| &range.partition).collect();
+    let classic = group.members.iter().filter(|member| group.epochs.is_none() || member.is_upgraded == Some(false));
+    let assigned = classic.flat_map(|member| &member.assigned).filter(|_| !ranges.is_empty());
+    assigned.filter(|it| !committed.contains_key(*it) && !skipped.contains(it)).cloned().collect()
+}
+
+/// Returns an offset for each of the [`exposed`] partitions that is empty, because only there the member's position is known.
+///
+/// # Errors
+/// Another of them has records, unless the operator accepts that with `force`.
+pub fn first_offsets(exposed: Vec<Log>, force: bool) -> Result<Vec<(TopicPartition, i64)>, Failure> {
+    let (empty, unknown): (Vec<Log>, Vec<Log>) = exposed.into_iter().partition(|(_, offsets)| offsets.is_empty());
+    if force || unknown.is_empty() {
+        return Ok(empty.into_iter().map(|(partition, offsets)| (partition, offsets.end)).collect());
+    }
+    let names: Vec<_> = unknown.iter().take(LISTED_MAX).map(|(partition, _)| name(partition)).collect();
+    Err(Failure::Failed(format!(
+        "The group has no offset in {}. A skip causes a rebalance, after which members with auto.offset.reset=latest miss the unread \
+         records there.\nWait for a commit, or save those records too: use --to-latest without --topic. If the members have \
+         auto.offset.reset=earliest, or do not need those records, add --force.",
+        names.join(", ")
+    )))
 }
 
 /// Says for whom a skip of these partitions waits, and what helps.
@@ -159,6 +200,17 @@ mod tests {
         assert_eq!(offsets(Some(3), Extent::ToLatest), Ok(Some((10, 100))));
         assert_eq!(offsets(Some(3), Extent::ToOffset(4)), Ok(Some((10, 10))));
         assert!(offsets(Some(20), Extent::ToOffset(101)).is_err());
+    }
+
+    #[test]
+    fn the_overlap_ends_where_the_members_came_by_themselves() {
+        let range = Range::new(of("t", 0), Some(20), 10..100, Extent::ToLatest).unwrap().unwrap();
+        let skip = |reached| [Skip { topic: "t".to_owned(), partition: 0, from_offset: Some(reached), to_offset: 100 }];
+        assert_eq!(range.overlap(Some(20), &skip(20)), None);
+        assert!(range.overlap(Some(25), &skip(30)).unwrap().contains("offsets 20 to 29 of t:0"));
+        assert!(range.overlap(Some(25), &skip(120)).unwrap().contains("offsets 20 to 99 of t:0"));
+        assert!(range.overlap(Some(120), &[]).unwrap().contains("offsets 20 to 99 of t:0"));
+        assert!(range.overlap(Some(25), &[]).unwrap().contains("does not know"));
     }
 
     #[test]
