@@ -188,4 +188,14 @@ def prompt(shell):
         running.ends(0)
 
 
-CHECKS = [formats, errors, signals, privacy, prompt]
+def progress(shell):
+    """the progress line of a long read shows its size"""
+    shell.fill("crawling", ["x" * 1_000] * 3_000, **{"batch.size": 10_000})
+    quota = ["--alter", "--entity-type=clients", "--entity-name=crawler", "--add-config=consumer_byte_rate=50000"]
+    same(shell.yeoul("configs", *quota).returncode, 0)
+    terminal, settings = Terminal(), shell.settings({"client.id": "crawler", "max.partition.fetch.bytes": 50_000})
+    with Running(shell, settings, "select count(*) from crawling", **terminal.streams()):
+        terminal.expect(r"reading crawling, [1-9][\d.]*[KM]iB so far")
+
+
+CHECKS = [formats, errors, signals, privacy, prompt, progress]

@@ -7,6 +7,8 @@
 //! - `in_order`: no start offset passes an unfinished record.
 //! - `no_false_reset`: the leader never takes the result of its own writes for a reset.
 //! - `key_order`: with key order, a member receives a record only if no leader can deliver an earlier record with its key again.
+//! - `growth`: after a growth, a new partition waits for the stored start offset of its parent. No member holds or receives a record
+//!   before that offset, and it reaches the end of a quiet parent.
 //! - `nothing_lost`: after the faults stop, each record is finished, and each dead record has its letter.
 
 use std::collections::BTreeMap;
@@ -122,6 +124,9 @@ impl World {
             _ => self.delete_records(),
         }
         self.check_in_order(self.partition.start_offset().max(self.stored_start));
+        let is_locked =
+            |model: &Offset| model.is_deliverable && model.lock.is_some_and(|(_, end_ms)| end_ms > self.now_ms);
+        assert!(!(self.log_start..self.stored_start).any(|offset| is_locked(&self.offsets[offset as usize])), "growth");
         assert!(self.partition.continues(self.stored_start, &self.stored_batches()), "no_false_reset");
     }
 
@@ -156,6 +161,9 @@ impl World {
 
     fn fetch(&mut self, member: &'static str) {
         self.read_keys();
+        if self.settings.orders_keys {
+            self.partition.store_idle_start();
+        }
         let Some(offset) = self.partition.next_offset(0, &self.settings) else { return };
         // Other requests and writes can run during the read.
         if self.dice.below(4) == 0 {
@@ -224,7 +232,7 @@ impl World {
             model.may_be_accepted |= kind <= 1;
             model.may_be_dead |= kind == 3;
             match kind {
-                4 => model.lock = Some((member, self.now_ms + 100)),
+                4 => model.lock = model.lock.map(|(holder, _)| (holder, self.now_ms + 100)),
                 _ => self.queued.push((offset, kind, model.lock.take())),
             }
         }
@@ -329,11 +337,13 @@ impl World {
             self.begin_write();
             self.end_write(true, true);
             self.wait();
-            if self.partition.start_offset() == self.offsets.len() as i64 {
+            let start_offset =
+                if self.settings.orders_keys { self.stored_start } else { self.partition.start_offset() };
+            if start_offset == self.offsets.len() as i64 {
                 return self.check_in_order(self.partition.start_offset());
             }
         }
-        panic!("nothing_lost: {:?}", self.partition);
+        panic!("nothing_lost or growth: {:?}", self.partition);
     }
 }
 
