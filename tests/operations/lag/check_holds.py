@@ -17,6 +17,7 @@ from tests.compatibility.clients.builds import built
 from tests.compatibility.clients.go_client import FOLDER as GO_FOLDER
 from tests.harness.broker import Broker, java, yeoul_binary
 from tests.harness.checks import check, same, wait_until
+from tests.harness.clusters import Cluster
 
 SECONDS_MAX = 60
 PROPERTIES = {
@@ -331,6 +332,16 @@ def durable_copy(broker):
         same(settings.result(SECONDS_MAX)["min.insync.replicas"].value, "2")
 
 
+def replicated_copy():
+    with tempfile.TemporaryDirectory() as home, Cluster(home) as cluster, Case(cluster, "replicated") as case:
+        case.admin.create_topics([NewTopic("twice", 1, 2)])["twice"].result(SECONDS_MAX)
+        case.producer.produce("twice", b"job")
+        case.write()
+        case.outsider.commit(offsets=[TopicPartition("twice", 0, 0)], asynchronous=False)
+        same(case.skip("--to-latest --execute"), [(1, 1)])
+        same(len(case.admin.list_topics(case.saved, SECONDS_MAX).topics[case.saved].partitions[0].replicas), 2)
+
+
 def run(suite):
     cases = [
         *((f"a running group skips a failing record: {protocol}", failing_record, protocol) for protocol in PROTOCOLS),
@@ -355,3 +366,4 @@ def run(suite):
             for client in ["java", "franz"]:
                 suite.step(f"running members skip their backlog: {client}, {protocol}", other_client, broker, client, protocol)
         suite.last_words_of(broker)
+    suite.nightly_step("the topic for the copy gets the replication factor of the source", replicated_copy)
